@@ -27,7 +27,7 @@ fn main() {
     };
 
     for option in options {
-        if is_supported(&option).unwrap_or(false) {
+        if links_and_runs_with(&option).unwrap_or(false) {
             println!("cargo::rustc-link-arg-bins={option}");
         }
     }
@@ -35,7 +35,7 @@ fn main() {
 
 /// Returns whether an empty program links with an option and then runs. The test is needed because only LLD reads the
 /// linker script `layout.ld`, and glibc before 2.36 cannot load packed relocations.
-fn is_supported(option: &str) -> Result<bool, Box<dyn std::error::Error>> {
+fn links_and_runs_with(option: &str) -> Result<bool, Box<dyn std::error::Error>> {
     let program = Path::new(&env::var("OUT_DIR")?).join("probe");
     let source = program.with_extension("rs");
     std::fs::write(&source, "fn main() {}")?;

@@ -18,16 +18,16 @@ use serde_json::{Value, json};
 struct Server {
     fleet: Fleet,
     /// The current time.
-    seconds: u64,
+    now_seconds: u64,
     /// The batches as the database would store them.
     batches: BTreeMap<BatchId, SavedBatch>,
     /// The open orders by host and order number, each as the last word of its command. An order tells a host to run one
     /// item or task.
-    orders: BTreeMap<(String, u64), String>,
+    open_orders: BTreeMap<(String, u64), String>,
     /// The number of the last order that was sent to each host.
     last_orders: BTreeMap<String, u64>,
     /// The number of cancellations that were sent to hosts.
-    cancelled: usize,
+    cancellations: usize,
     /// The kinds of the events that were saved in the history.
     events: Vec<String>,
 }
@@ -55,8 +55,8 @@ impl Server {
 
     fn now(&self) -> Now {
         Now {
-            wall: Time(self.seconds * 1000),
-            steady: Duration::from_secs(self.seconds),
+            wall: Time(self.now_seconds * 1000),
+            steady: Duration::from_secs(self.now_seconds),
         }
     }
 
@@ -76,9 +76,9 @@ impl Server {
                     let command = action["exec"]["command"].as_array().unwrap();
                     let last_word = command.last().unwrap().as_str().unwrap();
                     self.last_orders.insert(host.clone(), order.number);
-                    self.orders.insert((host, order.number), last_word.to_owned());
+                    self.open_orders.insert((host, order.number), last_word.to_owned());
                 }
-                Effect::Send { message: ToHost::Cancel(_), .. } => self.cancelled += 1,
+                Effect::Send { message: ToHost::Cancel(_), .. } => self.cancellations += 1,
                 Effect::Answer { answer, .. } => last_answer = answer,
                 _ => {}
             }
@@ -104,12 +104,12 @@ impl Server {
     }
 
     /// Sends a request about hosts or jobs, which must succeed.
-    fn ask(&mut self, request: engine::Request) {
+    fn request_engine(&mut self, request: engine::Request) {
         self.handle(Input::Request { id: 1, request }).unwrap();
     }
 
     /// Sends a request about a batch, and returns the answer.
-    fn request(&mut self, request: Request) -> Result<Answer, Refusal> {
+    fn request_batch(&mut self, request: Request) -> Result<Answer, Refusal> {
         self.fleet.request_batch(self.now(), 1, request);
         self.flush()
     }
@@ -124,7 +124,7 @@ impl Server {
             used_order: 0,
             replaces: true,
         };
-        self.ask(engine::Request::Enrol(enrolment));
+        self.request_engine(engine::Request::Enrol(enrolment));
     }
 
     /// Opens a session for `host`. Its agent claims to have received `ahead` more orders than the server has sent, as
@@ -132,7 +132,7 @@ impl Server {
     fn connect(&mut self, host: &str, ahead: u64) {
         let last_order = self.last_orders.get(host).unwrap_or(&0) + ahead;
         let open_orders = self
-            .orders
+            .open_orders
             .keys()
             .filter(|(name, _)| name == host)
             .map(|&(_, number)| number)
@@ -143,7 +143,7 @@ impl Server {
             open_orders,
             gossip_address: String::new(),
         };
-        self.ask(engine::Request::Open {
+        self.request_engine(engine::Request::Open {
             host: host.into(),
             key_hash: host.into(),
             hello,
@@ -155,31 +155,31 @@ impl Server {
         self.handle(Input::Closed { host: host.to_owned() }).unwrap();
     }
 
-    fn remove(&mut self, host: &str) {
-        self.ask(engine::Request::Remove { who: "ivan".into(), host: host.into() });
-        self.orders.retain(|(name, _), _| name != host);
+    fn remove_host(&mut self, host: &str) {
+        self.request_engine(engine::Request::Remove { who: "ivan".into(), host: host.into() });
+        self.open_orders.retain(|(name, _), _| name != host);
         self.last_orders.remove(host);
     }
 
     /// Advances the clock, and lets the fleet handle its timeout if that is due.
     fn sleep(&mut self, seconds: u64) {
-        self.seconds += seconds;
+        self.now_seconds += seconds;
         if self.fleet.poll_timeout().is_some_and(|at| at <= self.now().steady) {
             self.handle(Input::Timeout).unwrap();
         }
     }
 
     /// Starts a batch of `count` items. The command of each item ends with `letter` and the item's number, as in `a0`.
-    fn start(&mut self, letter: char, count: u32, retries: u32) {
-        self.request(Request::Start(Box::new(start(letter, count, retries))))
+    fn start_batch(&mut self, letter: char, count: u32, retries: u32) {
+        self.request_batch(Request::Start(Box::new(batch_request(letter, count, retries))))
             .unwrap();
     }
 
     /// Reports that the oldest open order of `host` has ended, with a log of `log_bytes` bytes that the server does not
     /// have yet.
-    fn report(&mut self, host: &str, outcome: Outcome, log_bytes: u64) {
-        let key = self.orders.keys().find(|(name, _)| name == host).unwrap().clone();
-        self.orders.remove(&key);
+    fn report_result(&mut self, host: &str, outcome: Outcome, log_bytes: u64) {
+        let key = self.open_orders.keys().find(|(name, _)| name == host).unwrap().clone();
+        self.open_orders.remove(&key);
         let result = TaskResult {
             order: key.1,
             outcome,
@@ -197,16 +197,16 @@ impl Server {
     }
 
     fn succeed(&mut self, host: &str) {
-        self.report(host, Outcome::Successful, 0);
+        self.report_result(host, Outcome::Successful, 0);
     }
 
     fn fail(&mut self, host: &str) {
-        self.report(host, Outcome::Failed, 0);
+        self.report_result(host, Outcome::Failed, 0);
     }
 
     /// Returns the open orders as `host:word`, separated by spaces.
-    fn running(&self) -> String {
-        self.orders
+    fn running_orders(&self) -> String {
+        self.open_orders
             .iter()
             .map(|((host, _), word)| format!("{host}:{word}"))
             .collect::<Vec<_>>()
@@ -227,7 +227,7 @@ impl Server {
 
 /// Returns the request for a batch of `count` items on all hosts. Its command is `echo` with `letter` and the item's
 /// number.
-fn start(letter: char, count: u32, retries: u32) -> Start {
+fn batch_request(letter: char, count: u32, retries: u32) -> Start {
     let body = json!({"on": "all", "command": ["echo", format!("{letter}{{}}")], "count": count, "retries": retries});
     Start::new("olga".to_owned(), serde_json::from_value(body).unwrap())
 }
@@ -235,11 +235,11 @@ fn start(letter: char, count: u32, retries: u32) -> Start {
 #[test]
 fn items_spread_over_the_slots_and_leave_two_events() {
     let mut server = Server::new(&[2, 1]);
-    server.start('a', 4, 0);
-    assert_eq!(server.running(), "h1:a0 h1:a2 h2:a1");
+    server.start_batch('a', 4, 0);
+    assert_eq!(server.running_orders(), "h1:a0 h1:a2 h2:a1");
 
     server.succeed("h2");
-    assert_eq!(server.running(), "h1:a0 h1:a2 h2:a3");
+    assert_eq!(server.running_orders(), "h1:a0 h1:a2 h2:a3");
 
     ["h1", "h1", "h2"].into_iter().for_each(|host| server.succeed(host));
     assert_eq!(server.outcome(), (State::Successful, [4, 0, 0]));
@@ -254,17 +254,17 @@ fn a_label_sets_the_slots_and_an_exclusive_job_takes_them() {
         engine::Request::Label { who: "ivan".into(), host: "h1".into(), labels }
     };
 
-    server.ask(label("0"));
-    server.start('a', 9, 0);
+    server.request_engine(label("0"));
+    server.start_batch('a', 9, 0);
     assert_eq!(
-        (server.running().as_str(), server.progress().reason.as_deref()),
+        (server.running_orders().as_str(), server.progress().reason.as_deref()),
         ("", Some("waits for a free slot"))
     );
 
-    server.ask(label("1"));
+    server.request_engine(label("1"));
     let job = json!({"exclusive": true, "stage": [{"on": "h1", "exec": {"command": ["job"]}}]});
     let job = serde_json::from_value(job).unwrap();
-    server.ask(engine::Request::Submit(Submission {
+    server.request_engine(engine::Request::Submit(Submission {
         author: "ivan".into(),
         job,
         key: None,
@@ -272,32 +272,35 @@ fn a_label_sets_the_slots_and_an_exclusive_job_takes_them() {
     }));
 
     server.succeed("h1");
-    assert_eq!(server.running(), "h1:job");
+    assert_eq!(server.running_orders(), "h1:job");
     server.succeed("h1");
-    assert_eq!((server.running().as_str(), &server.progress().reason), ("h1:a1", &None));
+    assert_eq!(
+        (server.running_orders().as_str(), &server.progress().reason),
+        ("h1:a1", &None)
+    );
 }
 
 #[test]
 fn a_free_slot_goes_to_the_batch_with_the_fewest_running_items() {
     let mut server = Server::new(&[4]);
-    server.start('a', 1_000_000, 0);
-    server.start('b', 9, 0);
+    server.start_batch('a', 1_000_000, 0);
+    server.start_batch('b', 9, 0);
     (0..3).for_each(|_| server.succeed("h1"));
-    assert_eq!(server.running(), "h1:a3 h1:b0 h1:b1 h1:a4");
+    assert_eq!(server.running_orders(), "h1:a3 h1:b0 h1:b1 h1:a4");
 }
 
 #[test]
 fn a_further_attempt_waits_for_another_host_while_there_is_one() {
     let mut server = Server::new(&[1, 1]);
-    server.start('a', 2, 2);
+    server.start_batch('a', 2, 2);
     server.fail("h1");
-    assert_eq!(server.running(), "h2:a1");
+    assert_eq!(server.running_orders(), "h2:a1");
 
     server.succeed("h2");
-    assert_eq!(server.running(), "h2:a0");
+    assert_eq!(server.running_orders(), "h2:a0");
 
     server.fail("h2");
-    assert_eq!(server.running(), "h1:a0");
+    assert_eq!(server.running_orders(), "h1:a0");
 
     server.fail("h1");
     assert_eq!(server.outcome(), (State::Failed, [1, 1, 0]));
@@ -306,46 +309,46 @@ fn a_further_attempt_waits_for_another_host_while_there_is_one() {
 #[test]
 fn a_host_rests_after_five_failures_only_while_another_succeeds() {
     let mut server = Server::new(&[1, 1]);
-    server.start('a', 99, 0);
+    server.start_batch('a', 99, 0);
     (0..6).for_each(|_| server.fail("h1"));
-    assert_eq!(server.running(), "h1:a7 h2:a1");
+    assert_eq!(server.running_orders(), "h1:a7 h2:a1");
 
     server.succeed("h2");
     server.fail("h1");
     // A host rests for 60 s.
     server.sleep(59);
     assert_eq!(
-        (server.running().as_str(), server.events[1].as_str()),
+        (server.running_orders().as_str(), server.events[1].as_str()),
         ("h2:a8", "batch.host_resting")
     );
 
     server.sleep(1);
     (0..4).for_each(|_| server.fail("h1"));
-    assert_eq!(server.running(), "h1:a13 h2:a8");
+    assert_eq!(server.running_orders(), "h1:a13 h2:a8");
 }
 
 #[test]
 fn the_item_of_an_absent_host_moves_only_with_retries() {
     for (retries, expected) in [(0, "h1:a0"), (1, "h1:a0 h2:a0")] {
         let mut server = Server::new(&[1, 1]);
-        server.start('a', 1, retries);
+        server.start_batch('a', 1, retries);
 
         server.disconnect("h1");
         // The item of a host without a session may move after 60 s.
         server.sleep(59);
-        assert_eq!(server.running(), "h1:a0");
+        assert_eq!(server.running_orders(), "h1:a0");
 
         server.sleep(1);
-        assert_eq!(server.running(), expected);
+        assert_eq!(server.running_orders(), expected);
     }
 }
 
 #[test]
 fn an_item_succeeds_when_its_output_has_arrived_or_its_time_is_over() {
     let mut server = Server::new(&[1]);
-    server.start('a', 2, 0);
+    server.start_batch('a', 2, 0);
 
-    server.report("h1", Outcome::Successful, 10);
+    server.report_result("h1", Outcome::Successful, 10);
     for (saved, successful) in [(9, 0), (10, 1)] {
         server
             .handle(Input::Log { host: "h1".into(), order: 1, saved })
@@ -353,7 +356,7 @@ fn an_item_succeeds_when_its_output_has_arrived_or_its_time_is_over() {
         assert_eq!(server.progress().successful, successful);
     }
 
-    server.report("h1", Outcome::Successful, 10);
+    server.report_result("h1", Outcome::Successful, 10);
     // This is the item's timeout of one hour, plus a grace period of one minute.
     server.sleep(3660);
     assert_eq!(server.outcome(), (State::Successful, [2, 0, 0]));
@@ -362,34 +365,37 @@ fn an_item_succeeds_when_its_output_has_arrived_or_its_time_is_over() {
 #[test]
 fn cancelling_ends_the_batch_after_its_running_items() {
     let mut server = Server::new(&[2]);
-    server.start('a', 1000, 5);
+    server.start_batch('a', 1000, 5);
 
     let retry = |server: &Server| Request::Retry {
         who: "ivan".into(),
         batch: Box::new(server.batches[&1].clone()),
     };
-    let refusal = server.request(retry(&server)).unwrap_err();
+    let refusal = server.request_batch(retry(&server)).unwrap_err();
     assert!(refusal.detail.contains("still open"));
 
     let cancel = Request::Cancel { who: "ivan".into(), batch: 1 };
-    server.request(cancel.clone()).unwrap();
-    assert_eq!((server.cancelled, server.outcome()), (2, (State::Running, [0, 0, 998])));
+    server.request_batch(cancel.clone()).unwrap();
+    assert_eq!(
+        (server.cancellations, server.outcome()),
+        (2, (State::Running, [0, 0, 998]))
+    );
 
     server.fail("h1");
-    server.report("h1", Outcome::Canceled, 0);
+    server.report_result("h1", Outcome::Canceled, 0);
     assert_eq!(
-        (server.running().as_str(), server.outcome()),
+        (server.running_orders().as_str(), server.outcome()),
         ("", (State::Canceled, [0, 1, 999]))
     );
 
-    assert_eq!(server.request(cancel).unwrap_err().problem, Problem::Conflict);
+    assert_eq!(server.request_batch(cancel).unwrap_err().problem, Problem::Conflict);
 }
 
 #[test]
 fn an_old_database_cancels_open_batches() {
     let mut server = Server::new(&[1]);
     server.disconnect("h1");
-    server.start('a', 5, 1);
+    server.start_batch('a', 5, 1);
     assert_eq!(
         server.progress().reason.as_deref(),
         Some("waits for one of its hosts to connect")
@@ -397,7 +403,7 @@ fn an_old_database_cancels_open_batches() {
 
     server.connect("h1", 3);
     assert_eq!(
-        (server.running().as_str(), server.outcome()),
+        (server.running_orders().as_str(), server.outcome()),
         ("", (State::Canceled, [0, 0, 5]))
     );
 }
@@ -405,14 +411,14 @@ fn an_old_database_cancels_open_batches() {
 #[test]
 fn a_namesake_in_another_cluster_gets_no_item_and_a_batch_without_hosts_fails() {
     let mut server = Server::new(&[1, 1]);
-    server.start('a', 5, 0);
+    server.start_batch('a', 5, 0);
 
-    server.remove("h1");
+    server.remove_host("h1");
     server.enrol("h1", "db");
     server.connect("h1", 0);
-    assert_eq!(server.running(), "h2:a1");
+    assert_eq!(server.running_orders(), "h2:a1");
 
-    server.remove("h2");
+    server.remove_host("h2");
     assert_eq!(server.outcome(), (State::Failed, [0, 2, 3]));
     assert_eq!(server.progress().reason.as_deref(), Some("all its hosts were removed"));
 }
@@ -420,69 +426,73 @@ fn a_namesake_in_another_cluster_gets_no_item_and_a_batch_without_hosts_fails() 
 #[test]
 fn a_lost_list_fails_its_batch_and_open_batches_are_limited() {
     let mut server = Server::new(&[1]);
-    let mut listed = start('a', 1, 0);
+    let mut listed = batch_request('a', 1, 0);
     listed.list = Some(("lost".to_owned(), 7));
-    server.request(Request::Start(Box::new(listed))).unwrap();
+    server.request_batch(Request::Start(Box::new(listed))).unwrap();
     assert_eq!(server.outcome(), (State::Failed, [0, 0, 7]));
 
     // At most 100 batches may be open.
-    (0..100).for_each(|_| server.start('b', 1, 0));
-    let refusal = server.request(Request::Start(Box::new(start('c', 1, 0)))).unwrap_err();
+    (0..100).for_each(|_| server.start_batch('b', 1, 0));
+    let refusal = server
+        .request_batch(Request::Start(Box::new(batch_request('c', 1, 0))))
+        .unwrap_err();
     assert_eq!(refusal.problem, Problem::Full);
 }
 
 #[test]
 fn the_failure_limit_cancels_what_waits_and_counts_anew_in_a_retry() {
     let mut server = Server::new(&[2]);
-    let mut start = start('a', 9, 1);
+    let mut start = batch_request('a', 9, 1);
     start.batch.max_failures = Some(1);
-    server.request(Request::Start(Box::new(start))).unwrap();
+    server.request_batch(Request::Start(Box::new(start))).unwrap();
 
     server.fail("h1");
     server.succeed("h1");
     assert_eq!(
-        server.running(),
+        server.running_orders(),
         "h1:a0 h1:a2",
         "an item with an attempt left has not failed"
     );
 
     server.fail("h1");
-    assert_eq!((server.running().as_str(), server.cancelled), ("h1:a2", 0));
+    assert_eq!((server.running_orders().as_str(), server.cancellations), ("h1:a2", 0));
 
     server.fail("h1");
     assert_eq!(
-        (server.running().as_str(), server.outcome()),
+        (server.running_orders().as_str(), server.outcome()),
         ("", (State::Failed, [1, 2, 6]))
     );
     assert_eq!(server.progress().reason.as_deref(), Some("stopped after 1 failed item"));
 
     let batch = Box::new(server.batches[&1].clone());
-    server.request(Request::Retry { who: "olga".into(), batch }).unwrap();
+    server
+        .request_batch(Request::Retry { who: "olga".into(), batch })
+        .unwrap();
     server.succeed("h1");
-    assert_eq!(server.orders.len(), 2);
+    assert_eq!(server.open_orders.len(), 2);
 }
 
 #[test]
 fn no_two_running_items_share_a_slot() {
     let mut server = Server::new(&[2, 1]);
-    let mut start = start('a', 9, 0);
+    let mut start = batch_request('a', 9, 0);
     // `{#}` expands to the item's position and `{%}` to its slot, both counted from 1.
     start.batch.command[1] = "{#}@{%}".to_owned();
     start.batch.expand = true;
-    server.request(Request::Start(Box::new(start))).unwrap();
-    assert_eq!(server.running(), "h1:1@1 h1:3@3 h2:2@2");
+    server.request_batch(Request::Start(Box::new(start))).unwrap();
+    assert_eq!(server.running_orders(), "h1:1@1 h1:3@3 h2:2@2");
 
     ["h2", "h1", "h1"].into_iter().for_each(|host| server.succeed(host));
-    assert_eq!(server.running(), "h1:5@1 h1:6@3 h2:4@2");
+    assert_eq!(server.running_orders(), "h1:5@1 h1:6@3 h2:4@2");
 }
 
 #[test]
 fn options_that_an_agent_lacks_are_refused_at_the_start() {
     let mut server = Server::new(&[1]);
     for options in [json!({"user": "olga"}), json!({"stdout_only": true})] {
-        let mut start = start('a', 1, 0);
+        let mut start = batch_request('a', 1, 0);
         start.batch.options = serde_json::from_value(options).unwrap();
-        let refusal = server.request(Request::Start(Box::new(start))).unwrap_err();
+        let refusal = server.request_batch(Request::Start(Box::new(start))).unwrap_err();
         assert!(refusal.detail.contains("too old"));
     }
     assert!(server.batches.is_empty());

@@ -14,22 +14,22 @@ use control::engine::{Answer, Effect, Enrolment, Input, OPEN_TASKS_MAX, Plan, Pr
 use control::model::event::What;
 use control::model::job::{JobId, NewJob, Stage, State, Task};
 use control::session::{Hello, Order, Outcome, TaskResult, ToHost, VERSION};
-use support::Server;
+use support::EngineServer;
 
 use State::{Canceled, Failed, Pending, Running, Successful};
 
 /// A server, and hosts whose messages the test supplies.
 struct World {
-    server: Server,
+    server: EngineServer,
     /// The messages to hosts, and the reasons for closed sessions, that the test has not taken yet. Each entry is a
     /// host and a text such as `order 1`.
-    sent: Vec<(String, String)>,
+    outbox: Vec<(String, String)>,
 }
 
 impl World {
     /// Returns a server with the enrolled hosts `h1`, `h2` and so on, none of which is connected.
     fn new(hosts: usize) -> Self {
-        let mut world = Self { server: Server::new(), sent: Vec::new() };
+        let mut world = Self { server: EngineServer::new(), outbox: Vec::new() };
         for i in 1..=hosts {
             world.enrol(&format!("h{i}"), 0, false).unwrap();
         }
@@ -40,13 +40,13 @@ impl World {
     fn connected(hosts: usize) -> Self {
         let mut world = Self::new(hosts);
         for i in 1..=hosts {
-            world.hello(&format!("h{i}"), 0, &[]).unwrap();
+            world.open_session(&format!("h{i}"), 0, &[]).unwrap();
         }
         world
     }
 
     /// Passes an input to the engine, and puts its messages in the outbox. Returns the answer if it was a request.
-    fn input(&mut self, input: Input) -> Option<Result<Answer, Refusal>> {
+    fn handle_input(&mut self, input: Input) -> Option<Result<Answer, Refusal>> {
         let mut answer = None;
 
         for effect in self.server.handle([input]) {
@@ -59,9 +59,9 @@ impl World {
                         ToHost::Forget(order) => format!("forget {order}"),
                         other => panic!("only the driver sends {other:?}"),
                     };
-                    self.sent.push((host, text));
+                    self.outbox.push((host, text));
                 }
-                Effect::Close { host, reason } => self.sent.push((host, reason)),
+                Effect::Close { host, reason } => self.outbox.push((host, reason)),
                 Effect::Save(_) => unreachable!("the driver has saved it"),
             }
         }
@@ -70,7 +70,7 @@ impl World {
     }
 
     fn request(&mut self, request: Request) -> Result<Answer, Refusal> {
-        self.input(Input::Request { id: 1, request })
+        self.handle_input(Input::Request { id: 1, request })
             .expect("each request has an answer")
     }
 
@@ -101,10 +101,10 @@ impl World {
 
     /// Opens a session. The agent reports the highest order that it has ever accepted, and the orders that it still
     /// has.
-    fn hello(&mut self, host: &str, last_order: u64, open_orders: &[u64]) -> Result<Answer, Refusal> {
+    fn open_session(&mut self, host: &str, last_order: u64, open_orders: &[u64]) -> Result<Answer, Refusal> {
         let former = open_orders
             .iter()
-            .filter_map(|&order| self.server.store.former(host, order))
+            .filter_map(|&order| self.server.store.stored_task(host, order))
             .collect();
         let hello = Hello {
             version: VERSION,
@@ -123,22 +123,22 @@ impl World {
     }
 
     /// Ends the host's session.
-    fn close(&mut self, host: &str) {
-        self.input(Input::Closed { host: host.to_owned() });
+    fn close_session(&mut self, host: &str) {
+        self.handle_input(Input::Closed { host: host.to_owned() });
     }
 
     /// Reports that the gossip network considers the host alive or dead.
-    fn membership(&mut self, host: &str, is_alive: bool) {
-        self.input(Input::Membership { host: host.to_owned(), is_alive });
+    fn set_alive(&mut self, host: &str, is_alive: bool) {
+        self.handle_input(Input::Membership { host: host.to_owned(), is_alive });
     }
 
     /// Reports the result of an order that has an empty log.
-    fn result(&mut self, host: &str, order: u64, outcome: Outcome) {
-        self.result_with_log(host, order, outcome, 0, 0);
+    fn report_result(&mut self, host: &str, order: u64, outcome: Outcome) {
+        self.report_result_with_log(host, order, outcome, 0, 0);
     }
 
     /// Reports the result of an order whose log has `log_bytes` bytes, of which the server has `saved` so far.
-    fn result_with_log(&mut self, host: &str, order: u64, outcome: Outcome, log_bytes: u64, saved: u64) {
+    fn report_result_with_log(&mut self, host: &str, order: u64, outcome: Outcome, log_bytes: u64, saved: u64) {
         let (exit_code, reason) = match outcome {
             Outcome::Successful => (0, ""),
             Outcome::Failed => (3, ""),
@@ -153,8 +153,8 @@ impl World {
             reason: reason.to_owned(),
             log_bytes,
         };
-        let former = self.server.store.former(host, order);
-        self.input(Input::Result { host: host.to_owned(), result, saved, former });
+        let former = self.server.store.stored_task(host, order);
+        self.handle_input(Input::Result { host: host.to_owned(), result, saved, former });
     }
 
     /// Submits a job that is written in TOML, as in a job file.
@@ -184,7 +184,7 @@ impl World {
 
     /// Submits a job with one stage, which runs `true` on the hosts `on`. `extra_keys` holds further keys of the stage
     /// in TOML, after a leading comma.
-    fn exec(&mut self, on: &str, extra_keys: &str) -> JobId {
+    fn submit_exec(&mut self, on: &str, extra_keys: &str) -> JobId {
         self.submit(&format!(
             "stage = [{{ on = '{on}', exec = {{ command = ['true'] }} {extra_keys} }}]"
         ))
@@ -200,15 +200,15 @@ impl World {
         let end = self.server.now.steady + Duration::from_secs(seconds);
         while let Some(next) = self.server.engine.poll_timeout().filter(|&next| next <= end) {
             self.server.sleep(next.saturating_sub(self.server.now.steady));
-            self.input(Input::Timeout);
+            self.handle_input(Input::Timeout);
         }
 
         self.server.sleep(end - self.server.now.steady);
     }
 
     /// Returns the messages that were sent to a host since the last call.
-    fn sent(&mut self, host: &str) -> Vec<String> {
-        self.sent
+    fn take_sent(&mut self, host: &str) -> Vec<String> {
+        self.outbox
             .extract_if(.., |(to, _)| to == host)
             .map(|(_, text)| text)
             .collect()
@@ -219,25 +219,25 @@ impl World {
     }
 
     /// Returns the state of the host's task in the first stage.
-    fn state(&self, job: JobId, host: &str) -> State {
+    fn task_state(&self, job: JobId, host: &str) -> State {
         self.task(job, 1, host).state
     }
 
     /// Returns the reason for the state of the host's task in the first stage, or an empty string.
-    fn reason(&self, job: JobId, host: &str) -> &str {
+    fn task_reason(&self, job: JobId, host: &str) -> &str {
         self.task(job, 1, host).reason.as_deref().unwrap_or_default()
     }
 
     /// Returns the state of a job.
-    fn job(&self, job: JobId) -> State {
+    fn job_state(&self, job: JobId) -> State {
         self.server.store.jobs[&job].state
     }
 
     /// Returns the states of a job's stages.
-    fn stages(&self, job: JobId) -> Vec<State> {
+    fn stage_states(&self, job: JobId) -> Vec<State> {
         self.server
             .store
-            .job(job)
+            .saved_job(job)
             .stages
             .iter()
             .map(|stage| stage.state)
@@ -245,7 +245,7 @@ impl World {
     }
 
     /// Returns the details of all events of one kind.
-    fn events(&self, what: What) -> Vec<&str> {
+    fn event_details(&self, what: What) -> Vec<&str> {
         self.server
             .store
             .events
@@ -257,7 +257,7 @@ impl World {
 }
 
 /// A job whose first stage runs on h1 and then on h2, and whose second stage runs on all hosts.
-const TWO_STAGES: &str = "stage = [
+const TWO_STAGE_JOB: &str = "stage = [
     { on = 'h1,h2', parallel = 1, exec = { command = ['true'] } },
     { on = 'all', exec = { command = ['true'] } },
 ]";
@@ -267,38 +267,41 @@ const TWO_STAGES: &str = "stage = [
 #[test]
 fn a_task_is_due_when_its_stage_runs_and_parallel_allows_one_more() {
     let mut world = World::new(3);
-    let job = world.exec("all", ", parallel = 2, wait = '7s'");
+    let job = world.submit_exec("all", ", parallel = 2, wait = '7s'");
 
     let start_by = Some(world.server.now.wall.after(Duration::from_secs(7)));
     assert_eq!(
         ["h1", "h2", "h3"].map(|host| world.task(job, 1, host).start_by),
         [start_by, start_by, None]
     );
-    assert_eq!(world.state(job, "h1"), Pending);
+    assert_eq!(world.task_state(job, "h1"), Pending);
 }
 
 #[test]
 fn a_failure_cancels_the_tasks_that_are_not_due() {
     let mut world = World::connected(3);
-    let job = world.exec("all", ", parallel = 2");
+    let job = world.submit_exec("all", ", parallel = 2");
 
-    world.result("h1", 1, Outcome::Failed);
+    world.report_result("h1", 1, Outcome::Failed);
     assert_eq!(
-        ["h1", "h2", "h3"].map(|host| world.state(job, host)),
+        ["h1", "h2", "h3"].map(|host| world.task_state(job, host)),
         [Failed, Running, Canceled]
     );
-    assert_eq!(world.reason(job, "h3"), "stage 1 failed");
+    assert_eq!(world.task_reason(job, "h3"), "stage 1 failed");
 }
 
 #[test]
 fn a_due_task_starts_when_its_host_has_a_session() {
     let mut world = World::new(2);
-    let job = world.exec("all", ", timeout = '5m'");
+    let job = world.submit_exec("all", ", timeout = '5m'");
 
     world.sleep(10);
-    world.hello("h2", 0, &[]).unwrap();
+    world.open_session("h2", 0, &[]).unwrap();
 
-    assert_eq!((world.state(job, "h1"), world.state(job, "h2")), (Pending, Running));
+    assert_eq!(
+        (world.task_state(job, "h1"), world.task_state(job, "h2")),
+        (Pending, Running)
+    );
     let task = world.task(job, 1, "h2");
     assert_eq!(task.order_number, Some(1));
     // The deadline is the timeout of 5 minutes plus a minute of grace.
@@ -306,36 +309,39 @@ fn a_due_task_starts_when_its_host_has_a_session() {
         task.deadline,
         Some(world.server.now.wall.after(Duration::from_secs(360)))
     );
-    assert_eq!(world.sent("h2"), ["order 1"]);
+    assert_eq!(world.take_sent("h2"), ["order 1"]);
 }
 
 #[test]
 fn a_due_task_fails_if_its_host_does_not_come_in_time() {
     let mut world = World::connected(1);
-    world.close("h1");
+    world.close_session("h1");
     world.sleep(60);
-    let job = world.exec("all", "");
+    let job = world.submit_exec("all", "");
 
     // By default, a due task waits 30 s for its host.
     world.sleep(29);
-    assert_eq!(world.state(job, "h1"), Pending);
+    assert_eq!(world.task_state(job, "h1"), Pending);
 
     world.sleep(1);
-    assert_eq!(world.state(job, "h1"), Failed);
-    assert_eq!(world.reason(job, "h1"), "h1 is not connected, last seen 10:42:07 UTC");
-    assert_eq!(world.job(job), Failed);
+    assert_eq!(world.task_state(job, "h1"), Failed);
+    assert_eq!(
+        world.task_reason(job, "h1"),
+        "h1 is not connected, last seen 10:42:07 UTC"
+    );
+    assert_eq!(world.job_state(job), Failed);
 }
 
 #[test]
 fn a_due_task_does_not_wait_for_a_dead_host_unless_the_stage_says_so() {
     let mut world = World::new(1);
-    world.membership("h1", false);
-    let without_wait = world.exec("all", "");
-    let with_wait = world.exec("all", ", wait = '1h'");
+    world.set_alive("h1", false);
+    let without_wait = world.submit_exec("all", "");
+    let with_wait = world.submit_exec("all", ", wait = '1h'");
 
     world.sleep(0);
     assert_eq!(
-        (world.state(without_wait, "h1"), world.state(with_wait, "h1")),
+        (world.task_state(without_wait, "h1"), world.task_state(with_wait, "h1")),
         (Failed, Pending)
     );
 }
@@ -343,10 +349,10 @@ fn a_due_task_does_not_wait_for_a_dead_host_unless_the_stage_says_so() {
 #[test]
 fn a_due_task_of_a_cancelled_job_is_cancelled() {
     let mut world = World::new(1);
-    let job = world.exec("all", "");
+    let job = world.submit_exec("all", "");
     world.cancel(job).unwrap();
     assert_eq!(
-        (world.state(job, "h1"), world.reason(job, "h1")),
+        (world.task_state(job, "h1"), world.task_reason(job, "h1")),
         (Canceled, "cancelled by ivan")
     );
 }
@@ -354,23 +360,26 @@ fn a_due_task_of_a_cancelled_job_is_cancelled() {
 #[test]
 fn a_result_ends_a_running_task_and_is_forgotten_when_the_log_is_complete() {
     let mut world = World::connected(4);
-    let job = world.exec("all", "");
-    world.sent.clear();
+    let job = world.submit_exec("all", "");
+    world.outbox.clear();
 
-    world.result_with_log("h1", 1, Outcome::Successful, 500, 200);
-    world.result("h2", 1, Outcome::Failed);
-    world.result("h3", 1, Outcome::Canceled);
-    world.result("h4", 1, Outcome::Refused);
+    world.report_result_with_log("h1", 1, Outcome::Successful, 500, 200);
+    world.report_result("h2", 1, Outcome::Failed);
+    world.report_result("h3", 1, Outcome::Canceled);
+    world.report_result("h4", 1, Outcome::Refused);
 
     assert_eq!(
-        ["h1", "h2", "h3", "h4"].map(|host| world.state(job, host)),
+        ["h1", "h2", "h3", "h4"].map(|host| world.task_state(job, host)),
         [Successful, Failed, Canceled, Failed]
     );
     assert_eq!(
         ["h1", "h2", "h3", "h4"].map(|host| world.task(job, 1, host).exit_code),
         [Some(0), Some(3), None, None]
     );
-    assert_eq!(world.reason(job, "h4"), "h4 refused the order: no space left on device");
+    assert_eq!(
+        world.task_reason(job, "h4"),
+        "h4 refused the order: no space left on device"
+    );
     // A refused order does not count as having reached the host.
     assert_eq!(
         ["h2", "h4"].map(|host| world.server.store.hosts[host].seen_order),
@@ -379,52 +388,58 @@ fn a_result_ends_a_running_task_and_is_forgotten_when_the_log_is_complete() {
 
     // h1 may forget its order only when the server has saved all 500 bytes of the log.
     assert_eq!(
-        (world.sent("h1"), world.sent("h2")),
+        (world.take_sent("h1"), world.take_sent("h2")),
         (vec![], vec!["forget 1".to_owned()])
     );
-    world.input(Input::Log { host: "h1".to_owned(), order: 1, saved: 499 });
-    assert!(world.sent("h1").is_empty());
+    world.handle_input(Input::Log { host: "h1".to_owned(), order: 1, saved: 499 });
+    assert!(world.take_sent("h1").is_empty());
 
-    world.input(Input::Log { host: "h1".to_owned(), order: 1, saved: 500 });
-    assert_eq!(world.sent("h1"), ["forget 1"]);
+    world.handle_input(Input::Log { host: "h1".to_owned(), order: 1, saved: 500 });
+    assert_eq!(world.take_sent("h1"), ["forget 1"]);
 }
 
 #[test]
 fn a_running_task_of_a_cancelled_job_gets_a_minute_to_end() {
     let mut world = World::connected(1);
-    let job = world.exec("all", "");
+    let job = world.submit_exec("all", "");
 
     world.cancel(job).unwrap();
-    assert_eq!(world.sent("h1"), ["order 1", "cancel 1"]);
-    assert_eq!((world.state(job, "h1"), world.job(job)), (Running, Running));
+    assert_eq!(world.take_sent("h1"), ["order 1", "cancel 1"]);
+    assert_eq!((world.task_state(job, "h1"), world.job_state(job)), (Running, Running));
 
     world.sleep(59);
-    assert_eq!(world.state(job, "h1"), Running);
+    assert_eq!(world.task_state(job, "h1"), Running);
 
     world.sleep(1);
-    assert_eq!((world.state(job, "h1"), world.job(job)), (Canceled, Canceled));
+    assert_eq!(
+        (world.task_state(job, "h1"), world.job_state(job)),
+        (Canceled, Canceled)
+    );
 }
 
 #[test]
 fn a_running_task_is_given_up_at_its_deadline() {
     let mut world = World::connected(2);
-    let job = world.exec("all", ", timeout = '1m'");
-    world.sent.clear();
-    world.close("h2");
+    let job = world.submit_exec("all", ", timeout = '1m'");
+    world.outbox.clear();
+    world.close_session("h2");
 
     // The deadline is after 120 s: the timeout plus a minute of grace.
     world.sleep(119);
-    assert_eq!(world.state(job, "h1"), Running);
+    assert_eq!(world.task_state(job, "h1"), Running);
 
     world.sleep(1);
-    assert_eq!((world.state(job, "h1"), world.state(job, "h2")), (Failed, Failed));
     assert_eq!(
-        world.reason(job, "h1"),
+        (world.task_state(job, "h1"), world.task_state(job, "h2")),
+        (Failed, Failed)
+    );
+    assert_eq!(
+        world.task_reason(job, "h1"),
         "h1 is connected, but did not report the end of order 1 in time"
     );
-    assert_eq!(world.reason(job, "h2"), "no answer from h2 since 10:42:07 UTC");
+    assert_eq!(world.task_reason(job, "h2"), "no answer from h2 since 10:42:07 UTC");
     assert_eq!(
-        (world.sent("h1"), world.sent("h2")),
+        (world.take_sent("h1"), world.take_sent("h2")),
         (vec!["cancel 1".to_owned()], vec![])
     );
 }
@@ -432,28 +447,31 @@ fn a_running_task_is_given_up_at_its_deadline() {
 #[test]
 fn a_running_task_is_lost_if_its_host_is_dead_and_has_no_session_for_15_seconds() {
     let mut world = World::connected(2);
-    let job = world.exec("all", "");
+    let job = world.submit_exec("all", "");
     for host in ["h1", "h2"] {
-        world.membership(host, false);
+        world.set_alive(host, false);
     }
 
     world.sleep(100);
-    assert_eq!(world.state(job, "h1"), Running);
+    assert_eq!(world.task_state(job, "h1"), Running);
 
-    world.close("h1");
-    world.close("h2");
+    world.close_session("h1");
+    world.close_session("h2");
     world.sleep(14);
-    assert_eq!(world.state(job, "h1"), Running);
+    assert_eq!(world.task_state(job, "h1"), Running);
 
-    world.membership("h2", true);
+    world.set_alive("h2", true);
     world.sleep(1);
-    assert_eq!((world.state(job, "h1"), world.state(job, "h2")), (Failed, Running));
-    assert_eq!(world.reason(job, "h1"), "h1 is dead");
+    assert_eq!(
+        (world.task_state(job, "h1"), world.task_state(job, "h2")),
+        (Failed, Running)
+    );
+    assert_eq!(world.task_reason(job, "h1"), "h1 is dead");
 
     world.cancel(job).unwrap();
-    world.membership("h2", false);
+    world.set_alive("h2", false);
     world.sleep(0);
-    assert_eq!(world.state(job, "h2"), Canceled);
+    assert_eq!(world.task_state(job, "h2"), Canceled);
 }
 
 #[test]
@@ -461,45 +479,51 @@ fn a_restart_ends_with_a_report_or_at_its_deadline_and_not_with_a_dead_host() {
     let mut world = World::connected(2);
     let job = world.submit("stage = [{ on = 'all', reboot = {} }]").unwrap();
     for host in ["h1", "h2"] {
-        world.membership(host, false);
-        world.close(host);
+        world.set_alive(host, false);
+        world.close_session(host);
     }
 
     // The deadline is after 660 s: the default of 10 minutes for a reboot, plus a minute of grace.
     world.sleep(659);
-    assert_eq!((world.state(job, "h1"), world.state(job, "h2")), (Running, Running));
+    assert_eq!(
+        (world.task_state(job, "h1"), world.task_state(job, "h2")),
+        (Running, Running)
+    );
 
-    world.hello("h1", 1, &[1]).unwrap();
-    world.result("h1", 1, Outcome::Successful);
+    world.open_session("h1", 1, &[1]).unwrap();
+    world.report_result("h1", 1, Outcome::Successful);
     world.sleep(1);
-    assert_eq!((world.state(job, "h1"), world.state(job, "h2")), (Successful, Failed));
+    assert_eq!(
+        (world.task_state(job, "h1"), world.task_state(job, "h2")),
+        (Successful, Failed)
+    );
 }
 
 #[test]
 fn a_running_task_outlives_its_session() {
     let mut world = World::connected(1);
-    let job = world.exec("all", "");
-    world.close("h1");
+    let job = world.submit_exec("all", "");
+    world.close_session("h1");
     world.sleep(600);
-    assert_eq!(world.state(job, "h1"), Running);
+    assert_eq!(world.task_state(job, "h1"), Running);
 }
 
 #[test]
 fn an_order_that_a_host_still_has_goes_on_or_is_cancelled_again() {
     let mut world = World::connected(1);
-    let job = world.exec("all", "");
-    world.close("h1");
-    world.sent.clear();
+    let job = world.submit_exec("all", "");
+    world.close_session("h1");
+    world.outbox.clear();
 
-    world.hello("h1", 1, &[1]).unwrap();
-    assert!(world.sent("h1").is_empty());
+    world.open_session("h1", 1, &[1]).unwrap();
+    assert!(world.take_sent("h1").is_empty());
 
-    world.close("h1");
+    world.close_session("h1");
     world.cancel(job).unwrap();
-    assert!(world.sent("h1").is_empty());
-    world.hello("h1", 1, &[1]).unwrap();
+    assert!(world.take_sent("h1").is_empty());
+    world.open_session("h1", 1, &[1]).unwrap();
     assert_eq!(
-        (world.state(job, "h1"), world.sent("h1")),
+        (world.task_state(job, "h1"), world.take_sent("h1")),
         (Running, vec!["cancel 1".to_owned()])
     );
 }
@@ -507,17 +531,17 @@ fn an_order_that_a_host_still_has_goes_on_or_is_cancelled_again() {
 #[test]
 fn an_order_that_never_arrived_is_sent_again_with_its_number_unless_it_was_cancelled() {
     let mut world = World::connected(1);
-    let kept = world.exec("all", "");
-    let cancelled = world.exec("all", "");
-    let last = world.exec("all", "");
-    world.close("h1");
+    let kept = world.submit_exec("all", "");
+    let cancelled = world.submit_exec("all", "");
+    let last = world.submit_exec("all", "");
+    world.close_session("h1");
     world.cancel(cancelled).unwrap();
-    world.sent.clear();
+    world.outbox.clear();
 
-    world.hello("h1", 0, &[]).unwrap();
-    assert_eq!(world.sent("h1"), ["order 1", "order 3"]);
+    world.open_session("h1", 0, &[]).unwrap();
+    assert_eq!(world.take_sent("h1"), ["order 1", "order 3"]);
     assert_eq!(
-        [kept, cancelled, last].map(|job| world.state(job, "h1")),
+        [kept, cancelled, last].map(|job| world.task_state(job, "h1")),
         [Running, Canceled, Running]
     );
 }
@@ -525,43 +549,49 @@ fn an_order_that_never_arrived_is_sent_again_with_its_number_unless_it_was_cance
 #[test]
 fn an_order_that_arrived_and_is_gone_has_an_unknown_outcome() {
     let mut world = World::connected(1);
-    let job = world.exec("all", "");
-    world.close("h1");
-    world.sent.clear();
+    let job = world.submit_exec("all", "");
+    world.close_session("h1");
+    world.outbox.clear();
 
-    world.hello("h1", 1, &[]).unwrap();
+    world.open_session("h1", 1, &[]).unwrap();
     assert_eq!(
-        (world.state(job, "h1"), world.reason(job, "h1")),
+        (world.task_state(job, "h1"), world.task_reason(job, "h1")),
         (Failed, "outcome unknown: h1 has lost order 1")
     );
-    assert!(world.sent("h1").is_empty());
+    assert!(world.take_sent("h1").is_empty());
 }
 
 #[test]
 fn a_restart_of_the_server_keeps_tasks_and_their_deadlines() {
     let mut world = World::connected(2);
-    world.close("h2");
-    let job = world.exec("all", ", timeout = '1m', wait = '1m'");
+    world.close_session("h2");
+    let job = world.submit_exec("all", ", timeout = '1m', wait = '1m'");
     world.sleep(40);
 
     world.server.restart();
-    assert_eq!((world.state(job, "h1"), world.state(job, "h2")), (Running, Pending));
+    assert_eq!(
+        (world.task_state(job, "h1"), world.task_state(job, "h2")),
+        (Running, Pending)
+    );
 
     world.sleep(19);
-    assert_eq!(world.state(job, "h2"), Pending);
+    assert_eq!(world.task_state(job, "h2"), Pending);
 
     world.sleep(1);
-    assert_eq!((world.state(job, "h1"), world.state(job, "h2")), (Running, Failed));
+    assert_eq!(
+        (world.task_state(job, "h1"), world.task_state(job, "h2")),
+        (Running, Failed)
+    );
 
     // The deadline of h1's task is 120 s after its start: the timeout plus a minute of grace.
     world.sleep(60);
-    assert_eq!(world.job(job), Failed);
+    assert_eq!(world.job_state(job), Failed);
 }
 
 #[test]
 fn a_clock_that_was_put_back_does_not_prolong_a_task_beyond_its_full_length() {
     let mut world = World::connected(1);
-    let job = world.exec("all", ", timeout = '1m'");
+    let job = world.submit_exec("all", ", timeout = '1m'");
 
     // The wall clock goes back by a day.
     world.server.now.wall.0 -= 86_400_000;
@@ -569,21 +599,21 @@ fn a_clock_that_was_put_back_does_not_prolong_a_task_beyond_its_full_length() {
 
     // The task's full length is its timeout plus a minute of grace.
     world.sleep(120);
-    assert_eq!(world.job(job), Failed);
+    assert_eq!(world.job_state(job), Failed);
 }
 
 #[test]
 fn a_late_result_is_an_event_and_a_repeated_one_is_only_forgotten() {
     let mut world = World::connected(1);
-    let job = world.exec("all", ", timeout = '1m'");
+    let job = world.submit_exec("all", ", timeout = '1m'");
     // The task fails at its deadline, which is the timeout plus a minute of grace.
     world.sleep(120);
     let ended = world.task(job, 1, "h1").clone();
-    world.sent.clear();
+    world.outbox.clear();
 
     for _ in 0..2 {
-        world.result("h1", 1, Outcome::Successful);
-        assert_eq!(world.sent("h1"), ["forget 1"]);
+        world.report_result("h1", 1, Outcome::Successful);
+        assert_eq!(world.take_sent("h1"), ["forget 1"]);
     }
 
     let task = world.task(job, 1, "h1");
@@ -591,7 +621,7 @@ fn a_late_result_is_an_event_and_a_repeated_one_is_only_forgotten() {
         (task.state, &task.reason, task.ended_at),
         (Failed, &ended.reason, ended.ended_at)
     );
-    assert_eq!(world.events(What::TaskLate), ["h1 came back: exit code 0"]);
+    assert_eq!(world.event_details(What::TaskLate), ["h1 came back: exit code 0"]);
 }
 
 #[test]
@@ -599,25 +629,25 @@ fn a_command_that_outlived_its_task_is_cancelled_unless_its_host_only_seemed_dea
     let mut world = World::connected(3);
     // The first task will pass its deadline, the second is cancelled, and the third will be lost with its host.
     let jobs = [
-        world.exec("h1", ", timeout = '1s'"),
-        world.exec("h2", ""),
-        world.exec("h3", ""),
+        world.submit_exec("h1", ", timeout = '1s'"),
+        world.submit_exec("h2", ""),
+        world.submit_exec("h3", ""),
     ];
     world.cancel(jobs[1]).unwrap();
 
     for host in ["h1", "h2", "h3"] {
-        world.close(host);
+        world.close_session(host);
     }
-    world.membership("h3", false);
+    world.set_alive("h3", false);
     world.sleep(61);
-    assert_eq!(jobs.map(|job| world.job(job)), [Failed, Canceled, Failed]);
+    assert_eq!(jobs.map(|job| world.job_state(job)), [Failed, Canceled, Failed]);
 
-    world.sent.clear();
+    world.outbox.clear();
     for host in ["h1", "h2", "h3"] {
-        world.hello(host, 1, &[1]).unwrap();
+        world.open_session(host, 1, &[1]).unwrap();
     }
     assert_eq!(
-        ["h1", "h2", "h3"].map(|host| world.sent(host)),
+        ["h1", "h2", "h3"].map(|host| world.take_sent(host)),
         [vec!["cancel 1".to_owned()], vec!["cancel 1".to_owned()], vec![]]
     );
 }
@@ -647,30 +677,30 @@ fn a_replaced_key_opens_no_session() {
         .unwrap_err();
     assert_eq!(refusal.problem, Problem::Conflict);
 
-    world.hello("h1", 0, &[]).unwrap();
+    world.open_session("h1", 0, &[]).unwrap();
 }
 
 #[test]
 fn tasks_fail_when_their_host_is_removed_or_enrolled_again() {
     let mut world = World::connected(3);
-    let job = world.submit(TWO_STAGES).unwrap();
-    world.sent.clear();
+    let job = world.submit(TWO_STAGE_JOB).unwrap();
+    world.outbox.clear();
 
     world
         .request(Request::Remove { who: "ivan".to_owned(), host: "h1".to_owned() })
         .unwrap();
     assert_eq!(
-        (world.state(job, "h1"), world.reason(job, "h1")),
+        (world.task_state(job, "h1"), world.task_reason(job, "h1")),
         (Failed, "h1 was removed")
     );
-    assert_eq!(world.sent("h1"), ["h1 was removed"]);
-    assert_eq!(world.hello("h1", 1, &[1]).unwrap_err().problem, Problem::Missing);
+    assert_eq!(world.take_sent("h1"), ["h1 was removed"]);
+    assert_eq!(world.open_session("h1", 1, &[1]).unwrap_err().problem, Problem::Missing);
 
     let stage = |host| format!("{{ on = '{host}', exec = {{ command = ['true'] }} }}");
     let later = world
         .submit(&format!("stage = [{}, {}]", stage("h3"), stage("h2")))
         .unwrap();
-    let job = world.exec("h2", "");
+    let job = world.submit_exec("h2", "");
     world.sleep(1);
 
     let refusal = world.enrol("h2", 0, false).unwrap_err();
@@ -678,32 +708,32 @@ fn tasks_fail_when_their_host_is_removed_or_enrolled_again() {
 
     world.enrol("h2", 0, true).unwrap();
     assert_eq!(
-        (world.state(job, "h2"), world.reason(job, "h2")),
+        (world.task_state(job, "h2"), world.task_reason(job, "h2")),
         (Failed, "h2 was enrolled again")
     );
 
     // A later stage on h2 fails only when its turn comes.
-    assert_eq!(world.stages(later), [Running, Pending]);
-    world.result("h3", 1, Outcome::Successful);
-    assert_eq!(world.stages(later), [Successful, Failed]);
+    assert_eq!(world.stage_states(later), [Running, Pending]);
+    world.report_result("h3", 1, Outcome::Successful);
+    assert_eq!(world.stage_states(later), [Successful, Failed]);
 
     // Order numbers continue above the highest number that this host name has ever had.
-    world.hello("h2", 0, &[]).unwrap();
-    world.sent.clear();
-    world.exec("h2", "");
-    assert_eq!(world.sent("h2"), ["order 2"]);
+    world.open_session("h2", 0, &[]).unwrap();
+    world.outbox.clear();
+    world.submit_exec("h2", "");
+    assert_eq!(world.take_sent("h2"), ["order 2"]);
 }
 
 #[test]
 fn an_order_that_the_database_does_not_have_is_cancelled_and_forgotten() {
     let mut world = World::new(1);
-    world.hello("h1", 5, &[5]).unwrap();
-    assert_eq!(world.sent("h1"), ["cancel 5"]);
+    world.open_session("h1", 5, &[5]).unwrap();
+    assert_eq!(world.take_sent("h1"), ["cancel 5"]);
 
-    world.result("h1", 5, Outcome::Canceled);
-    assert_eq!(world.sent("h1"), ["forget 5"]);
+    world.report_result("h1", 5, Outcome::Canceled);
+    assert_eq!(world.take_sent("h1"), ["forget 5"]);
     assert_eq!(
-        world.events(What::OrderUnknown),
+        world.event_details(What::OrderUnknown),
         ["h1 has orders that the database does not have: 1, from number 5 on"]
     );
 }
@@ -713,43 +743,49 @@ fn an_order_that_the_database_does_not_have_is_cancelled_and_forgotten() {
 #[test]
 fn a_stage_runs_when_the_one_before_has_succeeded() {
     let mut world = World::connected(2);
-    let job = world.submit(TWO_STAGES).unwrap();
-    assert_eq!(world.stages(job), [Running, Pending]);
+    let job = world.submit(TWO_STAGE_JOB).unwrap();
+    assert_eq!(world.stage_states(job), [Running, Pending]);
 
-    world.result("h1", 1, Outcome::Successful);
+    world.report_result("h1", 1, Outcome::Successful);
     assert_eq!(
-        (world.stages(job), world.state(job, "h2")),
+        (world.stage_states(job), world.task_state(job, "h2")),
         (vec![Running, Pending], Running)
     );
 
-    world.result("h2", 1, Outcome::Successful);
-    assert_eq!(world.stages(job), [Successful, Running]);
-    assert_eq!(world.sent("h1"), ["order 1", "forget 1", "order 2"]);
+    world.report_result("h2", 1, Outcome::Successful);
+    assert_eq!(world.stage_states(job), [Successful, Running]);
+    assert_eq!(world.take_sent("h1"), ["order 1", "forget 1", "order 2"]);
 }
 
 #[test]
 fn a_stage_tolerates_failures() {
     let mut world = World::connected(3);
-    let job = world.exec("all", ", parallel = 1, tolerate = 1");
+    let job = world.submit_exec("all", ", parallel = 1, tolerate = 1");
 
-    world.result("h1", 1, Outcome::Failed);
-    world.result("h2", 1, Outcome::Successful);
-    assert_eq!(world.stages(job), [Running]);
+    world.report_result("h1", 1, Outcome::Failed);
+    world.report_result("h2", 1, Outcome::Successful);
+    assert_eq!(world.stage_states(job), [Running]);
 
-    world.result("h3", 1, Outcome::Successful);
-    assert_eq!((world.stages(job), world.job(job)), (vec![Successful], Successful));
+    world.report_result("h3", 1, Outcome::Successful);
+    assert_eq!(
+        (world.stage_states(job), world.job_state(job)),
+        (vec![Successful], Successful)
+    );
 }
 
 #[test]
 fn a_stage_with_too_many_failures_ends_when_no_task_is_open() {
     let mut world = World::connected(3);
-    let job = world.exec("all", ", parallel = 2");
+    let job = world.submit_exec("all", ", parallel = 2");
 
-    world.result("h1", 1, Outcome::Failed);
-    assert_eq!((world.stages(job), world.state(job, "h3")), (vec![Running], Canceled));
+    world.report_result("h1", 1, Outcome::Failed);
+    assert_eq!(
+        (world.stage_states(job), world.task_state(job, "h3")),
+        (vec![Running], Canceled)
+    );
 
-    world.result("h2", 1, Outcome::Successful);
-    assert_eq!(world.stages(job), [Failed]);
+    world.report_result("h2", 1, Outcome::Successful);
+    assert_eq!(world.stage_states(job), [Failed]);
     assert_eq!(
         world.server.store.jobs[&job].reason.as_deref(),
         Some("stage 1 failed on 1 of 3 hosts")
@@ -759,14 +795,14 @@ fn a_stage_with_too_many_failures_ends_when_no_task_is_open() {
 #[test]
 fn a_stage_is_cancelled_if_an_earlier_one_fails_or_the_job_is_cancelled() {
     let mut world = World::connected(2);
-    let failed = world.submit(TWO_STAGES).unwrap();
-    let cancelled = world.submit(TWO_STAGES).unwrap();
+    let failed = world.submit(TWO_STAGE_JOB).unwrap();
+    let cancelled = world.submit(TWO_STAGE_JOB).unwrap();
 
-    world.result("h1", 1, Outcome::Failed);
+    world.report_result("h1", 1, Outcome::Failed);
     world.cancel(cancelled).unwrap();
 
     assert_eq!(
-        (world.stages(failed), world.stages(cancelled)),
+        (world.stage_states(failed), world.stage_states(cancelled)),
         (vec![Failed, Canceled], vec![Running, Canceled])
     );
     assert_eq!(world.task(failed, 2, "h2").state, Canceled);
@@ -785,7 +821,7 @@ fn the_same_author_and_key_mean_the_same_job() {
     let job = world.submit_with_key(text, Some("release-42")).unwrap();
 
     assert_eq!(world.submit_with_key(text, Some("release-42")), Ok(job));
-    world.result("h1", 1, Outcome::Successful);
+    world.report_result("h1", 1, Outcome::Successful);
     assert_eq!(world.submit_with_key(text, Some("release-42")), Ok(job));
 
     let refusal = world
@@ -807,40 +843,52 @@ fn an_exclusive_job_waits_for_earlier_ones_that_share_a_host() {
             .unwrap()
     };
     let jobs = [exclusive("h1,h2"), exclusive("h2,h3"), exclusive("h3"), exclusive("h1")];
-    let other = world.exec("h1", "");
+    let other = world.submit_exec("h1", "");
 
-    assert_eq!(jobs.map(|job| world.job(job)), [Running, Pending, Pending, Pending]);
-    assert_eq!(world.job(other), Running);
+    assert_eq!(
+        jobs.map(|job| world.job_state(job)),
+        [Running, Pending, Pending, Pending]
+    );
+    assert_eq!(world.job_state(other), Running);
     let reason = |world: &World, job| world.server.store.jobs[&job].reason.clone().unwrap_or_default();
     assert_eq!(reason(&world, jobs[1]), "waits for job 1 on h2");
     assert_eq!(reason(&world, jobs[2]), "waits for job 2 on h3");
 
     // Cancelling a job in the middle of the queue releases the job that waited for it.
     world.cancel(jobs[1]).unwrap();
-    assert_eq!(jobs.map(|job| world.job(job)), [Running, Canceled, Running, Pending]);
+    assert_eq!(
+        jobs.map(|job| world.job_state(job)),
+        [Running, Canceled, Running, Pending]
+    );
 
     world.server.restart();
-    world.hello("h1", 1, &[1]).unwrap();
-    world.hello("h2", 1, &[1]).unwrap();
-    world.result("h1", 1, Outcome::Successful);
-    assert_eq!(world.job(jobs[3]), Pending);
+    world.open_session("h1", 1, &[1]).unwrap();
+    world.open_session("h2", 1, &[1]).unwrap();
+    world.report_result("h1", 1, Outcome::Successful);
+    assert_eq!(world.job_state(jobs[3]), Pending);
 
-    world.result("h2", 1, Outcome::Successful);
-    assert_eq!(jobs.map(|job| world.job(job)), [Successful, Canceled, Running, Running]);
+    world.report_result("h2", 1, Outcome::Successful);
+    assert_eq!(
+        jobs.map(|job| world.job_state(job)),
+        [Successful, Canceled, Running, Running]
+    );
 }
 
 #[test]
 fn a_cancelled_job_ends_when_no_task_is_open() {
     let mut world = World::connected(2);
-    let job = world.exec("all", "");
+    let job = world.submit_exec("all", "");
 
     world.cancel(job).unwrap();
-    world.result("h1", 1, Outcome::Canceled);
-    assert_eq!(world.job(job), Running);
+    world.report_result("h1", 1, Outcome::Canceled);
+    assert_eq!(world.job_state(job), Running);
 
     world.cancel(job).unwrap();
-    world.result("h2", 1, Outcome::Successful);
-    assert_eq!((world.job(job), world.state(job, "h2")), (Canceled, Successful));
+    world.report_result("h2", 1, Outcome::Successful);
+    assert_eq!(
+        (world.job_state(job), world.task_state(job, "h2")),
+        (Canceled, Successful)
+    );
 
     assert_eq!(world.cancel(job).unwrap_err().detail, "job 1 has ended");
     assert_eq!(world.cancel(99).unwrap_err().problem, Problem::Missing);
@@ -849,20 +897,20 @@ fn a_cancelled_job_ends_when_no_task_is_open() {
 #[test]
 fn a_job_ends_with_its_last_stage() {
     let mut world = World::connected(2);
-    let good = world.submit(TWO_STAGES).unwrap();
-    let bad = world.exec("h1", "");
+    let good = world.submit(TWO_STAGE_JOB).unwrap();
+    let bad = world.submit_exec("h1", "");
 
     // On h1, order 1 belongs to `good`, order 2 to `bad`, and order 3 to the second stage of `good`.
-    world.result("h1", 2, Outcome::Failed);
-    world.result("h1", 1, Outcome::Successful);
-    world.result("h2", 1, Outcome::Successful);
-    world.result("h1", 3, Outcome::Successful);
-    assert_eq!((world.job(good), world.job(bad)), (Running, Failed));
+    world.report_result("h1", 2, Outcome::Failed);
+    world.report_result("h1", 1, Outcome::Successful);
+    world.report_result("h2", 1, Outcome::Successful);
+    world.report_result("h1", 3, Outcome::Successful);
+    assert_eq!((world.job_state(good), world.job_state(bad)), (Running, Failed));
 
-    world.result("h2", 2, Outcome::Successful);
-    assert_eq!(world.job(good), Successful);
+    world.report_result("h2", 2, Outcome::Successful);
+    assert_eq!(world.job_state(good), Successful);
     assert_eq!(
-        world.events(What::JobEnded),
+        world.event_details(What::JobEnded),
         ["FAILED: stage 1 failed on 1 of 1 hosts", "SUCCESSFUL"]
     );
 }
@@ -870,23 +918,23 @@ fn a_job_ends_with_its_last_stage() {
 #[test]
 fn a_retry_does_what_an_ended_job_did_not_do() {
     let mut world = World::connected(3);
-    let job = world.submit(TWO_STAGES).unwrap();
+    let job = world.submit(TWO_STAGE_JOB).unwrap();
     let retry = |world: &mut World, job| {
-        let job = world.server.store.job(job);
+        let job = world.server.store.saved_job(job);
         world.request(Request::Retry { who: "ivan".to_owned(), job })
     };
 
     assert_eq!(retry(&mut world, job).unwrap_err().problem, Problem::Conflict);
 
-    world.result("h1", 1, Outcome::Successful);
-    world.result("h2", 1, Outcome::Failed);
+    world.report_result("h1", 1, Outcome::Successful);
+    world.report_result("h2", 1, Outcome::Failed);
     assert_eq!(retry(&mut world, job), Ok(Answer::Job(2)));
 
     let hosts = |stage| {
         let tasks = world
             .server
             .store
-            .job(2)
+            .saved_job(2)
             .tasks
             .into_iter()
             .filter(move |task| task.stage == stage);
@@ -920,16 +968,16 @@ fn a_retry_begins_with_the_stage_that_failed() {
         ("h1", 2, Outcome::Successful),
         ("h2", 2, Outcome::Failed),
     ] {
-        world.result(host, order, outcome);
+        world.report_result(host, order, outcome);
     }
-    assert_eq!(world.stages(job), [Successful, Failed, Canceled]);
+    assert_eq!(world.stage_states(job), [Successful, Failed, Canceled]);
 
-    let old = world.server.store.job(job);
+    let old = world.server.store.saved_job(job);
     assert_eq!(
         world.request(Request::Retry { who: "ivan".to_owned(), job: old }),
         Ok(Answer::Job(2))
     );
-    let new = world.server.store.job(2);
+    let new = world.server.store.saved_job(2);
 
     let action = |stage: &Stage| (stage.number, stage.action.to_json(), stage.parallel);
     let expected = [(1, "b", 0), (2, "c", 1)];
@@ -943,15 +991,15 @@ fn a_retry_begins_with_the_stage_that_failed() {
     );
 
     for (host, order) in [("h2", 3), ("h1", 3), ("h2", 4)] {
-        world.result(host, order, Outcome::Successful);
+        world.report_result(host, order, Outcome::Successful);
     }
-    assert_eq!(world.job(2), Successful);
+    assert_eq!(world.job_state(2), Successful);
 }
 
 #[test]
 fn a_plan_names_hosts_and_obstacles_and_starts_nothing() {
     let mut world = World::connected(3);
-    world.close("h3");
+    world.close_session("h3");
     let reboot = "stage = [{ on = 'h1', reboot = {} }, { on = 'h2', exec = { command = ['true'] } }]";
     world.submit(reboot).unwrap();
     let plan = |world: &mut World, job: &str| world.request(Request::Plan(toml::from_str(job).unwrap()));
@@ -984,12 +1032,12 @@ fn a_plan_names_hosts_and_obstacles_and_starts_nothing() {
 #[test]
 fn an_agent_that_knows_fewer_orders_than_it_had_is_refused() {
     let mut world = World::connected(1);
-    world.exec("all", "");
+    world.submit_exec("all", "");
     // A report about the log proves that order 1 has reached the host.
-    world.input(Input::Log { host: "h1".to_owned(), order: 1, saved: 0 });
-    world.close("h1");
+    world.handle_input(Input::Log { host: "h1".to_owned(), order: 1, saved: 0 });
+    world.close_session("h1");
 
-    let refusal = world.hello("h1", 0, &[]).unwrap_err();
+    let refusal = world.open_session("h1", 0, &[]).unwrap_err();
     assert_eq!(refusal.problem, Problem::OldAgent);
     assert!(refusal.detail.contains("Enrol it again"), "{refusal}");
 }
@@ -997,41 +1045,41 @@ fn an_agent_that_knows_fewer_orders_than_it_had_is_refused() {
 #[test]
 fn an_agent_that_knows_later_orders_than_the_database_fails_its_open_tasks() {
     let mut world = World::connected(2);
-    let running = world.exec("h2", "");
-    let waiting = world.submit(TWO_STAGES).unwrap();
-    world.close("h2");
-    world.sent.clear();
+    let running = world.submit_exec("h2", "");
+    let waiting = world.submit(TWO_STAGE_JOB).unwrap();
+    world.close_session("h2");
+    world.outbox.clear();
 
     // The database has order 1, which has since ended on the host. It does not have order 7.
-    world.hello("h2", 7, &[7]).unwrap();
+    world.open_session("h2", 7, &[7]).unwrap();
     assert_eq!(
         [1, 2].map(|stage| world.task(waiting, stage, "h2").state),
         [Failed, Failed]
     );
-    assert_eq!(world.state(running, "h2"), Failed);
-    assert!(world.reason(running, "h2").contains("outcome unknown"));
-    assert_eq!(world.sent("h2"), ["cancel 7"]);
+    assert_eq!(world.task_state(running, "h2"), Failed);
+    assert!(world.task_reason(running, "h2").contains("outcome unknown"));
+    assert_eq!(world.take_sent("h2"), ["cancel 7"]);
 
-    world.exec("h2", "");
-    assert_eq!(world.sent("h2"), ["order 8"]);
+    world.submit_exec("h2", "");
+    assert_eq!(world.take_sent("h2"), ["order 8"]);
 }
 
 #[test]
 fn an_order_that_an_old_database_knows_goes_on_while_the_agent_has_it() {
     let mut world = World::connected(2);
-    let running = world.exec("h2", "");
-    world.close("h2");
-    world.sent.clear();
+    let running = world.submit_exec("h2", "");
+    world.close_session("h2");
+    world.outbox.clear();
 
-    world.hello("h2", 7, &[1, 7]).unwrap();
-    assert_eq!(world.state(running, "h2"), Running);
-    assert_eq!(world.sent("h2"), ["cancel 7"]);
+    world.open_session("h2", 7, &[1, 7]).unwrap();
+    assert_eq!(world.task_state(running, "h2"), Running);
+    assert_eq!(world.take_sent("h2"), ["cancel 7"]);
 }
 
 #[test]
 fn a_second_agent_with_the_same_key_is_refused() {
     let mut world = World::connected(1);
-    let refusal = world.hello("h1", 0, &[]).unwrap_err();
+    let refusal = world.open_session("h1", 0, &[]).unwrap_err();
     assert!(refusal.detail.contains("h1 has a session already"), "{refusal}");
 }
 
@@ -1085,8 +1133,8 @@ fn wrong_jobs_are_refused_with_a_remedy() {
         assert_eq!((refusal.problem, refusal.detail.as_str()), (Problem::Invalid, expected));
     }
 
-    let job = world.exec("role=front", "");
-    assert_eq!(world.server.store.job(job).tasks.len(), 1);
+    let job = world.submit_exec("role=front", "");
+    assert_eq!(world.server.store.saved_job(job).tasks.len(), 1);
 }
 
 #[test]
@@ -1217,7 +1265,7 @@ fn open_tasks_have_a_bound() {
 #[test]
 fn an_order_tells_its_place_among_the_hosts() {
     let mut world = World::new(3);
-    world.exec("h2,h3", "");
+    world.submit_exec("h2,h3", "");
 
     let hello = Hello { version: VERSION, ..Hello::default() };
     let key_hash = world.server.store.hosts["h3"].key_hash.clone();

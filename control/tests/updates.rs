@@ -27,22 +27,22 @@ use serde_json::{Value, json};
 struct Server {
     fleet: Fleet,
     /// The virtual time.
-    seconds: u64,
+    now_seconds: u64,
     hosts: BTreeMap<String, Host>,
     jobs: BTreeMap<JobId, Job>,
     stages: BTreeMap<(JobId, u32), Stage>,
     tasks: BTreeMap<(JobId, u32, String), Task>,
     updates: BTreeMap<JobId, Update>,
     /// The state of each host in each update.
-    members: BTreeMap<(JobId, String), UpdateHost>,
+    update_hosts: BTreeMap<(JobId, String), UpdateHost>,
     /// The installed component of each host, by the host's name.
     components: BTreeMap<String, HostComponent>,
     /// The fleet's events, each as its kind followed by its detail.
     events: Vec<String>,
     /// The number and the step of each host's unfinished order.
-    orders: BTreeMap<String, (u64, Step)>,
+    open_orders: BTreeMap<String, (u64, Step)>,
     /// The hosts that were told to cancel an order.
-    cancelled: Vec<String>,
+    cancelled_hosts: Vec<String>,
 }
 
 impl Server {
@@ -52,15 +52,15 @@ impl Server {
         for host in (1..=count).map(|i| format!("h{i}")) {
             server.enrol(&host, "key");
             server.connect(&host, 0);
-            server.facts(&host, &json!({"steps": 1, "components": []}));
+            server.report_facts(&host, &json!({"steps": 1, "components": []}));
         }
         server
     }
 
     fn now(&self) -> Now {
         Now {
-            wall: Time(self.seconds * 1000),
-            steady: Duration::from_secs(self.seconds),
+            wall: Time(self.now_seconds * 1000),
+            steady: Duration::from_secs(self.now_seconds),
         }
     }
 
@@ -78,9 +78,9 @@ impl Server {
                 }
                 Effect::Send { host, message: ToHost::Order(order) } => {
                     let step = Step::from_action(&Work::from_json(&order.action).unwrap().action).unwrap();
-                    self.orders.insert(host, (order.number, step));
+                    self.open_orders.insert(host, (order.number, step));
                 }
-                Effect::Send { host, message: ToHost::Cancel(_) } => self.cancelled.push(host),
+                Effect::Send { host, message: ToHost::Cancel(_) } => self.cancelled_hosts.push(host),
                 Effect::Answer { answer, .. } => last_answer = answer,
                 _ => {}
             }
@@ -89,7 +89,7 @@ impl Server {
         while let Some(change) = self.fleet.poll_change() {
             match change {
                 Change::Update(row) => drop(self.updates.insert(row.id, *row)),
-                Change::UpdateHost(id, row) => drop(self.members.insert((id, row.host.clone()), row)),
+                Change::UpdateHost(id, row) => drop(self.update_hosts.insert((id, row.host.clone()), row)),
                 Change::Component(row) => drop(self.components.insert(row.host.clone(), row)),
                 Change::RemoveComponent { host, .. } => drop(self.components.remove(&host)),
                 Change::Event(event) => self.events.push(format!("{} {}", event.what, event.detail)),
@@ -106,12 +106,12 @@ impl Server {
     }
 
     /// Sends a request about hosts or jobs.
-    fn ask(&mut self, request: engine::Request) -> Result<Answer, Refusal> {
+    fn request_engine(&mut self, request: engine::Request) -> Result<Answer, Refusal> {
         self.handle(Input::Request { id: 1, request })
     }
 
     /// Sends a request about updates.
-    fn request(&mut self, request: Request) -> Result<Answer, Refusal> {
+    fn request_update(&mut self, request: Request) -> Result<Answer, Refusal> {
         self.fleet.request(self.now(), 1, request);
         self.flush()
     }
@@ -126,14 +126,19 @@ impl Server {
             used_order: 0,
             replaces: true,
         };
-        self.ask(engine::Request::Enrol(enrolment)).unwrap();
+        self.request_engine(engine::Request::Enrol(enrolment)).unwrap();
     }
 
     /// Opens a session. The agent claims to have accepted `ahead` more orders than the server knows of, as it would
     /// after the server's database was restored from a backup.
     fn connect(&mut self, host: &str, ahead: u64) {
         let row = &self.hosts[host];
-        let open_orders = self.orders.get(host).map(|&(number, _)| number).into_iter().collect();
+        let open_orders = self
+            .open_orders
+            .get(host)
+            .map(|&(number, _)| number)
+            .into_iter()
+            .collect();
         let last_order = row.next_order - 1 + ahead;
         let hello = Hello {
             version: VERSION,
@@ -143,7 +148,7 @@ impl Server {
         };
 
         let key_hash = row.key_hash.clone();
-        self.ask(engine::Request::Open {
+        self.request_engine(engine::Request::Open {
             host: host.to_owned(),
             key_hash,
             hello,
@@ -157,7 +162,7 @@ impl Server {
     }
 
     /// Makes `host` report these facts about itself.
-    fn facts(&mut self, host: &str, facts: &Value) {
+    fn report_facts(&mut self, host: &str, facts: &Value) {
         self.handle(Input::Facts { host: host.to_owned(), json: facts.to_string() })
             .unwrap();
     }
@@ -165,22 +170,22 @@ impl Server {
     /// Lets time pass second by second, and fires the timeouts that become due.
     fn sleep(&mut self, seconds: u64) {
         for _ in 0..seconds {
-            self.seconds += 1;
+            self.now_seconds += 1;
             if self.fleet.poll_timeout().is_some_and(|at| at <= self.now().steady) {
                 self.handle(Input::Timeout).unwrap();
             }
         }
     }
 
-    fn job(&self, id: JobId) -> SavedJob {
+    fn saved_job(&self, id: JobId) -> SavedJob {
         let stages = self.stages.values().filter(|row| row.job == id).cloned().collect();
         let tasks = self.tasks.values().filter(|row| row.job == id).cloned().collect();
         SavedJob { job: self.jobs[&id].clone(), stages, tasks }
     }
 
-    fn update(&self, id: JobId) -> SavedUpdate {
+    fn saved_update(&self, id: JobId) -> SavedUpdate {
         let hosts = self
-            .members
+            .update_hosts
             .iter()
             .filter(|((update, _), _)| *update == id)
             .map(|(_, row)| row.clone());
@@ -193,7 +198,7 @@ impl Server {
             .jobs
             .values()
             .filter(|job| job.state.is_open())
-            .map(|job| self.job(job.id))
+            .map(|job| self.saved_job(job.id))
             .collect();
         let hosts = self.hosts.values().cloned().collect();
         let last_job = self.jobs.len() as u64;
@@ -203,7 +208,7 @@ impl Server {
             .updates
             .values()
             .filter(|row| row.state.is_open())
-            .map(|row| self.update(row.id))
+            .map(|row| self.saved_update(row.id))
             .collect();
         self.fleet = Fleet::load(
             self.now(),
@@ -216,7 +221,7 @@ impl Server {
 
     /// Starts an update of `web` to version 2 on all hosts, and returns its id. `overrides` adds or replaces fields of
     /// the request.
-    fn start(&mut self, overrides: &Value) -> Result<JobId, Refusal> {
+    fn start_update(&mut self, overrides: &Value) -> Result<JobId, Refusal> {
         let mut body = json!({"name": "web", "version": "2", "kind": "apt", "on": "all"});
         body.as_object_mut()
             .unwrap()
@@ -224,24 +229,24 @@ impl Server {
         let start = Start::new(
             "olga".to_owned(),
             serde_json::from_value(body).unwrap(),
-            self.seconds.into(),
+            self.now_seconds.into(),
         );
-        self.request(Request::Start(Box::new(start)))
+        self.request_update(Request::Start(Box::new(start)))
             .map(|_| *self.updates.keys().last().unwrap())
     }
 
     fn roll_back(&mut self, id: JobId) -> Result<Answer, Refusal> {
         let later = self.updates.range(id + 1..).map(|(_, row)| row.clone()).collect();
-        self.request(Request::RollBack {
+        self.request_update(Request::RollBack {
             who: "ivan".to_owned(),
-            update: Box::new(self.update(id)),
+            update: Box::new(self.saved_update(id)),
             later,
         })
     }
 
     /// Reports the result of the host's unfinished order.
-    fn report(&mut self, host: &str, outcome: Outcome, exit_code: i32, reason: &str) {
-        let (order, _) = self.orders.remove(host).unwrap();
+    fn report_result(&mut self, host: &str, outcome: Outcome, exit_code: i32, reason: &str) {
+        let (order, _) = self.open_orders.remove(host).unwrap();
         let result = TaskResult {
             order,
             outcome,
@@ -262,26 +267,26 @@ impl Server {
     fn succeed(&mut self, hosts: &str) {
         hosts
             .split(' ')
-            .for_each(|host| self.report(host, Outcome::Successful, 0, ""));
+            .for_each(|host| self.report_result(host, Outcome::Successful, 0, ""));
     }
 
     /// Reports success for all orders, until the fleet sends no more.
     fn succeed_all(&mut self) {
-        while let Some(host) = self.orders.keys().next().cloned() {
+        while let Some(host) = self.open_orders.keys().next().cloned() {
             self.succeed(&host);
         }
     }
 
     /// Reports that the host's order has failed with the reason `broken`.
     fn fail(&mut self, host: &str) {
-        self.report(host, Outcome::Failed, 0, "broken");
+        self.report_result(host, Outcome::Failed, 0, "broken");
     }
 
     /// Returns each host that has an unfinished order, with the first word of its step, as in `h1 install, h2 roll`.
     /// `roll` stands for a restore.
-    fn doing(&self) -> String {
+    fn running_steps(&self) -> String {
         let verb = |step: &Step| step.to_string().split(' ').next().unwrap().to_owned();
-        self.orders
+        self.open_orders
             .iter()
             .map(|(host, (_, step))| format!("{host} {}", verb(step)))
             .collect::<Vec<_>>()
@@ -289,17 +294,17 @@ impl Server {
     }
 
     /// Returns the state of an update and the states of its hosts, as in `FAILED: updated touched untouched`.
-    fn states(&self, id: JobId) -> String {
-        let hosts: Vec<&str> = self.update(id).hosts.iter().map(|row| row.state.name()).collect();
+    fn state_summary(&self, id: JobId) -> String {
+        let hosts: Vec<&str> = self.saved_update(id).hosts.iter().map(|row| row.state.name()).collect();
         format!("{}: {}", self.updates[&id].state.name(), hosts.join(" "))
     }
 }
 
 /// Returns a server whose update 1 has begun to roll back. h1 and h2 have the new version, the installation on h3 has
 /// just failed, and h4 has only prepared.
-fn rolling_back() -> Server {
+fn server_in_rollback() -> Server {
     let mut server = Server::with_hosts(4);
-    server.start(&json!({})).unwrap();
+    server.start_update(&json!({})).unwrap();
     // All four hosts prepare, and then h1 and h2 install.
     server.succeed("h1 h2 h3 h4 h1 h2");
     server.fail("h3");
@@ -309,144 +314,159 @@ fn rolling_back() -> Server {
 #[test]
 fn all_prepare_then_canaries_install_then_the_rest_and_all_verify() {
     let mut server = Server::with_hosts(5);
-    let id = server.start(&json!({"canary": 2, "parallel": 2})).unwrap();
+    let id = server.start_update(&json!({"canary": 2, "parallel": 2})).unwrap();
 
     server.succeed("h1 h2 h3 h4");
-    assert_eq!(server.doing(), "h5 prepare");
+    assert_eq!(server.running_steps(), "h5 prepare");
 
     server.succeed("h5 h1");
     assert_eq!(
-        server.states(id),
+        server.state_summary(id),
         "RUNNING: updated touched untouched untouched untouched"
     );
 
     server.succeed("h2");
-    assert_eq!(server.doing(), "h3 install, h4 install");
+    assert_eq!(server.running_steps(), "h3 install, h4 install");
 
     server.succeed("h3 h4 h5 h1 h2 h3 h4");
     assert_eq!(
-        (server.doing().as_str(), server.updates[&id].state),
+        (server.running_steps().as_str(), server.updates[&id].state),
         ("h5 verify", State::Running)
     );
 
     server.succeed("h5");
-    assert_eq!(server.states(id), "SUCCESSFUL: updated updated updated updated updated");
+    assert_eq!(
+        server.state_summary(id),
+        "SUCCESSFUL: updated updated updated updated updated"
+    );
     assert_eq!(server.events, ["update.started web 2", "update.ended SUCCESSFUL"]);
 }
 
 #[test]
 fn a_failure_while_preparing_cancels_the_others_and_touches_nobody() {
     let mut server = Server::with_hosts(2);
-    let id = server.start(&json!({})).unwrap();
+    let id = server.start_update(&json!({})).unwrap();
 
     server.fail("h2");
-    assert_eq!(server.cancelled, ["h1"]);
+    assert_eq!(server.cancelled_hosts, ["h1"]);
 
-    server.report("h1", Outcome::Canceled, 0, "cancelled");
-    assert_eq!(server.states(id), "FAILED: untouched untouched");
+    server.report_result("h1", Outcome::Canceled, 0, "cancelled");
+    assert_eq!(server.state_summary(id), "FAILED: untouched untouched");
     assert_eq!(server.updates[&id].reason.as_deref(), Some("h2: broken"));
     assert_eq!(
         (server.jobs[&id].state, server.jobs[&id].reason.as_deref()),
         (job::State::Failed, Some("h2: broken"))
     );
 
-    let retry = server.ask(engine::Request::Retry { who: "olga".to_owned(), job: server.job(id) });
+    let retry = server.request_engine(engine::Request::Retry { who: "olga".to_owned(), job: server.saved_job(id) });
     assert_eq!(retry.unwrap_err().problem, Problem::Conflict);
 }
 
 #[test]
 fn the_failed_host_restores_at_once_and_the_others_in_turn() {
-    let mut server = rolling_back();
-    assert_eq!(server.states(1), "ROLLING_BACK: owed owed owed untouched");
-    assert_eq!(server.doing(), "h1 roll, h3 roll");
+    let mut server = server_in_rollback();
+    assert_eq!(server.state_summary(1), "ROLLING_BACK: owed owed owed untouched");
+    assert_eq!(server.running_steps(), "h1 roll, h3 roll");
 
     server.succeed("h3");
-    assert_eq!(server.doing(), "h1 roll");
+    assert_eq!(server.running_steps(), "h1 roll");
 
     server.succeed("h1 h2");
-    assert_eq!(server.states(1), "ROLLED_BACK: restored restored restored untouched");
+    assert_eq!(
+        server.state_summary(1),
+        "ROLLED_BACK: restored restored restored untouched"
+    );
 }
 
 #[test]
 fn a_cancelled_install_keeps_its_time_and_its_place_among_the_changing_hosts() {
     let mut server = Server::with_hosts(3);
-    let id = server.start(&json!({})).unwrap();
+    let id = server.start_update(&json!({})).unwrap();
     server.succeed("h1 h2 h3 h1");
 
     server
-        .ask(engine::Request::Cancel { who: "ivan".to_owned(), job: id })
+        .request_engine(engine::Request::Cancel { who: "ivan".to_owned(), job: id })
         .unwrap();
     server.restart();
     ["h1", "h2"].into_iter().for_each(|host| server.connect(host, 0));
 
     server.sleep(600);
-    assert_eq!(server.doing(), "h2 install");
+    assert_eq!(server.running_steps(), "h2 install");
 
     server.succeed("h2 h1 h2");
-    assert_eq!(server.states(id), "ROLLED_BACK: restored restored untouched");
+    assert_eq!(server.state_summary(id), "ROLLED_BACK: restored restored untouched");
     assert_eq!(server.updates[&id].reason.as_deref(), Some("cancelled by ivan"));
 }
 
 #[test]
 fn an_absent_host_owes_across_restarts_and_restores_on_its_return() {
-    let mut server = rolling_back();
+    let mut server = server_in_rollback();
     server.disconnect("h2");
     server.succeed("h1 h3");
 
     // The restore of a host is deferred after 15 s without a session.
     server.sleep(14);
-    assert!(!server.update(1).is_settled());
+    assert!(!server.saved_update(1).is_settled());
     server.sleep(1);
-    assert!(server.update(1).is_settled());
+    assert!(server.saved_update(1).is_settled());
 
     server.restart();
     server.connect("h1", 0);
-    let next = server.start(&json!({"skip_absent": true})).unwrap();
+    let next = server.start_update(&json!({"skip_absent": true})).unwrap();
     server.succeed_all();
-    assert_eq!(server.states(next), "SUCCESSFUL: updated skipped skipped skipped");
+    assert_eq!(
+        server.state_summary(next),
+        "SUCCESSFUL: updated skipped skipped skipped"
+    );
 
     server.connect("h2", 0);
-    let refusal = server.start(&json!({"on": "h2"})).unwrap_err();
+    let refusal = server.start_update(&json!({"on": "h2"})).unwrap_err();
     assert!(refusal.detail.contains("update 1 is still rolling back on h2"));
     server.succeed("h2");
-    assert_eq!(server.states(1), "ROLLED_BACK: restored restored restored untouched");
+    assert_eq!(
+        server.state_summary(1),
+        "ROLLED_BACK: restored restored restored untouched"
+    );
 }
 
 #[test]
 fn a_host_that_returns_and_waits_for_its_turn_is_not_deferred() {
-    let mut server = rolling_back();
+    let mut server = server_in_rollback();
     server.disconnect("h2");
     // The restore of a host is deferred after 15 s without a session.
     server.sleep(15);
-    assert!(server.update(1).hosts[1].deferred);
+    assert!(server.saved_update(1).hosts[1].deferred);
 
     server.connect("h2", 0);
     assert_eq!(
-        (server.doing().as_str(), server.update(1).hosts[1].deferred),
+        (
+            server.running_steps().as_str(),
+            server.saved_update(1).hosts[1].deferred
+        ),
         ("h1 roll, h3 roll", false)
     );
 }
 
 #[test]
 fn a_restore_that_asks_for_later_is_repeated_ever_more_slowly() {
-    let mut server = rolling_back();
+    let mut server = server_in_rollback();
     server.succeed("h1 h2");
 
     // The pause doubles from 5 s to at most 300 s. From the third postponement on, the restore is deferred.
     for pause in [5, 10, 20, 40, 80, 160, 300, 300, 300, 300, 300] {
-        server.report("h3", Outcome::Failed, LATER.into(), "");
+        server.report_result("h3", Outcome::Failed, LATER.into(), "");
         server.sleep(pause - 1);
         assert_eq!(
-            (server.doing().as_str(), server.update(1).is_settled()),
+            (server.running_steps().as_str(), server.saved_update(1).is_settled()),
             ("", pause > 10)
         );
         server.sleep(1);
     }
     // A host's row lists only its 10 latest restore jobs.
-    assert_eq!(server.update(1).hosts[2].jobs.len(), 10);
+    assert_eq!(server.saved_update(1).hosts[2].jobs.len(), 10);
 
     // A new session ends the pause at once.
-    server.report("h3", Outcome::Failed, LATER.into(), "");
+    server.report_result("h3", Outcome::Failed, LATER.into(), "");
     server.disconnect("h3");
     server.connect("h3", 0);
     server.succeed("h3");
@@ -455,7 +475,7 @@ fn a_restore_that_asks_for_later_is_repeated_ever_more_slowly() {
 
 #[test]
 fn three_failed_restores_leave_a_host_inconsistent_until_one_succeeds() {
-    let mut server = rolling_back();
+    let mut server = server_in_rollback();
     server.succeed("h1 h2");
 
     for _ in 0..3 {
@@ -464,20 +484,20 @@ fn three_failed_restores_leave_a_host_inconsistent_until_one_succeeds() {
         server.sleep(5);
     }
     assert_eq!(
-        server.states(1),
+        server.state_summary(1),
         "INCONSISTENT: restored restored inconsistent untouched"
     );
 
-    server.facts(
+    server.report_facts(
         "h3",
         &json!({"steps": 1, "components": [{"name": "web", "version": "1", "state": "healthy"}]}),
     );
     assert_eq!(server.components["h3"].component.state, Health::Inconsistent);
-    let refusal = server.start(&json!({})).unwrap_err();
+    let refusal = server.start_update(&json!({})).unwrap_err();
     assert!(refusal.detail.starts_with("web is inconsistent on h3"));
 
     server.roll_back(1).unwrap();
-    assert_eq!(server.doing(), "h3 roll");
+    assert_eq!(server.running_steps(), "h3 roll");
     server.succeed("h3");
     assert_eq!(
         (server.updates[&1].state, server.components["h3"].component.state),
@@ -487,24 +507,24 @@ fn three_failed_restores_leave_a_host_inconsistent_until_one_succeeds() {
 
 #[test]
 fn a_forced_update_repairs_an_inconsistent_host() {
-    let mut server = rolling_back();
-    server.orders.remove("h3");
+    let mut server = server_in_rollback();
+    server.open_orders.remove("h3");
     server.enrol("h3", "new key");
     server
-        .ask(engine::Request::Remove { who: "ivan".to_owned(), host: "h2".to_owned() })
+        .request_engine(engine::Request::Remove { who: "ivan".to_owned(), host: "h2".to_owned() })
         .unwrap();
     server.succeed("h1");
     assert_eq!(
-        server.states(1),
+        server.state_summary(1),
         "INCONSISTENT: restored removed inconsistent untouched"
     );
 
     server.connect("h3", 0);
-    server.facts(
+    server.report_facts(
         "h3",
         &json!({"steps": 1, "components": [{"name": "web", "version": "2", "state": "healthy"}]}),
     );
-    server.start(&json!({"force": true})).unwrap();
+    server.start_update(&json!({"force": true})).unwrap();
     server.succeed_all();
     assert_eq!(server.components["h3"].component.state, Health::Healthy);
 }
@@ -512,32 +532,32 @@ fn a_forced_update_repairs_an_inconsistent_host() {
 #[test]
 fn an_old_database_sends_nothing_by_itself() {
     let mut server = Server::with_hosts(3);
-    let id = server.start(&json!({})).unwrap();
+    let id = server.start_update(&json!({})).unwrap();
     server.succeed("h1 h2 h3 h1");
 
     // Both agents know one order more than the database, as if the database came from a backup.
-    server.orders.clear();
+    server.open_orders.clear();
     server.restart();
     server.connect("h1", 1);
     server.connect("h2", 1);
 
     assert_eq!(
-        server.states(id),
+        server.state_summary(id),
         "INCONSISTENT: inconsistent inconsistent inconsistent"
     );
-    assert_eq!(server.doing(), "");
+    assert_eq!(server.running_steps(), "");
 }
 
 #[test]
 fn a_rollback_goes_back_one_step() {
     let mut server = Server::with_hosts(1);
-    let first = server.start(&json!({})).unwrap();
+    let first = server.start_update(&json!({})).unwrap();
     assert!(server.roll_back(first).unwrap_err().detail.contains("is running"));
 
     server.succeed_all();
-    let second = server.start(&json!({"version": "3"})).unwrap();
+    let second = server.start_update(&json!({"version": "3"})).unwrap();
     server.succeed_all();
-    let failed = server.start(&json!({"version": "4"})).unwrap();
+    let failed = server.start_update(&json!({"version": "4"})).unwrap();
     server.succeed("h1");
     server.fail("h1");
     server.succeed_all();
@@ -547,7 +567,7 @@ fn a_rollback_goes_back_one_step() {
 
     server.roll_back(second).unwrap();
     server.succeed_all();
-    assert_eq!(server.states(second), "ROLLED_BACK: restored");
+    assert_eq!(server.state_summary(second), "ROLLED_BACK: restored");
 
     assert!(server.roll_back(first).unwrap_err().detail.contains("one step only"));
 }
@@ -555,12 +575,12 @@ fn a_rollback_goes_back_one_step() {
 #[test]
 fn without_a_rollback_a_failure_leaves_all_as_it_is() {
     let mut server = Server::with_hosts(3);
-    let id = server.start(&json!({"no_rollback": true})).unwrap();
+    let id = server.start_update(&json!({"no_rollback": true})).unwrap();
     server.succeed("h1 h2 h3 h1");
 
     server.fail("h2");
     assert_eq!(
-        (server.states(id).as_str(), server.doing().as_str()),
+        (server.state_summary(id).as_str(), server.running_steps().as_str()),
         ("FAILED: updated touched untouched", "")
     );
     assert!(server.roll_back(id).unwrap_err().detail.contains("no_rollback"));
@@ -570,7 +590,7 @@ fn without_a_rollback_a_failure_leaves_all_as_it_is() {
 fn bad_requests_name_the_field_or_the_hosts() {
     let mut server = Server::with_hosts(3);
     // Facts without `steps` come from an agent that is too old for updates.
-    server.facts("h2", &json!({"options": 1}));
+    server.report_facts("h2", &json!({"options": 1}));
     server.disconnect("h3");
 
     let cases = [
@@ -596,7 +616,7 @@ fn bad_requests_name_the_field_or_the_hosts() {
     ];
 
     for (body, problem, text) in cases {
-        let refusal = server.start(&body).unwrap_err();
+        let refusal = server.start_update(&body).unwrap_err();
         assert!(
             refusal.problem == problem && refusal.detail.contains(text),
             "{body}: {refusal:?}"
@@ -604,8 +624,8 @@ fn bad_requests_name_the_field_or_the_hosts() {
     }
     assert!(server.jobs.is_empty());
 
-    server.start(&json!({"on": "h1"})).unwrap();
-    let refusal = server.start(&json!({"on": "h1", "name": "db"})).unwrap_err();
+    server.start_update(&json!({"on": "h1"})).unwrap();
+    let refusal = server.start_update(&json!({"on": "h1", "name": "db"})).unwrap_err();
     assert!(refusal.detail.contains("update 1 is running on h1"));
 }
 
@@ -620,7 +640,9 @@ fn a_patch_fails_before_any_change_if_hosts_of_one_system_would_get_different_ve
             NewPatch::deserialize(json!({"on": "all"})).unwrap().into(),
             1.into(),
         );
-        let refusal = server.request(Request::Start(Box::new(start.clone()))).unwrap_err();
+        let refusal = server
+            .request_update(Request::Start(Box::new(start.clone())))
+            .unwrap_err();
         assert!(
             refusal.detail.contains("too old for `patch` on h1, h2, h3"),
             "{refusal:?}"
@@ -630,17 +652,20 @@ fn a_patch_fails_before_any_change_if_hosts_of_one_system_would_get_different_ve
         for (host, (system, version)) in hosts.into_iter().zip(plans) {
             let plan = json!({"system": system, "packages": [{"name": "libc6", "old": "1", "new": version}]});
             let report = json!({"ticket": start.ticket, "plan": (!system.is_empty()).then_some(plan)});
-            server.facts(host, &json!({"steps": 1, "updates": 2, "report": report}));
+            server.report_facts(host, &json!({"steps": 1, "updates": 2, "report": report}));
         }
 
-        server.request(Request::Start(Box::new(start))).unwrap();
+        server.request_update(Request::Start(Box::new(start))).unwrap();
         for host in hosts {
             let facts = serde_json::from_str(&server.hosts[host].facts).unwrap();
-            server.facts(host, &facts);
+            server.report_facts(host, &facts);
             server.succeed(host);
         }
 
-        (server.doing(), server.updates[&1].reason.clone().unwrap_or_default())
+        (
+            server.running_steps(),
+            server.updates[&1].reason.clone().unwrap_or_default(),
+        )
     };
 
     assert_eq!(
@@ -661,12 +686,12 @@ fn only_a_change_of_health_is_an_event() {
     let mut server = Server::with_hosts(1);
 
     for state in ["healthy", "healthy", "unhealthy", "healthy"] {
-        server.facts(
+        server.report_facts(
             "h1",
             &json!({"steps": 1, "components": [{"name": "web", "version": "2\0", "state": state}]}),
         );
     }
-    server.facts("h1", &json!({"options": 1}));
+    server.report_facts("h1", &json!({"options": 1}));
 
     let kinds: Vec<&str> = server
         .events

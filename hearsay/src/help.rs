@@ -6,7 +6,7 @@ use std::fmt::Write as _;
 use clap::builder::StyledStr;
 use clap::{Arg, Command, CommandFactory as _, FromArgMatches as _, Parser as _, Subcommand};
 
-use crate::{Arguments, CommandLine, admin, agent, commands};
+use crate::{CommandLine, FullCommandLine, admin, agent, commands};
 
 /// The maximum width of a help text, in columns.
 pub(crate) const WIDTH_MAX: usize = 100;
@@ -79,22 +79,22 @@ const IGNORED_OPTIONS_HEADING: &str = "Options without effect on this command";
 /// An agent is parsed without the other commands, whose definitions would stay in its memory.
 #[derive(Debug, Subcommand)]
 enum OnlyAgent {
-    Agent(agent::Sources),
+    Agent(agent::SettingsSources),
 }
 
 /// `exec` is also parsed alone, because defining the other commands would take a tenth of a short job's time.
 #[derive(Debug, Subcommand)]
 enum OnlyExec {
-    Exec(Box<admin::exec::Arguments>),
+    Exec(Box<admin::exec::ExecArguments>),
 }
 
 /// Parses the command line. If the result is a help text or an error, it prints that and exits.
-pub(crate) fn parse() -> Arguments {
+pub(crate) fn parse_command_line() -> FullCommandLine {
     // `agent` and `exec` are first tried with parsers that know only that one command, which saves memory and time.
     if std::env::args_os().any(|word| word == "agent")
         && let Ok(CommandLine { api, json, command: OnlyAgent::Agent(sources) }) = CommandLine::try_parse()
     {
-        return Arguments {
+        return FullCommandLine {
             api,
             json,
             command: commands::Command::Agent(sources),
@@ -104,23 +104,23 @@ pub(crate) fn parse() -> Arguments {
     if std::env::args_os().any(|word| word == "exec")
         && let Ok(CommandLine { api, json, command: OnlyExec::Exec(arguments) }) = CommandLine::try_parse()
     {
-        return Arguments {
+        return FullCommandLine {
             api,
             json,
-            command: commands::Command::Admin(admin::Command::Exec(arguments)),
+            command: commands::Command::Admin(admin::AdminCommand::Exec(arguments)),
         };
     }
 
     // The layout by topic is built only if the first attempt fails, which means that help or an error will be printed.
-    Arguments::try_parse().unwrap_or_else(|_| {
-        let matches = with_ignored_options_last(with_topics(Arguments::command())).get_matches();
-        Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit())
+    FullCommandLine::try_parse().unwrap_or_else(|_| {
+        let matches = with_ignored_options_last(with_topics(FullCommandLine::command())).get_matches();
+        FullCommandLine::from_arg_matches(&matches).unwrap_or_else(|error| error.exit())
     })
 }
 
 /// Gives `program` a help template that lists its commands under their topics.
 fn with_topics(program: Command) -> Command {
-    let commands = visible(&program);
+    let commands = visible_commands(&program);
     let heading = *program.get_styles().get_header();
     let width = commands
         .iter()
@@ -182,7 +182,7 @@ fn is_ignored(option: &str, command: &str) -> bool {
 }
 
 /// Returns the commands that the help screen lists, including `help` itself.
-fn visible(program: &Command) -> Vec<Command> {
+fn visible_commands(program: &Command) -> Vec<Command> {
     let mut program = program.clone();
     program.build();
     program
@@ -198,8 +198,8 @@ mod tests {
 
     #[test]
     fn every_command_is_listed_under_one_topic() {
-        let screen = with_topics(Arguments::command()).render_help().to_string();
-        for command in visible(&Arguments::command()) {
+        let screen = with_topics(FullCommandLine::command()).render_help().to_string();
+        for command in visible_commands(&FullCommandLine::command()) {
             let name = command.get_name();
             let rows = screen
                 .lines()
@@ -213,7 +213,7 @@ mod tests {
     fn the_options_that_a_command_ignores_come_last() {
         let ignored = |words: &[&str]| {
             let line = [&["hearsay"], words, &["--help"]].concat();
-            let program = with_ignored_options_last(Arguments::command());
+            let program = with_ignored_options_last(FullCommandLine::command());
             let help = program.try_get_matches_from(line).unwrap_err().to_string();
 
             let last = help.split_once(IGNORED_OPTIONS_HEADING).map_or("", |(_, last)| last);
@@ -231,7 +231,7 @@ mod tests {
     #[test]
     #[cfg(all(feature = "server", feature = "tasks"))]
     fn every_topic_lists_only_commands() {
-        let commands = visible(&Arguments::command());
+        let commands = visible_commands(&FullCommandLine::command());
         for name in CONTROL_PLANE_TOPICS
             .iter()
             .chain(&OTHER_TOPICS)

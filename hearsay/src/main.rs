@@ -45,7 +45,7 @@ struct CommandLine<C: Subcommand> {
     command: C,
 }
 
-type Arguments = CommandLine<Command>;
+type FullCommandLine = CommandLine<Command>;
 
 fn main() -> ExitCode {
     match run() {
@@ -54,7 +54,7 @@ fn main() -> ExitCode {
             // Nothing is left to print if the reader has closed standard output, or the command has reported its own
             // failure.
             if !matches!(error, Error::Closed | Error::Reported) {
-                output::complain(&error);
+                output::warn(&error);
             }
             error.exit_code()
         }
@@ -68,11 +68,11 @@ fn run() -> Result<ExitCode, Error> {
     #[cfg(feature = "tasks")]
     if let Some(outcome) = host::steps::from_agent() {
         return Ok(outcome?);
-    } else if let Some(outcome) = host::runner::from_agent() {
+    } else if let Some(outcome) = host::runner::run_if_requested() {
         return Ok(outcome.map(|()| ExitCode::SUCCESS)?);
     }
 
-    let Arguments { api, json, command } = help::parse();
+    let FullCommandLine { api, json, command } = help::parse_command_line();
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()

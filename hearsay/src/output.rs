@@ -12,19 +12,19 @@ use crate::error::Error;
 /// Writes a text and a newline to standard output.
 pub(crate) fn print(text: impl Display) -> Result<(), Error> {
     let mut out = io::stdout().lock();
-    writeln!(out, "{text}").and_then(|()| out.flush()).map_err(failed)
+    writeln!(out, "{text}").and_then(|()| out.flush()).map_err(stdout_error)
 }
 
 /// Writes bytes to standard output unchanged.
 pub(crate) fn write(bytes: &[u8]) -> Result<(), Error> {
     let mut out = io::stdout().lock();
-    out.write_all(bytes).and_then(|()| out.flush()).map_err(failed)
+    out.write_all(bytes).and_then(|()| out.flush()).map_err(stdout_error)
 }
 
 /// Converts a failed write to standard output. A broken pipe, as in `hearsay … | head`, becomes `Error::Closed`, which
 /// ends the program quietly.
 #[allow(clippy::needless_pass_by_value, reason = "so it fits `map_err`")]
-fn failed(error: io::Error) -> Error {
+fn stdout_error(error: io::Error) -> Error {
     match error.kind() {
         io::ErrorKind::BrokenPipe => Error::Closed,
         _ => Error::Failed(format!("cannot write to standard output: {error}")),
@@ -32,12 +32,12 @@ fn failed(error: io::Error) -> Error {
 }
 
 /// Writes a line with the prefix `hearsay:` to standard error. A failure to write is ignored.
-pub(crate) fn complain(text: impl Display) {
+pub(crate) fn warn(text: impl Display) {
     let _ = io::stderr().write_all(format!("hearsay: {text}\n").as_bytes());
 }
 
 /// Writes a text, such as a prompt, to standard error without adding a prefix or a newline.
-pub(crate) fn ask(text: impl Display) {
+pub(crate) fn prompt(text: impl Display) {
     let _ = io::stderr().write_all(text.to_string().as_bytes());
 }
 

@@ -13,22 +13,22 @@ use rustix::process::geteuid;
 use crate::error::Error;
 
 /// The socket's folder for an agent that runs as a system service.
-const SERVICE: &str = "/run/hearsay";
+const SERVICE_FOLDER: &str = "/run/hearsay";
 
-const FILE: &str = "agent.sock";
+const SOCKET_NAME: &str = "agent.sock";
 
 /// Returns the socket path for a new agent: in the service's folder if that is writable, and otherwise in the user's
 /// own folder, which it creates.
-pub(crate) fn place() -> Result<PathBuf, Error> {
-    let service = Path::new(SERVICE);
+pub(crate) fn prepare_path() -> Result<PathBuf, Error> {
+    let service = Path::new(SERVICE_FOLDER);
     if access(service, Access::WRITE_OK | Access::EXEC_OK).is_ok() {
-        return Ok(service.join(FILE));
+        return Ok(service.join(SOCKET_NAME));
     }
 
-    let folder = own_folder();
+    let folder = user_folder();
     let created = DirBuilder::new().recursive(true).mode(0o700).create(&folder);
     let created = created.and_then(|()| {
-        if is_safe(&folder) {
+        if is_private_folder(&folder) {
             Ok(())
         } else {
             Err(io::Error::other("others can change it"))
@@ -41,16 +41,16 @@ pub(crate) fn place() -> Result<PathBuf, Error> {
         ))
     })?;
 
-    Ok(folder.join(FILE))
+    Ok(folder.join(SOCKET_NAME))
 }
 
 /// Returns the socket for a command that names none: the first default socket that accepts a connection, if one does.
 pub(crate) fn find() -> PathBuf {
-    let private_folder = Some(own_folder()).filter(|folder| is_safe(folder));
-    let sockets: Vec<_> = [Some(SERVICE.into()), private_folder]
+    let private_folder = Some(user_folder()).filter(|folder| is_private_folder(folder));
+    let sockets: Vec<_> = [Some(SERVICE_FOLDER.into()), private_folder]
         .into_iter()
         .flatten()
-        .map(|folder| folder.join(FILE))
+        .map(|folder| folder.join(SOCKET_NAME))
         .collect();
 
     let answers = |socket: &&PathBuf| UnixStream::connect(socket).is_ok();
@@ -63,7 +63,7 @@ pub(crate) fn find() -> PathBuf {
 }
 
 /// Returns the socket's folder for an agent that a user starts by hand.
-fn own_folder() -> PathBuf {
+fn user_folder() -> PathBuf {
     let runtime = std::env::var_os("XDG_RUNTIME_DIR").filter(|folder| !folder.is_empty());
     let user = || PathBuf::from(format!("/tmp/hearsay-{}", geteuid().as_raw()));
     runtime.map_or_else(user, |folder| Path::new(&folder).join("hearsay"))
@@ -71,7 +71,7 @@ fn own_folder() -> PathBuf {
 
 /// Returns whether a folder belongs to this user and nobody else can write to it. This matters because anybody can
 /// create a folder of the expected name in `/tmp`, and put a socket there.
-fn is_safe(folder: &Path) -> bool {
+fn is_private_folder(folder: &Path) -> bool {
     fs::symlink_metadata(folder)
         .is_ok_and(|metadata| metadata.is_dir() && metadata.uid() == geteuid().as_raw() && metadata.mode() & 0o022 == 0)
 }

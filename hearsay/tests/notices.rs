@@ -4,7 +4,7 @@ use std::process::Command;
 
 /// Runs the script on a fake binary with the contents `program`, and with `cargo` as the path of Cargo. Returns the
 /// gaps that the notices admit to, and the full text of the notices.
-fn notices(program: &str, cargo: &str) -> (Vec<String>, String) {
+fn collect_notices(program: &str, cargo: &str) -> (Vec<String>, String) {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), program).unwrap();
 
@@ -31,7 +31,7 @@ fn notices(program: &str, cargo: &str) -> (Vec<String>, String) {
 #[test]
 fn the_notices_cover_what_is_linked_and_name_a_foreign_crate() {
     // The script recognises the crates in a binary by the source paths that it contains.
-    let (gaps, text) = notices("/registry/src/index/foreign-1.2.3/src/lib.rs", env!("CARGO"));
+    let (gaps, text) = collect_notices("/registry/src/index/foreign-1.2.3/src/lib.rs", env!("CARGO"));
     assert!(
         gaps.len() == 1 && gaps[0].ends_with("among them foreign-1.2.3"),
         "{gaps:?}"
@@ -59,7 +59,7 @@ fn the_notices_cover_what_is_linked_and_name_a_foreign_crate() {
 
 #[test]
 fn without_cargo_the_notices_say_what_they_lack() {
-    let (gaps, text) = notices("", "/nonexistent/cargo");
+    let (gaps, text) = collect_notices("", "/nonexistent/cargo");
     assert!(gaps.len() == 1 && gaps[0].contains("needs cargo"), "{gaps:?}");
     assert!(text.contains("INCOMPLETE") && text.contains("The Hearsay maintainers"));
 }

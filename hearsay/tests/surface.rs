@@ -15,11 +15,11 @@ fn commands_and_flags_are_still_offered() {
 }
 
 /// Returns the contents of all files at or below `path` whose path `accept` approves.
-fn texts(path: &Path, accept: &dyn Fn(&str) -> bool) -> Vec<String> {
+fn read_files(path: &Path, accept: &dyn Fn(&str) -> bool) -> Vec<String> {
     if path.is_dir() {
         return fs::read_dir(path)
             .unwrap()
-            .flat_map(|entry| texts(&entry.unwrap().path(), accept))
+            .flat_map(|entry| read_files(&entry.unwrap().path(), accept))
             .collect();
     }
 
@@ -36,7 +36,7 @@ fn assert_offered(kind: &str, folder: &str, accept: fn(&str) -> bool, list_offer
     for line in released::surface(kind) {
         let (package, rest) = line.split_once(' ').unwrap();
         let offers = offers_by_package.entry(package.to_owned()).or_insert_with(|| {
-            let texts = texts(&Path::new("..").join(package).join(folder), &accept);
+            let texts = read_files(&Path::new("..").join(package).join(folder), &accept);
             texts.iter().flat_map(|text| list_offers(text)).collect()
         });
 

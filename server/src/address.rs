@@ -11,13 +11,13 @@ use crate::error::Error;
 
 /// The value of `--advertise`, which has the form `NAME[:PORT]`.
 #[derive(Debug)]
-pub(crate) struct Advertised {
+pub(crate) struct AdvertisedAddress {
     /// A DNS name, or an IP address without brackets.
     pub(crate) host: String,
     port: Option<u16>,
 }
 
-impl Advertised {
+impl AdvertisedAddress {
     pub(crate) fn parse(text: &str) -> Result<Self, Error> {
         let invalid = |problem: &str| {
             Error(format!(
@@ -55,7 +55,7 @@ impl Advertised {
     }
 }
 
-impl Display for Advertised {
+impl Display for AdvertisedAddress {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         if self.host.contains(':') {
             write!(f, "[{}]", self.host)?;
@@ -68,16 +68,16 @@ impl Display for Advertised {
 
 /// Returns the `HOST:PORT` for the join tokens of a server that listens at `listen`. Logs a warning if nothing is
 /// advertised and only this machine can reach the address.
-pub(crate) fn for_tokens(listen: SocketAddr, advertised: Option<&Advertised>) -> String {
-    if let Some(Advertised { host, port }) = advertised {
-        return Advertised {
+pub(crate) fn for_join_tokens(listen: SocketAddr, advertised: Option<&AdvertisedAddress>) -> String {
+    if let Some(AdvertisedAddress { host, port }) = advertised {
+        return AdvertisedAddress {
             host: host.clone(),
             port: port.or(Some(listen.port())),
         }
         .to_string();
     }
 
-    let address = reachable(listen);
+    let address = reachable_address(listen);
     if address.ip().is_loopback() {
         let remedy = if listen.ip().is_loopback() {
             "change --listen"
@@ -91,7 +91,7 @@ pub(crate) fn for_tokens(listen: SocketAddr, advertised: Option<&Advertised>) ->
 
 /// Returns an address at which other machines can reach a listening socket. An unspecified IP address such as `0.0.0.0`
 /// is replaced by the address of the default route, or by loopback if there is no route.
-pub(crate) fn reachable(mut address: SocketAddr) -> SocketAddr {
+pub(crate) fn reachable_address(mut address: SocketAddr) -> SocketAddr {
     if address.ip().is_unspecified() {
         let unspecified = address.ip();
         // These addresses are reserved for documentation, and serve only to select the default route.
@@ -131,8 +131,11 @@ mod tests {
             ("[fd00::1]", "[fd00::1]:7481"),
             ("[fd00::1]:7", "[fd00::1]:7"),
         ] {
-            let advertised = Advertised::parse(text).unwrap();
-            assert_eq!(for_tokens(([0, 0, 0, 0], 7481).into(), Some(&advertised)), expected);
+            let advertised = AdvertisedAddress::parse(text).unwrap();
+            assert_eq!(
+                for_join_tokens(([0, 0, 0, 0], 7481).into(), Some(&advertised)),
+                expected
+            );
         }
     }
 
@@ -152,7 +155,7 @@ mod tests {
             "::",
             "[h1]",
         ] {
-            assert!(Advertised::parse(text).is_err(), "{text}");
+            assert!(AdvertisedAddress::parse(text).is_err(), "{text}");
         }
     }
 }

@@ -12,23 +12,23 @@ use gossip_node::http::Problem;
 use tracing::{info, warn};
 
 use crate::api::App;
-use crate::clock::wall;
-use crate::files::{blocking, disk_problem, entries, fetched, remove};
+use crate::clock::wall_time;
+use crate::files::{disk_problem, fetched, list_folder, remove_if_exists, run_blocking};
 use crate::store::artifacts::Artifact;
 
 const DAY: Duration = Duration::from_secs(86_400);
 
 /// The time for which an artifact is kept after its last upload or its last use by a job.
-const UNUSED_MAX: Duration = DAY.saturating_mul(30);
+const ARTIFACT_RETENTION: Duration = DAY.saturating_mul(30);
 
 /// The interval between two clean-ups.
-const PAUSE: Duration = Duration::from_secs(600);
+const CLEANUP_INTERVAL: Duration = Duration::from_secs(600);
 
 /// Cleans up for as long as the server runs.
 pub(crate) async fn run(app: Arc<App>) {
     loop {
         let parts = Arc::clone(&app.artifacts.parts);
-        let parts_cleaned = blocking(move || parts.clean(DAY))
+        let parts_cleaned = run_blocking(move || parts.remove_stale(DAY))
             .await
             .map_err(|error| disk_problem(&error));
         for result in [parts_cleaned, clean_fetched(&app).await, clean_artifacts(&app).await] {
@@ -37,7 +37,7 @@ pub(crate) async fn run(app: Arc<App>) {
             }
         }
 
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(CLEANUP_INTERVAL).await;
     }
 }
 
@@ -57,11 +57,11 @@ async fn clean_artifacts(app: &Arc<App>) -> Result<(), Problem> {
     let expired = rows.into_iter().filter(is_expired).map(|row| row.sha256);
     for sha256 in expired.filter(|sha256| !is_standing(sha256)) {
         // Check again under the lock, because the artifact may have been uploaded again meanwhile.
-        let _guard = app.artifacts.catalogue.lock().await;
+        let _guard = app.artifacts.catalogue_lock.lock().await;
         let name = sha256.clone();
         let current = app.read(move |store| store.artifact(&name, None)).await?;
         if current.is_some_and(|row| is_expired(&row)) {
-            match app.remove_under_lock(sha256.clone(), None).await {
+            match app.remove_artifact_locked(sha256.clone(), None).await {
                 Ok(()) => info!(%sha256, "deleted an unused artifact"),
                 // An open job, a stack, a service or a schedule still uses the artifact.
                 Err(problem) if problem.status == 409 => {}
@@ -74,16 +74,16 @@ async fn clean_artifacts(app: &Arc<App>) -> Result<(), Problem> {
 }
 
 fn is_expired(artifact: &Artifact) -> bool {
-    artifact.uploaded_at.max(artifact.used_at.unwrap_or(Time(0))) < ago(UNUSED_MAX)
+    artifact.uploaded_at.max(artifact.used_at.unwrap_or(Time(0))) < time_ago(ARTIFACT_RETENTION)
 }
 
 /// Deletes the fetched files of jobs that ended more than a day ago or no longer exist.
 async fn clean_fetched(app: &Arc<App>) -> Result<(), Problem> {
-    let folder = app.data.join(fetched::FOLDER);
-    for job in names::<JobId>(folder.clone()).await? {
-        if !app.read(move |store| store.was_open_after(job, ago(DAY))).await? {
+    let folder = app.data_folder.join(fetched::FOLDER);
+    for job in parse_entry_names::<JobId>(folder.clone()).await? {
+        if !app.read(move |store| store.was_open_after(job, time_ago(DAY))).await? {
             let path = folder.join(job.to_string());
-            blocking(move || remove(&path))
+            run_blocking(move || remove_if_exists(&path))
                 .await
                 .map_err(|error| disk_problem(&error))?;
         }
@@ -91,13 +91,13 @@ async fn clean_fetched(app: &Arc<App>) -> Result<(), Problem> {
     Ok(())
 }
 
-fn ago(time: Duration) -> Time {
-    Time(wall().0.saturating_sub(time.as_secs() * 1000))
+fn time_ago(time: Duration) -> Time {
+    Time(wall_time().0.saturating_sub(time.as_secs() * 1000))
 }
 
 /// Returns the names in a folder that parse as `T`.
-async fn names<T: FromStr>(folder: PathBuf) -> Result<Vec<T>, Problem> {
-    let paths = blocking(move || entries(&folder))
+async fn parse_entry_names<T: FromStr>(folder: PathBuf) -> Result<Vec<T>, Problem> {
+    let paths = run_blocking(move || list_folder(&folder))
         .await
         .map_err(|error| disk_problem(&error))?;
     Ok(paths

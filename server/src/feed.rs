@@ -13,12 +13,12 @@ use control::model::event::What;
 use control::model::job::{Job, JobId, State, Task};
 use tokio::sync::{Notify, watch};
 
-use crate::logs::Log;
-use crate::store::Write;
+use crate::logs::TaskLog;
+use crate::store::StoreWrite;
 
 #[derive(Debug, Default)]
-pub(crate) struct Feed {
-    subscribers: Mutex<HashMap<JobId, Vec<Weak<Subscriber>>>>,
+pub(crate) struct ChangeFeed {
+    subscribers: Mutex<HashMap<JobId, Vec<Weak<JobSubscriber>>>>,
     /// Signals each transaction that adds events or may change access rights.
     pub(crate) events: watch::Sender<()>,
     /// Signals each transaction that writes a host.
@@ -29,26 +29,26 @@ pub(crate) struct Feed {
 
 /// Collects the changes of one job for one follower.
 #[derive(Debug)]
-pub(crate) struct Subscriber {
+pub(crate) struct JobSubscriber {
     /// If set, only the tasks and logs of this host are collected.
     host: Option<String>,
-    changes: Mutex<Changes>,
+    changes: Mutex<JobChanges>,
     notify: Notify,
 }
 
 /// The changes of a job that a subscriber has not yet taken. Tasks and logs are keyed by stage number and host.
 #[derive(Debug, Default)]
-pub(crate) struct Changes {
+pub(crate) struct JobChanges {
     pub(crate) job: Option<Job>,
     pub(crate) stages: BTreeMap<u32, State>,
     pub(crate) tasks: BTreeMap<(u32, String), Task>,
-    pub(crate) logs: BTreeMap<(u32, String), Log>,
+    pub(crate) logs: BTreeMap<(u32, String), TaskLog>,
     /// True if an account may have lost the right to see the job.
-    pub(crate) access: bool,
+    pub(crate) access_changed: bool,
 }
 
-impl Changes {
-    /// Returns whether no row or log has changed. It ignores `access`.
+impl JobChanges {
+    /// Returns whether no row or log has changed. It ignores `access_changed`.
     pub(crate) fn is_empty(&self) -> bool {
         self.job.is_none() && self.stages.is_empty() && self.tasks.is_empty() && self.logs.is_empty()
     }
@@ -58,11 +58,11 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl Feed {
+impl ChangeFeed {
     /// Returns a subscriber that collects the changes of a job until it is dropped. Read the job only after this call,
     /// so that no change is missed.
-    pub(crate) fn subscribe(&self, job: JobId, host: Option<String>) -> Arc<Subscriber> {
-        let subscriber = Arc::new(Subscriber {
+    pub(crate) fn subscribe(&self, job: JobId, host: Option<String>) -> Arc<JobSubscriber> {
+        let subscriber = Arc::new(JobSubscriber {
             host,
             changes: Mutex::default(),
             notify: Notify::new(),
@@ -79,24 +79,30 @@ impl Feed {
     }
 
     /// Passes the writes of a committed transaction to the subscribers.
-    pub(crate) fn publish(&self, writes: &[Write]) {
+    pub(crate) fn publish(&self, writes: &[StoreWrite]) {
         let mut has_events = false;
         let mut access_changed = false;
         for write in writes {
             match write {
-                Write::Change(Change::Job(job)) => self.tell(job.id, None, |changes| changes.job = Some(job.clone())),
-                Write::Change(Change::Stage(stage)) => self.tell(stage.job, None, |changes| {
+                StoreWrite::Engine(Change::Job(job)) => {
+                    self.notify_subscribers(job.id, None, |changes| changes.job = Some(job.clone()))
+                }
+                StoreWrite::Engine(Change::Stage(stage)) => self.notify_subscribers(stage.job, None, |changes| {
                     changes.stages.insert(stage.number, stage.state);
                 }),
-                Write::Change(Change::Task(task)) => self.tell(task.job, Some(&task.host), |changes| {
-                    changes.tasks.insert((task.stage, task.host.clone()), task.clone());
-                }),
+                StoreWrite::Engine(Change::Task(task)) => {
+                    self.notify_subscribers(task.job, Some(&task.host), |changes| {
+                        changes.tasks.insert((task.stage, task.host.clone()), task.clone());
+                    })
+                }
                 // This event may mean that the host has moved to another cluster, which has different viewers.
-                Write::Change(Change::Event(event)) if event.what == What::HostLabelled => access_changed = true,
-                Write::Change(Change::Event(_)) | Write::Fleet(fleet::Change::Event(_)) => has_events = true,
-                Write::Change(Change::RemoveHost(_)) | Write::Access(_) | Write::RemoveJob(_) => access_changed = true,
-                Write::Change(Change::Host(_)) => self.hosts.send_replace(()),
-                Write::Webhook(_) => self.webhooks.send_replace(()),
+                StoreWrite::Engine(Change::Event(event)) if event.what == What::HostLabelled => access_changed = true,
+                StoreWrite::Engine(Change::Event(_)) | StoreWrite::Fleet(fleet::Change::Event(_)) => has_events = true,
+                StoreWrite::Engine(Change::RemoveHost(_)) | StoreWrite::Access(_) | StoreWrite::RemoveJob(_) => {
+                    access_changed = true
+                }
+                StoreWrite::Engine(Change::Host(_)) => self.hosts.send_replace(()),
+                StoreWrite::Webhook(_) => self.webhooks.send_replace(()),
                 _ => {}
             }
         }
@@ -104,7 +110,7 @@ impl Feed {
         if access_changed {
             let jobs: Vec<JobId> = lock(&self.subscribers).keys().copied().collect();
             for job in jobs {
-                self.tell(job, None, |changes| changes.access = true);
+                self.notify_subscribers(job, None, |changes| changes.access_changed = true);
             }
         }
         if has_events || access_changed {
@@ -113,9 +119,9 @@ impl Feed {
     }
 
     /// Passes the current length of a log to the subscribers of its job.
-    pub(crate) fn publish_log(&self, log: &Log) {
+    pub(crate) fn publish_log(&self, log: &TaskLog) {
         if log.end() > 0 {
-            self.tell(log.job, Some(&log.host), |changes| {
+            self.notify_subscribers(log.job, Some(&log.host), |changes| {
                 changes.logs.insert((log.stage, log.host.clone()), log.clone());
             });
         }
@@ -123,7 +129,7 @@ impl Feed {
 
     /// Applies `change` to the pending changes of each subscriber of a job, and wakes it. If `host` is given,
     /// subscribers that follow only another host are skipped.
-    fn tell(&self, job: JobId, host: Option<&str>, change: impl Fn(&mut Changes)) {
+    fn notify_subscribers(&self, job: JobId, host: Option<&str>, change: impl Fn(&mut JobChanges)) {
         let by_job = lock(&self.subscribers);
         for subscriber in by_job.get(&job).into_iter().flatten().filter_map(Weak::upgrade) {
             let is_wanted = match (host, subscriber.host.as_deref()) {
@@ -138,9 +144,9 @@ impl Feed {
     }
 }
 
-impl Subscriber {
+impl JobSubscriber {
     /// Takes the changes since the last call.
-    pub(crate) fn take(&self) -> Changes {
+    pub(crate) fn take_changes(&self) -> JobChanges {
         std::mem::take(&mut lock(&self.changes))
     }
 

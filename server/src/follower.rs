@@ -14,21 +14,21 @@ use std::time::{Duration, Instant};
 use control::engine::SavedJob;
 use control::model::job::{Job, Stage, State, Task};
 
-use crate::feed::Changes;
-use crate::logs::{Log, Part};
+use crate::feed::JobChanges;
+use crate::logs::{LogChunk, TaskLog};
 
 /// The maximum size of one item of output, in bytes.
-const PART: u64 = 64 * 1024;
+const OUTPUT_ITEM_BYTES_MAX: u64 = 64 * 1024;
 
 /// The number of output bytes after which one poll returns.
-const BATCH: usize = 256 * 1024;
+const POLL_BYTES_MAX: usize = 256 * 1024;
 
 /// The timeout for the next part of a log to arrive after its task has ended. The missing rest then becomes a gap.
-const PATIENCE: Duration = Duration::from_secs(10);
+const LOG_ARRIVAL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// One entry of the sequence that the reader receives.
 #[derive(Debug)]
-pub(crate) enum Item {
+pub(crate) enum FollowItem {
     Job(Job),
     /// The start of a stage, with the number of its hosts.
     Stage(Stage, usize),
@@ -51,7 +51,7 @@ pub(crate) enum Item {
 
 /// The point at which the sequence of items ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Until {
+pub(crate) enum FollowUntil {
     /// After everything that exists now, without waiting.
     Now,
     /// When all followed tasks have ended.
@@ -62,49 +62,49 @@ pub(crate) enum Until {
 
 /// Tracks how much of a job one reader has received.
 #[derive(Debug)]
-pub(crate) struct Follower {
+pub(crate) struct JobFollower {
     job: Job,
     /// True if the current row of the open job has been emitted.
-    is_job_told: bool,
+    is_job_emitted: bool,
     /// The stages that have not been emitted completely.
     stages: VecDeque<StageProgress>,
-    until: Until,
+    until: FollowUntil,
 }
 
 #[derive(Debug)]
 struct StageProgress {
     row: Stage,
     /// True if the start of the stage has been emitted.
-    is_told: bool,
+    is_start_emitted: bool,
     /// The offset in each log at which the output is cut off.
-    limit: u64,
+    output_limit: u64,
     /// The tasks that have not been emitted completely, by host.
-    tasks: BTreeMap<String, Progress>,
+    tasks: BTreeMap<String, TaskProgress>,
     /// The hosts that may have something new to emit.
     dirty: BTreeSet<String>,
     /// The host that was served last in the round robin.
-    last: String,
+    last_served: String,
     /// The hosts whose task has ended, but whose log has not fully arrived.
     incomplete: BTreeSet<String>,
 }
 
 /// Tracks how much of one task has been emitted.
 #[derive(Debug)]
-struct Progress {
+struct TaskProgress {
     row: Task,
     /// The open state (pending or running) that was emitted last.
-    told: Option<State>,
-    log: Log,
+    emitted_state: Option<State>,
+    log: TaskLog,
     /// The offset in the log up to which output has been emitted.
     offset: u64,
     /// Time of the last change of the row or the log.
-    changed: Instant,
+    changed_at: Instant,
 }
 
-impl Follower {
+impl JobFollower {
     /// Starts following the tasks in `saved`, which must be sorted by stage. At most `limit` bytes of each log are
     /// emitted. It blocks, because it lists the tasks' log files.
-    pub(crate) fn open(data: &Path, saved: SavedJob, until: Until, limit: u64) -> io::Result<Self> {
+    pub(crate) fn open(data: &Path, saved: SavedJob, until: FollowUntil, limit: u64) -> io::Result<Self> {
         let SavedJob { job, stages: rows, tasks } = saved;
         let mut stages = VecDeque::new();
         let now = Instant::now();
@@ -114,13 +114,13 @@ impl Follower {
             };
 
             let mut by_host = BTreeMap::new();
-            for (row, log) in tasks.iter().zip(Log::open_all(data, tasks)?) {
-                let progress = Progress {
+            for (row, log) in tasks.iter().zip(TaskLog::open_all(data, tasks)?) {
+                let progress = TaskProgress {
                     row: row.clone(),
-                    told: None,
+                    emitted_state: None,
                     log,
                     offset: 0,
-                    changed: now,
+                    changed_at: now,
                 };
                 by_host.insert(row.host.clone(), progress);
             }
@@ -128,24 +128,24 @@ impl Follower {
             let dirty = by_host.keys().cloned().collect();
             stages.push_back(StageProgress {
                 row: rows[index].clone(),
-                is_told: false,
-                limit,
+                is_start_emitted: false,
+                output_limit: limit,
                 tasks: by_host,
                 dirty,
-                last: String::new(),
+                last_served: String::new(),
                 incomplete: BTreeSet::new(),
             });
         }
 
-        Ok(Self { job, is_job_told: false, stages, until })
+        Ok(Self { job, is_job_emitted: false, stages, until })
     }
 
     /// Omits the output of each stage for which `is_hidden` returns true.
-    pub(crate) fn hide(&mut self, is_hidden: impl Fn(&Stage) -> bool) {
+    pub(crate) fn hide_output(&mut self, is_hidden: impl Fn(&Stage) -> bool) {
         self.stages
             .iter_mut()
             .filter(|stage| is_hidden(&stage.row))
-            .for_each(|stage| stage.limit = 0);
+            .for_each(|stage| stage.output_limit = 0);
     }
 
     /// Starts the output of the first task at `offset`, which counts from the end if it is negative. Returns the
@@ -164,30 +164,30 @@ impl Follower {
 
     /// Applies changes that have been saved in the database or the logs. They may be older than what `open` has read,
     /// so an ended job or task never reopens, a stage never returns to pending, and a log never shrinks.
-    pub(crate) fn apply(&mut self, changes: Changes, now: Instant) {
+    pub(crate) fn apply(&mut self, changes: JobChanges, now: Instant) {
         if let Some(job) = changes.job.filter(|job| self.job.state.is_open() && *job != self.job) {
             self.job = job;
-            self.is_job_told = false;
+            self.is_job_emitted = false;
         }
 
         for (number, state) in changes.stages {
             if state != State::Pending
-                && let Some(stage) = self.stage(number)
+                && let Some(stage) = self.stage_mut(number)
             {
                 stage.row.state = state;
             }
         }
 
         for ((stage, host), row) in changes.tasks {
-            if let Some(task) = self.touch(stage, host, now)
-                && rank(&row) >= rank(&task.row)
+            if let Some(task) = self.touch_task(stage, host, now)
+                && progress_rank(&row) >= progress_rank(&task.row)
             {
                 task.row = row;
             }
         }
 
         for ((stage, host), log) in changes.logs {
-            if let Some(task) = self.touch(stage, host, now)
+            if let Some(task) = self.touch_task(stage, host, now)
                 && log.end() > task.log.end()
             {
                 task.log = log;
@@ -195,7 +195,7 @@ impl Follower {
         }
     }
 
-    fn stage(&mut self, number: u32) -> Option<&mut StageProgress> {
+    fn stage_mut(&mut self, number: u32) -> Option<&mut StageProgress> {
         let index = self
             .stages
             .binary_search_by_key(&number, |stage| stage.row.number)
@@ -204,10 +204,10 @@ impl Follower {
     }
 
     /// Marks a task as changed and returns it. Returns `None` if the task is not followed, or no longer.
-    fn touch(&mut self, stage: u32, host: String, now: Instant) -> Option<&mut Progress> {
-        let stage = self.stage(stage)?;
+    fn touch_task(&mut self, stage: u32, host: String, now: Instant) -> Option<&mut TaskProgress> {
+        let stage = self.stage_mut(stage)?;
         let task = stage.tasks.get_mut(&host)?;
-        task.changed = now;
+        task.changed_at = now;
         stage.dirty.insert(host);
         Some(task)
     }
@@ -219,22 +219,22 @@ impl Follower {
         stage
             .incomplete
             .iter()
-            .map(|host| stage.tasks[host].changed + PATIENCE)
+            .map(|host| stage.tasks[host].changed_at + LOG_ARRIVAL_TIMEOUT)
             .min()
     }
 
     /// Returns the next items. An empty list means that the caller has to wait. It blocks, because it reads logs.
-    pub(crate) fn poll(&mut self, now: Instant) -> io::Result<Vec<Item>> {
+    pub(crate) fn poll(&mut self, now: Instant) -> io::Result<Vec<FollowItem>> {
         let mut items = Vec::new();
         let is_open = self.job.state.is_open();
-        if is_open && !self.is_job_told {
-            self.is_job_told = true;
-            items.push(Item::Job(self.job.clone()));
+        if is_open && !self.is_job_emitted {
+            self.is_job_emitted = true;
+            items.push(FollowItem::Job(self.job.clone()));
         }
 
-        let mut bytes_left = BATCH;
+        let mut bytes_left = POLL_BYTES_MAX;
         while let Some(stage) = self.stages.front_mut() {
-            let follow = self.until != Until::Now;
+            let follow = self.until != FollowUntil::Now;
             let is_waiting =
                 stage.row.state == State::Pending && stage.tasks.values().any(|task| task.row.state.is_open());
             if follow && is_waiting {
@@ -249,10 +249,10 @@ impl Follower {
         }
 
         if !is_open {
-            items.push(Item::Job(self.job.clone()));
+            items.push(FollowItem::Job(self.job.clone()));
         }
-        if !is_open || self.until != Until::JobEnds {
-            items.push(Item::End);
+        if !is_open || self.until != FollowUntil::JobEnds {
+            items.push(FollowItem::End);
         }
 
         Ok(items)
@@ -260,7 +260,7 @@ impl Follower {
 }
 
 /// Returns a key that orders the versions of a task's row by the task's progress.
-fn rank(task: &Task) -> (bool, bool, bool, bool) {
+fn progress_rank(task: &Task) -> (bool, bool, bool, bool) {
     (
         !task.state.is_open(),
         task.reported_at.is_some(),
@@ -278,42 +278,42 @@ impl StageProgress {
         follow: bool,
         round_robin: bool,
         bytes_left: &mut usize,
-        items: &mut Vec<Item>,
+        items: &mut Vec<FollowItem>,
     ) -> io::Result<()> {
-        if !self.is_told {
-            self.is_told = true;
-            items.push(Item::Stage(self.row.clone(), self.tasks.len()));
+        if !self.is_start_emitted {
+            self.is_start_emitted = true;
+            items.push(FollowItem::Stage(self.row.clone(), self.tasks.len()));
         }
 
         // Revisit the tasks whose log has not arrived within the timeout.
         self.dirty.extend(
             self.incomplete
-                .extract_if(.., |host| now >= self.tasks[host].changed + PATIENCE),
+                .extract_if(.., |host| now >= self.tasks[host].changed_at + LOG_ARRIVAL_TIMEOUT),
         );
 
         while *bytes_left > 0 {
             let next_in_turn = self
                 .dirty
-                .range::<str, _>((Bound::Excluded(self.last.as_str()), Bound::Unbounded))
+                .range::<str, _>((Bound::Excluded(self.last_served.as_str()), Bound::Unbounded))
                 .next();
             let Some(host) = next_in_turn.filter(|_| round_robin).or(self.dirty.first()).cloned() else {
                 break;
             };
-            self.last.clone_from(&host);
+            self.last_served.clone_from(&host);
             let Some(task) = self.tasks.get_mut(&host) else { break };
 
-            task.tell_open_state(follow, items);
-            if task.offset < task.log.end().min(self.limit) {
-                *bytes_left = bytes_left.saturating_sub(task.read(self.limit, items)?);
+            task.emit_open_state(follow, items);
+            if task.offset < task.log.end().min(self.output_limit) {
+                *bytes_left = bytes_left.saturating_sub(task.emit_output(self.output_limit, items)?);
                 continue;
             }
 
             self.dirty.remove(&host);
             let is_complete = task.row.state.is_open() || task.log.end() >= task.row.log_bytes;
-            if !is_complete && now < task.changed + PATIENCE {
+            if !is_complete && now < task.changed_at + LOG_ARRIVAL_TIMEOUT {
                 self.incomplete.insert(host);
             } else if !task.row.state.is_open() || !follow {
-                task.tell_end(self.limit, items);
+                task.emit_end(self.output_limit, items);
                 self.incomplete.remove(&host);
                 self.tasks.remove(&host);
             }
@@ -323,29 +323,29 @@ impl StageProgress {
     }
 }
 
-impl Progress {
+impl TaskProgress {
     /// Emits the task's row if it is open and its state has changed. When following, a task is not emitted before it is
     /// due.
-    fn tell_open_state(&mut self, follow: bool, items: &mut Vec<Item>) {
+    fn emit_open_state(&mut self, follow: bool, items: &mut Vec<FollowItem>) {
         let is_due = self.row.start_by.is_some();
-        if self.row.state.is_open() && (is_due || !follow) && self.told != Some(self.row.state) {
-            self.told = Some(self.row.state);
-            items.push(Item::Task(self.row.clone()));
+        if self.row.state.is_open() && (is_due || !follow) && self.emitted_state != Some(self.row.state) {
+            self.emitted_state = Some(self.row.state);
+            items.push(FollowItem::Task(self.row.clone()));
         }
     }
 
     /// Emits the final row of an ended task, preceded by a gap for any output that is missing.
-    fn tell_end(&mut self, limit: u64, items: &mut Vec<Item>) {
+    fn emit_end(&mut self, limit: u64, items: &mut Vec<FollowItem>) {
         if !self.row.state.is_open() {
-            self.skip_to(self.row.log_bytes.min(limit), items);
-            items.push(Item::Task(self.row.clone()));
+            self.emit_gap_to(self.row.log_bytes.min(limit), items);
+            items.push(FollowItem::Task(self.row.clone()));
         }
     }
 
     /// Emits a gap up to the offset `end`, unless the output has already reached it.
-    fn skip_to(&mut self, end: u64, items: &mut Vec<Item>) {
+    fn emit_gap_to(&mut self, end: u64, items: &mut Vec<FollowItem>) {
         if end > self.offset {
-            items.push(Item::Gap {
+            items.push(FollowItem::Gap {
                 stage: self.row.stage,
                 host: self.row.host.clone(),
                 offset: self.offset,
@@ -356,9 +356,9 @@ impl Progress {
     }
 
     /// Emits the next part of the log, and returns its length in bytes.
-    fn read(&mut self, limit: u64, items: &mut Vec<Item>) -> io::Result<usize> {
-        let Part { offset, mut data } = self.log.read(self.offset, PART as usize)?;
-        self.skip_to(offset.min(limit), items);
+    fn emit_output(&mut self, limit: u64, items: &mut Vec<FollowItem>) -> io::Result<usize> {
+        let LogChunk { offset, mut data } = self.log.read(self.offset, OUTPUT_ITEM_BYTES_MAX as usize)?;
+        self.emit_gap_to(offset.min(limit), items);
         data.truncate(usize::try_from(limit.saturating_sub(offset)).unwrap_or(usize::MAX));
 
         // Leave an incomplete UTF-8 character for the next part, so that each part of a text is valid text.
@@ -372,7 +372,7 @@ impl Progress {
         let length = data.len();
         if length > 0 {
             self.offset += length as u64;
-            items.push(Item::Output {
+            items.push(FollowItem::Output {
                 stage: self.row.stage,
                 host: self.row.host.clone(),
                 offset,

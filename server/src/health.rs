@@ -11,111 +11,117 @@ use control::model::time::Time;
 use serde::Serialize;
 
 /// The maximum length of a problem's text, in bytes. The text may quote the outside service.
-const TEXT_MAX: usize = 1000;
+const DETAIL_BYTES_MAX: usize = 1000;
 
 /// The health of each configured source or webhook, by name.
 #[derive(Debug, Default)]
-pub(crate) struct Health(Mutex<BTreeMap<String, Source>>);
+pub(crate) struct HealthRegistry(Mutex<BTreeMap<String, SourceHealth>>);
 
 #[derive(Debug, Default)]
-pub(crate) struct Source {
+pub(crate) struct SourceHealth {
     has_worked: bool,
     /// The parts that are failing, each with the time of its first failure and the text of its latest.
-    failures: BTreeMap<String, Note>,
-    loss: Option<Note>,
+    failures: BTreeMap<String, Incident>,
+    last_loss: Option<Incident>,
 }
 
 /// The time and description of a failure or a loss of messages.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub(crate) struct Note {
+pub(crate) struct Incident {
     at: Time,
     pub(crate) detail: Option<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum State {
+pub(crate) enum HealthState {
     Starting,
     Healthy,
     Failing,
 }
 
 #[derive(Debug, Serialize)]
-pub(crate) struct Report {
+pub(crate) struct HealthReport {
     pub(crate) name: String,
-    pub(crate) state: State,
+    pub(crate) state: HealthState,
     /// The failure that has lasted longest.
-    pub(crate) problem: Option<Note>,
+    pub(crate) problem: Option<Incident>,
     /// The most recent time that messages disappeared before the server had read them.
-    pub(crate) loss: Option<Note>,
+    pub(crate) loss: Option<Incident>,
 }
 
-impl Health {
-    fn sources(&self) -> MutexGuard<'_, BTreeMap<String, Source>> {
+impl HealthRegistry {
+    fn lock_sources(&self) -> MutexGuard<'_, BTreeMap<String, SourceHealth>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Applies `change` to a source, which is added first if it is new.
-    pub(crate) fn change(&self, name: &str, change: impl FnOnce(&mut Source)) {
-        change(self.sources().entry(name.to_owned()).or_default());
+    pub(crate) fn update(&self, name: &str, change: impl FnOnce(&mut SourceHealth)) {
+        change(self.lock_sources().entry(name.to_owned()).or_default());
     }
 
     pub(crate) fn remove(&self, name: &str) {
-        self.sources().remove(name);
+        self.lock_sources().remove(name);
     }
 
-    pub(crate) fn report(&self, name: &str) -> Report {
-        self.sources().get(name).unwrap_or(&Source::default()).report(name)
+    pub(crate) fn report(&self, name: &str) -> HealthReport {
+        self.lock_sources()
+            .get(name)
+            .unwrap_or(&SourceHealth::default())
+            .report(name)
     }
 
-    pub(crate) fn reports(&self) -> Vec<Report> {
-        self.sources()
+    pub(crate) fn reports(&self) -> Vec<HealthReport> {
+        self.lock_sources()
             .iter()
             .map(|(name, source)| source.report(name))
             .collect()
     }
 }
 
-impl Note {
+impl Incident {
     fn new(at: Time, detail: &str) -> Self {
-        Self { at, detail: Some(text::clean(detail, TEXT_MAX)) }
+        Self {
+            at,
+            detail: Some(text::clean(detail, DETAIL_BYTES_MAX)),
+        }
     }
 }
 
-impl Source {
+impl SourceHealth {
     pub(crate) fn on_success(&mut self, part: &str) {
         self.has_worked = true;
-        self.on_end(part);
+        self.clear_failure(part);
     }
 
     pub(crate) fn on_failure(&mut self, now: Time, part: &str, detail: &str) {
         let first_failed_at = self.failures.get(part).map_or(now, |failure| failure.at);
         self.failures
-            .insert(part.to_owned(), Note::new(first_failed_at, detail));
+            .insert(part.to_owned(), Incident::new(first_failed_at, detail));
     }
 
     /// Clears the failure of a part, because the part has stopped or succeeded.
-    pub(crate) fn on_end(&mut self, part: &str) {
+    pub(crate) fn clear_failure(&mut self, part: &str) {
         self.failures.remove(part);
     }
 
     #[cfg(any(feature = "kafka", feature = "redis"))]
     pub(crate) fn on_loss(&mut self, now: Time, detail: &str) {
-        self.loss = Some(Note::new(now, detail));
+        self.last_loss = Some(Incident::new(now, detail));
     }
 
-    fn report(&self, name: &str) -> Report {
+    fn report(&self, name: &str) -> HealthReport {
         let problem = self.failures.values().min_by_key(|failure| failure.at).cloned();
         let state = match problem {
-            Some(_) => State::Failing,
-            None if self.has_worked => State::Healthy,
-            None => State::Starting,
+            Some(_) => HealthState::Failing,
+            None if self.has_worked => HealthState::Healthy,
+            None => HealthState::Starting,
         };
-        Report {
+        HealthReport {
             name: name.to_owned(),
             state,
             problem,
-            loss: self.loss.clone(),
+            loss: self.last_loss.clone(),
         }
     }
 }
@@ -126,18 +132,21 @@ mod tests {
 
     #[test]
     fn a_source_fails_while_any_of_its_parts_does() {
-        let mut source = Source::default();
-        assert_eq!(source.report("kafka").state, State::Starting);
+        let mut source = SourceHealth::default();
+        assert_eq!(source.report("kafka").state, HealthState::Starting);
 
         source.on_failure(Time(1), "write", "full");
         source.on_failure(Time(2), "read", "gone");
         source.on_failure(Time(3), "write", "still full");
-        assert_eq!(source.report("kafka").problem, Some(Note::new(Time(1), "still full")));
+        assert_eq!(
+            source.report("kafka").problem,
+            Some(Incident::new(Time(1), "still full"))
+        );
 
         source.on_success("write");
-        assert_eq!(source.report("kafka").state, State::Failing);
+        assert_eq!(source.report("kafka").state, HealthState::Failing);
 
-        source.on_end("read");
-        assert_eq!(source.report("kafka").state, State::Healthy);
+        source.clear_failure("read");
+        assert_eq!(source.report("kafka").state, HealthState::Healthy);
     }
 }

@@ -12,15 +12,15 @@ use hyper_util::rt::TokioIo;
 use server_base::tls;
 use tokio_rustls::rustls::ClientConfig;
 
-pub(crate) type Failure = Box<dyn std::error::Error + Send + Sync>;
+pub(crate) type HttpClientError = Box<dyn std::error::Error + Send + Sync>;
 
 /// Posts JSON to `server`, which is `HOST:PORT`. `head` supplies the path and any further headers.
-pub(crate) async fn post(
+pub(crate) async fn post_json(
     server: &str,
     tls: Option<&Arc<ClientConfig>>,
     head: Builder,
     json: String,
-) -> Result<Response<Incoming>, Failure> {
+) -> Result<Response<Incoming>, HttpClientError> {
     let default_port = if tls.is_some() { ":443" } else { ":80" };
     let request = head
         .method(Method::POST)

@@ -57,26 +57,26 @@ use std::thread::{self, JoinHandle};
 
 use gossip_node::Agent;
 use server_base::certificate::Certificate;
-use server_base::folder::{Lock, lock};
+use server_base::folder::{FolderLock, lock_folder};
 use server_base::identity::Identity;
 use server_base::listener::{self, bind};
 use tokio::sync::{mpsc, watch};
 use tokio::task::{JoinSet, spawn_blocking};
 
-use address::Advertised;
+use address::AdvertisedAddress;
 use api::App;
 pub use backup::{Backup, back_up, restore};
-use driver::{Driver, Message, Shared};
+use driver::{Driver, DriverMessage, SharedState};
 pub use error::Error;
-use integrations::Sources;
+use integrations::JobSources;
 #[cfg(feature = "kafka")]
 pub use integrations::kafka;
-use secret::IDENTITY;
-use sessions::Sessions;
+use secret::IDENTITY_FILE;
+use sessions::SessionService;
 pub use settings::{Config, Model, Options, Source};
-use store::Place;
-use store::readers::Readers;
-use transfers::Transfers;
+use store::DatabaseLocation;
+use store::readers::ReaderPool;
+use transfers::TransferService;
 
 /// Checks the files of a certificate and its key, as [`Server::reload`] does. Returns the fingerprint.
 ///
@@ -97,7 +97,7 @@ pub struct Server {
     tls: Option<watch::Sender<Certificate>>,
     /// The address at which agents reach the server, as join tokens name it.
     agents: String,
-    driver: mpsc::Sender<Message>,
+    driver: mpsc::Sender<DriverMessage>,
     /// The driver's thread.
     thread: JoinHandle<()>,
     /// The server's own member of the gossip network.
@@ -129,23 +129,23 @@ impl Server {
             join,
             keyring,
         } = config;
-        let advertised = options.advertise.as_deref().map(Advertised::parse).transpose()?;
-        let sources = Sources::new(&options)?;
+        let advertised = options.advertise.as_deref().map(AdvertisedAddress::parse).transpose()?;
+        let sources = JobSources::new(&options)?;
         #[cfg(feature = "advice")]
         let adviser = options.llm.as_ref().map(api::adviser::Adviser::new).transpose()?;
 
-        let lock = lock(&data)?;
-        backup::check_complete(&data)?;
+        let lock = lock_folder(&data)?;
+        backup::check_restore_complete(&data)?;
 
         let host = advertised.as_ref().map(|it| it.host.as_str());
-        let is_new_identity = base::stored::is_missing(&data.join(IDENTITY));
-        let identity = Identity::open(&data.join(IDENTITY), host, "enrol all hosts again")?;
+        let is_new_identity = base::stored::is_missing(&data.join(IDENTITY_FILE));
+        let identity = Identity::open(&data.join(IDENTITY_FILE), host, "enrol all hosts again")?;
         let tls = Certificate::choose(http, files.as_ref(), options.plain_http, &identity.certificate)?;
         let fingerprint = tls.as_ref().map(Certificate::fingerprint);
         let tls = tls.map(watch::Sender::new);
 
-        let place = Place::new(database, &data)?;
-        let start = opening::Start {
+        let place = DatabaseLocation::new(database, &data)?;
+        let start = opening::StartConditions {
             is_new_identity,
             erase_unreadable: options.erase_unreadable,
         };
@@ -153,48 +153,48 @@ impl Server {
 
         let (http_listener, http) = bind(http).await?;
         let keyring = if join.is_empty() && keyring.is_none() {
-            Some(presence::own_keyring(&data)?)
+            Some(presence::ensure_own_keyring(&data)?)
         } else {
             keyring
         };
         let gossip = presence::join(&data, listen, advertised.as_ref(), join, keyring.clone()).await?;
         let (agents_listener, listen) = bind(listen).await?;
-        let agents = address::for_tokens(listen, advertised.as_ref());
+        let agents = address::for_join_tokens(listen, advertised.as_ref());
 
-        let (driver, inputs) = mpsc::channel(driver::BATCH);
-        let shared = Arc::new(Shared::default());
+        let (driver, inputs) = mpsc::channel(driver::MESSAGE_BATCH_MAX);
+        let shared = Arc::new(SharedState::default());
         let app = Arc::new(App {
             driver: driver.clone(),
-            readers: Readers::new(place, reader),
-            streams: api::stream_permits(),
+            readers: ReaderPool::new(place, reader),
+            stream_permits: api::stream_permits(),
             shared: Arc::clone(&shared),
-            data: data.clone(),
-            artifacts: files::Artifacts::new(&data),
-            agents: agents.clone(),
+            data_folder: data.clone(),
+            artifacts: files::ArtifactFolder::new(&data),
+            address_for_agents: agents.clone(),
             gossip_port: gossip.address().port(),
             certificate: identity.certificate.der.to_vec(),
-            failures: Mutex::new(HashMap::new()),
+            login_failures: Mutex::new(HashMap::new()),
             scheduler: api::schedules::Scheduler::default(),
-            sources: health::Health::default(),
-            webhooks: health::Health::default(),
+            source_health: health::HealthRegistry::default(),
+            webhook_health: health::HealthRegistry::default(),
             #[cfg(feature = "advice")]
             adviser,
         });
 
-        let sessions = Sessions::new(driver.clone(), keyring);
-        let sessions = sessions.serve(agents_listener, &identity.pem, Transfers::new(Arc::clone(&app)))?;
+        let sessions = SessionService::new(driver.clone(), keyring);
+        let sessions = sessions.serve(agents_listener, &identity.pem, TransferService::new(Arc::clone(&app)))?;
 
         let (finished, logs) = std::sync::mpsc::channel();
         let engine = Driver::new(store, saved, data, inputs, finished, Arc::clone(&shared));
         let log_sync_sender = driver.clone();
-        let thread = start_threads(engine, lock, move || driver::save_logs(logs, &log_sync_sender))?;
+        let thread = start_threads(engine, lock, move || driver::sync_finished_logs(logs, &log_sync_sender))?;
 
-        let mut servers = start_own_work(&app);
+        let mut servers = start_background_tasks(&app);
         servers.spawn(sessions);
         let router = api::router(Arc::clone(&app));
         let certificates = tls.as_ref().map(watch::Sender::subscribe);
         servers.spawn(listener::serve(http_listener, certificates, router));
-        servers.spawn(presence::watch(gossip.clone(), driver.clone(), shared));
+        servers.spawn(presence::watch_members(gossip.clone(), driver.clone(), shared));
 
         let mut server = Self {
             http,
@@ -257,7 +257,7 @@ impl Server {
 
     /// Stops the server. Commands that are running on hosts continue.
     pub async fn end(mut self) {
-        let _ = self.driver.send(Message::End).await;
+        let _ = self.driver.send(DriverMessage::Stop).await;
         let thread = self.thread;
         let _ = tokio::task::spawn_blocking(move || thread.join()).await;
 
@@ -269,7 +269,7 @@ impl Server {
 
 /// Starts the background tasks that run for as long as the server: cleaning up files, starting scheduled runs, and
 /// posting to webhooks.
-fn start_own_work(app: &Arc<App>) -> JoinSet<()> {
+fn start_background_tasks(app: &Arc<App>) -> JoinSet<()> {
     let mut tasks = JoinSet::new();
     tasks.spawn(cleanup::run(Arc::clone(app)));
     tasks.spawn(api::schedules::run_due(Arc::clone(app)));
@@ -279,7 +279,11 @@ fn start_own_work(app: &Arc<App>) -> JoinSet<()> {
 
 /// Starts the thread that saves logs, and the driver's thread. Returns the driver's thread, which holds the lock on the
 /// data folder until it ends.
-fn start_threads(driver: Driver, lock: Lock, save: impl FnOnce() + Send + 'static) -> Result<JoinHandle<()>, Error> {
+fn start_threads(
+    driver: Driver,
+    lock: FolderLock,
+    save: impl FnOnce() + Send + 'static,
+) -> Result<JoinHandle<()>, Error> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
     let runtime = runtime.map_err(|error| Error(format!("cannot start a runtime: {error}")))?;
 

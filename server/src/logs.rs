@@ -12,14 +12,14 @@ use std::path::{Path, PathBuf};
 use control::model::job::{JobId, Task};
 
 /// The size in bytes at which a piece is full, so that the next write starts a new piece.
-const PIECE: u64 = 8 << 20;
+const PIECE_BYTES: u64 = 8 << 20;
 
 /// The largest offset that is accepted. The limit exists because the database stores signed integers.
 const OFFSET_MAX: u64 = 1 << 62;
 
 /// The log of one task.
 #[derive(Debug, Clone)]
-pub(crate) struct Log {
+pub(crate) struct TaskLog {
     pub(crate) job: JobId,
     pub(crate) stage: u32,
     pub(crate) host: String,
@@ -32,7 +32,7 @@ pub(crate) struct Log {
 
 /// A range of bytes that was read from a log.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Part {
+pub(crate) struct LogChunk {
     /// The offset of the first byte. If it exceeds the requested offset, the bytes in between are lost.
     pub(crate) offset: u64,
     /// The bytes, which are empty at or beyond the end of the log.
@@ -40,13 +40,13 @@ pub(crate) struct Part {
 }
 
 /// Returns the folder with the logs of a job.
-fn folder(data: &Path, job: JobId) -> PathBuf {
+fn job_folder(data: &Path, job: JobId) -> PathBuf {
     data.join("logs").join(job.to_string())
 }
 
 /// Deletes the logs of a job.
 pub(crate) fn remove(data: &Path, job: JobId) -> io::Result<()> {
-    match fs::remove_dir_all(folder(data, job)) {
+    match fs::remove_dir_all(job_folder(data, job)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         result => result,
     }
@@ -55,7 +55,7 @@ pub(crate) fn remove(data: &Path, job: JobId) -> io::Result<()> {
 /// Renames any logs that already exist under the number of a new job. Returns their new path, or `None` if there were
 /// none.
 pub(crate) fn set_aside(data: &Path, job: JobId) -> io::Result<Option<PathBuf>> {
-    let folder = folder(data, job);
+    let folder = job_folder(data, job);
     folder.exists().then(|| gossip_node::keep_replaced(&folder)).transpose()
 }
 
@@ -68,10 +68,10 @@ pub(crate) fn has_room(data: &Path) -> bool {
     rustix::fs::statvfs(data).map_or(true, is_enough_free)
 }
 
-impl Log {
+impl TaskLog {
     /// Returns the log of a task that has written nothing yet.
     pub(crate) fn empty(data: &Path, task: &Task) -> Self {
-        let folder = folder(data, task.job).join(task.stage.to_string());
+        let folder = job_folder(data, task.job).join(task.stage.to_string());
         Self {
             job: task.job,
             stage: task.stage,
@@ -110,7 +110,7 @@ impl Log {
         for log in &mut logs {
             log.pieces.sort_unstable();
             if let Some(&last) = log.pieces.last() {
-                log.end = last + fs::metadata(log.piece(last))?.len();
+                log.end = last + fs::metadata(log.piece_path(last))?.len();
             }
         }
 
@@ -118,7 +118,7 @@ impl Log {
     }
 
     /// Returns the path of the piece that starts at `offset`.
-    fn piece(&self, offset: u64) -> PathBuf {
+    fn piece_path(&self, offset: u64) -> PathBuf {
         self.folder.join(format!("{}.{offset}", self.host))
     }
 
@@ -153,14 +153,17 @@ impl Log {
             .pieces
             .last()
             .copied()
-            .filter(|last| start == self.end && self.end - last < PIECE);
+            .filter(|last| start == self.end && self.end - last < PIECE_BYTES);
         let is_new_piece = continued_piece.is_none();
         let piece = continued_piece.unwrap_or(start);
         if is_new_piece {
             fs::create_dir_all(&self.folder)?;
         }
 
-        let mut file = OpenOptions::new().append(true).create(true).open(self.piece(piece))?;
+        let mut file = OpenOptions::new()
+            .append(true)
+            .create(true)
+            .open(self.piece_path(piece))?;
         if let Err(error) = file.write_all(new_data) {
             // Part of the data may have been written.
             self.end = piece + file.metadata()?.len();
@@ -173,7 +176,7 @@ impl Log {
             // Keep the first piece and the last two.
             if self.pieces.len() > 3 {
                 let middle = self.pieces.remove(1);
-                fs::remove_file(self.piece(middle))?;
+                fs::remove_file(self.piece_path(middle))?;
             }
         }
 
@@ -183,7 +186,7 @@ impl Log {
     /// Flushes the log to disk, so that it survives a power failure.
     pub(crate) fn sync(&self) -> io::Result<()> {
         for &piece in &self.pieces {
-            File::open(self.piece(piece))?.sync_all()?;
+            File::open(self.piece_path(piece))?.sync_all()?;
         }
         if self.pieces.is_empty() {
             Ok(())
@@ -193,13 +196,13 @@ impl Log {
     }
 
     /// Reads at most `max` bytes of one piece, starting at `offset` or, after a gap, at the next stored byte.
-    pub(crate) fn read(&self, offset: u64, max: usize) -> io::Result<Part> {
+    pub(crate) fn read(&self, offset: u64, max: usize) -> io::Result<LogChunk> {
         for (i, &piece) in self.pieces.iter().enumerate() {
             if self.pieces.get(i + 1).is_some_and(|&next| next <= offset) {
                 continue;
             }
 
-            let mut file = match File::open(self.piece(piece)) {
+            let mut file = match File::open(self.piece_path(piece)) {
                 // The log has grown since it was opened, and this piece has been deleted.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
                 file => file?,
@@ -215,11 +218,11 @@ impl Log {
             let mut data = Vec::new();
             file.take(max as u64).read_to_end(&mut data)?;
             if !data.is_empty() {
-                return Ok(Part { offset, data });
+                return Ok(LogChunk { offset, data });
             }
         }
 
-        Ok(Part { offset: offset.max(self.end), data: Vec::new() })
+        Ok(LogChunk { offset: offset.max(self.end), data: Vec::new() })
     }
 }
 
@@ -246,15 +249,15 @@ mod tests {
         }
     }
 
-    fn text(log: &Log, offset: u64) -> (u64, String) {
-        let Part { offset, data } = log.read(offset, 100).unwrap();
+    fn text(log: &TaskLog, offset: u64) -> (u64, String) {
+        let LogChunk { offset, data } = log.read(offset, 100).unwrap();
         (offset, String::from_utf8(data).unwrap())
     }
 
     #[test]
     fn bytes_are_kept_once_and_gaps_are_seen() {
         let data = tempfile::tempdir().unwrap();
-        let mut log = Log::open(data.path(), &task("h4")).unwrap();
+        let mut log = TaskLog::open(data.path(), &task("h4")).unwrap();
         log.append(0, b"").unwrap();
         assert!(!data.path().join("logs").exists(), "an empty log has no file");
 
@@ -265,12 +268,12 @@ mod tests {
 
         log.append(10, b"xyz").unwrap();
         // The files of a host whose name has the same prefix must not be taken for pieces of this log.
-        Log::open(data.path(), &task("h4.1"))
+        TaskLog::open(data.path(), &task("h4.1"))
             .unwrap()
             .append(0, b"other")
             .unwrap();
 
-        let mut log = Log::open(data.path(), &task("h4")).unwrap();
+        let mut log = TaskLog::open(data.path(), &task("h4")).unwrap();
         assert_eq!(log.end(), 13);
         assert_eq!(text(&log, 0), (0, "abcde".to_owned()));
         assert_eq!(text(&log, 5), (10, "xyz".to_owned()));
@@ -283,27 +286,27 @@ mod tests {
         assert!(log.append(u64::MAX, b"x").is_err());
 
         log.append(20, b"").unwrap();
-        let log = Log::open(data.path(), &task("h4")).unwrap();
+        let log = TaskLog::open(data.path(), &task("h4")).unwrap();
         assert_eq!((log.end(), text(&log, 14)), (20, (20, String::new())));
     }
 
     #[test]
     fn a_long_log_keeps_its_beginning_and_its_end() {
         let data = tempfile::tempdir().unwrap();
-        let mut log = Log::open(data.path(), &task("h4")).unwrap();
+        let mut log = TaskLog::open(data.path(), &task("h4")).unwrap();
         for i in 0..6 {
             log.append(
-                i * PIECE,
-                &vec![b'0' + u8::try_from(i).unwrap(); usize::try_from(PIECE).unwrap()],
+                i * PIECE_BYTES,
+                &vec![b'0' + u8::try_from(i).unwrap(); usize::try_from(PIECE_BYTES).unwrap()],
             )
             .unwrap();
         }
 
-        assert_eq!(log.pieces, [0, 4 * PIECE, 5 * PIECE]);
+        assert_eq!(log.pieces, [0, 4 * PIECE_BYTES, 5 * PIECE_BYTES]);
         assert_eq!(
-            log.read(PIECE, 1).unwrap(),
-            Part { offset: 4 * PIECE, data: b"4".to_vec() }
+            log.read(PIECE_BYTES, 1).unwrap(),
+            LogChunk { offset: 4 * PIECE_BYTES, data: b"4".to_vec() }
         );
-        assert_eq!(Log::open(data.path(), &task("h4")).unwrap().pieces, log.pieces);
+        assert_eq!(TaskLog::open(data.path(), &task("h4")).unwrap().pieces, log.pieces);
     }
 }

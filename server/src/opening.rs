@@ -7,19 +7,19 @@ use server_base::folder::write_secret;
 use tokio::task::spawn_blocking;
 use tracing::warn;
 
-use crate::clock::wall;
+use crate::clock::wall_time;
 use crate::error::Error;
 use crate::files;
 use crate::logs;
 use crate::secret;
-use crate::store::{self, Loaded, Place, Store};
+use crate::store::{self, DatabaseLocation, LoadedState, Store};
 
 /// The name of the file in the data folder that holds the password of the first account.
-pub(crate) const FIRST_PASSWORD: &str = "first-password";
+pub(crate) const FIRST_PASSWORD_FILE: &str = "first-password";
 
 /// The circumstances of the server's start that are known before the database is opened.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Start {
+pub(crate) struct StartConditions {
     /// True if the data folder had no `identity.pem`, the certificate that hosts trust.
     pub(crate) is_new_identity: bool,
     /// True if rows whose encryption key is missing are to be erased (`--erase-unreadable`).
@@ -28,18 +28,21 @@ pub(crate) struct Start {
 
 /// Opens the database. Returns the connection for the driver (the thread that does all writing), the saved state that
 /// the driver starts from, and a connection for readers.
-pub(crate) async fn open(place: Place, start: Start) -> Result<(Store, Loaded, Store), Error> {
+pub(crate) async fn open(
+    place: DatabaseLocation,
+    start: StartConditions,
+) -> Result<(Store, LoadedState, Store), Error> {
     let opened = spawn_blocking(move || open_blocking(&place, start)).await;
     opened.map_err(|error| Error(format!("cannot open the database: {error}")))?
 }
 
-fn open_blocking(place: &Place, start: Start) -> Result<(Store, Loaded, Store), Error> {
+fn open_blocking(place: &DatabaseLocation, start: StartConditions) -> Result<(Store, LoadedState, Store), Error> {
     let data = &place.data;
     // These files are all written after the tables have been created, so any of them shows that a database has existed.
-    let was_used = [FIRST_PASSWORD, "keyring", "logs", "snapshot"]
+    let was_used = [FIRST_PASSWORD_FILE, "keyring", "logs", "snapshot"]
         .iter()
         .any(|name| data.join(name).exists());
-    store::preflight::check(place, was_used)?;
+    store::preflight::check_database(place, was_used)?;
 
     let mut store = Store::open(place)?;
     let read_error = |error| Error(format!("cannot read the database {place}: {error}"));
@@ -57,14 +60,14 @@ fn open_blocking(place: &Place, start: Start) -> Result<(Store, Loaded, Store), 
         );
     }
 
-    let mut unreadable = store.unreadable().map_err(read_error)?;
+    let mut unreadable = store.find_unreadable().map_err(read_error)?;
     if let Some(erased) = unreadable.take_if(|_| start.erase_unreadable) {
         let job_ids = erased.rows.get("job").into_iter().flatten();
         for job in job_ids.filter_map(|id| id.parse().ok()) {
             logs::remove(data, job).map_err(|error| Error(format!("cannot delete the logs of job {job}: {error}")))?;
         }
-        let detail = format!("for lack of their key: {}", erased.name_rows());
-        store.erase_unreadable(wall(), &detail).map_err(read_error)?;
+        let detail = format!("for lack of their key: {}", erased.list_rows());
+        store.erase_unreadable(wall_time(), &detail).map_err(read_error)?;
         warn!("erased {detail}");
     }
 
@@ -76,21 +79,21 @@ fn open_blocking(place: &Place, start: Start) -> Result<(Store, Loaded, Store), 
     if let Some(unreadable) = &unreadable {
         warn!("{}", unreadable.describe());
     }
-    warn_of_copies(data);
+    warn_of_unencrypted_copies(data);
 
-    crate::backup::note_database(place)?;
+    crate::backup::record_database(place)?;
     add_first_account(data, &mut store)?;
     Ok((store, saved, Store::open_reader(place).map_err(read_error)?))
 }
 
 /// Warns about copies that migrations have made of the database before it was encrypted.
-fn warn_of_copies(data: &Path) {
-    for path in files::entries(data).unwrap_or_default() {
+fn warn_of_unencrypted_copies(data: &Path) {
+    for path in files::list_folder(data).unwrap_or_default() {
         let name = path
             .file_name()
             .and_then(|name| name.to_str()?.strip_prefix("hearsay.db."));
         let version = name.and_then(|name| name.split('.').next()?.parse::<usize>().ok());
-        if version.is_some_and(|version| version < store::FIRST_ENCRYPTED) {
+        if version.is_some_and(|version| version < store::FIRST_ENCRYPTED_VERSION) {
             warn!(
                 "{} is the database from before an upgrade, and has the secrets of its jobs in clear text. Delete it \
                  when you no longer need to roll back",
@@ -104,10 +107,10 @@ fn warn_of_copies(data: &Path) {
 fn add_first_account(data: &Path, store: &mut Store) -> Result<(), Error> {
     let failed = |error| Error(format!("cannot make the first account: {error}"));
     if !store.has_accounts().map_err(failed)? {
-        let password = secret::text(&secret::draw()?);
-        write_secret(&data.join(FIRST_PASSWORD), &format!("{password}\n"))?;
+        let password = secret::encode(&secret::generate()?);
+        write_secret(&data.join(FIRST_PASSWORD_FILE), &format!("{password}\n"))?;
         store
-            .add_admin("admin", &secret::hash_password(&password)?, wall())
+            .add_admin("admin", &secret::hash_password(&password)?, wall_time())
             .map_err(failed)?;
     }
     Ok(())

@@ -12,20 +12,20 @@ use tokio::sync::mpsc;
 use tokio::time::sleep;
 use tracing::warn;
 
-use crate::address::{Advertised, reachable};
-use crate::driver::{Message, Shared};
+use crate::address::{AdvertisedAddress, reachable_address};
+use crate::driver::{DriverMessage, SharedState};
 use crate::error::Error;
 use crate::secret;
 
 /// The interval at which the list of members is polled.
-const PAUSE: Duration = Duration::from_secs(1);
+const MEMBER_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Returns the path of the keyring of the server's own gossip network. Creates the file with a random key if it is
 /// missing.
-pub(crate) fn own_keyring(data: &Path) -> Result<PathBuf, Error> {
+pub(crate) fn ensure_own_keyring(data: &Path) -> Result<PathBuf, Error> {
     let keyring = data.join("keyring");
     if base::stored::is_missing(&keyring) {
-        let key = secret::hash(&secret::text(&secret::draw()?));
+        let key = secret::hash(&secret::encode(&secret::generate()?));
         folder::write_secret(&keyring, &format!("1 {key}\n"))?;
     }
     Ok(keyring)
@@ -35,7 +35,7 @@ pub(crate) fn own_keyring(data: &Path) -> Result<PathBuf, Error> {
 pub(crate) async fn join(
     data: &Path,
     address: SocketAddr,
-    advertised: Option<&Advertised>,
+    advertised: Option<&AdvertisedAddress>,
     join: Vec<String>,
     keyring: Option<PathBuf>,
 ) -> Result<Agent, Error> {
@@ -50,7 +50,10 @@ pub(crate) async fn join(
         Agent::start(config).await
     };
 
-    let local_address = address.ip().is_unspecified().then(|| reachable(address).to_string());
+    let local_address = address
+        .ip()
+        .is_unspecified()
+        .then(|| reachable_address(address).to_string());
     let joined = match advertised {
         None => start(local_address).await,
         Some(advertised) => match start(Some(advertised.to_string())).await {
@@ -71,7 +74,7 @@ pub(crate) async fn join(
 
 /// Reports regularly to the driver, the thread that owns the server's state, which hosts are alive. Returns when the
 /// gossip agent or the driver has stopped.
-pub(crate) async fn watch(agent: Agent, driver: mpsc::Sender<Message>, shared: Arc<Shared>) {
+pub(crate) async fn watch_members(agent: Agent, driver: mpsc::Sender<DriverMessage>, shared: Arc<SharedState>) {
     while let Ok(members) = agent.members().await {
         let mut alive = BTreeMap::new();
         // An agent that left gracefully is not reported as dead, because its commands keep running.
@@ -86,10 +89,10 @@ pub(crate) async fn watch(agent: Agent, driver: mpsc::Sender<Message>, shared: A
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
             .clone_from(&alive);
-        if driver.send(Message::Members(alive)).await.is_err() {
+        if driver.send(DriverMessage::Members(alive)).await.is_err() {
             return;
         }
 
-        sleep(PAUSE).await;
+        sleep(MEMBER_POLL_INTERVAL).await;
     }
 }

@@ -11,7 +11,7 @@ use tonic::Status;
 use crate::api::{App, updates};
 
 /// Handles a request from the agent of `host`. The caller has already checked the host's key.
-pub(crate) async fn update(app: Arc<App>, host: String, request: UpdateRequest) -> Result<UpdateReply, Status> {
+pub(crate) async fn start_update(app: Arc<App>, host: String, request: UpdateRequest) -> Result<UpdateReply, Status> {
     let response = updates::start_on_host(app, host, request).await.into_response();
     let status = response.status().as_u16().into();
     let body = to_bytes(response.into_body(), usize::MAX)

@@ -21,35 +21,35 @@ use tonic::transport::{Identity, Server, ServerTlsConfig};
 use tonic::{Request, Response, Status, Streaming};
 use tracing::error;
 
-use crate::driver::{Message, Opened, Opening, Outgoing, status};
+use crate::driver::{DriverMessage, OpenSessionRequest, OpenedSession, OutgoingItem, refusal_to_status};
 use crate::error::Error;
-use crate::transfers::Transfers;
+use crate::transfers::TransferService;
 
 /// The maximum size of an agent's message, in bytes. The largest useful message is a Hello that lists 100,000 orders
 /// (tasks that were sent to the host).
-const MESSAGE_MAX: usize = 1 << 20;
+const MESSAGE_BYTES_MAX: usize = 1 << 20;
 
 /// The maximum number of concurrent calls on one connection. An agent needs only one.
 const STREAMS_MAX: u32 = 4;
 
 /// The interval between keep-alive pings to an agent, and the timeout for its response.
-const PING: Duration = Duration::from_secs(5);
+const KEEPALIVE_PERIOD: Duration = Duration::from_secs(5);
 
 /// The timeout for the TLS handshake. It is generous because all agents connect at once after the server restarts.
-const HANDSHAKE: Duration = Duration::from_secs(20);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The timeout for the Hello, which is the first message of a session.
-const PATIENCE: Duration = Duration::from_secs(10);
+const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The gRPC service for enrolment and sessions.
-pub(crate) struct Sessions {
-    driver: mpsc::Sender<Message>,
+pub(crate) struct SessionService {
+    driver: mpsc::Sender<DriverMessage>,
     /// The file with the keys of the gossip network, if gossip is encrypted.
     keyring: Option<PathBuf>,
 }
 
-impl Sessions {
-    pub(crate) fn new(driver: mpsc::Sender<Message>, keyring: Option<PathBuf>) -> Self {
+impl SessionService {
+    pub(crate) fn new(driver: mpsc::Sender<DriverMessage>, keyring: Option<PathBuf>) -> Self {
         Self { driver, keyring }
     }
 
@@ -58,20 +58,20 @@ impl Sessions {
         self,
         listener: TcpListener,
         identity: &str,
-        transfers: Transfers,
+        transfers: TransferService,
     ) -> Result<impl Future<Output = ()> + use<>, Error> {
         let tls = ServerTlsConfig::new()
             .identity(Identity::from_pem(identity, identity))
-            .timeout(HANDSHAKE);
+            .timeout(HANDSHAKE_TIMEOUT);
         let server = Server::builder().tls_config(tls);
         let server = server.map_err(|error| Error(format!("cannot use the server's certificate: {error}")))?;
 
         let server = server
-            .http2_keepalive_interval(Some(PING))
-            .http2_keepalive_timeout(Some(PING))
+            .http2_keepalive_interval(Some(KEEPALIVE_PERIOD))
+            .http2_keepalive_timeout(Some(KEEPALIVE_PERIOD))
             .max_concurrent_streams(STREAMS_MAX)
-            .add_service(ControlServer::new(self).max_decoding_message_size(MESSAGE_MAX))
-            .add_service(TransferServer::new(transfers).max_decoding_message_size(MESSAGE_MAX))
+            .add_service(ControlServer::new(self).max_decoding_message_size(MESSAGE_BYTES_MAX))
+            .add_service(TransferServer::new(transfers).max_decoding_message_size(MESSAGE_BYTES_MAX))
             .serve_with_incoming(TcpIncoming::from(listener).with_nodelay(Some(true)));
 
         Ok(async {
@@ -83,14 +83,20 @@ impl Sessions {
 }
 
 #[tonic::async_trait]
-impl Control for Sessions {
-    type SessionStream = Pin<Box<dyn Stream<Item = Outgoing> + Send>>;
+impl Control for SessionService {
+    type SessionStream = Pin<Box<dyn Stream<Item = OutgoingItem> + Send>>;
 
     async fn enrol(&self, request: Request<proto::EnrolRequest>) -> Result<Response<proto::EnrolReply>, Status> {
         let (reply, answer) = oneshot::channel();
         // If the driver has stopped, `reply` is dropped, and the next line reports that.
-        let _ = self.driver.send(Message::Enrol(request.into_inner(), reply)).await;
-        answer.await.map_err(|_| busy())?.map_err(status)?;
+        let _ = self
+            .driver
+            .send(DriverMessage::Enrol(request.into_inner(), reply))
+            .await;
+        answer
+            .await
+            .map_err(|_| driver_unavailable())?
+            .map_err(refusal_to_status)?;
 
         let gossip_key = match &self.keyring {
             // Read the file each time, because the operator may have changed the keys.
@@ -115,32 +121,32 @@ impl Control for Sessions {
 
         let (answer, opened) = oneshot::channel();
         // This function may be cancelled, so a separate task runs the session and always reports its end to the driver.
-        tokio::spawn(serve(self.driver.clone(), key, request.into_inner(), answer));
+        tokio::spawn(run_session(self.driver.clone(), key, request.into_inner(), answer));
 
-        let outgoing = opened.await.map_err(|_| busy())??;
+        let outgoing = opened.await.map_err(|_| driver_unavailable())??;
         let stream = unfold(outgoing, async |mut outgoing| Some((outgoing.recv().await?, outgoing)));
         Ok(Response::new(Box::pin(stream)))
     }
 }
 
 /// Returns the error for a request that the driver has dropped, because it cannot save or is shutting down.
-fn busy() -> Status {
+fn driver_unavailable() -> Status {
     Status::unavailable("the server cannot save, or ends: try again later")
 }
 
 /// Opens a session, and forwards the agent's messages to the driver until either side ends the session. `answer` gets
 /// the stream of messages for the agent, or the refusal.
-async fn serve(
-    driver: mpsc::Sender<Message>,
+async fn run_session(
+    driver: mpsc::Sender<DriverMessage>,
     key: String,
     mut incoming: Streaming<proto::FromHost>,
-    answer: oneshot::Sender<Result<mpsc::Receiver<Outgoing>, Status>>,
+    answer: oneshot::Sender<Result<mpsc::Receiver<OutgoingItem>, Status>>,
 ) {
-    let opened = match hello(&mut incoming).await {
-        Ok(hello) => open(&driver, key, hello).await,
+    let opened = match receive_hello(&mut incoming).await {
+        Ok(hello) => open_session(&driver, key, hello).await,
         Err(status) => Err(status),
     };
-    let Opened { id, outgoing, mut end } = match opened {
+    let OpenedSession { id, outgoing, mut end } = match opened {
         Ok(opened) => opened,
         Err(status) => {
             let _ = answer.send(Err(status));
@@ -159,17 +165,17 @@ async fn serve(
         let Ok(message) = FromHost::try_from(message) else {
             continue;
         };
-        if driver.send(Message::FromHost(id.clone(), message)).await.is_err() {
+        if driver.send(DriverMessage::FromHost(id.clone(), message)).await.is_err() {
             return;
         }
     }
 
-    let _ = driver.send(Message::Closed(id)).await;
+    let _ = driver.send(DriverMessage::SessionClosed(id)).await;
 }
 
 /// Waits for the first message of a session, which must be a Hello.
-async fn hello(incoming: &mut Streaming<proto::FromHost>) -> Result<Hello, Status> {
-    let first = timeout(PATIENCE, incoming.message()).await;
+async fn receive_hello(incoming: &mut Streaming<proto::FromHost>) -> Result<Hello, Status> {
+    let first = timeout(HELLO_TIMEOUT, incoming.message()).await;
     let first = first.map_err(|_| Status::deadline_exceeded("no Hello came within 10 s"))??;
     match first.map(FromHost::try_from) {
         Some(Ok(FromHost::Hello(hello))) => Ok(hello),
@@ -180,8 +186,14 @@ async fn hello(incoming: &mut Streaming<proto::FromHost>) -> Result<Hello, Statu
 }
 
 /// Asks the driver to open a session for the host that has `key`.
-async fn open(driver: &mpsc::Sender<Message>, key: String, hello: Hello) -> Result<Opened, Status> {
+async fn open_session(
+    driver: &mpsc::Sender<DriverMessage>,
+    key: String,
+    hello: Hello,
+) -> Result<OpenedSession, Status> {
     let (answer, opened) = oneshot::channel();
-    let _ = driver.send(Message::Open(Opening { key, hello, answer })).await;
-    opened.await.map_err(|_| busy())?
+    let _ = driver
+        .send(DriverMessage::OpenSession(OpenSessionRequest { key, hello, answer }))
+        .await;
+    opened.await.map_err(|_| driver_unavailable())?
 }

@@ -58,7 +58,7 @@ pub struct Options {
 #[derive(Clone)]
 pub struct Source {
     /// A URL, or the path of a folder.
-    place: String,
+    location: String,
     account: String,
 }
 
@@ -66,14 +66,14 @@ impl Source {
     /// Creates a source from a URL or the path of a folder. Anyone who can write there has the account's rights.
     #[must_use]
     pub fn new(place: String, account: String) -> Self {
-        Self { place, account }
+        Self { location: place, account }
     }
 
     /// Validates the settings, and returns the result of `parse` for the location, together with the account's name.
     /// Errors name the command-line option `flag`.
-    pub(crate) fn check<T>(&self, flag: &str, parse: fn(&str) -> Result<T, String>) -> Result<(T, String), Error> {
+    pub(crate) fn validate<T>(&self, flag: &str, parse: fn(&str) -> Result<T, String>) -> Result<(T, String), Error> {
         text::check_name(&format!("{flag}-account"), &self.account).map_err(Error)?;
-        let parsed = parse(&self.place).map_err(|reason| Error(format!("{flag}: {reason}")))?;
+        let parsed = parse(&self.location).map_err(|reason| Error(format!("{flag}: {reason}")))?;
         Ok((parsed, self.account.clone()))
     }
 }

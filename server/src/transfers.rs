@@ -25,54 +25,57 @@ use tonic::metadata::MetadataMap;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::api::App;
-use crate::files::fetched::{self, Arrival};
-use crate::files::sink::STALL;
-use crate::files::{blocking, disk_problem, is_full, read_chunk};
+use crate::files::fetched::{self, IncomingFile};
+use crate::files::sink::STALL_TIMEOUT;
+use crate::files::{disk_problem, is_disk_full, read_chunk, run_blocking};
 use crate::relay;
 use crate::secret;
 
 /// The largest number of hosts that download an artifact at the same time. Each one costs the buffers of a connection.
-const SENDING_MAX: usize = 32;
+const DOWNLOADS_MAX: usize = 32;
 
 /// The number of bytes that one `fetch` call sends. For the next section, the host queues behind the other hosts again,
 /// and its right to the artifact is checked again.
-const SECTION: u64 = 32 << 20;
+const SECTION_BYTES: u64 = 32 << 20;
 
 /// The interval between the empty replies that a host gets while it waits for its turn.
-const HEARTBEAT: Duration = Duration::from_secs(10);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(10);
 
-type Replies = mpsc::Sender<Result<FetchReply, Status>>;
+type ReplySender = mpsc::Sender<Result<FetchReply, Status>>;
 
 /// The implementation of the gRPC service `Transfer`.
-pub(crate) struct Transfers {
+pub(crate) struct TransferService {
     app: Arc<App>,
     /// One permit for each host that may download at the same time.
-    turns: Arc<Semaphore>,
+    download_permits: Arc<Semaphore>,
 }
 
-impl Transfers {
+impl TransferService {
     pub(crate) fn new(app: Arc<App>) -> Self {
-        Self { app, turns: Arc::new(Semaphore::new(SENDING_MAX)) }
+        Self {
+            app,
+            download_permits: Arc::new(Semaphore::new(DOWNLOADS_MAX)),
+        }
     }
 
     /// Authenticates a call by the host key in its metadata, and returns the host's name.
-    async fn host(&self, metadata: &MetadataMap) -> Result<String, Status> {
+    async fn authenticate_host(&self, metadata: &MetadataMap) -> Result<String, Status> {
         let hash = secret::hash(metadata.get(KEY).and_then(|key| key.to_str().ok()).unwrap_or_default());
         let host = self
             .app
             .read(move |store| store.host_of_key(&hash))
             .await
-            .map_err(unavailable)?;
+            .map_err(unavailable_status)?;
         host.ok_or_else(|| Status::unauthenticated("the server does not know this host's key: enrol the host again"))
     }
 }
 
 #[tonic::async_trait]
-impl Transfer for Transfers {
+impl Transfer for TransferService {
     type FetchStream = Pin<Box<dyn Stream<Item = Result<FetchReply, Status>> + Send>>;
 
     async fn fetch(&self, request: Request<FetchRequest>) -> Result<Response<Self::FetchStream>, Status> {
-        let host = self.host(request.metadata()).await?;
+        let host = self.authenticate_host(request.metadata()).await?;
         let FetchRequest { sha256, offset } = request.into_inner();
         let sha256: Digest = sha256.parse().map_err(Status::invalid_argument)?;
 
@@ -80,9 +83,9 @@ impl Transfer for Transfers {
         let path = self.app.artifacts.path(&sha256);
         let is_used = self
             .app
-            .read(move |store| store.is_used_on(&name, &host))
+            .read(move |store| store.is_artifact_used_on(&name, &host))
             .await
-            .map_err(unavailable)?;
+            .map_err(unavailable_status)?;
         if !is_used {
             return Err(Status::permission_denied(
                 "no running task of this host uses the artifact",
@@ -95,36 +98,36 @@ impl Transfer for Transfers {
             file.seek(SeekFrom::Start(offset.min(size)))?;
             Ok((file, size))
         };
-        let (file, size) = blocking(open).await.map_err(|error| match error.kind() {
+        let (file, size) = run_blocking(open).await.map_err(|error| match error.kind() {
             io::ErrorKind::NotFound => Status::not_found("the server has deleted the artifact: upload the file again"),
             _ => disk_status(&error),
         })?;
 
         let (replies, mut receiver) = mpsc::channel(1);
-        tokio::spawn(send(file, size, Arc::clone(&self.turns), replies));
+        tokio::spawn(send_section(file, size, Arc::clone(&self.download_permits), replies));
         Ok(Response::new(Box::pin(poll_fn(move |context| {
             receiver.poll_recv(context)
         }))))
     }
 
     async fn upload(&self, request: Request<Streaming<UploadRequest>>) -> Result<Response<UploadReply>, Status> {
-        let host = self.host(request.metadata()).await?;
+        let host = self.authenticate_host(request.metadata()).await?;
         let mut incoming = request.into_inner();
-        let mut message = next(&mut incoming).await?;
+        let mut message = next_upload_message(&mut incoming).await?;
         let UploadRequest { order, size, mode, .. } = message;
         check_size(size)?;
 
         let task = self
             .app
-            .read(move |store| store.running_get(&host, order))
+            .read(move |store| store.running_get_task(&host, order))
             .await
-            .map_err(unavailable)?;
+            .map_err(unavailable_status)?;
         let task = task.ok_or_else(|| Status::permission_denied("this order is no running `get` of this host"))?;
 
-        let folder = fetched::folder(&self.app.data, &task);
+        let folder = fetched::task_folder(&self.app.data_folder, &task);
         let claim = self.app.artifacts.parts.claim(folder.clone());
         let claim = claim.ok_or_else(|| Status::unavailable("an earlier attempt to send the file has not ended"))?;
-        let mut arrival = blocking(move || Arrival::begin(folder, claim, size))
+        let mut arrival = run_blocking(move || IncomingFile::begin(folder, claim, size))
             .await
             .map_err(|error| disk_status(&error))?;
 
@@ -132,11 +135,11 @@ impl Transfer for Transfers {
             let UploadRequest { data, sha256, .. } = message;
             check_size(arrival.sink.length() + data.len() as u64)?;
             let write = move || arrival.sink.append(&data).map(|()| arrival);
-            arrival = blocking(write).await.map_err(|error| disk_status(&error))?;
+            arrival = run_blocking(write).await.map_err(|error| disk_status(&error))?;
 
             // Only the last message of an upload has a checksum.
             if sha256 == arrival.sink.digest().as_str() {
-                blocking(move || arrival.keep(mode))
+                run_blocking(move || arrival.commit(mode))
                     .await
                     .map_err(|error| disk_status(&error))?;
                 return Ok(Response::new(UploadReply {}));
@@ -147,13 +150,13 @@ impl Transfer for Transfers {
                 ));
             }
 
-            message = next(&mut incoming).await?;
+            message = next_upload_message(&mut incoming).await?;
         }
     }
 
     async fn update(&self, request: Request<UpdateRequest>) -> Result<Response<UpdateReply>, Status> {
-        let host = self.host(request.metadata()).await?;
-        relay::update(Arc::clone(&self.app), host, request.into_inner())
+        let host = self.authenticate_host(request.metadata()).await?;
+        relay::start_update(Arc::clone(&self.app), host, request.into_inner())
             .await
             .map(Response::new)
     }
@@ -161,20 +164,20 @@ impl Transfer for Transfers {
 
 /// Waits for the host's turn, and then sends one section of a file. Returns `None` if the host has disconnected or
 /// stopped reading.
-async fn send(mut file: File, size: u64, permits: Arc<Semaphore>, replies: Replies) -> Option<()> {
+async fn send_section(mut file: File, size: u64, permits: Arc<Semaphore>, replies: ReplySender) -> Option<()> {
     // Sending has a timeout, because a host that reads nothing must not keep its turn.
-    let reply = async |reply| replies.send_timeout(reply, STALL * 3).await.ok();
+    let reply = async |reply| replies.send_timeout(reply, STALL_TIMEOUT * 3).await.ok();
 
     let mut turn = pin!(permits.acquire());
     let _turn = loop {
         reply(Ok(FetchReply { size, data: Vec::new() })).await?;
-        if let Ok(turn) = timeout(HEARTBEAT, &mut turn).await {
+        if let Ok(turn) = timeout(HEARTBEAT_INTERVAL, &mut turn).await {
             break turn;
         }
     };
 
     let mut sent_bytes = 0;
-    while sent_bytes < SECTION {
+    while sent_bytes < SECTION_BYTES {
         let data;
         (file, data) = match read_chunk(file).await {
             Ok((_, data)) if data.is_empty() => break,
@@ -189,8 +192,8 @@ async fn send(mut file: File, size: u64, permits: Arc<Semaphore>, replies: Repli
 }
 
 /// Returns the next message of an upload. A stream that stalls or ends is an error.
-async fn next(incoming: &mut Streaming<UploadRequest>) -> Result<UploadRequest, Status> {
-    let message = timeout(STALL, incoming.message()).await;
+async fn next_upload_message(incoming: &mut Streaming<UploadRequest>) -> Result<UploadRequest, Status> {
+    let message = timeout(STALL_TIMEOUT, incoming.message()).await;
     let message = message.map_err(|_| Status::deadline_exceeded("the rest of the file does not come"))??;
     message.ok_or_else(|| Status::aborted("the file has ended without its SHA-256"))
 }
@@ -200,16 +203,16 @@ fn check_size(size: u64) -> Result<(), Status> {
     if size > SIZE_MAX { Err(refusal()) } else { Ok(()) }
 }
 
-fn unavailable(problem: Problem) -> Status {
+fn unavailable_status(problem: Problem) -> Status {
     Status::unavailable(problem.detail)
 }
 
 /// Converts a disk error into a gRPC status. For a full disk, it is a status after which the host does not retry.
 fn disk_status(error: &io::Error) -> Status {
     let problem = disk_problem(error);
-    if is_full(error) {
+    if is_disk_full(error) {
         Status::failed_precondition(problem.detail)
     } else {
-        unavailable(problem)
+        unavailable_status(problem)
     }
 }

@@ -25,7 +25,7 @@ use std::time::Duration;
 use control::session::{LogSaved, ToHost};
 use serde_json::{Value, json};
 use server::{Config, Server};
-use support::{Agent, Client, block_writes, config, database, start};
+use support::{ApiClient, MockAgent, block_writes, config, database, start_server};
 use test_support::{TIMEOUT, until_async, until_seen_async, within_async};
 use tokio::io::AsyncReadExt as _;
 use tokio::time::timeout;
@@ -38,18 +38,18 @@ async fn a_job_runs_and_its_log_arrives() {
     std::fs::create_dir_all(data.path().join("logs/1/1")).unwrap();
     std::fs::write(data.path().join("logs/1/1/h1.0"), "not of this job").unwrap();
 
-    let server = start(data.path()).await;
-    let client = Client::login(&server, data.path()).await;
-    let agent = Agent::new(client.join_token(json!({ "cluster": "web" })).await, "h1");
+    let server = start_server(data.path()).await;
+    let client = ApiClient::log_in_as_admin(&server, data.path()).await;
+    let agent = MockAgent::new(client.join_token(json!({ "cluster": "web" })).await, "h1");
     agent.enrol().await.unwrap();
-    let mut session = agent.session(0, &[]).await.unwrap();
+    let mut session = agent.open_session(0, &[]).await.unwrap();
 
     let hosts = client.get("/api/hosts").await;
     assert_eq!((&hosts[0]["name"], &hosts[0]["cluster"]), (&json!("h1"), &json!("web")));
     assert_eq!(hosts[0]["connected"], true);
 
-    let job = client.exec(&["uname", "-r"]).await;
-    let order = session.order().await;
+    let job = client.submit_command(&["uname", "-r"]).await;
+    let order = session.expect_order().await;
     assert_eq!(
         std::fs::read(data.path().join("logs/1.replaced-1/1/h1.0")).unwrap(),
         b"not of this job"
@@ -60,8 +60,8 @@ async fn a_job_runs_and_its_log_arrives() {
     );
 
     let (_, mut follower) = client.follow(&format!("/api/jobs/{job}/log?follow=true")).await;
-    session.log(1, 0, "").await;
-    session.log(1, 0, "6.1.0\n").await;
+    session.send_log(1, 0, "").await;
+    session.send_log(1, 0, "6.1.0\n").await;
     let mut seen = Vec::new();
     while seen != b"6.1.0\n" {
         timeout(TIMEOUT, follower.read_buf(&mut seen))
@@ -71,14 +71,14 @@ async fn a_job_runs_and_its_log_arrives() {
     }
 
     session.succeed(1, 9).await;
-    let ended = client.ended(job).await;
+    let ended = client.until_ended(job).await;
     assert_eq!(
         (&ended["state"], &ended["stages"][0]["tasks"][0]["exit_code"]),
         (&json!("SUCCESSFUL"), &json!(0))
     );
 
     // The last bytes of the log arrive after the result.
-    session.log(1, 6, "end").await;
+    session.send_log(1, 6, "end").await;
     for expected in [0, 6, 9] {
         assert_eq!(
             session.receive().await.unwrap(),
@@ -93,7 +93,9 @@ async fn a_job_runs_and_its_log_arrives() {
         .unwrap();
     assert_eq!(seen, b"6.1.0\nend");
 
-    let tail = client.call("GET", &format!("/api/jobs/{job}/log?offset=-4"), b"").await;
+    let tail = client
+        .send_bytes("GET", &format!("/api/jobs/{job}/log?offset=-4"), b"")
+        .await;
     assert_eq!(
         (tail.header("log-offset"), tail.body.as_str()),
         (Some("5"), "\nend"),
@@ -129,15 +131,15 @@ async fn a_job_runs_and_its_log_arrives() {
 #[tokio::test]
 async fn a_job_outlives_the_server() {
     let data = tempfile::tempdir().unwrap();
-    let server = start(data.path()).await;
-    let client = Client::login(&server, data.path()).await;
-    let mut agent = Agent::new(client.join_token(json!({})).await, "h1");
+    let server = start_server(data.path()).await;
+    let client = ApiClient::log_in_as_admin(&server, data.path()).await;
+    let mut agent = MockAgent::new(client.join_token(json!({})).await, "h1");
     agent.enrol().await.unwrap();
-    let mut session = agent.session(0, &[]).await.unwrap();
+    let mut session = agent.open_session(0, &[]).await.unwrap();
 
-    let job = client.exec(&["sleep", "60"]).await;
-    session.order().await;
-    session.log(1, 0, "half").await;
+    let job = client.submit_command(&["sleep", "60"]).await;
+    session.expect_order().await;
+    session.send_log(1, 0, "half").await;
     assert_eq!(
         session.receive().await.unwrap(),
         ToHost::LogSaved(LogSaved { order: 1, offset: 4 })
@@ -146,15 +148,15 @@ async fn a_job_outlives_the_server() {
     server.end().await;
     assert!(session.receive().await.is_err(), "the session ends with the server");
 
-    let server = start(data.path()).await;
-    let client = Client { http: server.http(), ..client };
+    let server = start_server(data.path()).await;
+    let client = ApiClient { http: server.http(), ..client };
     assert_eq!(client.get(&format!("/api/jobs/{job}")).await["state"], "RUNNING");
     server.agents().clone_into(&mut agent.token.server);
 
-    let mut session = agent.session(1, &[1]).await.unwrap();
+    let mut session = agent.open_session(1, &[1]).await.unwrap();
     assert_eq!(session.welcome.logs, [LogSaved { order: 1, offset: 4 }]);
 
-    session.log(1, 4, " and half").await;
+    session.send_log(1, 4, " and half").await;
     session.succeed(1, 13).await;
     assert_eq!(
         session.receive().await.unwrap(),
@@ -162,9 +164,9 @@ async fn a_job_outlives_the_server() {
     );
     assert_eq!(session.receive().await.unwrap(), ToHost::Forget(1));
 
-    assert_eq!(client.ended(job).await["state"], "SUCCESSFUL");
+    assert_eq!(client.until_ended(job).await["state"], "SUCCESSFUL");
     let (_, log) = client
-        .text("GET", &format!("/api/jobs/{job}/log"), &[], &Value::Null)
+        .send_for_text("GET", &format!("/api/jobs/{job}/log"), &[], &Value::Null)
         .await;
     assert_eq!(log, "half and half");
 
@@ -174,9 +176,9 @@ async fn a_job_outlives_the_server() {
 #[tokio::test]
 async fn a_repeated_request_starts_nothing_new() {
     let data = tempfile::tempdir().unwrap();
-    let server = start(data.path()).await;
-    let client = Client::login(&server, data.path()).await;
-    Agent::new(client.join_token(json!({})).await, "h1")
+    let server = start_server(data.path()).await;
+    let client = ApiClient::log_in_as_admin(&server, data.path()).await;
+    MockAgent::new(client.join_token(json!({})).await, "h1")
         .enrol()
         .await
         .unwrap();
@@ -187,7 +189,7 @@ async fn a_repeated_request_starts_nothing_new() {
     assert_eq!(status, 202, "{first}");
 
     // The key must still work after the job has ended, when only the database remembers it.
-    client.ended(first["id"].as_u64().unwrap()).await;
+    client.until_ended(first["id"].as_u64().unwrap()).await;
     assert_eq!(
         client.send("POST", "/api/jobs", &key, &job("true")).await.1["id"],
         first["id"]
@@ -209,11 +211,11 @@ async fn a_repeated_request_starts_nothing_new() {
 #[tokio::test]
 async fn a_command_becomes_an_order_and_a_dry_run_starts_nothing() {
     let data = tempfile::tempdir().unwrap();
-    let server = start(data.path()).await;
-    let client = Client::login(&server, data.path()).await;
-    let agent = Agent::new(client.join_token(json!({})).await, "h1");
+    let server = start_server(data.path()).await;
+    let client = ApiClient::log_in_as_admin(&server, data.path()).await;
+    let agent = MockAgent::new(client.join_token(json!({})).await, "h1");
     agent.enrol().await.unwrap();
-    let mut session = agent.session(0, &[]).await.unwrap();
+    let mut session = agent.open_session(0, &[]).await.unwrap();
 
     let command = json!({ "command": "configure", "on": "h1", "file": { "to": "/etc/motd", "content": "hello" } });
     let answer = client.send("POST", "/api/jobs?dry_run=true", &[], &command).await;
@@ -224,7 +226,7 @@ async fn a_command_becomes_an_order_and_a_dry_run_starts_nothing() {
     assert_eq!((status, &job["id"]), (202, &json!(1)), "{job}");
     assert_eq!(job["stages"][0]["action"], json!({ "file": { "to": "/etc/motd" } }));
     assert_eq!(
-        session.order().await.action,
+        session.expect_order().await.action,
         r#"{"file":{"to":"/etc/motd","content":"hello"}}"#
     );
 
@@ -234,15 +236,17 @@ async fn a_command_becomes_an_order_and_a_dry_run_starts_nothing() {
 #[tokio::test]
 async fn the_page_has_all_its_files_and_nothing_from_elsewhere() {
     let data = tempfile::tempdir().unwrap();
-    let server = start(data.path()).await;
-    let stranger = Client { http: server.http(), token: String::new() };
+    let server = start_server(data.path()).await;
+    let stranger = ApiClient { http: server.http(), token: String::new() };
 
     // Starting at the web UI's main page, this fetches each script and style sheet that a fetched file names.
     let mut files = vec!["".to_owned()];
     let mut fetched_count = 0;
     while let Some(file) = files.get(fetched_count).cloned() {
         fetched_count += 1;
-        let (status, text) = stranger.text("GET", &format!("/{file}"), &[], &Value::Null).await;
+        let (status, text) = stranger
+            .send_for_text("GET", &format!("/{file}"), &[], &Value::Null)
+            .await;
         assert_eq!(status, 200, "{file}");
 
         if file.ends_with("vue.js") {
@@ -268,10 +272,10 @@ async fn the_page_has_all_its_files_and_nothing_from_elsewhere() {
 #[tokio::test]
 async fn nobody_gets_in_without_a_valid_secret() {
     let data = tempfile::tempdir().unwrap();
-    let server = start(data.path()).await;
-    let client = Client::login(&server, data.path()).await;
+    let server = start_server(data.path()).await;
+    let client = ApiClient::log_in_as_admin(&server, data.path()).await;
 
-    let stranger = Client { token: "wrong".to_owned(), ..client.clone() };
+    let stranger = ApiClient { token: "wrong".to_owned(), ..client.clone() };
     for (method, path) in [
         ("GET", "/api/hosts"),
         ("POST", "/api/jobs"),
@@ -289,9 +293,9 @@ async fn nobody_gets_in_without_a_valid_secret() {
     }
 
     let token = client.join_token(json!({ "host": "h1" })).await;
-    let mut other = Agent::new(token.clone(), "h2");
+    let mut other = MockAgent::new(token.clone(), "h2");
     assert_eq!(other.enrol().await.unwrap_err().code(), Code::InvalidArgument);
-    let agent = Agent::new(token, "h1");
+    let agent = MockAgent::new(token, "h1");
     agent.enrol().await.unwrap();
     agent.enrol().await.expect("the answer may have been lost");
 
@@ -301,7 +305,10 @@ async fn nobody_gets_in_without_a_valid_secret() {
         Code::NotFound,
         "the token is used up"
     );
-    assert_eq!(other.session(0, &[]).await.err().unwrap().code(), Code::Unauthenticated);
+    assert_eq!(
+        other.open_session(0, &[]).await.err().unwrap().code(),
+        Code::Unauthenticated
+    );
 
     server.end().await;
 }
@@ -309,18 +316,21 @@ async fn nobody_gets_in_without_a_valid_secret() {
 #[tokio::test]
 async fn a_host_has_one_session_until_it_is_removed() {
     let data = tempfile::tempdir().unwrap();
-    let server = start(data.path()).await;
-    let client = Client::login(&server, data.path()).await;
-    let agent = Agent::new(client.join_token(json!({})).await, "h1");
+    let server = start_server(data.path()).await;
+    let client = ApiClient::log_in_as_admin(&server, data.path()).await;
+    let agent = MockAgent::new(client.join_token(json!({})).await, "h1");
     agent.enrol().await.unwrap();
-    let mut session = agent.session(0, &[]).await.unwrap();
+    let mut session = agent.open_session(0, &[]).await.unwrap();
 
-    assert_eq!(agent.session(0, &[]).await.err().unwrap().code(), Code::AlreadyExists);
+    assert_eq!(
+        agent.open_session(0, &[]).await.err().unwrap().code(),
+        Code::AlreadyExists
+    );
 
     drop(session);
     session = loop {
         // A new session is refused until the server has noticed that the first one has ended.
-        if let Ok(session) = agent.session(0, &[]).await {
+        if let Ok(session) = agent.open_session(0, &[]).await {
             break session;
         }
     };
@@ -328,7 +338,7 @@ async fn a_host_has_one_session_until_it_is_removed() {
     assert_eq!(client.send("DELETE", "/api/hosts/h1", &[], &Value::Null).await.0, 204);
     assert_eq!(session.receive().await.unwrap_err().code(), Code::PermissionDenied);
     assert_eq!(
-        agent.session(0, &[]).await.err().unwrap().code(),
+        agent.open_session(0, &[]).await.err().unwrap().code(),
         Code::PermissionDenied
     );
 
@@ -338,9 +348,9 @@ async fn a_host_has_one_session_until_it_is_removed() {
 #[tokio::test]
 async fn a_silent_host_is_declared_dead() {
     let data = tempfile::tempdir().unwrap();
-    let server = start(data.path()).await;
-    let client = Client::login(&server, data.path()).await;
-    let agent = Agent::new(client.join_token(json!({})).await, "h1");
+    let server = start_server(data.path()).await;
+    let client = ApiClient::log_in_as_admin(&server, data.path()).await;
+    let agent = MockAgent::new(client.join_token(json!({})).await, "h1");
 
     // A real gossip member plays the host. Enrolment returns the keys of the gossip network.
     let keyring = data.path().join("keys of h1");
@@ -375,7 +385,7 @@ async fn a_silent_host_is_declared_dead() {
 #[tokio::test]
 async fn a_second_server_names_the_first() {
     let data = tempfile::tempdir().unwrap();
-    let server = start(data.path()).await;
+    let server = start_server(data.path()).await;
 
     let error = Server::start(config(data.path())).await.unwrap_err().to_string();
     assert!(
@@ -389,11 +399,11 @@ async fn a_second_server_names_the_first() {
 #[tokio::test]
 async fn nothing_is_sent_that_was_not_saved() {
     let data = tempfile::tempdir().unwrap();
-    let server = start(data.path()).await;
-    let client = Client::login(&server, data.path()).await;
-    let agent = Agent::new(client.join_token(json!({})).await, "h1");
+    let server = start_server(data.path()).await;
+    let client = ApiClient::log_in_as_admin(&server, data.path()).await;
+    let agent = MockAgent::new(client.join_token(json!({})).await, "h1");
     agent.enrol().await.unwrap();
-    let mut session = agent.session(0, &[]).await.unwrap();
+    let mut session = agent.open_session(0, &[]).await.unwrap();
 
     let blocked = block_writes(data.path());
     let job = json!({ "stage": [{ "on": "all", "exec": { "command": ["true"] } }] });
@@ -407,18 +417,18 @@ async fn nothing_is_sent_that_was_not_saved() {
         client.send("POST", "/api/jobs", &key, &job).await.0 == 202
     })
     .await;
-    let mut session = until_seen_async("a session", async || agent.session(0, &[]).await, Result::is_ok)
+    let mut session = until_seen_async("a session", async || agent.open_session(0, &[]).await, Result::is_ok)
         .await
         .unwrap();
-    assert_eq!(session.order().await.number, 1);
+    assert_eq!(session.expect_order().await.number, 1);
     server.end().await;
 }
 
 #[tokio::test]
 async fn the_character_0_harms_nothing() {
     let data = tempfile::tempdir().unwrap();
-    let server = start(data.path()).await;
-    let client = Client::login(&server, data.path()).await;
+    let server = start_server(data.path()).await;
+    let client = ApiClient::log_in_as_admin(&server, data.path()).await;
 
     let job = json!({ "name": "a\0b", "stage": [{ "on": "all", "exec": { "command": ["true"] } }] });
     let (status, problem) = client.send("POST", "/api/jobs", &[], &job).await;
@@ -429,17 +439,17 @@ async fn the_character_0_harms_nothing() {
 
     let token = client.join_token(json!({ "uses": 2 })).await;
     assert_eq!(
-        Agent::new(token.clone(), "h\0").enrol().await.unwrap_err().code(),
+        MockAgent::new(token.clone(), "h\0").enrol().await.unwrap_err().code(),
         Code::InvalidArgument
     );
-    let agent = Agent::new(token, "h1");
+    let agent = MockAgent::new(token, "h1");
     agent.enrol().await.unwrap();
-    let mut session = agent.session(0, &[]).await.unwrap();
+    let mut session = agent.open_session(0, &[]).await.unwrap();
 
-    let job = client.exec(&["true"]).await;
-    session.order().await;
+    let job = client.submit_command(&["true"]).await;
+    session.expect_order().await;
     session.fail(1, "a\0b").await;
-    let ended = client.ended(job).await;
+    let ended = client.until_ended(job).await;
     assert_eq!(ended["stages"][0]["tasks"][0]["reason"], "a\u{fffd}b");
 
     server.end().await;
@@ -457,7 +467,7 @@ fn psql(data: &Path, sql: &str) {
 async fn a_database_has_one_server() {
     let data = tempfile::tempdir().unwrap();
     let other = tempfile::tempdir().unwrap();
-    let server = start(data.path()).await;
+    let server = start_server(data.path()).await;
 
     let second = Config {
         data: other.path().to_owned(),
@@ -474,8 +484,8 @@ async fn a_database_has_one_server() {
 #[ignore = "needs PostgreSQL: see .ci/postgres"]
 async fn a_server_ends_with_its_connection() {
     let data = tempfile::tempdir().unwrap();
-    let mut server = start(data.path()).await;
-    let client = Client::login(&server, data.path()).await;
+    let mut server = start_server(data.path()).await;
+    let client = ApiClient::log_in_as_admin(&server, data.path()).await;
 
     // The server's writing connection holds an advisory lock. The server must survive the loss of its other
     // connections, and stop when it loses that one.
@@ -492,5 +502,5 @@ async fn a_server_ends_with_its_connection() {
     timeout(TIMEOUT, server.failed()).await.expect("the server ends");
 
     server.end().await;
-    start(data.path()).await.end().await;
+    start_server(data.path()).await.end().await;
 }

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::{Answer, Change, Effect, Engine, Enrolment, Host, Place, Problem, Refusal, Timer, refuse};
+use super::{Answer, Change, Effect, Engine, Enrolment, HostEntry, Problem, Refusal, TaskPlace, Timer, refuse};
 use crate::model::action::Action;
 use crate::model::event::What;
 use crate::model::host::LABELS_MAX;
@@ -17,13 +17,13 @@ use crate::model::{host, text};
 
 /// A host's running tasks count as lost if gossip membership considers the host dead, and it has had no session for
 /// this long.
-const SILENCE: Duration = Duration::from_secs(15);
+const DEAD_HOST_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The highest order number that an agent may report. The database stores order numbers as signed integers.
-pub(super) const ORDER_MAX: u64 = 1 << 62;
+pub(super) const ORDER_NUMBER_MAX: u64 = 1 << 62;
 
 /// The maximum size of a host's facts, in bytes. Longer facts are ignored. Only package lists make them exceed 64 KiB.
-const FACTS_MAX: usize = 768 * 1024;
+const FACTS_BYTES_MAX: usize = 768 * 1024;
 
 impl Engine {
     /// Enrols a machine as a host, or as the replacement of the host with that name, whose labels it keeps.
@@ -45,7 +45,7 @@ impl Engine {
         if name == "all" {
             return Err(invalid("`all` means all hosts: choose another name".to_owned()));
         }
-        if machine.is_empty() || last_order > ORDER_MAX {
+        if machine.is_empty() || last_order > ORDER_NUMBER_MAX {
             return Err(invalid(format!(
                 "{name} sent no machine id, or the impossible order number {last_order}: reinstall its agent"
             )));
@@ -91,20 +91,20 @@ impl Engine {
         };
 
         self.save(Change::Host(row.clone()));
-        self.record(now, &name, What::HostEnrolled, None, Some(&name), String::new());
-        self.hosts.insert(name, Host::new(now, row));
+        self.record_event(now, &name, What::HostEnrolled, None, Some(&name), String::new());
+        self.hosts.insert(name, HostEntry::new(now, row));
         Ok(Answer::Done)
     }
 
-    pub(super) fn remove(&mut self, now: Now, who: &str, name: &str) -> Result<Answer, Refusal> {
+    pub(super) fn remove_host(&mut self, now: Now, who: &str, name: &str) -> Result<Answer, Refusal> {
         self.find_host(name)?;
         self.drop_host(now, name, "was removed");
-        self.record(now, who, What::HostRemoved, None, Some(name), String::new());
+        self.record_event(now, who, What::HostRemoved, None, Some(name), String::new());
         Ok(Answer::Done)
     }
 
     /// Replaces all labels of a host, and records the differences as an event.
-    pub(super) fn label(
+    pub(super) fn replace_labels(
         &mut self,
         now: Now,
         who: &str,
@@ -140,12 +140,12 @@ impl Engine {
         } else {
             changes.join(", ")
         };
-        self.record(now, who, What::HostLabelled, None, Some(name), detail);
+        self.record_event(now, who, What::HostLabelled, None, Some(name), detail);
         Ok(Answer::Done)
     }
 
     /// Sets some labels of a host, removes those whose value is `None`, and keeps the others.
-    pub(super) fn relabel(
+    pub(super) fn change_labels(
         &mut self,
         now: Now,
         who: &str,
@@ -160,7 +160,7 @@ impl Engine {
             };
         }
 
-        self.label(now, who, name, labels)
+        self.replace_labels(now, who, name, labels)
     }
 
     /// Moves a host to another cluster, unless it has an open task.
@@ -175,7 +175,7 @@ impl Engine {
             .jobs
             .values()
             .flat_map(|job| job.open_tasks(|task| task.host == name));
-        if let Some(Place { job, .. }) = tasks.next() {
+        if let Some(TaskPlace { job, .. }) = tasks.next() {
             return Err(refuse(
                 Problem::Conflict,
                 format!("job {job} is open on {name}: wait for its end, or cancel it"),
@@ -187,11 +187,11 @@ impl Engine {
         let detail = format!("moved from the cluster {} to {cluster}", row.cluster);
         row.cluster = cluster;
         self.save_host(name);
-        self.record(now, who, What::HostLabelled, None, Some(name), detail);
+        self.record_event(now, who, What::HostLabelled, None, Some(name), detail);
         Ok(Answer::Done)
     }
 
-    pub(super) fn find_host(&mut self, name: &str) -> Result<&mut Host, Refusal> {
+    pub(super) fn find_host(&mut self, name: &str) -> Result<&mut HostEntry, Refusal> {
         let missing = || {
             refuse(
                 Problem::Missing,
@@ -203,9 +203,9 @@ impl Engine {
 
     /// Deletes the host with this name, if there is one. Its open tasks fail, and its session is closed.
     fn drop_host(&mut self, now: Now, name: &str, reason: &str) {
-        self.fail_all(now, name, self.last_job, &BTreeSet::new(), &format!("{name} {reason}"));
+        self.fail_host_tasks(now, name, self.last_job, &BTreeSet::new(), &format!("{name} {reason}"));
         if let Some(host) = self.hosts.remove(name) {
-            self.timers.stop(&Timer::Dead(name.to_owned()));
+            self.timers.stop(&Timer::DeadHost(name.to_owned()));
             self.save(Change::RemoveHost(name.to_owned()));
             if host.session.is_some() {
                 self.effects.push_back(Effect::Close {
@@ -219,15 +219,22 @@ impl Engine {
     /// Fails all open tasks of a host in the jobs up to `last_job`, including tasks whose turn has not come.
     ///
     /// A task whose order number is in `spared` continues.
-    pub(super) fn fail_all(&mut self, now: Now, name: &str, last_job: JobId, spared: &BTreeSet<u64>, reason: &str) {
+    pub(super) fn fail_host_tasks(
+        &mut self,
+        now: Now,
+        name: &str,
+        last_job: JobId,
+        spared: &BTreeSet<u64>,
+        reason: &str,
+    ) {
         let is_lost = |task: &Task| task.host == name && task.order_number.is_none_or(|order| !spared.contains(&order));
-        let places: Vec<Place> = self
+        let places: Vec<TaskPlace> = self
             .jobs
             .range(..=last_job)
             .flat_map(|(_, job)| job.open_tasks(is_lost))
             .collect();
         for place in places {
-            self.give_up(now, place, reason.to_owned());
+            self.abandon_task(now, place, reason.to_owned());
         }
     }
 
@@ -237,7 +244,7 @@ impl Engine {
         };
 
         host.row.seen_at = now.wall;
-        if text::check("facts", &json, FACTS_MAX).is_ok() {
+        if text::check("facts", &json, FACTS_BYTES_MAX).is_ok() {
             host.row.facts = json;
         }
         self.save_host(name);
@@ -249,18 +256,19 @@ impl Engine {
         };
 
         host.is_dead = !is_alive;
-        self.watch(now, name);
+        self.update_dead_timer(now, name);
         let what = if is_alive { What::HostAlive } else { What::HostDead };
-        self.record(now, "membership", what, None, Some(name), String::new());
+        self.record_event(now, "membership", what, None, Some(name), String::new());
     }
 
     /// Starts the timer after which a host counts as dead, if membership says so and the host has no session. Otherwise
     /// stops that timer.
-    pub(super) fn watch(&mut self, now: Now, name: &str) {
+    pub(super) fn update_dead_timer(&mut self, now: Now, name: &str) {
         let Some(host) = self.hosts.get(name) else { return };
-        let timer = Timer::Dead(name.to_owned());
+        let timer = Timer::DeadHost(name.to_owned());
         if host.is_dead && host.session.is_none() {
-            self.timers.set(timer, now.steady.max(host.lost_at + SILENCE));
+            self.timers
+                .set(timer, now.steady.max(host.disconnected_at + DEAD_HOST_TIMEOUT));
         } else {
             self.timers.stop(&timer);
         }
@@ -268,18 +276,18 @@ impl Engine {
 
     /// Ends the running tasks of a dead host, because no result will arrive soon. Reboot tasks continue, because a
     /// rebooting host only seems dead.
-    pub(super) fn on_dead(&mut self, now: Now, name: &str) {
+    pub(super) fn on_host_dead(&mut self, now: Now, name: &str) {
         let Some(host) = self.hosts.get(name) else { return };
         let is_reboot =
-            |place: &Place| matches!(self.jobs[&place.job].stages[place.stage].row.action, Action::Reboot(_));
-        let running: BTreeSet<Place> = host
+            |place: &TaskPlace| matches!(self.jobs[&place.job].stages[place.stage].row.action, Action::Reboot(_));
+        let running: BTreeSet<TaskPlace> = host
             .running
             .values()
             .copied()
             .filter(|place| !is_reboot(place))
             .collect();
         for place in running {
-            self.lose(now, place, format!("{name} is dead"));
+            self.end_lost_task(now, place, format!("{name} is dead"));
         }
     }
 }
@@ -303,12 +311,12 @@ fn check_replacement(old: &host::Host, cluster: &str, replaces: bool) -> Result<
     Err(refuse(Problem::Conflict, detail))
 }
 
-impl Host {
+impl HostEntry {
     pub(super) fn new(now: Now, row: host::Host) -> Self {
         Self {
             row,
             session: None,
-            lost_at: now.steady,
+            disconnected_at: now.steady,
             is_dead: false,
             due: BTreeSet::new(),
             running: BTreeMap::new(),

@@ -11,17 +11,17 @@ use crate::model::time::Now;
 
 impl Engine {
     /// Returns the effect at this index of the queue that the driver has yet to take, without removing it.
-    pub(crate) fn effect(&self, index: usize) -> Option<&Effect> {
+    pub(crate) fn peek_effect(&self, index: usize) -> Option<&Effect> {
         self.effects.get(index)
     }
 
     /// Queues the answer to a request that the fleet has handled.
-    pub(crate) fn answer(&mut self, id: u64, answer: Result<Answer, Refusal>) {
+    pub(crate) fn queue_answer(&mut self, id: u64, answer: Result<Answer, Refusal>) {
         self.effects.push_back(Effect::Answer { id, answer });
     }
 
     /// Allocates the number for an event of a kind that [`What`](crate::model::event::What) cannot express.
-    pub(crate) fn next_event(&mut self) -> u64 {
+    pub(crate) fn allocate_event_id(&mut self) -> u64 {
         self.last_event += 1;
         self.last_event
     }
@@ -38,16 +38,16 @@ impl Engine {
     /// the time is zero.
     pub(crate) fn absent_since(&self, name: &str) -> Option<Duration> {
         self.hosts.get(name).map_or(Some(Duration::ZERO), |host| {
-            host.session.is_none().then_some(host.lost_at)
+            host.session.is_none().then_some(host.disconnected_at)
         })
     }
 
-    pub(crate) fn is_open(&self, id: JobId) -> bool {
+    pub(crate) fn is_job_open(&self, id: JobId) -> bool {
         self.jobs.get(&id).is_some_and(|job| job.row.state.is_open())
     }
 
     /// Returns whether a host has a due or running task of a job.
-    pub(crate) fn is_working(&self, name: &str, job: JobId) -> bool {
+    pub(crate) fn has_active_task(&self, name: &str, job: JobId) -> bool {
         self.hosts.get(name).is_some_and(|host| {
             host.due
                 .iter()
@@ -72,7 +72,7 @@ impl Engine {
     ///
     /// A restart forgets the reason and any undelivered cancellations, so the caller must halt the job again after a
     /// restart.
-    pub(crate) fn halt(&mut self, now: Now, id: JobId, reason: &str) {
+    pub(crate) fn halt_job(&mut self, now: Now, id: JobId, reason: &str) {
         let Some(job) = self
             .jobs
             .get_mut(&id)
@@ -81,12 +81,12 @@ impl Engine {
             return;
         };
 
-        job.halted = Some(reason.to_owned());
+        job.halt_reason = Some(reason.to_owned());
         for place in job.open_tasks(|task| task.start_by.is_some()) {
             self.cancel_task(now, place, "cancelled after a failure");
         }
 
-        self.touched.insert(id);
-        self.settle(now);
+        self.jobs_to_advance.insert(id);
+        self.advance_jobs(now);
     }
 }

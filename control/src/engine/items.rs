@@ -4,7 +4,7 @@
 //! has all their output.
 
 use super::submit::new_job;
-use super::{Answer, Engine, Place, Refusal};
+use super::{Answer, Engine, Refusal, TaskPlace};
 use crate::model::job::{self, JobId, Task};
 use crate::model::options::{HostOptions, JobOptions, StageOptions};
 use crate::model::time::Now;
@@ -21,31 +21,31 @@ impl Engine {
         host: &str,
     ) -> JobId {
         // The job is marked before it is created, so that its creation records no event.
-        self.items.insert(self.last_job + 1);
+        self.item_jobs.insert(self.last_job + 1);
 
         let stages = vec![StageOptions { host: options, ..StageOptions::default() }];
         let row = new_job(now, author.to_owned(), name, None, false);
-        self.create(
+        self.create_job(
             now,
             row,
             vec![(stage, vec![host.to_owned()])],
             JobOptions { stages, ..JobOptions::default() },
         );
 
-        self.settle(now);
+        self.advance_jobs(now);
         self.last_job
     }
 
     /// Marks a job that was loaded from the database as the job of an item.
-    pub(crate) fn make_item(&mut self, id: JobId) {
-        self.items.insert(id);
+    pub(crate) fn mark_as_item(&mut self, id: JobId) {
+        self.item_jobs.insert(id);
     }
 
     /// Cancels a job, and records who did so in the history, even if the job is an item's.
     pub(super) fn cancel_with_event(&mut self, now: Now, who: &str, id: JobId) -> Result<Answer, Refusal> {
-        let item = self.items.take(&id);
-        let answer = self.cancel(now, who, id);
-        self.items.extend(item);
+        let item = self.item_jobs.take(&id);
+        let answer = self.cancel_job(now, who, id);
+        self.item_jobs.extend(item);
         answer
     }
 
@@ -53,21 +53,21 @@ impl Engine {
     pub(crate) fn cancel_items(&mut self, now: Now, who: &str, jobs: &[JobId]) {
         for &id in jobs {
             // A refusal is ignored, because the job may just have ended.
-            let _ = self.cancel(now, who, id);
+            let _ = self.cancel_job(now, who, id);
         }
-        self.settle(now);
+        self.advance_jobs(now);
     }
 
     /// Gives up the task of an item. If its host reconnects with the command still running, the command is cancelled.
-    pub(crate) fn abandon(&mut self, now: Now, id: JobId, reason: &str) {
-        if self.is_open(id) {
-            self.give_up(now, Place { job: id, stage: 0, task: 0 }, reason.to_owned());
-            self.settle(now);
+    pub(crate) fn abandon_item(&mut self, now: Now, id: JobId, reason: &str) {
+        if self.is_job_open(id) {
+            self.abandon_task(now, TaskPlace { job: id, stage: 0, task: 0 }, reason.to_owned());
+            self.advance_jobs(now);
         }
     }
 
     pub(crate) fn has_exclusive_job(&self, host: &str) -> bool {
-        self.exclusive.contains_key(host)
+        self.exclusive_queues.contains_key(host)
     }
 
     pub(crate) fn last_event(&self) -> u64 {
@@ -86,12 +86,12 @@ impl Engine {
         let is_item = host
             .running
             .get(&result.order)
-            .is_some_and(|place| self.items.contains(&place.job));
+            .is_some_and(|place| self.item_jobs.contains(&place.job));
         let Some(session) = host.session.as_mut().filter(|_| is_item) else {
             return false;
         };
 
-        session.held.insert(result.order, result.clone());
+        session.held_results.insert(result.order, result.clone());
         true
     }
 
@@ -100,20 +100,23 @@ impl Engine {
         let Some(session) = self.hosts.get_mut(name).and_then(|host| host.session.as_mut()) else {
             return;
         };
-        if session.held.get(&order).is_some_and(|result| result.log_bytes <= saved)
-            && let Some(result) = session.held.remove(&order)
+        if session
+            .held_results
+            .get(&order)
+            .is_some_and(|result| result.log_bytes <= saved)
+            && let Some(result) = session.held_results.remove(&order)
         {
             self.on_result(now, name, &result, saved, None);
         }
     }
 
     /// Processes the held-back result of a task whose deadline has passed. Returns false if there is no such result.
-    pub(super) fn release_overdue_result(&mut self, now: Now, place: Place) -> bool {
+    pub(super) fn release_overdue_result(&mut self, now: Now, place: TaskPlace) -> bool {
         let Task { host, order_number, .. } = self.task(place).clone();
         let session = self.hosts.get_mut(&host).and_then(|host| host.session.as_mut());
         let result = session
             .zip(order_number)
-            .and_then(|(session, order)| session.held.remove(&order));
+            .and_then(|(session, order)| session.held_results.remove(&order));
         let Some(result) = result else { return false };
 
         self.on_result(now, &host, &result, 0, None);

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Answer, Change, Effect, Engine, Job, Place, Problem, Refusal, Stage, refuse};
+use super::{Answer, Change, Effect, Engine, JobEntry, Problem, Refusal, StageEntry, TaskPlace, refuse};
 use crate::model::event::What;
 use crate::model::job::{self, JobId, State, Task};
 use crate::model::options::JobOptions;
@@ -10,21 +10,25 @@ use crate::model::reason;
 use crate::model::step::Step;
 use crate::model::time::Now;
 
-impl Job {
+impl JobEntry {
     /// Creates the in-memory state of a job, positioned at its first open stage.
-    pub(super) fn new(row: job::Job, stages: Vec<Stage>, options: JobOptions) -> Self {
+    pub(super) fn new(row: job::Job, stages: Vec<StageEntry>, options: JobOptions) -> Self {
         let mut job = Self {
             row,
             stages,
-            at: 0,
+            current_stage: 0,
             is_stopped: false,
-            halted: None,
+            halt_reason: None,
             options,
-            dropped: BTreeMap::new(),
+            dropped_hosts: BTreeMap::new(),
         };
 
         // This never skips a stage that has stopped its job, because such a stage stays RUNNING until the job ends.
-        while job.stages.get(job.at).is_some_and(|stage| !stage.row.state.is_open()) {
+        while job
+            .stages
+            .get(job.current_stage)
+            .is_some_and(|stage| !stage.row.state.is_open())
+        {
             job.leave_stage();
         }
 
@@ -34,39 +38,39 @@ impl Job {
     /// Moves on from a stage that has ended. With `keep_going`, the hosts that did not succeed in it are dropped from
     /// the later stages.
     fn leave_stage(&mut self) {
-        let stage = &self.stages[self.at];
+        let stage = &self.stages[self.current_stage];
         for task in stage
             .tasks
             .iter()
             .filter(|task| self.options.keep_going && task.state != State::Successful)
         {
-            self.dropped.entry(task.host.clone()).or_insert(stage.row.number);
+            self.dropped_hosts.entry(task.host.clone()).or_insert(stage.row.number);
         }
-        self.at += 1;
+        self.current_stage += 1;
     }
 
     /// Returns whether the job was cancelled or halted, so that its running tasks must be cancelled.
     pub(super) fn is_cancelled(&self) -> bool {
-        self.row.cancelled_at.is_some() || self.halted.is_some()
+        self.row.cancelled_at.is_some() || self.halt_reason.is_some()
     }
 
     /// Returns the reason for the job's failure.
-    fn failure(&self) -> String {
-        if let Some(reason) = &self.halted {
+    fn failure_reason(&self) -> String {
+        if let Some(reason) = &self.halt_reason {
             return reason.clone();
         }
 
-        let count_failed = |stage: &Stage| stage.tasks.iter().filter(|task| task.state == State::Failed).count();
-        match self.stages.get(self.at) {
+        let count_failed = |stage: &StageEntry| stage.tasks.iter().filter(|task| task.state == State::Failed).count();
+        match self.stages.get(self.current_stage) {
             Some(stage) => format!(
                 "stage {} failed on {} of {} hosts",
-                self.at + 1,
+                self.current_stage + 1,
                 count_failed(stage),
                 stage.tasks.len()
             ),
             None => {
                 let hosts: BTreeSet<&str> = self.hosts().collect();
-                format!("{} of {} hosts failed", self.dropped.len(), hosts.len())
+                format!("{} of {} hosts failed", self.dropped_hosts.len(), hosts.len())
             }
         }
     }
@@ -79,27 +83,27 @@ impl Job {
             .map(|task| task.host.as_str())
     }
 
-    fn places(&self) -> impl Iterator<Item = (Place, &Task)> {
+    fn tasks_with_places(&self) -> impl Iterator<Item = (TaskPlace, &Task)> {
         let job = self.row.id;
         self.stages.iter().enumerate().flat_map(move |(stage, entry)| {
             entry
                 .tasks
                 .iter()
                 .enumerate()
-                .map(move |(task, row)| (Place { job, stage, task }, row))
+                .map(move |(task, row)| (TaskPlace { job, stage, task }, row))
         })
     }
 
     /// Returns the places of the open tasks for which `predicate` holds.
-    pub(super) fn open_tasks(&self, predicate: impl Fn(&Task) -> bool) -> Vec<Place> {
-        self.places()
+    pub(super) fn open_tasks(&self, predicate: impl Fn(&Task) -> bool) -> Vec<TaskPlace> {
+        self.tasks_with_places()
             .filter(|(_, task)| task.state.is_open() && predicate(task))
             .map(|(place, _)| place)
             .collect()
     }
 }
 
-impl Stage {
+impl StageEntry {
     pub(super) fn new(row: job::Stage, tasks: Vec<Task>) -> Self {
         let count = |predicate: fn(&Task) -> bool| tasks.iter().filter(|task| predicate(task)).count();
         let open = count(|task| task.state.is_open());
@@ -110,7 +114,7 @@ impl Stage {
             step: row.action.view().into_step(),
             row,
             tasks,
-            next: 0,
+            next_task: 0,
             open,
             active,
             failed,
@@ -147,28 +151,28 @@ impl Stage {
 
     /// Takes the index of the next task to get its turn. Returns `None` if no task is left, or the limit `parallel` is
     /// reached.
-    fn take_next(&mut self) -> Option<usize> {
+    fn take_next_task(&mut self) -> Option<usize> {
         if self.row.parallel != 0 && self.active >= self.row.parallel as usize {
             return None;
         }
 
         let is_new = |task: &Task| task.state == State::Pending && task.start_by.is_none();
-        let next = self.next + self.tasks[self.next..].iter().position(is_new)?;
-        self.next = next + 1;
+        let next = self.next_task + self.tasks[self.next_task..].iter().position(is_new)?;
+        self.next_task = next + 1;
         Some(next)
     }
 }
 
 impl Engine {
     /// Advances a job as far as it can go now: starts or ends the job, its stages and its tasks.
-    pub(super) fn advance(&mut self, now: Now, id: JobId) {
+    pub(super) fn advance_job(&mut self, now: Now, id: JobId) {
         let Some(job) = self.jobs.get(&id) else { return };
         if !job.row.state.is_open() {
             return;
         }
 
         if job.row.state == State::Pending && !job.is_cancelled() {
-            let waiting_reason = self.obstacle(job);
+            let waiting_reason = self.waiting_reason(job);
             let is_blocked = waiting_reason.is_some();
             let has_new_reason = waiting_reason != job.row.reason;
             self.change_job(id, |row| {
@@ -183,13 +187,13 @@ impl Engine {
             if is_blocked {
                 return;
             }
-            self.record(now, "server", What::JobStarted, Some(id), None, String::new());
+            self.record_event(now, "server", What::JobStarted, Some(id), None, String::new());
         }
 
         while let Some(job) = self.jobs.get_mut(&id) {
             let is_cancelled = job.is_cancelled();
-            let Some(stage) = job.stages.get_mut(job.at) else {
-                let state = if job.dropped.is_empty() {
+            let Some(stage) = job.stages.get_mut(job.current_stage) else {
+                let state = if job.dropped_hosts.is_empty() {
                     State::Successful
                 } else {
                     State::Failed
@@ -197,7 +201,7 @@ impl Engine {
                 return self.end_job(now, id, state);
             };
             if is_cancelled {
-                return self.stop(now, id);
+                return self.stop_job(now, id);
             }
 
             if stage.row.state == State::Pending {
@@ -206,9 +210,9 @@ impl Engine {
                 self.save(change);
                 self.skip_dropped_hosts(now, id);
             } else if stage.stops_job(job.options.keep_going) {
-                return self.stop(now, id);
-            } else if let Some(task) = stage.take_next() {
-                let place = Place { job: id, stage: job.at, task };
+                return self.stop_job(now, id);
+            } else if let Some(task) = stage.take_next_task() {
+                let place = TaskPlace { job: id, stage: job.current_stage, task };
                 self.make_due(now, place);
             } else if stage.open > 0 {
                 return;
@@ -225,10 +229,15 @@ impl Engine {
     fn skip_dropped_hosts(&mut self, now: Now, id: JobId) {
         let job = &self.jobs[&id];
         let skip = |(task, row): (usize, &Task)| {
-            let reason = reason::skipped(&row.host, *job.dropped.get(&row.host)?);
-            Some((Place { job: id, stage: job.at, task }, reason))
+            let reason = reason::skipped_reason(&row.host, *job.dropped_hosts.get(&row.host)?);
+            Some((TaskPlace { job: id, stage: job.current_stage, task }, reason))
         };
-        let skipped: Vec<_> = job.stages[job.at].tasks.iter().enumerate().filter_map(skip).collect();
+        let skipped: Vec<_> = job.stages[job.current_stage]
+            .tasks
+            .iter()
+            .enumerate()
+            .filter_map(skip)
+            .collect();
 
         for (place, reason) in skipped {
             self.end_task(now, place, State::Canceled, Some(reason));
@@ -236,21 +245,21 @@ impl Engine {
     }
 
     /// Returns the reason why an exclusive job has to wait, or `None` if the job may start.
-    fn obstacle(&self, job: &Job) -> Option<String> {
+    fn waiting_reason(&self, job: &JobEntry) -> Option<String> {
         if !job.row.exclusive {
             return None;
         }
 
-        let previous_job = |host| self.exclusive.get(host)?.range(..job.row.id).next_back();
+        let previous_job = |host| self.exclusive_queues.get(host)?.range(..job.row.id).next_back();
         job.hosts()
             .find_map(|host| Some(format!("waits for job {} on {host}", previous_job(host)?)))
     }
 
     /// Cancels the tasks and stages of a job that have not had their turn, and ends the job once none of its tasks is
     /// open.
-    fn stop(&mut self, now: Now, id: JobId) {
+    fn stop_job(&mut self, now: Now, id: JobId) {
         let Some(job) = self.jobs.get_mut(&id) else { return };
-        let stage_index = job.at;
+        let stage_index = job.current_stage;
         let is_cancelled = job.row.cancelled_at.is_some();
 
         if !job.is_stopped {
@@ -284,23 +293,23 @@ impl Engine {
 
     fn end_job(&mut self, now: Now, id: JobId, state: State) {
         let Some(job) = self.jobs.get(&id) else { return };
-        let failure = (state == State::Failed).then(|| job.failure());
+        let failure = (state == State::Failed).then(|| job.failure_reason());
 
         if job.row.exclusive {
             for host in job.hosts() {
-                let Some(queue) = self.exclusive.get_mut(host) else {
+                let Some(queue) = self.exclusive_queues.get_mut(host) else {
                     continue;
                 };
                 queue.remove(&id);
                 // The next exclusive job on this host may be able to start now.
-                self.touched.extend(queue.range(id..).next());
+                self.jobs_to_advance.extend(queue.range(id..).next());
                 if queue.is_empty() {
-                    self.exclusive.remove(host);
+                    self.exclusive_queues.remove(host);
                 }
             }
         }
 
-        self.ended.push(id);
+        self.ended_jobs.push(id);
         let mut detail = state.name().to_owned();
         self.change_job(id, |row| {
             row.state = state;
@@ -312,11 +321,11 @@ impl Engine {
             true
         });
 
-        self.record(now, "server", What::JobEnded, Some(id), None, detail);
+        self.record_event(now, "server", What::JobEnded, Some(id), None, detail);
     }
 
     /// Cancels an open job and its active tasks. Cancelling it a second time changes nothing.
-    pub(crate) fn cancel(&mut self, now: Now, who: &str, id: JobId) -> Result<Answer, Refusal> {
+    pub(crate) fn cancel_job(&mut self, now: Now, who: &str, id: JobId) -> Result<Answer, Refusal> {
         let Some(job) = self.jobs.get(&id).filter(|job| job.row.state.is_open()) else {
             return Err(if id <= self.last_job {
                 refuse(Problem::Conflict, format!("job {id} has ended"))
@@ -338,12 +347,12 @@ impl Engine {
             row.reason = Some(reason.clone());
             true
         });
-        self.record(now, who, What::JobCancelled, Some(id), None, String::new());
+        self.record_event(now, who, What::JobCancelled, Some(id), None, String::new());
 
         for place in active {
             self.cancel_task(now, place, &reason);
         }
-        self.touched.insert(id);
+        self.jobs_to_advance.insert(id);
         Ok(Answer::Done)
     }
 

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use super::tasks::GRACE;
-use super::{Engine, Host, Job, Place, Saved, SavedJob, Stage, Timer};
+use super::tasks::GRACE_PERIOD;
+use super::{Engine, HostEntry, JobEntry, Saved, SavedJob, StageEntry, TaskPlace, Timer};
 use crate::model::job::{JobId, NewStage, Task};
 use crate::model::options::JobOptions;
 use crate::model::time::Now;
@@ -19,7 +19,7 @@ impl Engine {
     /// Declares that all jobs submitted from now on are new, and not requests that an earlier server may already have
     /// run.
     pub(crate) fn begin_new_jobs(&mut self) {
-        self.last_loaded = Some(self.last_job);
+        self.last_loaded_job = Some(self.last_job);
     }
 
     /// Like [`load`](Self::load), with the options that were saved for the open jobs.
@@ -28,7 +28,7 @@ impl Engine {
         let Saved { hosts, jobs, last_job, last_event } = saved;
         let hosts = hosts
             .into_iter()
-            .map(|row| (row.name.clone(), Host::new(now, row)))
+            .map(|row| (row.name.clone(), HostEntry::new(now, row)))
             .collect();
         let mut engine = Self { hosts, last_job, last_event, ..Self::default() };
 
@@ -37,7 +37,7 @@ impl Engine {
             engine.load_job(now, job, options);
         }
 
-        engine.settle(now);
+        engine.advance_jobs(now);
         engine
     }
 
@@ -46,18 +46,18 @@ impl Engine {
 
         stages.sort_by_key(|stage| stage.number);
         tasks.sort_by(|a, b| a.host.cmp(&b.host));
-        let stages: Vec<Stage> = stages
+        let stages: Vec<StageEntry> = stages
             .into_iter()
             .map(|stage| {
                 let tasks = tasks.extract_if(.., |task| task.stage == stage.number).collect();
-                Stage::new(stage, tasks)
+                StageEntry::new(stage, tasks)
             })
             .collect();
 
-        let job = Job::new(row, stages, options);
+        let job = JobEntry::new(row, stages, options);
         let open = job.open_tasks(|_| true);
         self.open_tasks += open.len();
-        self.add(job);
+        self.add_job(job);
 
         for place in open {
             self.load_task(now, place);
@@ -65,13 +65,13 @@ impl Engine {
     }
 
     /// Registers an open task with its host as running or due, and sets its timer.
-    fn load_task(&mut self, now: Now, place: Place) {
+    fn load_task(&mut self, now: Now, place: TaskPlace) {
         let job = &self.jobs[&place.job];
         let stage = &job.stages[place.stage].row;
         let task = &job.stages[place.stage].tasks[place.task];
         let Some(host) = self.hosts.get_mut(&task.host) else {
             let reason = format!("{} was removed", task.host);
-            return self.give_up(now, place, reason);
+            return self.abandon_task(now, place, reason);
         };
 
         // The wall clock may have jumped, so the remaining time is capped at the full length of the time limit.
@@ -79,7 +79,14 @@ impl Engine {
             (Some(number), _) => {
                 host.running.insert(number, place);
                 let ends_soon = job.row.cancelled_at.is_some() && !job.stages[place.stage].is_uninterruptible();
-                (task.deadline, if ends_soon { GRACE } else { stage.timeout + GRACE })
+                (
+                    task.deadline,
+                    if ends_soon {
+                        GRACE_PERIOD
+                    } else {
+                        stage.timeout + GRACE_PERIOD
+                    },
+                )
             }
             (None, Some(start_by)) => {
                 host.due.insert(place);
@@ -93,13 +100,13 @@ impl Engine {
     }
 
     /// Returns the position of a task, or `None` if its job is not in memory.
-    pub(super) fn place_of(&self, task: &Task) -> Option<Place> {
+    pub(super) fn place_of(&self, task: &Task) -> Option<TaskPlace> {
         let stages = &self.jobs.get(&task.job)?.stages;
         let stage = stages.iter().position(|stage| stage.row.number == task.stage)?;
         let index = stages[stage]
             .tasks
             .binary_search_by(|row| row.host.cmp(&task.host))
             .ok()?;
-        Some(Place { job: task.job, stage, task: index })
+        Some(TaskPlace { job: task.job, stage, task: index })
     }
 }

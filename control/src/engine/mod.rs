@@ -62,23 +62,23 @@ use timers::{Timer, Timers};
 /// database with it.
 #[derive(Debug, Default)]
 pub struct Engine {
-    hosts: BTreeMap<String, Host>,
+    hosts: BTreeMap<String, HostEntry>,
     /// The open jobs, and the ended jobs that are still in memory.
-    jobs: BTreeMap<JobId, Job>,
+    jobs: BTreeMap<JobId, JobEntry>,
     /// Ended jobs that stay in memory because their end may not be in the database yet.
-    ended: Vec<JobId>,
+    ended_jobs: Vec<JobId>,
     /// The open exclusive jobs of each host. An exclusive job waits for the earlier ones with which it shares a host.
-    exclusive: BTreeMap<String, BTreeSet<JobId>>,
+    exclusive_queues: BTreeMap<String, BTreeSet<JobId>>,
     /// The jobs that run an item of a batch. They record no events.
-    items: BTreeSet<JobId>,
+    item_jobs: BTreeSet<JobId>,
     /// The jobs that the current input has affected, and that have yet to be advanced.
-    touched: BTreeSet<JobId>,
+    jobs_to_advance: BTreeSet<JobId>,
     open_tasks: usize,
     last_job: JobId,
     /// The number of the last job in the database at the time of loading, if all later jobs are known to be new.
     ///
     /// If the database turns out to be an old backup, an earlier server can have run only the jobs up to this one.
-    last_loaded: Option<JobId>,
+    last_loaded_job: Option<JobId>,
     last_event: u64,
     timers: Timers,
     effects: VecDeque<Effect>,
@@ -88,53 +88,53 @@ pub struct Engine {
 
 /// A host's database row, and its state in memory.
 #[derive(Debug)]
-struct Host {
+struct HostEntry {
     row: host::Host,
-    session: Option<Session>,
+    session: Option<HostSession>,
     /// The steady time at which the last session ended, or at which the engine was loaded.
-    lost_at: Duration,
+    disconnected_at: Duration,
     /// True if gossip membership considers the host dead.
     is_dead: bool,
     /// The tasks whose turn has come, and that wait for a session.
-    due: BTreeSet<Place>,
+    due: BTreeSet<TaskPlace>,
     /// Running tasks by the number of their order.
-    running: BTreeMap<u64, Place>,
+    running: BTreeMap<u64, TaskPlace>,
 }
 
 /// The state that lasts for one connection of a host's agent.
 #[derive(Debug, Default)]
-struct Session {
+struct HostSession {
     /// The full lengths of the logs that are still incomplete although their order has ended, by order number.
-    incomplete: BTreeMap<u64, u64>,
+    incomplete_logs: BTreeMap<u64, u64>,
     /// The results of batch items that are held back until the rest of their log arrives, by order number.
-    held: BTreeMap<u64, TaskResult>,
+    held_results: BTreeMap<u64, TaskResult>,
 }
 
 /// A job's database row, and its progress in memory.
 #[derive(Debug)]
-struct Job {
+struct JobEntry {
     row: job::Job,
-    stages: Vec<Stage>,
+    stages: Vec<StageEntry>,
     /// Index of the stage that runs, or runs next.
-    at: usize,
+    current_stage: usize,
     /// True if no further task of this job may start.
     is_stopped: bool,
     /// The reason for which the fleet, the layer above the engine, has halted the job.
-    halted: Option<String>,
+    halt_reason: Option<String>,
     options: JobOptions,
     /// With `keep_going`: the hosts that failed in an earlier stage, with the number of that stage.
-    dropped: BTreeMap<String, u32>,
+    dropped_hosts: BTreeMap<String, u32>,
 }
 
 #[derive(Debug)]
-struct Stage {
+struct StageEntry {
     row: job::Stage,
     /// The stage's action, if that is a step (work that the agent's own program does).
     step: Option<Step>,
     /// The tasks, sorted by host name.
     tasks: Vec<Task>,
     /// Tasks before this index have had their turn.
-    next: usize,
+    next_task: usize,
     /// Number of tasks that are open.
     open: usize,
     /// Number of tasks that are due or running.
@@ -147,7 +147,7 @@ struct Stage {
 
 /// The position of a task: its job, the index of its stage, and its index within the stage.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Place {
+struct TaskPlace {
     job: JobId,
     stage: usize,
     task: usize,
@@ -167,11 +167,11 @@ impl Engine {
             Input::Result { host, result, saved, former } => self.on_result(now, &host, &result, saved, former),
             Input::Facts { host, json } => self.on_facts(now, &host, json),
             Input::Membership { host, is_alive } => self.on_membership(now, &host, is_alive),
-            Input::Note { who, what, detail } => self.record(now, &who, what, None, None, detail),
+            Input::Note { who, what, detail } => self.record_event(now, &who, what, None, None, detail),
             Input::Timeout => self.on_timeout(now),
         }
 
-        self.settle(now);
+        self.advance_jobs(now);
     }
 
     /// Processes a request that [`Request`] cannot express. [`Effect::Answer`] answers it once, with this `id`.
@@ -183,11 +183,11 @@ impl Engine {
             Call::Plan(job, options) => self.plan(now, job, &options),
             Call::Retry { who, job, options } => self.retry(now, who, job, &options),
             Call::Move { who, host, cluster } => self.move_host(now, &who, &host, cluster),
-            Call::Relabel { who, host, changes } => self.relabel(now, &who, &host, changes),
+            Call::Relabel { who, host, changes } => self.change_labels(now, &who, &host, changes),
         };
 
         self.effects.push_back(Effect::Answer { id, answer });
-        self.settle(now);
+        self.advance_jobs(now);
     }
 
     /// Takes the options of the next new job. The driver saves them after the job's rows, in the same transaction. They
@@ -200,9 +200,9 @@ impl Engine {
     fn forget_saved_jobs(&mut self) {
         if self.effects.is_empty() {
             // The driver has taken all effects, so it has saved all earlier changes.
-            for job in std::mem::take(&mut self.ended) {
+            for job in std::mem::take(&mut self.ended_jobs) {
                 self.jobs.remove(&job);
-                self.items.remove(&job);
+                self.item_jobs.remove(&job);
             }
         }
     }
@@ -216,7 +216,7 @@ impl Engine {
     /// another input comes first.
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Duration> {
-        self.timers.first()
+        self.timers.next_deadline()
     }
 
     fn on_request(&mut self, now: Now, id: u64, request: Request) {
@@ -226,8 +226,8 @@ impl Engine {
             Request::Cancel { who, job } => self.cancel_with_event(now, &who, job),
             Request::Retry { who, job } => self.retry(now, who, job, &JobOptions::default()),
             Request::Enrol(enrolment) => self.enrol(now, enrolment),
-            Request::Remove { who, host } => self.remove(now, &who, &host),
-            Request::Label { who, host, labels } => self.label(now, &who, &host, labels),
+            Request::Remove { who, host } => self.remove_host(now, &who, &host),
+            Request::Label { who, host, labels } => self.replace_labels(now, &who, &host, labels),
             Request::Open { host, key_hash, hello, former } => {
                 let checked = self.check_hello(&host, &key_hash, &hello);
                 let is_open = checked.is_ok();
@@ -235,7 +235,7 @@ impl Engine {
                 // The answer is queued first, because the agent must get its `Welcome` before its orders.
                 self.effects.push_back(Effect::Answer { id, answer: checked });
                 if is_open {
-                    self.open(now, &host, hello, former);
+                    self.open_session(now, &host, hello, former);
                 }
                 return;
             }
@@ -248,15 +248,15 @@ impl Engine {
         while let Some(timer) = self.timers.take_due(now.steady) {
             match timer {
                 Timer::Task(place) => self.on_deadline(now, place),
-                Timer::Dead(host) => self.on_dead(now, &host),
+                Timer::DeadHost(host) => self.on_host_dead(now, &host),
             }
         }
     }
 
     /// Advances each job that the current input has affected. The end of one job may start another.
-    fn settle(&mut self, now: Now) {
-        while let Some(job) = self.touched.pop_first() {
-            self.advance(now, job);
+    fn advance_jobs(&mut self, now: Now) {
+        while let Some(job) = self.jobs_to_advance.pop_first() {
+            self.advance_job(now, job);
         }
     }
 
@@ -275,8 +275,16 @@ impl Engine {
     }
 
     /// Appends an event to the history, unless it concerns the job of a batch item.
-    fn record(&mut self, now: Now, who: &str, what: What, job: Option<JobId>, host: Option<&str>, detail: String) {
-        if job.is_some_and(|job| self.items.contains(&job)) {
+    fn record_event(
+        &mut self,
+        now: Now,
+        who: &str,
+        what: What,
+        job: Option<JobId>,
+        host: Option<&str>,
+        detail: String,
+    ) {
+        if job.is_some_and(|job| self.item_jobs.contains(&job)) {
             return;
         }
 
@@ -292,7 +300,7 @@ impl Engine {
         }));
     }
 
-    fn task(&self, place: Place) -> &Task {
+    fn task(&self, place: TaskPlace) -> &Task {
         &self.jobs[&place.job].stages[place.stage].tasks[place.task]
     }
 }

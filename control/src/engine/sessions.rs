@@ -5,8 +5,8 @@
 
 use std::collections::BTreeSet;
 
-use super::hosts::ORDER_MAX;
-use super::{Answer, Change, Engine, Former, OPEN_TASKS_MAX, Problem, Refusal, Session, refuse};
+use super::hosts::ORDER_NUMBER_MAX;
+use super::{Answer, Change, Engine, Former, HostSession, OPEN_TASKS_MAX, Problem, Refusal, refuse};
 use crate::model::event::What;
 use crate::model::job::State;
 use crate::model::step::Step;
@@ -16,10 +16,10 @@ use crate::session::{Hello, Outcome, TaskResult, ToHost, VERSION};
 
 /// The maximum number of incomplete logs that a session tracks until they are complete. Any others are confirmed in the
 /// next session.
-const INCOMPLETE_MAX: usize = 1000;
+const INCOMPLETE_LOGS_MAX: usize = 1000;
 
 /// The maximum length of a text from an agent, in bytes.
-const TEXT_MAX: usize = 1024;
+const TEXT_BYTES_MAX: usize = 1024;
 
 impl Engine {
     /// Decides whether an agent may open a session.
@@ -47,7 +47,7 @@ impl Engine {
                 ),
             ));
         }
-        text::check("the gossip address", gossip_address, TEXT_MAX)
+        text::check("the gossip address", gossip_address, TEXT_BYTES_MAX)
             .map_err(|detail| refuse(Problem::Invalid, detail))?;
         if open_orders.len() > OPEN_TASKS_MAX {
             return Err(refuse(
@@ -58,7 +58,7 @@ impl Engine {
                 ),
             ));
         }
-        if last_order > ORDER_MAX || open_orders.iter().any(|&order| order > last_order) {
+        if last_order > ORDER_NUMBER_MAX || open_orders.iter().any(|&order| order > last_order) {
             return Err(refuse(
                 Problem::Invalid,
                 format!("{name} names orders above its last one, {last_order}: enrol it again"),
@@ -89,11 +89,11 @@ impl Engine {
     }
 
     /// Opens a session, reconciles the host's view of each order with the server's, and starts the host's due tasks.
-    pub(super) fn open(&mut self, now: Now, name: &str, hello: Hello, former: Vec<Former>) {
+    pub(super) fn open_session(&mut self, now: Now, name: &str, hello: Hello, former: Vec<Former>) {
         let Hello { last_order, open_orders, gossip_address, .. } = hello;
         let Some(host) = self.hosts.get_mut(name) else { return };
 
-        host.session = Some(Session::default());
+        host.session = Some(HostSession::default());
         host.row.seen_at = now.wall;
         host.row.seen_order = last_order;
         host.row.gossip_address = gossip_address;
@@ -105,29 +105,29 @@ impl Engine {
         }
 
         self.save_host(name);
-        self.record(now, name, What::HostConnected, None, Some(name), String::new());
-        self.watch(now, name);
+        self.record_event(now, name, What::HostConnected, None, Some(name), String::new());
+        self.update_dead_timer(now, name);
 
         let open_orders = open_orders.into_iter().collect();
         if is_old_database {
             // The host still has to report the result of an open order, so that outcome is not unknown.
             let reason = format!("outcome unknown: the server's database is older than the last order of {name}");
-            let last_old_job = self.last_loaded.unwrap_or(self.last_job);
-            self.fail_all(now, name, last_old_job, &open_orders, &reason);
+            let last_old_job = self.last_loaded_job.unwrap_or(self.last_job);
+            self.fail_host_tasks(now, name, last_old_job, &open_orders, &reason);
         }
 
-        self.compare_running(now, name, last_order, &open_orders);
-        self.compare_ended(now, name, open_orders, former);
+        self.reconcile_running_tasks(now, name, last_order, &open_orders);
+        self.reconcile_other_orders(now, name, open_orders, former);
 
         let due = self.hosts.get(name).map(|host| host.due.clone()).unwrap_or_default();
         for place in due {
-            self.start(now, place);
+            self.start_task(now, place);
         }
     }
 
     /// Reconciles the running tasks of a host with the orders that its agent has. An order that never arrived is sent
     /// again, unless its job was cancelled.
-    fn compare_running(&mut self, now: Now, name: &str, last_order: u64, open_orders: &BTreeSet<u64>) {
+    fn reconcile_running_tasks(&mut self, now: Now, name: &str, last_order: u64, open_orders: &BTreeSet<u64>) {
         let running = self
             .hosts
             .get(name)
@@ -153,13 +153,13 @@ impl Engine {
 
     /// Handles the host's open orders that have no running task. It cancels those that the database does not know, and
     /// those whose job was cancelled or whose deadline has passed.
-    fn compare_ended(&mut self, now: Now, name: &str, mut orders: BTreeSet<u64>, former: Vec<Former>) {
+    fn reconcile_other_orders(&mut self, now: Now, name: &str, mut orders: BTreeSet<u64>, former: Vec<Former>) {
         if let Some(host) = self.hosts.get(name) {
             orders.retain(|order| !host.running.contains_key(order));
         }
 
         for former in former {
-            let Former { task, is_cancelled } = self.newest(former);
+            let Former { task, is_cancelled } = self.refresh_former(former);
             let Some(order) = task.order_number.filter(|order| orders.remove(order)) else {
                 continue;
             };
@@ -175,7 +175,7 @@ impl Engine {
                 "{name} has orders that the database does not have: {}, from number {first} on",
                 orders.len()
             );
-            self.record(now, name, What::OrderUnknown, None, Some(name), detail);
+            self.record_event(now, name, What::OrderUnknown, None, Some(name), detail);
         }
         for order in orders {
             self.send(name, ToHost::Cancel(order));
@@ -187,17 +187,17 @@ impl Engine {
             return;
         };
         host.session = None;
-        host.lost_at = now.steady;
+        host.disconnected_at = now.steady;
 
         self.save_host(name);
-        self.record(now, name, What::HostDisconnected, None, Some(name), String::new());
-        self.watch(now, name);
+        self.record_event(now, name, What::HostDisconnected, None, Some(name), String::new());
+        self.update_dead_timer(now, name);
     }
 
     /// Notes that `saved` bytes of an order's log are on disk. Once the order has ended and its log is complete, the
     /// agent is told to forget it.
     pub(super) fn on_log(&mut self, now: Now, name: &str, order: u64, saved: u64) {
-        if !self.hear(now, name, Some(order)) {
+        if !self.note_contact(now, name, Some(order)) {
             return;
         }
 
@@ -205,8 +205,12 @@ impl Engine {
         let Some(session) = self.hosts.get_mut(name).and_then(|host| host.session.as_mut()) else {
             return;
         };
-        if session.incomplete.get(&order).is_some_and(|&length| length <= saved) {
-            session.incomplete.remove(&order);
+        if session
+            .incomplete_logs
+            .get(&order)
+            .is_some_and(|&length| length <= saved)
+        {
+            session.incomplete_logs.remove(&order);
             self.send(name, ToHost::Forget(order));
         }
     }
@@ -215,12 +219,12 @@ impl Engine {
     pub(super) fn on_result(&mut self, now: Now, name: &str, result: &TaskResult, saved: u64, former: Option<Former>) {
         let order = result.order;
         let has_arrived = result.outcome != Outcome::Refused;
-        if !self.hear(now, name, has_arrived.then_some(order)) {
+        if !self.note_contact(now, name, has_arrived.then_some(order)) {
             return;
         }
 
         let log_bytes = result.log_bytes.min(i64::MAX as u64);
-        let description = describe(result);
+        let description = describe_result(result);
         if let Some(&place) = self.hosts.get(name).and_then(|host| host.running.get(&order)) {
             self.change_task(place, |task| {
                 task.log_bytes = log_bytes;
@@ -242,7 +246,7 @@ impl Engine {
             self.end_task(now, place, state, reason);
         } else if let Some(former) = former {
             // The task has ended without this result. It keeps its state, and the late report is recorded once.
-            let mut task = self.newest(former).task;
+            let mut task = self.refresh_former(former).task;
             if task.reported_at.is_none() {
                 task.log_bytes = log_bytes;
                 task.reported_at = Some(now.wall);
@@ -250,7 +254,7 @@ impl Engine {
                     self.change_task(place, |row| row.clone_from(&task));
                 }
                 let detail = format!("{name} came back: {description}");
-                self.record(now, name, What::TaskLate, Some(task.job), Some(name), detail);
+                self.record_event(now, name, What::TaskLate, Some(task.job), Some(name), detail);
                 self.save(Change::Task(task));
             }
         } else {
@@ -261,16 +265,16 @@ impl Engine {
         if log_bytes <= saved {
             self.send(name, ToHost::Forget(order));
         } else if let Some(session) = self.hosts.get_mut(name).and_then(|host| host.session.as_mut()) {
-            session.incomplete.insert(order, log_bytes);
-            if session.incomplete.len() > INCOMPLETE_MAX {
-                session.incomplete.pop_first();
+            session.incomplete_logs.insert(order, log_bytes);
+            if session.incomplete_logs.len() > INCOMPLETE_LOGS_MAX {
+                session.incomplete_logs.pop_first();
             }
         }
     }
 
     /// Notes that an agent was heard from, and that `order` has reached it. Returns false, and does nothing, if the
     /// host has no session.
-    fn hear(&mut self, now: Now, name: &str, order: Option<u64>) -> bool {
+    fn note_contact(&mut self, now: Now, name: &str, order: Option<u64>) -> bool {
         let Some(host) = self.hosts.get_mut(name).filter(|host| host.session.is_some()) else {
             return false;
         };
@@ -289,7 +293,7 @@ impl Engine {
 
     /// Replaces a task that was read from the database by its version in memory, if there is one. Other inputs may have
     /// changed the task since the last transaction.
-    fn newest(&self, former: Former) -> Former {
+    fn refresh_former(&self, former: Former) -> Former {
         match self.place_of(&former.task) {
             Some(place) => Former {
                 task: self.task(place).clone(),
@@ -301,10 +305,10 @@ impl Engine {
 }
 
 /// Returns a readable description of how an order ended.
-fn describe(result: &TaskResult) -> String {
+fn describe_result(result: &TaskResult) -> String {
     if result.reason.is_empty() {
         format!("exit code {}", result.exit_code)
     } else {
-        text::clean(&result.reason, TEXT_MAX)
+        text::clean(&result.reason, TEXT_BYTES_MAX)
     }
 }

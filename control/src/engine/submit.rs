@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::tasks::clock;
+use super::tasks::format_time;
 use super::{
-    Answer, Change, Engine, Host, Job, OPEN_TASKS_MAX, Plan, Problem, Refusal, SavedJob, Stage, Submission, refuse,
+    Answer, Change, Engine, HostEntry, JobEntry, OPEN_TASKS_MAX, Plan, Problem, Refusal, SavedJob, StageEntry,
+    Submission, refuse,
 };
 use crate::model::action::{Action, ActionView};
 use crate::model::event::What;
@@ -15,10 +16,10 @@ use crate::model::text;
 use crate::model::time::Now;
 
 /// The maximum length of a job's name and of a request's idempotency key, in bytes.
-const TEXT_MAX: usize = 256;
+const TEXT_BYTES_MAX: usize = 256;
 
 /// The maximum number of hosts that a refusal names.
-const NAMED_MAX: usize = 100;
+const LISTED_HOSTS_MAX: usize = 100;
 
 /// A stage and the names of its hosts.
 pub(crate) type StageHosts = (job::Stage, Vec<String>);
@@ -26,28 +27,29 @@ pub(crate) type StageHosts = (job::Stage, Vec<String>);
 impl Engine {
     pub(super) fn submit(&mut self, now: Now, submission: Submission, options: JobOptions) -> Result<Answer, Refusal> {
         let Submission { author, job: new, key, former } = submission;
-        if let Some(id) = self.replay(&author, key.as_ref(), former)? {
+        if let Some(id) = self.find_duplicate(&author, key.as_ref(), former)? {
             return Ok(Answer::Job(id));
         }
 
         let name = new.name.clone();
-        let (exclusive, stages) = self.resolve(new, &options)?;
+        let (exclusive, stages) = self.resolve_job(new, &options)?;
         let row = new_job(now, author, name, key, exclusive);
-        Ok(self.create(now, row, stages, options))
+        Ok(self.create_job(now, row, stages, options))
     }
 
     /// Returns the job that this author has already submitted under this idempotency key, if any. Refuses the request
     /// if its body differs from the earlier one.
-    pub(crate) fn replay(
+    pub(crate) fn find_duplicate(
         &self,
         author: &str,
         key: Option<&(String, String)>,
         former: Option<(JobId, String)>,
     ) -> Result<Option<JobId>, Refusal> {
         let Some((key, hash)) = key else { return Ok(None) };
-        text::check("the key of the request", key, TEXT_MAX).map_err(|detail| refuse(Problem::Invalid, detail))?;
+        text::check("the key of the request", key, TEXT_BYTES_MAX)
+            .map_err(|detail| refuse(Problem::Invalid, detail))?;
 
-        let has_same_key = |job: &&Job| job.row.author == author && job.row.request_key.as_ref() == Some(key);
+        let has_same_key = |job: &&JobEntry| job.row.author == author && job.row.request_key.as_ref() == Some(key);
         let known = self
             .jobs
             .values()
@@ -75,18 +77,23 @@ impl Engine {
         stages: Vec<StageHosts>,
     ) -> JobId {
         let row = new_job(now, author.to_owned(), name, key, exclusive);
-        self.create(now, row, stages, JobOptions::default());
-        self.settle(now);
+        self.create_job(now, row, stages, JobOptions::default());
+        self.advance_jobs(now);
         self.last_job
     }
 
     /// Describes the exclusive jobs for which a new exclusive job on these hosts would wait.
-    pub(crate) fn queue<'a>(&self, hosts: impl DoubleEndedIterator<Item = &'a String>) -> Vec<String> {
+    pub(crate) fn blocking_jobs<'a>(&self, hosts: impl DoubleEndedIterator<Item = &'a String>) -> Vec<String> {
         // Each job is named with its first host: the hosts are visited in reverse, so an earlier one overwrites a later
         // one.
         let mut jobs = BTreeMap::new();
         for host in hosts.rev() {
-            jobs.extend(self.exclusive.get(host).and_then(BTreeSet::last).map(|job| (job, host)));
+            jobs.extend(
+                self.exclusive_queues
+                    .get(host)
+                    .and_then(BTreeSet::last)
+                    .map(|job| (job, host)),
+            );
         }
         jobs.into_iter()
             .map(|(job, host)| format!("job {job} on {host}"))
@@ -95,18 +102,20 @@ impl Engine {
 
     /// Returns the hosts on which a job would run and what it would wait for, without starting it.
     pub(super) fn plan(&self, now: Now, new: NewJob, options: &JobOptions) -> Result<Answer, Refusal> {
-        let (exclusive, stages) = self.resolve(new, options)?;
+        let (exclusive, stages) = self.resolve_job(new, options)?;
         let hosts: Vec<Vec<String>> = stages.into_iter().map(|(_, hosts)| hosts).collect();
 
-        let jobs = self.queue(hosts.iter().flatten().filter(|_| exclusive)).into_iter();
+        let jobs = self
+            .blocking_jobs(hosts.iter().flatten().filter(|_| exclusive))
+            .into_iter();
         let absent = hosts[0]
             .iter()
             .filter_map(|host| self.hosts.get(host).filter(|host| host.session.is_none()));
-        let absent = absent.map(|Host { row, .. }| {
+        let absent = absent.map(|HostEntry { row, .. }| {
             format!(
                 "{}, which is not connected, last seen {}",
                 row.name,
-                clock(now, row.seen_at)
+                format_time(now, row.seen_at)
             )
         });
 
@@ -115,8 +124,8 @@ impl Engine {
     }
 
     /// Checks a new job. Returns whether it is exclusive, and its stages with their hosts.
-    fn resolve(&self, new: NewJob, options: &JobOptions) -> Result<(bool, Vec<StageHosts>), Refusal> {
-        text::check("`name`", &new.name, TEXT_MAX).map_err(|detail| refuse(Problem::Invalid, detail))?;
+    fn resolve_job(&self, new: NewJob, options: &JobOptions) -> Result<(bool, Vec<StageHosts>), Refusal> {
+        text::check("`name`", &new.name, TEXT_BYTES_MAX).map_err(|detail| refuse(Problem::Invalid, detail))?;
         if new.stage.is_empty() {
             return Err(refuse(
                 Problem::Invalid,
@@ -148,7 +157,7 @@ impl Engine {
                 .choose(self.hosts.values().map(|host| &host.row))
                 .map_err(invalid)?;
             task_count += hosts.len();
-            self.check_room(task_count)?;
+            self.check_task_limit(task_count)?;
             self.check_agents(&hosts, &stage.action, &options.host)?;
 
             let NewStage { on: _, parallel, tolerate, wait, timeout, action } = stage;
@@ -184,22 +193,22 @@ impl Engine {
         let (fact, level, what) = match action.view() {
             ActionView::Step(step, _) => {
                 if !is_one_file {
-                    self.check_own_agents(hosts, &format!("`{step}`"))?;
+                    self.refuse_ssh_hosts(hosts, &format!("`{step}`"))?;
                 }
-                let (fact, level) = step.level();
+                let (fact, level) = step.required_level();
                 (fact, level, step.to_string())
             }
             ActionView::File(_) if options.parents => {
-                self.check_own_agents(hosts, "`parents`")?;
+                self.refuse_ssh_hosts(hosts, "`parents`")?;
                 ("files", transfer::LEVEL, "parents".to_owned())
             }
             ActionView::Command(_) if options.stdout_only => {
-                self.check_own_agents(hosts, "`stdout_only`")?;
+                self.refuse_ssh_hosts(hosts, "`stdout_only`")?;
                 ("stdout_only", 1, "stdout_only".to_owned())
             }
             ActionView::Command(_) | ActionView::File(_) | ActionView::Reboot => match options.names() {
                 names if names.is_empty() => return Ok(()),
-                names => ("options", options.level(), names.join("`, `")),
+                names => ("options", options.required_level(), names.join("`, `")),
             },
         };
 
@@ -225,7 +234,7 @@ impl Engine {
     }
 
     /// Refuses hosts that are reached only by SSH, because `what` needs an agent on the host itself.
-    pub(crate) fn check_own_agents(&self, hosts: &[String], what: &str) -> Result<(), Refusal> {
+    pub(crate) fn refuse_ssh_hosts(&self, hosts: &[String], what: &str) -> Result<(), Refusal> {
         let is_by_ssh = |name: &&String| {
             let facts = self
                 .hosts
@@ -323,12 +332,12 @@ impl Engine {
             ended_at: None,
             ..old
         };
-        self.check_room(stages.iter().map(|(_, hosts)| hosts.len()).sum())?;
-        Ok(self.create(now, row, stages, options))
+        self.check_task_limit(stages.iter().map(|(_, hosts)| hosts.len()).sum())?;
+        Ok(self.create_job(now, row, stages, options))
     }
 
     /// Refuses a job if `count` further tasks would exceed the limit on open tasks.
-    pub(crate) fn check_room(&self, count: usize) -> Result<(), Refusal> {
+    pub(crate) fn check_task_limit(&self, count: usize) -> Result<(), Refusal> {
         if self.open_tasks + count <= OPEN_TASKS_MAX {
             return Ok(());
         }
@@ -342,7 +351,7 @@ impl Engine {
 
     /// Creates and saves a job, with a task for each host of each stage. It assigns the numbers of the job and its
     /// stages.
-    pub(super) fn create(
+    pub(super) fn create_job(
         &mut self,
         now: Now,
         mut row: job::Job,
@@ -355,12 +364,12 @@ impl Engine {
         row.id = id;
 
         self.save(Change::Job(row.clone()));
-        self.record(now, &row.author, What::JobSubmitted, Some(id), None, row.name.clone());
+        self.record_event(now, &row.author, What::JobSubmitted, Some(id), None, row.name.clone());
         if !options.is_empty() {
             self.new_options.push_back((id, options.clone()));
         }
 
-        let mut job = Job::new(row, Vec::new(), options);
+        let mut job = JobEntry::new(row, Vec::new(), options);
         for (number, (stage, hosts)) in (1..).zip(stages) {
             let row = job::Stage { job: id, number, state: State::Pending, ..stage };
             self.save(Change::Stage(row.clone()));
@@ -368,28 +377,31 @@ impl Engine {
             for task in &tasks {
                 self.save(Change::Task(task.clone()));
             }
-            job.stages.push(Stage::new(row, tasks));
+            job.stages.push(StageEntry::new(row, tasks));
         }
 
-        self.add(job);
+        self.add_job(job);
         Answer::Job(id)
     }
 
     /// Adds an open job to memory, and to the queues of its hosts if it is exclusive.
-    pub(super) fn add(&mut self, job: Job) {
+    pub(super) fn add_job(&mut self, job: JobEntry) {
         if job.row.exclusive {
             for host in job.hosts() {
-                self.exclusive.entry(host.to_owned()).or_default().insert(job.row.id);
+                self.exclusive_queues
+                    .entry(host.to_owned())
+                    .or_default()
+                    .insert(job.row.id);
             }
         }
-        self.touched.insert(job.row.id);
+        self.jobs_to_advance.insert(job.row.id);
         self.jobs.insert(job.row.id, job);
     }
 }
 
-/// Lists host names for a message, shortened to the first `NAMED_MAX`. Returns `None` if there are no hosts.
+/// Lists host names for a message, shortened to the first `LISTED_HOSTS_MAX`. Returns `None` if there are no hosts.
 pub(crate) fn list_hosts<T: AsRef<str>>(mut hosts: impl Iterator<Item = T>) -> Option<String> {
-    let named: Vec<T> = hosts.by_ref().take(NAMED_MAX).collect();
+    let named: Vec<T> = hosts.by_ref().take(LISTED_HOSTS_MAX).collect();
     let named = named.iter().map(T::as_ref).collect::<Vec<_>>().join(", ");
     match hosts.count() {
         0 => Some(named).filter(|named| !named.is_empty()),
@@ -397,7 +409,7 @@ pub(crate) fn list_hosts<T: AsRef<str>>(mut hosts: impl Iterator<Item = T>) -> O
     }
 }
 
-/// Returns the row of a pending job, whose number `Engine::create` assigns later.
+/// Returns the row of a pending job, whose number `Engine::create_job` assigns later.
 pub(super) fn new_job(
     now: Now,
     author: String,

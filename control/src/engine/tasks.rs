@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use super::{Change, Engine, Place, Timer};
+use super::{Change, Engine, TaskPlace, Timer};
 use crate::model::event::What;
 use crate::model::job::{NewStage, State, Task};
 use crate::model::options::Work;
@@ -16,11 +16,11 @@ use crate::session::{Order, ToHost};
 
 /// The time that the server waits for an action after its timeout or its cancellation, before it gives up on the
 /// action.
-pub(super) const GRACE: Duration = Duration::from_secs(60);
+pub(super) const GRACE_PERIOD: Duration = Duration::from_secs(60);
 
 impl Engine {
     /// Gives a task its turn. The task starts at once if its host has a session, and otherwise waits for one.
-    pub(super) fn make_due(&mut self, now: Now, place: Place) {
+    pub(super) fn make_due(&mut self, now: Now, place: TaskPlace) {
         let Some(job) = self.jobs.get_mut(&place.job) else {
             return;
         };
@@ -37,7 +37,7 @@ impl Engine {
         host.due.insert(place);
 
         if host.session.is_some() {
-            self.start(now, place);
+            self.start_task(now, place);
         } else {
             let change = Change::Task(task.clone());
             self.save(change);
@@ -46,7 +46,7 @@ impl Engine {
     }
 
     /// Starts a due task by sending its order to the host, which must have a session.
-    pub(super) fn start(&mut self, now: Now, place: Place) {
+    pub(super) fn start_task(&mut self, now: Now, place: TaskPlace) {
         let Some(job) = self.jobs.get_mut(&place.job) else {
             return;
         };
@@ -61,7 +61,7 @@ impl Engine {
         host.due.remove(&place);
         host.running.insert(number, place);
 
-        let time_limit = stage.row.timeout + GRACE;
+        let time_limit = stage.row.timeout + GRACE_PERIOD;
         task.state = State::Running;
         task.order_number = Some(number);
         task.started_at = Some(now.wall);
@@ -71,7 +71,7 @@ impl Engine {
 
         self.save_host(&task.host);
         let detail = format!("order {number}");
-        self.record(
+        self.record_event(
             now,
             "server",
             What::TaskStarted,
@@ -84,7 +84,7 @@ impl Engine {
     }
 
     /// Sends the order of a running task, for the first time or again.
-    pub(super) fn send_order(&mut self, place: Place, number: u64) {
+    pub(super) fn send_order(&mut self, place: TaskPlace, number: u64) {
         let job = &self.jobs[&place.job];
         let stage = &job.stages[place.stage];
         let host = stage.tasks[place.task].host.clone();
@@ -100,7 +100,7 @@ impl Engine {
 
         let order = Order {
             number,
-            action: Work::json(&stage.row.action, &job.options.stage(place.stage).host),
+            action: Work::order_json(&stage.row.action, &job.options.stage(place.stage).host),
             variables: variables
                 .map(|(name, value)| (name.to_owned(), value.to_string()))
                 .into_iter()
@@ -113,7 +113,7 @@ impl Engine {
     }
 
     /// Fails a task whose deadline has passed: its host did not connect, or did not report the result.
-    pub(super) fn on_deadline(&mut self, now: Now, place: Place) {
+    pub(super) fn on_deadline(&mut self, now: Now, place: TaskPlace) {
         if self.release_overdue_result(now, place) {
             return;
         }
@@ -121,7 +121,7 @@ impl Engine {
         let task = self.task(place);
         let Some(host) = self.hosts.get(&task.host) else { return };
         let name = &host.row.name;
-        let last_seen = clock(now, host.row.seen_at);
+        let last_seen = format_time(now, host.row.seen_at);
         let Some(number) = task.order_number else {
             let reason = format!("{name} is not connected, last seen {last_seen}");
             return self.end_task(now, place, State::Failed, Some(reason));
@@ -130,26 +130,27 @@ impl Engine {
         if host.session.is_some() {
             let reason = format!("{name} is connected, but did not report the end of order {number} in time");
             let name = name.clone();
-            self.give_up(now, place, reason);
+            self.abandon_task(now, place, reason);
             self.send(&name, ToHost::Cancel(number));
         } else {
             let reason = format!("no answer from {name} since {last_seen}");
-            self.give_up(now, place, reason);
+            self.abandon_task(now, place, reason);
         }
     }
 
     /// Cancels an open task. One that has not started ends at once. A running one is sent a cancellation, and has at
-    /// most `GRACE` left unless it is uninterruptible.
-    pub(super) fn cancel_task(&mut self, now: Now, place: Place, reason: &str) {
+    /// most `GRACE_PERIOD` left unless it is uninterruptible.
+    pub(super) fn cancel_task(&mut self, now: Now, place: TaskPlace, reason: &str) {
         let Some(number) = self.task(place).order_number else {
             return self.end_task(now, place, State::Canceled, Some(reason.to_owned()));
         };
 
         if !self.jobs[&place.job].stages[place.stage].is_uninterruptible() {
             self.change_task(place, |task| {
-                task.deadline = task.deadline.min(Some(now.wall.after(GRACE)))
+                task.deadline = task.deadline.min(Some(now.wall.after(GRACE_PERIOD)))
             });
-            self.timers.bring_forward(&Timer::Task(place), now.steady + GRACE);
+            self.timers
+                .bring_forward(&Timer::Task(place), now.steady + GRACE_PERIOD);
         }
 
         let task = self.task(place).clone();
@@ -162,13 +163,13 @@ impl Engine {
 
     /// Ends an open task whose command must not continue. Its deadline is moved to now, so the command is cancelled if
     /// the host reconnects with it still running.
-    pub(super) fn give_up(&mut self, now: Now, place: Place, reason: String) {
+    pub(super) fn abandon_task(&mut self, now: Now, place: TaskPlace, reason: String) {
         self.change_task(place, |task| task.deadline = task.deadline.min(Some(now.wall)));
-        self.lose(now, place, reason);
+        self.end_lost_task(now, place, reason);
     }
 
     /// Ends an open task without a report from its host. The task fails, unless its job was cancelled.
-    pub(super) fn lose(&mut self, now: Now, place: Place, reason: String) {
+    pub(super) fn end_lost_task(&mut self, now: Now, place: TaskPlace, reason: String) {
         let is_cancelled = self.jobs[&place.job].row.cancelled_at.is_some();
         let state = if is_cancelled { State::Canceled } else { State::Failed };
         self.end_task(now, place, state, Some(reason));
@@ -176,7 +177,7 @@ impl Engine {
 
     /// Ends a task in the given state, updates the counts of its stage, and saves it. Does nothing if the task has
     /// already ended.
-    pub(super) fn end_task(&mut self, now: Now, place: Place, state: State, reason: Option<String>) {
+    pub(super) fn end_task(&mut self, now: Now, place: TaskPlace, state: State, reason: Option<String>) {
         let Some(job) = self.jobs.get_mut(&place.job) else {
             return;
         };
@@ -196,7 +197,7 @@ impl Engine {
         stage.failed += usize::from(state != State::Successful);
         stage.skipped += usize::from(state == State::Canceled && !was_due);
         self.open_tasks -= 1;
-        self.touched.insert(place.job);
+        self.jobs_to_advance.insert(place.job);
 
         let task = task.clone();
         if was_due {
@@ -211,14 +212,14 @@ impl Engine {
                 || state.name().to_owned(),
                 |reason| format!("{}: {reason}", state.name()),
             );
-            self.record(now, "server", What::TaskEnded, Some(task.job), Some(&task.host), detail);
+            self.record_event(now, "server", What::TaskEnded, Some(task.job), Some(&task.host), detail);
         }
 
         self.save(Change::Task(task));
     }
 
     /// Changes the row of a task in memory, and returns a copy.
-    pub(super) fn change_task(&mut self, place: Place, change: impl FnOnce(&mut Task)) -> Task {
+    pub(super) fn change_task(&mut self, place: TaskPlace, change: impl FnOnce(&mut Task)) -> Task {
         let job = self
             .jobs
             .get_mut(&place.job)
@@ -230,7 +231,7 @@ impl Engine {
 }
 
 /// Formats a time for a message, without the date if that is today.
-pub(super) fn clock(now: Now, time: Time) -> String {
+pub(super) fn format_time(now: Now, time: Time) -> String {
     let now = now.wall.to_string();
     let time = time.to_string();
     match (now.split_once(' '), time.split_once(' ')) {

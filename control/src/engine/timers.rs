@@ -3,57 +3,57 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::Place;
+use super::TaskPlace;
 
 /// Purpose of a deadline.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Timer {
     /// A due task stops waiting for its host, or a running task is given up.
-    Task(Place),
+    Task(TaskPlace),
     /// A host that gossip membership considers dead has had no session for long enough.
-    Dead(String),
+    DeadHost(String),
 }
 
 /// All deadlines, as times on the steady (monotonic) clock. Each timer has at most one deadline.
 #[derive(Debug, Default)]
 pub(super) struct Timers {
     /// The timers, sorted by deadline.
-    order: BTreeSet<(Duration, Timer)>,
-    times: BTreeMap<Timer, Duration>,
+    by_deadline: BTreeSet<(Duration, Timer)>,
+    deadlines: BTreeMap<Timer, Duration>,
 }
 
 impl Timers {
     pub(super) fn set(&mut self, timer: Timer, at: Duration) {
         self.stop(&timer);
-        self.order.insert((at, timer.clone()));
-        self.times.insert(timer, at);
+        self.by_deadline.insert((at, timer.clone()));
+        self.deadlines.insert(timer, at);
     }
 
     pub(super) fn stop(&mut self, timer: &Timer) {
-        if let Some(at) = self.times.remove(timer) {
-            self.order.remove(&(at, timer.clone()));
+        if let Some(at) = self.deadlines.remove(timer) {
+            self.by_deadline.remove(&(at, timer.clone()));
         }
     }
 
     /// Moves the deadline of a timer to `at`, if the timer is set to a later time.
     pub(super) fn bring_forward(&mut self, timer: &Timer, at: Duration) {
-        if self.times.get(timer).is_some_and(|&time| time > at) {
+        if self.deadlines.get(timer).is_some_and(|&time| time > at) {
             self.set(timer.clone(), at);
         }
     }
 
-    pub(super) fn first(&self) -> Option<Duration> {
-        self.order.first().map(|&(at, _)| at)
+    pub(super) fn next_deadline(&self) -> Option<Duration> {
+        self.by_deadline.first().map(|&(at, _)| at)
     }
 
     /// Removes and returns the next timer whose time has come.
     pub(super) fn take_due(&mut self, now: Duration) -> Option<Timer> {
-        if self.first()? > now {
+        if self.next_deadline()? > now {
             return None;
         }
 
-        let (_, timer) = self.order.pop_first()?;
-        self.times.remove(&timer);
+        let (_, timer) = self.by_deadline.pop_first()?;
+        self.deadlines.remove(&timer);
         Some(timer)
     }
 }

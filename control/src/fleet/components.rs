@@ -13,10 +13,10 @@ use crate::model::time::Now;
 use crate::model::{release, text};
 
 /// The maximum length in bytes of a version or reason that an agent reports.
-const TEXT_MAX: usize = 256;
+const TEXT_BYTES_MAX: usize = 256;
 
 /// Returns the facts of a host, or `None` if it has sent none. Facts that cannot be parsed count as empty.
-pub(super) fn facts(host: &Host) -> Option<Facts> {
+pub(super) fn parse_facts(host: &Host) -> Option<Facts> {
     (!host.facts.is_empty()).then(|| serde_json::from_str(&host.facts).unwrap_or_default())
 }
 
@@ -27,17 +27,18 @@ impl Fleet {
 
     /// Applies the latest facts of a host to its open updates and to its components.
     pub(super) fn on_facts(&mut self, now: Now, host: &str) {
-        let Some(Facts { components, previous, unchanged, report, .. }) = self.engine.host_row(host).and_then(facts)
+        let Some(Facts { components, previous, unchanged, report, .. }) =
+            self.engine.host_row(host).and_then(parse_facts)
         else {
             return;
         };
 
-        for id in self.updates_of(host) {
+        for id in self.open_updates_of(host) {
             let ticket = &self.rollouts[&id].row.ticket;
             if let Some(version) = previous.get(ticket) {
                 let is_unchanged = unchanged.contains(ticket);
-                self.change_host(id, host, |row| {
-                    row.previous = Some(text::clean(version, TEXT_MAX));
+                self.change_update_host(id, host, |row| {
+                    row.previous = Some(text::clean(version, TEXT_BYTES_MAX));
                     row.unchanged = is_unchanged;
                 });
             }
@@ -72,8 +73,8 @@ impl Fleet {
         }
 
         for (name, mut component) in reported {
-            component.version = text::clean(&component.version, TEXT_MAX);
-            component.reason = component.reason.map(|reason| text::clean(&reason, TEXT_MAX));
+            component.version = text::clean(&component.version, TEXT_BYTES_MAX);
+            component.reason = component.reason.map(|reason| text::clean(&reason, TEXT_BYTES_MAX));
 
             // A component that an update has left inconsistent keeps that state, and takes only the version.
             let row = match known.get(&name).filter(|row| row.update.is_some()) {
@@ -156,7 +157,7 @@ impl Fleet {
             let who = if row.update.is_some() { "server" } else { &row.host };
             let what = format!("component.{}", state.name());
             let detail = format!("{name} {version}{reason}");
-            self.record(now, who, &what, None, Some(&row.host), detail);
+            self.record_event(now, who, &what, None, Some(&row.host), detail);
         }
 
         self.changes.push_back(Change::Component(row));

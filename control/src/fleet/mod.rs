@@ -59,13 +59,13 @@ use rollout::Rollout;
 pub struct Fleet {
     engine: Engine,
     /// The number of the engine's queued effects that the fleet has already read.
-    seen: usize,
+    effects_read: usize,
     /// The open updates, by the number of their job.
     rollouts: BTreeMap<JobId, Rollout>,
     /// For each open restore job, the update to which it belongs.
-    restores: BTreeMap<JobId, JobId>,
+    restore_jobs: BTreeMap<JobId, JobId>,
     /// The updates that the current input has affected, and that have yet to be advanced.
-    touched: BTreeSet<JobId>,
+    updates_to_advance: BTreeSet<JobId>,
     /// The installed components, by host and then by component name.
     components: BTreeMap<String, BTreeMap<String, HostComponent>>,
     services: services::Services,
@@ -99,12 +99,12 @@ impl Fleet {
                 .insert(row.component.name.clone(), row);
         }
         for update in updates {
-            fleet.add(update);
+            fleet.add_update(update);
         }
-        fleet.settle(now);
+        fleet.advance_all(now);
 
         fleet.add_batches(batches, last_batch);
-        fleet.settle(now);
+        fleet.advance_all(now);
         fleet
     }
 
@@ -118,7 +118,7 @@ impl Fleet {
             Input::Batch(id, request) => self.on_batch_request(now, id, request),
             Input::Items(wanted, items) => self.on_items(&wanted, items),
         }
-        self.settle(now);
+        self.advance_all(now);
     }
 
     /// Takes all database changes and effects that the fleet has decided on since the last call.
@@ -127,7 +127,7 @@ impl Fleet {
     /// Returns the batch items that the fleet first needs from the database, and takes nothing. It asks for the same
     /// items until it gets them.
     pub fn drain(&mut self) -> Result<Decisions, Wanted> {
-        if let Some(wanted) = self.batches.wanted() {
+        if let Some(wanted) = self.batches.wanted_items() {
             return Err(wanted);
         }
 
@@ -148,7 +148,7 @@ impl Fleet {
 
     /// Records an event in the history whose kind [`What`] cannot express, and returns the event's number.
     pub fn note(&mut self, now: Now, who: &str, what: &str, job: Option<JobId>, detail: String) -> u64 {
-        let id = self.engine.next_event();
+        let id = self.engine.allocate_event_id();
         self.changes.push_back(Change::Event(Event {
             id,
             at: now.wall,
@@ -164,7 +164,7 @@ impl Fleet {
     /// Records an event about a host in the history, in the name of the server.
     #[doc(hidden)]
     pub fn note_host(&mut self, now: Now, what: &str, host: &str, detail: String) {
-        self.record(now, "server", what, None, Some(host), detail);
+        self.record_event(now, "server", what, None, Some(host), detail);
     }
 
     /// Like [`Engine::poll_timeout`], but also covers the timers of updates, services and batches.
@@ -197,7 +197,7 @@ impl Fleet {
 
                 self.engine.handle(now, input);
                 if is_ahead && was_absent && self.engine.absent_since(&host).is_none() {
-                    self.on_old_database(now, &host);
+                    self.fail_updates_for_old_database(now, &host);
                     self.cancel_batches_for_old_database(now, &host);
                 }
             }
@@ -216,24 +216,24 @@ impl Fleet {
 
     fn on_update_request(&mut self, now: Now, id: u64, request: Request) {
         let update = match request {
-            Request::Start(start) => self.start(now, *start),
-            Request::Cancel { who, update } => self.cancel(now, &who, update),
+            Request::Start(start) => self.start_update(now, *start),
+            Request::Cancel { who, update } => self.cancel_update(now, &who, update),
             Request::RollBack { who, update, later } => {
                 let later: Vec<_> = later
                     .into_iter()
-                    .map(|row| rollback::on_hosts_of(&update, row))
+                    .map(|row| rollback::with_assumed_hosts(&update, row))
                     .collect();
-                self.roll_back(now, &who, *update, &later)
+                self.roll_back_update(now, &who, *update, &later)
             }
-            Request::RollBackHosts { who, update, later } => self.roll_back(now, &who, *update, &later),
+            Request::RollBackHosts { who, update, later } => self.roll_back_update(now, &who, *update, &later),
         };
-        self.engine.answer(id, update.map(engine::Answer::Job));
+        self.engine.queue_answer(id, update.map(engine::Answer::Job));
     }
 
     /// Takes the next effect from the engine, and shifts the fleet's two read positions in the effect queue to match.
     fn next_effect(&mut self) -> Option<Effect> {
-        self.seen = self.seen.saturating_sub(1);
-        self.batches.seen = self.batches.seen.saturating_sub(1);
+        self.effects_read = self.effects_read.saturating_sub(1);
+        self.batches.effects_read = self.batches.effects_read.saturating_sub(1);
         self.engine.poll_effect()
     }
 
@@ -245,20 +245,22 @@ impl Fleet {
 
     /// Advances each update, service operation and batch that the current input has affected. This may give the engine
     /// more to save, which is then read in turn.
-    fn settle(&mut self, now: Now) {
+    fn advance_all(&mut self, now: Now) {
         let due = self
             .rollouts
             .iter()
             .filter(|(_, rollout)| rollout.wake_at.is_some_and(|at| at <= now.steady));
-        self.touched.extend(due.map(|(&id, _)| id));
+        self.updates_to_advance.extend(due.map(|(&id, _)| id));
 
         loop {
             self.read_effects(now);
             if self.advance_services(now) {
                 continue;
             }
-            let Some(id) = self.touched.pop_first() else { break };
-            self.advance(now, id);
+            let Some(id) = self.updates_to_advance.pop_first() else {
+                break;
+            };
+            self.advance_update(now, id);
         }
 
         self.settle_batches(now);
@@ -267,24 +269,26 @@ impl Fleet {
     /// Reacts to the rows that the engine has queued for saving since the last call.
     fn read_effects(&mut self, now: Now) {
         loop {
-            self.read_for_services(now, self.seen);
-            let Some(effect) = self.engine.effect(self.seen) else {
+            self.read_service_effect(now, self.effects_read);
+            let Some(effect) = self.engine.peek_effect(self.effects_read) else {
                 return;
             };
-            self.seen += 1;
+            self.effects_read += 1;
 
             let Effect::Save(change) = effect else { continue };
             match change {
-                engine::Change::Job(job) if self.rollouts.contains_key(&job.id) => self.on_job(&job.clone()),
-                engine::Change::Task(task) if self.rollouts.contains_key(&task.job) => self.on_task(&task.clone()),
-                engine::Change::Task(task) if self.restores.contains_key(&task.job) && !task.state.is_open() => {
+                engine::Change::Job(job) if self.rollouts.contains_key(&job.id) => self.on_update_job(&job.clone()),
+                engine::Change::Task(task) if self.rollouts.contains_key(&task.job) => {
+                    self.on_update_task(&task.clone())
+                }
+                engine::Change::Task(task) if self.restore_jobs.contains_key(&task.job) && !task.state.is_open() => {
                     self.on_restore_ended(now, &task.clone());
                 }
                 engine::Change::Event(event) => {
                     let handler: fn(&mut Self, Now, &str) = match event.what {
-                        What::HostConnected | What::HostDisconnected => Self::on_session,
-                        What::HostEnrolled => Self::on_enrolled,
-                        What::HostRemoved => Self::on_removed,
+                        What::HostConnected | What::HostDisconnected => Self::on_session_changed,
+                        What::HostEnrolled => Self::on_host_enrolled,
+                        What::HostRemoved => Self::on_host_removed,
                         _ => continue,
                     };
                     let host = event.host.clone().unwrap_or_default();
@@ -296,9 +300,17 @@ impl Fleet {
     }
 
     /// Appends an event to the history.
-    fn record(&mut self, now: Now, who: &str, what: &str, job: Option<JobId>, host: Option<&str>, detail: String) {
+    fn record_event(
+        &mut self,
+        now: Now,
+        who: &str,
+        what: &str,
+        job: Option<JobId>,
+        host: Option<&str>,
+        detail: String,
+    ) {
         let event = Event {
-            id: self.engine.next_event(),
+            id: self.engine.allocate_event_id(),
             at: now.wall,
             who: who.to_owned(),
             what: what.to_owned(),

@@ -11,7 +11,7 @@ use crate::model::report::{LINES_MAX, Plan, Report};
 impl Fleet {
     /// Stores the notes of a host's report on update `id`, and its plan if a patch still waits for that.
     pub(super) fn on_report(&mut self, id: JobId, host: &str, report: Report) {
-        self.change_host(id, host, |row| {
+        self.change_update_host(id, host, |row| {
             let mut notes = report.notes;
             // The known warnings are kept, because a host stores only one report, and another update's restore may have
             // replaced the earlier part of this one.
@@ -22,9 +22,9 @@ impl Fleet {
         });
 
         let rollout = &self.rollouts[&id];
-        let is_awaited = rollout.row.release.is_patch() && rollout.members[host].row.packages.is_none();
+        let is_awaited = rollout.row.release.is_patch() && rollout.hosts[host].row.packages.is_none();
         if let Some(plan) = report.plan.filter(|_| is_awaited) {
-            self.fix_versions(id, host, plan);
+            self.merge_patch_plan(id, host, plan);
         }
     }
 
@@ -32,7 +32,7 @@ impl Fleet {
     /// another version of one of the packages.
     ///
     /// A host reports before its preparation ends, so nothing is installed yet.
-    fn fix_versions(&mut self, id: JobId, host: &str, Plan { system, packages }: Plan) {
+    fn merge_patch_plan(&mut self, id: JobId, host: &str, Plan { system, packages }: Plan) {
         let mut all_planned = self.rollouts[&id].row.packages.clone();
         // `host_indexes` locates this host's upgrades in `all_planned`. `conflict` is the first pair of indexes that
         // disagree.
@@ -43,15 +43,21 @@ impl Fleet {
             let known = all_planned.iter().position(|other| *other == planned);
             let position = known.unwrap_or(all_planned.len());
             if known.is_none() {
-                conflict = conflict
-                    .or_else(|| Some((position, all_planned.iter().position(|other| differs(other, &planned))?)));
+                conflict = conflict.or_else(|| {
+                    Some((
+                        position,
+                        all_planned
+                            .iter()
+                            .position(|other| versions_conflict(other, &planned))?,
+                    ))
+                });
                 all_planned.push(planned);
             }
             host_indexes.push(position);
         }
 
         if let Some((position, other)) = conflict {
-            let rows = self.rollouts[&id].members.values().map(|member| &member.row);
+            let rows = self.rollouts[&id].hosts.values().map(|member| &member.row);
             let mut holders = rows.filter(|row| row.packages.iter().flatten().any(|&index| index == other));
             let holder = holders.next().map_or(host, |row| &row.host);
             let ours = &all_planned[position].upgrade;
@@ -59,13 +65,13 @@ impl Fleet {
             let name = &ours.name;
             let version = &ours.new;
             let remedy = format!("try again when their repositories agree, name {name}=VERSION, or patch them apart");
-            self.fail(
+            self.fail_update(
                 id,
                 format!("{host} would get {name} {version}, and {holder} {theirs}: {remedy}"),
             );
         }
 
-        self.change_host(id, host, |row| row.packages = Some(host_indexes));
+        self.change_update_host(id, host, |row| row.packages = Some(host_indexes));
         if all_planned.len() > self.rollouts[&id].row.packages.len() {
             self.change_update(id, |row| row.packages = all_planned);
         }
@@ -73,7 +79,7 @@ impl Fleet {
 }
 
 /// Returns whether two hosts with the same system would get different versions of a package.
-fn differs(a: &Planned, b: &Planned) -> bool {
+fn versions_conflict(a: &Planned, b: &Planned) -> bool {
     let (x, y) = (&a.upgrade, &b.upgrade);
     (&x.name, &x.architecture, &a.system) == (&y.name, &y.architecture, &b.system) && x.new != y.new
 }

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::components::facts;
+use super::components::parse_facts;
 use super::{Change, Fleet, Start};
 use crate::engine::{Problem, Refusal, StageHosts, list_hosts, refuse};
 use crate::model::component::Health;
@@ -18,11 +18,11 @@ use crate::model::time::Now;
 use crate::model::update::{HostState, NewUpdate, Preview, SavedUpdate, State, Update, UpdateHost};
 
 /// The maximum number of hosts that prepare at once, because they all download from the server.
-const PREPARING_MAX: u32 = 32;
+const PARALLEL_PREPARES_MAX: u32 = 32;
 
 /// The time that a step gets in addition to the time limits of its release, for individual health checks and for the
 /// disk.
-const MARGIN: Duration = Duration::from_secs(60);
+const TIMEOUT_MARGIN: Duration = Duration::from_secs(60);
 
 impl Fleet {
     /// Checks an update, and returns what it would do, without starting it.
@@ -46,14 +46,14 @@ impl Fleet {
                 ", or leave them out with --skip-absent (`skip_absent`)"
             };
             let absent = chosen.iter().filter(|host| is_absent(host));
-            conflict(absent, |hosts| {
+            refuse_if_any(absent, |hosts| {
                 format!("not connected: {hosts}. Start the agent there{remedy}")
             })?;
         }
 
-        self.check_hosts(&present, &update.release)?;
+        self.check_update_hosts(&present, &update.release)?;
         // Each host gets three tasks: prepare, install and verify.
-        self.engine.check_room(3 * present.len())?;
+        self.engine.check_task_limit(3 * present.len())?;
 
         let count = u32::try_from(present.len()).unwrap_or(u32::MAX);
         let parallel = match update.parallel {
@@ -86,7 +86,7 @@ impl Fleet {
         };
 
         let hosts = chosen.iter().map(host_row).collect();
-        let waits_for = self.engine.queue(present.iter());
+        let waits_for = self.engine.blocking_jobs(present.iter());
         Ok(Preview {
             release: update.release.clone(),
             parallel,
@@ -96,13 +96,18 @@ impl Fleet {
     }
 
     /// Refuses the update if one of these connected hosts cannot take part in it.
-    fn check_hosts(&self, hosts: &[String], release: &Release) -> Result<(), Refusal> {
-        let step_level = |host: &String| self.engine.host_row(host).and_then(facts).map(|facts| facts.steps);
-        conflict(hosts.iter().filter(|host| step_level(host).is_none()), |hosts| {
+    fn check_update_hosts(&self, hosts: &[String], release: &Release) -> Result<(), Refusal> {
+        let step_level = |host: &String| {
+            self.engine
+                .host_row(host)
+                .and_then(parse_facts)
+                .map(|facts| facts.steps)
+        };
+        refuse_if_any(hosts.iter().filter(|host| step_level(host).is_none()), |hosts| {
             format!("just enrolled, and not ready yet: {hosts}. Try again in a moment")
         })?;
-        self.engine.check_own_agents(hosts, "an update")?;
-        conflict(
+        self.engine.refuse_ssh_hosts(hosts, "an update")?;
+        refuse_if_any(
             hosts.iter().filter(|host| step_level(host) < Some(step::LEVEL)),
             |hosts| {
                 format!(
@@ -112,8 +117,13 @@ impl Fleet {
         )?;
 
         let fields = release.newer_fields().join("`, `");
-        let update_level = |host: &String| self.engine.host_row(host).and_then(facts).map(|facts| facts.updates);
-        conflict(
+        let update_level = |host: &String| {
+            self.engine
+                .host_row(host)
+                .and_then(parse_facts)
+                .map(|facts| facts.updates)
+        };
+        refuse_if_any(
             hosts
                 .iter()
                 .filter(|host| !fields.is_empty() && update_level(host) < Some(release::LEVEL)),
@@ -131,7 +141,7 @@ impl Fleet {
             } else {
                 "still rolling back"
             };
-            conflict(hosts.iter().filter(|host| rollout.occupies(host)), |hosts| {
+            refuse_if_any(hosts.iter().filter(|host| rollout.may_change(host)), |hosts| {
                 format!("{noun} {id} is {activity} on {hosts}: wait for it (`hearsay {noun} show {id}`)")
             })?;
         }
@@ -158,7 +168,7 @@ impl Fleet {
             self.component(host, name)
                 .is_some_and(|entry| entry.state == Health::Inconsistent)
         };
-        conflict(hosts.iter().filter(is_inconsistent), |hosts| {
+        refuse_if_any(hosts.iter().filter(is_inconsistent), |hosts| {
             format!(
                 "{name} is inconsistent on {hosts}: repeat `hearsay {noun} rollback`, or install over it with --force \
                  (`force`)"
@@ -167,7 +177,7 @@ impl Fleet {
     }
 
     /// Starts an update as one exclusive job, and returns the job's number.
-    pub(super) fn start(&mut self, now: Now, start: Start) -> Result<JobId, Refusal> {
+    pub(super) fn start_update(&mut self, now: Now, start: Start) -> Result<JobId, Refusal> {
         let Start {
             author,
             update,
@@ -177,7 +187,7 @@ impl Fleet {
             sync_of,
             inherited,
         } = start;
-        if let Some(id) = self.engine.replay(&author, key.as_ref(), former)? {
+        if let Some(id) = self.engine.find_duplicate(&author, key.as_ref(), former)? {
             return Ok(id);
         }
 
@@ -194,22 +204,27 @@ impl Fleet {
         // such a version too.
         let ready = release.ready * (1 + u32::from(release.is_hearsay() || release.is_patch()));
         // An install step may wait for the host's lock, then install, and then restore.
-        let install_timeout = release.timeout * 2 + ready + release.soak + restore_time(&release);
+        let install_timeout = release.timeout * 2 + ready + release.soak + restore_timeout(&release);
 
-        let prepare = Step::Prepare(ticket.clone(), Box::new(super::compat::for_hosts(&release)));
+        let prepare = Step::Prepare(ticket.clone(), Box::new(super::compat::with_agent_check(&release)));
         let install = Step::Install(target.clone());
         let stages = [
-            stage(&prepare, PREPARING_MAX, release.timeout + MARGIN, hosts_where(|_| true)),
-            stage(&install, parallel, install_timeout, hosts_where(|row| row.canary)),
-            stage(&install, parallel, install_timeout, hosts_where(|row| !row.canary)),
-            stage(&Step::Verify(target.clone()), 0, MARGIN, hosts_where(|_| true)),
+            step_stage(
+                &prepare,
+                PARALLEL_PREPARES_MAX,
+                release.timeout + TIMEOUT_MARGIN,
+                hosts_where(|_| true),
+            ),
+            step_stage(&install, parallel, install_timeout, hosts_where(|row| row.canary)),
+            step_stage(&install, parallel, install_timeout, hosts_where(|row| !row.canary)),
+            step_stage(&Step::Verify(target.clone()), 0, TIMEOUT_MARGIN, hosts_where(|_| true)),
         ];
         let stages = stages.into_iter().filter(|(_, hosts)| !hosts.is_empty()).collect();
 
         let name = format!("{} {target}", if release.is_patch() { "apply" } else { "update" });
         let id = self.engine.submit_steps(now, &author, name, key, true, stages);
         let event = format!("{}.started", release.noun());
-        self.record(now, &author, &event, Some(id), None, target.to_string());
+        self.record_event(now, &author, &event, Some(id), None, target.to_string());
 
         let row = Update {
             id,
@@ -227,13 +242,13 @@ impl Fleet {
             succeeded_at: None,
             ended_at: None,
         };
-        self.save_and_add(SavedUpdate::new(row, hosts));
+        self.save_and_add_update(SavedUpdate::new(row, hosts));
         Ok(id)
     }
 
-    pub(super) fn cancel(&mut self, now: Now, who: &str, id: JobId) -> Result<JobId, Refusal> {
+    pub(super) fn cancel_update(&mut self, now: Now, who: &str, id: JobId) -> Result<JobId, Refusal> {
         let detail = match self.rollouts.get(&id).map(|rollout| rollout.row.state) {
-            Some(State::Running) => return self.engine.cancel(now, who, id).map(|_| id),
+            Some(State::Running) => return self.engine.cancel_job(now, who, id).map(|_| id),
             Some(_) => {
                 format!(
                     "{} {id} is rolling back, which cannot be cancelled",
@@ -245,7 +260,7 @@ impl Fleet {
         Err(refuse(Problem::Conflict, detail))
     }
 
-    pub(super) fn save_and_add(&mut self, saved: SavedUpdate) {
+    pub(super) fn save_and_add_update(&mut self, saved: SavedUpdate) {
         self.changes.push_back(Change::Update(Box::new(saved.update.clone())));
         self.changes.extend(
             saved
@@ -253,17 +268,17 @@ impl Fleet {
                 .iter()
                 .map(|row| Change::UpdateHost(saved.update.id, row.clone())),
         );
-        self.add(saved);
+        self.add_update(saved);
     }
 }
 
 /// Returns the time limit of a restore. The old version may need longer to become ready than the new one.
-pub(super) fn restore_time(release: &Release) -> Duration {
-    release.timeout * 2 + release.ready + MARGIN
+pub(super) fn restore_timeout(release: &Release) -> Duration {
+    release.timeout * 2 + release.ready + TIMEOUT_MARGIN
 }
 
 /// Returns a stage that runs a step on these hosts, and tolerates no failure.
-pub(super) fn stage(step: &Step, parallel: u32, timeout: Duration, hosts: Vec<String>) -> StageHosts {
+pub(super) fn step_stage(step: &Step, parallel: u32, timeout: Duration, hosts: Vec<String>) -> StageHosts {
     let row = job::Stage {
         job: 0,
         number: 0,
@@ -278,7 +293,10 @@ pub(super) fn stage(step: &Step, parallel: u32, timeout: Duration, hosts: Vec<St
 }
 
 /// Refuses an update if `hosts` is not empty. `detail` builds the message from the list of their names.
-fn conflict<'a>(hosts: impl Iterator<Item = &'a String>, detail: impl FnOnce(String) -> String) -> Result<(), Refusal> {
+fn refuse_if_any<'a>(
+    hosts: impl Iterator<Item = &'a String>,
+    detail: impl FnOnce(String) -> String,
+) -> Result<(), Refusal> {
     let refusal = |hosts| refuse(Problem::Conflict, format!("{}. Nothing was started", detail(hosts)));
     list_hosts(hosts).map_or(Ok(()), |hosts| Err(refusal(hosts)))
 }

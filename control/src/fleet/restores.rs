@@ -7,53 +7,53 @@
 use std::time::Duration;
 
 use super::Fleet;
-use super::requests::{restore_time, stage};
-use super::rollout::Member;
+use super::requests::{restore_timeout, step_stage};
+use super::rollout::RolloutHost;
 use crate::model::job::{self, JobId, Task};
 use crate::model::step::{LATER, Step, Target};
 use crate::model::time::Now;
 use crate::model::update::HostState;
 
 /// The delay before a restore is repeated. It doubles each time that the restore ends without a verdict.
-const RETRY: Duration = Duration::from_secs(5);
+const RETRY_DELAY: Duration = Duration::from_secs(5);
 /// The upper limit of the doubled delay.
-const RETRY_MAX: Duration = Duration::from_secs(300);
+const RETRY_DELAY_MAX: Duration = Duration::from_secs(300);
 
 /// Number of failed restores after which a host is inconsistent.
-const FAILURES_MAX: u32 = 3;
+const FAILED_RESTORES_MAX: u32 = 3;
 
 /// After a host has had no session for this long, it is marked as deferred, which means that its restore cannot be
 /// expected soon.
-const ABSENCE: Duration = Duration::from_secs(15);
+const ABSENCE_TIMEOUT: Duration = Duration::from_secs(15);
 /// The number of consecutive restores without a verdict after which a host is marked as deferred.
-const POSTPONEMENTS: u32 = 3;
+const POSTPONEMENTS_MAX: u32 = 3;
 
 /// The maximum number of restore jobs that the row of a host lists.
-const JOBS_MAX: usize = 10;
+const LISTED_JOBS_MAX: usize = 10;
 
 impl Fleet {
     /// Starts the restores of an update that may start now, and sets the time of the next check.
     ///
     /// Hosts on which the update failed restore at once. Of the other hosts, at most `parallel` restore at a time.
-    pub(super) fn restore(&mut self, now: Now, id: JobId) {
+    pub(super) fn start_due_restores(&mut self, now: Now, id: JobId) {
         let Some(rollout) = self.rollouts.get(&id) else { return };
 
-        let is_busy = |member: &Member| member.is_restoring || self.engine.is_working(&member.row.host, id);
+        let is_busy = |member: &RolloutHost| member.is_restoring || self.engine.has_active_task(&member.row.host, id);
         let owing = rollout
-            .members
+            .hosts
             .values()
             .filter(|member| member.row.state == HostState::Owed);
-        let (busy, idle): (Vec<&Member>, Vec<&Member>) = owing.partition(|member| is_busy(member));
+        let (busy, idle): (Vec<&RolloutHost>, Vec<&RolloutHost>) = owing.partition(|member| is_busy(member));
         let changing = busy.iter().filter(|member| !member.row.failed).count();
         let mut free_slots = (rollout.row.parallel as usize).saturating_sub(changing);
 
         let mut starting = Vec::new();
         let mut absent = Vec::new();
         let mut wake_times = Vec::new();
-        for Member { row, retry_at, .. } in idle {
+        for RolloutHost { row, retry_at, .. } in idle {
             match self.engine.absent_since(&row.host) {
                 Some(_) if row.deferred => {}
-                Some(since) if since + ABSENCE > now.steady => wake_times.push(since + ABSENCE),
+                Some(since) if since + ABSENCE_TIMEOUT > now.steady => wake_times.push(since + ABSENCE_TIMEOUT),
                 Some(_) => absent.push(row.host.clone()),
                 None if *retry_at > now.steady => wake_times.push(*retry_at),
                 None if row.failed || free_slots > 0 => {
@@ -65,7 +65,7 @@ impl Fleet {
         }
 
         for host in absent {
-            self.change_host(id, &host, |row| {
+            self.change_update_host(id, &host, |row| {
                 row.deferred = true;
                 row.reason = Some("not connected".to_owned());
             });
@@ -85,18 +85,23 @@ impl Fleet {
         };
         let row = &rollout.row;
         let step = Step::Restore(Target::new(&row.release, &row.ticket));
-        let stages = vec![stage(&step, 0, restore_time(&row.release), vec![host.to_owned()])];
+        let stages = vec![step_stage(
+            &step,
+            0,
+            restore_timeout(&row.release),
+            vec![host.to_owned()],
+        )];
 
         let name = format!("{step} ({} {id})", row.release.noun());
         // The job is not exclusive, so that no other job delays it.
         let job = self.engine.submit_steps(now, &row.author, name, None, false, stages);
 
-        if let Some(member) = rollout.members.get_mut(host) {
+        if let Some(member) = rollout.hosts.get_mut(host) {
             member.is_restoring = true;
         }
-        self.restores.insert(job, id);
-        self.change_host(id, host, |row| {
-            row.jobs.drain(..row.jobs.len().saturating_sub(JOBS_MAX - 1));
+        self.restore_jobs.insert(job, id);
+        self.change_update_host(id, host, |row| {
+            row.jobs.drain(..row.jobs.len().saturating_sub(LISTED_JOBS_MAX - 1));
             row.jobs.push(job);
             row.deferred = false;
         });
@@ -105,18 +110,18 @@ impl Fleet {
     /// Marks a host as restored, or schedules its next attempt. After too many failures the host becomes inconsistent.
     pub(super) fn on_restore_ended(&mut self, now: Now, task: &Task) {
         let host = &task.host;
-        let Some(id) = self.restores.remove(&task.job) else {
+        let Some(id) = self.restore_jobs.remove(&task.job) else {
             return;
         };
         let Some(rollout) = self.rollouts.get_mut(&id) else {
             return;
         };
-        let Some(member) = rollout.members.get_mut(host) else {
+        let Some(member) = rollout.hosts.get_mut(host) else {
             return;
         };
 
         member.is_restoring = false;
-        self.touched.insert(id);
+        self.updates_to_advance.insert(id);
         if member.row.state != HostState::Owed {
             return;
         }
@@ -129,56 +134,56 @@ impl Fleet {
         };
         if task.state == job::State::Successful {
             let name = rollout.row.release.name.clone();
-            self.change_host(id, host, |row| {
+            self.change_update_host(id, host, |row| {
                 row.state = HostState::Restored;
                 row.reason = None;
             });
             self.mark_consistent(now, host, &name, Some(id));
         } else if is_postponed || task.reported_at.is_none() || task.state == job::State::Canceled {
-            member.retry_at = now.steady + RETRY_MAX.min(RETRY * (1 << member.postponed.min(8)));
-            member.postponed = member.postponed.saturating_add(1);
-            let deferred = member.postponed >= POSTPONEMENTS;
-            self.change_host(id, host, |row| {
+            member.retry_at = now.steady + RETRY_DELAY_MAX.min(RETRY_DELAY * (1 << member.postponements.min(8)));
+            member.postponements = member.postponements.saturating_add(1);
+            let deferred = member.postponements >= POSTPONEMENTS_MAX;
+            self.change_update_host(id, host, |row| {
                 row.deferred = deferred;
                 row.reason = reason;
             });
         } else {
-            member.retry_at = now.steady + RETRY;
-            member.postponed = 0;
+            member.retry_at = now.steady + RETRY_DELAY;
+            member.postponements = 0;
             let failures = member.row.failed_restores + 1;
-            self.change_host(id, host, |row| {
+            self.change_update_host(id, host, |row| {
                 row.failed_restores = failures;
                 row.reason.clone_from(&reason);
             });
-            if failures >= FAILURES_MAX {
-                self.give_up(now, id, host, reason.unwrap_or_default());
+            if failures >= FAILED_RESTORES_MAX {
+                self.give_up_on_host(now, id, host, reason.unwrap_or_default());
             }
         }
     }
 
     /// Reacts to the start or end of a host's session. A host that reconnects need not wait for the delay of its
     /// postponed restore.
-    pub(super) fn on_session(&mut self, _: Now, host: &str) {
+    pub(super) fn on_session_changed(&mut self, _: Now, host: &str) {
         let is_connected = self.engine.absent_since(host).is_none();
-        for id in self.updates_of(host) {
+        for id in self.open_updates_of(host) {
             let member = self
                 .rollouts
                 .get_mut(&id)
-                .and_then(|rollout| rollout.members.get_mut(host));
+                .and_then(|rollout| rollout.hosts.get_mut(host));
             let Some(member) = member.filter(|member| member.row.state == HostState::Owed) else {
                 continue;
             };
 
-            if is_connected && member.postponed > 0 {
+            if is_connected && member.postponements > 0 {
                 member.retry_at = Duration::ZERO;
             }
             if is_connected && member.row.deferred {
-                self.change_host(id, host, |row| {
+                self.change_update_host(id, host, |row| {
                     row.deferred = false;
                     row.reason = None;
                 });
             }
-            self.touched.insert(id);
+            self.updates_to_advance.insert(id);
         }
     }
 }

@@ -13,7 +13,7 @@ use crate::model::update::{HostState, SavedUpdate, State, Update, UpdateHost};
 impl Fleet {
     /// Reopens an ended update, so that its hosts restore their old version. `later` has the later updates of the same
     /// component and the later patches, if they share a host with it.
-    pub(super) fn roll_back(
+    pub(super) fn roll_back_update(
         &mut self,
         now: Now,
         who: &str,
@@ -40,7 +40,10 @@ impl Fleet {
             State::Failed => Some("changed no host, so there is nothing to roll back".to_owned()),
             _ => {
                 let obstacle = |later| saved.obstacle(later).or_else(|| obstacle_to_repetition(&saved, later));
-                later.iter().find_map(obstacle).or_else(|| self.rival(&saved))
+                later
+                    .iter()
+                    .find_map(obstacle)
+                    .or_else(|| self.conflicting_update(&saved))
             }
         };
         if let Some(obstacle) = obstacle {
@@ -65,18 +68,18 @@ impl Fleet {
 
         let reason = format!("requested by {who}");
         let event = format!("{noun}.rolling_back");
-        self.record(now, who, &event, Some(id), None, reason.clone());
+        self.record_event(now, who, &event, Some(id), None, reason.clone());
 
         saved.update.reason.get_or_insert(reason);
         saved.update.state = State::RollingBack;
         saved.update.ended_at = None;
-        self.save_and_add(saved);
+        self.save_and_add_update(saved);
         Ok(id)
     }
 
     /// Describes an open patch or update that may be changing the same packages under another component's name, if
     /// there is one.
-    fn rival(&self, saved: &SavedUpdate) -> Option<String> {
+    fn conflicting_update(&self, saved: &SavedUpdate) -> Option<String> {
         self.rollouts.iter().find_map(|(id, rollout)| {
             let kind = saved.update.release.kind;
             let other = &rollout.row.release;
@@ -88,7 +91,7 @@ impl Fleet {
                 .iter()
                 .filter(|row| is_conflicting && can_be_restored(row))
                 .map(|row| &row.host);
-            let hosts = list_hosts(restored.filter(|host| rollout.occupies(host)))?;
+            let hosts = list_hosts(restored.filter(|host| rollout.may_change(host)))?;
             Some(format!(
                 "shares packages with the open {} {id} on {hosts}: wait for its end",
                 other.noun()
@@ -187,7 +190,7 @@ fn has_changed(row: &UpdateHost) -> bool {
 
 /// Supplies host rows for a later update of which only the main row is known, as if it had treated all hosts of
 /// `earlier` alike.
-pub(super) fn on_hosts_of(earlier: &SavedUpdate, update: Update) -> SavedUpdate {
+pub(super) fn with_assumed_hosts(earlier: &SavedUpdate, update: Update) -> SavedUpdate {
     let row = |row: &UpdateHost| UpdateHost {
         state: HostState::Updated,
         unchanged: update.unchanged,

@@ -34,20 +34,20 @@ fn is_spelling_of(short: &str, full: &str) -> bool {
 }
 
 /// The rollbacks that concern one component on some hosts.
-pub(super) struct Rollbacks<'a> {
+pub(super) struct RollbackHistory<'a> {
     pub(super) name: &'a str,
     pub(super) hosts: &'a [String],
     /// The updates and patches that were rolled back on request, and the successful ones since then.
     pub(super) history: &'a [SavedUpdate],
 }
 
-impl Rollbacks<'_> {
+impl RollbackHistory<'_> {
     /// Returns the update or patch whose rollback forbids spreading `version`, if any. `source` is the update from
     /// which a host has that version.
     ///
     /// A rollback on other hosts, such as a rehearsal, does not count against a version that somebody has installed on
     /// these hosts explicitly. It does count against a copy that `sync` has made.
-    pub(super) fn forbidding(&self, version: &str, source: &SavedUpdate) -> Option<JobId> {
+    pub(super) fn forbidding_update(&self, version: &str, source: &SavedUpdate) -> Option<JobId> {
         let with_version = || self.history.iter().filter(|saved| installs(saved, self.name, version));
         let is_copy = source.update.sync_of.is_some() && source.update.release.version == version;
 

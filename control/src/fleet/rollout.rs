@@ -18,7 +18,7 @@ pub(super) struct Rollout {
     /// The update's database row. Its `reason` is set from the first failure on.
     pub(super) row: Update,
     /// The update's hosts, by name.
-    pub(super) members: BTreeMap<String, Member>,
+    pub(super) hosts: BTreeMap<String, RolloutHost>,
     /// True until the update's own job has ended.
     has_open_job: bool,
     /// The next time at which a restore is due, or at which an absent host is marked as deferred.
@@ -27,7 +27,7 @@ pub(super) struct Rollout {
 
 /// A host of an open update.
 #[derive(Debug)]
-pub(super) struct Member {
+pub(super) struct RolloutHost {
     pub(super) row: UpdateHost,
     /// True while the host's latest restore job is open.
     pub(super) is_restoring: bool,
@@ -35,13 +35,13 @@ pub(super) struct Member {
     pub(super) retry_at: Duration,
     /// The number of consecutive restores that ended without a verdict: cancelled, not reported, or put off by the
     /// host.
-    pub(super) postponed: u32,
+    pub(super) postponements: u32,
 }
 
 impl Rollout {
     /// Returns whether this update may still change a host.
-    pub(super) fn occupies(&self, host: &str) -> bool {
-        self.members.get(host).is_some_and(|member| match self.row.state {
+    pub(super) fn may_change(&self, host: &str) -> bool {
+        self.hosts.get(host).is_some_and(|member| match self.row.state {
             State::Running => member.row.state != HostState::Skipped,
             _ => member.row.state == HostState::Owed,
         })
@@ -49,53 +49,50 @@ impl Rollout {
 
     /// Returns the hosts in one of these states.
     pub(super) fn hosts_in(&self, states: &[HostState]) -> Vec<String> {
-        let members = self
-            .members
-            .values()
-            .filter(|member| states.contains(&member.row.state));
+        let members = self.hosts.values().filter(|member| states.contains(&member.row.state));
         members.map(|member| member.row.host.clone()).collect()
     }
 }
 
 impl Fleet {
     /// Adds an open update to memory, and finds its open restore jobs.
-    pub(super) fn add(&mut self, saved: SavedUpdate) {
+    pub(super) fn add_update(&mut self, saved: SavedUpdate) {
         let SavedUpdate { update: row, hosts, .. } = saved;
         let mut members = BTreeMap::new();
         for host in hosts {
-            let restore = host.jobs.last().copied().filter(|&job| self.engine.is_open(job));
-            self.restores.extend(restore.map(|job| (job, row.id)));
-            let member = Member {
+            let restore = host.jobs.last().copied().filter(|&job| self.engine.is_job_open(job));
+            self.restore_jobs.extend(restore.map(|job| (job, row.id)));
+            let member = RolloutHost {
                 row: host,
                 is_restoring: restore.is_some(),
                 retry_at: Duration::ZERO,
-                postponed: 0,
+                postponements: 0,
             };
             members.insert(member.row.host.clone(), member);
         }
 
-        let has_open_job = self.engine.is_open(row.id);
-        self.touched.insert(row.id);
+        let has_open_job = self.engine.is_job_open(row.id);
+        self.updates_to_advance.insert(row.id);
         self.rollouts
-            .insert(row.id, Rollout { row, members, has_open_job, wake_at: None });
+            .insert(row.id, Rollout { row, hosts: members, has_open_job, wake_at: None });
     }
 
     /// Reacts to a change of the update's own job.
-    pub(super) fn on_job(&mut self, job: &Job) {
+    pub(super) fn on_update_job(&mut self, job: &Job) {
         if job.cancelled_at.is_some() || matches!(job.state, job::State::Failed | job::State::Canceled) {
-            self.fail(job.id, job.reason.clone().unwrap_or_default());
+            self.fail_update(job.id, job.reason.clone().unwrap_or_default());
         }
 
         if let Some(rollout) = self.rollouts.get_mut(&job.id).filter(|_| !job.state.is_open()) {
             rollout.has_open_job = false;
-            self.touched.insert(job.id);
+            self.updates_to_advance.insert(job.id);
         }
     }
 
     /// Reacts to a change of a task in the update's own job: updates the state of its host, and notes a failure.
-    pub(super) fn on_task(&mut self, task: &Task) {
+    pub(super) fn on_update_task(&mut self, task: &Task) {
         let is_install = matches!(self.engine.step_of(task), Some(Step::Install(_)));
-        self.change_host(task.job, &task.host, |row| {
+        self.change_update_host(task.job, &task.host, |row| {
             if is_install && task.order_number.is_some() && row.state == HostState::Untouched {
                 row.state = HostState::Touched;
             }
@@ -110,9 +107,9 @@ impl Fleet {
 
         let has_prepared = matches!(self.engine.step_of(task), Some(Step::Prepare(_, release)) if release.is_patch())
             && task.state == job::State::Successful;
-        if has_prepared && self.rollouts[&task.job].members[&task.host].row.packages.is_none() {
+        if has_prepared && self.rollouts[&task.job].hosts[&task.host].row.packages.is_none() {
             let reason = format!("{} has not reported its packages: try again", task.host);
-            self.fail(task.job, reason);
+            self.fail_update(task.job, reason);
         }
 
         if task.state == job::State::Failed {
@@ -124,11 +121,11 @@ impl Fleet {
             } else {
                 format!("{host}: {reason}")
             };
-            self.fail(task.job, reason);
+            self.fail_update(task.job, reason);
         }
 
         if !task.state.is_open() {
-            self.touched.insert(task.job);
+            self.updates_to_advance.insert(task.job);
         }
     }
 
@@ -136,9 +133,9 @@ impl Fleet {
     ///
     /// The updates may have continued after the backup on any of their hosts, so all unfinished hosts become
     /// inconsistent.
-    pub(super) fn on_old_database(&mut self, now: Now, host: &str) {
+    pub(super) fn fail_updates_for_old_database(&mut self, now: Now, host: &str) {
         let reason = format!("the server's database is older than the last order of {host}");
-        for id in self.updates_of(host) {
+        for id in self.open_updates_of(host) {
             let mut unfinished = vec![HostState::Touched, HostState::Updated, HostState::Owed];
             // Once an update rolls back, no further host is told to install, so its untouched hosts are left out.
             if self.rollouts[&id].row.state == State::Running {
@@ -146,44 +143,44 @@ impl Fleet {
             }
 
             for host in self.rollouts[&id].hosts_in(&unfinished) {
-                self.give_up(now, id, &host, reason.clone());
+                self.give_up_on_host(now, id, &host, reason.clone());
             }
-            self.fail(id, reason.clone());
+            self.fail_update(id, reason.clone());
         }
     }
 
     /// Fails the open updates that have changed a host which has now been enrolled again, and marks that host
     /// inconsistent.
-    pub(super) fn on_enrolled(&mut self, now: Now, host: &str) {
-        for id in self.updates_of(host) {
-            let state = self.rollouts[&id].members[host].row.state;
+    pub(super) fn on_host_enrolled(&mut self, now: Now, host: &str) {
+        for id in self.open_updates_of(host) {
+            let state = self.rollouts[&id].hosts[host].row.state;
             if matches!(state, HostState::Touched | HostState::Updated | HostState::Owed) {
                 let reason = format!("{host} was enrolled again");
-                self.give_up(now, id, host, reason.clone());
-                self.fail(id, reason);
+                self.give_up_on_host(now, id, host, reason.clone());
+                self.fail_update(id, reason);
             }
         }
     }
 
-    pub(super) fn on_removed(&mut self, _: Now, host: &str) {
-        for id in self.updates_of(host) {
-            self.change_host(id, host, |row| {
+    pub(super) fn on_host_removed(&mut self, _: Now, host: &str) {
+        for id in self.open_updates_of(host) {
+            self.change_update_host(id, host, |row| {
                 if !matches!(row.state, HostState::Untouched | HostState::Restored) {
                     row.state = HostState::Removed;
                     row.deferred = false;
                 }
             });
-            self.touched.insert(id);
+            self.updates_to_advance.insert(id);
         }
 
         self.forget_components(host);
     }
 
     /// Returns the open updates in which a host takes part.
-    pub(super) fn updates_of(&self, host: &str) -> Vec<JobId> {
+    pub(super) fn open_updates_of(&self, host: &str) -> Vec<JobId> {
         let takes_part = |rollout: &Rollout| {
             rollout
-                .members
+                .hosts
                 .get(host)
                 .is_some_and(|member| member.row.state != HostState::Skipped)
         };
@@ -195,37 +192,37 @@ impl Fleet {
     }
 
     /// Notes a failure of an update. Only the first failure becomes the update's reason.
-    pub(super) fn fail(&mut self, id: JobId, reason: String) {
+    pub(super) fn fail_update(&mut self, id: JobId, reason: String) {
         if self
             .rollouts
             .get(&id)
             .is_some_and(|rollout| rollout.row.reason.is_none())
         {
             self.change_update(id, |row| row.reason = Some(reason));
-            self.touched.insert(id);
+            self.updates_to_advance.insert(id);
         }
     }
 
     /// Marks a host as inconsistent, which means that its version is uncertain and it gets no further restores.
-    pub(super) fn give_up(&mut self, now: Now, id: JobId, host: &str, reason: String) {
+    pub(super) fn give_up_on_host(&mut self, now: Now, id: JobId, host: &str, reason: String) {
         self.mark_inconsistent(now, id, host, &reason);
-        self.change_host(id, host, |row| {
+        self.change_update_host(id, host, |row| {
             row.state = HostState::Inconsistent;
             row.reason = Some(reason);
             row.deferred = false;
         });
-        self.touched.insert(id);
+        self.updates_to_advance.insert(id);
     }
 
     /// Advances an update as far as it can go now. After a failure it halts the job and starts the restores. It ends
     /// the update when nothing is left to do.
-    pub(super) fn advance(&mut self, now: Now, id: JobId) {
+    pub(super) fn advance_update(&mut self, now: Now, id: JobId) {
         let Some(rollout) = self.rollouts.get(&id) else { return };
         let has_open_job = rollout.has_open_job;
 
         let Some(reason) = rollout.row.reason.clone() else {
             if !has_open_job {
-                self.end(now, id, State::Successful);
+                self.end_update(now, id, State::Successful);
             }
             return;
         };
@@ -234,18 +231,18 @@ impl Fleet {
         let rolls_back = !changed.is_empty() && !rollout.row.release.no_rollback;
         let event = format!("{}.rolling_back", rollout.row.release.noun());
 
-        self.engine.halt(now, id, &reason);
+        self.engine.halt_job(now, id, &reason);
         if rolls_back {
             self.change_update(id, |row| row.state = State::RollingBack);
-            self.record(now, "server", &event, Some(id), None, reason);
+            self.record_event(now, "server", &event, Some(id), None, reason);
             for host in &changed {
-                self.change_host(id, host, |row| row.state = HostState::Owed);
+                self.change_update_host(id, host, |row| row.state = HostState::Owed);
             }
         }
-        self.restore(now, id);
+        self.start_due_restores(now, id);
 
         let rollout = &self.rollouts[&id];
-        let has_host_in = |state| rollout.members.values().any(|member| member.row.state == state);
+        let has_host_in = |state| rollout.hosts.values().any(|member| member.row.state == state);
         if has_host_in(HostState::Owed) || has_open_job {
             return;
         }
@@ -255,11 +252,11 @@ impl Fleet {
             State::RollingBack => State::RolledBack,
             _ => State::Failed,
         };
-        self.end(now, id, state);
+        self.end_update(now, id, state);
     }
 
-    fn end(&mut self, now: Now, id: JobId, state: State) {
-        let mut hosts = self.rollouts[&id].members.values().map(|member| &member.row);
+    fn end_update(&mut self, now: Now, id: JobId, state: State) {
+        let mut hosts = self.rollouts[&id].hosts.values().map(|member| &member.row);
         let unchanged = hosts.all(|row| row.unchanged || row.state == HostState::Skipped);
         self.change_update(id, |row| {
             row.unchanged = unchanged && state == State::Successful;
@@ -284,7 +281,7 @@ impl Fleet {
             .unwrap_or_default();
         let event = format!("{}.ended", rollout.row.release.noun());
         let detail = format!("{}{reason}", state.name());
-        self.record(now, "server", &event, Some(id), None, detail);
+        self.record_event(now, "server", &event, Some(id), None, detail);
     }
 
     pub(super) fn change_update(&mut self, id: JobId, change: impl FnOnce(&mut Update)) {
@@ -296,11 +293,11 @@ impl Fleet {
     }
 
     /// Changes the row of one of an update's hosts, and saves the row if it has changed.
-    pub(super) fn change_host(&mut self, id: JobId, host: &str, change: impl FnOnce(&mut UpdateHost)) {
+    pub(super) fn change_update_host(&mut self, id: JobId, host: &str, change: impl FnOnce(&mut UpdateHost)) {
         let Some(member) = self
             .rollouts
             .get_mut(&id)
-            .and_then(|rollout| rollout.members.get_mut(host))
+            .and_then(|rollout| rollout.hosts.get_mut(host))
         else {
             return;
         };

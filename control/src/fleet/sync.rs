@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::rolled_back::Rollbacks;
+use super::rolled_back::RollbackHistory;
 use super::{HostComponent, Start};
 use crate::engine::{Problem, Refusal, list_hosts, refuse};
 use crate::model::component::Health;
@@ -85,8 +85,8 @@ pub fn plan_after_rollbacks(
         .filter_map(|host| Some((host, standing_of(host)?)))
         .collect();
 
-    let rollbacks = Rollbacks { name, hosts, history };
-    let forbidding = |host: &String| rollbacks.forbidding(installed.get(host)?, standing.get(host)?);
+    let rollbacks = RollbackHistory { name, hosts, history };
+    let forbidding = |host: &String| rollbacks.forbidding_update(installed.get(host)?, standing.get(host)?);
     let forbidden: BTreeMap<&String, JobId> = hosts
         .iter()
         .filter_map(|host| Some((host, forbidding(host)?)))
@@ -104,12 +104,14 @@ pub fn plan_after_rollbacks(
         .iter()
         .filter(|(host, saved)| is_candidate(host, saved))
         .map(|(_, saved)| saved);
-    let Some(latest) = candidates.max_by_key(|saved| origin(saved)) else {
+    let Some(latest) = candidates.max_by_key(|saved| origin_id(saved)) else {
         return Err(nothing_to_spread(name, &rolled_back));
     };
 
-    let (mut wanted, is_complete) = with_inherited(latest);
-    let peers = standing.iter().filter(|(_, saved)| origin(saved) == origin(latest));
+    let (mut wanted, is_complete) = effective_release(latest);
+    let peers = standing
+        .iter()
+        .filter(|(_, saved)| origin_id(saved) == origin_id(latest));
     let peers = peers.filter(|(host, _)| !forbidden.contains_key(*host));
     for &version in peers.filter_map(|(host, _)| installed.get(*host)) {
         // The newer version came from a patch, so hosts get it from their repositories and not from the artifact.
@@ -119,7 +121,8 @@ pub fn plan_after_rollbacks(
         }
     }
 
-    let is_origin = |saved: &&SavedUpdate| saved.update.id == origin(latest) && saved.update.state == State::Successful;
+    let is_origin =
+        |saved: &&SavedUpdate| saved.update.id == origin_id(latest) && saved.update.state == State::Successful;
     let source = &updates.iter().find(is_origin).unwrap_or(latest).update;
     let mut plan = Plan {
         source: source.id,
@@ -141,7 +144,7 @@ pub fn plan_after_rollbacks(
             .is_some_and(|release| (&release.artifact, &release.image) != (&wanted.artifact, &wanted.image));
         // A host keeps a rolled-back version, even where versions have no order, because going back is the job of a
         // rollback. Only a later release replaces that version.
-        let keeps_rolled_back = forbidden.contains_key(host) && origin(standing[host]) > origin(latest);
+        let keeps_rolled_back = forbidden.contains_key(host) && origin_id(standing[host]) > origin_id(latest);
 
         match installed.get(host) {
             Some(&version) if is_newer(wanted.kind, version, &wanted.version) || keeps_rolled_back => {
@@ -152,7 +155,7 @@ pub fn plan_after_rollbacks(
         }
     }
 
-    plan.unhealthy = failing_among(components, &plan.current);
+    plan.unhealthy = failing_hosts(components, &plan.current);
     if plan.lagging.is_empty() {
         return Ok((plan, None));
     }
@@ -169,14 +172,14 @@ pub fn plan_after_rollbacks(
         return Err(refuse(Problem::Conflict, detail));
     }
 
-    let start = start_on(&plan.lagging, wanted, latest, is_complete, requester)?;
+    let start = start_request(&plan.lagging, wanted, latest, is_complete, requester)?;
     Ok((plan, Some(start)))
 }
 
 /// Returns the request for an update that installs the `wanted` release on `hosts`, with as many canaries and parallel
 /// hosts as `source`. `is_complete` is false if the hosts of `source` have container options that the server does not
 /// know.
-fn start_on(
+fn start_request(
     hosts: &[String],
     wanted: Release,
     source: &SavedUpdate,
@@ -204,7 +207,7 @@ fn start_on(
     update.parallel = Some(Parallel::Hosts(source.update.parallel));
 
     let mut start = Start::new(author, update, ticket);
-    start.sync_of = Some(origin(source));
+    start.sync_of = Some(origin_id(source));
     start.inherited = inherits.then(|| Inherited {
         is_complete: Some(is_complete),
         ..Inherited::default()
@@ -216,13 +219,13 @@ fn start_on(
 fn source_of_version<'a>(updates: &'a [SavedUpdate], host: &str, version: &str) -> Option<&'a SavedUpdate> {
     // An update that repeated the version still counts after the original was rolled back. If no update has the exact
     // version, a patch may have raised it, so an update with an older version counts.
-    let exact = successes_on(updates, host).find(|saved| saved.update.release.version == version);
+    let exact = successful_updates_on(updates, host).find(|saved| saved.update.release.version == version);
     let is_patched = |release: &Release| is_newer(release.kind, version, &release.version);
-    exact.or_else(|| successes_on(updates, host).find(|saved| is_patched(&saved.update.release)))
+    exact.or_else(|| successful_updates_on(updates, host).find(|saved| is_patched(&saved.update.release)))
 }
 
 /// Returns the hosts among `hosts` whose component is unhealthy or inconsistent, each with the reason.
-fn failing_among(components: &[HostComponent], hosts: &[String]) -> BTreeMap<String, String> {
+fn failing_hosts(components: &[HostComponent], hosts: &[String]) -> BTreeMap<String, String> {
     let selected = components.iter().filter(|row| hosts.contains(&row.host));
     let failing = selected.filter(|row| matches!(row.component.state, Health::Unhealthy | Health::Inconsistent));
     failing
@@ -248,12 +251,14 @@ fn nothing_to_spread(name: &str, rolled_back: &BTreeMap<String, JobId>) -> Refus
 /// for [`plan`].
 #[must_use]
 pub fn inheritance(release: &Release, hosts: &[String], updates: &[SavedUpdate]) -> Inherited {
-    let standing = hosts.iter().filter_map(|host| successes_on(updates, host).next());
-    let Some(latest) = standing.max_by_key(|saved| origin(saved)) else {
+    let standing = hosts
+        .iter()
+        .filter_map(|host| successful_updates_on(updates, host).next());
+    let Some(latest) = standing.max_by_key(|saved| origin_id(saved)) else {
         return Inherited::default();
     };
 
-    let (earlier, is_complete) = with_inherited(latest);
+    let (earlier, is_complete) = effective_release(latest);
     let is_mixed =
         !release.arguments.is_empty() && !earlier.arguments.is_empty() && release.arguments != earlier.arguments;
     let Release { services, check, arguments, .. } = earlier;
@@ -266,12 +271,12 @@ pub fn inheritance(release: &Release, hosts: &[String], updates: &[SavedUpdate])
 }
 
 /// Returns the number of the update that introduced a release. For a sync, this is the update that the sync copied.
-fn origin(saved: &SavedUpdate) -> JobId {
+fn origin_id(saved: &SavedUpdate) -> JobId {
     saved.update.sync_of.unwrap_or(saved.update.id)
 }
 
 /// Returns the successful updates of a host, the newest first.
-fn successes_on<'a>(updates: &'a [SavedUpdate], host: &str) -> impl Iterator<Item = &'a SavedUpdate> {
+fn successful_updates_on<'a>(updates: &'a [SavedUpdate], host: &str) -> impl Iterator<Item = &'a SavedUpdate> {
     let is_updated = move |saved: &SavedUpdate| saved.host(host).is_some_and(|row| row.state == HostState::Updated);
     updates
         .iter()
@@ -280,7 +285,7 @@ fn successes_on<'a>(updates: &'a [SavedUpdate], host: &str) -> impl Iterator<Ite
 
 /// Returns the release of an update, including the options that it has inherited. The flag is false if the update's
 /// containers may have further options that the server does not know.
-fn with_inherited(saved: &SavedUpdate) -> (Release, bool) {
+fn effective_release(saved: &SavedUpdate) -> (Release, bool) {
     let mut release = saved.update.release.clone();
     let Inherited { services, check, arguments, is_complete } = saved.update.inherited.clone().unwrap_or_default();
     release.inherit_checks(&Release { services, check, ..release.clone() });

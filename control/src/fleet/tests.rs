@@ -11,7 +11,7 @@ const NOW: Now = Now { wall: Time(1000), steady: Duration::ZERO };
 
 /// Returns a fleet with the host h1 and a newly submitted job with options. The fleet's decisions about the job have
 /// not been drained yet.
-fn with_a_job() -> Fleet {
+fn fleet_with_job() -> Fleet {
     let mut fleet = Fleet::resume(NOW, Engine::default(), Saved::default());
     let enrolment = Enrolment {
         host: "h1".to_owned(),
@@ -42,7 +42,7 @@ fn with_a_job() -> Fleet {
 
 #[test]
 fn one_drain_takes_all_in_the_order_of_the_transaction() {
-    let mut fleet = with_a_job();
+    let mut fleet = fleet_with_job();
     let note = fleet.note(NOW, "olga", "inbox.refused", None, String::new());
 
     let Decisions { saves, effects } = fleet.drain().unwrap();
@@ -67,7 +67,7 @@ fn one_drain_takes_all_in_the_order_of_the_transaction() {
 
 #[test]
 fn a_drain_takes_nothing_until_the_fleet_has_its_items() {
-    let mut fleet = with_a_job();
+    let mut fleet = fleet_with_job();
     let batch = serde_json::from_value(json!({ "on": "h1", "command": ["echo", "{}"] })).unwrap();
     let start = batches::Start {
         list: Some(("list".to_owned(), 1)),

@@ -24,7 +24,7 @@ use crate::model::step::Step;
 use crate::session::{FromHost, Hello, Log, LogSaved, Order, Outcome, TaskResult, ToHost, VERSION, Welcome};
 
 /// The maximum number of log bytes in one message.
-const CHUNK: u64 = 32 << 10;
+const LOG_CHUNK_BYTES_MAX: u64 = 32 << 10;
 
 /// The interval at which the host sends its facts to the server.
 pub const FACTS: Duration = Duration::from_secs(60);
@@ -39,43 +39,43 @@ pub const FACTS: Duration = Duration::from_secs(60);
 pub struct Host<S: System> {
     orders: Orders<S>,
     /// The state of each open order, by order number.
-    tasks: BTreeMap<u64, Task<S>>,
-    session: Option<Session>,
+    tasks: BTreeMap<u64, OpenOrder<S>>,
+    session: Option<ServerSession>,
     /// Messages that wait to be sent to the server. The queue stays short, because each result is queued once, and logs
     /// only up to the session's window.
     messages: VecDeque<FromHost>,
     /// The order whose log was sent last. Sending resumes with the next order, so that no log holds up the others.
-    last_log: u64,
+    last_log_order: u64,
     /// True if a step of an update has ended since the last call of `take_ended_update`.
     has_ended_update: bool,
 }
 
 /// The state of the present connection to the server.
 #[derive(Debug, Default)]
-struct Session {
+struct ServerSession {
     /// The maximum number of log bytes that may be sent but not yet acknowledged. It is `None` until the server's
     /// `Welcome` arrives.
-    window: Option<u64>,
+    log_window: Option<u64>,
     /// The time at which the facts were last sent at their regular interval.
-    facts_at: Option<Duration>,
+    facts_sent_at: Option<Duration>,
 }
 
 /// An order that the host keeps until the server tells it to forget the order.
 #[derive(Debug)]
-struct Task<S: System> {
-    state: State<S>,
+struct OpenOrder<S: System> {
+    state: OrderState<S>,
     is_exclusive: bool,
     /// True for a step that may change the facts: a step of an update or of a service's operation, or a search for
     /// patches.
     is_update: bool,
     /// The offset up to which the log has been sent in this session.
-    sent: u64,
+    sent_offset: u64,
     /// The offset up to which the server has saved the log.
-    saved: u64,
+    saved_offset: u64,
 }
 
-impl<S: System> Task<S> {
-    fn new(state: State<S>, order: Option<&Order>) -> Self {
+impl<S: System> OpenOrder<S> {
+    fn new(state: OrderState<S>, order: Option<&Order>) -> Self {
         let work = order.and_then(|order| Work::from_json(&order.action).ok());
         let step = work.and_then(|work| work.action.view().into_step());
         let is_update = step.is_some_and(|step| step.is_update() || matches!(step, Step::Scan(_)));
@@ -83,15 +83,15 @@ impl<S: System> Task<S> {
             state,
             is_exclusive: order.is_some_and(|order| order.exclusive),
             is_update,
-            sent: 0,
-            saved: 0,
+            sent_offset: 0,
+            saved_offset: 0,
         }
     }
 }
 
 /// The progress of an order on this host.
 #[derive(Debug)]
-enum State<S: System> {
+enum OrderState<S: System> {
     /// The order has no runner yet. The open file holds the order's lock.
     Waiting(S::File),
     /// A runner holds the order's lock, or held it at the last check. The value is `None` if this agent has no handle
@@ -106,7 +106,7 @@ impl<S: System> Host<S> {
         let (orders, open) = Orders::open(system, data)?;
         let load_task = |number| {
             let order = orders.folder(number).read_order().ok();
-            (number, Task::new(State::Running(None), order.as_ref()))
+            (number, OpenOrder::new(OrderState::Running(None), order.as_ref()))
         };
         let tasks = open.into_iter().map(load_task).collect();
         Ok(Self {
@@ -114,7 +114,7 @@ impl<S: System> Host<S> {
             tasks,
             session: None,
             messages: VecDeque::new(),
-            last_log: 0,
+            last_log_order: 0,
             has_ended_update: false,
         })
     }
@@ -129,7 +129,7 @@ impl<S: System> Host<S> {
             gossip_address,
         };
         self.messages = [FromHost::Hello(hello)].into();
-        self.session = Some(Session::default());
+        self.session = Some(ServerSession::default());
     }
 
     /// Returns the next message for the server.
@@ -145,7 +145,7 @@ impl<S: System> Host<S> {
             ToHost::Cancel(number) => self.cancel(number),
             ToHost::LogSaved(LogSaved { order, offset }) => {
                 if let Some(task) = self.tasks.get_mut(&order) {
-                    task.saved = offset;
+                    task.saved_offset = offset;
                 }
             }
             ToHost::Forget(number) => self.on_forget(number),
@@ -155,22 +155,22 @@ impl<S: System> Host<S> {
     /// Completes the start of a session: resumes each log where the server's copy ends, and sends all results again.
     fn on_welcome(&mut self, welcome: &Welcome) {
         let Some(session) = &mut self.session else { return };
-        session.window = Some(welcome.log_window.into());
+        session.log_window = Some(welcome.log_window.into());
 
         // The facts go before the results, because the server must know the components when an update ends.
         if self
             .tasks
             .values()
-            .any(|task| task.is_update && matches!(task.state, State::Ended(_)))
+            .any(|task| task.is_update && matches!(task.state, OrderState::Ended(_)))
         {
             self.tell_facts();
         }
 
         for (&number, task) in &mut self.tasks {
             let log = welcome.logs.iter().find(|log| log.order == number);
-            task.saved = log.map_or(0, |log| log.offset);
-            task.sent = task.saved;
-            if let State::Ended(result) = &task.state {
+            task.saved_offset = log.map_or(0, |log| log.offset);
+            task.sent_offset = task.saved_offset;
+            if let OrderState::Ended(result) = &task.state {
                 self.messages.push_back(FromHost::Result(result.clone()));
             }
         }
@@ -187,7 +187,8 @@ impl<S: System> Host<S> {
         match self.orders.accept(order) {
             Ok(file) => {
                 info!(order = number, "accepted");
-                self.tasks.insert(number, Task::new(State::Waiting(file), Some(order)));
+                self.tasks
+                    .insert(number, OpenOrder::new(OrderState::Waiting(file), Some(order)));
                 // An empty first log message tells the server that the order has arrived.
                 self.send(FromHost::Log(Log { order: number, offset: 0, data: Vec::new() }));
             }
@@ -215,7 +216,10 @@ impl<S: System> Host<S> {
 
     /// Deletes an order whose result and log the server has saved. Ignores an order that has not ended.
     fn on_forget(&mut self, number: u64) {
-        if !matches!(self.tasks.get(&number), Some(Task { state: State::Ended(_), .. })) {
+        if !matches!(
+            self.tasks.get(&number),
+            Some(OpenOrder { state: OrderState::Ended(_), .. })
+        ) {
             return;
         }
 
@@ -227,7 +231,9 @@ impl<S: System> Host<S> {
 
     /// Returns whether any order has not yet ended, so that output or a result may appear at any time.
     pub fn is_busy(&self) -> bool {
-        self.tasks.values().any(|task| !matches!(task.state, State::Ended(_)))
+        self.tasks
+            .values()
+            .any(|task| !matches!(task.state, OrderState::Ended(_)))
     }
 
     /// Returns whether a step of an update is running. Steps of a service's operation and searches for patches count
@@ -235,7 +241,7 @@ impl<S: System> Host<S> {
     pub fn is_updating(&self) -> bool {
         self.tasks
             .values()
-            .any(|task| task.is_update && matches!(task.state, State::Running(_)))
+            .any(|task| task.is_update && matches!(task.state, OrderState::Running(_)))
     }
 
     /// Returns whether a step of an update has ended since the last call. The same steps count as for `is_updating`.
@@ -245,7 +251,7 @@ impl<S: System> Host<S> {
 
     /// Sends the facts now, if the server has welcomed the session.
     pub fn tell_facts(&mut self) {
-        if let Some(Session { window: Some(_), .. }) = self.session {
+        if let Some(ServerSession { log_window: Some(_), .. }) = self.session {
             self.messages
                 .push_back(FromHost::Facts(self.orders.system.facts(self.orders.path())));
         }
@@ -256,7 +262,7 @@ impl<S: System> Host<S> {
         let running = self
             .tasks
             .iter()
-            .filter(|(_, task)| matches!(task.state, State::Running(_)));
+            .filter(|(_, task)| matches!(task.state, OrderState::Running(_)));
         running.map(|(&number, _)| self.orders.folder(number).path().to_owned())
     }
 
@@ -265,22 +271,22 @@ impl<S: System> Host<S> {
     pub fn work(&mut self, now: Duration) {
         let numbers: Vec<u64> = self.tasks.keys().copied().collect();
         for &number in &numbers {
-            if let Some(result) = self.find_end(number) {
-                self.end(number, result);
+            if let Some(result) = self.poll_result(number) {
+                self.end_order(number, result);
             }
         }
 
         for &number in &numbers {
-            self.start(number);
+            self.start_if_allowed(number);
         }
 
         self.send_logs();
-        self.send_facts(now);
+        self.send_facts_if_due(now);
     }
 
     /// Returns the result of an order if its runner has just ended.
-    fn find_end(&mut self, number: u64) -> Option<TaskResult> {
-        let Some(Task { state: State::Running(runner), .. }) = self.tasks.get_mut(&number) else {
+    fn poll_result(&mut self, number: u64) -> Option<TaskResult> {
+        let Some(OpenOrder { state: OrderState::Running(runner), .. }) = self.tasks.get_mut(&number) else {
             return None;
         };
         let folder = self.orders.folder(number);
@@ -290,7 +296,7 @@ impl<S: System> Host<S> {
             if is_locked {
                 Ok(None)
             } else {
-                end_of(&self.orders.system, &folder, number)
+                determine_result(&self.orders.system, &folder, number)
             }
         });
 
@@ -310,11 +316,11 @@ impl<S: System> Host<S> {
     }
 
     /// Marks an order as ended, and sends its result.
-    fn end(&mut self, number: u64, result: TaskResult) {
+    fn end_order(&mut self, number: u64, result: TaskResult) {
         info!(order = number, outcome = ?result.outcome, reason = result.reason, "ended");
 
         if let Some(task) = self.tasks.get_mut(&number) {
-            task.state = State::Ended(result.clone());
+            task.state = OrderState::Ended(result.clone());
             // The facts go before the result, because the server must know the components when the update ends.
             if task.is_update {
                 self.has_ended_update = true;
@@ -326,13 +332,13 @@ impl<S: System> Host<S> {
     }
 
     /// Starts the runner of a waiting order, unless the order is exclusive and another exclusive order is running.
-    fn start(&mut self, number: u64) {
-        let Some(Task { state: State::Waiting(_), is_exclusive, .. }) = self.tasks.get(&number) else {
+    fn start_if_allowed(&mut self, number: u64) {
+        let Some(OpenOrder { state: OrderState::Waiting(_), is_exclusive, .. }) = self.tasks.get(&number) else {
             return;
         };
         let folder = self.orders.folder(number);
 
-        let is_running = |task: &Task<S>| task.is_exclusive && matches!(task.state, State::Running(_));
+        let is_running = |task: &OpenOrder<S>| task.is_exclusive && matches!(task.state, OrderState::Running(_));
         // A cancelled order need not wait, because its runner ends at once.
         if *is_exclusive && self.tasks.values().any(is_running) && !folder.is_cancelled() {
             return;
@@ -341,9 +347,9 @@ impl<S: System> Host<S> {
         let Some(task) = self.tasks.get_mut(&number) else {
             return;
         };
-        if let State::Waiting(file) = std::mem::replace(&mut task.state, State::Running(None)) {
+        if let OrderState::Waiting(file) = std::mem::replace(&mut task.state, OrderState::Running(None)) {
             match self.orders.system.start_runner(folder.path(), file) {
-                Ok(runner) => task.state = State::Running(Some(runner)),
+                Ok(runner) => task.state = OrderState::Running(Some(runner)),
                 // Nothing holds the lock now, so the next check ends the order as interrupted.
                 Err(error) => warn!(order = number, "cannot start the runner: {error}"),
             }
@@ -352,27 +358,32 @@ impl<S: System> Host<S> {
 
     /// Sends the logs in turn, one part of each at a time, until the window is full or no log has anything new.
     fn send_logs(&mut self) {
-        let Some(Session { window: Some(window), .. }) = self.session else {
+        let Some(ServerSession { log_window: Some(window), .. }) = self.session else {
             return;
         };
-        let bytes_in_flight = |tasks: &BTreeMap<u64, Task<S>>| -> u64 {
-            tasks.values().map(|task| task.sent.saturating_sub(task.saved)).sum()
+        let bytes_in_flight = |tasks: &BTreeMap<u64, OpenOrder<S>>| -> u64 {
+            tasks
+                .values()
+                .map(|task| task.sent_offset.saturating_sub(task.saved_offset))
+                .sum()
         };
 
         // `idle` counts the consecutive orders that had nothing to send.
         let mut idle = 0;
         while idle < self.tasks.len() {
-            let room = window.saturating_sub(bytes_in_flight(&self.tasks)).min(CHUNK);
-            let next = self.tasks.range(self.last_log + 1..).chain(&self.tasks).next();
+            let room = window
+                .saturating_sub(bytes_in_flight(&self.tasks))
+                .min(LOG_CHUNK_BYTES_MAX);
+            let next = self.tasks.range(self.last_log_order + 1..).chain(&self.tasks).next();
             let Some(number) = next.map(|(&number, _)| number).filter(|_| room > 0) else {
                 return;
             };
-            self.last_log = number;
+            self.last_log_order = number;
 
             let Some(task) = self.tasks.get_mut(&number) else {
                 return;
             };
-            match next_part(
+            match next_log_chunk(
                 &self.orders.system,
                 self.orders.folder(number).path(),
                 number,
@@ -380,7 +391,7 @@ impl<S: System> Host<S> {
                 room,
             ) {
                 Some(log) => {
-                    task.sent = log.offset + log.data.len() as u64;
+                    task.sent_offset = log.offset + log.data.len() as u64;
                     self.messages.push_back(FromHost::Log(log));
                     idle = 0;
                 }
@@ -390,8 +401,8 @@ impl<S: System> Host<S> {
     }
 
     /// Sends the facts at the start of a session, and then at the interval `FACTS`.
-    fn send_facts(&mut self, now: Duration) {
-        if let Some(Session { window: Some(_), facts_at }) = &mut self.session
+    fn send_facts_if_due(&mut self, now: Duration) {
+        if let Some(ServerSession { log_window: Some(_), facts_sent_at: facts_at }) = &mut self.session
             && facts_at.is_none_or(|at| now >= at + FACTS)
         {
             *facts_at = Some(now);
@@ -402,7 +413,7 @@ impl<S: System> Host<S> {
     /// Queues a message if the server has welcomed the session, and drops it otherwise. Nothing is lost, because each
     /// session begins by sending everything that still matters.
     fn send(&mut self, message: FromHost) {
-        if let Some(Session { window: Some(_), .. }) = &self.session {
+        if let Some(ServerSession { log_window: Some(_), .. }) = &self.session {
             self.messages.push_back(message);
         }
     }
@@ -412,7 +423,7 @@ impl<S: System> Host<S> {
 ///
 /// If no result was saved, the runner has died, and the processes that it left behind are killed first. If it died
 /// because the order was to reboot the machine, the order ends after the reboot.
-fn end_of<S: System>(system: &S, folder: &Folder<'_, S>, number: u64) -> io::Result<Option<TaskResult>> {
+fn determine_result<S: System>(system: &S, folder: &Folder<'_, S>, number: u64) -> io::Result<Option<TaskResult>> {
     if let Some(result) = folder.read_result()? {
         return Ok(Some(result));
     }
@@ -420,7 +431,7 @@ fn end_of<S: System>(system: &S, folder: &Folder<'_, S>, number: u64) -> io::Res
     match system.has_restarted(folder.path())? {
         Some(true) => {
             let result = without_code(number, Outcome::Successful, "", system.log_length(folder.path())?);
-            return conclude(folder, result);
+            return save_result(folder, result);
         }
         Some(false) if !folder.is_cancelled() => return Ok(None),
         _ => {}
@@ -436,11 +447,11 @@ fn end_of<S: System>(system: &S, folder: &Folder<'_, S>, number: u64) -> io::Res
         |()| "interrupted".to_owned(),
     );
     let result = without_code(number, Outcome::Failed, &reason, system.log_length(folder.path())?);
-    conclude(folder, result)
+    save_result(folder, result)
 }
 
 /// Saves and returns a result that the agent has determined itself, because the runner left none.
-fn conclude<S: System>(folder: &Folder<'_, S>, result: TaskResult) -> io::Result<Option<TaskResult>> {
+fn save_result<S: System>(folder: &Folder<'_, S>, result: TaskResult) -> io::Result<Option<TaskResult>> {
     match folder.write_result(&result) {
         // A full disk is tolerated, because a power failure may have lost the space that was reserved for the result.
         // The next agent reaches the same outcome without the file.
@@ -450,15 +461,15 @@ fn conclude<S: System>(folder: &Folder<'_, S>, result: TaskResult) -> io::Result
 }
 
 /// Returns the next unsent part of an order's log, with at most `max` bytes, or `None` if there is nothing to send.
-fn next_part<S: System>(system: &S, folder: &Path, order: u64, task: &Task<S>, max: u64) -> Option<Log> {
+fn next_log_chunk<S: System>(system: &S, folder: &Path, order: u64, task: &OpenOrder<S>, max: u64) -> Option<Log> {
     let end = match &task.state {
-        State::Waiting(_) => return None,
-        State::Running(_) => None,
-        State::Ended(result) if result.log_bytes <= task.sent => return None,
-        State::Ended(result) => Some(result.log_bytes),
+        OrderState::Waiting(_) => return None,
+        OrderState::Running(_) => None,
+        OrderState::Ended(result) if result.log_bytes <= task.sent_offset => return None,
+        OrderState::Ended(result) => Some(result.log_bytes),
     };
 
-    match system.read_log(folder, task.sent, max) {
+    match system.read_log(folder, task.sent_offset, max) {
         Ok(Some((offset, data))) => Some(Log { order, offset, data }),
         // If the disk had no room for the end of the log, an empty part at the final offset reports the gap.
         Ok(None) => end.map(|offset| Log { order, offset, data: Vec::new() }),

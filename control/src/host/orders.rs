@@ -23,10 +23,10 @@ use crate::model::text;
 use crate::session::{Order, Outcome, TaskResult};
 
 /// The disk space that is reserved for a result, in bytes.
-const RESULT_MAX: usize = 4096;
+const RESULT_BYTES_MAX: usize = 4096;
 
 /// The maximum length of the reason in a result, in bytes. Escaping for JSON can make it six times as long.
-const REASON_MAX: usize = 512;
+const REASON_BYTES_MAX: usize = 512;
 
 /// All orders of this host.
 #[derive(Debug)]
@@ -34,7 +34,7 @@ pub struct Orders<S> {
     pub(super) system: S,
     path: PathBuf,
     /// The highest order number that this host has ever accepted, or 0 if it has accepted none.
-    last: u64,
+    last_number: u64,
 }
 
 /// The folder of one order.
@@ -69,7 +69,7 @@ impl<S: System> Orders<S> {
         let orders = Self {
             system,
             path,
-            last: numbers.last().copied().unwrap_or(0),
+            last_number: numbers.last().copied().unwrap_or(0),
         };
 
         let (open, forgotten): (Vec<u64>, _) = numbers
@@ -77,7 +77,9 @@ impl<S: System> Orders<S> {
             .partition(|&number| orders.folder(number).has_order());
         open.iter()
             .try_for_each(|&number| orders.folder(number).check_readable())?;
-        forgotten.into_iter().try_for_each(|number| orders.sweep(number))?;
+        forgotten
+            .into_iter()
+            .try_for_each(|number| orders.remove_remains(number))?;
         Ok((orders, open))
     }
 
@@ -87,7 +89,7 @@ impl<S: System> Orders<S> {
 
     /// Returns the highest number that this host ever accepted.
     pub fn last(&self) -> u64 {
-        self.last
+        self.last_number
     }
 
     pub(super) fn folder(&self, number: u64) -> Folder<'_, S> {
@@ -108,9 +110,9 @@ impl<S: System> Orders<S> {
         }
 
         // If the previous order is forgotten, its folder was only kept to record the highest number.
-        let previous = std::mem::replace(&mut self.last, order.number);
+        let previous = std::mem::replace(&mut self.last_number, order.number);
         if previous > 0 && !self.folder(previous).has_order() {
-            let _ = self.sweep(previous);
+            let _ = self.remove_remains(previous);
         }
         saved
     }
@@ -125,7 +127,7 @@ impl<S: System> Orders<S> {
         system.create_folder(new)?;
 
         // These files are created in advance, so that a full disk cannot keep the order from ending or being cancelled.
-        system.reserve(&new.join("result.new"), &[b' '; RESULT_MAX])?;
+        system.reserve(&new.join("result.new"), &[b' '; RESULT_BYTES_MAX])?;
         system.reserve(&new.join("cancel.new"), &[])?;
         let file = system.create(&new.join("order"), &serde_json::to_vec(order)?)?;
 
@@ -140,15 +142,15 @@ impl<S: System> Orders<S> {
         self.folder(number).check_readable()?;
         // The file `order` is removed first. Without it the order no longer exists, whatever else remains in its
         // folder.
-        self.system.remove(&self.folder(number).order())?;
-        self.sweep(number)
+        self.system.remove(&self.folder(number).order_path())?;
+        self.remove_remains(number)
     }
 
     /// Deletes what is left of a forgotten order. The newest folder is only emptied, because its name records the
     /// highest number.
-    fn sweep(&self, number: u64) -> io::Result<()> {
+    fn remove_remains(&self, number: u64) -> io::Result<()> {
         let folder = self.folder(number).path;
-        if number < self.last {
+        if number < self.last_number {
             return self.system.remove_folder(&folder);
         }
         self.system
@@ -170,12 +172,12 @@ impl<'a, S: System> Folder<'a, S> {
     }
 
     /// Returns the path of the file that holds the order.
-    fn order(&self) -> PathBuf {
+    fn order_path(&self) -> PathBuf {
         self.path.join("order")
     }
 
     fn has_order(&self) -> bool {
-        !self.system.is_missing(&self.order())
+        !self.system.is_missing(&self.order_path())
     }
 
     /// Fails if the order or its result is unreadable. A crash cannot cause that, because both files are synced before
@@ -193,12 +195,12 @@ impl<'a, S: System> Folder<'a, S> {
 
     /// Returns the order.
     pub fn read_order(&self) -> io::Result<Order> {
-        Ok(serde_json::from_slice(&self.system.read(&self.order())?)?)
+        Ok(serde_json::from_slice(&self.system.read(&self.order_path())?)?)
     }
 
     /// Returns whether the order's file is locked, which means that the order is waiting or running.
     pub(super) fn is_locked(&self) -> io::Result<bool> {
-        self.system.is_locked(&self.order())
+        self.system.is_locked(&self.order_path())
     }
 
     /// Marks the order as cancelled, and wakes its runner.
@@ -235,7 +237,7 @@ impl<'a, S: System> Folder<'a, S> {
     pub fn write_result(&self, result: &TaskResult) -> io::Result<()> {
         let new = self.path.join("result.new");
         let mut text = serde_json::to_vec(result)?;
-        text.resize(RESULT_MAX, b' ');
+        text.resize(RESULT_BYTES_MAX, b' ');
 
         self.system.overwrite(&new, &text)?;
         self.system.rename(&new, &self.path.join("result"))?;
@@ -250,7 +252,7 @@ pub fn without_code(order: u64, outcome: Outcome, reason: &str, log_bytes: u64) 
         order,
         outcome,
         exit_code: 0,
-        reason: text::clean(reason, REASON_MAX),
+        reason: text::clean(reason, REASON_BYTES_MAX),
         log_bytes,
     }
 }

@@ -5,13 +5,13 @@ use std::time::Duration;
 use super::{Record, Side, Surroundings};
 
 /// The interval between two health checks. While a version is starting, the interval begins at
-/// `FIRST_INTERVAL` and doubles up to this value.
-const INTERVAL: Duration = Duration::from_secs(1);
-const FIRST_INTERVAL: Duration = Duration::from_millis(50);
+/// `FIRST_CHECK_INTERVAL` and doubles up to this value.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+const FIRST_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Requires the new version to pass its health check within the release's `ready` time, and then every second for its
 /// `soak` time.
-pub(super) async fn settle(host: &mut impl Surroundings, record: &Record) -> Result<(), String> {
+pub(super) async fn await_ready_and_soak(host: &mut impl Surroundings, record: &Record) -> Result<(), String> {
     let failed = |reason| format!("health check failed: {reason}");
     let ready = await_ready(host, record, Side::New).await;
     ready.map_err(|reason| {
@@ -28,7 +28,7 @@ pub(super) async fn settle(host: &mut impl Surroundings, record: &Record) -> Res
         if is_abandoned(host, record) {
             return Err("cancelled".to_owned());
         }
-        host.sleep(INTERVAL.min(end.saturating_sub(host.now()))).await;
+        host.sleep(CHECK_INTERVAL.min(end.saturating_sub(host.now()))).await;
         host.check(record, Side::New).await.map_err(failed)?;
     }
     Ok(())
@@ -39,7 +39,7 @@ pub(super) async fn await_ready(host: &mut impl Surroundings, record: &Record, s
     // The old version gets at least as much time as it had when it was installed.
     let deadline = host.now() + record.release.ready.max(record.release_of(side).ready);
 
-    let mut interval = FIRST_INTERVAL;
+    let mut interval = FIRST_CHECK_INTERVAL;
     loop {
         let health = host.check(record, side).await;
         if health.is_ok() || host.now() >= deadline || side == Side::New && is_abandoned(host, record) {
@@ -47,7 +47,7 @@ pub(super) async fn await_ready(host: &mut impl Surroundings, record: &Record, s
         }
 
         host.sleep(interval.min(deadline.saturating_sub(host.now()))).await;
-        interval = INTERVAL.min(interval * 2);
+        interval = CHECK_INTERVAL.min(interval * 2);
     }
 }
 

@@ -31,7 +31,7 @@ pub const RECOVERIES_MAX: u32 = 3;
 const RECORDS_KEPT: usize = 4;
 
 /// The interval between two attempts to take the lock for installing and restoring.
-const LOCK_INTERVAL: Duration = Duration::from_millis(250);
+const LOCK_RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The outcome of a step that did not succeed.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -70,7 +70,7 @@ pub async fn prepare(host: &mut impl Surroundings, ticket: &Ticket, release: &Re
     // A patch, which upgrades the host's installed packages, is independent of earlier patches and so has no
     // predecessor.
     let current = current(&records).filter(|_| !release.is_patch());
-    let release = &succession::follow(host, current.map(|record| &record.release), release)?;
+    let release = &succession::successor_release(host, current.map(|record| &record.release), release)?;
 
     let mut record = Record {
         format: if release.newer_fields().is_empty() {
@@ -103,7 +103,7 @@ pub async fn prepare(host: &mut impl Surroundings, ticket: &Ticket, release: &Re
     }
 
     host.write(&record).await?;
-    if let Err(error) = clean(host, &record, &records).await {
+    if let Err(error) = prune_old_releases(host, &record, &records).await {
         host.say(&format!("warning: cannot delete older releases: {error}"));
     }
 
@@ -113,7 +113,7 @@ pub async fn prepare(host: &mut impl Surroundings, ticket: &Ticket, release: &Re
 
 /// Deletes the records and stored versions that are not needed to undo either the new update or the last change.
 /// `others` holds the earlier records, the newest first.
-async fn clean(host: &mut impl Surroundings, new: &Record, others: &[Record]) -> Result<(), String> {
+async fn prune_old_releases(host: &mut impl Surroundings, new: &Record, others: &[Record]) -> Result<(), String> {
     // The record before the last change is kept too, because undoing that change makes it current again.
     let last_change = others
         .iter()
@@ -143,18 +143,18 @@ async fn clean(host: &mut impl Surroundings, new: &Record, others: &[Record]) ->
 /// # Errors
 /// The new version is not installed, or not healthy.
 pub async fn install(host: &mut impl Surroundings, ticket: &Ticket) -> Result<(), Failure> {
-    let lock_deadline = host.now() + find(&host.records().await?, ticket)?.release.timeout;
+    let lock_deadline = host.now() + find_record(&host.records().await?, ticket)?.release.timeout;
     while !host.lock().await? {
         if host.is_cancelled() || host.now() >= lock_deadline {
             return Err("another update is changing this host: nothing was installed"
                 .to_owned()
                 .into());
         }
-        host.sleep(LOCK_INTERVAL).await;
+        host.sleep(LOCK_RETRY_INTERVAL).await;
     }
 
     let records = host.records().await?;
-    let mut record = find(&records, ticket)?;
+    let mut record = find_record(&records, ticket)?;
     if record.phase != Phase::Prepared || records.iter().any(|other| other.number > record.number) {
         return Err("this update was rolled back or replaced here: nothing was installed"
             .to_owned()
@@ -162,7 +162,7 @@ pub async fn install(host: &mut impl Surroundings, ticket: &Ticket) -> Result<()
     }
 
     host.confirm(&record).await?;
-    abandon_others(host, &records).await?;
+    abandon_unfinished(host, &records).await?;
 
     let title = record.release.title();
     if record.findings.is_identical {
@@ -177,24 +177,24 @@ pub async fn install(host: &mut impl Surroundings, ticket: &Ticket) -> Result<()
 
         host.say(&finding);
         host.keep(&record).await?;
-        health::settle(host, &record)
+        health::await_ready_and_soak(host, &record)
             .await
             .map_err(|reason| format!("{reason}. {remedy}"))?;
-        return Ok(enter(host, &mut record, Phase::Installed).await?);
+        return Ok(enter_phase(host, &mut record, Phase::Installed).await?);
     }
 
-    enter(host, &mut record, Phase::Installing).await?;
+    enter_phase(host, &mut record, Phase::Installing).await?;
     host.say(&format!("installing {title}"));
-    let Err(reason) = apply(host, &mut record).await else {
+    let Err(reason) = install_and_commit(host, &mut record).await else {
         host.say(&format!("installed {title}"));
         return Ok(());
     };
 
     host.say(&reason);
     let undone = if record.release.no_rollback {
-        enter(host, &mut record, Phase::Failed).await
+        enter_phase(host, &mut record, Phase::Failed).await
     } else {
-        undo(host, record).await
+        restore_old_version(host, record).await
     };
     if let Err(error) = undone {
         host.say(&error);
@@ -204,22 +204,22 @@ pub async fn install(host: &mut impl Surroundings, ticket: &Ticket) -> Result<()
 }
 
 /// Installs the new version, waits until it has stayed healthy, and makes it durable.
-async fn apply(host: &mut impl Surroundings, record: &mut Record) -> Result<(), String> {
+async fn install_and_commit(host: &mut impl Surroundings, record: &mut Record) -> Result<(), String> {
     host.install(record)
         .await
         .map_err(|reason| format!("installation failed: {reason}"))?;
-    health::settle(host, record).await?;
+    health::await_ready_and_soak(host, record).await?;
     host.commit(record)
         .await
         .map_err(|reason| format!("installation failed: {reason}"))?;
-    enter(host, record, Phase::Installed).await
+    enter_phase(host, record, Phase::Installed).await
 }
 
 /// Abandons the unfinished updates that a forced update replaces, and kills their remaining processes.
-async fn abandon_others(host: &mut impl Surroundings, records: &[Record]) -> Result<(), String> {
+async fn abandon_unfinished(host: &mut impl Surroundings, records: &[Record]) -> Result<(), String> {
     for record in records.iter().filter(|record| record.is_unfinished()) {
         kill_leftovers(host, record).await?;
-        enter(host, &mut record.clone(), Phase::Dropped).await?;
+        enter_phase(host, &mut record.clone(), Phase::Dropped).await?;
     }
     Ok(())
 }
@@ -229,7 +229,7 @@ async fn abandon_others(host: &mut impl Surroundings, records: &[Record]) -> Res
 /// # Errors
 /// The release is no longer installed, or it fails its health check.
 pub async fn verify(host: &mut impl Surroundings, ticket: &Ticket) -> Result<(), Failure> {
-    let record = find(&host.records().await?, ticket)?;
+    let record = find_record(&host.records().await?, ticket)?;
     if record.phase != Phase::Installed {
         return Err("the new version is no longer installed".to_owned().into());
     }
@@ -256,7 +256,7 @@ pub async fn restore(host: &mut impl Surroundings, ticket: &Ticket) -> Result<()
     }
 
     let records = host.records().await?;
-    let mut record = find(&records, ticket)?;
+    let mut record = find_record(&records, ticket)?;
     let later = records
         .iter()
         .filter(|other| other.number > record.number && (other.stands() || other.is_unfinished()));
@@ -278,13 +278,13 @@ pub async fn restore(host: &mut impl Surroundings, ticket: &Ticket) -> Result<()
         }
         phase if phase == Phase::Prepared || phase == Phase::Dropped || record.findings.is_identical => {
             host.say("this update changed nothing here");
-            return Ok(enter(host, &mut record, Phase::Dropped).await?);
+            return Ok(enter_phase(host, &mut record, Phase::Dropped).await?);
         }
         Phase::Restored if host.has_leftovers(&record).await? => host.confirm_harmless(&record).await?,
         // The health is checked again, because the step that restored the old version may have died since, and its
         // daemons with it.
         Phase::Restored if !record.was_healthy || host.check(&record, Side::Old).await.is_ok() => {
-            host.say(&restored(&record));
+            host.say(&restored_message(&record));
             return Ok(());
         }
         Phase::Installed => host.confirm_harmless(&record).await?,
@@ -292,10 +292,10 @@ pub async fn restore(host: &mut impl Surroundings, ticket: &Ticket) -> Result<()
     }
 
     for repetition in repetitions {
-        enter(host, &mut repetition.clone(), Phase::Dropped).await?;
+        enter_phase(host, &mut repetition.clone(), Phase::Dropped).await?;
     }
     kill_leftovers(host, &record).await?;
-    Ok(undo(host, record).await?)
+    Ok(restore_old_version(host, record).await?)
 }
 
 /// Restores the old version after a step was interrupted, without an order from the server.
@@ -311,7 +311,7 @@ pub async fn recover(host: &mut impl Surroundings) -> Result<(), Failure> {
         return Ok(());
     };
     if record.release.no_rollback {
-        return Ok(enter(host, &mut record, Phase::Failed).await?);
+        return Ok(enter_phase(host, &mut record, Phase::Failed).await?);
     }
     if record.recoveries >= RECOVERIES_MAX {
         return Err(format!("{RECOVERIES_MAX} attempts to restore have failed").into());
@@ -319,7 +319,7 @@ pub async fn recover(host: &mut impl Surroundings) -> Result<(), Failure> {
 
     record.recoveries += 1;
     kill_leftovers(host, &record).await?;
-    Ok(undo(host, record).await?)
+    Ok(restore_old_version(host, record).await?)
 }
 
 /// Kills the processes that the interrupted step of an unfinished update has left behind.
@@ -333,8 +333,8 @@ async fn kill_leftovers(host: &mut impl Surroundings, record: &Record) -> Result
 }
 
 /// Restores the old version, and requires it to be healthy again if it was healthy before the update.
-async fn undo(host: &mut impl Surroundings, mut record: Record) -> Result<(), String> {
-    enter(host, &mut record, Phase::Restoring).await?;
+async fn restore_old_version(host: &mut impl Surroundings, mut record: Record) -> Result<(), String> {
+    enter_phase(host, &mut record, Phase::Restoring).await?;
     host.say(&format!("rolling back {}", record.release.title()));
     host.restore(&record)
         .await
@@ -345,13 +345,13 @@ async fn undo(host: &mut impl Surroundings, mut record: Record) -> Result<(), St
         health.map_err(|reason| format!("the old version fails its health check: {reason}"))?;
     }
 
-    enter(host, &mut record, Phase::Restored).await?;
-    host.say(&restored(&record));
+    enter_phase(host, &mut record, Phase::Restored).await?;
+    host.say(&restored_message(&record));
     Ok(())
 }
 
 /// Returns the log line that reports a finished restore.
-fn restored(record: &Record) -> String {
+fn restored_message(record: &Record) -> String {
     let name = &record.release.name;
     match &record.findings.previous {
         _ if record.release.is_patch() => "restored the packages".to_owned(),
@@ -362,7 +362,7 @@ fn restored(record: &Record) -> String {
 
 /// Moves a record to another phase, and saves it. When an installation or restore begins, the record also gets the mark
 /// that identifies this step's processes.
-async fn enter(host: &mut impl Surroundings, record: &mut Record, phase: Phase) -> Result<(), String> {
+async fn enter_phase(host: &mut impl Surroundings, record: &mut Record, phase: Phase) -> Result<(), String> {
     record.phase = phase;
     if record.is_unfinished() {
         record.mark = Some(host.mark());
@@ -370,7 +370,7 @@ async fn enter(host: &mut impl Surroundings, record: &mut Record, phase: Phase) 
     host.write(record).await
 }
 
-fn find(records: &[Record], ticket: &Ticket) -> Result<Record, String> {
+fn find_record(records: &[Record], ticket: &Ticket) -> Result<Record, String> {
     let missing = || "this host has no record of the update: it was not prepared here, or its data was lost".to_owned();
     records
         .iter()

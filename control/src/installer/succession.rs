@@ -10,7 +10,11 @@ use crate::model::version::is_newer;
 /// `old`. Warns about any services and check that it drops.
 ///
 /// Fails if the new release has another kind or another installation folder than the old one.
-pub(super) fn follow(host: &mut impl Surroundings, old: Option<&Release>, new: &Release) -> Result<Release, String> {
+pub(super) fn successor_release(
+    host: &mut impl Surroundings,
+    old: Option<&Release>,
+    new: &Release,
+) -> Result<Release, String> {
     let mut new = new.clone();
     let Some(old) = old else { return Ok(new) };
 

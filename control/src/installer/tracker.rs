@@ -13,19 +13,19 @@ use crate::model::component::{Component, Health};
 use crate::model::text;
 
 /// Number of consecutive failures after which a component is unhealthy.
-const FAILURES: u32 = 2;
+const UNHEALTHY_THRESHOLD: u32 = 2;
 
 /// The maximum length of the stored reason for a failed check, in bytes.
-const REASON_MAX: usize = 200;
+const REASON_BYTES_MAX: usize = 200;
 
 /// The maximum delay before the first check of a component.
-const FIRST_CHECK: Duration = Duration::from_secs(2);
+const FIRST_CHECK_DELAY_MAX: Duration = Duration::from_secs(2);
 
 /// The pause between two recoveries of a component.
-const RECOVERY_PAUSE: Duration = Duration::from_secs(60);
+const RECOVERY_RETRY_DELAY: Duration = Duration::from_secs(60);
 
 /// The maximum number of checks that run at the same time.
-const CHECKS_MAX: usize = 4;
+const PARALLEL_CHECKS_MAX: usize = 4;
 
 /// The outcome of a component's latest checks.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,7 +33,7 @@ const CHECKS_MAX: usize = 4;
 pub struct Verdict {
     /// Number and phase of the record that last changed the component. Another change makes the verdict obsolete.
     change: Option<(u64, Phase)>,
-    /// The number of consecutive failed checks, counted up to `FAILURES`.
+    /// The number of consecutive failed checks, counted up to `UNHEALTHY_THRESHOLD`.
     failures: u32,
     /// The reason why the latest check failed, if it did.
     reason: Option<String>,
@@ -44,11 +44,11 @@ impl Verdict {
     #[must_use]
     pub fn after(&self, records: &[Record], check: Result<(), String>) -> Self {
         let Self { change, failures, .. } = self.valid_for(records);
-        let reason = check.err().map(|reason| text::clean(&reason, REASON_MAX));
+        let reason = check.err().map(|reason| text::clean(&reason, REASON_BYTES_MAX));
         Self {
             change,
             failures: if reason.is_some() {
-                FAILURES.min(failures + 1)
+                UNHEALTHY_THRESHOLD.min(failures + 1)
             } else {
                 0
             },
@@ -75,7 +75,7 @@ impl Verdict {
         });
         Self {
             change,
-            failures: reason.map_or(0, |_| FAILURES),
+            failures: reason.map_or(0, |_| UNHEALTHY_THRESHOLD),
             reason: reason.map(str::to_owned),
         }
     }
@@ -120,7 +120,7 @@ pub fn describe(records: &[Record], verdict: &Verdict, is_changing: bool) -> Opt
         None => verdict.valid_for(records),
     };
 
-    let (state, reason) = if verdict.failures >= FAILURES {
+    let (state, reason) = if verdict.failures >= UNHEALTHY_THRESHOLD {
         (Health::Unhealthy, verdict.reason)
     } else {
         (Health::Healthy, None)
@@ -143,46 +143,46 @@ pub enum Duty {
 /// The schedule of an agent's checks and recoveries.
 ///
 /// Call [`observe`](Self::observe) with each component at the start, and again after anything has changed its records.
-/// Call [`next`](Self::next) at the time that [`due`](Self::due) returns, unless a step of an update is running. Call
-/// [`end`](Self::end) when the duty has finished.
+/// Call [`next`](Self::next) at the time that [`due`](Self::due_at) returns, unless a step of an update is running.
+/// Call [`end`](Self::end) when the duty has finished.
 #[derive(Debug, Default)]
 pub struct Tracker {
     /// The next duty of each component, by the component's name.
-    plans: BTreeMap<String, Plan>,
+    plans: BTreeMap<String, DutyPlan>,
     /// The duties that have begun and not ended, by the component's name.
     running: BTreeMap<String, Duty>,
 }
 
 /// The next duty of one component, and its timing.
 #[derive(Debug)]
-struct Plan {
+struct DutyPlan {
     duty: Duty,
     /// The number of the record to which the duty applies.
-    record: u64,
+    record_number: u64,
     /// The time between the end of the duty and its repetition.
-    pause: Duration,
-    due: Duration,
+    interval: Duration,
+    due_at: Duration,
 }
 
 impl Tracker {
     /// Plans a component's next duty from its records. An existing plan for the same duty and record keeps its due
     /// time.
     pub fn observe(&mut self, name: &str, records: &[Record], now: Duration) {
-        let plan = |duty, record: &Record, pause, delay| Plan {
+        let plan = |duty, record: &Record, pause, delay| DutyPlan {
             duty,
-            record: record.number,
-            pause,
-            due: now + delay,
+            record_number: record.number,
+            interval: pause,
+            due_at: now + delay,
         };
         let new = match (unfinished(records), current(records)) {
             (Some(record), _) if record.recoveries < RECOVERIES_MAX => {
-                plan(Duty::Recover, record, RECOVERY_PAUSE, Duration::ZERO)
+                plan(Duty::Recover, record, RECOVERY_RETRY_DELAY, Duration::ZERO)
             }
             (None, Some(record)) if !record.release.is_patch() => plan(
                 Duty::Check,
                 record,
                 record.release.every,
-                FIRST_CHECK.min(record.release.every),
+                FIRST_CHECK_DELAY_MAX.min(record.release.every),
             ),
             _ => {
                 self.plans.remove(name);
@@ -193,7 +193,7 @@ impl Tracker {
         if self
             .plans
             .get(name)
-            .is_none_or(|old| (old.duty, old.record) != (new.duty, new.record))
+            .is_none_or(|old| (old.duty, old.record_number) != (new.duty, new.record_number))
         {
             self.plans.insert(name.to_owned(), new);
         }
@@ -202,14 +202,14 @@ impl Tracker {
     /// Returns the time of the next duty that does not wait for the end of another.
     #[must_use]
     pub fn due(&self) -> Option<Duration> {
-        self.first().map(|(_, plan)| plan.due)
+        self.earliest_plan().map(|(_, plan)| plan.due_at)
     }
 
     /// Returns a duty that is due, with the name of its component, and marks it as running.
     pub fn next(&mut self, now: Duration) -> Option<(String, Duty)> {
         let (name, duty) = self
-            .first()
-            .filter(|(_, plan)| plan.due <= now)
+            .earliest_plan()
+            .filter(|(_, plan)| plan.due_at <= now)
             .map(|(name, plan)| (name.clone(), plan.duty))?;
         self.running.insert(name.clone(), duty);
         Some((name, duty))
@@ -219,22 +219,22 @@ impl Tracker {
     pub fn end(&mut self, name: &str, now: Duration) {
         let duty = self.running.remove(name);
         if let Some(plan) = self.plans.get_mut(name).filter(|plan| Some(plan.duty) == duty) {
-            plan.due = now + plan.pause;
+            plan.due_at = now + plan.interval;
         }
     }
 
     /// Returns the earliest plan whose duty need not wait for a running one. No duty may begin while a recovery runs.
-    fn first(&self) -> Option<(&String, &Plan)> {
+    fn earliest_plan(&self) -> Option<(&String, &DutyPlan)> {
         if self.running.values().any(|&duty| duty == Duty::Recover) {
             return None;
         }
 
-        let has_room = |plan: &Plan| plan.duty == Duty::Recover || self.running.len() < CHECKS_MAX;
+        let has_room = |plan: &DutyPlan| plan.duty == Duty::Recover || self.running.len() < PARALLEL_CHECKS_MAX;
         let ready = self
             .plans
             .iter()
             .filter(|(name, plan)| !self.running.contains_key(*name) && has_room(plan));
-        ready.min_by_key(|(_, plan)| plan.due)
+        ready.min_by_key(|(_, plan)| plan.due_at)
     }
 }
 
@@ -310,8 +310,11 @@ mod tests {
             observe(&mut tracker, name, at(0));
         }
 
-        assert_eq!((tracker.next(at(1)), tracker.due()), (None, Some(FIRST_CHECK)));
-        assert_eq!(std::iter::from_fn(|| tracker.next(at(2))).count(), CHECKS_MAX);
+        assert_eq!(
+            (tracker.next(at(1)), tracker.due()),
+            (None, Some(FIRST_CHECK_DELAY_MAX))
+        );
+        assert_eq!(std::iter::from_fn(|| tracker.next(at(2))).count(), PARALLEL_CHECKS_MAX);
 
         tracker.end("a", at(3));
         tracker.end("b", at(3));

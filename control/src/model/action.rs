@@ -87,7 +87,7 @@ impl Action {
     pub fn view(&self) -> ActionView<'_> {
         match self {
             Self::Exec(exec) => {
-                Step::of_command(exec).map_or(ActionView::Command(exec), |step| ActionView::Step(step, exec))
+                Step::from_exec(exec).map_or(ActionView::Command(exec), |step| ActionView::Step(step, exec))
             }
             Self::File(file) => ActionView::File(file),
             Self::Reboot(_) => ActionView::Reboot,
@@ -198,18 +198,18 @@ impl File {
         text::check("`content`", content, Action::BYTES_MAX).map_err(remedy)?;
 
         if let Some(check) = &self.check {
-            text::check("`check`", check, PATH_MAX)?;
+            text::check("`check`", check, PATH_BYTES_MAX)?;
         }
         self.mode_bits().map(drop)
     }
 }
 
 /// The maximum length of a path, in bytes. Linux has the same limit.
-const PATH_MAX: usize = 4096;
+const PATH_BYTES_MAX: usize = 4096;
 
 /// Checks that `path` is absolute and does not end with a slash. `what` names the field in the error.
 pub(super) fn check_path(what: &str, path: &str) -> Result<(), String> {
-    text::check(what, path, PATH_MAX)?;
+    text::check(what, path, PATH_BYTES_MAX)?;
     if !path.starts_with('/') || path.ends_with('/') {
         return Err(format!(
             "{what} is {path:?}: write the whole path of a file, such as /etc/motd"

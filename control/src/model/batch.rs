@@ -17,7 +17,7 @@ use super::options::{HostOptions, is_default};
 use super::select::Select;
 use super::text;
 use super::time::Time;
-use template::Field;
+use template::Replacement;
 #[doc(hidden)]
 pub use template::Template;
 
@@ -40,10 +40,10 @@ pub const RETRIES_MAX: u32 = 100;
 pub const PLACEHOLDER: &str = "{}";
 
 /// The maximum length of a custom placeholder, in bytes.
-const PLACEHOLDER_MAX: usize = 64;
+const PLACEHOLDER_BYTES_MAX: usize = 64;
 
 /// The environment variable that holds the item.
-const VARIABLE: &str = "HEARSAY_ITEM";
+const ITEM_VARIABLE: &str = "HEARSAY_ITEM";
 
 /// Programs that run the word after `-c` as shell code.
 const SHELLS: [&str; 12] = [
@@ -238,15 +238,15 @@ impl NewBatch {
         let action = self.action();
         action.check()?;
 
-        if self.options.variables().any(|(name, _)| name == VARIABLE) {
+        if self.options.variables().any(|(name, _)| name == ITEM_VARIABLE) {
             return Err(format!(
-                "`env` has {VARIABLE}, which the batch sets itself: choose another name"
+                "`env` has {ITEM_VARIABLE}, which the batch sets itself: choose another name"
             ));
         }
 
         // The options must stay within their limits even with the longest item in the environment.
         let mut options = self.options.clone();
-        options.env.insert(VARIABLE.to_owned(), "x".repeat(ITEM_BYTES_MAX));
+        options.env.insert(ITEM_VARIABLE.to_owned(), "x".repeat(ITEM_BYTES_MAX));
         options.check(&action)?;
 
         self.check_template(has_list)?;
@@ -273,33 +273,36 @@ impl NewBatch {
         if template.placeholder.is_empty() {
             return Err("`placeholder` is empty: write a text that the command has nowhere else, such as @".to_owned());
         }
-        text::check("`placeholder`", template.placeholder, PLACEHOLDER_MAX)?;
+        text::check("`placeholder`", template.placeholder, PLACEHOLDER_BYTES_MAX)?;
 
         let program = &self.command[0];
-        let in_program = template.fields(program).next().map(|(text, _)| text);
+        let in_program = template.replacements_in(program).next().map(|(text, _)| text);
         let is_assignment = program.contains('=') && self.options.script.is_none();
         if in_program.is_some() || is_assignment {
             return Err(format!(
                 "`command` must begin with the name of a program, without `{}` or `=`. To set variables, begin with: \
                  env NAME=VALUE",
-                text::clean(in_program.unwrap_or(template.placeholder), PLACEHOLDER_MAX)
+                text::clean(in_program.unwrap_or(template.placeholder), PLACEHOLDER_BYTES_MAX)
             ));
         }
 
-        if let Some((found, _)) = template.all_fields().find(|&(_, field)| field == Field::Unsupported) {
+        if let Some((found, _)) = template
+            .all_replacements()
+            .find(|&(_, field)| field == Replacement::Unsupported)
+        {
             return Err(format!(
                 "`command` has `{}`, which cannot be expanded: an item is one column, and no Perl code runs. Use \
                  {{}}, {{.}}, {{/}}, {{//}}, {{/.}}, {{#}} or {{%}}",
-                text::clean(found, PLACEHOLDER_MAX)
+                text::clean(found, PLACEHOLDER_BYTES_MAX)
             ));
         }
 
-        let mut in_code = shell_code(&self.command).flat_map(|code| template.fields(code));
-        match in_code.find(|(_, field)| has_list && field.is_of_item()) {
+        let mut in_code = shell_code(&self.command).flat_map(|code| template.replacements_in(code));
+        match in_code.find(|(_, field)| has_list && field.has_item_text()) {
             None => Ok(()),
             Some((found, field)) => {
                 let remedy = match field {
-                    Field::Item => format!("write \"${VARIABLE}\" there"),
+                    Replacement::Item => format!("write \"${ITEM_VARIABLE}\" there"),
                     _ => format!("pass it as an argument, as in sh -c 'echo \"$1\"' sh {found}"),
                 };
                 Err(format!(
@@ -313,8 +316,8 @@ impl NewBatch {
     fn check_length(&self) -> Result<(), String> {
         // The item also appears once in the prefix `env HEARSAY_ITEM=…`, which is put before the command.
         let template = self.template();
-        let prefix = "env".len() + VARIABLE.len() + 1;
-        let uses = 1 + template.all_fields().count();
+        let prefix = "env".len() + ITEM_VARIABLE.len() + 1;
+        let uses = 1 + template.all_replacements().count();
         let length: usize = template.fill("", 0, 0).iter().map(String::len).sum();
 
         if prefix + length + uses * ITEM_BYTES_MAX > Action::BYTES_MAX {
@@ -397,15 +400,15 @@ impl Batch {
 
     /// Returns the action that runs one item, with its options. `number` is the item's position, and `slot` is the
     /// value of `{%}`.
-    pub(crate) fn work(&self, item: &str, number: u32, slot: u32) -> (Action, HostOptions) {
+    pub(crate) fn item_action(&self, item: &str, number: u32, slot: u32) -> (Action, HostOptions) {
         let mut command = self.template().fill(item, number, slot);
         let mut options = self.options.clone();
         if options.script.is_some() {
             // The command cannot get a prefix here, because its first word is the script's name.
-            options.env.insert(VARIABLE.to_owned(), item.to_owned());
+            options.env.insert(ITEM_VARIABLE.to_owned(), item.to_owned());
         } else {
             // Setting the variable through `env` works with agents of every version.
-            command.splice(..0, ["env".to_owned(), format!("{VARIABLE}={item}")]);
+            command.splice(..0, ["env".to_owned(), format!("{ITEM_VARIABLE}={item}")]);
         }
         (Action::Exec(Exec { command, env_file: self.env_file.clone() }), options)
     }
@@ -444,7 +447,7 @@ mod tests {
 
     /// Returns a batch from a row as release 0.1.2 stored it, extended by `fields`. Asserts that the batch serialises
     /// to the same JSON.
-    fn stored(fields: &Value) -> Batch {
+    fn stored_batch(fields: &Value) -> Batch {
         let mut row = json!({
             "id": 1, "author": "olga", "command": ["mv", "{}", "{.}"], "hosts": {"h1": "default"}, "count": 1,
             "list": null, "retries": 0, "timeout": "1h", "created_at": 5,
@@ -458,25 +461,25 @@ mod tests {
 
     #[test]
     fn an_item_is_put_in_once_and_stays_one_argument() {
-        let (action, _) = stored(&json!({"command": ["cp", "{}", "out/{}.{}"]})).work("a {};", 0, 1);
+        let (action, _) = stored_batch(&json!({"command": ["cp", "{}", "out/{}.{}"]})).item_action("a {};", 0, 1);
         let expected = ["env", "HEARSAY_ITEM=a {};", "cp", "a {};", "out/a {};.a {};"];
         assert_eq!(json!(action), json!({"exec": {"command": expected}}));
     }
 
     #[test]
     fn stored_batches_keep_their_meaning() {
-        let (action, options) = stored(&json!({})).work("a.b", 0, 1);
+        let (action, options) = stored_batch(&json!({})).item_action("a.b", 0, 1);
         assert_eq!(
             json!(action)["exec"],
             json!({"command": ["env", "HEARSAY_ITEM=a.b", "mv", "a.b", "{.}"]})
         );
         assert_eq!(options, HostOptions::default());
 
-        let (action, options) = stored(&json!({
+        let (action, options) = stored_batch(&json!({
             "options": {"user": "olga", "env": {"A": "1"}, "script": "id", "stdout_only": true},
             "env_file": "/etc/a.env", "placeholder": "@", "expand": true, "max_failures": 3,
         }))
-        .work("a.b", 0, 1);
+        .item_action("a.b", 0, 1);
         assert_eq!(
             json!(action)["exec"],
             json!({"command": ["mv", "{}", "a"], "env_file": "/etc/a.env"})

@@ -10,7 +10,7 @@ use super::select::Select;
 
 /// A shell script that upgrades the packages named in its arguments. It asks no questions, and keeps configuration
 /// files that were changed.
-const UPDATE: &str = "if command -v apt-get >/dev/null; then
+const UPDATE_SCRIPT: &str = "if command -v apt-get >/dev/null; then
     export DEBIAN_FRONTEND=noninteractive
     apt-get update && apt-get install --yes --only-upgrade -o Dpkg::Options::=--force-confold -- \"$@\"
 else
@@ -23,7 +23,7 @@ fi";
 /// Linux keeps only 15 bytes of a process name (proc_pid_comm(5)). A longer name is therefore looked for among the
 /// arguments and in the program's path. The first word that begins with those 15 bytes decides; for a script, that word
 /// follows the interpreter.
-const KILL: &str = r#"name=$1 found= failed= LC_ALL=C
+const KILL_SCRIPT: &str = r#"name=$1 found= failed= LC_ALL=C
 is_named() {
     { IFS= read -r short <"$1/comm"; } 2>/dev/null || return 1
     [ "$short" = "$name" ] && return
@@ -109,7 +109,7 @@ impl From<Command> for NewJob {
             (
                 format!("{verb} {service}"),
                 on,
-                exec(&["systemctl", verb, "--", &service]),
+                exec_action(&["systemctl", verb, "--", &service]),
             )
         };
 
@@ -123,8 +123,8 @@ impl From<Command> for NewJob {
                 let action = match process.parse::<i32>() {
                     // This uses the shell's built-in `kill`, because the program of that name belongs to procps, which
                     // may be missing.
-                    Ok(number @ 2..) => exec(&["sh", "-c", "kill \"$1\"", "kill", &number.to_string()]),
-                    _ => exec(&["sh", "-c", KILL, "kill", &process]),
+                    Ok(number @ 2..) => exec_action(&["sh", "-c", "kill \"$1\"", "kill", &number.to_string()]),
+                    _ => exec_action(&["sh", "-c", KILL_SCRIPT, "kill", &process]),
                 };
                 (format!("kill {process}"), on, action)
             }
@@ -133,7 +133,7 @@ impl From<Command> for NewJob {
                 (
                     format!("update {package}"),
                     on,
-                    exec(&["sh", "-c", UPDATE, "update", &package]),
+                    exec_action(&["sh", "-c", UPDATE_SCRIPT, "update", &package]),
                 )
             }
             Command::Configure { on, file } => (format!("configure {}", file.to), on, Action::File(file)),
@@ -148,7 +148,7 @@ impl From<Command> for NewJob {
     }
 }
 
-fn exec(command: &[&str]) -> Action {
+fn exec_action(command: &[&str]) -> Action {
     Action::Exec(Exec {
         command: command.iter().map(|&part| part.to_owned()).collect(),
         env_file: None,

@@ -15,10 +15,10 @@ use super::text;
 pub const LEVEL: u64 = 2;
 
 /// The maximum length of a stage's name, a user or an owner, in bytes.
-const NAME_MAX: usize = 256;
+const NAME_BYTES_MAX: usize = 256;
 
 /// The maximum length of a working directory, in bytes.
-const PATH_MAX: usize = 4096;
+const PATH_BYTES_MAX: usize = 4096;
 
 /// The options of a job.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -131,7 +131,7 @@ impl JobOptions {
 impl StageOptions {
     pub(crate) fn check(&self, action: &Action) -> Result<(), String> {
         if let Some(name) = &self.name {
-            text::check("`name`", name, NAME_MAX)?;
+            text::check("`name`", name, NAME_BYTES_MAX)?;
         }
         if let Some(percent) = self.parallel_percent.filter(|percent| !(1..=100).contains(percent)) {
             return Err(format!("`parallel` is {percent}%: use 1% to 100%"));
@@ -186,7 +186,7 @@ impl HostOptions {
     }
 
     /// Returns the [`LEVEL`] that an agent needs for these options.
-    pub(crate) fn level(&self) -> u64 {
+    pub(crate) fn required_level(&self) -> u64 {
         if self.secret_env.is_empty() { 1 } else { 2 }
     }
 
@@ -209,12 +209,12 @@ impl HostOptions {
         }
 
         let is_account = |name: &str| {
-            (1..=NAME_MAX).contains(&name.len()) && !name.starts_with('-') && !name.contains(is_account_separator)
+            (1..=NAME_BYTES_MAX).contains(&name.len()) && !name.starts_with('-') && !name.contains(is_account_separator)
         };
         if let Some(user) = self.user.as_ref().filter(|user| !is_account(user)) {
             return Err(format!(
                 "`user` is {:?}: write the name or number of a user",
-                text::clean(user, NAME_MAX)
+                text::clean(user, NAME_BYTES_MAX)
             ));
         }
 
@@ -225,12 +225,12 @@ impl HostOptions {
         if let Some(owner) = self.owner.as_ref().filter(|owner| !is_owner(owner)) {
             return Err(format!(
                 "`owner` is {:?}: write USER, USER:GROUP or :GROUP",
-                text::clean(owner, NAME_MAX)
+                text::clean(owner, NAME_BYTES_MAX)
             ));
         }
 
         if let Some(cwd) = &self.cwd {
-            text::check("`cwd`", cwd, PATH_MAX)?;
+            text::check("`cwd`", cwd, PATH_BYTES_MAX)?;
             if !cwd.starts_with('/') {
                 return Err(format!("`cwd` is {cwd:?}: write an absolute path, such as /srv/app"));
             }
@@ -335,7 +335,7 @@ impl Work {
 
     /// Returns the JSON action of an order, with the options merged in. An agent that predates an option refuses the
     /// unknown key, and runs nothing.
-    pub(crate) fn json(action: &Action, options: &HostOptions) -> String {
+    pub(crate) fn order_json(action: &Action, options: &HostOptions) -> String {
         if is_default(options) {
             return action.to_json();
         }
@@ -393,13 +393,13 @@ mod tests {
             stdout_only: true,
         };
 
-        let json = Work::json(&exec(), &options);
+        let json = Work::order_json(&exec(), &options);
         assert!(serde_json::from_str::<Action>(&json).is_err());
         assert!(!format!("{options:?}").contains("tiger"));
         assert_eq!(Work::from_json(&json).unwrap(), Work { action: exec(), options });
 
         assert_eq!(
-            Work::json(&exec(), &HostOptions::default()),
+            Work::order_json(&exec(), &HostOptions::default()),
             r#"{"exec":{"command":["id"]}}"#
         );
         assert!(Work::from_json(r#"{"exec":{"command":["id"],"nice":5}}"#).is_err());

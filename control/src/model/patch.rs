@@ -26,10 +26,10 @@ pub const PACKAGES_MAX: usize = 1500;
 const PATTERNS_MAX: usize = 200;
 
 /// The maximum length of a package's name with its version, in bytes.
-const PATTERN_MAX: usize = 200;
+const PATTERN_BYTES_MAX: usize = 200;
 
 /// Default time limit for each of preparing, installing and restoring.
-const TIMEOUT: Duration = Duration::from_secs(1800);
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(1800);
 
 /// The packages that a patch upgrades, and the units that it restarts.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -81,9 +81,9 @@ impl Choice {
                 let (name, version) = pattern.split_once('=').unwrap_or((pattern, "0"));
                 // A name without a version may contain `*`, even at its start.
                 let is_plain = !pattern.contains('=')
-                    && check_word(field, &name.replace('*', "x"), punctuation, PATTERN_MAX).is_ok();
+                    && check_word(field, &name.replace('*', "x"), punctuation, PATTERN_BYTES_MAX).is_ok();
                 if !is_plain {
-                    check_word(field, pattern, punctuation, PATTERN_MAX)?;
+                    check_word(field, pattern, punctuation, PATTERN_BYTES_MAX)?;
                 }
 
                 if name.contains(':') || version.is_empty() || version.contains('=') {
@@ -249,7 +249,7 @@ impl Release {
         };
         Self {
             patch: Some(choice),
-            timeout: TIMEOUT,
+            timeout: DEFAULT_TIMEOUT,
             ..Self::new(NAME, version, Kind::Patch)
         }
     }

@@ -9,16 +9,16 @@ pub(super) const NAMES_MAX: usize = 100_000;
 const WILDCARDS_MAX: usize = 1000;
 
 /// The maximum length of a pattern with ranges, in bytes.
-const PATTERN_MAX: usize = 1024;
+const PATTERN_BYTES_MAX: usize = 1024;
 
 /// Returns the names that a pattern stands for.
 pub(super) fn expand(pattern: &str) -> Result<Vec<String>, String> {
     if !pattern.contains(['[', ']']) {
         return Ok(vec![pattern.to_owned()]);
     }
-    if pattern.len() > PATTERN_MAX {
+    if pattern.len() > PATTERN_BYTES_MAX {
         return Err(format!(
-            "a name with ranges has {} bytes, and may have {PATTERN_MAX}: split it",
+            "a name with ranges has {} bytes, and may have {PATTERN_BYTES_MAX}: split it",
             pattern.len()
         ));
     }
@@ -39,7 +39,7 @@ pub(super) fn expand(pattern: &str) -> Result<Vec<String>, String> {
             .ok_or_else(invalid)?;
         let mut values = Vec::new();
         for range in ranges.split(',') {
-            values.extend(values_of(range.trim()).ok_or_else(invalid)?.take(max + 1));
+            values.extend(range_values(range.trim()).ok_or_else(invalid)?.take(max + 1));
             if names.len().saturating_mul(values.len()) > max {
                 return Err(format!(
                     "`{pattern}` stands for more than {max} names: use `*` or labels"
@@ -62,7 +62,7 @@ pub(super) fn expand(pattern: &str) -> Result<Vec<String>, String> {
 
 /// Returns the values of one range of letters or numbers, or `None` if the range is invalid. If the first number has a
 /// leading zero, all numbers are padded to its width.
-fn values_of(range: &str) -> Option<Box<dyn Iterator<Item = String>>> {
+fn range_values(range: &str) -> Option<Box<dyn Iterator<Item = String>>> {
     let (first, last) = range.split_once(['-', ':']).unwrap_or((range, range));
     if let (&[first], &[last]) = (first.as_bytes(), last.as_bytes())
         && first <= last

@@ -6,10 +6,10 @@
 use super::job::{State, Task};
 
 /// The prefix of a skipped task's reason.
-const SKIPPED: &str = "skipped: ";
+const SKIPPED_PREFIX: &str = "skipped: ";
 
 /// The pairs of texts that come before and after the host's name in the reasons that the server writes.
-const AROUND_HOST: [(&str, &str); 9] = [
+const TEXTS_AROUND_HOST: [(&str, &str); 9] = [
     ("", " is "),
     ("", " was "),
     ("", " has "),
@@ -25,8 +25,8 @@ const AROUND_HOST: [(&str, &str); 9] = [
 ];
 
 /// Returns the reason of a task that [is skipped](Task::is_skipped).
-pub(crate) fn skipped(host: &str, failed_stage: u32) -> String {
-    format!("{SKIPPED}{host} failed in stage {failed_stage}")
+pub(crate) fn skipped_reason(host: &str, failed_stage: u32) -> String {
+    format!("{SKIPPED_PREFIX}{host} failed in stage {failed_stage}")
 }
 
 impl Task {
@@ -35,7 +35,10 @@ impl Task {
     #[doc(hidden)]
     #[must_use]
     pub fn is_skipped(&self) -> bool {
-        let has_prefix = self.reason.as_ref().is_some_and(|reason| reason.starts_with(SKIPPED));
+        let has_prefix = self
+            .reason
+            .as_ref()
+            .is_some_and(|reason| reason.starts_with(SKIPPED_PREFIX));
         self.state == State::Canceled && self.start_by.is_none() && has_prefix
     }
 
@@ -46,7 +49,7 @@ impl Task {
     pub fn common_reason(&self) -> Option<String> {
         let reason = self.reason.as_deref()?;
         let reason = reason
-            .strip_prefix(SKIPPED)
+            .strip_prefix(SKIPPED_PREFIX)
             .filter(|_| self.is_skipped())
             .unwrap_or(reason);
 
@@ -55,7 +58,7 @@ impl Task {
             rest.starts_with(after).then(|| format!("{before}the host{rest}"))
         };
         Some(
-            AROUND_HOST
+            TEXTS_AROUND_HOST
                 .into_iter()
                 .find_map(without_name)
                 .unwrap_or_else(|| reason.to_owned()),
@@ -70,16 +73,16 @@ mod tests {
     use super::*;
     use crate::model::time::Time;
 
-    fn cancelled(host: &str, reason: &str) -> Task {
+    fn cancelled_task(host: &str, reason: &str) -> Task {
         let row = json!({ "job": 1, "stage": 2, "host": host, "state": "CANCELED", "reason": reason, "log_bytes": 0 });
         serde_json::from_value(row).unwrap()
     }
 
     #[test]
     fn only_the_server_skips_a_task() {
-        let stored = cancelled("h1", "skipped: h1 failed in stage 1");
-        assert!(stored.is_skipped() && cancelled("h1", &skipped("h1", 1)).is_skipped());
-        assert!(!cancelled("h1", "stage 1 failed").is_skipped());
+        let stored = cancelled_task("h1", "skipped: h1 failed in stage 1");
+        assert!(stored.is_skipped() && cancelled_task("h1", &skipped_reason("h1", 1)).is_skipped());
+        assert!(!cancelled_task("h1", "stage 1 failed").is_skipped());
         assert!(
             !Task { start_by: Some(Time(1)), ..stored }.is_skipped(),
             "its host gave that reason"
@@ -99,14 +102,14 @@ mod tests {
             "cancelled before it reached the host",
         ] {
             assert_eq!(
-                cancelled("h1", &common.replace("the host", "h1"))
+                cancelled_task("h1", &common.replace("the host", "h1"))
                     .common_reason()
                     .unwrap(),
                 common
             );
         }
 
-        let common = cancelled("h1", "skipped: h1 failed in stage 1").common_reason();
+        let common = cancelled_task("h1", "skipped: h1 failed in stage 1").common_reason();
         assert_eq!(common.unwrap(), "the host failed in stage 1");
     }
 
@@ -117,7 +120,7 @@ mod tests {
             ("h1", "h10 is dead"),
             ("db", "cannot connect to db"),
         ] {
-            assert_eq!(cancelled(host, reason).common_reason().unwrap(), reason);
+            assert_eq!(cancelled_task(host, reason).common_reason().unwrap(), reason);
         }
     }
 }

@@ -13,32 +13,32 @@ use super::patch::{self, Choice};
 use super::{duration, text};
 
 /// The maximum length of a version, in bytes.
-const VERSION_MAX: usize = 128;
+const VERSION_BYTES_MAX: usize = 128;
 
 /// The maximum length of the name of a systemd unit or a container image, in bytes.
-const UNIT_MAX: usize = 255;
+const UNIT_BYTES_MAX: usize = 255;
 
 /// The maximum length of a health check's command, in bytes.
-const CHECK_MAX: usize = 4096;
+const CHECK_BYTES_MAX: usize = 4096;
 
 /// The maximum number of systemd units in one list, such as `services`.
 const SERVICES_MAX: usize = 64;
 
 /// The maximum total size of a container's arguments, in bytes.
-const ARGUMENTS_MAX: usize = 16 * 1024;
+const ARGUMENTS_BYTES_MAX: usize = 16 * 1024;
 
 /// The maximum number of package files in `previous` and `more_previous` together.
-const PREVIOUS_MAX: usize = 200;
+const PREVIOUS_FILES_MAX: usize = 200;
 
 /// The maximum length of `into`, the folder in which an archive is installed, in bytes.
-const FOLDER_MAX: usize = 1024;
+const FOLDER_PATH_BYTES_MAX: usize = 1024;
 
 /// The feature level of release options that this version implements. An agent reports it to the server as `updates` in
 /// its facts.
 pub const LEVEL: u64 = 2;
 
 /// The upper limit for each of `ready`, `soak`, `every` and `timeout`.
-const TIME_MAX: Duration = Duration::from_secs(86_400);
+const DURATION_MAX: Duration = Duration::from_secs(86_400);
 
 /// The way in which a component is installed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -271,18 +271,18 @@ impl Release {
         } else if self.name != patch::NAME || !self.services.is_empty() {
             return Err("`kind` is patch, which is no component: use `hearsay patch apply`".to_owned());
         }
-        check_word("version", &self.version, "._+-~:^", VERSION_MAX)?;
+        check_word("version", &self.version, "._+-~:^", VERSION_BYTES_MAX)?;
         if let Some(image) = &self.image {
-            check_word("image", image, "._-/:@", UNIT_MAX)?;
+            check_word("image", image, "._-/:@", UNIT_BYTES_MAX)?;
         }
         if let Some(module) = &self.module {
             check_word("module", module, "_-", text::NAME_MAX)?;
         }
         check_units("services", &self.services)?;
 
-        if self.previous_files().count() > PREVIOUS_MAX {
+        if self.previous_files().count() > PREVIOUS_FILES_MAX {
             return Err(format!(
-                "`previous` has {} files, and may have {PREVIOUS_MAX}",
+                "`previous` has {} files, and may have {PREVIOUS_FILES_MAX}",
                 self.previous_files().count()
             ));
         }
@@ -292,13 +292,13 @@ impl Release {
         self.check_folder()?;
 
         if let Some(check) = &self.check {
-            text::check("`check`", check, CHECK_MAX)?;
+            text::check("`check`", check, CHECK_BYTES_MAX)?;
             if check.trim().is_empty() {
                 return Err("`check` is empty, so it would always pass: write a command, or leave it out".to_owned());
             }
         }
 
-        text::check("`arguments`", &self.arguments.join(" "), ARGUMENTS_MAX)?;
+        text::check("`arguments`", &self.arguments.join(" "), ARGUMENTS_BYTES_MAX)?;
         self.check_times()?;
         self.check_kind()
     }
@@ -313,7 +313,7 @@ impl Release {
             };
         };
 
-        text::check("`into`", folder, FOLDER_MAX)?;
+        text::check("`into`", folder, FOLDER_PATH_BYTES_MAX)?;
         let is_plain = |part: &str| !matches!(part, "." | "..") && !part.contains(char::is_control);
         if folder.starts_with('/') && !folder.trim_matches('/').is_empty() && folder.split('/').all(is_plain) {
             return Ok(());
@@ -332,7 +332,7 @@ impl Release {
             ("timeout", self.timeout),
         ];
         for (field, time) in times {
-            if time > TIME_MAX {
+            if time > DURATION_MAX {
                 return Err(format!("`{field}` is {}, and may be 1d", duration::format(time)));
             }
             if time.is_zero() && matches!(field, "every" | "timeout") {
@@ -413,7 +413,7 @@ pub(super) fn check_units(field: &str, units: &[String]) -> Result<(), String> {
     }
     units
         .iter()
-        .try_for_each(|unit| check_word(field, unit, "._-:@\\", UNIT_MAX))
+        .try_for_each(|unit| check_word(field, unit, "._-:@\\", UNIT_BYTES_MAX))
 }
 
 /// Checks that `word` has at most `max` bytes, begins with a letter or digit, and contains only letters, digits and the

@@ -13,7 +13,7 @@ use super::text;
 pub const LINES_MAX: usize = 40;
 
 /// The maximum length of a line, in bytes.
-const LINE_MAX: usize = 400;
+const LINE_BYTES_MAX: usize = 400;
 
 /// A host's report on the update whose step ran last.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -84,9 +84,9 @@ impl Notes {
     #[must_use]
     pub fn cleaned(self) -> Self {
         Self {
-            warnings: clean(&self.warnings),
-            restarted: clean(&self.restarted),
-            kept: clean(&self.kept),
+            warnings: truncate_lines(&self.warnings),
+            restarted: truncate_lines(&self.restarted),
+            kept: truncate_lines(&self.kept),
             staleness: self.staleness.cleaned(),
         }
     }
@@ -97,15 +97,15 @@ impl Staleness {
     #[must_use]
     pub fn cleaned(self) -> Self {
         Self {
-            stale: clean(&self.stale),
-            reboot: self.reboot.map(|reason| text::clean(&reason, LINE_MAX)),
+            stale: truncate_lines(&self.stale),
+            reboot: self.reboot.map(|reason| text::clean(&reason, LINE_BYTES_MAX)),
         }
     }
 }
 
-/// Truncates a list to `LINES_MAX` lines, and each line to `LINE_MAX` bytes. If lines are dropped, the last line says
-/// how many.
-fn clean(lines: &[String]) -> Vec<String> {
+/// Truncates a list to `LINES_MAX` lines, and each line to `LINE_BYTES_MAX` bytes. If lines are dropped, the last line
+/// says how many.
+fn truncate_lines(lines: &[String]) -> Vec<String> {
     let kept = if lines.len() > LINES_MAX {
         LINES_MAX - 1
     } else {
@@ -114,7 +114,7 @@ fn clean(lines: &[String]) -> Vec<String> {
     let rest = (kept < lines.len()).then(|| format!("and {} more", lines.len() - kept));
     lines[..kept]
         .iter()
-        .map(|line| text::clean(line, LINE_MAX))
+        .map(|line| text::clean(line, LINE_BYTES_MAX))
         .chain(rest)
         .collect()
 }

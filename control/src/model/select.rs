@@ -25,14 +25,14 @@ pub struct Select {
 /// One of the comma-separated terms of a choice.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Term {
-    operator: Operator,
+    operator: SetOperator,
     /// The alternatives that `|` joins. A host matches the term if it matches any of them.
-    parts: Vec<Part>,
+    parts: Vec<Alternative>,
 }
 
 /// The way in which a term affects the chosen hosts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Operator {
+enum SetOperator {
     /// A term without a prefix adds its hosts.
     Union,
     /// A term with the prefix `&` keeps only its hosts.
@@ -43,7 +43,7 @@ enum Operator {
 
 /// One alternative within a term.
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum Part {
+enum Alternative {
     All,
     /// A name, which may have ranges, and in which `*` stands for any characters.
     Name(String),
@@ -76,19 +76,19 @@ impl Select {
 
         let terms_with = |operator| self.terms.iter().filter(move |term| term.operator == operator);
         // A choice that only restricts or excludes starts from all hosts.
-        let mut chosen = if terms_with(Operator::Union).next().is_none() {
+        let mut chosen = if terms_with(SetOperator::Union).next().is_none() {
             all_names.clone()
         } else {
             BTreeSet::new()
         };
-        for term in terms_with(Operator::Union) {
-            chosen.extend(term.find(&hosts, &all_names)?);
+        for term in terms_with(SetOperator::Union) {
+            chosen.extend(term.matching_hosts(&hosts, &all_names)?);
         }
-        for term in terms_with(Operator::Restrict) {
-            chosen = &chosen & &term.find(&hosts, &all_names)?;
+        for term in terms_with(SetOperator::Restrict) {
+            chosen = &chosen & &term.matching_hosts(&hosts, &all_names)?;
         }
-        for term in terms_with(Operator::Exclude) {
-            for name in term.find(&hosts, &all_names)? {
+        for term in terms_with(SetOperator::Exclude) {
+            for name in term.matching_hosts(&hosts, &all_names)? {
                 chosen.remove(name);
             }
         }
@@ -107,7 +107,7 @@ impl Select {
     }
 }
 
-impl Part {
+impl Alternative {
     fn parse(text: &str) -> Result<Self, String> {
         match (text, text.split_once('=')) {
             ("", _) => {
@@ -122,7 +122,11 @@ impl Part {
     }
 
     /// Returns the names of the matching hosts, and fails if there are none. `all_names` are the names of `hosts`.
-    fn find<'a>(&self, hosts: &[&'a Host], all_names: &BTreeSet<&'a str>) -> Result<BTreeSet<&'a str>, String> {
+    fn matching_hosts<'a>(
+        &self,
+        hosts: &[&'a Host],
+        all_names: &BTreeSet<&'a str>,
+    ) -> Result<BTreeSet<&'a str>, String> {
         let no_match_error = |what: &dyn fmt::Display| {
             format!("no host fits `{what}`: `hearsay host ls` lists the hosts with their labels")
         };
@@ -161,7 +165,7 @@ impl Part {
                         }
                         found.extend(fitting);
                     } else {
-                        found.insert(all_names.get(name.as_str()).ok_or_else(|| no_host(&name))?);
+                        found.insert(all_names.get(name.as_str()).ok_or_else(|| unknown_host_error(&name))?);
                     }
                 }
             }
@@ -176,7 +180,7 @@ impl Part {
 }
 
 /// Returns the error for an unknown host name, with a hint if the name looks like a list with the wrong separator.
-fn no_host(name: &str) -> String {
+fn unknown_host_error(name: &str) -> String {
     if name.contains([':', ';', ' ']) {
         return format!("there is no host {name}: separate hosts by commas");
     }
@@ -222,7 +226,7 @@ impl TryFrom<String> for Select {
         for term in text.split(is_separator) {
             let term = Term::parse(term)?;
             for part in &term.parts {
-                let Part::Name(pattern) = part else { continue };
+                let Alternative::Name(pattern) = part else { continue };
                 name_count += ranges::expand(pattern)?.len();
                 if name_count > ranges::NAMES_MAX {
                     return Err(format!(
@@ -242,19 +246,23 @@ impl Term {
     fn parse(text: &str) -> Result<Self, String> {
         let text = text.trim();
         let (operator, text) = match (text.strip_prefix('&'), text.strip_prefix('!')) {
-            (Some(rest), _) => (Operator::Restrict, rest.trim_start()),
-            (_, Some(rest)) => (Operator::Exclude, rest.trim_start()),
-            _ => (Operator::Union, text),
+            (Some(rest), _) => (SetOperator::Restrict, rest.trim_start()),
+            (_, Some(rest)) => (SetOperator::Exclude, rest.trim_start()),
+            _ => (SetOperator::Union, text),
         };
 
-        let parts = text.split('|').map(|part| Part::parse(part.trim()));
+        let parts = text.split('|').map(|part| Alternative::parse(part.trim()));
         Ok(Self { operator, parts: parts.collect::<Result<_, _>>()? })
     }
 
-    fn find<'a>(&self, hosts: &[&'a Host], all_names: &BTreeSet<&'a str>) -> Result<BTreeSet<&'a str>, String> {
+    fn matching_hosts<'a>(
+        &self,
+        hosts: &[&'a Host],
+        all_names: &BTreeSet<&'a str>,
+    ) -> Result<BTreeSet<&'a str>, String> {
         let mut found = BTreeSet::new();
         for part in &self.parts {
-            found.extend(part.find(hosts, all_names)?);
+            found.extend(part.matching_hosts(hosts, all_names)?);
         }
         Ok(found)
     }
@@ -301,18 +309,18 @@ impl fmt::Display for Select {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (i, Term { operator, parts }) in self.terms.iter().enumerate() {
             let operator = match operator {
-                Operator::Union => "",
-                Operator::Restrict => "&",
-                Operator::Exclude => "!",
+                SetOperator::Union => "",
+                SetOperator::Restrict => "&",
+                SetOperator::Exclude => "!",
             };
-            let parts: Vec<String> = parts.iter().map(Part::to_string).collect();
+            let parts: Vec<String> = parts.iter().map(Alternative::to_string).collect();
             write!(f, "{}{operator}{}", if i == 0 { "" } else { "," }, parts.join("|"))?;
         }
         Ok(())
     }
 }
 
-impl fmt::Display for Part {
+impl fmt::Display for Alternative {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::All => f.write_str("all"),

@@ -190,8 +190,8 @@ impl TryFrom<StageFields> for StageSpec {
             get,
         } = fields;
         let (action, host) = match (exec, file, reboot, get) {
-            (Some(exec), None, None, None) => exec.split()?,
-            (None, Some(file), None, None) => file.split()?,
+            (Some(exec), None, None, None) => exec.into_action()?,
+            (None, Some(file), None, None) => file.into_action()?,
             (None, None, Some(reboot), None) => (Action::Reboot(reboot), HostOptions::default()),
             (None, None, None, Some(get)) => {
                 get.check()?;
@@ -218,7 +218,7 @@ impl TryFrom<StageFields> for StageSpec {
 
 impl ExecFields {
     /// Checks the keys, and splits them into an action and its options.
-    fn split(self) -> Result<(Action, HostOptions), &'static str> {
+    fn into_action(self) -> Result<(Action, HostOptions), &'static str> {
         let Self {
             command,
             shell,
@@ -267,7 +267,7 @@ impl ExecFields {
 impl FileFields {
     /// Checks the keys, and splits them into an action and its options. With an `artifact`, which is a file stored at
     /// the server, the action is a `Put` step that holds the options itself.
-    fn split(self) -> Result<(Action, HostOptions), String> {
+    fn into_action(self) -> Result<(Action, HostOptions), String> {
         let Self {
             to,
             content,
@@ -351,7 +351,7 @@ impl Serialize for JobSpec {
 }
 
 /// The error for reading a job with options into a type that would lose them.
-const OPTIONS_LOST: &str = "this job has options, which only `JobSpec` keeps: read it as that type";
+const OPTIONS_LOST_ERROR: &str = "this job has options, which only `JobSpec` keeps: read it as that type";
 
 impl TryFrom<JobSpec> for NewJob {
     type Error = &'static str;
@@ -360,7 +360,7 @@ impl TryFrom<JobSpec> for NewJob {
         if spec.options.is_empty() {
             Ok(spec.job)
         } else {
-            Err(OPTIONS_LOST)
+            Err(OPTIONS_LOST_ERROR)
         }
     }
 }
@@ -372,7 +372,7 @@ impl TryFrom<StageSpec> for NewStage {
         if options == StageOptions::default() {
             Ok(stage)
         } else {
-            Err(OPTIONS_LOST)
+            Err(OPTIONS_LOST_ERROR)
         }
     }
 }

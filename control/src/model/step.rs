@@ -30,7 +30,7 @@ pub const LATER: u8 = 75;
 
 /// The words of a step's command that come before its verb. The program is named by `/proc/self/exe`, because an
 /// upgrade may have removed it from its usual path.
-const PREFIX: [&str; 2] = ["/proc/self/exe", "step"];
+const COMMAND_PREFIX: [&str; 2] = ["/proc/self/exe", "step"];
 
 /// A piece of work that the agent's own program does on a host.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -85,7 +85,7 @@ impl Step {
             .flatten()
             .flat_map(|(verb, body)| [verb.clone(), body.to_string()]);
         Action::Exec(Exec {
-            command: PREFIX.map(str::to_owned).into_iter().chain(words).collect(),
+            command: COMMAND_PREFIX.map(str::to_owned).into_iter().chain(words).collect(),
             env_file: None,
         })
     }
@@ -97,11 +97,11 @@ impl Step {
     }
 
     /// Returns the step that a command encodes, or `None` if the command is not a valid step.
-    pub(super) fn of_command(exec: &Exec) -> Option<Self> {
+    pub(super) fn from_exec(exec: &Exec) -> Option<Self> {
         let [program, subcommand, verb, body] = exec.command.as_slice() else {
             return None;
         };
-        if [program, subcommand] == PREFIX {
+        if [program, subcommand] == COMMAND_PREFIX {
             Self::parse(verb, body).ok()
         } else {
             None
@@ -154,7 +154,7 @@ impl Step {
 
     /// Returns the feature level that an agent needs for this step, as a key of the host's facts and the minimum value
     /// of that key.
-    pub(crate) fn level(&self) -> (&'static str, u64) {
+    pub(crate) fn required_level(&self) -> (&'static str, u64) {
         match self {
             Self::Prepare(_, release) if release.newer_fields().is_empty() => ("steps", LEVEL),
             Self::Prepare(..) | Self::Scan(_) => ("updates", release::LEVEL),

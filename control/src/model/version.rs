@@ -10,16 +10,16 @@ use super::release::Kind;
 /// a pre-release. For RPMs, the epoch and the release count only if both versions have them.
 #[must_use]
 pub fn is_newer(kind: Kind, version: &str, than: &str) -> bool {
-    let (Some(a), Some(b)) = (split(kind, version), split(kind, than)) else {
+    let (Some(a), Some(b)) = (split_version(kind, version), split_version(kind, than)) else {
         return false;
     };
     let is_comparable = |(a, b): &(&String, &String)| kind != Kind::Dnf || !a.is_empty() && !b.is_empty();
-    let mut orders = a.iter().zip(&b).filter(is_comparable).map(|(a, b)| compare(a, b));
+    let mut orders = a.iter().zip(&b).filter(is_comparable).map(|(a, b)| compare_parts(a, b));
     orders.find(|order| order.is_ne()) == Some(Ordering::Greater)
 }
 
 /// Returns the epoch, the upstream version and the revision, or `None` if the version has no order.
-fn split(kind: Kind, version: &str) -> Option<[String; 3]> {
+fn split_version(kind: Kind, version: &str) -> Option<[String; 3]> {
     if matches!(kind, Kind::Apt | Kind::Dnf) {
         let (epoch, rest) = version.split_once(':').unwrap_or(("", version));
         let (upstream, revision) = rest.rsplit_once('-').unwrap_or((rest, ""));
@@ -45,19 +45,19 @@ fn split(kind: Kind, version: &str) -> Option<[String; 3]> {
 }
 
 /// Compares two parts of versions as Debian does: it alternates between runs of non-digits and runs of digits.
-fn compare(a: &str, b: &str) -> Ordering {
+fn compare_parts(a: &str, b: &str) -> Ordering {
     let mut a = a.as_bytes();
     let mut b = b.as_bytes();
     while !a.is_empty() || !b.is_empty() {
-        let [text_a, text_b] = [&mut a, &mut b].map(|rest| take(rest, |byte| !byte.is_ascii_digit()));
+        let [text_a, text_b] = [&mut a, &mut b].map(|rest| take_prefix(rest, |byte| !byte.is_ascii_digit()));
         let [number_a, number_b] = [&mut a, &mut b].map(|rest| {
             // Without leading zeros, the longer number is the greater one, so no number has to be parsed.
-            take(rest, |byte| byte == b'0');
-            let digits = take(rest, |byte| byte.is_ascii_digit());
+            take_prefix(rest, |byte| byte == b'0');
+            let digits = take_prefix(rest, |byte| byte.is_ascii_digit());
             (digits.len(), digits)
         });
 
-        let order = weights(text_a).cmp(weights(text_b)).then(number_a.cmp(&number_b));
+        let order = sort_keys(text_a).cmp(sort_keys(text_b)).then(number_a.cmp(&number_b));
         if order.is_ne() {
             return order;
         }
@@ -66,7 +66,7 @@ fn compare(a: &str, b: &str) -> Ordering {
 }
 
 /// Removes and returns the leading bytes of `rest` for which `belongs` returns true.
-fn take<'a>(rest: &mut &'a [u8], belongs: impl Fn(u8) -> bool) -> &'a [u8] {
+fn take_prefix<'a>(rest: &mut &'a [u8], belongs: impl Fn(u8) -> bool) -> &'a [u8] {
     let length = rest.iter().take_while(|&&byte| belongs(byte)).count();
     let (prefix, remainder) = rest.split_at(length);
     *rest = remainder;
@@ -75,7 +75,7 @@ fn take<'a>(rest: &mut &'a [u8], belongs: impl Fn(u8) -> bool) -> &'a [u8] {
 
 /// Returns the sort keys of a run of non-digits. A tilde sorts before the end of the run, and letters sort before other
 /// characters.
-fn weights(text: &[u8]) -> impl Iterator<Item = i32> {
+fn sort_keys(text: &[u8]) -> impl Iterator<Item = i32> {
     let weight = |&byte: &u8| match byte {
         b'~' => -1,
         _ => i32::from(byte) + if byte.is_ascii_alphabetic() { 0 } else { 256 },

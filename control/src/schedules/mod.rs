@@ -25,7 +25,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::job::JobId;
 use crate::model::time::{Now, Time};
-use spans::Spans;
+use spans::DueTimeSpans;
 
 /// The maximum delay after its due time with which a run still starts.
 pub const DELAY_MAX: Duration = Duration::from_secs(60);
@@ -49,7 +49,7 @@ pub struct Progress {
     cursor: Time,
     /// The due times that have had their turn. Missed times are not among them, so they still start if the clock
     /// returns to them.
-    taken: Spans,
+    taken: DueTimeSpans,
     claim: Option<Claim>,
     last_run: Option<Run>,
     last_skip: Option<Skip>,
@@ -117,12 +117,14 @@ impl Progress {
         if now.wall < self.cursor {
             // The clock went back at some moment since the last poll, so due times within one poll interval may just
             // have passed.
-            self.cursor = before(now.wall, POLL_INTERVAL);
+            self.cursor = time_before(now.wall, POLL_INTERVAL);
         }
 
-        let earliest = self.cursor.max(before(now.wall, DELAY_MAX.min(now.steady)));
-        let due = times(calendar, earliest).take_while(|&time| time <= now.wall).last();
-        let mut skips = Vec::from_iter(self.missed(now.wall, due, calendar));
+        let earliest = self.cursor.max(time_before(now.wall, DELAY_MAX.min(now.steady)));
+        let due = due_times_after(calendar, earliest)
+            .take_while(|&time| time <= now.wall)
+            .last();
+        let mut skips = Vec::from_iter(self.skip_for_missed(now.wall, due, calendar));
         self.cursor = now.wall;
 
         if let Some(due) = due {
@@ -196,7 +198,7 @@ impl Progress {
     pub fn upcoming(&self, time: Time, calendar: &impl Calendar) -> impl Iterator<Item = Time> {
         let next = move |mut time| loop {
             let due = calendar.after(time)?;
-            let Some(end) = self.taken.end_around(due) else {
+            let Some(end) = self.taken.span_end(due) else {
                 return Some(due);
             };
             time = end;
@@ -224,7 +226,7 @@ impl Progress {
 
     /// Returns one skip for all due times that were missed since the cursor, or `None` if there are none. `in_time` is
     /// the due time that can still start, which does not count as missed.
-    fn missed(&self, now: Time, in_time: Option<Time>, calendar: &impl Calendar) -> Option<Skip> {
+    fn skip_for_missed(&self, now: Time, in_time: Option<Time>, calendar: &impl Calendar) -> Option<Skip> {
         let mut missed = self
             .upcoming(self.cursor, calendar)
             .take_while(|&time| time <= now && Some(time) != in_time);
@@ -242,11 +244,11 @@ impl Progress {
 }
 
 /// Returns all due times that are later than `after`, in order.
-fn times(calendar: &impl Calendar, after: Time) -> impl Iterator<Item = Time> {
+fn due_times_after(calendar: &impl Calendar, after: Time) -> impl Iterator<Item = Time> {
     successors(calendar.after(after), |&time| calendar.after(time))
 }
 
 /// Returns the time that is `duration` earlier than `time`, but not before the Unix epoch.
-fn before(time: Time, duration: Duration) -> Time {
+fn time_before(time: Time, duration: Duration) -> Time {
     Time(time.0.saturating_sub(Time(0).after(duration).0))
 }

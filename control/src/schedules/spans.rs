@@ -14,11 +14,11 @@ const SPANS_MAX: usize = 64;
 /// The first and the last time of each unbroken series of due times, in order.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
-pub(super) struct Spans(Vec<(Time, Time)>);
+pub(super) struct DueTimeSpans(Vec<(Time, Time)>);
 
-impl Spans {
+impl DueTimeSpans {
     /// Returns the end of the span that contains `time`, if there is such a span.
-    pub(super) fn end_around(&self, time: Time) -> Option<Time> {
+    pub(super) fn span_end(&self, time: Time) -> Option<Time> {
         self.0
             .iter()
             .find(|&&(first, last)| (first..=last).contains(&time))
@@ -27,7 +27,7 @@ impl Spans {
 
     /// Adds a due time. Returns false if the set already contained it.
     pub(super) fn insert(&mut self, due: Time, calendar: &impl Calendar) -> bool {
-        if self.end_around(due).is_some() {
+        if self.span_end(due).is_some() {
             return false;
         }
 

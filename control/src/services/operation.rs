@@ -66,7 +66,7 @@ impl Kind {
     }
 
     /// Returns whether such an operation adds members or takes members out.
-    pub(crate) fn resizes(self) -> bool {
+    pub(crate) fn changes_member_set(self) -> bool {
         matches!(self, Self::Grow | Self::Shrink | Self::Replace)
     }
 }

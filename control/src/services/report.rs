@@ -13,7 +13,7 @@ pub const LEVEL: u64 = 1;
 pub const MEMBERS_PER_HOST_MAX: usize = 32;
 
 /// The largest length of a report's `detail`, in bytes.
-pub(super) const DETAIL_MAX: usize = 200;
+pub(super) const DETAIL_BYTES_MAX: usize = 200;
 
 /// State of a member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -90,7 +90,7 @@ impl Report {
             service: service.to_owned(),
             role: role.to_owned(),
             state,
-            detail: text::clean(detail, DETAIL_MAX),
+            detail: text::clean(detail, DETAIL_BYTES_MAX),
             settings_version: None,
             fingerprint: String::new(),
         }
@@ -131,7 +131,7 @@ impl Facts {
         let mut facts: Self = serde_json::from_str(&host.facts).unwrap_or_default();
         facts.services.truncate(MEMBERS_PER_HOST_MAX);
         for report in &mut facts.services {
-            report.detail = text::clean(&report.detail, DETAIL_MAX);
+            report.detail = text::clean(&report.detail, DETAIL_BYTES_MAX);
         }
         facts
     }

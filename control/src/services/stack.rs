@@ -22,7 +22,7 @@ const ROLES_MAX: usize = 16;
 pub(super) const SETTINGS_MAX: usize = 256;
 
 /// The largest length of a setting's value or of a description, in bytes.
-const TEXT_MAX: usize = 4096;
+const TEXT_BYTES_MAX: usize = 4096;
 
 /// The longest `check_timeout` that a role may have.
 const CHECK_TIMEOUT_MAX: Duration = Duration::from_secs(300);
@@ -182,7 +182,7 @@ impl Manifest {
         let mut names = BTreeSet::new();
         for role @ Role { name, min, max, user, .. } in &self.roles {
             check_role(name)?;
-            self.check_options(role)
+            self.check_role_options(role)
                 .map_err(|detail| format!("role {name}: {detail}"))?;
             if let Some(user) = user {
                 text::check_name("`user`", user)?;
@@ -197,12 +197,12 @@ impl Manifest {
 
         self.settings.iter().try_for_each(|(name, default)| {
             check_identifier("the setting", name)?;
-            convert(name, default, default).map(drop)
+            convert_setting(name, default, default).map(drop)
         })
     }
 
     /// Validates a role's `check_timeout`, `shrink` and `successor`.
-    fn check_options(&self, role: &Role) -> Result<(), String> {
+    fn check_role_options(&self, role: &Role) -> Result<(), String> {
         if role
             .check_timeout
             .is_some_and(|time| time < Duration::from_secs(1) || time > CHECK_TIMEOUT_MAX)
@@ -233,7 +233,7 @@ impl Manifest {
     }
 
     /// Returns whether the stack has this role, and the role has the given optional script.
-    pub(crate) fn has(&self, role: &str, script: Script) -> bool {
+    pub(crate) fn role_has_script(&self, role: &str, script: Script) -> bool {
         self.role(role).is_ok_and(|role| role.has(script))
     }
 
@@ -260,7 +260,7 @@ impl Manifest {
     /// The setting is unknown, or the value does not fit.
     pub fn setting(&self, name: &str, value: &Value) -> Result<Value, String> {
         if let Some((key, conf)) = name.strip_prefix(CONF).zip(self.conf.as_ref()) {
-            return conf.setting(key, value);
+            return conf.check_setting(key, value);
         }
 
         let Some(default) = self.settings.get(name) else {
@@ -283,13 +283,13 @@ impl Manifest {
             ));
         };
 
-        convert(name, default, value)
+        convert_setting(name, default, value)
     }
 }
 
 impl Conf {
     /// Validates a pass-through setting, and returns its value as a string. `key` is its name without `conf.`.
-    fn setting(&self, key: &str, value: &Value) -> Result<Value, String> {
+    fn check_setting(&self, key: &str, value: &Value) -> Result<Value, String> {
         let name = format!("{CONF}{}", text::clean(key, text::NAME_MAX * 2));
         let is_plain = key
             .bytes()
@@ -315,12 +315,12 @@ impl Conf {
         } else {
             value.clone()
         };
-        convert(&name, &Value::from(""), &text)
+        convert_setting(&name, &Value::from(""), &text)
     }
 }
 
 /// Converts `value` to the type of `default`, parsing a string if necessary. `name` names the setting in errors.
-fn convert(name: &str, default: &Value, value: &Value) -> Result<Value, String> {
+fn convert_setting(name: &str, default: &Value, value: &Value) -> Result<Value, String> {
     let trimmed = value.as_str().map(str::trim);
     let (converted, expected_type) = match default {
         Value::String(_) => (value.is_string().then(|| value.clone()), "a string"),
@@ -354,9 +354,9 @@ fn convert(name: &str, default: &Value, value: &Value) -> Result<Value, String> 
     Ok(converted)
 }
 
-/// Checks that a text has at most `TEXT_MAX` bytes and no control characters. `what` names the text in errors.
+/// Checks that a text has at most `TEXT_BYTES_MAX` bytes and no control characters. `what` names the text in errors.
 fn check_line(what: &str, line: &str) -> Result<(), String> {
-    text::check(what, line, TEXT_MAX)?;
+    text::check(what, line, TEXT_BYTES_MAX)?;
     if line.contains(char::is_control) {
         return Err(format!(
             "{what} has a line break or another control character: remove it"

@@ -59,16 +59,20 @@ impl JoinToken {
     /// this token names a new gossip port.
     #[must_use]
     pub fn succeeding(&self, enrolled: &Self) -> Option<Self> {
-        let had_one_port = enrolled.gossip_port.is_some() && enrolled.gossip_port == enrolled.port();
+        let had_one_port = enrolled.gossip_port.is_some() && enrolled.gossip_port == enrolled.session_port();
         let keeps_one_port = had_one_port && self.gossip_port == enrolled.gossip_port;
-        let gossip_port = if keeps_one_port { self.port() } else { self.gossip_port };
+        let gossip_port = if keeps_one_port {
+            self.session_port()
+        } else {
+            self.gossip_port
+        };
 
         (self.secret == enrolled.secret && self.certificate == enrolled.certificate)
             .then(|| Self { gossip_port, ..self.clone() })
     }
 
     /// Returns the port for sessions, which is part of `server`.
-    fn port(&self) -> Option<u16> {
+    fn session_port(&self) -> Option<u16> {
         self.server.rsplit_once(':')?.1.parse().ok()
     }
 }
@@ -99,14 +103,14 @@ impl FromStr for JoinToken {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        parse(text.trim()).ok_or_else(|| {
+        parse_token(text.trim()).ok_or_else(|| {
             "the join token is incomplete or wrong: copy the whole text that `hearsay host add` shows, from `hearsay1:` on"
                 .to_owned()
         })
     }
 }
 
-fn parse(text: &str) -> Option<JoinToken> {
+fn parse_token(text: &str) -> Option<JoinToken> {
     let (server, rest) = text.strip_prefix("hearsay1:")?.rsplit_once(':')?;
     let (host, port) = server.rsplit_once(':')?;
 

@@ -10,7 +10,7 @@ use control::session::{Outcome, ToHost};
 use super::World;
 
 /// Makes a call to the engine. Returns its response, and the actions, as JSON, of the orders that it sends to hosts.
-fn call(world: &mut World, call: Call) -> (Result<Answer, Refusal>, Vec<String>) {
+fn call_engine(world: &mut World, call: Call) -> (Result<Answer, Refusal>, Vec<String>) {
     world.server.engine.call(world.server.now, 1, call);
 
     let mut response = None;
@@ -35,13 +35,13 @@ fn submit(world: &mut World, text: &str) -> Result<Vec<String>, Refusal> {
         key: None,
         former: None,
     };
-    let (response, actions) = call(world, Call::Submit(submission, options));
+    let (response, actions) = call_engine(world, Call::Submit(submission, options));
     response.map(|_| actions)
 }
 
 /// Returns the saved state of a stage, counted from 1, and the states of its tasks.
-fn states(world: &World, job: JobId, stage: u32) -> (State, Vec<State>) {
-    let saved = world.server.store.job(job);
+fn stage_and_task_states(world: &World, job: JobId, stage: u32) -> (State, Vec<State>) {
+    let saved = world.server.store.saved_job(job);
     let tasks = saved
         .tasks
         .iter()
@@ -61,25 +61,34 @@ fn keep_going_runs_all_hosts_skips_failed_ones_and_fails_the_job() {
         ]";
     submit(&mut world, job).unwrap();
 
-    world.result("h1", 1, Outcome::Failed);
-    assert_eq!(states(&world, 1, 1), (Running, vec![Failed, Running, Pending]));
+    world.report_result("h1", 1, Outcome::Failed);
+    assert_eq!(
+        stage_and_task_states(&world, 1, 1),
+        (Running, vec![Failed, Running, Pending])
+    );
 
-    world.result("h2", 1, Outcome::Successful);
-    world.result("h3", 1, Outcome::Successful);
-    assert_eq!(states(&world, 1, 1), (Failed, vec![Failed, Successful, Successful]));
-    assert_eq!(states(&world, 1, 2), (Running, vec![Canceled, Running, Running]));
+    world.report_result("h2", 1, Outcome::Successful);
+    world.report_result("h3", 1, Outcome::Successful);
+    assert_eq!(
+        stage_and_task_states(&world, 1, 1),
+        (Failed, vec![Failed, Successful, Successful])
+    );
+    assert_eq!(
+        stage_and_task_states(&world, 1, 2),
+        (Running, vec![Canceled, Running, Running])
+    );
 
     world.server.restart();
     for host in ["h2", "h3"] {
-        world.hello(host, 2, &[2]).unwrap();
-        world.result(host, 2, Outcome::Successful);
+        world.open_session(host, 2, &[2]).unwrap();
+        world.report_result(host, 2, Outcome::Successful);
     }
     assert_eq!(
-        states(&world, 1, 2),
+        stage_and_task_states(&world, 1, 2),
         (Successful, vec![Canceled, Successful, Successful])
     );
-    assert_eq!(states(&world, 1, 3), (Canceled, vec![Canceled]));
-    let saved = world.server.store.job(1);
+    assert_eq!(stage_and_task_states(&world, 1, 3), (Canceled, vec![Canceled]));
+    let saved = world.server.store.saved_job(1);
     assert_eq!(
         (saved.job.state, saved.job.reason.as_deref()),
         (Failed, Some("1 of 3 hosts failed"))
@@ -87,9 +96,9 @@ fn keep_going_runs_all_hosts_skips_failed_ones_and_fails_the_job() {
     assert_eq!(saved.tasks[6].reason.as_deref(), Some("skipped: h1 failed in stage 1"));
 
     let options = world.server.store.options[&1].clone();
-    let (response, _) = call(&mut world, Call::Retry { who: "olga".to_owned(), job: saved, options });
+    let (response, _) = call_engine(&mut world, Call::Retry { who: "olga".to_owned(), job: saved, options });
     response.unwrap();
-    let tasks = world.server.store.job(2).tasks;
+    let tasks = world.server.store.saved_job(2).tasks;
     let tasks: Vec<_> = tasks.iter().map(|task| (task.stage, task.host.as_str())).collect();
     assert_eq!(tasks, [(1, "h1"), (2, "h1"), (3, "h1")]);
     assert!(world.server.store.options[&2].keep_going);
@@ -100,9 +109,12 @@ fn tolerate_limits_the_failures_of_a_job_that_keeps_going() {
     let mut world = World::connected(3);
     let job = "keep_going = true\nstage = [{ on = 'all', parallel = 1, tolerate = 1, exec.command = ['one'] }]";
     submit(&mut world, job).unwrap();
-    world.result("h1", 1, Outcome::Failed);
-    world.result("h2", 1, Outcome::Failed);
-    assert_eq!(states(&world, 1, 1), (Failed, vec![Failed, Failed, Canceled]));
+    world.report_result("h1", 1, Outcome::Failed);
+    world.report_result("h2", 1, Outcome::Failed);
+    assert_eq!(
+        stage_and_task_states(&world, 1, 1),
+        (Failed, vec![Failed, Failed, Canceled])
+    );
 }
 
 #[test]
@@ -117,7 +129,7 @@ fn a_percentage_is_rounded_down_to_at_least_one_host() {
 fn hosts_that_are_too_old_are_named_before_anything_runs() {
     let mut world = World::connected(3);
     for (host, json) in [("h1", r#"{"options":1}"#), ("h2", "{}"), ("h3", "{}")] {
-        world.input(Input::Facts { host: host.to_owned(), json: json.to_owned() });
+        world.handle_input(Input::Facts { host: host.to_owned(), json: json.to_owned() });
     }
     let job = |on| {
         format!(
@@ -134,11 +146,11 @@ fn hosts_that_are_too_old_are_named_before_anything_runs() {
 
     // A stage keeps its options in a retry, although the second stage becomes the first one there.
     submit(&mut world, &job("h1")).unwrap();
-    world.result("h1", 1, Outcome::Successful);
-    world.result("h1", 2, Outcome::Failed);
-    let job = world.server.store.job(1);
+    world.report_result("h1", 1, Outcome::Successful);
+    world.report_result("h1", 2, Outcome::Failed);
+    let job = world.server.store.saved_job(1);
     let options = world.server.store.options[&1].clone();
-    let (_, actions) = call(&mut world, Call::Retry { who: "olga".to_owned(), job, options });
+    let (_, actions) = call_engine(&mut world, Call::Retry { who: "olga".to_owned(), job, options });
     assert_eq!(actions, [r#"{"exec":{"command":["sh","-c","b"],"cwd":"/srv"}}"#]);
 }
 
@@ -157,7 +169,7 @@ fn relabelling_keeps_the_other_labels() {
             host: "h1".to_owned(),
             changes,
         };
-        let (response, _) = call(&mut world, relabel);
+        let (response, _) = call_engine(&mut world, relabel);
         response.unwrap();
     }
 
@@ -169,7 +181,7 @@ fn relabelling_keeps_the_other_labels() {
 fn a_host_by_ssh_gets_one_file_as_an_artifact_if_its_agent_can_send_it() {
     let mut world = World::connected(2);
     for (host, json) in [("h1", r#"{"ssh":"a@h1","ssh_put":1}"#), ("h2", r#"{"ssh":"a@h2"}"#)] {
-        world.input(Input::Facts { host: host.to_owned(), json: json.to_owned() });
+        world.handle_input(Input::Facts { host: host.to_owned(), json: json.to_owned() });
     }
 
     let mut put = |on: &str, folder: bool| {

@@ -10,15 +10,15 @@ use control::model::update::State;
 use control::services::Kind;
 use serde_json::json;
 
-use crate::world::{World, settings};
+use crate::world::{World, settings_request};
 
 /// The hosts of the service `zk`.
 const HOSTS: [&str; 3] = ["h1", "h2", "h3"];
 
 /// A seeded random number generator (SplitMix64).
-struct Dice(u64);
+struct SplitMix64(u64);
 
-impl Dice {
+impl SplitMix64 {
     /// Returns a random number in `0..count`.
     fn below(&mut self, count: usize) -> usize {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
@@ -29,24 +29,24 @@ impl Dice {
 }
 
 /// Performs one random action, which is either a fault or normal progress. `job` is the job of the change.
-fn disturb(world: &mut World, rng: &mut Dice, job: u64) {
+fn take_random_action(world: &mut World, rng: &mut SplitMix64, job: u64) {
     let host = HOSTS[rng.below(3)];
     let order = (!world.orders.is_empty()).then(|| rng.below(world.orders.len()));
 
     // The ranges are the probabilities in percent.
     match (rng.below(100), order) {
         (0..4, _) => world.restart(),
-        (4..7, _) if world.absent.is_empty() => world.disconnect(host),
-        (7..15, _) => world.absent.clone().iter().for_each(|host| world.connect(host)),
-        (15, _) => world.ask(engine::Request::Cancel { who: "olga".to_owned(), job }),
-        (16..18, _) => world.machines.of("zk", host).is_broken = true,
+        (4..7, _) if world.disconnected.is_empty() => world.disconnect(host),
+        (7..15, _) => world.disconnected.clone().iter().for_each(|host| world.connect(host)),
+        (15, _) => world.request_engine(engine::Request::Cancel { who: "olga".to_owned(), job }),
+        (16..18, _) => world.machines.member_mut("zk", host).is_broken = true,
         (18..30, _) => HOSTS
             .iter()
-            .for_each(|host| world.machines.of("zk", host).is_broken = false),
+            .for_each(|host| world.machines.member_mut("zk", host).is_broken = false),
         // The step is killed partway, after a random number of calls to its host.
-        (30..36, Some(order)) => world.work(order, rng.below(12) as u32),
+        (30..36, Some(order)) => world.run_order(order, rng.below(12) as u32),
         (36, _) => world.sleep(1000),
-        (_, Some(order)) => world.work(order, u32::MAX),
+        (_, Some(order)) => world.run_order(order, u32::MAX),
         _ => world.sleep(5),
     }
 }
@@ -59,21 +59,21 @@ fn all_members_end_with_the_current_version_or_are_named() {
 
     for seed in 0..seeds {
         let mut world = World::new();
-        let mut rng = Dice(seed);
+        let mut rng = SplitMix64(seed);
         // In half of the runs, the new settings make the member on one host unhealthy.
         let mood = ["", "", "", "ill on h1", "ill on h2", "ill on h3"][rng.below(6)];
         let id = world
-            .begin(Kind::Set, "zk", &settings(json!({"port": 2, "mood": mood})))
+            .begin(Kind::Set, "zk", &settings_request(json!({"port": 2, "mood": mood})))
             .unwrap();
 
-        (0..rng.below(80)).for_each(|_| disturb(&mut world, &mut rng, id));
+        (0..rng.below(80)).for_each(|_| take_random_action(&mut world, &mut rng, id));
 
         // With all faults repaired, the operation must come to an end.
         HOSTS
             .iter()
-            .for_each(|host| world.machines.of("zk", host).is_broken = false);
-        world.absent.clone().iter().for_each(|host| world.connect(host));
-        world.until(|world| !world.operations[&id].state.is_open() && world.orders.is_empty());
+            .for_each(|host| world.machines.member_mut("zk", host).is_broken = false);
+        world.disconnected.clone().iter().for_each(|host| world.connect(host));
+        world.run_until(|world| !world.operations[&id].state.is_open() && world.orders.is_empty());
 
         let operation = &world.operations[&id];
         let current = world.services["zk"].version().number;

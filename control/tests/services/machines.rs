@@ -12,17 +12,17 @@ use control::model::step::service::{ServiceStep, Verb};
 use control::services::member::{self, Record, Release, Verdict};
 
 /// The names of a member's service and host.
-type Key = (String, String);
+type MemberKey = (String, String);
 
 /// The simulated members on all hosts.
 #[derive(Default)]
 pub(crate) struct Machines {
-    pub(crate) members: BTreeMap<Key, Member>,
+    pub(crate) members: BTreeMap<MemberKey, Member>,
     /// The value of the setting `mood` for each release, by the release's fingerprint. `ill on HOST` makes the member
     /// on that host unhealthy, and `no package on HOST` makes its installation fail.
     pub(crate) moods: BTreeMap<Digest, String>,
     /// The hosts in the order in which their members started.
-    pub(crate) starts: Vec<String>,
+    pub(crate) start_order: Vec<String>,
 }
 
 /// The state that a real host would have for one member.
@@ -39,58 +39,58 @@ pub(crate) struct Member {
     /// True if the member's storage is not empty.
     pub(crate) has_data: bool,
     /// The number of times that `init.sh` has formatted the storage.
-    pub(crate) formats: u32,
+    pub(crate) format_count: u32,
 }
 
 /// The simulated host on which one step runs.
-pub(crate) struct Site<'a> {
+pub(crate) struct SimulatedSite<'a> {
     pub(crate) machines: &'a mut Machines,
     /// The member that the step acts on.
-    pub(crate) key: Key,
+    pub(crate) key: MemberKey,
     pub(crate) step: &'a ServiceStep,
     pub(crate) is_cancelled: bool,
     /// The number of further accesses to the member's state that succeed. The next access kills the step.
-    pub(crate) calls: u32,
+    pub(crate) accesses_left: u32,
     /// The step's virtual clock, which advances only when the step sleeps.
     pub(crate) now: Duration,
 }
 
 impl Machines {
     /// Returns the member of `service` on `host`, and creates it if necessary.
-    pub(crate) fn of(&mut self, service: &str, host: &str) -> &mut Member {
+    pub(crate) fn member_mut(&mut self, service: &str, host: &str) -> &mut Member {
         self.members.entry((service.to_owned(), host.to_owned())).or_default()
     }
 
     /// Returns whether the member is running and has no fault of its own. The quorum is not considered.
-    fn works(&self, key: &Key) -> bool {
+    fn is_working(&self, key: &MemberKey) -> bool {
         let member = &self.members[key];
         let is_good = |release: &Release| !self.moods[&release.fingerprint].contains(&format!("ill on {}", key.1));
         !member.is_broken && member.running.as_ref().is_some_and(is_good)
     }
 
     /// Counts the working members of the same service, without `excluded`.
-    fn others(&self, excluded: &Key) -> usize {
+    fn working_peers(&self, excluded: &MemberKey) -> usize {
         self.members
             .keys()
-            .filter(|key| key.0 == excluded.0 && *key != excluded && self.works(key))
+            .filter(|key| key.0 == excluded.0 && *key != excluded && self.is_working(key))
             .count()
     }
 
     /// Returns whether the member passes its health check, which for `zk` needs a second working member.
-    fn is_healthy(&self, key: &Key) -> bool {
-        self.works(key) && (key.0 != "zk" || self.others(key) >= 1)
+    fn is_healthy(&self, key: &MemberKey) -> bool {
+        self.is_working(key) && (key.0 != "zk" || self.working_peers(key) >= 1)
     }
 }
 
-impl Site<'_> {
+impl SimulatedSite<'_> {
     /// Returns the step's member, and uses up one access. If none is left, it kills the step by unwinding with the
-    /// payload `()`, which `World::work` catches.
-    fn member(&mut self) -> &mut Member {
-        self.calls = self
-            .calls
+    /// payload `()`, which `World::run_order` catches.
+    fn access_member(&mut self) -> &mut Member {
+        self.accesses_left = self
+            .accesses_left
             .checked_sub(1)
             .unwrap_or_else(|| std::panic::resume_unwind(Box::new(())));
-        self.machines.of(&self.key.0, &self.key.1)
+        self.machines.member_mut(&self.key.0, &self.key.1)
     }
 
     /// Simulates the installation of a release, which fails if its `mood` says `no package on` this host.
@@ -104,7 +104,7 @@ impl Site<'_> {
     }
 }
 
-impl member::Site for Site<'_> {
+impl member::Site for SimulatedSite<'_> {
     fn now(&self) -> Duration {
         self.now
     }
@@ -120,32 +120,32 @@ impl member::Site for Site<'_> {
     }
 
     fn write(&mut self, record: &Record) -> Result<(), String> {
-        self.member().record = record.clone();
+        self.access_member().record = record.clone();
         Ok(())
     }
 
     fn conclude(&mut self, verdict: &Verdict) {
-        self.member().verdict = verdict.clone();
+        self.access_member().verdict = verdict.clone();
     }
 
     /// Reports that the role has `init.sh`, and whether the storage is empty.
     fn storage(&mut self, _: &Release) -> Result<(bool, bool), String> {
-        Ok((true, !self.member().has_data))
+        Ok((true, !self.access_member().has_data))
     }
 
     fn init(&mut self, _: &Release, _: Duration) -> Result<(), String> {
-        let had_data = std::mem::replace(&mut self.member().has_data, true);
+        let had_data = std::mem::replace(&mut self.access_member().has_data, true);
         assert!(!had_data, "data was formatted");
-        self.member().formats += 1;
+        self.access_member().format_count += 1;
         Ok(())
     }
 
     fn start(&mut self, release: &Release) -> Result<(), String> {
-        let member = self.member();
+        let member = self.access_member();
         assert!(member.running.is_none() && member.record.current.as_ref() == Some(release));
 
         member.running = Some(release.clone());
-        self.machines.starts.push(self.key.1.clone());
+        self.machines.start_order.push(self.key.1.clone());
         Ok(())
     }
 
@@ -156,7 +156,7 @@ impl member::Site for Site<'_> {
         );
         if is_rolling && self.key.0 == "zk" && !self.step.manner.force && self.machines.is_healthy(&self.key) {
             assert_eq!(
-                self.machines.others(&self.key),
+                self.machines.working_peers(&self.key),
                 2,
                 "{} on {} takes the quorum",
                 self.step,
@@ -164,12 +164,12 @@ impl member::Site for Site<'_> {
             );
         }
 
-        self.member().running = None;
+        self.access_member().running = None;
         Ok(())
     }
 
     fn process(&mut self) -> Result<(), String> {
-        self.member()
+        self.access_member()
             .running
             .as_ref()
             .map(drop)
@@ -185,12 +185,12 @@ impl member::Site for Site<'_> {
     }
 
     fn set_aside(&mut self) -> Result<(), String> {
-        self.member().has_data = false;
+        self.access_member().has_data = false;
         Ok(())
     }
 
     fn safe(&mut self, _: &Release, _: &Release) -> Result<(), String> {
-        if self.key.0 != "zk" || self.machines.others(&self.key) == 2 {
+        if self.key.0 != "zk" || self.machines.working_peers(&self.key) == 2 {
             Ok(())
         } else {
             Err("no quorum".to_owned())

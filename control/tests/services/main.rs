@@ -14,15 +14,15 @@ use control::model::update::State::{Failed, Inconsistent, RolledBack, RollingBac
 use control::services::draft::Request;
 use control::services::{Kind, Wanted};
 use serde_json::json;
-use world::{World, new, settings, stack};
+use world::{World, add_request, settings_request, test_stack};
 
 /// Returns a request without settings or options.
-fn plain() -> Request {
+fn empty_request() -> Request {
     Request::default()
 }
 
 /// Asserts that an operation on the service `name` is refused with `problem`, and with a detail that contains `text`.
-fn refused(world: &mut World, (kind, name): (Kind, &str), request: &Request, problem: Problem, text: &str) {
+fn assert_refused(world: &mut World, (kind, name): (Kind, &str), request: &Request, problem: Problem, text: &str) {
     let refusal = world.begin(kind, name, request).unwrap_err();
     assert!(
         refusal.problem == problem && refusal.detail.contains(text),
@@ -30,14 +30,14 @@ fn refused(world: &mut World, (kind, name): (Kind, &str), request: &Request, pro
     );
 }
 
-/// Returns a condition for `World::until`, which holds when `host` has a waiting step with this verb.
-fn at(host: &'static str, verb: Verb) -> impl Fn(&World) -> bool {
+/// Returns a condition for `World::run_until`, which holds when `host` has a waiting step with this verb.
+fn has_waiting_step(host: &'static str, verb: Verb) -> impl Fn(&World) -> bool {
     move |world| world.orders.iter().any(|(to, _, step)| to == host && step.verb == verb)
 }
 
 /// Returns a request that gives the role `server` to `hosts`, a comma-separated list.
-fn grow(hosts: &str) -> Request {
-    let mut request = plain();
+fn grow_request(hosts: &str) -> Request {
+    let mut request = empty_request();
     request
         .placement
         .roles
@@ -48,9 +48,11 @@ fn grow(hosts: &str) -> Request {
 #[test]
 fn a_version_becomes_current_when_all_members_have_it() {
     let mut world = World::new();
-    let id = world.begin(Kind::Set, "zk", &settings(json!({"port": "2"}))).unwrap();
+    let id = world
+        .begin(Kind::Set, "zk", &settings_request(json!({"port": "2"})))
+        .unwrap();
 
-    world.until(at("h3", Verb::Change));
+    world.run_until(has_waiting_step("h3", Verb::Change));
     assert_eq!(
         (
             world.versions("zk"),
@@ -59,10 +61,10 @@ fn a_version_becomes_current_when_all_members_have_it() {
         ),
         ("221".into(), 1, 1)
     );
-    refused(
+    assert_refused(
         &mut world,
         (Kind::Stop, "zk"),
-        &plain(),
+        &empty_request(),
         Problem::Conflict,
         "busy with `set`, job 2",
     );
@@ -77,22 +79,28 @@ fn a_version_becomes_current_when_all_members_have_it() {
 #[test]
 fn only_a_restart_touches_members_whose_files_are_unchanged() {
     let mut world = World::new();
-    assert_eq!(world.run(Kind::Set, "zk", &settings(json!({"unused": 1}))), Successful);
+    assert_eq!(
+        world.run(Kind::Set, "zk", &settings_request(json!({"unused": 1}))),
+        Successful
+    );
     // The three starts are those from adding the service.
     assert_eq!(
-        (world.machines.starts.len(), world.services["zk"].version().number),
+        (world.machines.start_order.len(), world.services["zk"].version().number),
         (3, 2)
     );
 
-    assert_eq!(world.run(Kind::Restart, "zk", &plain()), Successful);
-    assert_eq!((world.machines.starts.len(), world.services["zk"].last_version), (6, 2));
+    assert_eq!(world.run(Kind::Restart, "zk", &empty_request()), Successful);
+    assert_eq!(
+        (world.machines.start_order.len(), world.services["zk"].last_version),
+        (6, 2)
+    );
 }
 
 #[test]
 fn a_failure_on_the_last_member_restores_all() {
     let mut world = World::new();
     assert_eq!(
-        world.run(Kind::Set, "zk", &settings(json!({"mood": "ill on h3"}))),
+        world.run(Kind::Set, "zk", &settings_request(json!({"mood": "ill on h3"}))),
         RolledBack
     );
     assert_eq!(
@@ -104,11 +112,14 @@ fn a_failure_on_the_last_member_restores_all() {
         "service.ended set zk ROLLED_BACK: h3: not healthy: ill"
     );
 
-    assert_eq!(world.run(Kind::Set, "zk", &settings(json!({"port": 2}))), Successful);
+    assert_eq!(
+        world.run(Kind::Set, "zk", &settings_request(json!({"port": 2}))),
+        Successful
+    );
     assert_eq!(world.versions("zk"), "333", "a number is never used again");
 
     assert_eq!(
-        world.run(Kind::Set, "zk", &settings(json!({"mood": "no package on h2"}))),
+        world.run(Kind::Set, "zk", &settings_request(json!({"mood": "no package on h2"}))),
         Failed
     );
     assert_eq!(world.versions("zk"), "333");
@@ -117,20 +128,20 @@ fn a_failure_on_the_last_member_restores_all() {
 #[test]
 fn an_unhealthy_member_goes_first() {
     let mut world = World::new();
-    world.machines.of("zk", "h3").running = None;
+    world.machines.member_mut("zk", "h3").running = None;
 
-    assert_eq!(world.run(Kind::Restart, "zk", &plain()), Successful);
-    assert_eq!(world.machines.starts[3..], ["h3", "h1", "h2"]);
+    assert_eq!(world.run(Kind::Restart, "zk", &empty_request()), Successful);
+    assert_eq!(world.machines.start_order[3..], ["h3", "h1", "h2"]);
 }
 
 #[test]
 fn a_needed_member_stops_only_by_force() {
     let mut world = World::new();
-    world.machines.of("zk", "h3").running = None;
+    world.machines.member_mut("zk", "h3").running = None;
     world.disconnect("h3");
 
-    let mut request = settings(json!({"port": 2}));
-    refused(
+    let mut request = settings_request(json!({"port": 2}));
+    assert_refused(
         &mut world,
         (Kind::Set, "zk"),
         &request,
@@ -162,43 +173,47 @@ fn a_needed_member_stops_only_by_force() {
 #[test]
 fn a_rollback_waits_for_the_quorum_and_survives_the_server() {
     let mut world = World::new();
-    let id = world.begin(Kind::Set, "zk", &settings(json!({"port": 2}))).unwrap();
-    world.until(at("h2", Verb::Change));
-    world.machines.of("zk", "h3").is_broken = true;
+    let id = world
+        .begin(Kind::Set, "zk", &settings_request(json!({"port": 2})))
+        .unwrap();
+    world.run_until(has_waiting_step("h2", Verb::Change));
+    world.machines.member_mut("zk", "h3").is_broken = true;
 
     assert_eq!(world.finish(id), RollingBack);
     // Waiting for the quorum is no failure, so the rollback goes on beyond three attempts.
-    world.until(|world| world.operations[&id].rollbacks.len() == 4 && world.orders.is_empty());
+    world.run_until(|world| world.operations[&id].rollbacks.len() == 4 && world.orders.is_empty());
     assert_eq!(world.versions("zk"), "211");
-    refused(
+    assert_refused(
         &mut world,
         (Kind::Restart, "zk"),
-        &plain(),
+        &empty_request(),
         Problem::Conflict,
         "abandon that with --force",
     );
 
     world.restart();
-    world.machines.of("zk", "h3").is_broken = false;
-    world.until(|world| world.operations[&id].state == RolledBack);
+    world.machines.member_mut("zk", "h3").is_broken = false;
+    world.run_until(|world| world.operations[&id].state == RolledBack);
     assert_eq!(world.versions("zk"), "111");
 }
 
 #[test]
 fn a_change_that_comes_after_its_rollback_does_nothing() {
     let mut world = World::new();
-    let id = world.begin(Kind::Set, "zk", &settings(json!({"port": 2}))).unwrap();
-    world.until(at("h2", Verb::Change));
+    let id = world
+        .begin(Kind::Set, "zk", &settings_request(json!({"port": 2})))
+        .unwrap();
+    world.run_until(has_waiting_step("h2", Verb::Change));
     world.disconnect("h2");
     assert_eq!(world.finish(id), RollingBack);
 
     // The change is held back on h2, and runs only after the rollback has ended.
     let late = world.orders.remove(0);
     world.connect("h2");
-    world.until(|world| world.operations[&id].state == RolledBack);
+    world.run_until(|world| world.operations[&id].state == RolledBack);
 
     world.orders.push(late);
-    world.work(0, u32::MAX);
+    world.run_order(0, u32::MAX);
     assert_eq!(world.versions("zk"), "111");
 }
 
@@ -206,41 +221,44 @@ fn a_change_that_comes_after_its_rollback_does_nothing() {
 fn a_member_that_cannot_be_restored_is_given_up_and_a_removed_host_is_left_out() {
     let mut world = World::new();
     let id = world
-        .begin(Kind::Set, "zk", &settings(json!({"mood": "ill on h2"})))
+        .begin(Kind::Set, "zk", &settings_request(json!({"mood": "ill on h2"})))
         .unwrap();
-    world.until(at("h1", Verb::Undo));
-    world.machines.of("zk", "h1").is_broken = true;
+    world.run_until(has_waiting_step("h1", Verb::Undo));
+    world.machines.member_mut("zk", "h1").is_broken = true;
 
     assert_eq!(
         (world.finish(id), world.operations[&id].debts[0].failures),
         (Inconsistent, 3)
     );
 
-    world.ask(engine::Request::Remove { who: "olga".to_owned(), host: "h1".to_owned() });
-    assert_eq!(world.run(Kind::Remove, "zk", &plain()), Successful);
+    world.request_engine(engine::Request::Remove { who: "olga".to_owned(), host: "h1".to_owned() });
+    assert_eq!(world.run(Kind::Remove, "zk", &empty_request()), Successful);
     assert!(world.services.is_empty() && world.operations.values().last().unwrap().skipped == ["h1"]);
 }
 
 #[test]
 fn a_stopped_service_stays_stopped() {
     let mut world = World::new();
-    assert_eq!(world.run(Kind::Stop, "zk", &plain()), Successful);
-    assert_eq!(world.run(Kind::Set, "zk", &settings(json!({"port": 2}))), Successful);
+    assert_eq!(world.run(Kind::Stop, "zk", &empty_request()), Successful);
+    assert_eq!(
+        world.run(Kind::Set, "zk", &settings_request(json!({"port": 2}))),
+        Successful
+    );
 
     assert_eq!(
         (world.versions("zk"), world.services["zk"].wanted),
         ("---".into(), Wanted::Stopped)
     );
-    refused(
+    assert_refused(
         &mut world,
         (Kind::Restart, "zk"),
-        &plain(),
+        &empty_request(),
         Problem::Conflict,
         "is stopped",
     );
 
     assert_eq!(
-        (world.run(Kind::Start, "zk", &plain()), world.versions("zk")),
+        (world.run(Kind::Start, "zk", &empty_request()), world.versions("zk")),
         (Successful, "222".into())
     );
 }
@@ -248,13 +266,13 @@ fn a_stopped_service_stays_stopped() {
 #[test]
 fn adding_continues_and_formats_once() {
     let mut world = World::new();
-    let mut request = new(stack("web", &[]), "h1,h2");
+    let mut request = add_request(test_stack("web", &[]), "h1,h2");
     request.settings.insert("mood".to_owned(), json!("ill on h2"));
     assert_eq!(world.run(Kind::Add, "w", &request), Failed);
-    refused(
+    assert_refused(
         &mut world,
         (Kind::Set, "w"),
-        &plain(),
+        &empty_request(),
         Problem::Conflict,
         "not added completely",
     );
@@ -264,8 +282,8 @@ fn adding_continues_and_formats_once() {
         (world.run(Kind::Add, "w", &request), world.versions("w")),
         (Successful, "22".into())
     );
-    assert_eq!(world.machines.of("w", "h1").formats, 1);
-    refused(
+    assert_eq!(world.machines.member_mut("w", "h1").format_count, 1);
+    assert_refused(
         &mut world,
         (Kind::Add, "w"),
         &request,
@@ -277,11 +295,11 @@ fn adding_continues_and_formats_once() {
 #[test]
 fn interrupted_or_lost_storage_needs_a_person() {
     let mut world = World::new();
-    let request = new(stack("web", &[]), "h1");
+    let request = add_request(test_stack("web", &[]), "h1");
     let id = world.begin(Kind::Add, "w", &request).unwrap();
-    world.until(at("h1", Verb::Init));
+    world.run_until(has_waiting_step("h1", Verb::Init));
     // This kills the step after `init.sh` has written data, but before its end is recorded.
-    world.work(0, 3);
+    world.run_order(0, 3);
 
     assert_eq!(
         (world.finish(id), world.run(Kind::Add, "w", &request)),
@@ -289,12 +307,12 @@ fn interrupted_or_lost_storage_needs_a_person() {
     );
     assert!(world.events.last().unwrap().contains("init.sh did not finish"));
 
-    world.machines.of("w", "h1").has_data = false;
+    world.machines.member_mut("w", "h1").has_data = false;
     assert_eq!(world.run(Kind::Add, "w", &request), Successful);
 
     // The host loses both the storage and the member's record.
-    *world.machines.of("w", "h1") = machines::Member::default();
-    assert_eq!(world.run(Kind::Start, "w", &plain()), Failed);
+    *world.machines.member_mut("w", "h1") = machines::Member::default();
+    assert_eq!(world.run(Kind::Start, "w", &empty_request()), Failed);
     assert!(
         world
             .events
@@ -303,35 +321,35 @@ fn interrupted_or_lost_storage_needs_a_person() {
             .contains("the storage of this member is lost")
     );
 
-    let mut forced = plain();
+    let mut forced = empty_request();
     forced.manner.force = true;
     assert_eq!(world.run(Kind::Start, "w", &forced), Successful);
 
     // Only the storage is lost, as with a missing mount.
-    world.machines.of("w", "h1").has_data = false;
+    world.machines.member_mut("w", "h1").has_data = false;
     assert_eq!(
-        (world.run(Kind::Restart, "w", &plain()), world.versions("w")),
+        (world.run(Kind::Restart, "w", &empty_request()), world.versions("w")),
         (RolledBack, "1".into())
     );
     assert_eq!(
         [
-            world.run(Kind::Stop, "w", &plain()),
-            world.run(Kind::Start, "w", &plain())
+            world.run(Kind::Stop, "w", &empty_request()),
+            world.run(Kind::Start, "w", &empty_request())
         ],
         [Successful, Failed]
     );
     assert_eq!(
         (
             world.run(Kind::Start, "w", &forced),
-            world.machines.of("w", "h1").formats
+            world.machines.member_mut("w", "h1").format_count
         ),
         (Successful, 2)
     );
-    world.machines.of("w", "h1").has_data = false;
+    world.machines.member_mut("w", "h1").has_data = false;
     assert_eq!(
         (
             world.run(Kind::Start, "w", &forced),
-            world.machines.of("w", "h1").formats
+            world.machines.member_mut("w", "h1").format_count
         ),
         (Successful, 2)
     );
@@ -340,20 +358,20 @@ fn interrupted_or_lost_storage_needs_a_person() {
 #[test]
 fn growing_keeps_ids_and_drops_a_host_that_fails_to_prepare() {
     let mut world = World::new();
-    refused(
+    assert_refused(
         &mut world,
         (Kind::Grow, "zk"),
-        &grow("h4"),
+        &grow_request("h4"),
         Problem::Invalid,
         "cannot grow",
     );
 
-    let mut request = new(stack("web", &[]), "h3");
+    let mut request = add_request(test_stack("web", &[]), "h3");
     request.settings.insert("mood".to_owned(), json!("no package on h4"));
     assert_eq!(world.run(Kind::Add, "w", &request), Successful);
 
-    assert_eq!(world.run(Kind::Grow, "w", &grow("h4")), Failed);
-    assert_eq!(world.run(Kind::Grow, "w", &grow("h1,h3")), Successful);
+    assert_eq!(world.run(Kind::Grow, "w", &grow_request("h4")), Failed);
+    assert_eq!(world.run(Kind::Grow, "w", &grow_request("h1,h3")), Successful);
 
     let members: Vec<_> = world.services["w"]
         .members
@@ -361,14 +379,14 @@ fn growing_keeps_ids_and_drops_a_host_that_fails_to_prepare() {
         .map(|member| (member.host.as_str(), member.id))
         .collect();
     assert_eq!(
-        (members, &world.machines.starts[3..]),
+        (members, &world.machines.start_order[3..]),
         (vec![("h3", 1), ("h1", 2)], &["h3".into(), "h1".into()][..])
     );
 }
 
 /// Returns a request that selects `hosts`, as `--on` does.
-fn on(hosts: &str) -> Request {
-    let mut request = plain();
+fn request_on(hosts: &str) -> Request {
+    let mut request = empty_request();
     request.placement.on = Some(hosts.to_owned().try_into().unwrap());
     request
 }
@@ -376,28 +394,28 @@ fn on(hosts: &str) -> Request {
 #[test]
 fn a_stack_that_cannot_shrink_still_lets_a_failed_grow_be_undone() {
     let mut world = World::new();
-    let mut request = new(stack("web", &[]), "h1");
+    let mut request = add_request(test_stack("web", &[]), "h1");
     request.settings.insert("mood".to_owned(), json!("ill on h3"));
     assert_eq!(world.run(Kind::Add, "w", &request), Successful);
 
-    assert_eq!(world.run(Kind::Grow, "w", &grow("h2,h3")), Failed);
-    refused(
+    assert_eq!(world.run(Kind::Grow, "w", &grow_request("h2,h3")), Failed);
+    assert_refused(
         &mut world,
         (Kind::Shrink, "w"),
-        &on("h2"),
+        &request_on("h2"),
         Problem::Invalid,
         "cannot shrink safely",
     );
-    assert_eq!(world.run(Kind::Shrink, "w", &on("h3")), Successful);
+    assert_eq!(world.run(Kind::Shrink, "w", &request_on("h3")), Successful);
     assert_eq!(
         (
-            world.run(Kind::Set, "w", &settings(json!({"port": 2}))),
+            world.run(Kind::Set, "w", &settings_request(json!({"port": 2}))),
             world.versions("w")
         ),
         (Successful, "22-".into())
     );
 
-    assert_eq!(world.run(Kind::Grow, "w", &grow("h4")), Successful);
+    assert_eq!(world.run(Kind::Grow, "w", &grow_request("h4")), Successful);
     // The id 3 belonged to h3, and is not used again.
     assert_eq!(
         world.services["w"]
@@ -408,9 +426,9 @@ fn a_stack_that_cannot_shrink_still_lets_a_failed_grow_be_undone() {
         [1, 2, 4]
     );
 
-    let mut request = plain();
+    let mut request = empty_request();
     request.host = Some("h2".to_owned());
-    refused(
+    assert_refused(
         &mut world,
         (Kind::Promote, "w"),
         &request,
@@ -422,10 +440,10 @@ fn a_stack_that_cannot_shrink_still_lets_a_failed_grow_be_undone() {
 #[test]
 fn a_start_gives_a_member_that_is_down_its_new_address() {
     let mut world = World::new();
-    world.machines.of("zk", "h2").running = None;
-    world.machines.of("zk", "h2").record.is_started = false;
+    world.machines.member_mut("zk", "h2").running = None;
+    world.machines.member_mut("zk", "h2").record.is_started = false;
     for host in ["h1", "h2"] {
-        world.tell_facts(host);
+        world.report_facts(host);
         world
             .hosts
             .get_mut(host)
@@ -434,7 +452,7 @@ fn a_start_gives_a_member_that_is_down_its_new_address() {
             .insert("address".to_owned(), format!("{host}.example.org"));
     }
 
-    let draft = world.draft(Kind::Start, "zk", &plain()).unwrap();
+    let draft = world.draft(Kind::Start, "zk", &empty_request()).unwrap();
     let place = |(_, host): (_, serde_json::Value)| json!([host["address"], host["offset"]]);
     let places = json!(draft.member_variables().map(place).collect::<Vec<_>>());
     // The offset is added to a member's ports, and tells apart members that share an address.
@@ -447,8 +465,8 @@ fn a_start_gives_a_member_that_is_down_its_new_address() {
 #[test]
 fn dependencies_start_first_and_stop_last() {
     let mut world = World::new();
-    let mut request = new(stack("app", &["quorum"]), "h4");
-    refused(
+    let mut request = add_request(test_stack("app", &["quorum"]), "h4");
+    assert_refused(
         &mut world,
         (Kind::Add, "app"),
         &request,
@@ -458,7 +476,7 @@ fn dependencies_start_first_and_stop_last() {
 
     request.uses.push("zk".to_owned());
     world.disconnect("h1");
-    refused(
+    assert_refused(
         &mut world,
         (Kind::Add, "app"),
         &request,
@@ -468,37 +486,37 @@ fn dependencies_start_first_and_stop_last() {
     world.connect("h1");
 
     assert_eq!(world.run(Kind::Add, "app", &request), Successful);
-    refused(
+    assert_refused(
         &mut world,
         (Kind::Stop, "zk"),
-        &plain(),
+        &empty_request(),
         Problem::Conflict,
         "app uses zk: stop app first",
     );
 
     let is_stale = |world: &World| world.services["app"].is_behind(&world.services["zk"]);
-    assert!(world.run(Kind::Restart, "zk", &plain()) == Successful && !is_stale(&world));
-    assert!(world.run(Kind::Set, "zk", &settings(json!({"port": 2}))) == Successful && is_stale(&world));
-    assert!(world.run(Kind::Restart, "app", &plain()) == Successful && !is_stale(&world));
+    assert!(world.run(Kind::Restart, "zk", &empty_request()) == Successful && !is_stale(&world));
+    assert!(world.run(Kind::Set, "zk", &settings_request(json!({"port": 2}))) == Successful && is_stale(&world));
+    assert!(world.run(Kind::Restart, "app", &empty_request()) == Successful && !is_stale(&world));
 
     assert_eq!(
         [
-            world.run(Kind::Stop, "app", &plain()),
-            world.run(Kind::Stop, "zk", &plain())
+            world.run(Kind::Stop, "app", &empty_request()),
+            world.run(Kind::Stop, "zk", &empty_request())
         ],
         [Successful; 2]
     );
-    refused(
+    assert_refused(
         &mut world,
         (Kind::Start, "app"),
-        &plain(),
+        &empty_request(),
         Problem::Conflict,
         "zk, which is stopped",
     );
-    refused(
+    assert_refused(
         &mut world,
         (Kind::Remove, "zk"),
-        &plain(),
+        &empty_request(),
         Problem::Conflict,
         "remove app first",
     );
@@ -508,43 +526,46 @@ fn dependencies_start_first_and_stop_last() {
 fn bad_and_outdated_requests_start_nothing() {
     let mut world = World::new();
     let set = (Kind::Set, "zk");
-    refused(
+    assert_refused(
         &mut world,
         set,
-        &settings(json!({"prot": 2})),
+        &settings_request(json!({"prot": 2})),
         Problem::Invalid,
         "no setting \"prot\". Its settings: mood",
     );
-    refused(
+    assert_refused(
         &mut world,
         set,
-        &settings(json!({"port": 1.5})),
+        &settings_request(json!({"port": 1.5})),
         Problem::Invalid,
         "port must be an integer, not 1.5",
     );
 
-    refused(
+    assert_refused(
         &mut world,
         (Kind::Add, "../x"),
-        &new(stack("web", &[]), "h1"),
+        &add_request(test_stack("web", &[]), "h1"),
         Problem::Invalid,
         "is not a name",
     );
 
-    let mut needs_three_hosts = stack("web", &[]);
+    let mut needs_three_hosts = test_stack("web", &[]);
     needs_three_hosts.manifest.roles[0].min = 3;
-    refused(
+    assert_refused(
         &mut world,
         (Kind::Add, "w"),
-        &new(needs_three_hosts, "h1"),
+        &add_request(needs_three_hosts, "h1"),
         Problem::Invalid,
         "has 1 hosts, and needs at least 3",
     );
 
     let outdated = world
-        .draft(Kind::Set, "zk", &settings(json!({"mood": "fine"})))
+        .draft(Kind::Set, "zk", &settings_request(json!({"mood": "fine"})))
         .unwrap();
-    assert_eq!(world.run(Kind::Set, "zk", &settings(json!({"port": 2}))), Successful);
+    assert_eq!(
+        world.run(Kind::Set, "zk", &settings_request(json!({"port": 2}))),
+        Successful
+    );
     let refusal = world.submit(outdated).unwrap_err();
     assert!(refusal.detail.contains("changed by another request"));
 }

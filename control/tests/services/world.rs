@@ -25,14 +25,14 @@ use control::services::{Kind, Operation, Service, member_key};
 use control::session::{Hello, Outcome, TaskResult, ToHost, VERSION};
 use serde_json::{Value, json};
 
-use crate::machines::{Machines, Site};
+use crate::machines::{Machines, SimulatedSite};
 
 /// A server with its database tables, and the simulated hosts.
 #[derive(Default)]
 pub(crate) struct World {
     fleet: Fleet,
     /// The virtual time.
-    seconds: u64,
+    now_seconds: u64,
     pub(crate) hosts: BTreeMap<String, Host>,
     jobs: BTreeMap<JobId, Job>,
     stages: BTreeMap<(JobId, u32), Stage>,
@@ -47,12 +47,12 @@ pub(crate) struct World {
     /// its step.
     pub(crate) orders: Vec<(String, u64, ServiceStep)>,
     /// The hosts that are disconnected.
-    pub(crate) absent: Vec<String>,
+    pub(crate) disconnected: Vec<String>,
     pub(crate) machines: Machines,
 }
 
 /// Returns a cheap substitute for SHA-256.
-fn hash(bytes: &[u8]) -> Digest {
+fn fake_digest(bytes: &[u8]) -> Digest {
     let mut hasher = DefaultHasher::new();
     bytes.hash(&mut hasher);
     format!("{:064x}", hasher.finish()).parse().unwrap()
@@ -60,23 +60,23 @@ fn hash(bytes: &[u8]) -> Digest {
 
 /// Returns a stack with the single role `server`, which depends on services of the stacks in `needs`. Its setting
 /// `mood` says on which hosts it fails. The stack named `quorum` cannot grow.
-pub(crate) fn stack(name: &str, needs: &[&str]) -> Stack {
+pub(crate) fn test_stack(name: &str, needs: &[&str]) -> Stack {
     let manifest = json!({
         "name": name, "version": "1", "needs": needs, "settings": {"mood": "", "port": 1, "unused": 0},
         "role": [{"name": "server", "grow": name != "quorum"}],
     });
-    Stack::new(serde_json::from_value(manifest).unwrap(), hash(name.as_bytes()))
+    Stack::new(serde_json::from_value(manifest).unwrap(), fake_digest(name.as_bytes()))
 }
 
 /// Returns a request that changes the settings in this JSON object.
-pub(crate) fn settings(settings: Value) -> Request {
+pub(crate) fn settings_request(settings: Value) -> Request {
     let mut request = Request::default();
     request.settings = serde_json::from_value(settings).unwrap();
     request
 }
 
 /// Returns a request for a new service of `stack` on `hosts`, a comma-separated list.
-pub(crate) fn new(stack: Stack, hosts: &str) -> Request {
+pub(crate) fn add_request(stack: Stack, hosts: &str) -> Request {
     let mut request = Request::default();
     request.stack = Some(stack);
     request.placement.on = Some(hosts.to_owned().try_into().unwrap());
@@ -97,12 +97,12 @@ impl World {
                 used_order: 0,
                 replaces: true,
             };
-            world.ask(engine::Request::Enrol(enrolment));
+            world.request_engine(engine::Request::Enrol(enrolment));
             world.connect(&host);
         }
 
         assert_eq!(
-            world.run(Kind::Add, "zk", &new(stack("quorum", &[]), "h1,h2,h3")),
+            world.run(Kind::Add, "zk", &add_request(test_stack("quorum", &[]), "h1,h2,h3")),
             State::Successful
         );
         world
@@ -110,8 +110,8 @@ impl World {
 
     fn now(&self) -> Now {
         Now {
-            wall: Time(self.seconds * 1000),
-            steady: Duration::from_secs(self.seconds),
+            wall: Time(self.now_seconds * 1000),
+            steady: Duration::from_secs(self.now_seconds),
         }
     }
 
@@ -163,12 +163,12 @@ impl World {
     }
 
     /// Sends a request to the engine, and ignores the answer.
-    pub(crate) fn ask(&mut self, request: engine::Request) {
+    pub(crate) fn request_engine(&mut self, request: engine::Request) {
         self.handle(Input::Request { id: 1, request });
     }
 
     /// Looks up the stored task of an order, which the server's driver passes to the engine with a host's message.
-    fn former(&self, host: &str, order: u64) -> Option<Former> {
+    fn stored_task(&self, host: &str, order: u64) -> Option<Former> {
         let task = self
             .tasks
             .values()
@@ -181,7 +181,7 @@ impl World {
 
     /// Opens a session for `host`, which reports its waiting orders and its facts.
     pub(crate) fn connect(&mut self, host: &str) {
-        self.absent.retain(|absent| absent != host);
+        self.disconnected.retain(|absent| absent != host);
 
         let open_orders: Vec<u64> = self
             .orders
@@ -191,7 +191,7 @@ impl World {
             .collect();
         let former = open_orders
             .iter()
-            .filter_map(|&order| self.former(host, order))
+            .filter_map(|&order| self.stored_task(host, order))
             .collect();
         let hello = Hello {
             version: VERSION,
@@ -200,22 +200,22 @@ impl World {
             gossip_address: "192.0.2.1:1".to_owned(),
         };
 
-        self.ask(engine::Request::Open {
+        self.request_engine(engine::Request::Open {
             host: host.to_owned(),
             key_hash: host.to_owned(),
             hello,
             former,
         });
-        self.tell_facts(host);
+        self.report_facts(host);
     }
 
     pub(crate) fn disconnect(&mut self, host: &str) {
-        self.absent.push(host.to_owned());
+        self.disconnected.push(host.to_owned());
         self.handle(Input::Closed { host: host.to_owned() });
     }
 
     /// Makes `host` report its facts, which include the state of its members.
-    pub(crate) fn tell_facts(&mut self, host: &str) {
+    pub(crate) fn report_facts(&mut self, host: &str) {
         let members_on_host = self
             .machines
             .members
@@ -266,7 +266,7 @@ impl World {
         let connected: Vec<String> = self
             .hosts
             .keys()
-            .filter(|host| !self.absent.contains(host))
+            .filter(|host| !self.disconnected.contains(host))
             .cloned()
             .collect();
         connected.iter().for_each(|host| self.connect(host));
@@ -274,7 +274,7 @@ impl World {
 
     /// Advances the clock in one jump, and fires the fleet's timer if it is due.
     pub(crate) fn sleep(&mut self, seconds: u64) {
-        self.seconds += seconds;
+        self.now_seconds += seconds;
         if self.fleet.poll_timeout().is_some_and(|at| at <= self.now().steady) {
             self.handle(Input::Timeout);
         }
@@ -305,7 +305,7 @@ impl World {
                 (host, "server"),
                 &draft.version,
                 [("file".into(), file.clone())].into(),
-                hash,
+                fake_digest,
             )
         };
         let members: Vec<Rendered> = draft.members.iter().map(|member| render(&member.host)).collect();
@@ -316,7 +316,7 @@ impl World {
                 member.release.fingerprint.to_string(),
             )
         };
-        let config = hash(json!(members).to_string().as_bytes());
+        let config = fake_digest(json!(members).to_string().as_bytes());
         let rendered = draft.deployment(config.clone(), members.iter().map(fingerprint).collect());
 
         self.machines.moods.insert(
@@ -350,19 +350,23 @@ impl World {
 
     /// Runs until the operation has ended, or only waits for members that cannot be restored now. Returns its state.
     pub(crate) fn finish(&mut self, id: JobId) -> State {
-        self.until(|world| world.operations[&id].is_settled());
+        self.run_until(|world| world.operations[&id].is_settled());
         self.operations[&id].state
     }
 
     /// Runs the orders of connected hosts, oldest first, until `condition` holds. While there are none, it lets time
     /// pass. It panics if the condition is not reached.
-    pub(crate) fn until(&mut self, condition: impl Fn(&Self) -> bool) {
+    pub(crate) fn run_until(&mut self, condition: impl Fn(&Self) -> bool) {
         for _ in 0..5000 {
             if condition(self) {
                 return;
             }
-            match self.orders.iter().position(|(host, ..)| !self.absent.contains(host)) {
-                Some(index) => self.work(index, u32::MAX),
+            match self
+                .orders
+                .iter()
+                .position(|(host, ..)| !self.disconnected.contains(host))
+            {
+                Some(index) => self.run_order(index, u32::MAX),
                 None => self.sleep(1),
             }
         }
@@ -372,21 +376,21 @@ impl World {
 
     /// Runs the order at `index` in `orders`, and reports the result if its host is connected. The step is killed after
     /// `accesses_max` accesses to its member's state, so `u32::MAX` lets it finish.
-    pub(crate) fn work(&mut self, index: usize, accesses_max: u32) {
+    pub(crate) fn run_order(&mut self, index: usize, accesses_max: u32) {
         let (host, order, step) = self.orders.remove(index);
         let key = (step.service.clone(), host.clone());
         let mut record = self.machines.members.entry(key.clone()).or_default().record.clone();
         let release = self.bundles[&step.config].iter().find(|member| member.host == host);
         let release: Option<Release> = release.map(|member| member.release.clone());
-        let former = self.former(&host, order);
+        let former = self.stored_task(&host, order);
         let is_cancelled = former.as_ref().is_some_and(|former| former.is_cancelled);
 
-        let mut site = Site {
+        let mut site = SimulatedSite {
             machines: &mut self.machines,
             key,
             step: &step,
             is_cancelled,
-            calls: accesses_max,
+            accesses_left: accesses_max,
             now: Duration::ZERO,
         };
         let step_result = catch_unwind(AssertUnwindSafe(|| {
@@ -401,13 +405,13 @@ impl World {
             Ok(Ok(())) => (Outcome::Successful, 0, String::new()),
             Ok(Err(Failure::Failed(reason))) => (Outcome::Failed, -1, reason),
             Ok(Err(_)) => (Outcome::Failed, LATER.into(), String::new()),
-            // `Site::member` unwinds with `()` to kill the step. Any other panic is a failed assertion.
+            // `Site::access_member` unwinds with `()` to kill the step. Any other panic is a failed assertion.
             Err(panic) if panic.is::<()>() => (Outcome::Failed, -1, "interrupted".to_owned()),
             Err(panic) => std::panic::resume_unwind(panic),
         };
 
-        if !self.absent.contains(&host) {
-            self.tell_facts(&host);
+        if !self.disconnected.contains(&host) {
+            self.report_facts(&host);
             let result = TaskResult { order, outcome, exit_code, reason, log_bytes: 0 };
             self.handle(Input::Result { host, result, saved: 0, former });
         }

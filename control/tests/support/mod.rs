@@ -14,7 +14,7 @@ use control::model::time::{Now, Time};
 /// The database tables. Each write asserts the constraints that a database would enforce, and that an ended job, stage
 /// or task keeps its state.
 #[derive(Debug, Default, Clone)]
-pub(crate) struct Store {
+pub(crate) struct MemoryStore {
     pub(crate) hosts: BTreeMap<String, Host>,
     pub(crate) jobs: BTreeMap<JobId, Job>,
     pub(crate) stages: BTreeMap<(JobId, u32), Stage>,
@@ -22,10 +22,10 @@ pub(crate) struct Store {
     pub(crate) events: Vec<Event>,
     pub(crate) options: BTreeMap<JobId, JobOptions>,
     /// The key in `tasks` for each host and order number.
-    orders: BTreeMap<(String, u64), (JobId, u32, String)>,
+    task_by_order: BTreeMap<(String, u64), (JobId, u32, String)>,
 }
 
-impl Store {
+impl MemoryStore {
     fn apply(&mut self, change: Change) {
         match change {
             Change::Host(row) => {
@@ -58,7 +58,7 @@ impl Store {
 
                 if let Some(order) = row.order_number {
                     let owner = self
-                        .orders
+                        .task_by_order
                         .entry((row.host.clone(), order))
                         .or_insert_with(|| key.clone());
                     assert_eq!(*owner, key, "two tasks have order {order} of {}", row.host);
@@ -78,8 +78,8 @@ impl Store {
     }
 
     /// Returns the stored task of an order, in the form in which the driver passes it to the engine.
-    pub(crate) fn former(&self, host: &str, order: u64) -> Option<Former> {
-        let task = &self.tasks[self.orders.get(&(host.to_owned(), order))?];
+    pub(crate) fn stored_task(&self, host: &str, order: u64) -> Option<Former> {
+        let task = &self.tasks[self.task_by_order.get(&(host.to_owned(), order))?];
         Some(Former {
             task: task.clone(),
             is_cancelled: self.jobs[&task.job].cancelled_at.is_some(),
@@ -87,7 +87,7 @@ impl Store {
     }
 
     /// Returns a job with its stages and tasks.
-    pub(crate) fn job(&self, id: JobId) -> SavedJob {
+    pub(crate) fn saved_job(&self, id: JobId) -> SavedJob {
         let stages = self
             .stages
             .range((id, 0)..(id + 1, 0))
@@ -102,14 +102,14 @@ impl Store {
     }
 
     /// Returns the rows from which the engine is loaded at a start. Of the jobs, only the open ones are included.
-    fn saved(&self) -> Saved {
+    fn startup_rows(&self) -> Saved {
         Saved {
             hosts: self.hosts.values().cloned().collect(),
             jobs: self
                 .jobs
                 .values()
                 .filter(|job| job.state.is_open())
-                .map(|job| self.job(job.id))
+                .map(|job| self.saved_job(job.id))
                 .collect(),
             last_job: self.jobs.last_key_value().map_or(0, |(&id, _)| id),
             last_event: self.events.last().map_or(0, |event| event.id),
@@ -119,13 +119,13 @@ impl Store {
 
 /// The engine with its store and a virtual clock. Each call of `handle` saves all changes before it returns, so the
 /// inputs of a later call find them in the store.
-pub(crate) struct Server {
+pub(crate) struct EngineServer {
     pub(crate) engine: Engine,
-    pub(crate) store: Store,
+    pub(crate) store: MemoryStore,
     pub(crate) now: Now,
 }
 
-impl Server {
+impl EngineServer {
     pub(crate) fn new() -> Self {
         // The time of day is 10:42:07 UTC, which some tests expect in messages.
         let now = Now {
@@ -134,7 +134,7 @@ impl Server {
         };
         Self {
             engine: Engine::load(now, Saved::default()),
-            store: Store::default(),
+            store: MemoryStore::default(),
             now,
         }
     }
@@ -161,7 +161,7 @@ impl Server {
 
     /// Loads the engine from the store, as after a crash.
     pub(crate) fn restart(&mut self) {
-        self.engine = Engine::load_with(self.now, self.store.saved(), self.store.options.clone());
+        self.engine = Engine::load_with(self.now, self.store.startup_rows(), self.store.options.clone());
     }
 
     /// Advances the clock, without firing the engine's timeouts.

@@ -22,11 +22,11 @@ pub(super) struct Owner {
 impl Account {
     /// Finds a user by name or number. Fails if this process is neither root nor that user.
     pub(super) fn find(user: &str) -> Result<Self, String> {
-        let found = match (User::from_name(user), number(user)) {
+        let found = match (User::from_name(user), parse_id(user)) {
             (Ok(None), Some(uid)) => User::from_uid(uid.into()),
             (by_name, _) => by_name,
         };
-        let account = Self(known("user", user, found)?);
+        let account = Self(require_found("user", user, found)?);
 
         let agent_uid = geteuid();
         if !agent_uid.is_root() && agent_uid.as_raw() != account.uid() {
@@ -60,7 +60,7 @@ impl Account {
     ///
     /// Linux keeps credentials per thread. So the function runs on a new thread that drops its privileges for good,
     /// while the rest of the process keeps them.
-    pub(super) fn act<T: Send>(&self, action: impl FnOnce() -> Result<T, String> + Send) -> Result<T, String> {
+    pub(super) fn run_as<T: Send>(&self, action: impl FnOnce() -> Result<T, String> + Send) -> Result<T, String> {
         // `find` has checked that a process without root's rights is this user already.
         if !geteuid().is_root() {
             return action();
@@ -68,14 +68,14 @@ impl Account {
 
         let failed = |error: io::Error| format!("cannot run as {}: {error}", self.name());
         thread::scope(|scope| {
-            let as_user = || self.assume().map_err(failed).and_then(|()| action());
+            let as_user = || self.switch_thread_credentials().map_err(failed).and_then(|()| action());
             let thread = thread::Builder::new().spawn_scoped(scope, as_user).map_err(failed)?;
             thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
         })
     }
 
     /// Switches the calling thread to this user and the user's groups.
-    fn assume(&self) -> io::Result<()> {
+    fn switch_thread_credentials(&self) -> io::Result<()> {
         let groups = getgrouplist(&CString::new(self.name())?, self.0.gid)?;
         let groups: Vec<Gid> = groups.iter().map(|group| Gid::from_raw(group.as_raw())).collect();
         let uid = Uid::from_raw(self.uid());
@@ -91,16 +91,16 @@ impl Account {
 impl Owner {
     /// Resolves `USER`, `USER:GROUP` or `:GROUP`. As with `chown`, each part is first tried as a name, and a number
     /// need not belong to an existing account.
-    pub(super) fn find(owner: &str) -> Result<Self, String> {
+    pub(super) fn resolve(owner: &str) -> Result<Self, String> {
         let (user, group) = owner.split_once(':').unwrap_or((owner, ""));
 
         let uid = (!user.is_empty()).then(|| {
             let by_name = User::from_name(user).map(|found| found.map(|entry| entry.uid.as_raw()));
-            known("user", user, by_name.map(|uid| uid.or(number(user))))
+            require_found("user", user, by_name.map(|uid| uid.or(parse_id(user))))
         });
         let gid = (!group.is_empty()).then(|| {
             let by_name = Group::from_name(group).map(|found| found.map(|entry| entry.gid.as_raw()));
-            known("group", group, by_name.map(|gid| gid.or(number(group))))
+            require_found("group", group, by_name.map(|gid| gid.or(parse_id(group))))
         });
 
         Ok(Self { uid: uid.transpose()?, gid: gid.transpose()? })
@@ -124,12 +124,12 @@ pub(super) fn group_name(gid: u32) -> String {
 }
 
 /// Parses a user or group id. `u32::MAX` is refused, because to the kernel it means "no change".
-fn number(text: &str) -> Option<u32> {
+fn parse_id(text: &str) -> Option<u32> {
     text.parse().ok().filter(|&id| id != u32::MAX)
 }
 
 /// Returns the result of a lookup, or a message if it has failed or found nothing. `kind` is "user" or "group".
-fn known<T>(kind: &str, name: &str, found: nix::Result<Option<T>>) -> Result<T, String> {
+fn require_found<T>(kind: &str, name: &str, found: nix::Result<Option<T>>) -> Result<T, String> {
     let found = found.map_err(|error| format!("cannot look up the {kind} {name}: {error}"))?;
     found.ok_or_else(|| format!("this host has no {kind} {name}: create it, or name another one"))
 }

@@ -19,32 +19,32 @@ use rustix::io::{Errno, ioctl_fionread};
 use rustix::process::{Pid, Signal, WaitOptions, getpid, set_child_subreaper, wait};
 
 use super::account::Account;
-use super::processes::{self, MARK};
-use super::task::{Stop, Task};
+use super::processes::{self, TASK_MARK};
+use super::task::{Task, TaskStop};
 use super::tool_settings;
 
 /// The first interval between two checks whether the signalled processes have exited. It doubles each time.
-const LOOK_ENDING: Duration = Duration::from_millis(10);
+const EXIT_POLL_INTERVAL_MIN: Duration = Duration::from_millis(10);
 
 /// The time that processes have to exit after SIGTERM, before they get SIGKILL.
-const GRACE: Duration = Duration::from_secs(10);
+const SIGTERM_GRACE: Duration = Duration::from_secs(10);
 
 /// The time after a command's exit within which its remaining processes must close the output, as a daemon does when it
 /// redirects its output.
 const OUTPUT_GRACE: Duration = Duration::from_millis(500);
 
 /// The warning for a command whose output is still open after `OUTPUT_GRACE`.
-const OUTPUT_HELD: &str = "a process of the command still has its output open, and may die when it writes there. \
+const OUTPUT_OPEN_WARNING: &str = "a process of the command still has its output open, and may die when it writes there. \
     Start a daemon with `>LOG 2>&1`, or as a unit";
 
 /// The most bytes of output that are read at once. This is the usual capacity of a pipe.
-const READ_MAX: usize = 64 << 10;
+const READ_BYTES_MAX: usize = 64 << 10;
 
 /// A command to run, with its environment, user, working directory and input.
 #[derive(Default)]
-pub(super) struct Launch<'a> {
+pub(super) struct CommandSpec<'a> {
     /// The program and its arguments.
-    pub(super) words: Vec<OsString>,
+    pub(super) argv: Vec<OsString>,
     /// Additional environment variables. If a name occurs twice, the later value wins.
     pub(super) variables: Vec<(String, String)>,
     pub(super) user: Option<&'a Account>,
@@ -56,32 +56,32 @@ pub(super) struct Launch<'a> {
 }
 
 /// The reading ends of a command's output pipes. An entry is `None` if it is unused or has reached end of file.
-type Pipes = [Option<PipeReader>; 2];
+type OutputPipes = [Option<PipeReader>; 2];
 
 /// A command that has been started.
-struct Running {
+struct RunningCommand {
     /// The first pipe carries all output, unless standard error is captured separately in the second.
-    pipes: Pipes,
+    pipes: OutputPipes,
     pid: Pid,
     /// A descriptor that becomes readable when the command exits.
-    exit: Option<OwnedFd>,
+    exit_watch: Option<OwnedFd>,
     /// Set when the command has exited.
     status: Option<ExitStatus>,
     /// True until the runner has no child process left.
     has_children: bool,
 }
 
-impl Launch<'_> {
+impl CommandSpec<'_> {
     pub(super) fn new(words: &[impl AsRef<OsStr>]) -> Self {
         Self {
-            words: words.iter().map(OsString::from).collect(),
+            argv: words.iter().map(OsString::from).collect(),
             ..Self::default()
         }
     }
 
     /// Runs the command and returns its exit code. Fails if it cannot start, is killed by a signal, is cancelled, or
     /// exceeds the order's timeout.
-    pub(super) fn run(&self, task: &mut Task<'_>) -> Result<i32, Stop> {
+    pub(super) fn run(&self, task: &mut Task<'_>) -> Result<i32, TaskStop> {
         // The order may have been cancelled while a slow disk held up the preparations for this command.
         task.check_cancel("cancelled before it started")?;
         let mut running = self.start(task)?;
@@ -90,9 +90,9 @@ impl Launch<'_> {
             running.wait(task.time_left(), task);
 
             if let Some(status) = running.status {
-                running.read_rest(task);
+                running.drain_pipes(task);
                 if self.step.is_none() && status.success() && !running.await_end_of_output(task) {
-                    task.warn(OUTPUT_HELD);
+                    task.warn(OUTPUT_OPEN_WARNING);
                 }
 
                 let signal = status.signal().unwrap_or_default();
@@ -118,23 +118,23 @@ impl Launch<'_> {
             }
         };
 
-        running.end(task);
+        running.stop_descendants(task);
         Err(stop)
     }
 
     /// Starts the command with a clean environment, and records its process in the order's folder.
-    fn start(&self, task: &Task<'_>) -> Result<Running, String> {
-        let (program, arguments) = self.words.split_first().ok_or("the command is empty")?;
+    fn start(&self, task: &Task<'_>) -> Result<RunningCommand, String> {
+        let (program, arguments) = self.argv.split_first().ok_or("the command is empty")?;
         let mut command = Command::new(program);
-        command.args(arguments).env_clear().envs(environment());
+        command.args(arguments).env_clear().envs(base_environment());
         if let Some(user) = self.user {
             command.envs(user.variables());
         }
         command
             .envs(self.variables.iter().map(|(name, value)| (name, value)))
-            .envs(self.step.iter().flat_map(|_| step_settings()))
+            .envs(self.step.iter().flat_map(|_| step_environment()))
             .envs(&task.order.variables)
-            .env(MARK, task.folder.path())
+            .env(TASK_MARK, task.folder.path())
             .current_dir(self.cwd.unwrap_or("/"));
 
         let spawn = || {
@@ -143,15 +143,15 @@ impl Launch<'_> {
                 .map_err(|error| format!("cannot run `{}`: {error}", program.display()))
         };
         let (pipes, pid) = match self.user {
-            Some(user) => user.act(spawn)?,
+            Some(user) => user.run_as(spawn)?,
             None => spawn()?,
         };
 
-        processes::note(pid, task.folder.path());
-        Ok(Running {
+        processes::record_command(pid, task.folder.path());
+        Ok(RunningCommand {
             pipes,
             pid,
-            exit: processes::watch_exit(pid).ok(),
+            exit_watch: processes::watch_exit(pid).ok(),
             status: None,
             has_children: true,
         })
@@ -178,12 +178,12 @@ impl Launch<'_> {
     ///
     /// It is called as the command's user, so that this user owns the pipes and may open `/dev/stdout`. It consumes
     /// `command`, which closes the runner's copies of the pipes' writing ends.
-    fn spawn(&self, mut command: Command, has_separate_stderr: bool) -> io::Result<(Pipes, Pid)> {
+    fn spawn(&self, mut command: Command, has_separate_stderr: bool) -> io::Result<(OutputPipes, Pid)> {
         set_child_subreaper(Some(getpid()))?;
 
         let input = self
             .stdin
-            .map(in_memory)
+            .map(memory_file)
             .transpose()?
             .map_or_else(Stdio::null, Stdio::from);
         let (output_reader, output_writer) = io::pipe()?;
@@ -200,7 +200,7 @@ impl Launch<'_> {
 }
 
 /// Returns the environment variables with which every command starts.
-pub(super) fn environment() -> [(&'static str, OsString); 3] {
+pub(super) fn base_environment() -> [(&'static str, OsString); 3] {
     [
         (
             "PATH",
@@ -213,39 +213,39 @@ pub(super) fn environment() -> [(&'static str, OsString); 3] {
 
 /// Returns the variables that the agent passes on from its own environment to runners and steps: the two that point apt
 /// and dpkg at another root folder, and the [`tool_settings`] for Docker and proxies.
-pub(super) fn step_settings() -> impl Iterator<Item = (String, OsString)> {
+pub(super) fn step_environment() -> impl Iterator<Item = (String, OsString)> {
     let package_root = ["APT_CONFIG", "DPKG_ROOT"].into_iter();
     let package_root = package_root.filter_map(|name| Some((name.to_owned(), std::env::var_os(name)?)));
 
-    package_root.chain(tool_settings::forward())
+    package_root.chain(tool_settings::forwarded_variables())
 }
 
 /// Returns an anonymous in-memory file with this content. Unlike a pipe, it needs no writer that waits for the command
 /// to read.
-fn in_memory(content: &[u8]) -> io::Result<File> {
+fn memory_file(content: &[u8]) -> io::Result<File> {
     let mut file = File::from(memfd_create("stdin", MemfdFlags::CLOEXEC)?);
     file.write_all(content)?;
     file.rewind()?;
     Ok(file)
 }
 
-impl Running {
+impl RunningCommand {
     /// Waits at most `timeout` for output, a cancellation or the command's exit. Then logs any output and reaps exited
     /// children.
     fn wait(&mut self, timeout: Duration, task: &mut Task<'_>) {
-        let exit = self.exit.as_ref().filter(|_| self.status.is_none());
+        let exit = self.exit_watch.as_ref().filter(|_| self.status.is_none());
         let [output, errors] = self.pipes.each_ref().map(|pipe| pipe.as_ref().map(AsFd::as_fd));
         let is_ready = task.wait(timeout, [output, errors, exit.map(AsFd::as_fd)]);
 
         for index in (0..self.pipes.len()).filter(|&index| is_ready[index]) {
-            self.read(index, READ_MAX, task);
+            self.read_pipe(index, READ_BYTES_MAX, task);
         }
         self.reap();
     }
 
     /// Reads up to `max` bytes from a pipe that is ready, and passes them to the task. Closes the pipe at end of file
     /// or after an error.
-    fn read(&mut self, index: usize, max: usize, task: &mut Task<'_>) {
+    fn read_pipe(&mut self, index: usize, max: usize, task: &mut Task<'_>) {
         let mut bytes = vec![0; max];
         match self.pipes[index].as_mut().map_or(Ok(0), |pipe| pipe.read(&mut bytes)) {
             Ok(0) | Err(_) => self.pipes[index] = None,
@@ -256,14 +256,14 @@ impl Running {
 
     /// Reads the bytes that are still buffered in the pipes. It does not wait for end of file, because daemons may keep
     /// the pipes open for ever.
-    fn read_rest(&mut self, task: &mut Task<'_>) {
+    fn drain_pipes(&mut self, task: &mut Task<'_>) {
         for index in 0..self.pipes.len() {
             let buffered = self.pipes[index]
                 .as_ref()
                 .and_then(|pipe| ioctl_fionread(pipe).ok())
                 .unwrap_or(0);
             if buffered > 0 {
-                self.read(index, usize::try_from(buffered).unwrap_or(0), task);
+                self.read_pipe(index, usize::try_from(buffered).unwrap_or(0), task);
             }
         }
     }
@@ -303,27 +303,28 @@ impl Running {
         }
     }
 
-    /// Stops all descendants of the runner with SIGTERM, and after `GRACE` with SIGKILL. Returns when none is left.
-    fn end(&mut self, task: &mut Task<'_>) {
+    /// Stops all descendants of the runner with SIGTERM, and after `SIGTERM_GRACE` with SIGKILL. Returns when none is
+    /// left.
+    fn stop_descendants(&mut self, task: &mut Task<'_>) {
         let started = Instant::now();
-        let mut poll_interval = LOOK_ENDING;
-        signal_all(Signal::TERM);
+        let mut poll_interval = EXIT_POLL_INTERVAL_MIN;
+        signal_descendants(Signal::TERM);
 
         while self.has_children {
-            if started.elapsed() >= GRACE {
-                signal_all(Signal::KILL);
+            if started.elapsed() >= SIGTERM_GRACE {
+                signal_descendants(Signal::KILL);
             }
             self.wait(poll_interval, task);
-            poll_interval = GRACE.min(poll_interval * 2);
+            poll_interval = SIGTERM_GRACE.min(poll_interval * 2);
         }
 
-        self.read_rest(task);
+        self.drain_pipes(task);
     }
 }
 
 /// Sends a signal to all descendants of this process.
-fn signal_all(signal: Signal) {
-    for process in processes::below(getpid()).unwrap_or_default() {
+fn signal_descendants(signal: Signal) {
+    for process in processes::descendants(getpid()).unwrap_or_default() {
         process.signal(signal);
     }
 }

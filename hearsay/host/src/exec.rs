@@ -1,7 +1,7 @@
 //! Implements the action `exec`, which runs a command or a script on a managed host.
 //!
 //! It also launches *steps*: parts of an update or of a service's operation, which run as a command of Hearsay's own
-//! program. A `Stop` ends the task with an outcome and a reason, in place of an exit code.
+//! program. A `TaskStop` ends the task with an outcome and a reason, in place of an exit code.
 
 use std::fs;
 
@@ -11,13 +11,13 @@ use control::model::step::Step;
 use control::session::Outcome;
 
 use super::account::Account;
-use super::command::Launch;
-use super::env_file::{self, Note};
-use super::script::Script;
-use super::task::{Stop, Task};
+use super::command::CommandSpec;
+use super::env_file::{self, Diagnostic};
+use super::script::SavedScript;
+use super::task::{Task, TaskStop};
 
 /// The largest env file (a file on the host with secret variables) that is read, in bytes.
-const SECRETS_MAX: u64 = 1 << 20;
+const ENV_FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// The reason that a step gives when it stops because its task was cancelled.
 pub(super) const CANCELLED: &str = "cancelled";
@@ -41,15 +41,15 @@ impl StepFailure {
 
 /// Runs the command of a step, and returns its exit code. If the step exits with 1 and its last line is `hearsay:
 /// REASON`, the task ends with that reason instead.
-pub(super) fn run_step(step: Step, exec: &Exec, options: &HostOptions, task: &mut Task<'_>) -> Result<i32, Stop> {
+pub(super) fn run_step(step: Step, exec: &Exec, options: &HostOptions, task: &mut Task<'_>) -> Result<i32, TaskStop> {
     let is_survey = step.is_survey();
-    let code = launch(exec, Some(step), options, task)?;
+    let code = run_with_options(exec, Some(step), options, task)?;
 
     // A survey step leaves a result in a file, for the job's next stage. It travels as the reason of a successful task.
     if is_survey && code == 0 {
-        let reason = fs::read_to_string(task.folder.path().join(super::steps::members::SURVEY));
+        let reason = fs::read_to_string(task.folder.path().join(super::steps::members::SURVEY_FILE));
         let reason = reason.map_err(|error| format!("cannot read the result of the step: {error}"))?;
-        return Err(Stop { outcome: Outcome::Successful, reason });
+        return Err(TaskStop { outcome: Outcome::Successful, reason });
     }
 
     match StepFailure::parse(code, &task.last_line()) {
@@ -65,12 +65,12 @@ pub(super) fn run_step(step: Step, exec: &Exec, options: &HostOptions, task: &mu
 
 /// Runs a user's command or script, and returns its exit code. With `stdout_only`, standard error reaches the log only
 /// if the task fails.
-pub(super) fn run(exec: &Exec, options: &HostOptions, task: &mut Task<'_>) -> Result<i32, Stop> {
+pub(super) fn run(exec: &Exec, options: &HostOptions, task: &mut Task<'_>) -> Result<i32, TaskStop> {
     if options.stdout_only {
         task.hold_errors();
     }
 
-    let mut result = launch(exec, None, options, task);
+    let mut result = run_with_options(exec, None, options, task);
     if options.stdout_only && matches!(result, Ok(0)) && task.has_masked() {
         result = Err(
             "the command succeeded, but masking a secret has changed its output: use --env for that"
@@ -86,14 +86,19 @@ pub(super) fn run(exec: &Exec, options: &HostOptions, task: &mut Task<'_>) -> Re
 }
 
 /// Applies the options (user, env file, variables and script) to a command, runs it, and returns its exit code.
-fn launch(exec: &Exec, step: Option<Step>, options: &HostOptions, task: &mut Task<'_>) -> Result<i32, Stop> {
+fn run_with_options(
+    exec: &Exec,
+    step: Option<Step>,
+    options: &HostOptions,
+    task: &mut Task<'_>,
+) -> Result<i32, TaskStop> {
     let user = options.user.as_deref().map(Account::find).transpose()?;
-    let mut command = Launch {
+    let mut command = CommandSpec {
         user: user.as_ref(),
         cwd: options.cwd.as_deref(),
         stdin: options.stdin.as_deref(),
         step,
-        ..Launch::new(&exec.command)
+        ..CommandSpec::new(&exec.command)
     };
 
     if let Some(path) = &exec.env_file {
@@ -108,17 +113,17 @@ fn launch(exec: &Exec, step: Option<Step>, options: &HostOptions, task: &mut Tas
     let Some((text, name)) = options.script.as_ref().zip(exec.command.first()) else {
         return command.run(task);
     };
-    let script = Script::save(name, text, command.user, task.folder.path())?;
-    command.words.splice(..1, script.words.iter().cloned());
+    let script = SavedScript::save(name, text, command.user, task.folder.path())?;
+    command.argv.splice(..1, script.argv.iter().cloned());
     command.run(task)
 }
 
 /// Reads the variables of an env file on this machine.
 fn read_secrets(path: &str, task: &mut Task<'_>) -> Result<Vec<(String, String)>, String> {
     // Only a regular file is read, because a named pipe without a writer would block for ever.
-    if fs::metadata(path).is_ok_and(|file| !file.is_file() || file.len() > SECRETS_MAX) {
+    if fs::metadata(path).is_ok_and(|file| !file.is_file() || file.len() > ENV_FILE_BYTES_MAX) {
         return Err(format!(
-            "{path} is no regular file, or has more than {SECRETS_MAX} bytes: name another one"
+            "{path} is no regular file, or has more than {ENV_FILE_BYTES_MAX} bytes: name another one"
         ));
     }
 
@@ -128,7 +133,7 @@ fn read_secrets(path: &str, task: &mut Task<'_>) -> Result<Vec<(String, String)>
 
 /// Parses the content of an env file, logs its warnings, and returns its variables. `path` is only for messages.
 pub(super) fn parse_secrets(path: &str, bytes: &[u8], task: &mut Task<'_>) -> Result<Vec<(String, String)>, String> {
-    let locate = |Note { line, text }| format!("{path}:{line}: {text}");
+    let locate = |Diagnostic { line, text }| format!("{path}:{line}: {text}");
     let file = env_file::parse(bytes).map_err(locate)?;
     for warning in file.warnings {
         task.warn(&locate(warning));

@@ -21,7 +21,7 @@ pub(super) fn read(folder: &Path) -> Value {
     // `options`, `files` and `stdout_only` are feature levels. The kernel gives the load as a fixed-point number with
     // 16 fractional bits.
     let mut facts = json!({
-        "system": system().unwrap_or_else(|| "Linux".to_owned()),
+        "system": distribution_name().unwrap_or_else(|| "Linux".to_owned()),
         "kernel": machine.release().to_string_lossy(),
         "architecture": machine.machine().to_string_lossy(),
         "agent": env!("CARGO_PKG_VERSION"),
@@ -37,7 +37,10 @@ pub(super) fn read(folder: &Path) -> Value {
     });
 
     let data = folder.parent().unwrap_or(folder);
-    let parts = [json!(report::read(data)), json!(members::tracker::facts(data))];
+    let parts = [
+        json!(report::read_facts(data)),
+        json!(members::tracker::read_facts(data)),
+    ];
     for (key, value) in parts.iter().filter_map(Value::as_object).flatten() {
         facts[key] = value.clone();
     }
@@ -45,7 +48,7 @@ pub(super) fn read(folder: &Path) -> Value {
 }
 
 /// Returns the name of the distribution, such as `Debian GNU/Linux 12 (bookworm)`.
-fn system() -> Option<String> {
+fn distribution_name() -> Option<String> {
     let text = fs::read_to_string("/etc/os-release").ok()?;
     let name = text.lines().find_map(|line| line.strip_prefix("PRETTY_NAME="))?;
     Some(name.trim_matches(['"', '\'']).to_owned())

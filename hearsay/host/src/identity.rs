@@ -36,20 +36,20 @@ use super::session;
 use crate::Error;
 
 /// The interval between two attempts to enrol.
-const PAUSE: Duration = Duration::from_secs(2);
+const ENROL_RETRY_DELAY: Duration = Duration::from_secs(2);
 
 /// The longest line with a join token that is read from standard input, in bytes.
-const LINE_MAX: u64 = 64 << 10;
+const TOKEN_LINE_BYTES_MAX: u64 = 64 << 10;
 
 /// The advice for an unreadable file that an enrolment can do without.
-const REMEDY: &str = "Restore it, or move it away to enrol without it";
+const UNREADABLE_REMEDY: &str = "Restore it, or move it away to enrol without it";
 
 /// The join token from standard input. It is kept here because the input can be read only once.
-static PIPED: OnceLock<String> = OnceLock::new();
+static STDIN_TOKEN: OnceLock<String> = OnceLock::new();
 
 /// The data folder and credentials of an enrolled agent.
 #[derive(Debug)]
-pub(crate) struct Identity {
+pub(crate) struct HostIdentity {
     data: PathBuf,
     token: JoinToken,
     /// The random secret with which this host authenticates to the server.
@@ -60,12 +60,12 @@ pub(crate) struct Identity {
 
 /// The content of the files `server` and `server.new`.
 #[derive(Serialize, Deserialize)]
-struct Saved {
+struct SavedEnrolment {
     token: String,
     key: String,
 }
 
-impl Saved {
+impl SavedEnrolment {
     fn read(file: &Path) -> io::Result<Option<Self>> {
         stored::read(file)?.as_deref().map(Self::parse).transpose()
     }
@@ -76,7 +76,7 @@ impl Saved {
         let parse = |text: String| Self::parse(text.trim_end_matches('\0'));
         match stored::read(file).and_then(|text| text.map(parse).transpose()) {
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(None),
-            read => read.map_err(|error| unreadable(file, &error)),
+            read => read.map_err(|error| unreadable_error(file, &error)),
         }
     }
 
@@ -90,12 +90,12 @@ impl Saved {
 
     /// Returns the token to use if `given` is the token of this enrolment, perhaps with another server address. Returns
     /// `None` if it belongs to another enrolment.
-    fn continued_by(&self, given: &JoinToken) -> Option<JoinToken> {
+    fn updated_token(&self, given: &JoinToken) -> Option<JoinToken> {
         given.succeeding(&self.token.parse().ok()?)
     }
 }
 
-impl Identity {
+impl HostIdentity {
     /// Locks the agent's data folder, and enrols the machine unless it is already enrolled with this token. An
     /// enrolment waits for as long as the server does not answer. The token `-` is read from standard input.
     ///
@@ -106,7 +106,7 @@ impl Identity {
         machine_id: impl AsyncFnOnce(&Path) -> Result<String, Error>,
     ) -> Result<Self, Error> {
         let usage = |reason: &str| Error::Usage(format!("server: {reason}"));
-        let text = if token == "-" { read_line().await? } else { token };
+        let text = if token == "-" { read_stdin_token().await? } else { token };
         let token: JoinToken = text.parse().map_err(|reason: String| usage(&reason))?;
         let data = config
             .data
@@ -123,11 +123,11 @@ impl Identity {
         let data = fs::create_dir_all(&data)
             .and_then(|()| fs::canonicalize(&data))
             .map_err(failed)?;
-        let lock = lock(&data)?;
+        let lock = lock_data_folder(&data)?;
 
         let file = data.join("server");
         let pending_file = data.join("server.new");
-        let has_token = |saved: &Saved| saved.continued_by(&token).is_some();
+        let has_token = |saved: &SavedEnrolment| saved.updated_token(&token).is_some();
         let damaged = |error| {
             let file = file.display();
             Error::Failed(format!(
@@ -135,14 +135,14 @@ impl Identity {
             ))
         };
 
-        let granted = Saved::read(&file).map_err(damaged)?.filter(has_token);
+        let granted = SavedEnrolment::read(&file).map_err(damaged)?.filter(has_token);
         let is_enrolled = granted.is_some();
         let saved = match granted {
             Some(saved) => saved,
-            None => match Saved::read_pending(&pending_file)?.filter(has_token) {
+            None => match SavedEnrolment::read_pending(&pending_file)?.filter(has_token) {
                 Some(saved) => saved,
                 // The server remembers the keys of removed hosts, so each token needs a new one.
-                None => Saved { token: token.to_string(), key: draw()? },
+                None => SavedEnrolment { token: token.to_string(), key: random_hex()? },
             },
         };
         let identity = Self {
@@ -159,8 +159,8 @@ impl Identity {
             write(&pending_file, &serde_json::to_vec(&saved).map_err(Error::failed)?).map_err(failed)?;
 
             let (orders, _) = Orders::open(Machine, &data).map_err(failed)?;
-            let machine = machine(&data, machine_id(&data).await?)?;
-            let EnrolReply { gossip_key } = identity.ask(name, machine, orders.last()).await?;
+            let machine = resolve_machine_id(&data, machine_id(&data).await?)?;
+            let EnrolReply { gossip_key } = identity.request_enrolment(name, machine, orders.last()).await?;
 
             let keyring = data.join("keyring");
             let former_keys = stored::read_edited(&keyring).map_err(failed)?;
@@ -174,7 +174,7 @@ impl Identity {
             atomic::rename(&pending_file, &file).map_err(failed)?;
         }
 
-        if let Err(error) = identity.note_address(&saved) {
+        if let Err(error) = identity.save_address(&saved) {
             warn!(%error, "cannot write the file `address` in {}: tasks cannot transfer files", data.display());
         }
         Ok(identity)
@@ -182,7 +182,7 @@ impl Identity {
 
     /// Saves the server's current address in the file `address`, where the processes of tasks look for it. Removes the
     /// file if the address is still that of the enrolment.
-    fn note_address(&self, saved: &Saved) -> io::Result<()> {
+    fn save_address(&self, saved: &SavedEnrolment) -> io::Result<()> {
         let file = self.data.join("address");
         let enrolled = saved.token.parse::<JoinToken>();
         let is_same_address = enrolled.is_ok_and(|enrolled| enrolled.server == self.token.server);
@@ -197,7 +197,7 @@ impl Identity {
     }
 
     /// Sends the enrolment request, and repeats it until the server grants or refuses it.
-    async fn ask(&self, name: String, machine: String, last_order: u64) -> Result<EnrolReply, Error> {
+    async fn request_enrolment(&self, name: String, machine: String, last_order: u64) -> Result<EnrolReply, Error> {
         let request = EnrolRequest {
             secret: self.token.secret_text(),
             name,
@@ -208,7 +208,7 @@ impl Identity {
 
         loop {
             let reply = match session::connect(&self.token).await {
-                Ok(mut client) => session::answer(client.enrol(request.clone())).await,
+                Ok(mut client) => session::with_handshake_timeout(client.enrol(request.clone())).await,
                 Err(status) => Err(status),
             };
             let status = match reply {
@@ -238,7 +238,7 @@ impl Identity {
             }
 
             warn!(server = self.token.server, "cannot enrol yet: {}", status.message());
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(ENROL_RETRY_DELAY).await;
         }
     }
 
@@ -258,8 +258,9 @@ impl Identity {
 /// Returns the token and the key with which the agent of this data folder reaches its server.
 pub(super) fn credentials(data: &Path) -> Result<(JoinToken, String), String> {
     let unreadable = |error: io::Error| format!("cannot read the enrolment in {}: {error}", data.display());
-    let saved = Saved::read(&data.join("server")).map_err(unreadable)?;
-    let Saved { token, key } = saved.ok_or_else(|| format!("{} belongs to no host of a server", data.display()))?;
+    let saved = SavedEnrolment::read(&data.join("server")).map_err(unreadable)?;
+    let SavedEnrolment { token, key } =
+        saved.ok_or_else(|| format!("{} belongs to no host of a server", data.display()))?;
 
     let token: JoinToken = token.parse()?;
     let address = stored::read(&data.join("address")).map_err(unreadable)?;
@@ -272,15 +273,15 @@ pub(super) fn credentials(data: &Path) -> Result<(JoinToken, String), String> {
 /// `token` is the join token from the setting `server`, which has the server's current address.
 pub fn join_network(token: &str, config: &mut Config) {
     let Some(data) = &config.data else { return };
-    let Ok(Some(saved)) = Saved::read(&data.join("server")) else {
+    let Ok(Some(saved)) = SavedEnrolment::read(&data.join("server")) else {
         return;
     };
 
     if config.join.is_empty() {
-        let piped = PIPED.get().filter(|_| token == "-");
+        let piped = STDIN_TOKEN.get().filter(|_| token == "-");
         let given = piped.map_or(token, String::as_str).parse().ok();
         let token = given
-            .and_then(|given| saved.continued_by(&given))
+            .and_then(|given| saved.updated_token(&given))
             .or_else(|| saved.token.parse().ok());
         config.join.extend(token.and_then(|token| token.gossip_address()));
     }
@@ -295,20 +296,20 @@ pub fn join_network(token: &str, config: &mut Config) {
 
 /// Fails if the gossip keyring that an enrolment would replace is unreadable.
 fn check_keyring(file: &Path) -> Result<(), Error> {
-    let content = stored::read_edited(file).map_err(|error| unreadable(file, &error))?;
+    let content = stored::read_edited(file).map_err(|error| unreadable_error(file, &error))?;
     if content.is_some() {
-        keyring_file::read(file).map_err(|error| Error::Failed(format!("{error}. {REMEDY}")))?;
+        keyring_file::read(file).map_err(|error| Error::Failed(format!("{error}. {UNREADABLE_REMEDY}")))?;
     }
     Ok(())
 }
 
-fn unreadable(file: &Path, error: &io::Error) -> Error {
-    Error::Failed(format!("cannot read {}: {error}. {REMEDY}", file.display()))
+fn unreadable_error(file: &Path, error: &io::Error) -> Error {
+    Error::Failed(format!("cannot read {}: {error}. {UNREADABLE_REMEDY}", file.display()))
 }
 
 /// Locks the data folder, and writes this process's id into the lock file. If another agent has the lock, the error
 /// names its process.
-fn lock(data: &Path) -> Result<File, Error> {
+fn lock_data_folder(data: &Path) -> Result<File, Error> {
     let path = data.join("lock");
     let mut file = File::options()
         .read(true)
@@ -336,21 +337,21 @@ fn lock(data: &Path) -> Result<File, Error> {
 
 /// Returns the id of the machine: the content of the file `machine`, or else `machine_id`. A system image may have an
 /// empty /etc/machine-id, in which case a random id is generated and saved.
-fn machine(data: &Path, machine_id: String) -> Result<String, Error> {
+fn resolve_machine_id(data: &Path, machine_id: String) -> Result<String, Error> {
     let id_file = data.join("machine");
-    let saved = stored::read_unless_blank(&id_file).map_err(|error| unreadable(&id_file, &error))?;
+    let saved = stored::read_unless_blank(&id_file).map_err(|error| unreadable_error(&id_file, &error))?;
     let text = saved.unwrap_or(machine_id);
     if !text.trim().is_empty() {
         return Ok(text.trim().to_owned());
     }
 
-    let machine = draw()?;
+    let machine = random_hex()?;
     write(&id_file, machine.as_bytes()).map_err(Error::failed)?;
     Ok(machine)
 }
 
 /// Returns 256 random bits as hexadecimal digits.
-fn draw() -> Result<String, Error> {
+fn random_hex() -> Result<String, Error> {
     let mut bytes = [0; 32];
     SysRng.try_fill_bytes(&mut bytes).map_err(Error::failed)?;
     Ok(bytes.iter().map(|byte| format!("{byte:02x}")).collect())
@@ -358,14 +359,18 @@ fn draw() -> Result<String, Error> {
 
 /// Reads the join token from standard input. The read runs on another thread, so that a signal can still stop the
 /// agent.
-async fn read_line() -> Result<&'static str, Error> {
+async fn read_stdin_token() -> Result<&'static str, Error> {
     let read = || {
         let mut line = String::new();
-        io::stdin().lock().take(LINE_MAX).read_line(&mut line).map(|_| line)
+        io::stdin()
+            .lock()
+            .take(TOKEN_LINE_BYTES_MAX)
+            .read_line(&mut line)
+            .map(|_| line)
     };
     let line = tokio::task::spawn_blocking(read)
         .await
         .map_err(Error::failed)?
         .map_err(Error::failed)?;
-    Ok(PIPED.get_or_init(|| line))
+    Ok(STDIN_TOKEN.get_or_init(|| line))
 }

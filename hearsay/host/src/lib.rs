@@ -67,14 +67,14 @@ use tokio::sync::mpsc::{Receiver, Sender, UnboundedSender, channel};
 use tokio::time::timeout;
 
 pub use error::Error;
-use identity::Identity;
+use identity::HostIdentity;
 pub use identity::join_network;
 use machine::Machine;
-use steps::tracker::Components;
-use wake::Watches;
+use steps::tracker::ComponentTracker;
+use wake::OrderWatches;
 
 /// The capacity of the queue of server messages that wait for the order thread, which may be blocked on the disk.
-const INPUTS_MAX: usize = 64;
+const QUEUED_EVENTS_MAX: usize = 64;
 
 /// The file that marks a data folder as belonging to a host that is reached by SSH. No order in such a folder may run
 /// on this machine.
@@ -82,7 +82,7 @@ const SSH_FILE: &str = "ssh";
 
 /// An event that the session passes to the order thread.
 #[derive(Debug)]
-enum Input {
+enum SessionEvent {
     /// A session has begun. The fields are the channel for messages to the server, and this host's address in the
     /// gossip network.
     Connected(UnboundedSender<FromHost>, String),
@@ -97,23 +97,23 @@ enum Input {
 
 /// An enrolled host that is ready to run its server's orders.
 #[derive(Debug)]
-pub struct Tasks {
-    identity: Identity,
+pub struct EnrolledHost {
+    identity: HostIdentity,
     host: Host<Machine>,
     /// Tracks the health of the software that updates have installed.
-    components: Components,
+    components: ComponentTracker,
 }
 
 /// The state that the order thread shares with an agent that acts for another machine by SSH.
 #[derive(Debug, Default)]
-struct Proxy {
+struct SshProxyState {
     /// The description of the remote machine, as JSON. It is sent to the server in place of this machine's facts.
     facts: Mutex<String>,
     /// True while an order waits or runs.
     is_busy: AtomicBool,
 }
 
-impl Proxy {
+impl SshProxyState {
     fn facts(&self) -> std::sync::MutexGuard<'_, String> {
         self.facts.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -121,15 +121,15 @@ impl Proxy {
 
 /// Returns whether a data folder belongs to a host that is reached by SSH. If the marker file cannot be examined, the
 /// answer is yes.
-fn is_by_ssh(data: &Path) -> bool {
+fn is_ssh_host(data: &Path) -> bool {
     !base::stored::is_missing(&data.join(SSH_FILE))
 }
 
-impl Tasks {
+impl EnrolledHost {
     /// Enrols the machine with this join token unless it is enrolled already, and loads its orders. If an enrolment is
     /// needed, this waits for as long as the server does not answer.
     pub async fn prepare(token: &str, config: &Config) -> Result<Self, Error> {
-        if let Some(data) = config.data.as_deref().filter(|data| data.is_dir() && is_by_ssh(data)) {
+        if let Some(data) = config.data.as_deref().filter(|data| data.is_dir() && is_ssh_host(data)) {
             let data = data.display();
             return Err(Error::Usage(format!(
                 "{data} is the folder of a host by SSH: add --ssh, or name another one"
@@ -137,59 +137,64 @@ impl Tasks {
         }
 
         let machine_id = async |_: &Path| Ok(std::fs::read_to_string("/etc/machine-id").unwrap_or_default());
-        Self::open(Identity::enrol(token, config, machine_id).await?, config)
+        Self::open(HostIdentity::enrol(token, config, machine_id).await?, config)
     }
 
-    fn open(identity: Identity, config: &Config) -> Result<Self, Error> {
+    fn open(identity: HostIdentity, config: &Config) -> Result<Self, Error> {
         let host = Host::open(Machine, identity.data()).map_err(|error| {
             Error::Failed(format!(
                 "cannot read the orders in {}: {error}",
                 identity.data().display()
             ))
         })?;
-        let components = Components::new(identity.data(), config.name.clone().unwrap_or_default());
+        let components = ComponentTracker::new(identity.data(), config.name.clone().unwrap_or_default());
         Ok(Self { identity, host, components })
     }
 
     /// Starts running orders in the background, until the agent exits. `address` is the agent's address in the gossip
     /// network.
     pub fn start(self, address: SocketAddr) {
-        let (identity, order_thread) = self.work(None);
+        let (identity, order_thread) = self.spawn_order_thread(None);
         tokio::spawn(async move { session::run(&identity, address.to_string(), &order_thread).await });
     }
 
     /// Starts the order thread, and returns the host's identity and the channel to that thread.
-    fn work(self, proxy: Option<Arc<Proxy>>) -> (Identity, Sender<Input>) {
+    fn spawn_order_thread(self, proxy: Option<Arc<SshProxyState>>) -> (HostIdentity, Sender<SessionEvent>) {
         let Self { identity, host, components } = self;
-        let (sender, inputs) = channel(INPUTS_MAX);
+        let (sender, inputs) = channel(QUEUED_EVENTS_MAX);
         // The work gets a thread of its own, because a slow disk must not delay this agent's answers to other gossip
         // members.
-        tokio::task::spawn_blocking(move || work(host, components, inputs, proxy.as_deref()));
+        tokio::task::spawn_blocking(move || run_order_thread(host, components, inputs, proxy.as_deref()));
         (identity, sender)
     }
 }
 
 /// The loop of the order thread. It drives the host's state machine and the health checks of installed software, until
 /// the channel of inputs is closed.
-fn work(mut host: Host<Machine>, mut components: Components, mut inputs: Receiver<Input>, proxy: Option<&Proxy>) {
+fn run_order_thread(
+    mut host: Host<Machine>,
+    mut components: ComponentTracker,
+    mut inputs: Receiver<SessionEvent>,
+    proxy: Option<&SshProxyState>,
+) {
     let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() else {
         return;
     };
     let _context = runtime.enter();
 
-    let mut watches = Watches::default();
+    let mut watches = OrderWatches::default();
     let started = Instant::now();
     let mut session: Option<UnboundedSender<FromHost>> = None;
 
     loop {
         host.work(started.elapsed());
         if host.take_ended_update() {
-            components.forget();
+            components.invalidate();
         }
 
         // Health checks pause while a step of an update is running.
         let is_tracking = !host.is_updating();
-        if is_tracking && components.work(started.elapsed()) {
+        if is_tracking && components.tick(started.elapsed()) {
             host.tell_facts();
         }
 
@@ -211,7 +216,7 @@ fn work(mut host: Host<Machine>, mut components: Components, mut inputs: Receive
         // `Err(())`, which only starts the next round.
         let wait_time = watches.update(host.running()).unwrap_or(host::FACTS);
         let wait_time = components
-            .patience(started.elapsed())
+            .time_until_due(started.elapsed())
             .filter(|_| is_tracking)
             .map_or(wait_time, |due| due.min(wait_time));
         let woken = poll_fn(|context| match inputs.poll_recv(context) {
@@ -222,14 +227,14 @@ fn work(mut host: Host<Machine>, mut components: Components, mut inputs: Receive
 
         match runtime.block_on(timeout(wait_time, woken)).unwrap_or(Err(())) {
             Ok(None) => return,
-            Ok(Some(Input::Connected(messages, address))) => {
+            Ok(Some(SessionEvent::Connected(messages, address))) => {
                 host.connect(address);
                 session = Some(messages);
             }
             #[cfg(feature = "ssh")]
-            Ok(Some(Input::Disconnected)) => session = None,
-            Ok(Some(Input::Received(message))) => host.handle(message),
-            Ok(Some(Input::Removed)) => host.cancel_all(),
+            Ok(Some(SessionEvent::Disconnected)) => session = None,
+            Ok(Some(SessionEvent::Received(message))) => host.handle(message),
+            Ok(Some(SessionEvent::Removed)) => host.cancel_all(),
             Err(()) => {}
         }
     }

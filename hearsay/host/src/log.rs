@@ -11,30 +11,30 @@ use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
 /// The length in bytes at which a piece is full, and the next one begins.
-const PIECE: u64 = 8 << 20;
+const PIECE_BYTES: u64 = 8 << 20;
 
 /// The most pieces of one log that are kept.
 const PIECES_MAX: usize = 3;
 
 /// Appends output to a log.
 #[derive(Debug)]
-pub(super) struct Writer {
+pub(super) struct LogWriter {
     folder: PathBuf,
     /// The length of the whole output, including the bytes that were lost.
     length: u64,
     /// The offsets of the pieces on disk.
-    pieces: Vec<u64>,
+    piece_offsets: Vec<u64>,
     /// The open last piece. It is `None` if the next write must start a new piece, because this one or the disk was
     /// full.
     file: Option<File>,
 }
 
-impl Writer {
+impl LogWriter {
     pub(super) fn new(folder: &Path) -> Self {
         Self {
             folder: folder.to_owned(),
             length: 0,
-            pieces: Vec::new(),
+            piece_offsets: Vec::new(),
             file: None,
         }
     }
@@ -46,9 +46,9 @@ impl Writer {
     /// Appends output. Bytes that cannot be written are lost without an error, so that the command can continue.
     pub(super) fn write(&mut self, bytes: &[u8]) {
         if self
-            .pieces
+            .piece_offsets
             .last()
-            .is_some_and(|piece_start| self.length - piece_start >= PIECE)
+            .is_some_and(|piece_start| self.length - piece_start >= PIECE_BYTES)
         {
             self.file = None;
         }
@@ -57,8 +57,12 @@ impl Writer {
             self.file = None;
             // A piece that this failed write has just begun is removed, because it would later push out a piece with
             // content.
-            if self.pieces.pop_if(|piece_start| *piece_start == self.length).is_some() {
-                let _ = fs::remove_file(piece(&self.folder, self.length));
+            if self
+                .piece_offsets
+                .pop_if(|piece_start| *piece_start == self.length)
+                .is_some()
+            {
+                let _ = fs::remove_file(piece_path(&self.folder, self.length));
             }
         }
 
@@ -68,11 +72,11 @@ impl Writer {
     /// Writes to the open piece, or starts a new one. If there are too many pieces, the second one is deleted.
     fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
         if self.file.is_none() {
-            if self.pieces.len() == PIECES_MAX {
-                fs::remove_file(piece(&self.folder, self.pieces.remove(1)))?;
+            if self.piece_offsets.len() == PIECES_MAX {
+                fs::remove_file(piece_path(&self.folder, self.piece_offsets.remove(1)))?;
             }
-            self.file = Some(File::create_new(piece(&self.folder, self.length))?);
-            self.pieces.push(self.length);
+            self.file = Some(File::create_new(piece_path(&self.folder, self.length))?);
+            self.piece_offsets.push(self.length);
         }
         self.file.as_mut().map_or(Ok(()), |file| file.write_all(bytes))
     }
@@ -89,7 +93,7 @@ pub(super) fn read(folder: &Path, offset: u64, max: usize) -> io::Result<Option<
     for &piece_start in &pieces[first..] {
         let offset = offset.max(piece_start);
         let mut bytes = vec![0; max];
-        let length = File::open(piece(folder, piece_start))?.read_at(&mut bytes, offset - piece_start)?;
+        let length = File::open(piece_path(folder, piece_start))?.read_at(&mut bytes, offset - piece_start)?;
         if length > 0 {
             bytes.truncate(length);
             return Ok(Some((offset, bytes)));
@@ -102,7 +106,7 @@ pub(super) fn read(folder: &Path, offset: u64, max: usize) -> io::Result<Option<
 pub(super) fn length(folder: &Path) -> io::Result<u64> {
     let last = find_pieces(folder)?.pop();
     last.map_or(Ok(0), |piece_start| {
-        Ok(piece_start + fs::metadata(piece(folder, piece_start))?.len())
+        Ok(piece_start + fs::metadata(piece_path(folder, piece_start))?.len())
     })
 }
 
@@ -122,7 +126,7 @@ fn find_pieces(folder: &Path) -> io::Result<Vec<u64>> {
     Ok(pieces)
 }
 
-fn piece(folder: &Path, begin: u64) -> PathBuf {
+fn piece_path(folder: &Path, begin: u64) -> PathBuf {
     folder.join(format!("log.{begin}"))
 }
 
@@ -131,7 +135,7 @@ mod tests {
     use super::*;
 
     /// Reads a whole log and checks its content. Returns the offset and length of each stretch without a gap.
-    fn runs(folder: &Path) -> Vec<(u64, u64)> {
+    fn contiguous_ranges(folder: &Path) -> Vec<(u64, u64)> {
         let mut runs: Vec<(u64, u64)> = Vec::new();
         let mut position = 0;
         while let Some((offset, bytes)) = read(folder, position, 1 << 20).unwrap() {
@@ -151,32 +155,32 @@ mod tests {
         vec![(offset >> 20) as u8; length as usize]
     }
 
-    fn write(log: &mut Writer, length: u64) {
+    fn write(log: &mut LogWriter, length: u64) {
         log.write(&content(log.length(), length));
     }
 
     #[test]
     fn a_long_log_keeps_its_begin_and_its_end() {
         let folder = tempfile::tempdir().unwrap();
-        let mut log = Writer::new(folder.path());
-        assert_eq!(runs(folder.path()), []);
+        let mut log = LogWriter::new(folder.path());
+        assert_eq!(contiguous_ranges(folder.path()), []);
 
         for _ in 0..23 {
             write(&mut log, 1 << 20);
         }
-        assert_eq!(runs(folder.path()), [(0, 23 << 20)]);
+        assert_eq!(contiguous_ranges(folder.path()), [(0, 23 << 20)]);
 
         for _ in 0..18 {
             write(&mut log, 1 << 20);
         }
-        assert_eq!(runs(folder.path()), [(0, 8 << 20), (32 << 20, 9 << 20)]);
+        assert_eq!(contiguous_ranges(folder.path()), [(0, 8 << 20), (32 << 20, 9 << 20)]);
         assert_eq!(log.length(), 41 << 20);
     }
 
     #[test]
     fn output_without_room_is_a_gap() {
         let folder = tempfile::tempdir().unwrap();
-        let mut log = Writer::new(folder.path());
+        let mut log = LogWriter::new(folder.path());
         write(&mut log, 10);
 
         for _ in 0..9 {
@@ -185,6 +189,6 @@ mod tests {
         }
 
         write(&mut log, 10);
-        assert_eq!(runs(folder.path()), [(0, 10), (55, 10)]);
+        assert_eq!(contiguous_ranges(folder.path()), [(0, 10), (55, 10)]);
     }
 }

@@ -14,7 +14,7 @@ use base::stored;
 use control::host::System;
 use rustix::process::Signal;
 
-use super::command::step_settings;
+use super::command::step_environment;
 use super::{facts, log, processes, reboot, runner, wake};
 
 /// The machine on which this process runs.
@@ -22,7 +22,7 @@ use super::{facts, log, processes, reboot, runner, wake};
 pub(super) struct Machine;
 
 /// The folder of an order on this machine.
-pub(super) type Folder<'a> = control::host::Folder<'a, Machine>;
+pub(super) type OrderFolder<'a> = control::host::Folder<'a, Machine>;
 
 impl System for Machine {
     type File = File;
@@ -108,7 +108,7 @@ impl System for Machine {
 
         // The runner's standard output is a pipe that wakes the agent. Without that pipe, the agent polls.
         let output = wake::create_for_agent(folder).map_or_else(|_| Stdio::null(), Stdio::from);
-        command.env_clear().envs(step_settings());
+        command.env_clear().envs(step_environment());
         command
             .current_dir("/")
             .stdin(order)
@@ -118,7 +118,7 @@ impl System for Machine {
     }
 
     fn wake_runner(&self, folder: &Path) {
-        wake::runner(folder);
+        wake::notify_runner(folder);
     }
 
     fn reap(&self, runner: &mut Child) {
@@ -126,17 +126,17 @@ impl System for Machine {
     }
 
     fn kill_left(&self, folder: &Path) -> io::Result<bool> {
-        let left = processes::left(folder)?;
+        let left = processes::left_by_order(folder)?;
         left.iter().for_each(|process| process.signal(Signal::KILL));
         Ok(!left.is_empty())
     }
 
     fn has_restarted(&self, folder: &Path) -> io::Result<Option<bool>> {
-        reboot::is_done(&Folder::new(self, folder.to_owned()))
+        reboot::has_rebooted(&OrderFolder::new(self, folder.to_owned()))
     }
 
     fn undo(&self, folder: &Path) -> Result<(), String> {
-        runner::recover(&Folder::new(self, folder.to_owned()))
+        runner::recover(&OrderFolder::new(self, folder.to_owned()))
     }
 
     fn facts(&self, folder: &Path) -> String {

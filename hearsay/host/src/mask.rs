@@ -11,31 +11,31 @@ const REPLACEMENT: &[u8] = b"***";
 
 /// The shortest line of a multi-line secret that is masked, in bytes. Masking shorter lines, such as `}`, would damage
 /// other output.
-const LINE_MIN: usize = 4;
+const LINE_BYTES_MIN: usize = 4;
 
 /// A streaming filter that replaces each run of secret bytes with one `***`.
 #[derive(Clone)]
-pub(super) struct Mask {
+pub(super) struct SecretMask {
     /// An Aho-Corasick automaton that matches all spellings of all secrets.
-    secrets: NFA,
-    start: StateID,
+    automaton: NFA,
+    start_state: StateID,
     state: StateID,
     /// The output that is held back, because it may be the beginning of a secret.
     held: Vec<u8>,
     /// The ranges of `held` that are secret, in order. Overlapping and adjacent ranges are merged.
-    found: Vec<Range<usize>>,
+    secret_ranges: Vec<Range<usize>>,
     /// True if the last byte before `held` belonged to a secret, so that the `***` for its run has been written.
-    is_within: bool,
+    is_in_secret: bool,
     /// True once any secret has been replaced.
     pub(super) has_replaced: bool,
 }
 
-impl Mask {
+impl SecretMask {
     /// Creates a filter for these values, or returns `None` if they have nothing to mask. Each line of a value is a
     /// secret of its own, so that it is also found with other line endings or with indentation.
     pub(super) fn new<'a>(values: impl IntoIterator<Item = &'a String>) -> Option<Self> {
         let lines = |value: &'a String| {
-            let shortest = if value.trim().contains('\n') { LINE_MIN } else { 1 };
+            let shortest = if value.trim().contains('\n') { LINE_BYTES_MIN } else { 1 };
             value.lines().map(str::trim).filter(move |line| line.len() >= shortest)
         };
         let lines: BTreeSet<String> = values.into_iter().flat_map(lines).flat_map(spellings).collect();
@@ -51,12 +51,12 @@ impl Mask {
             .start_state(Anchored::No)
             .expect("this kind of automaton has both starts");
         Some(Self {
-            secrets: automaton,
-            start: start_state,
+            automaton,
+            start_state,
             state: start_state,
             held: Vec::new(),
-            found: Vec::new(),
-            is_within: false,
+            secret_ranges: Vec::new(),
+            is_in_secret: false,
             has_replaced: false,
         })
     }
@@ -66,29 +66,32 @@ impl Mask {
         // The number of bytes, counted from the start of `held`, that no unfinished match reaches back into.
         let mut settled = 0;
         for (end, &byte) in (self.held.len() + 1..).zip(bytes) {
-            self.state = self.secrets.next_state(Anchored::No, self.state, byte);
-            if self.state == self.start {
+            self.state = self.automaton.next_state(Anchored::No, self.state, byte);
+            if self.state == self.start_state {
                 settled = end;
-            } else if self.secrets.is_match(self.state) {
+            } else if self.automaton.is_match(self.state) {
                 // Take the longest secret that ends here, and merge it with the earlier ranges that it touches.
-                let length = |index| self.secrets.pattern_len(self.secrets.match_pattern(self.state, index));
-                let longest = (0..self.secrets.match_len(self.state)).map(length).max().unwrap_or(0);
+                let length = |index| {
+                    self.automaton
+                        .pattern_len(self.automaton.match_pattern(self.state, index))
+                };
+                let longest = (0..self.automaton.match_len(self.state)).map(length).max().unwrap_or(0);
                 let mut start = end - longest;
-                while let Some(earlier) = self.found.pop_if(|earlier| earlier.end >= start) {
+                while let Some(earlier) = self.secret_ranges.pop_if(|earlier| earlier.end >= start) {
                     start = start.min(earlier.start);
                 }
-                self.found.push(start..end);
+                self.secret_ranges.push(start..end);
             }
         }
 
         self.held.extend(bytes);
-        let out_of_reach = self.held.len().saturating_sub(self.secrets.max_pattern_len());
+        let out_of_reach = self.held.len().saturating_sub(self.automaton.max_pattern_len());
         self.release(settled.max(out_of_reach))
     }
 
     /// Returns all output that is still held back, with its secrets masked.
     pub(super) fn finish(&mut self) -> Vec<u8> {
-        self.state = self.start;
+        self.state = self.start_state;
         self.release(self.held.len())
     }
 
@@ -96,9 +99,9 @@ impl Mask {
     fn release(&mut self, length: usize) -> Vec<u8> {
         let mut output = Vec::with_capacity(length);
         let mut position = 0;
-        for secret in self.found.iter().take_while(|secret| secret.start < length) {
+        for secret in self.secret_ranges.iter().take_while(|secret| secret.start < length) {
             output.extend(&self.held[position..secret.start]);
-            if secret.start > 0 || !self.is_within {
+            if secret.start > 0 || !self.is_in_secret {
                 output.extend(REPLACEMENT);
                 self.has_replaced = true;
             }
@@ -107,12 +110,12 @@ impl Mask {
         output.extend(&self.held[position..length]);
 
         if length > 0 {
-            self.is_within = position == length;
+            self.is_in_secret = position == length;
         }
 
         self.held.drain(..length);
-        self.found.retain(|secret| secret.end > length);
-        for secret in &mut self.found {
+        self.secret_ranges.retain(|secret| secret.end > length);
+        for secret in &mut self.secret_ranges {
             *secret = secret.start.saturating_sub(length)..secret.end - length;
         }
         output
@@ -138,7 +141,7 @@ mod tests {
 
     /// Masks a text that arrives in writes of `size` bytes.
     fn mask(secrets: &[&str], text: &str, size: usize) -> String {
-        let mut mask = Mask::new(&secrets.iter().map(|&secret| secret.to_owned()).collect::<Vec<_>>()).unwrap();
+        let mut mask = SecretMask::new(&secrets.iter().map(|&secret| secret.to_owned()).collect::<Vec<_>>()).unwrap();
         let mut output: Vec<u8> = text
             .as_bytes()
             .chunks(size)
@@ -181,9 +184,9 @@ mod tests {
             "{\r\n\t***\r\n\t***\r\n}"
         );
         assert_eq!(
-            Mask::new(&["pass".to_owned()]).unwrap().push(b"pa pass\npas"),
+            SecretMask::new(&["pass".to_owned()]).unwrap().push(b"pa pass\npas"),
             b"pa ***\n"
         );
-        assert!(Mask::new(&[String::new(), " ".to_owned()]).is_none());
+        assert!(SecretMask::new(&[String::new(), " ".to_owned()]).is_none());
     }
 }

@@ -20,6 +20,6 @@ pub(super) fn digest(bytes: &[u8]) -> String {
 }
 
 /// Returns whether a text has the form of such a part.
-pub(super) fn is_part(text: &str) -> bool {
+pub(super) fn is_valid_part(text: &str) -> bool {
     text.len() == 16 && text.bytes().all(|byte| byte.is_ascii_hexdigit())
 }

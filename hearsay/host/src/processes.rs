@@ -17,10 +17,10 @@ use rustix::process::{
 };
 
 /// The file in an order's folder that identifies the process of its command.
-const COMMAND: &str = "command";
+const COMMAND_FILE: &str = "command";
 
 /// The environment variable that marks the processes of an order. Its value is the order's folder.
-pub(super) const MARK: &str = "HEARSAY_TASK";
+pub(super) const TASK_MARK: &str = "HEARSAY_TASK";
 
 /// The environment variable that marks the commands of a step. Its value begins with a prefix that identifies the step.
 pub(super) const STEP_MARK: &str = "HEARSAY_STEP";
@@ -31,7 +31,7 @@ pub(super) struct Process {
     pid: i32,
     parent: i32,
     /// The start time, in clock ticks since boot. It distinguishes this process from a later one with the same id.
-    started: u64,
+    start_ticks: u64,
     /// True if the process has exited, and its parent has not yet reaped it.
     is_zombie: bool,
 }
@@ -51,7 +51,7 @@ impl Process {
         let threads: u32 = fields.nth(15)?.parse().ok()?;
         let is_zombie = threads <= 1 && state == "Z";
         let start_ticks = fields.nth(1)?.parse().ok()?;
-        Some(Self { pid, parent, started: start_ticks, is_zombie })
+        Some(Self { pid, parent, start_ticks, is_zombie })
     }
 
     pub(super) fn pid(self) -> i32 {
@@ -59,12 +59,12 @@ impl Process {
     }
 
     pub(super) fn is_alive(self) -> bool {
-        Self::read(self.pid).is_some_and(|process| process.started == self.started && !process.is_zombie)
+        Self::read(self.pid).is_some_and(|process| process.start_ticks == self.start_ticks && !process.is_zombie)
     }
 
     /// Returns a text that identifies this process uniquely, even across reboots.
-    fn describe(self, boot: &str) -> String {
-        format!("{} {} {boot}", self.pid, self.started)
+    fn unique_id(self, boot: &str) -> String {
+        format!("{} {} {boot}", self.pid, self.start_ticks)
     }
 
     /// Sends a signal to this process, unless it has exited or its id has been reused.
@@ -74,7 +74,7 @@ impl Process {
     pub(super) fn signal(self, signal: Signal) {
         let Some(pid) = Pid::from_raw(self.pid) else { return };
         let pidfd = pidfd_open(pid, PidfdFlags::empty());
-        let is_same_process = Self::read(self.pid).is_some_and(|process| process.started == self.started);
+        let is_same_process = Self::read(self.pid).is_some_and(|process| process.start_ticks == self.start_ticks);
         if !is_same_process {
             return;
         }
@@ -96,10 +96,10 @@ impl Process {
 
 /// Returns a text that changes when the machine reboots. A container has the boot id of its machine, so the start time
 /// of process 1 is included too.
-pub(super) fn machine_start() -> io::Result<String> {
+pub(super) fn boot_identity() -> io::Result<String> {
     let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id")?;
     let init = Process::read(1).ok_or_else(|| io::Error::other("cannot read /proc/1/stat"))?;
-    Ok(format!("{} {}", boot.trim(), init.started))
+    Ok(format!("{} {}", boot.trim(), init.start_ticks))
 }
 
 /// Returns a descriptor that becomes readable when a child exits. The child is not reaped.
@@ -116,42 +116,42 @@ pub(super) fn watch_exit(child: Pid) -> io::Result<OwnedFd> {
 }
 
 /// Returns all descendants of `root`.
-pub(super) fn below(root: Pid) -> io::Result<Vec<Process>> {
-    Ok(with_children(&all()?, [root.as_raw_pid()].into()))
+pub(super) fn descendants(root: Pid) -> io::Result<Vec<Process>> {
+    Ok(descendants_among(&all_processes()?, [root.as_raw_pid()].into()))
 }
 
 /// Records the process of a command in its order's folder. The mark is not enough, because the command may clear its
 /// environment.
-pub(super) fn note(command: Pid, folder: &Path) {
-    if let (Some(process), Ok(boot)) = (Process::read(command.as_raw_pid()), machine_start()) {
+pub(super) fn record_command(command: Pid, folder: &Path) {
+    if let (Some(process), Ok(boot)) = (Process::read(command.as_raw_pid()), boot_identity()) {
         // On a full disk the error is ignored, and only the mark identifies the processes.
-        let _ = fs::write(folder.join(COMMAND), process.describe(&boot));
+        let _ = fs::write(folder.join(COMMAND_FILE), process.unique_id(&boot));
     }
 }
 
 /// Returns the processes that the order with this folder has left running: its command, all processes with its mark,
 /// and their descendants.
-pub(super) fn left(folder: &Path) -> io::Result<Vec<Process>> {
-    let all = all()?;
-    let mark = [MARK.as_bytes(), b"=", folder.as_os_str().as_bytes()].concat();
-    let command = fs::read_to_string(folder.join(COMMAND)).unwrap_or_default();
-    let boot = machine_start().unwrap_or_default();
-    let is_command = |process: &Process| command == process.describe(&boot);
+pub(super) fn left_by_order(folder: &Path) -> io::Result<Vec<Process>> {
+    let all = all_processes()?;
+    let mark = [TASK_MARK.as_bytes(), b"=", folder.as_os_str().as_bytes()].concat();
+    let command = fs::read_to_string(folder.join(COMMAND_FILE)).unwrap_or_default();
+    let boot = boot_identity().unwrap_or_default();
+    let is_command = |process: &Process| command == process.unique_id(&boot);
 
     let marked: Vec<Process> = all
         .iter()
         .copied()
         .filter(|process| is_command(process) || process.has_mark(|variable| variable == mark))
         .collect();
-    let below = with_children(&all, marked.iter().map(|process| process.pid).collect());
+    let below = descendants_among(&all, marked.iter().map(|process| process.pid).collect());
     Ok([marked, below].concat())
 }
 
 /// Returns the processes whose step mark begins with `mark`, and their descendants.
 ///
 /// This process and its ancestors are left out, because a script of an update may have started the agent itself.
-pub(super) fn of_step(mark: &str) -> io::Result<Vec<Process>> {
-    let mut all = all()?;
+pub(super) fn with_step_mark(mark: &str) -> io::Result<Vec<Process>> {
+    let mut all = all_processes()?;
     let mut ancestor = getpid().as_raw_pid();
     while let Some(index) = all.iter().position(|process| process.pid == ancestor) {
         ancestor = all.swap_remove(index).parent;
@@ -163,11 +163,11 @@ pub(super) fn of_step(mark: &str) -> io::Result<Vec<Process>> {
         .copied()
         .filter(|process| process.has_mark(|variable| variable.starts_with(mark.as_bytes())))
         .collect();
-    let below = with_children(&all, marked.iter().map(|process| process.pid).collect());
+    let below = descendants_among(&all, marked.iter().map(|process| process.pid).collect());
     Ok([marked, below].concat())
 }
 
-fn all() -> io::Result<Vec<Process>> {
+fn all_processes() -> io::Result<Vec<Process>> {
     let pid = |entry: fs::DirEntry| entry.file_name().to_str()?.parse().ok();
     Ok(fs::read_dir("/proc")?
         .filter_map(|entry| Process::read(pid(entry.ok()?)?))
@@ -175,7 +175,7 @@ fn all() -> io::Result<Vec<Process>> {
 }
 
 /// Returns the descendants of `parents`, without the parents themselves.
-fn with_children(all: &[Process], mut parents: BTreeSet<i32>) -> Vec<Process> {
+fn descendants_among(all: &[Process], mut parents: BTreeSet<i32>) -> Vec<Process> {
     let mut found = Vec::new();
     loop {
         let found_before = found.len();

@@ -9,19 +9,20 @@ use std::path::Path;
 
 use base::stored;
 
-use super::command::Launch;
-use super::machine::Folder;
+use super::command::CommandSpec;
+use super::machine::OrderFolder;
 use super::processes;
-use super::task::{Stop, Task};
+use super::task::{Task, TaskStop};
 
 /// Runs `reboot`, and waits for the shutdown. Returns only if the machine does not reboot, with the exit code of
 /// `reboot` or another reason.
-pub(super) fn run(task: &mut Task<'_>) -> Result<i32, Stop> {
+pub(super) fn run(task: &mut Task<'_>) -> Result<i32, TaskStop> {
     let machine_id = fs::read_to_string("/etc/machine-id").unwrap_or_default();
-    check_machine(task.folder, &machine_id)?;
-    save(task.folder).map_err(|error| format!("cannot note the present start of the machine: {error}"))?;
+    refuse_shared_machine(task.folder, &machine_id)?;
+    save_boot_identity(task.folder)
+        .map_err(|error| format!("cannot note the present start of the machine: {error}"))?;
 
-    let exit_code = Launch::new(&["reboot"]).run(task)?;
+    let exit_code = CommandSpec::new(&["reboot"]).run(task)?;
     if exit_code != 0 {
         return Ok(exit_code);
     }
@@ -40,7 +41,7 @@ pub(super) fn run(task: &mut Task<'_>) -> Result<i32, Stop> {
 
 /// Fails if several agents share this machine, as those of `hearsay demo` do. Such an agent has an id of its own in the
 /// file `machine`, which differs from the real `machine_id`.
-pub(super) fn check_machine(folder: &Folder<'_>, machine_id: &str) -> Result<(), String> {
+pub(super) fn refuse_shared_machine(folder: &OrderFolder<'_>, machine_id: &str) -> Result<(), String> {
     let Some(data) = folder.path().parent().and_then(Path::parent) else {
         return Ok(());
     };
@@ -60,19 +61,19 @@ pub(super) fn check_machine(folder: &Folder<'_>, machine_id: &str) -> Result<(),
 }
 
 /// Saves the id of the current boot durably in the task's folder.
-fn save(folder: &Folder<'_>) -> io::Result<()> {
+fn save_boot_identity(folder: &OrderFolder<'_>) -> io::Result<()> {
     let mut file = File::create_new(folder.path().join("start"))?;
-    file.write_all(processes::machine_start()?.as_bytes())?;
+    file.write_all(processes::boot_identity()?.as_bytes())?;
     file.sync_all()?;
     base::atomic::sync_folder(folder.path())
 }
 
 /// Returns whether the machine has rebooted since the task with this folder asked it to. Returns `None` if the task is
 /// not a reboot, or has not got that far.
-pub(super) fn is_done(folder: &Folder<'_>) -> io::Result<Option<bool>> {
+pub(super) fn has_rebooted(folder: &OrderFolder<'_>) -> io::Result<Option<bool>> {
     match fs::read_to_string(folder.path().join("start")) {
         Ok(saved_boot) if saved_boot.is_empty() => Ok(None),
-        Ok(saved_boot) => Ok(Some(saved_boot != processes::machine_start()?)),
+        Ok(saved_boot) => Ok(Some(saved_boot != processes::boot_identity()?)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error),
     }

@@ -28,20 +28,22 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// The query parameters of the request.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Options {
+struct UpdateQuery {
     #[serde(default)]
     dry_run: bool,
 }
 
 /// Returns a router with this one route. `data` is the agent's data folder, or `None` if the agent has no server.
 pub fn routes(data: Option<PathBuf>) -> Router {
-    Router::new().route("/agent/update", post(update)).with_state(data)
+    Router::new()
+        .route("/agent/update", post(handle_update))
+        .with_state(data)
 }
 
 /// Forwards the request to the server, and responds with the server's status and body.
-async fn update(
+async fn handle_update(
     State(data): State<Option<PathBuf>>,
-    Parameters(Options { dry_run }): Parameters<Options>,
+    Parameters(UpdateQuery { dry_run }): Parameters<UpdateQuery>,
     headers: HeaderMap,
     body: Result<Bytes, BytesRejection>,
 ) -> Result<Response, Problem> {
@@ -50,8 +52,8 @@ async fn update(
 
     let no_token =
         || Problem::new(401, "no valid token", "send an operator's token in this header").at("Hearsay-Token");
-    let token = text(&headers, "Hearsay-Token")?.ok_or_else(no_token)?;
-    let idempotency_key = text(&headers, "Idempotency-Key")?.unwrap_or_default();
+    let token = header_text(&headers, "Hearsay-Token")?.ok_or_else(no_token)?;
+    let idempotency_key = header_text(&headers, "Idempotency-Key")?.unwrap_or_default();
     let body = body.map_err(|error| Problem::new(error.status().as_u16(), "the body cannot be read", error))?;
     let body = String::from_utf8(body.into()).map_err(|error| Problem::new(400, "not valid", error))?;
 
@@ -69,7 +71,7 @@ async fn update(
 }
 
 /// Returns the value of a header, or `None` if it is absent. Fails if it is empty or not printable ASCII.
-fn text(headers: &HeaderMap, name: &'static str) -> Result<Option<String>, Problem> {
+fn header_text(headers: &HeaderMap, name: &'static str) -> Result<Option<String>, Problem> {
     let invalid = || {
         Problem::new(
             400,

@@ -13,14 +13,14 @@ use control::session::Order;
 use rustix::fs::{FlockOperation, flock};
 use rustix::process::setsid;
 
-use super::machine::{Folder, Machine};
-use super::task::{Stop, Task};
+use super::machine::{Machine, OrderFolder};
+use super::task::{Task, TaskStop};
 use super::{exec, file, reboot, script, transfer};
 use crate::Error;
 
 /// Runs `hearsay runner FOLDER`, or returns `None` for any other command line. It reads the arguments directly, so that
 /// a task does not pay for building the parser of all commands and an async runtime.
-pub fn from_agent() -> Option<Result<(), Error>> {
+pub fn run_if_requested() -> Option<Result<(), Error>> {
     let [_, command, folder] = <[_; 3]>::try_from(std::env::args_os().collect::<Vec<_>>()).ok()?;
     (command == "runner" && !folder.as_encoded_bytes().starts_with(b"-")).then(|| run_order(folder.into()))
 }
@@ -36,9 +36,9 @@ pub fn run_order(folder: PathBuf) -> Result<(), Error> {
     // Start a new session, so that Ctrl-C in the agent's terminal does not reach the runner.
     let _ = setsid();
 
-    let folder = Folder::new(&Machine, folder);
+    let folder = OrderFolder::new(&Machine, folder);
     let mut task = Task::new(&order, &folder);
-    let outcome = run(&mut task);
+    let outcome = run_action(&mut task);
     task.flush();
     folder.write_result(&task.result(outcome)).map_err(Error::failed)?;
 
@@ -48,14 +48,14 @@ pub fn run_order(folder: PathBuf) -> Result<(), Error> {
 }
 
 /// Performs the order's action, and returns its exit code.
-fn run(task: &mut Task<'_>) -> Result<i32, Stop> {
+fn run_action(task: &mut Task<'_>) -> Result<i32, TaskStop> {
     task.check_cancel("cancelled before it started")?;
 
     let work =
         Work::from_json(&task.order.action).map_err(|error| format!("this version cannot read the action: {error}"))?;
     task.mask(work.options.secret_env.values());
 
-    if let Some(data) = ssh_agent(task.folder) {
+    if let Some(data) = ssh_data_folder(task.folder) {
         #[cfg(feature = "ssh")]
         return super::ssh::actions::run(data, &work, task);
         #[cfg(not(feature = "ssh"))]
@@ -83,14 +83,14 @@ fn run(task: &mut Task<'_>) -> Result<i32, Stop> {
 }
 
 /// Returns the agent's data folder if the order in `folder` is for a host that is reached by SSH.
-fn ssh_agent<'a>(folder: &'a Folder<'_>) -> Option<&'a Path> {
-    folder.path().parent()?.parent().filter(|data| super::is_by_ssh(data))
+fn ssh_data_folder<'a>(folder: &'a OrderFolder<'_>) -> Option<&'a Path> {
+    folder.path().parent()?.parent().filter(|data| super::is_ssh_host(data))
 }
 
 /// Undoes what the dead runner of an order left half done.
-pub(super) fn recover(folder: &Folder<'_>) -> Result<(), String> {
+pub(super) fn recover(folder: &OrderFolder<'_>) -> Result<(), String> {
     // On a host that is reached by SSH, the remote shell has cleaned up when the connection ended.
-    if ssh_agent(folder).is_some() {
+    if ssh_data_folder(folder).is_some() {
         return Ok(());
     }
 
@@ -103,7 +103,9 @@ pub(super) fn recover(folder: &Folder<'_>) -> Result<(), String> {
     match action.view() {
         ActionView::Step(Step::Put(put), _) => file::recover_put(&put, folder.path()),
         ActionView::File(file) if !file.dry_run => file::recover(file, folder.path()),
-        ActionView::Command(_) | ActionView::Step(..) if options.script.is_some() => script::remove_left(folder.path()),
+        ActionView::Command(_) | ActionView::Step(..) if options.script.is_some() => {
+            script::remove_abandoned(folder.path())
+        }
         ActionView::Command(_) | ActionView::File(_) | ActionView::Reboot | ActionView::Step(..) => Ok(()),
     }
 }

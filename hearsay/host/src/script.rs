@@ -21,20 +21,20 @@ use super::names;
 
 /// The folders for scripts, in order of preference. The first is in memory, so it works when the disk is full, and a
 /// power failure clears it.
-const PLACES: [&str; 2] = ["/dev/shm", "/tmp"];
+const SCRIPT_FOLDERS: [&str; 2] = ["/dev/shm", "/tmp"];
 
 /// The longest file name, in bytes.
-const NAME_MAX: usize = 255;
+const NAME_BYTES_MAX: usize = 255;
 
 /// A saved script that only its user can read. Dropping this value deletes the script.
 #[derive(Debug)]
-pub(super) struct Script {
+pub(super) struct SavedScript {
     folder: PathBuf,
     /// The command that runs the script: the interpreter, its argument if it has one, and the file.
-    pub(super) words: Vec<OsString>,
+    pub(super) argv: Vec<OsString>,
 }
 
-impl Script {
+impl SavedScript {
     /// Saves a script so that `user` can read it. `order_folder` is the task's folder.
     pub(super) fn save(name: &str, text: &str, user: Option<&Account>, order_folder: &Path) -> Result<Self, String> {
         let text = base::text::strip_mark(text);
@@ -42,7 +42,7 @@ impl Script {
         let file = file_name(name);
 
         let save = |parent: &str| {
-            let folder = Path::new(parent).join(prefix(order_folder) + &names::random()?);
+            let folder = Path::new(parent).join(folder_prefix(order_folder) + &names::random()?);
             DirBuilder::new().mode(0o700).create(&folder)?;
             let path = folder.join(file);
             let argv = interpreter
@@ -51,7 +51,7 @@ impl Script {
                 .chain([path.clone().into()])
                 .collect();
             // The value is created before the file, so that the folder is removed if writing fails.
-            let script = Self { folder, words: argv };
+            let script = Self { folder, argv };
 
             let mut file = File::options().write(true).create_new(true).mode(0o500).open(path)?;
             file.write_all(text.as_bytes())?;
@@ -62,22 +62,22 @@ impl Script {
             Ok(script)
         };
 
-        let [first, second] = PLACES;
+        let [first, second] = SCRIPT_FOLDERS;
         save(first).or_else(|_| save(second)).map_err(|error: io::Error| {
             format!("cannot save the script in {first} or {second}: {error}. Make room in one of them")
         })
     }
 }
 
-impl Drop for Script {
+impl Drop for SavedScript {
     fn drop(&mut self) {
         let _ = fs::remove_dir_all(&self.folder);
     }
 }
 
 /// Removes the script of a task whose process has died. `order_folder` is the task's folder.
-pub(super) fn remove_left(order_folder: &Path) -> Result<(), String> {
-    let prefix = prefix(order_folder);
+pub(super) fn remove_abandoned(order_folder: &Path) -> Result<(), String> {
+    let prefix = folder_prefix(order_folder);
     let is_abandoned = |entry: &fs::DirEntry| {
         entry.file_name().to_string_lossy().starts_with(&prefix)
             && entry
@@ -85,7 +85,7 @@ pub(super) fn remove_left(order_folder: &Path) -> Result<(), String> {
                 .is_ok_and(|folder| folder.is_dir() && folder.uid() == geteuid().as_raw())
     };
 
-    let entries = PLACES
+    let entries = SCRIPT_FOLDERS
         .iter()
         .filter_map(|parent| fs::read_dir(parent).ok())
         .flatten()
@@ -103,12 +103,12 @@ pub(super) fn file_name(name: &str) -> &str {
     Path::new(name)
         .file_name()
         .and_then(|name| name.to_str())
-        .filter(|name| name.len() <= NAME_MAX)
+        .filter(|name| name.len() <= NAME_BYTES_MAX)
         .unwrap_or("script")
 }
 
-/// Returns the prefix of the name of a task's script folder, by which `remove_left` finds it again.
-fn prefix(order_folder: &Path) -> String {
+/// Returns the prefix of the name of a task's script folder, by which `remove_abandoned` finds it again.
+fn folder_prefix(order_folder: &Path) -> String {
     format!(
         "hearsay-script-{}-",
         names::digest(order_folder.as_os_str().as_encoded_bytes())

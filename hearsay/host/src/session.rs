@@ -16,34 +16,34 @@ use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint};
 use tonic::{Code, Request, Status};
 use tracing::{info, warn};
 
-use super::{Identity, Input};
+use super::{HostIdentity, SessionEvent};
 
 /// The interval between two keep-alive pings, and the timeout for the answer to a ping. A dead connection is therefore
 /// closed after twice this time. It is also the timeout for the TCP connection.
-const PING: Duration = Duration::from_secs(5);
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The timeout for DNS, TCP and TLS together, and again for the server's first answer. It is generous, because all
 /// agents connect at once after a restart of the server.
-const HANDSHAKE: Duration = Duration::from_secs(15);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The delay before the second attempt to connect. It doubles with each further attempt.
-const PAUSE: Duration = Duration::from_millis(250);
+const RETRY_DELAY_MIN: Duration = Duration::from_millis(250);
 
 /// The longest delay between two attempts to connect.
-const PAUSE_MAX: Duration = Duration::from_secs(5);
+const RETRY_DELAY_MAX: Duration = Duration::from_secs(5);
 /// The delay after the server has refused this host. It is long, because only a person can change that.
-const PAUSE_REFUSED: Duration = Duration::from_secs(60);
+const REFUSED_RETRY_DELAY: Duration = Duration::from_secs(60);
 
 /// Keeps a session open for as long as the agent runs. `address` is the agent's address in the gossip network, and
 /// `order_thread` leads to the thread that handles the orders.
-pub(super) async fn run(identity: &Identity, address: String, order_thread: &Sender<Input>) {
-    let mut backoff = PAUSE;
+pub(super) async fn run(identity: &HostIdentity, address: String, order_thread: &Sender<SessionEvent>) {
+    let mut backoff = RETRY_DELAY_MIN;
     // A repeated error is logged only once.
     let mut last_error = String::new();
 
     loop {
         let started = Instant::now();
-        let status = open(identity, address.clone(), order_thread, &mut last_error)
+        let status = run_session(identity, address.clone(), order_thread, &mut last_error)
             .await
             .err()
             .unwrap_or_else(|| Status::aborted("the server ended the session"));
@@ -52,37 +52,37 @@ pub(super) async fn run(identity: &Identity, address: String, order_thread: &Sen
             status.message().clone_into(&mut last_error);
             warn!(server = identity.token().server, "no session: {last_error}");
         }
-        if status.code() == Code::PermissionDenied && order_thread.send(Input::Removed).await.is_err() {
+        if status.code() == Code::PermissionDenied && order_thread.send(SessionEvent::Removed).await.is_err() {
             return;
         }
 
         // The backoff starts again after a session or an attempt that has lasted a while.
-        if started.elapsed() > PAUSE_MAX {
-            backoff = PAUSE;
+        if started.elapsed() > RETRY_DELAY_MAX {
+            backoff = RETRY_DELAY_MIN;
         }
         let is_refused = matches!(status.code(), Code::PermissionDenied | Code::Unauthenticated);
-        let delay = if is_refused { PAUSE_REFUSED } else { backoff };
+        let delay = if is_refused { REFUSED_RETRY_DELAY } else { backoff };
 
         // Wait between half and all of the delay, so that the agents do not all reconnect at once after a restart of
         // the server.
         let jitter = f64::from(SysRng.try_next_u32().unwrap_or(u32::MAX)) / f64::from(u32::MAX);
         sleep(delay.mul_f64((1.0 + jitter) / 2.0)).await;
-        backoff = PAUSE_MAX.min(backoff * 2);
+        backoff = RETRY_DELAY_MAX.min(backoff * 2);
     }
 }
 
 /// Opens a session, and forwards the server's messages to `order_thread` until the session ends. Clears
 /// `last_error` when the server welcomes the host.
-async fn open(
-    identity: &Identity,
+async fn run_session(
+    identity: &HostIdentity,
     address: String,
-    order_thread: &Sender<Input>,
+    order_thread: &Sender<SessionEvent>,
     last_error: &mut String,
 ) -> Result<(), Status> {
     let mut client = connect(identity.token()).await?;
     let (messages, receiver) = unbounded_channel();
     order_thread
-        .send(Input::Connected(messages, address))
+        .send(SessionEvent::Connected(messages, address))
         .await
         .map_err(|_| Status::cancelled("the agent ends"))?;
 
@@ -98,7 +98,7 @@ async fn open(
         .parse()
         .map_err(|_| Status::internal("the agent's key is damaged"))?;
     request.metadata_mut().insert(KEY, key);
-    let mut replies = answer(client.session(request)).await?.into_inner();
+    let mut replies = with_handshake_timeout(client.session(request)).await?.into_inner();
 
     while let Some(message) = replies.message().await? {
         // A newer server may send messages that this version does not know.
@@ -110,7 +110,7 @@ async fn open(
             last_error.clear();
         }
         order_thread
-            .send(Input::Received(message))
+            .send(SessionEvent::Received(message))
             .await
             .map_err(|_| Status::cancelled("the agent ends"))?;
     }
@@ -119,21 +119,21 @@ async fn open(
 
 /// Connects to the server that a join token names, and trusts only the certificate in that token.
 pub(super) async fn connect(token: &JoinToken) -> Result<ControlClient<Channel>, Status> {
-    channel(token).await.map(ControlClient::new)
+    open_channel(token).await.map(ControlClient::new)
 }
 
 /// Like [`connect`], but returns a channel that can be used for any of the server's gRPC services.
-pub(super) async fn channel(token: &JoinToken) -> Result<Channel, Status> {
+pub(super) async fn open_channel(token: &JoinToken) -> Result<Channel, Status> {
     let tls = ClientTlsConfig::new()
         .ca_certificate(Certificate::from_pem(token.certificate_pem()))
         .domain_name(SERVER_NAME);
     let endpoint =
         Endpoint::from_shared(format!("https://{}", token.server)).and_then(|endpoint| endpoint.tls_config(tls));
     let endpoint = endpoint
-        .map_err(|error| Status::invalid_argument(explain(&error)))?
-        .connect_timeout(PING)
-        .http2_keep_alive_interval(PING)
-        .keep_alive_timeout(PING)
+        .map_err(|error| Status::invalid_argument(describe_causes(&error)))?
+        .connect_timeout(KEEP_ALIVE_INTERVAL)
+        .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
+        .keep_alive_timeout(KEEP_ALIVE_INTERVAL)
         .keep_alive_while_idle(true);
 
     // `connect_timeout` covers only TCP, so the whole attempt needs a timeout of its own.
@@ -141,24 +141,24 @@ pub(super) async fn channel(token: &JoinToken) -> Result<Channel, Status> {
         endpoint
             .connect()
             .await
-            .map_err(|error| Status::unavailable(explain(&error)))
+            .map_err(|error| Status::unavailable(describe_causes(&error)))
     };
-    answer(connecting).await
+    with_handshake_timeout(connecting).await
 }
 
-/// Awaits one step of the handshake with the server, and fails after the timeout `HANDSHAKE`.
-pub(super) async fn answer<T>(step: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
+/// Awaits one step of the handshake with the server, and fails after the timeout `HANDSHAKE_TIMEOUT`.
+pub(super) async fn with_handshake_timeout<T>(step: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
     let timed_out = |_| {
         Err(Status::unavailable(format!(
             "no answer within {} s",
-            HANDSHAKE.as_secs()
+            HANDSHAKE_TIMEOUT.as_secs()
         )))
     };
-    timeout(HANDSHAKE, step).await.unwrap_or_else(timed_out)
+    timeout(HANDSHAKE_TIMEOUT, step).await.unwrap_or_else(timed_out)
 }
 
 /// Describes an error by its causes, if it has any, because tonic's outermost error says only "transport error".
-fn explain(error: &dyn std::error::Error) -> String {
+fn describe_causes(error: &dyn std::error::Error) -> String {
     let causes = std::iter::successors(error.source(), |error| error.source()).map(ToString::to_string);
     let causes: Vec<String> = causes.collect();
     if causes.is_empty() {

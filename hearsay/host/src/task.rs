@@ -13,76 +13,76 @@ use control::host::without_code;
 use control::session::{Order, Outcome, TaskResult};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
-use super::log::Writer;
-use super::machine::Folder;
-use super::mask::Mask;
+use super::log::LogWriter;
+use super::machine::OrderFolder;
+use super::mask::SecretMask;
 use super::wake;
 
 /// The longest interval between two checks for the file `cancel`, in case nothing wakes the runner.
-const LOOK: Duration = Duration::from_secs(1);
+const CANCEL_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The shortest interval at which the agent is woken for new output, so that many small writes do not become as many
 /// messages.
-const PACE: Duration = Duration::from_millis(10);
+const WAKE_INTERVAL_MIN: Duration = Duration::from_millis(10);
 
 /// The most bytes that are kept in memory of the end of the log, and of held-back standard error.
-const TAIL_MAX: usize = 8192;
+const TAIL_BYTES_MAX: usize = 8192;
 
 /// The order that this runner carries out, with the state of its log.
 pub(super) struct Task<'a> {
     pub(super) order: &'a Order,
-    pub(super) folder: &'a Folder<'a>,
-    begin: Instant,
-    log: Writer,
+    pub(super) folder: &'a OrderFolder<'a>,
+    started_at: Instant,
+    log: LogWriter,
     /// The end of the log, kept in memory so that it is available even if the disk is full.
     tail: Vec<u8>,
     /// The end of standard error and of the warnings while they are held back from the log, and otherwise `None`.
-    errors: Option<Vec<u8>>,
+    held_errors: Option<Vec<u8>>,
     /// The filters that hide secrets: one for the log, and one for standard error while it is held back.
-    masks: Option<[Mask; 2]>,
+    masks: Option<[SecretMask; 2]>,
     /// The length of the log when the agent was last woken.
-    announced: u64,
+    announced_length: u64,
     next_announcement: Instant,
     /// The pipe by which the agent wakes this runner.
-    bell: Option<File>,
+    wake_pipe: Option<File>,
 }
 
 /// The end of an order that has a reason instead of an exit code. The order has failed or was cancelled, or it is a
 /// successful survey step, whose result is passed on as the reason.
 #[derive(Debug)]
-pub(super) struct Stop {
+pub(super) struct TaskStop {
     pub(super) outcome: Outcome,
     pub(super) reason: String,
 }
 
-impl From<String> for Stop {
+impl From<String> for TaskStop {
     fn from(reason: String) -> Self {
         Self { outcome: Outcome::Failed, reason }
     }
 }
 
 impl<'a> Task<'a> {
-    pub(super) fn new(order: &'a Order, folder: &'a Folder<'a>) -> Self {
+    pub(super) fn new(order: &'a Order, folder: &'a OrderFolder<'a>) -> Self {
         let now = Instant::now();
         let wake_pipe = wake::create_for_runner(folder.path()).ok();
-        let log = Writer::new(folder.path());
+        let log = LogWriter::new(folder.path());
         Self {
             order,
             folder,
-            begin: now,
+            started_at: now,
             log,
             tail: Vec::new(),
-            errors: None,
+            held_errors: None,
             masks: None,
-            announced: 0,
+            announced_length: 0,
             next_announcement: now,
-            bell: wake_pipe,
+            wake_pipe,
         }
     }
 
     /// Masks these values in all further output.
     pub(super) fn mask<'v>(&mut self, values: impl IntoIterator<Item = &'v String>) {
-        self.masks = Mask::new(values).map(|mask| [mask.clone(), mask]);
+        self.masks = SecretMask::new(values).map(|mask| [mask.clone(), mask]);
     }
 
     /// Appends output to the log.
@@ -106,8 +106,8 @@ impl<'a> Task<'a> {
     /// Appends bytes to the log and to its tail in memory, without masking them.
     fn append(&mut self, bytes: &[u8]) {
         if !bytes.is_empty() {
-            self.tail.extend(&bytes[bytes.len().saturating_sub(TAIL_MAX)..]);
-            self.tail.drain(..self.tail.len().saturating_sub(TAIL_MAX));
+            self.tail.extend(&bytes[bytes.len().saturating_sub(TAIL_BYTES_MAX)..]);
+            self.tail.drain(..self.tail.len().saturating_sub(TAIL_BYTES_MAX));
             self.log.write(bytes);
         }
     }
@@ -122,7 +122,7 @@ impl<'a> Task<'a> {
     }
 
     /// Appends a message to the log, on a line of its own.
-    pub(super) fn say(&mut self, line: &str) {
+    pub(super) fn log_line(&mut self, line: &str) {
         self.flush();
         let line_break = if self.tail.last().is_none_or(|&last| last == b'\n') {
             ""
@@ -138,27 +138,27 @@ impl<'a> Task<'a> {
         if self.holds_errors() {
             self.write_error(format!("{line}\n").as_bytes())
         } else {
-            self.say(&line)
+            self.log_line(&line)
         }
     }
 
     /// Holds standard error and warnings back from the log, until `release_errors` is called.
     pub(super) fn hold_errors(&mut self) {
-        self.errors = Some(Vec::new());
+        self.held_errors = Some(Vec::new());
     }
 
     pub(super) fn holds_errors(&self) -> bool {
-        self.errors.is_some()
+        self.held_errors.is_some()
     }
 
-    /// Collects standard error while it is held back. Only the last `TAIL_MAX` bytes are kept, and the cut is made at
-    /// the start of a line if possible.
+    /// Collects standard error while it is held back. Only the last `TAIL_BYTES_MAX` bytes are kept, and the cut is
+    /// made at the start of a line if possible.
     pub(super) fn write_error(&mut self, bytes: &[u8]) {
-        let Some(errors) = &mut self.errors else { return };
+        let Some(errors) = &mut self.held_errors else { return };
         let masked = self.masks.as_mut().map(|[_, mask]| mask.push(bytes));
         errors.extend(masked.as_deref().unwrap_or(bytes));
 
-        if let Some(excess) = errors.len().checked_sub(TAIL_MAX) {
+        if let Some(excess) = errors.len().checked_sub(TAIL_BYTES_MAX) {
             let line_end = errors[excess..errors.len() - 1]
                 .iter()
                 .position(|byte| b"\r\n".contains(byte));
@@ -168,22 +168,24 @@ impl<'a> Task<'a> {
 
     /// Appends the held-back standard error and warnings to the log, and stops holding them back.
     pub(super) fn release_errors(&mut self) {
-        let Some(mut errors) = self.errors.take() else { return };
+        let Some(mut errors) = self.held_errors.take() else {
+            return;
+        };
         errors.extend(self.masks.iter_mut().flat_map(|[_, mask]| mask.finish()));
         if !errors.is_empty() {
-            self.say(String::from_utf8_lossy(&errors).trim_end_matches('\n'));
+            self.log_line(String::from_utf8_lossy(&errors).trim_end_matches('\n'));
         }
     }
 
     /// Returns the time that remains until the order's timeout.
     pub(super) fn time_left(&self) -> Duration {
-        Duration::from_secs(self.order.timeout_seconds.into()).saturating_sub(self.begin.elapsed())
+        Duration::from_secs(self.order.timeout_seconds.into()).saturating_sub(self.started_at.elapsed())
     }
 
     /// Fails with this reason if the order is cancelled.
-    pub(super) fn check_cancel(&self, reason: &str) -> Result<(), Stop> {
+    pub(super) fn check_cancel(&self, reason: &str) -> Result<(), TaskStop> {
         if self.folder.is_cancelled() {
-            return Err(Stop {
+            return Err(TaskStop {
                 outcome: Outcome::Canceled,
                 reason: reason.to_owned(),
             });
@@ -192,7 +194,7 @@ impl<'a> Task<'a> {
     }
 
     /// Fails if the order is cancelled or has timed out. The runner calls it regularly during long work of its own.
-    pub(super) fn check_stop(&self) -> Result<(), Stop> {
+    pub(super) fn check_stop(&self) -> Result<(), TaskStop> {
         self.check_cancel("cancelled")?;
         if self.time_left().is_zero() {
             return Err(format!("the task took longer than {} s", self.order.timeout_seconds).into());
@@ -205,7 +207,7 @@ impl<'a> Task<'a> {
     ///
     /// It also wakes the agent if the log has new output.
     pub(super) fn wait<const N: usize>(&mut self, time: Duration, sources: [Option<BorrowedFd<'_>>; N]) -> [bool; N] {
-        let time = time.min(self.announce());
+        let time = time.min(self.announce_output());
         let time = Timespec {
             tv_sec: time.as_secs().cast_signed(),
             tv_nsec: time.subsec_nanos().into(),
@@ -214,7 +216,7 @@ impl<'a> Task<'a> {
         let descriptors = sources
             .iter()
             .copied()
-            .chain([self.bell.as_ref().map(File::as_fd)])
+            .chain([self.wake_pipe.as_ref().map(File::as_fd)])
             .flatten();
         let mut descriptors: Vec<_> = descriptors
             .map(|source| PollFd::from_borrowed_fd(source, PollFlags::IN))
@@ -224,7 +226,7 @@ impl<'a> Task<'a> {
         let mut ready = descriptors.iter().map(|source| !source.revents().is_empty());
         let readable = sources.map(|source| source.is_some() && ready.next() == Some(true));
         // The wake-up pipe comes last. It is emptied, so that the next call blocks again.
-        if let (Some(true), Some(mut pipe)) = (ready.next(), self.bell.as_ref()) {
+        if let (Some(true), Some(mut pipe)) = (ready.next(), self.wake_pipe.as_ref()) {
             let _ = pipe.read(&mut [0; 64]);
         }
         readable
@@ -232,21 +234,21 @@ impl<'a> Task<'a> {
 
     /// Wakes the agent if the log has new output, unless it was woken too recently. Returns the longest time that may
     /// pass until the next call.
-    fn announce(&mut self) -> Duration {
+    fn announce_output(&mut self) -> Duration {
         let now = Instant::now();
-        if self.announced < self.log.length() {
+        if self.announced_length < self.log.length() {
             if now < self.next_announcement {
                 return self.next_announcement - now;
             }
-            wake::agent();
-            self.announced = self.log.length();
-            self.next_announcement = now + PACE;
+            wake::notify_agent();
+            self.announced_length = self.log.length();
+            self.next_announcement = now + WAKE_INTERVAL_MIN;
         }
-        LOOK
+        CANCEL_POLL_INTERVAL
     }
 
     /// Builds the task's result from its exit code, or from the reason why it has none.
-    pub(super) fn result(&self, end: Result<i32, Stop>) -> TaskResult {
+    pub(super) fn result(&self, end: Result<i32, TaskStop>) -> TaskResult {
         let order = self.order.number;
         let log_bytes = self.log.length();
         match end {
@@ -264,7 +266,7 @@ impl<'a> Task<'a> {
                     log_bytes,
                 }
             }
-            Err(Stop { outcome, reason }) => without_code(order, outcome, &reason, log_bytes),
+            Err(TaskStop { outcome, reason }) => without_code(order, outcome, &reason, log_bytes),
         }
     }
 }

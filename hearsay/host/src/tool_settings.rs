@@ -9,9 +9,9 @@
 use std::env::var_os;
 use std::ffi::OsString;
 
-const PREFIX: &str = "HEARSAY_TOOL_";
+const FORWARD_PREFIX: &str = "HEARSAY_TOOL_";
 
-const DOCKER: &[&str] = &[
+const DOCKER_VARIABLES: &[&str] = &[
     "DOCKER_API_VERSION",
     "DOCKER_CERT_PATH",
     "DOCKER_CONFIG",
@@ -21,7 +21,7 @@ const DOCKER: &[&str] = &[
     "DOCKER_TLS_VERIFY",
 ];
 
-const PROXY: &[&str] = &[
+const PROXY_VARIABLES: &[&str] = &[
     "all_proxy",
     "ftp_proxy",
     "http_proxy",
@@ -35,8 +35,8 @@ const PROXY: &[&str] = &[
 ];
 
 /// Returns the variables under their prefixed names, for a runner or a step that this process starts.
-pub(super) fn forward() -> impl Iterator<Item = (String, OsString)> {
-    DOCKER.iter().chain(PROXY).filter_map(|name| {
+pub(super) fn forwarded_variables() -> impl Iterator<Item = (String, OsString)> {
+    DOCKER_VARIABLES.iter().chain(PROXY_VARIABLES).filter_map(|name| {
         let forwarded = forwarded_name(name);
         let value = var_os(&forwarded).or_else(|| var_os(name))?;
         Some((forwarded, value))
@@ -45,15 +45,18 @@ pub(super) fn forward() -> impl Iterator<Item = (String, OsString)> {
 
 /// Returns the prefixed names under which a step receives the variables.
 pub(super) fn forwarded_names() -> impl Iterator<Item = String> {
-    DOCKER.iter().chain(PROXY).map(|name| forwarded_name(name))
+    DOCKER_VARIABLES
+        .iter()
+        .chain(PROXY_VARIABLES)
+        .map(|name| forwarded_name(name))
 }
 
 /// Returns the variables that a program needs, under their real names.
-pub(super) fn of_program(program: &str) -> impl Iterator<Item = (&'static str, OsString)> + use<> {
+pub(super) fn for_program(program: &str) -> impl Iterator<Item = (&'static str, OsString)> + use<> {
     let names = match program {
         // Docker's client needs no proxy, because the engine pulls the images and has a proxy setting of its own.
-        "docker" => DOCKER,
-        "apt-get" | "dnf" | "yum" => PROXY,
+        "docker" => DOCKER_VARIABLES,
+        "apt-get" | "dnf" | "yum" => PROXY_VARIABLES,
         _ => &[],
     };
     names
@@ -62,5 +65,5 @@ pub(super) fn of_program(program: &str) -> impl Iterator<Item = (&'static str, O
 }
 
 fn forwarded_name(name: &str) -> String {
-    format!("{PREFIX}{name}")
+    format!("{FORWARD_PREFIX}{name}")
 }

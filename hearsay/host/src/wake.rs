@@ -22,28 +22,28 @@ use std::time::Duration;
 use rustix::fs::{CWD, Mode, OFlags, mkfifoat, open};
 use tokio::net::unix::pipe::Receiver;
 
-const AGENT: &str = "wake-agent";
-const RUNNER: &str = "wake-runner";
+const AGENT_PIPE: &str = "wake-agent";
+const RUNNER_PIPE: &str = "wake-runner";
 
 /// The interval at which the agent checks an order whose pipe is open.
-const LOOK_WATCHED: Duration = Duration::from_secs(5);
+const WATCHED_POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The first and the longest interval between two checks of an order without a pipe. The interval doubles each time.
-const LOOK_FIRST: Duration = Duration::from_millis(1);
-const LOOK_LONGEST: Duration = Duration::from_millis(100);
+const POLL_INTERVAL_MIN: Duration = Duration::from_millis(1);
+const POLL_INTERVAL_MAX: Duration = Duration::from_millis(100);
 
 /// Creates the pipe that wakes the agent. Returns the runner's end.
 pub(super) fn create_for_agent(folder: &Path) -> io::Result<File> {
-    create(&folder.join(AGENT))
+    create_pipe(&folder.join(AGENT_PIPE))
 }
 
 /// Creates the pipe that wakes the runner. Returns the runner's end.
 pub(super) fn create_for_runner(folder: &Path) -> io::Result<File> {
-    create(&folder.join(RUNNER))
+    create_pipe(&folder.join(RUNNER_PIPE))
 }
 
 /// Creates a named pipe, and opens it for both reading and writing, so that it needs no other end (fifo(7)).
-fn create(pipe: &Path) -> io::Result<File> {
+fn create_pipe(pipe: &Path) -> io::Result<File> {
     mkfifoat(CWD, pipe, Mode::RUSR | Mode::WUSR)?;
     open_end(pipe, OFlags::RDWR).map(File::from)
 }
@@ -53,41 +53,41 @@ fn open_end(pipe: &Path, access: OFlags) -> io::Result<OwnedFd> {
 }
 
 /// Wakes the agent from within a runner. Errors are ignored: if the pipe is full, a wake-up is already pending.
-pub(super) fn agent() {
+pub(super) fn notify_agent() {
     let _ = rustix::io::write(io::stdout(), b".");
 }
 
 /// Wakes the runner of an order, if it listens.
-pub(super) fn runner(folder: &Path) {
-    if let Ok(pipe) = open_end(&folder.join(RUNNER), OFlags::WRONLY) {
+pub(super) fn notify_runner(folder: &Path) {
+    if let Ok(pipe) = open_end(&folder.join(RUNNER_PIPE), OFlags::WRONLY) {
         let _ = rustix::io::write(pipe, b".");
     }
 }
 
 /// The agent's ends of the pipes, keyed by the folders of the running orders.
 #[derive(Debug, Default)]
-pub(super) struct Watches(BTreeMap<PathBuf, Watch>);
+pub(super) struct OrderWatches(BTreeMap<PathBuf, OrderWatch>);
 
 /// The way in which the agent learns of changes in one order.
 #[derive(Debug)]
-enum Watch {
+enum OrderWatch {
     Pipe(Receiver),
     /// The pipe is missing or closed, so the order is polled. The value is the delay until the next check.
-    Look(Duration),
+    Polled(Duration),
 }
 
-impl Watches {
+impl OrderWatches {
     /// Starts watching these folders, and stops watching all others. Returns the delay until the next check is due, or
     /// `None` if there are no folders. Must be called within a tokio runtime.
     pub(super) fn update(&mut self, folders: impl Iterator<Item = PathBuf>) -> Option<Duration> {
         let mut former = std::mem::take(&mut self.0);
         let watch = |folder: PathBuf| {
-            let watch = former.remove(&folder).unwrap_or_else(|| Watch::open(&folder));
+            let watch = former.remove(&folder).unwrap_or_else(|| OrderWatch::open(&folder));
             (folder, watch)
         };
         self.0 = folders.map(watch).collect();
 
-        self.0.values_mut().map(Watch::next_look).min()
+        self.0.values_mut().map(OrderWatch::next_poll_delay).min()
     }
 
     /// Returns `Ready` when any runner has written output or has exited.
@@ -102,23 +102,23 @@ impl Watches {
     }
 }
 
-impl Watch {
+impl OrderWatch {
     fn open(folder: &Path) -> Self {
         let open = || {
-            let pipe = open_end(&folder.join(AGENT), OFlags::RDONLY).ok()?;
+            let pipe = open_end(&folder.join(AGENT_PIPE), OFlags::RDONLY).ok()?;
             // Linux signals no hangup for a writer that left before the pipe was opened. Briefly opening a writer here
             // makes it signal the hangup.
-            drop(open_end(&folder.join(AGENT), OFlags::WRONLY).ok()?);
+            drop(open_end(&folder.join(AGENT_PIPE), OFlags::WRONLY).ok()?);
             Receiver::from_owned_fd(pipe).ok()
         };
-        open().map_or(Self::Look(LOOK_FIRST), Self::Pipe)
+        open().map_or(Self::Polled(POLL_INTERVAL_MIN), Self::Pipe)
     }
 
     /// Returns the delay until the next check, and doubles the following delay if the order is polled.
-    fn next_look(&mut self) -> Duration {
+    fn next_poll_delay(&mut self) -> Duration {
         match self {
-            Self::Pipe(_) => LOOK_WATCHED,
-            Self::Look(time) => std::mem::replace(time, LOOK_LONGEST.min(*time * 2)),
+            Self::Pipe(_) => WATCHED_POLL_INTERVAL,
+            Self::Polled(time) => std::mem::replace(time, POLL_INTERVAL_MAX.min(*time * 2)),
         }
     }
 
@@ -131,7 +131,7 @@ impl Watch {
                 // Fall back to polling, because the order may outlast its runner: a dead runner may leave processes to
                 // kill, or the machine may be restarting.
                 Ok(0) | Err(_) => {
-                    *self = Self::Look(LOOK_FIRST);
+                    *self = Self::Polled(POLL_INTERVAL_MIN);
                     return Poll::Ready(());
                 }
             }
@@ -148,7 +148,7 @@ mod tests {
     use super::*;
 
     /// Waits until a runner wakes the agent. The timeout is so long that only a failing test reaches it.
-    async fn woken(watches: &mut Watches) {
+    async fn wait_until_woken(watches: &mut OrderWatches) {
         tokio::time::timeout(Duration::from_secs(60), poll_fn(|context| watches.poll(context)))
             .await
             .unwrap();
@@ -161,31 +161,31 @@ mod tests {
         let mut runner = create_for_agent(folder.path()).unwrap();
         runner.write_all(b".").unwrap();
 
-        let mut watches = Watches::default();
-        assert_eq!(watches.update(running()), Some(LOOK_WATCHED));
-        woken(&mut watches).await;
+        let mut watches = OrderWatches::default();
+        assert_eq!(watches.update(running()), Some(WATCHED_POLL_INTERVAL));
+        wait_until_woken(&mut watches).await;
         assert!(poll_fn(|context| Poll::Ready(watches.poll(context))).await.is_pending());
 
         // A new agent takes over the same pipe.
-        let mut watches = Watches::default();
-        assert_eq!(watches.update(running()), Some(LOOK_WATCHED));
+        let mut watches = OrderWatches::default();
+        assert_eq!(watches.update(running()), Some(WATCHED_POLL_INTERVAL));
         runner.write_all(b".").unwrap();
-        woken(&mut watches).await;
+        wait_until_woken(&mut watches).await;
 
         drop(runner);
-        woken(&mut watches).await;
-        assert_eq!(watches.update(running()), Some(LOOK_FIRST));
+        wait_until_woken(&mut watches).await;
+        assert_eq!(watches.update(running()), Some(POLL_INTERVAL_MIN));
         assert_eq!(watches.update(empty()), None);
 
         // The runner has ended before the pipe is opened.
         watches.update(running());
-        woken(&mut watches).await;
+        wait_until_woken(&mut watches).await;
     }
 
     #[tokio::test]
     async fn an_order_without_a_pipe_is_polled() {
         let folder = tempfile::tempdir().unwrap();
-        let mut watches = Watches::default();
+        let mut watches = OrderWatches::default();
         let delays: Vec<_> = (0..9)
             .filter_map(|_| watches.update(once(folder.path().to_owned())))
             .collect();
@@ -195,11 +195,11 @@ mod tests {
     #[test]
     fn a_runner_is_woken_only_while_it_listens() {
         let folder = tempfile::tempdir().unwrap();
-        runner(folder.path());
+        notify_runner(folder.path());
         let mut pipe = create_for_runner(folder.path()).unwrap();
 
         assert_eq!(pipe.read(&mut [0; 8]).unwrap_err().kind(), ErrorKind::WouldBlock);
-        runner(folder.path());
+        notify_runner(folder.path());
         assert_eq!(pipe.read(&mut [0; 8]).unwrap(), 1);
     }
 }

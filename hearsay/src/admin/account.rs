@@ -13,7 +13,7 @@ use crate::error::Error;
 use crate::output;
 
 #[derive(Debug, Subcommand)]
-pub(crate) enum Command {
+pub(crate) enum AccountCommand {
     /// Add an account, with a password from standard input.
     Add {
         name: String,
@@ -52,7 +52,7 @@ struct Account {
     has_password: bool,
 }
 
-impl Command {
+impl AccountCommand {
     pub(crate) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
         let path = |name: &str| format!("/api/accounts/{}", encode(name));
         match self {
@@ -66,7 +66,7 @@ impl Command {
                 client.send("POST", "/api/accounts", &body.to_string()).await.map(drop)
             }
 
-            Self::Ls => list(&client.get("/api/accounts").await?, json),
+            Self::Ls => print_accounts(&client.get("/api/accounts").await?, json),
 
             Self::Password { name } => {
                 let password = login::read_new_password(&name)?;
@@ -92,7 +92,7 @@ impl Command {
 }
 
 /// Prints the server's JSON list of accounts, as it is or as a table.
-fn list(text: &str, json: bool) -> Result<(), Error> {
+fn print_accounts(text: &str, json: bool) -> Result<(), Error> {
     if json {
         return output::print_json(text);
     }

@@ -13,7 +13,7 @@ use control::model::step::Step;
 use control::model::step::transfer::Put;
 
 use super::artifact::folder::FolderOptions;
-use super::artifact::source::{Opened, Source};
+use super::artifact::source::{OpenedInput, UploadSource};
 use super::artifact::{self, folder};
 use super::exposure::PrivateFile;
 use super::submit;
@@ -23,24 +23,24 @@ use crate::output;
 
 /// The local files of a job.
 #[derive(Default)]
-pub(super) struct Contents {
+pub(super) struct LocalFiles {
     /// The files that not everybody may read. The user is warned if their copies become readable by more users.
     pub(super) private: Vec<PrivateFile>,
-    uploads: Vec<Upload>,
+    uploads: Vec<PendingUpload>,
 }
 
 /// Content that must still be uploaded for a stage. Until then, the stage's action has an empty text as its content.
-struct Upload {
+struct PendingUpload {
     /// The number of the stage, counted from 1.
     stage: u32,
     path: PathBuf,
-    opened: Opened,
+    opened: OpenedInput,
     /// True if the copies keep the modes of the local files.
     preserve: bool,
     options: FolderOptions,
 }
 
-impl Contents {
+impl LocalFiles {
     /// Makes the file or folder at `path` the content of `file`, the action of a stage. A short text is embedded
     /// unchanged, and anything else is queued for `upload`.
     ///
@@ -54,7 +54,7 @@ impl Contents {
         options: FolderOptions,
         remedy: impl FnOnce(u32) -> String,
     ) -> Result<(), Error> {
-        let mut opened = Opened::new(path)?;
+        let mut opened = OpenedInput::new(path)?;
         let text = if opened.metadata.is_dir() {
             if file.to.len() > 1 {
                 file.to.truncate(file.to.trim_end_matches('/').len());
@@ -90,15 +90,15 @@ impl Contents {
                     opened.name, file.to
                 )));
             }
-            output::complain(format_args!(
+            output::warn(format_args!(
                 "warning: {} gave no content, so the file will be empty",
                 opened.name
             ));
         }
 
-        self.private.extend(PrivateFile::find(stage, path, file, remedy));
+        self.private.extend(PrivateFile::detect(stage, path, file, remedy));
         if text.is_none() {
-            self.uploads.push(Upload {
+            self.uploads.push(PendingUpload {
                 stage,
                 path: path.to_owned(),
                 opened,
@@ -121,7 +121,7 @@ impl Contents {
     pub(super) async fn upload(&mut self, client: &Client, spec: &mut JobSpec) -> Result<(), Error> {
         if !self.uploads.is_empty() {
             // The job is checked first, so that a mistake in it does not cost the time of an upload.
-            submit::check(client, spec).await?;
+            submit::check_job(client, spec).await?;
         }
         let has_folder_options = self
             .uploads
@@ -131,7 +131,7 @@ impl Contents {
             submit::check_knows_folders(client).await?;
         }
 
-        for Upload { stage, path, opened, preserve, options } in self.uploads.drain(..) {
+        for PendingUpload { stage, path, opened, preserve, options } in self.uploads.drain(..) {
             let index = stage as usize - 1;
             let is_folder = opened.metadata.is_dir();
             let Action::File(file) = &spec.job.stage[index].action else {
@@ -139,11 +139,11 @@ impl Contents {
             };
 
             let pack_options = options.clone();
-            let source = Source::prepare(move || {
+            let source = UploadSource::prepare(move || {
                 if is_folder {
                     folder::pack(&path, Some(&pack_options))
                 } else {
-                    Source::of_file(opened)
+                    UploadSource::from_input(opened)
                 }
             });
             let artifact = artifact::send(client, &source.await?).await?;
@@ -166,7 +166,7 @@ impl Contents {
 
 /// Returns the name that a local file gets when its destination on the hosts is a folder. Fails for a pipe or standard
 /// input, which have no such name.
-fn name_in_folder<'a>(path: &'a Path, opened: &Opened) -> Result<&'a str, Error> {
+fn name_in_folder<'a>(path: &'a Path, opened: &OpenedInput) -> Result<&'a str, Error> {
     let is_named = opened.metadata.is_file() && path != "-" && path != "/dev/stdin" && !path.starts_with("/dev/fd");
     let name = path.file_name().and_then(|name| name.to_str()).filter(|_| is_named);
     name.ok_or_else(|| {

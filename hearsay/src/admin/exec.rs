@@ -12,23 +12,23 @@ use control::model::options::HostOptions;
 use control::model::spec::JobSpec;
 
 use super::input;
-use super::submit::{self, Submit};
-use super::target::Target;
+use super::submit::{self, SubmitFlags};
+use super::target::TargetFlags;
 use crate::client::Client;
 use crate::error::Error;
 use crate::output;
 
-/// The prefix of the environment variables into which `hide_values` moves the values of `--env NAME=VALUE`.
-const HIDDEN: &str = "HEARSAY_ENV_";
+/// The prefix of the environment variables into which `hide_env_values` moves the values of `--env NAME=VALUE`.
+const HIDDEN_ENV_PREFIX: &str = "HEARSAY_ENV_";
 
 #[derive(Debug, clap::Args)]
 #[cfg_attr(feature = "kafka", command(mut_arg("via", |it| it.conflicts_with_all(["dry_run", "group", "quiet"]))))]
-pub(crate) struct Arguments {
+pub(crate) struct ExecArguments {
     /// Program and its arguments. No shell reads them, unless --shell is given.
     #[arg(last = true, required_unless_present_any = ["shell", "script"])]
     command: Vec<String>,
     #[command(flatten)]
-    launch: Launch,
+    launch: LaunchFlags,
     /// Wait for earlier exclusive jobs on the same hosts, and let later ones wait.
     #[arg(long)]
     exclusive: bool,
@@ -36,17 +36,17 @@ pub(crate) struct Arguments {
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
-    target: Target,
+    target: TargetFlags,
     #[command(flatten)]
-    submit: Submit,
+    submit: SubmitFlags,
     #[cfg(feature = "kafka")]
     #[command(flatten)]
-    via: super::follow::via::Via,
+    via: super::follow::via::ViaFlag,
 }
 
 /// Flags that say how a command runs. `batch run` has them too.
 #[derive(Debug, clap::Args)]
-pub(super) struct Launch {
+pub(super) struct LaunchFlags {
     /// Run a line with sh: --shell 'df -h | tail -1'. Without LINE it is the words after --.
     #[arg(long, value_name = "LINE", conflicts_with = "script")]
     #[allow(clippy::option_option, reason = "clap's form of a flag whose value is optional")]
@@ -75,26 +75,26 @@ pub(super) struct Launch {
 }
 
 /// The job that the arguments describe, and how to submit it.
-struct Prepared {
+struct PreparedJob {
     spec: JobSpec,
-    submit: Submit,
+    submit: SubmitFlags,
     dry_run: bool,
     /// True if no warning about ignored standard input is needed any more, because the input is used or the warning has
     /// been printed.
     has_warned: bool,
 }
 
-impl Arguments {
+impl ExecArguments {
     pub(crate) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
-        let Prepared { spec, submit, dry_run, has_warned } = self.prepare()?;
+        let PreparedJob { spec, submit, dry_run, has_warned } = self.prepare()?;
         if dry_run {
-            return submit::plan(client, &spec, json).await;
+            return submit::print_plan(client, &spec, json).await;
         }
 
         let result = submit.run(client, &spec, &[], json).await;
         // Standard input is checked again, because the writer of a pipe may have been slower than this program.
         if !has_warned {
-            warn_of_input();
+            warn_of_ignored_stdin();
         }
         result
     }
@@ -109,15 +109,15 @@ impl Arguments {
     #[cfg(feature = "kafka")]
     pub(crate) async fn run_via(self, json: bool) -> Result<(), Error> {
         let via = self.via.clone();
-        let Prepared { spec, submit, has_warned, .. } = self.prepare()?;
+        let PreparedJob { spec, submit, has_warned, .. } = self.prepare()?;
         let result = submit.run_via(&via, &spec, json).await;
         if !has_warned {
-            warn_of_input();
+            warn_of_ignored_stdin();
         }
         result
     }
 
-    fn prepare(self) -> Result<Prepared, Error> {
+    fn prepare(self) -> Result<PreparedJob, Error> {
         let Self {
             command,
             launch,
@@ -128,19 +128,19 @@ impl Arguments {
             ..
         } = self;
         let reads_input = launch.reads_input();
-        let (name, exec, options) = launch.read(command)?;
-        let mut spec = target.job(&name, Action::Exec(exec), options)?;
+        let (name, exec, options) = launch.into_exec(command)?;
+        let mut spec = target.into_job(&name, Action::Exec(exec), options)?;
         spec.job.exclusive = exclusive.then_some(true);
-        Ok(Prepared {
+        Ok(PreparedJob {
             spec,
             submit,
             dry_run,
-            has_warned: reads_input || warn_of_input(),
+            has_warned: reads_input || warn_of_ignored_stdin(),
         })
     }
 }
 
-impl Launch {
+impl LaunchFlags {
     /// Returns whether `--stdin` or `--script` consumes standard input.
     pub(super) fn reads_input(&self) -> bool {
         self.stdin || self.script.as_deref().is_some_and(is_standard_input)
@@ -149,7 +149,7 @@ impl Launch {
     /// Returns a name for the job, its action, and the options with which the hosts run the action.
     ///
     /// It may re-execute this program to hide the values of `--env`, so call it before anything is read or printed.
-    pub(super) fn read(self, command: Vec<String>) -> Result<(String, Exec, HostOptions), Error> {
+    pub(super) fn into_exec(self, command: Vec<String>) -> Result<(String, Exec, HostOptions), Error> {
         let Self {
             shell,
             script,
@@ -161,14 +161,14 @@ impl Launch {
             env_file,
         } = self;
         if env.iter().chain(&secret_env).any(|variable| variable.contains('=')) {
-            hide_values();
+            hide_env_values();
         }
 
         let mut options = HostOptions::default();
         options.user = user;
         options.cwd = cwd;
-        options.env = variables("--env", &env)?;
-        options.secret_env = variables("--secret-env", &secret_env)?;
+        options.env = parse_variables("--env", &env)?;
+        options.secret_env = parse_variables("--secret-env", &secret_env)?;
 
         if let Some(path) = &script {
             if stdin && is_standard_input(path) {
@@ -181,20 +181,20 @@ impl Launch {
             } else {
                 path.as_path()
             };
-            options.script = Some(input::script(path)?);
+            options.script = Some(input::read_script(path)?);
         }
 
         if stdin {
             let name = Path::new("standard input");
             let remedy = "copy it to the hosts with `hearsay put - /PATH`";
-            let bytes = input::read(Ok(io::stdin()), name, Action::BYTES_MAX, remedy)?;
+            let bytes = input::read_limited(Ok(io::stdin()), name, Action::BYTES_MAX, remedy)?;
             if bytes.is_empty() {
-                output::complain("warning: standard input is empty");
+                output::warn("warning: standard input is empty");
             }
             options.stdin = Some(bytes);
         }
 
-        let (name, command) = words(command, shell, script.as_deref())?;
+        let (name, command) = name_and_command(command, shell, script.as_deref())?;
         Ok((name, Exec { command, env_file }, options))
     }
 }
@@ -204,17 +204,17 @@ pub(super) fn is_standard_input(path: &Path) -> bool {
 }
 
 /// Warns if standard input has data that the command will not get. Returns true if it has warned.
-fn warn_of_input() -> bool {
-    let is_waiting = input::is_waiting();
+fn warn_of_ignored_stdin() -> bool {
+    let is_waiting = input::has_unread_stdin();
     if is_waiting {
-        output::complain("warning: standard input is ignored. Add --stdin to pass it on, or </dev/null to mute this");
+        output::warn("warning: standard input is ignored. Add --stdin to pass it on, or </dev/null to mute this");
     }
     is_waiting
 }
 
 /// Returns the name of the job, and its program with the arguments. `rest` has the words after `--`.
 #[allow(clippy::option_option, reason = "as in `LaunchFlags`")]
-fn words(
+fn name_and_command(
     rest: Vec<String>,
     shell: Option<Option<String>>,
     script: Option<&Path>,
@@ -250,17 +250,17 @@ fn words(
         && script.is_none()
         && program.contains([' ', '|', ';', '&', '>'])
     {
-        output::complain("warning: the whole command is taken as the name of a program. Add --shell to run it with sh");
+        output::warn("warning: the whole command is taken as the name of a program. Add --shell to run it with sh");
     }
     Ok((command.join(" "), command))
 }
 
 /// Returns the environment variables that the values of a flag define. A bare name takes its value from the local
 /// environment. `flag_name` is the flag's name, for error messages.
-fn variables(flag_name: &str, flags: &[String]) -> Result<BTreeMap<String, String>, Error> {
+fn parse_variables(flag_name: &str, flags: &[String]) -> Result<BTreeMap<String, String>, Error> {
     let read = |flag: &String| match flag.split_once('=') {
         Some((name, value)) => Ok((name.to_owned(), value.to_owned())),
-        None => match std::env::var(format!("{HIDDEN}{flag}")).or_else(|_| std::env::var(flag)) {
+        None => match std::env::var(format!("{HIDDEN_ENV_PREFIX}{flag}")).or_else(|_| std::env::var(flag)) {
             Ok(value) => Ok((flag.clone(), value)),
             Err(error) => Err(Error::Usage(format!(
                 "{flag_name} {flag}: {error}. Export it, or write {flag_name} {flag}=VALUE"
@@ -272,7 +272,7 @@ fn variables(flag_name: &str, flags: &[String]) -> Result<BTreeMap<String, Strin
 
 /// Re-executes this program with the values of `--env` and `--secret-env` moved from its arguments into its
 /// environment, because every user can list the arguments of a process. Returns only if that fails.
-fn hide_values() {
+fn hide_env_values() {
     let Ok(program) = std::env::current_exe() else {
         return;
     };
@@ -292,14 +292,14 @@ fn hide_values() {
         match variable.and_then(|(flag, variable)| Some((flag, variable.split_once('=')?))) {
             Some((flag, (name, value))) => command
                 .arg(format!("{flag}{name}"))
-                .env(format!("{HIDDEN}{name}"), value),
+                .env(format!("{HIDDEN_ENV_PREFIX}{name}"), value),
             None if text == "--" => command.arg(text).args(&mut arguments),
             None => command.arg(&argument),
         };
     }
 
     let error = command.exec();
-    output::complain(format_args!(
+    output::warn(format_args!(
         "warning: the values of --env stay visible in the process list ({error}): use --env NAME"
     ));
 }

@@ -6,20 +6,20 @@ use std::path::{Path, PathBuf};
 use control::model::action::File;
 use control::model::job::{JobId, State};
 
-use super::follow::collect::{self, Outcome};
-use super::follow::group::list_hosts;
-use super::follow::stream::Filter;
+use super::follow::collect::{self, TaskOutcome};
+use super::follow::group::format_host_list;
+use super::follow::stream::StreamFilter;
 use crate::client::Client;
 use crate::output;
 
 /// The permission bits that let the group and all other users read a file.
-const READABLE: u32 = 0o044;
+const GROUP_OTHER_READ_BITS: u32 = 0o044;
 
 /// A local file that not everybody may read, and that a stage copies without setting a mode.
 #[derive(Debug)]
 pub(super) struct PrivateFile {
     stage: u32,
-    local: PathBuf,
+    local_path: PathBuf,
     mode: u32,
     is_dry_run: bool,
     /// The advice, shown in the warning, on how to keep the file's mode.
@@ -29,12 +29,12 @@ pub(super) struct PrivateFile {
 impl PrivateFile {
     /// Returns `Some` if `local` is a private file and the action `file` sets no mode. `remedy` is called with the
     /// local mode, and returns the advice on how to keep it.
-    pub(super) fn find(stage: u32, local: &Path, file: &File, remedy: impl FnOnce(u32) -> String) -> Option<Self> {
+    pub(super) fn detect(stage: u32, local: &Path, file: &File, remedy: impl FnOnce(u32) -> String) -> Option<Self> {
         let mode = local.metadata().ok().filter(std::fs::Metadata::is_file)?.mode() & 0o777;
         let is_private = mode & 0o004 == 0;
         (file.mode.is_none() && is_private).then(|| Self {
             stage,
-            local: local.to_owned(),
+            local_path: local.to_owned(),
             mode,
             is_dry_run: file.dry_run,
             remedy: remedy(mode),
@@ -47,17 +47,17 @@ impl PrivateFile {
     }
 
     fn warn(&self, exposure: &str) {
-        let local = self.local.display();
+        let local = self.local_path.display();
         let mode = self.mode;
         let remedy = &self.remedy;
-        output::complain(format_args!(
+        output::warn(format_args!(
             "warning: {local} is private (mode {mode:o}), but {exposure}: {remedy}"
         ));
     }
 
     /// Returns whether a host's copy is readable by more users than the local file, judging by the mode in the last
     /// line of the task's output. Returns `None` if the host's agent is too old to report the mode.
-    fn is_exposed(&self, outcome: &Outcome) -> Option<bool> {
+    fn is_exposed(&self, outcome: &TaskOutcome) -> Option<bool> {
         let text = String::from_utf8_lossy(&outcome.output);
         let last_line = text.lines().last().unwrap_or_default();
         let mode = last_line
@@ -66,7 +66,7 @@ impl PrivateFile {
 
         match mode {
             Some(_) if last_line.starts_with("unchanged (") => Some(false),
-            Some(mode) => Some(mode & READABLE & !self.mode != 0),
+            Some(mode) => Some(mode & GROUP_OTHER_READ_BITS & !self.mode != 0),
             None => self.is_dry_run.then_some(false),
         }
     }
@@ -74,10 +74,10 @@ impl PrivateFile {
 
 /// Warns about each private file whose copies are exposed, according to the modes that the hosts reported in a job that
 /// has ended.
-pub(super) async fn warn(client: &Client, job: JobId, files: &[PrivateFile]) {
+pub(super) async fn warn_of_exposed(client: &Client, job: JobId, files: &[PrivateFile]) {
     for file in files {
-        let filter = Filter { stage: Some(file.stage), ..Filter::default() };
-        let Ok(stages) = collect::read(client, job, &filter).await else {
+        let filter = StreamFilter { stage: Some(file.stage), ..StreamFilter::default() };
+        let Ok(stages) = collect::read_outcomes(client, job, &filter).await else {
             file.warn_in_advance();
             continue;
         };
@@ -95,7 +95,7 @@ pub(super) async fn warn(client: &Client, job: JobId, files: &[PrivateFile]) {
             if !hosts.is_empty() {
                 file.warn(&format!(
                     "its copy {verb} readable by other users on {}",
-                    list_hosts(&hosts)
+                    format_host_list(&hosts)
                 ));
             }
         }

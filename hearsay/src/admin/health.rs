@@ -9,14 +9,14 @@ use control::model::component::Health;
 use control::model::patch;
 use serde::Deserialize;
 
-use super::target::read_lists;
-use super::update::show::some;
+use super::target::expand_host_files;
+use super::update::show::abbreviate_hosts;
 use crate::client::{Client, encode, parse};
 use crate::error::Error;
 use crate::output::{self, escape};
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct Arguments {
+pub(crate) struct HealthArguments {
     /// Only this component. It is an error if no host has it.
     name: Option<String>,
     /// Only these hosts, as for `hearsay exec`.
@@ -28,13 +28,13 @@ pub(crate) struct Arguments {
 }
 
 #[derive(Deserialize)]
-struct Host {
+struct ListedHost {
     name: String,
 }
 
-impl Arguments {
+impl HealthArguments {
     pub(crate) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
-        let on = self.on.map(|on| read_lists(&on, Path::new(""))).transpose()?;
+        let on = self.on.map(|on| expand_host_files(&on, Path::new(""))).transpose()?;
         let parameters = [("on", &on), ("name", &self.name)];
         let parameters = parameters
             .iter()
@@ -48,13 +48,13 @@ impl Arguments {
         let printed = if json {
             output::print_json(&text)
         } else {
-            output::print(table(&rows))
+            output::print(component_table(&rows))
         };
 
         if self.strict {
             let on = on.map(|on| format!("?on={}", encode(&on))).unwrap_or_default();
-            let hosts: Vec<Host> = client.read(&format!("/api/hosts{on}")).await?;
-            let differences = differences(&rows, &hosts);
+            let hosts: Vec<ListedHost> = client.get_json(&format!("/api/hosts{on}")).await?;
+            let differences = version_differences(&rows, &hosts);
             if rows.is_empty() && self.name.is_none() || !differences.is_empty() {
                 return Err(Error::Failed(if rows.is_empty() {
                     "there are no components".into()
@@ -68,7 +68,7 @@ impl Arguments {
         match (unhealthy, self.name) {
             (0, Some(name)) if rows.is_empty() => Err(Error::Failed(format!("no host has the component {name:?}"))),
             (0, None) if rows.is_empty() => {
-                output::complain("there are no components: `hearsay update` installs them");
+                output::warn("there are no components: `hearsay update` installs them");
                 printed
             }
             (0, _) => printed,
@@ -82,7 +82,7 @@ impl Arguments {
 
 /// Returns a description of each component that some of the hosts lack, or have in a different version. Patches are
 /// left out.
-fn differences(rows: &[HostComponent], hosts: &[Host]) -> Vec<String> {
+fn version_differences(rows: &[HostComponent], hosts: &[ListedHost]) -> Vec<String> {
     let mut components: BTreeMap<&str, BTreeMap<&str, &str>> = BTreeMap::new();
     for HostComponent { host, component, .. } in rows.iter().filter(|row| row.component.name != patch::NAME) {
         components
@@ -103,7 +103,7 @@ fn differences(rows: &[HostComponent], hosts: &[Host]) -> Vec<String> {
             format!(
                 "{} on {}",
                 version.map_or_else(|| "missing".to_owned(), escape),
-                some(hosts)
+                abbreviate_hosts(hosts)
             )
         };
         if versions.len() > 1 {
@@ -114,7 +114,7 @@ fn differences(rows: &[HostComponent], hosts: &[Host]) -> Vec<String> {
     differences
 }
 
-fn table(rows: &[HostComponent]) -> String {
+fn component_table(rows: &[HostComponent]) -> String {
     let row = |HostComponent { host, component, .. }: &HostComponent| {
         let version = escape(&component.version);
         let reason = escape(component.reason.as_deref().unwrap_or_default());

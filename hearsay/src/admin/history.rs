@@ -7,14 +7,14 @@ use control::model::duration;
 use control::model::time::Time;
 use tokio::time::{sleep, timeout};
 
-use super::follow::stream::{READ_TIMEOUT, RECONNECT_PAUSE, RECONNECT_TIMEOUT};
+use super::follow::stream::{READ_TIMEOUT, RECONNECT_DELAY, RECONNECT_TIMEOUT};
 use super::pages;
 use crate::client::{Client, encode, parse};
 use crate::error::Error;
 use crate::output;
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct Arguments {
+pub(crate) struct HistoryArguments {
     /// Only what belongs to this host.
     #[arg(long)]
     host: Option<String>,
@@ -35,7 +35,7 @@ pub(crate) struct Arguments {
     follow: bool,
 }
 
-impl Arguments {
+impl HistoryArguments {
     pub(crate) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
         let host = self
             .host
@@ -50,19 +50,19 @@ impl Arguments {
         let path = format!("/api/events?kinds=all&{host}{job}{who}{since}");
 
         let is_bounded = self.job.is_some() || self.since.is_some();
-        let limit = self.limit.unwrap_or(if is_bounded { 0 } else { pages::LIMIT });
-        let (events, has_more) = pages::newest(client, &path, "before", limit).await?;
+        let limit = self.limit.unwrap_or(if is_bounded { 0 } else { pages::DEFAULT_LIMIT });
+        let (events, has_more) = pages::fetch_newest(client, &path, "before", limit).await?;
 
         let mut last_id = 0;
         for event in events.iter().rev() {
-            last_id = show(event.get(), json)?;
+            last_id = print_event(event.get(), json)?;
         }
 
         if self.follow {
-            return follow(client, &path, last_id, json).await;
+            return follow_events(client, &path, last_id, json).await;
         }
         if has_more {
-            output::complain(format_args!("these are the newest {limit} lines: --limit 0 prints all"));
+            output::warn(format_args!("these are the newest {limit} lines: --limit 0 prints all"));
         }
         Ok(())
     }
@@ -84,17 +84,17 @@ fn parse_since(text: &str) -> Result<Time, String> {
 }
 
 /// Prints the events after the number `last_id` as they happen, without end, even across restarts of the server.
-async fn follow(client: &Client, path: &str, mut last_id: u64, json: bool) -> Result<(), Error> {
+async fn follow_events(client: &Client, path: &str, mut last_id: u64, json: bool) -> Result<(), Error> {
     let mut connected_at = Instant::now();
     loop {
         let stream_path = format!("{path}follow=true&heartbeat=true&after={last_id}");
-        match client.lines(&stream_path).await {
+        match client.get_reader(&stream_path).await {
             Ok(mut lines) => {
-                while let Ok(Ok(line)) = timeout(READ_TIMEOUT, lines.bytes()).await
+                while let Ok(Ok(line)) = timeout(READ_TIMEOUT, lines.read_raw_line()).await
                     && line.ends_with(b"\n")
                 {
                     if !line.trim_ascii().is_empty() {
-                        last_id = show(String::from_utf8_lossy(&line).trim(), json)?;
+                        last_id = print_event(String::from_utf8_lossy(&line).trim(), json)?;
                     }
                 }
                 connected_at = Instant::now();
@@ -102,22 +102,22 @@ async fn follow(client: &Client, path: &str, mut last_id: u64, json: bool) -> Re
             Err(Error::Lost(_) | Error::NoServer(..)) if connected_at.elapsed() < RECONNECT_TIMEOUT => {}
             Err(error) => return Err(error),
         }
-        sleep(RECONNECT_PAUSE).await;
+        sleep(RECONNECT_DELAY).await;
     }
 }
 
 /// Prints an event, and returns its number.
-fn show(text: &str, json: bool) -> Result<u64, Error> {
+fn print_event(text: &str, json: bool) -> Result<u64, Error> {
     let event: Event = parse(text)?;
     if json {
         output::print(text)?;
     } else {
-        print(&event)?;
+        print_event_line(&event)?;
     }
     Ok(event.id)
 }
 
-fn print(event: &Event) -> Result<(), Error> {
+fn print_event_line(event: &Event) -> Result<(), Error> {
     let job = event.job.map(|job| format!("job {job}"));
     let parts = [
         Some(event.at.to_string()),

@@ -15,7 +15,7 @@ use crate::error::Error;
 use crate::output;
 
 #[derive(Debug, Subcommand)]
-pub(crate) enum Command {
+pub(crate) enum HostCommand {
     /// List hosts.
     Ls {
         /// Choice of hosts, as for `hearsay exec`.
@@ -42,7 +42,7 @@ pub(crate) enum Command {
         ssh: Option<String>,
     },
     /// Add, remove or replace the labels of hosts.
-    Label(label::Arguments),
+    Label(label::HostLabelArguments),
     /// Move a host to another cluster. It keeps its labels, and its agent goes on running.
     Move {
         name: String,
@@ -51,7 +51,7 @@ pub(crate) enum Command {
         cluster: String,
     },
     /// Turn the groups of an Ansible inventory into labels GROUP=true.
-    Import(import::Arguments),
+    Import(import::HostImportArguments),
     /// Remove a host. Its tasks fail, and its agent ends their commands.
     Rm { name: String },
 }
@@ -77,10 +77,10 @@ struct JoinToken {
     token: String,
 }
 
-impl Command {
+impl HostCommand {
     pub(crate) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
         match self {
-            Self::Ls { on } => list(client, &on, json).await,
+            Self::Ls { on } => print_hosts(client, &on, json).await,
             Self::Add { name, cluster, uses, valid, ssh } => {
                 let mut body = json!({ "cluster": cluster, "uses": uses, "valid": valid });
                 if let Some(name) = &name {
@@ -158,11 +158,11 @@ fn commands_for_ssh(name: &str, destination: &str, token: &str, valid: &str) -> 
 }
 
 /// Runs `hearsay host ls`. An empty `on` lists all hosts.
-async fn list(client: &Client, on: &str, json: bool) -> Result<(), Error> {
+async fn print_hosts(client: &Client, on: &str, json: bool) -> Result<(), Error> {
     let filter = if on.is_empty() {
         String::new()
     } else {
-        format!("?on={}", encode(&target::read_lists(on, Path::new(""))?))
+        format!("?on={}", encode(&target::expand_host_files(on, Path::new(""))?))
     };
     let text = client.get(&format!("/api/hosts{filter}")).await?;
     if json {

@@ -11,11 +11,16 @@ use control::model::action::Action;
 use crate::error::Error;
 
 /// The largest size of a job file or a list of hosts, in bytes. The server does not accept a larger request.
-pub(super) const FILE_MAX: usize = 1 << 20;
+pub(super) const FILE_BYTES_MAX: usize = 1 << 20;
 
 /// Reads all of `source`, and fails if it has more than `max` bytes. The error names the source as `name`, and ends
 /// with the advice `remedy`.
-pub(super) fn read(source: io::Result<impl Read>, name: &Path, max: usize, remedy: &str) -> Result<Vec<u8>, Error> {
+pub(super) fn read_limited(
+    source: io::Result<impl Read>,
+    name: &Path,
+    max: usize,
+    remedy: &str,
+) -> Result<Vec<u8>, Error> {
     let mut bytes = Vec::new();
     let read = source.and_then(|source| source.take(max as u64 + 1).read_to_end(&mut bytes));
     let length = read.map_err(|error| Error::Usage(format!("cannot read {}: {error}", name.display())))?;
@@ -31,13 +36,13 @@ pub(super) fn read(source: io::Result<impl Read>, name: &Path, max: usize, remed
 
 /// Reads a text that people write, such as a job file or a script. Its encoding and line ends are normalised, so that
 /// it means the same however an editor has saved it.
-pub(super) fn text(path: &Path, max: usize) -> Result<String, Error> {
-    decode(&read(File::open(path), path, max, "split it")?, path)
+pub(super) fn read_text(path: &Path, max: usize) -> Result<String, Error> {
+    decode(&read_limited(File::open(path), path, max, "split it")?, path)
 }
 
 /// Reads a script, and refuses an empty one.
-pub(super) fn script(path: &Path) -> Result<String, Error> {
-    let text = text(path, Action::BYTES_MAX)?;
+pub(super) fn read_script(path: &Path) -> Result<String, Error> {
+    let text = read_text(path, Action::BYTES_MAX)?;
     if text.trim().is_empty() {
         return Err(Error::Usage(format!(
             "{} is empty: name a file with a script",
@@ -54,7 +59,7 @@ pub(super) fn decode(bytes: &[u8], path: &Path) -> Result<String, Error> {
 }
 
 /// Returns whether standard input is a pipe or a file with unread bytes. It consumes none of them.
-pub(super) fn is_waiting() -> bool {
+pub(super) fn has_unread_stdin() -> bool {
     let waiting = || -> io::Result<bool> {
         let mut input = File::from(io::stdin().as_fd().try_clone_to_owned()?);
         let metadata = input.metadata()?;

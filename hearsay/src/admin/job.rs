@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use clap::Subcommand;
 use control::model::job::JobId;
 
-use super::follow::{self, Interrupts, Style};
-use super::submit::{self, Submit};
+use super::follow::{self, Interrupts, OutputStyle};
+use super::submit::{self, SubmitFlags};
 use super::view::Job;
 use super::{job_file, job_list, job_log, job_show};
 use crate::client::{Client, parse};
@@ -14,7 +14,7 @@ use crate::error::Error;
 use crate::output;
 
 #[derive(Debug, Subcommand)]
-pub(crate) enum Command {
+pub(crate) enum JobCommand {
     /// Submit the job of a file, and follow it to its end.
     #[cfg_attr(feature = "kafka", command(mut_arg("via", |it| it.conflicts_with_all(["dry_run", "group", "quiet"]))))]
     Submit {
@@ -30,22 +30,22 @@ pub(crate) enum Command {
         #[arg(long)]
         dry_run: bool,
         #[command(flatten)]
-        submit: Submit,
+        submit: SubmitFlags,
         #[cfg(feature = "kafka")]
         #[command(flatten)]
-        via: follow::via::Via,
+        via: follow::via::ViaFlag,
     },
     /// List jobs, the newest first.
-    Ls(job_list::Arguments),
+    Ls(job_list::JobListArguments),
     /// Show a job with its commands and the state of each host.
     Show { id: JobId },
     /// Print the output of a job.
-    Log(job_log::Arguments),
+    Log(job_log::JobLogArguments),
     /// Print the output of a job, wait for its end, and exit as it did. Ctrl-C does not cancel it.
     Follow {
         id: JobId,
         #[command(flatten)]
-        style: Style,
+        style: OutputStyle,
     },
     /// Cancel a job. Its commands end within some seconds.
     Cancel { id: JobId },
@@ -62,34 +62,34 @@ pub(crate) enum Command {
         #[arg(long)]
         follow: bool,
         #[command(flatten)]
-        style: Style,
+        style: OutputStyle,
     },
 }
 
-impl Command {
+impl JobCommand {
     pub(crate) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
         match self {
             Self::Submit { file, param, keep_going, dry_run, submit, .. } => {
                 let (mut spec, mut local_files) = job_file::read(&file, &param)?;
                 spec.options.keep_going |= keep_going;
                 if dry_run {
-                    return submit::plan(client, &spec, json).await;
+                    return submit::print_plan(client, &spec, json).await;
                 }
                 local_files.upload(client, &mut spec).await?;
                 submit.run(client, &spec, &local_files.private, json).await
             }
             Self::Ls(arguments) => arguments.run(client, json).await,
             Self::Show { id } if json => output::print_json(&client.get(&format!("/api/jobs/{id}")).await?),
-            Self::Show { id } => job_show::print(&Job::read(client, id).await?),
+            Self::Show { id } => job_show::print(&Job::fetch(client, id).await?),
             Self::Log(arguments) => arguments.run(client, json).await,
-            Self::Follow { id, style } => follow::run(client, &Job::read(client, id).await?, style, json, None).await,
+            Self::Follow { id, style } => follow::run(client, &Job::fetch(client, id).await?, style, json, None).await,
             Self::Cancel { id } => client
                 .send("POST", &format!("/api/jobs/{id}/cancel"), "")
                 .await
                 .map(drop),
             Self::Rm { ids } => {
                 for id in ids {
-                    remove(client, id, json).await?;
+                    remove_job(client, id, json).await?;
                 }
                 Ok(())
             }
@@ -113,10 +113,10 @@ impl Command {
 }
 
 #[cfg(feature = "kafka")]
-impl Command {
+impl JobCommand {
     /// Returns whether the command is to reach the server through Kafka (`--via`).
     pub(crate) fn is_via(&self) -> bool {
-        matches!(self, Self::Submit { via, .. } | Self::Log(job_log::Arguments { via, .. }) if via.is_given())
+        matches!(self, Self::Submit { via, .. } | Self::Log(job_log::JobLogArguments { via, .. }) if via.is_given())
     }
 
     /// Runs the command through Kafka. Only the commands for which [`is_via`](Self::is_via) can be true support that.
@@ -147,7 +147,7 @@ impl Command {
 
 /// Erases a job, and warns about its artifacts (the files that were uploaded for it). These stay on the server, because
 /// their uploader or another job may still need them.
-async fn remove(client: &Client, id: JobId, json: bool) -> Result<(), Error> {
+async fn remove_job(client: &Client, id: JobId, json: bool) -> Result<(), Error> {
     #[derive(serde::Deserialize)]
     struct Artifact {
         sha256: String,
@@ -163,7 +163,7 @@ async fn remove(client: &Client, id: JobId, json: bool) -> Result<(), Error> {
 
     // The list is missing after a temporary failure, and with a server of release 0.1.3, which has no such route.
     let Ok(artifacts) = listed else {
-        output::complain(format_args!(
+        output::warn(format_args!(
             "warning: if job {id} sent a folder or a binary or large file, that stays on the server: see \
              `hearsay artifact ls`"
         ));
@@ -171,7 +171,7 @@ async fn remove(client: &Client, id: JobId, json: bool) -> Result<(), Error> {
     };
 
     for Artifact { sha256 } in artifacts {
-        output::complain(format_args!(
+        output::warn(format_args!(
             "warning: a file or folder of job {id} stays on the server, unencrypted, and goes into backups. To erase \
              it: hearsay artifact rm {}",
             output::escape(&sha256)

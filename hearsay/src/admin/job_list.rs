@@ -7,7 +7,7 @@ use crate::error::Error;
 use crate::output;
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct Arguments {
+pub(crate) struct JobListArguments {
     /// State of the job: pending, running, successful, failed or canceled.
     #[arg(long, value_parser = parse_state)]
     state: Option<&'static str>,
@@ -15,7 +15,7 @@ pub(crate) struct Arguments {
     #[arg(long)]
     host: Option<String>,
     /// Most jobs. 0: all.
-    #[arg(long, default_value_t = pages::LIMIT, value_name = "NUMBER")]
+    #[arg(long, default_value_t = pages::DEFAULT_LIMIT, value_name = "NUMBER")]
     limit: usize,
 }
 
@@ -28,7 +28,7 @@ fn parse_state(text: &str) -> Result<&'static str, &'static str> {
     state.ok_or("write pending, running, successful, failed or canceled")
 }
 
-impl Arguments {
+impl JobListArguments {
     pub(super) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
         let state = self.state.map(|state| format!("state={state}&")).unwrap_or_default();
         let host = self
@@ -36,7 +36,8 @@ impl Arguments {
             .as_ref()
             .map(|host| format!("host={}&", encode(host)))
             .unwrap_or_default();
-        let (jobs, has_more) = pages::newest(client, &format!("/api/jobs?{state}{host}"), "after", self.limit).await?;
+        let (jobs, has_more) =
+            pages::fetch_newest(client, &format!("/api/jobs?{state}{host}"), "after", self.limit).await?;
 
         if json {
             jobs.iter().try_for_each(output::print)?;
@@ -45,13 +46,13 @@ impl Arguments {
                 .host
                 .map_or_else(|| "STATE".to_owned(), |host| format!("STATE (ON {host})"));
             let head = ["JOB", &state, "BY", "SUBMITTED (UTC)", "TOOK", "NAME"].map(str::to_owned);
-            let rows = jobs.iter().map(|job| parse(job.get()).map(row));
+            let rows = jobs.iter().map(|job| parse(job.get()).map(job_row));
             let rows = std::iter::once(Ok(head)).chain(rows).collect::<Result<Vec<_>, _>>()?;
             output::print(output::table(&rows))?;
         }
 
         if has_more {
-            output::complain(format_args!(
+            output::warn(format_args!(
                 "these are the newest {} jobs: --limit 0 lists all",
                 jobs.len()
             ));
@@ -60,13 +61,13 @@ impl Arguments {
     }
 }
 
-fn row(job: Job) -> [String; 6] {
+fn job_row(job: Job) -> [String; 6] {
     let host_state = job
         .host_state
         .map(|state| format!(" ({})", state.name()))
         .unwrap_or_default();
     let submitted = job.created_at.to_string().replace(" UTC", "");
-    let took = job.took().unwrap_or_else(|| "-".to_owned());
+    let took = job.duration_text().unwrap_or_else(|| "-".to_owned());
     [
         job.id.to_string(),
         job.state.name().to_owned() + &host_state,

@@ -2,9 +2,9 @@
 
 use control::model::job::JobId;
 
-use super::follow::live::Live;
-use super::follow::progress::Progress;
-use super::follow::stream::{Filter, Stream};
+use super::follow::live::LivePrinter;
+use super::follow::progress::JobProgress;
+use super::follow::stream::{JobStream, StreamFilter};
 use super::follow::{collect, print_groups};
 use super::view::Job;
 use crate::client::Client;
@@ -13,7 +13,7 @@ use crate::output;
 
 #[derive(Debug, clap::Args)]
 #[cfg_attr(feature = "kafka", command(mut_arg("via", |it| it.conflicts_with("group"))))]
-pub(crate) struct Arguments {
+pub(crate) struct JobLogArguments {
     id: JobId,
     /// Only this host. The output of one host is printed as it is, without the host's name.
     #[arg(long)]
@@ -29,23 +29,23 @@ pub(crate) struct Arguments {
     group: bool,
     #[cfg(feature = "kafka")]
     #[command(flatten)]
-    pub(super) via: super::follow::via::Via,
+    pub(super) via: super::follow::via::ViaFlag,
 }
 
-impl Arguments {
+impl JobLogArguments {
     /// Reads the output through Kafka (`--via`) instead of the HTTP API.
     #[cfg(feature = "kafka")]
     pub(super) async fn run_via(self, json: bool) -> Result<(), Error> {
         let Self { id, host, stage, follow, via, .. } = self;
-        via.log(id, Filter { host, stage, follow, without_output: false }, json)
+        via.print_log(id, StreamFilter { host, stage, follow, without_output: false }, json)
             .await
     }
 
     pub(super) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
         let Self { id, host, stage, follow, group, .. } = self;
-        let job = Job::read(client, id).await?;
-        let mut filter = Filter { host, stage, follow, without_output: false };
-        let mut progress = Progress::new(&job, !follow);
+        let job = Job::fetch(client, id).await?;
+        let mut filter = StreamFilter { host, stage, follow, without_output: false };
+        let mut progress = JobProgress::new(&job, !follow);
 
         let first_host = job.tasks().next().map(|(_, task)| &task.host);
         let is_one_host = filter.host.is_some() || job.tasks().all(|(_, task)| Some(&task.host) == first_host);
@@ -53,18 +53,18 @@ impl Arguments {
         if group || (json && !is_one_host) {
             // Groups and JSON need the complete output, so following means waiting for the end of the job first.
             if follow {
-                let waiting = Filter { without_output: true, ..filter.clone() };
-                read(client, id, &waiting, &mut progress, None).await?;
+                let waiting = StreamFilter { without_output: true, ..filter.clone() };
+                read_stream(client, id, &waiting, &mut progress, None).await?;
             }
             if json {
-                return output::print(collect::json(client, id, &filter).await?);
+                return output::print(collect::job_with_output(client, id, &filter).await?);
             }
             print_groups(client, &job, &filter, false, &mut progress).await?;
         } else if is_one_host {
-            filter.stage = stage.or_else(|| last_stage(&job, filter.host.as_deref()));
-            read(client, id, &filter, &mut progress, Some(Live::of_task())).await?;
+            filter.stage = stage.or_else(|| last_started_stage(&job, filter.host.as_deref()));
+            read_stream(client, id, &filter, &mut progress, Some(LivePrinter::for_task())).await?;
         } else {
-            read(client, id, &filter, &mut progress, Some(Live::of_job(&job))).await?;
+            read_stream(client, id, &filter, &mut progress, Some(LivePrinter::for_job(&job))).await?;
         }
 
         if progress.has_hidden_output {
@@ -76,26 +76,26 @@ impl Arguments {
 }
 
 /// Reads a job's stream to its end, and prints the output if `live` is given.
-async fn read(
+async fn read_stream(
     client: &Client,
     id: JobId,
-    filter: &Filter,
-    progress: &mut Progress,
-    mut live: Option<Live>,
+    filter: &StreamFilter,
+    progress: &mut JobProgress,
+    mut live: Option<LivePrinter>,
 ) -> Result<(), Error> {
-    let mut stream = Stream::new(client, id, filter);
+    let mut stream = JobStream::new(client, id, filter);
     while let Some(frame) = stream.next().await? {
-        progress.note(&frame);
+        progress.on_frame(&frame);
         if let Some(live) = &mut live {
             live.print(&frame)?;
         }
     }
-    live.map_or(Ok(()), Live::finish)
+    live.map_or(Ok(()), LivePrinter::finish)
 }
 
 /// Returns the number of the last stage that has started on a host, or of its first stage if none has started. Prints a
 /// hint if earlier stages also have output.
-fn last_stage(job: &Job, host: Option<&str>) -> Option<u32> {
+fn last_started_stage(job: &Job, host: Option<&str>) -> Option<u32> {
     let tasks: Vec<_> = job
         .tasks()
         .filter(|(_, task)| host.is_none_or(|host| task.host == host))
@@ -107,7 +107,7 @@ fn last_stage(job: &Job, host: Option<&str>) -> Option<u32> {
     let number = tasks.get(index)?.0.number;
 
     if tasks[..index].iter().any(|(_, task)| task.log_bytes > 0) {
-        output::complain(format_args!(
+        output::warn(format_args!(
             "this is stage {number}. --stage NUMBER prints the output of an earlier one"
         ));
     }

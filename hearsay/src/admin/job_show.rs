@@ -3,7 +3,7 @@
 use control::model::action::ActionView;
 use control::model::step::Step;
 
-use super::view::{Job, Options, Stage, Task};
+use super::view::{ActionOptions, Job, Stage, Task};
 use crate::error::Error;
 use crate::output::{self, escape};
 
@@ -27,7 +27,7 @@ pub(super) fn print(job: &Job) -> Result<(), Error> {
             name,
             task.host.clone(),
             format!("{} B", task.log_bytes),
-            escape(&stage.describe(task)),
+            escape(&stage.describe_task(task)),
         ]
     };
     let head = ["STAGE", "HOST", "OUTPUT", "STATE"].map(str::to_owned);
@@ -36,7 +36,7 @@ pub(super) fn print(job: &Job) -> Result<(), Error> {
 
     let facts = [
         Some(format!("submitted {}", job.created_at)),
-        job.took().map(|took| format!("took {took}")),
+        job.duration_text().map(|took| format!("took {took}")),
         job.retry_of.map(|id| format!("retry of job {id}")),
         job.keep_going.then(|| "keeps going after failures".to_owned()),
     ];
@@ -50,7 +50,7 @@ pub(super) fn print(job: &Job) -> Result<(), Error> {
 
 /// Prints a stage's heading, and each of its settings that has a value.
 pub(super) fn print_stage(stage: &Stage) -> Result<(), Error> {
-    let Options {
+    let ActionOptions {
         user,
         cwd,
         owner,
@@ -74,7 +74,7 @@ pub(super) fn print_stage(stage: &Stage) -> Result<(), Error> {
     let if_positive = |count: u32| (count > 0).then(|| count.to_string());
     let hidden = |bytes: &Option<u64>| bytes.map(|bytes| format!("{bytes} bytes, hidden"));
     let settings = [
-        ("run", Some(stage.command())),
+        ("run", Some(stage.action_text())),
         ("artifact", put.map(|put| put.artifact.to_string())),
         ("user", user.clone()),
         ("cwd", cwd.clone()),

@@ -16,7 +16,7 @@ use crate::output;
 type Labels = BTreeMap<String, String>;
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct Arguments {
+pub(crate) struct HostLabelArguments {
     /// A host. With --add or --remove also several: a choice as for `hearsay exec`, such as 'web-*' or role=db.
     #[arg(value_name = "HOSTS")]
     name: String,
@@ -32,12 +32,12 @@ pub(crate) struct Arguments {
 }
 
 #[derive(Deserialize)]
-pub(super) struct Host {
+pub(super) struct LabelledHost {
     pub(super) name: String,
     labels: Labels,
 }
 
-impl Arguments {
+impl HostLabelArguments {
     pub(super) async fn run(self, client: &Client) -> Result<(), Error> {
         let Self { name, labels, add, remove } = self;
         let parse_label = |label: &String| {
@@ -62,7 +62,7 @@ impl Arguments {
                 )));
             }
 
-            let Host { labels: old, .. } = client.read(&path).await?;
+            let LabelledHost { labels: old, .. } = client.get_json(&path).await?;
             client
                 .send("PATCH", &path, &json!({ "labels": new }).to_string())
                 .await?;
@@ -71,7 +71,7 @@ impl Arguments {
             let dropped: Vec<String> = dropped.map(|(key, value)| format!("{key}={value}")).collect();
             if !dropped.is_empty() {
                 let dropped = dropped.join(",");
-                output::complain(format_args!(
+                output::warn(format_args!(
                     "dropped {dropped} from {name}. To restore: hearsay host label {name} --add {dropped}"
                 ));
             }
@@ -79,25 +79,27 @@ impl Arguments {
         }
 
         let hosts = if is_choice {
-            choose(client, &name).await?
+            fetch_hosts(client, &name).await?
         } else {
-            vec![client.read(&path).await?]
+            vec![client.get_json(&path).await?]
         };
         for label in &remove {
-            if hosts.iter().all(|host| host.key_of(label).is_none()) {
-                output::complain(output::escape(&format!("warning: {name} has no label {label}")));
+            if hosts.iter().all(|host| host.matching_key(label).is_none()) {
+                output::warn(output::escape(&format!("warning: {name} has no label {label}")));
             }
         }
 
         let mut failed = 0;
         for host in &hosts {
-            let removed = remove.iter().filter_map(|label| Some((host.key_of(label)?, None)));
+            let removed = remove
+                .iter()
+                .filter_map(|label| Some((host.matching_key(label)?, None)));
             let added = new.iter().map(|(key, value)| (key.as_str(), Some(value.as_str())));
             let changes = removed.chain(added).collect();
             match merge(client, &host.name, &changes).await {
                 Err(error) if is_choice => {
                     failed += 1;
-                    output::complain(format_args!("{}: {error}", host.name));
+                    output::warn(format_args!("{}: {error}", host.name));
                 }
                 result => result?,
             }
@@ -114,10 +116,10 @@ impl Arguments {
     }
 }
 
-impl Host {
-    /// Returns the key of a label that is given as `KEY` or `KEY=VALUE`, or `None` if the host does not have that
-    /// label.
-    fn key_of<'a>(&self, label: &'a str) -> Option<&'a str> {
+impl LabelledHost {
+    /// Returns the key of a label that is given as `ENCRYPT_KEY` or `KEY=VALUE`, or `None` if the host does not have
+    /// that label.
+    fn matching_key<'a>(&self, label: &'a str) -> Option<&'a str> {
         let (key, value) = label
             .split_once('=')
             .map_or((label, None), |(key, value)| (key, Some(value)));
@@ -129,9 +131,9 @@ impl Host {
 }
 
 /// Returns the hosts that `on` selects. It has the syntax of `--on`.
-pub(super) async fn choose(client: &Client, on: &str) -> Result<Vec<Host>, Error> {
-    let on = target::read_lists(on, Path::new(""))?;
-    client.read(&format!("/api/hosts?on={}", encode(&on))).await
+pub(super) async fn fetch_hosts(client: &Client, on: &str) -> Result<Vec<LabelledHost>, Error> {
+    let on = target::expand_host_files(on, Path::new(""))?;
+    client.get_json(&format!("/api/hosts?on={}", encode(&on))).await
 }
 
 /// Changes the labels of a host: sets those in `changes` that have a value, removes those that have `None`, and keeps

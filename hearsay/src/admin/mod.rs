@@ -42,64 +42,64 @@ use clap::Subcommand;
 use crate::error::Error;
 
 #[derive(Debug, Subcommand)]
-pub(crate) enum Command {
+pub(crate) enum AdminCommand {
     /// Log in to a server. The other commands for hosts and jobs then use it.
-    Login(login::Arguments),
+    Login(login::LoginArguments),
     /// List, add, label and remove hosts.
     #[command(subcommand)]
-    Host(host::Command),
+    Host(host::HostCommand),
     /// Run a command on hosts, and print its output. Ctrl-C cancels it.
-    Exec(Box<exec::Arguments>),
+    Exec(Box<exec::ExecArguments>),
     /// Run a command for each of many items, on whichever host is free.
     #[command(subcommand)]
-    Batch(batch::Command),
+    Batch(batch::BatchCommand),
     /// Copy a file or folder to hosts.
-    Put(Box<put::Arguments>),
+    Put(Box<put::PutArguments>),
     /// Copy files or folders from hosts.
-    Get(get::Arguments),
+    Get(get::GetArguments),
     /// Restart machines, all at once without --parallel, and wait until they are back.
-    Reboot(reboot::Arguments),
+    Reboot(reboot::RebootArguments),
     /// Install a version on hosts, and roll all of them back if one fails.
-    Update(Box<update::Arguments>),
+    Update(Box<update::UpdateArguments>),
     /// List and install the updates of the hosts' packages, with rollback.
     #[command(subcommand, after_help = patch::EXAMPLES)]
-    Patch(patch::Command),
+    Patch(patch::PatchCommand),
     /// List the components that updates have installed, with their health.
-    Health(health::Arguments),
+    Health(health::HealthArguments),
     /// Add, change, start and stop services, such as ZooKeeper or Redis.
     #[command(subcommand, after_help = service::EXAMPLES)]
-    Service(Box<service::Command>),
+    Service(Box<service::ServiceCommand>),
     /// List and add the stacks from which services are made.
     #[command(subcommand)]
-    Stack(stack::Command),
+    Stack(stack::StackCommand),
     /// Submit, list, follow, cancel and repeat jobs.
     #[command(subcommand)]
-    Job(job::Command),
+    Job(job::JobCommand),
     /// Save jobs, patches and syncs, and run them on request or at set times.
     #[command(subcommand, after_help = schedule::EXAMPLES)]
-    Schedule(schedule::Command),
+    Schedule(schedule::ScheduleCommand),
     /// Upload, list and remove the files that jobs and updates use.
     #[command(subcommand)]
-    Artifact(artifact::Command),
+    Artifact(artifact::ArtifactCommand),
     /// List, add, change and remove accounts.
     #[command(subcommand)]
-    Account(account::Command),
+    Account(account::AccountCommand),
     /// List, make and remove logins for programs.
     #[command(subcommand)]
-    Token(token::Command),
+    Token(token::TokenCommand),
     /// Send failed jobs, rollbacks, lost hosts and other events to a URL or a chat.
     #[command(subcommand)]
-    Webhook(webhook::Command),
+    Webhook(webhook::WebhookCommand),
     /// Count tasks and failures.
-    Stats(stats::Arguments),
+    Stats(stats::StatsArguments),
     /// Start a server and hosts on this machine, to try this program.
     #[command(subcommand)]
-    Demo(demo::Command),
+    Demo(demo::DemoCommand),
     /// Print what happened: who did what, and which hosts came and went.
-    History(history::Arguments),
+    History(history::HistoryArguments),
 }
 
-impl Command {
+impl AdminCommand {
     /// Runs the subcommand. `json` is true if the user has asked for the output as JSON.
     pub(crate) async fn run(self, json: bool) -> Result<(), Error> {
         match self {

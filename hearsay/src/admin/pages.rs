@@ -7,14 +7,14 @@ use crate::client::{Client, parse};
 use crate::error::Error;
 
 /// The number of elements that a command lists without `--limit`.
-pub(super) const LIMIT: usize = 100;
+pub(super) const DEFAULT_LIMIT: usize = 100;
 
 /// The largest number of elements in one response.
-const PAGE: usize = 1000;
+const PAGE_SIZE: usize = 1000;
 
 /// The only field of a list's element that paging needs.
 #[derive(Deserialize)]
-struct Element {
+struct ListElement {
     id: u64,
 }
 
@@ -23,7 +23,7 @@ struct Element {
 ///
 /// `path` must end with `?` or `&`. `cursor_name` is the name of the query parameter that asks for the elements below a
 /// number.
-pub(super) async fn newest(
+pub(super) async fn fetch_newest(
     client: &Client,
     path: &str,
     cursor_name: &str,
@@ -34,11 +34,11 @@ pub(super) async fn newest(
     let mut cursor = String::new();
     loop {
         // One element beyond the limit is requested, to learn whether there are more.
-        let wanted = (limit - elements.len()).saturating_add(1).min(PAGE);
-        let page: Vec<Box<RawValue>> = client.read(&format!("{path}limit={wanted}{cursor}")).await?;
+        let wanted = (limit - elements.len()).saturating_add(1).min(PAGE_SIZE);
+        let page: Vec<Box<RawValue>> = client.get_json(&format!("{path}limit={wanted}{cursor}")).await?;
         let page = page
             .into_iter()
-            .map(|json| Ok((parse::<Element>(json.get())?.id, json)));
+            .map(|json| Ok((parse::<ListElement>(json.get())?.id, json)));
         let mut page = page.collect::<Result<Vec<_>, Error>>()?;
         page.sort_by_key(|&(id, _)| std::cmp::Reverse(id));
 

@@ -6,15 +6,15 @@ use control::model::action::{Action, File};
 use control::model::options::HostOptions;
 
 use super::artifact::folder::FolderOptions;
-use super::content::Contents;
-use super::submit::Submit;
-use super::target::Target;
+use super::content::LocalFiles;
+use super::submit::SubmitFlags;
+use super::target::TargetFlags;
 use crate::client::Client;
 use crate::error::Error;
 use crate::output;
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct Arguments {
+pub(crate) struct PutArguments {
     /// A file of any kind, - for standard input, or a folder whose content is copied.
     local: PathBuf,
     /// Its path at the hosts. If that ends with a slash, a file keeps its name in that folder.
@@ -40,12 +40,12 @@ pub(crate) struct Arguments {
     #[command(flatten)]
     folder: FolderOptions,
     #[command(flatten)]
-    target: Target,
+    target: TargetFlags,
     #[command(flatten)]
-    submit: Submit,
+    submit: SubmitFlags,
 }
 
-impl Arguments {
+impl PutArguments {
     pub(crate) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
         let Self {
             local,
@@ -68,18 +68,18 @@ impl Arguments {
             check,
             dry_run,
         };
-        let mut local_files = Contents::default();
+        let mut local_files = LocalFiles::default();
         local_files.add(1, &local, &mut file, preserve, folder, |_| {
             "--preserve keeps its mode".to_owned()
         })?;
         if file.check.as_ref().is_some_and(|check| check.trim().is_empty()) {
-            output::complain("warning: --check is empty, so nothing is checked");
+            output::warn("warning: --check is empty, so nothing is checked");
         }
 
         let mut options = HostOptions::default();
         options.owner = owner;
         options.parents = parents;
-        let mut spec = target.job(&format!("put {}", file.to), Action::File(file), options)?;
+        let mut spec = target.into_job(&format!("put {}", file.to), Action::File(file), options)?;
         if dry_run {
             spec.job.name += " (dry run)";
         }

@@ -3,29 +3,29 @@
 use control::model::action::{Action, Reboot};
 use control::model::options::HostOptions;
 
-use super::submit::{self, Submit};
-use super::target::Target;
+use super::submit::{self, SubmitFlags};
+use super::target::TargetFlags;
 use crate::client::Client;
 use crate::error::Error;
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct Arguments {
+pub(crate) struct RebootArguments {
     /// Only print the hosts, and what the job would wait for.
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
-    target: Target,
+    target: TargetFlags,
     #[command(flatten)]
-    submit: Submit,
+    submit: SubmitFlags,
 }
 
-impl Arguments {
+impl RebootArguments {
     pub(crate) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
         let spec = self
             .target
-            .job("reboot", Action::Reboot(Reboot {}), HostOptions::default())?;
+            .into_job("reboot", Action::Reboot(Reboot {}), HostOptions::default())?;
         if self.dry_run {
-            submit::plan(client, &spec, json).await
+            submit::print_plan(client, &spec, json).await
         } else {
             self.submit.run(client, &spec, &[], json).await
         }

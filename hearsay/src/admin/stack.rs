@@ -9,14 +9,14 @@ use clap::Subcommand;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
-use super::artifact::source::Source;
+use super::artifact::source::UploadSource;
 use super::artifact::{self, folder};
 use crate::client::{Client, encode, parse};
 use crate::error::Error;
 use crate::output::{self, escape};
 
 #[derive(Debug, Subcommand)]
-pub(crate) enum Command {
+pub(crate) enum StackCommand {
     /// List the stacks.
     Ls,
     /// Print the roles of a stack, and its settings with their defaults.
@@ -55,7 +55,7 @@ struct Stack {
     builtin: bool,
     latest: bool,
     settings: Map<String, Value>,
-    role: Vec<Role>,
+    role: Vec<StackRole>,
     /// Present if the stack passes settings named `conf.NAME` to the software.
     conf: Option<Value>,
     #[serde(default)]
@@ -64,7 +64,7 @@ struct Stack {
 
 /// A kind of member in a stack, with the limits on its number of hosts.
 #[derive(Deserialize)]
-struct Role {
+struct StackRole {
     name: String,
     min: usize,
     max: Option<usize>,
@@ -75,7 +75,7 @@ struct Role {
     successor: Option<String>,
 }
 
-impl Command {
+impl StackCommand {
     pub(crate) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
         match self {
             Self::Ls => {
@@ -83,7 +83,7 @@ impl Command {
                 if json {
                     output::print_json(&text)
                 } else {
-                    output::print(table(&parse::<Vec<Stack>>(&text)?))
+                    output::print(stack_table(&parse::<Vec<Stack>>(&text)?))
                 }
             }
 
@@ -92,7 +92,7 @@ impl Command {
                     candidate.latest && candidate.name == name
                         || format!("{}={}", candidate.name, candidate.version) == name
                 };
-                for value in client.read::<Vec<Value>>("/api/stacks").await? {
+                for value in client.get_json::<Vec<Value>>("/api/stacks").await? {
                     let stack = parse(&value.to_string())?;
                     if is_requested(&stack) {
                         return if json {
@@ -109,12 +109,12 @@ impl Command {
             }
 
             Self::Add { folder } => {
-                let body = json!({ "artifact": upload(client, &folder).await? }).to_string();
+                let body = json!({ "artifact": upload_stack(client, &folder).await? }).to_string();
                 let text = client.send("POST", "/api/stacks", &body).await?;
 
                 let Stack { name, version, warnings, .. } = parse(&text)?;
                 for warning in &warnings {
-                    output::complain(format_args!("warning: {}", escape(warning)));
+                    output::warn(format_args!("warning: {}", escape(warning)));
                 }
                 if json {
                     output::print(text)
@@ -149,7 +149,9 @@ async fn export(client: &Client, name: &str, folder: &Path) -> Result<(), Error>
         )));
     }
 
-    let bytes = client.bytes(&format!("/api/stacks/{}/archive", encode(name))).await?;
+    let bytes = client
+        .get_bytes(&format!("/api/stacks/{}/archive", encode(name)))
+        .await?;
     let mut archive = tar::Archive::new(bytes.as_slice());
     archive.set_preserve_mtime(false);
     archive
@@ -158,7 +160,7 @@ async fn export(client: &Client, name: &str, folder: &Path) -> Result<(), Error>
 }
 
 /// Uploads a stack's folder or archive to the server, and returns the digest of the stored archive.
-async fn upload(client: &Client, path: &Path) -> Result<control::model::digest::Digest, Error> {
+async fn upload_stack(client: &Client, path: &Path) -> Result<control::model::digest::Digest, Error> {
     if !path.is_dir() {
         return artifact::upload(client, path).await;
     }
@@ -173,7 +175,7 @@ async fn upload(client: &Client, path: &Path) -> Result<control::model::digest::
     }
 
     let path = path.to_owned();
-    let archive = Source::prepare(move || folder::pack(&path, None)).await?;
+    let archive = UploadSource::prepare(move || folder::pack(&path, None)).await?;
     artifact::send(client, &archive).await
 }
 
@@ -195,7 +197,7 @@ fn notes(stack: &Stack) -> String {
         .join(", ")
 }
 
-fn table(stacks: &[Stack]) -> String {
+fn stack_table(stacks: &[Stack]) -> String {
     let row = |stack: &Stack| {
         let roles: Vec<&str> = stack.role.iter().map(|role| role.name.as_str()).collect();
         [
@@ -211,7 +213,7 @@ fn table(stacks: &[Stack]) -> String {
 
 /// Returns the text of `stack show`: a heading, a table of roles and a table of settings.
 fn describe(stack: &Stack) -> String {
-    let role = |Role { name, min, max, grow, shrink, successor }: &Role| {
+    let role = |StackRole { name, min, max, grow, shrink, successor }: &StackRole| {
         let hosts = match max {
             Some(max) if max == min => max.to_string(),
             Some(max) => format!("{min} to {max}"),

@@ -10,7 +10,7 @@ use crate::error::Error;
 use crate::output;
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct Arguments {
+pub(crate) struct StatsArguments {
     /// What to count: tasks by host, author or action.
     #[arg(long, default_value = "host")]
     by: String,
@@ -21,14 +21,14 @@ pub(crate) struct Arguments {
 
 /// The figures for the tasks of one host, author or action.
 #[derive(Debug, Deserialize)]
-struct Statistic {
+struct TaskStatistics {
     name: String,
     count: u64,
     failures: u64,
     median_ms: Option<u64>,
 }
 
-impl Arguments {
+impl StatsArguments {
     pub(crate) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
         let since = self
             .since
@@ -40,8 +40,8 @@ impl Arguments {
             return output::print_json(&text);
         }
 
-        let statistics: Vec<Statistic> = parse(&text)?;
-        let row = |Statistic { name, count, failures, median_ms }: Statistic| {
+        let statistics: Vec<TaskStatistics> = parse(&text)?;
+        let row = |TaskStatistics { name, count, failures, median_ms }: TaskStatistics| {
             let median = median_ms.map(|median| format!("{:.1} s", Duration::from_millis(median).as_secs_f64()));
             [
                 name,

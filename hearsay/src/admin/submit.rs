@@ -12,21 +12,21 @@ use serde::Deserialize;
 use tokio::time::sleep;
 
 use super::exposure::{self, PrivateFile};
-use super::follow::{self, Interrupts, Style};
+use super::follow::{self, Interrupts, OutputStyle};
 use super::view::Job;
 use crate::client::{Client, parse};
 use crate::error::Error;
 use crate::output;
 
 /// The time for which a request is retried after its response was lost.
-const RETRY_TIME: Duration = Duration::from_secs(10);
-const RETRY_PAUSE: Duration = Duration::from_millis(250);
+const RETRY_TIME_MAX: Duration = Duration::from_secs(10);
+const RETRY_DELAY: Duration = Duration::from_millis(250);
 
 /// Flags of the commands that start a job.
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Job")]
 #[group(skip)]
-pub(crate) struct Submit {
+pub(crate) struct SubmitFlags {
     /// Key of the request. The same key means the same job, so a repeated command starts nothing twice.
     #[arg(long, value_parser = key)]
     key: Option<String>,
@@ -37,10 +37,10 @@ pub(crate) struct Submit {
     #[arg(long, conflicts_with = "detach")]
     cancel_on_close: bool,
     #[command(flatten)]
-    style: Style,
+    style: OutputStyle,
 }
 
-impl Submit {
+impl SubmitFlags {
     /// Submits a job and, unless `--detach` is given, follows it to its end.
     ///
     /// `private_files` lists the local files that the job copies and that not all users may read. The user is warned
@@ -64,7 +64,7 @@ impl Submit {
         let text = send_job(client, spec, key).await?;
         let job: Job = parse(&text)?;
         if has_key && job.replayed {
-            output::complain(format_args!(
+            output::warn(format_args!(
                 "the key belongs to job {} of {}: nothing new starts",
                 job.id, job.created_at
             ));
@@ -83,26 +83,26 @@ impl Submit {
         match &result {
             // The server is unreachable, so it cannot be asked what became of the copies.
             Err(Error::Lost(_) | Error::NoServer(..)) => private_files.iter().for_each(PrivateFile::warn_in_advance),
-            _ => exposure::warn(client, job.id, private_files).await,
+            _ => exposure::warn_of_exposed(client, job.id, private_files).await,
         }
         result
     }
 
     /// Works like [`run`](Self::run), but submits the job through Kafka.
     #[cfg(feature = "kafka")]
-    pub(super) async fn run_via(self, via: &follow::via::Via, spec: &JobSpec, json: bool) -> Result<(), Error> {
+    pub(super) async fn run_via(self, via: &follow::via::ViaFlag, spec: &JobSpec, json: bool) -> Result<(), Error> {
         if self.cancel_on_close {
             return Err(Error::Usage(
                 "--cancel-on-close needs a login: leave out --via".to_owned(),
             ));
         }
-        let key = self.key.map_or_else(draw_key, Ok)?;
+        let key = self.key.map_or_else(random_key, Ok)?;
         via.submit(spec, key, self.detach, json).await
     }
 }
 
 /// Generates a random idempotency key.
-fn draw_key() -> Result<String, Error> {
+fn random_key() -> Result<String, Error> {
     let draw = || SysRng.try_next_u64().map_err(Error::failed);
     Ok(format!("auto-{:016x}{:016x}", draw()?, draw()?))
 }
@@ -119,25 +119,30 @@ pub(super) fn key(text: &str) -> Result<String, &'static str> {
 
 pub(super) async fn send_job(client: &Client, spec: &JobSpec, key: Option<String>) -> Result<String, Error> {
     let body = serde_json::to_string(spec).map_err(Error::failed)?;
-    send(client, "/api/jobs", &body, key).await
+    post_idempotent(client, "/api/jobs", &body, key).await
 }
 
 /// Sends a POST request that starts some work, and returns the body of the response.
 ///
 /// The request carries `key`, or else a random idempotency key, so that it can be retried if a proxy or the network
 /// loses the response.
-pub(super) async fn send(client: &Client, path: &str, body: &str, key: Option<String>) -> Result<String, Error> {
-    send_as(client, ("POST", path), body, key).await
+pub(super) async fn post_idempotent(
+    client: &Client,
+    path: &str,
+    body: &str,
+    key: Option<String>,
+) -> Result<String, Error> {
+    send_idempotent(client, ("POST", path), body, key).await
 }
 
 /// Works like [`send`], but with any HTTP method.
-pub(super) async fn send_as(
+pub(super) async fn send_idempotent(
     client: &Client,
     (method, path): (&str, &str),
     body: &str,
     key: Option<String>,
 ) -> Result<String, Error> {
-    let key = key.map_or_else(draw_key, Ok)?;
+    let key = key.map_or_else(random_key, Ok)?;
     let mut lost_at = None;
 
     loop {
@@ -148,13 +153,13 @@ pub(super) async fn send_as(
             result => return result,
         };
 
-        if lost_at.get_or_insert_with(Instant::now).elapsed() > RETRY_TIME {
-            output::complain(format_args!(
+        if lost_at.get_or_insert_with(Instant::now).elapsed() > RETRY_TIME_MAX {
+            output::warn(format_args!(
                 "it may have started. With --key '{key}' a repetition starts it once"
             ));
             return Err(error);
         }
-        sleep(RETRY_PAUSE).await;
+        sleep(RETRY_DELAY).await;
     }
 }
 
@@ -171,7 +176,7 @@ pub(super) async fn check_can_follow(client: &Client) -> Result<(), Error> {
                      upgrade the server, or use the command line of its release"
                 )));
             }
-            Err(Error::Lost(_)) if started_at.elapsed() < RETRY_TIME => sleep(RETRY_PAUSE).await,
+            Err(Error::Lost(_)) if started_at.elapsed() < RETRY_TIME_MAX => sleep(RETRY_DELAY).await,
             Err(error @ (Error::Lost(_) | Error::NoServer(..))) => return Err(error),
             _ => return Ok(()),
         }
@@ -194,18 +199,18 @@ pub(super) async fn check_knows_folders(client: &Client) -> Result<(), Error> {
 }
 
 /// Fails if the server would refuse a job.
-pub(super) async fn check(client: &Client, spec: &JobSpec) -> Result<(), Error> {
-    ask_for_plan(client, spec).await.map(drop)
+pub(super) async fn check_job(client: &Client, spec: &JobSpec) -> Result<(), Error> {
+    fetch_plan(client, spec).await.map(drop)
 }
 
 /// Submits a job as a dry run, and returns the server's plan as JSON text.
-pub(super) async fn ask_for_plan(client: &Client, spec: &JobSpec) -> Result<String, Error> {
+pub(super) async fn fetch_plan(client: &Client, spec: &JobSpec) -> Result<String, Error> {
     let body = serde_json::to_string(spec).map_err(Error::failed)?;
     client.send("POST", "/api/jobs?dry_run=true", &body).await
 }
 
 /// Prints the hosts of each stage, and what the job would wait for.
-pub(super) async fn plan(client: &Client, spec: &JobSpec, json: bool) -> Result<(), Error> {
+pub(super) async fn print_plan(client: &Client, spec: &JobSpec, json: bool) -> Result<(), Error> {
     #[derive(Deserialize)]
     struct Plan {
         /// The hosts of each stage.
@@ -213,7 +218,7 @@ pub(super) async fn plan(client: &Client, spec: &JobSpec, json: bool) -> Result<
         waits_for: Vec<String>,
     }
 
-    let text = ask_for_plan(client, spec).await?;
+    let text = fetch_plan(client, spec).await?;
     if json {
         return output::print_json(&text);
     }

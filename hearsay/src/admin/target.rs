@@ -20,11 +20,11 @@ use crate::error::Error;
 use crate::output;
 
 /// The maximum length, in characters, of the name that a job gets from its command.
-const NAME_MAX: usize = 60;
+const JOB_NAME_CHARS_MAX: usize = 60;
 
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Hosts")]
-pub(crate) struct Target {
+pub(crate) struct TargetFlags {
     /// Hosts, separated by commas: all, web-*, h[1-3], label=value, cluster=NAME or @FILE. &TERM restricts the choice,
     /// and !TERM excludes hosts: 'role=web,&env=test,!h3'.
     #[arg(long, value_name = "HOSTS")]
@@ -47,11 +47,11 @@ pub(crate) struct Target {
     wait: Option<Duration>,
 }
 
-impl Target {
+impl TargetFlags {
     /// Returns a job with one stage, which performs `action` on the chosen hosts.
-    pub(super) fn job(self, name: &str, action: Action, host: HostOptions) -> Result<JobSpec, Error> {
+    pub(super) fn into_job(self, name: &str, action: Action, host: HostOptions) -> Result<JobSpec, Error> {
         let Self { on, parallel, tolerate, keep_going, timeout, wait } = self;
-        let on = Select::try_from(read_lists(&on, Path::new(""))?).map_err(Error::Usage)?;
+        let on = Select::try_from(expand_host_files(&on, Path::new(""))?).map_err(Error::Usage)?;
 
         let (parallel, percent) = parallel.split();
         let defaults = NewStage::new(on, action);
@@ -70,14 +70,14 @@ impl Target {
         options.keep_going = keep_going;
         options.stages = vec![stage_options];
 
-        let name = name.chars().take(NAME_MAX).collect();
+        let name = name.chars().take(JOB_NAME_CHARS_MAX).collect();
         let job = NewJob { name, exclusive: None, stage: vec![stage] };
         Ok(JobSpec::new(job, options))
     }
 }
 
 /// Replaces each `@FILE` in a choice of hosts by the terms in that file. Relative paths are resolved against `folder`.
-pub(super) fn read_lists(on: &str, folder: &Path) -> Result<String, Error> {
+pub(super) fn expand_host_files(on: &str, folder: &Path) -> Result<String, Error> {
     let mut terms = Vec::new();
     for term in on.split(',') {
         let (operator, path) = match term.split_once('@') {
@@ -89,7 +89,7 @@ pub(super) fn read_lists(on: &str, folder: &Path) -> Result<String, Error> {
         };
 
         let path = folder.join(path);
-        let listed = read_list(&path)?;
+        let listed = read_host_file(&path)?;
         if !operator.is_empty() && listed.iter().any(|term| term.starts_with(['!', '&'])) {
             return Err(Error::Usage(format!(
                 "{} follows `{operator}`, so it cannot have `!` or `&`",
@@ -120,9 +120,9 @@ pub(super) fn read_lists(on: &str, folder: &Path) -> Result<String, Error> {
 }
 
 /// Reads the terms in a file. They are separated by line ends, spaces, commas or semicolons, and `#` begins a comment.
-fn read_list(path: &Path) -> Result<Vec<String>, Error> {
-    let text = input::text(path, input::FILE_MAX)?;
-    if is_yaml(&text) || text.lines().any(is_of_inventory) {
+fn read_host_file(path: &Path) -> Result<Vec<String>, Error> {
+    let text = input::read_text(path, input::FILE_BYTES_MAX)?;
+    if is_yaml(&text) || text.lines().any(is_inventory_line) {
         let path = path.display();
         return Err(Error::Usage(format!(
             "{path} is an Ansible inventory, not a list of hosts: run `hearsay host import {path}`, and choose a group \
@@ -161,7 +161,7 @@ fn read_list(path: &Path) -> Result<Vec<String>, Error> {
     }
 
     if let Some(warning) = semicolon_warning {
-        output::complain(format_args!(
+        output::warn(format_args!(
             "warning: {}. A comment begins with `#`",
             output::escape(&warning)
         ));
@@ -171,7 +171,7 @@ fn read_list(path: &Path) -> Result<Vec<String>, Error> {
 
 /// Returns whether a line looks like part of an Ansible inventory: an INI section header, or a host with Ansible's
 /// variables.
-fn is_of_inventory(line: &str) -> bool {
+fn is_inventory_line(line: &str) -> bool {
     let line = line.split('#').next().unwrap_or_default().trim();
     // A line in brackets may also be a range of hosts, such as `[1-3]`.
     let is_section = |name: &str| name.starts_with(char::is_alphabetic) && Select::try_from(line.to_owned()).is_err();
@@ -202,7 +202,7 @@ mod tests {
             std::fs::write(folder.path().join(name), text).unwrap();
         }
 
-        let read = |on| read_lists(on, folder.path()).map_err(|error| error.to_string());
+        let read = |on| expand_host_files(on, folder.path()).map_err(|error| error.to_string());
         assert_eq!(read("@a,!h[1,2]").unwrap(), "h1,h[2,3],h4,!h[1,2]");
         assert_eq!(read("role=web, !@a").unwrap(), "role=web,!h1,!h[2,3],!h4");
         assert_eq!(read("role=web,&@a").unwrap(), "role=web,&h1|h[2,3]|h4");

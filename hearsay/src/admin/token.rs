@@ -11,7 +11,7 @@ use crate::error::Error;
 use crate::output;
 
 #[derive(Debug, Subcommand)]
-pub(crate) enum Command {
+pub(crate) enum TokenCommand {
     /// Print a login for a program. Save it as a file that only the program can read, and name that with HEARSAY_LOGIN.
     Add {
         /// Time for which it can be used.
@@ -38,7 +38,7 @@ struct Token {
     expires_at: Time,
 }
 
-impl Command {
+impl TokenCommand {
     pub(crate) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
         match self {
             Self::Add { valid, account } => {
@@ -47,16 +47,16 @@ impl Command {
                 if json {
                     output::print_json(&text)
                 } else {
-                    output::print(login::for_program(account, &text)?.trim_end())
+                    output::print(login::text_for_program(account, &text)?.trim_end())
                 }
             }
-            Self::Ls => list(&client.get("/api/tokens?limit=1000").await?, json),
+            Self::Ls => print_tokens(&client.get("/api/tokens?limit=1000").await?, json),
             Self::Rm { id } => client.send("DELETE", &format!("/api/tokens/{id}"), "").await.map(drop),
         }
     }
 }
 
-fn list(text: &str, json: bool) -> Result<(), Error> {
+fn print_tokens(text: &str, json: bool) -> Result<(), Error> {
     if json {
         return output::print_json(text);
     }

@@ -47,7 +47,7 @@ pub(super) struct Stage {
     pub(super) parallel: u32,
     pub(super) tolerate: u32,
     #[serde(default)]
-    pub(super) options: Options,
+    pub(super) options: ActionOptions,
     /// True if the account may not see the stage's output.
     #[serde(default)]
     pub(super) output_hidden: bool,
@@ -59,7 +59,7 @@ pub(super) struct Stage {
 /// The options of a stage's action. Variables appear only by name, and standard input only by size.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-pub(super) struct Options {
+pub(super) struct ActionOptions {
     pub(super) user: Option<String>,
     pub(super) cwd: Option<String>,
     pub(super) owner: Option<String>,
@@ -85,8 +85,8 @@ pub(super) struct Task {
 }
 
 impl Job {
-    pub(super) async fn read(client: &Client, id: JobId) -> Result<Self, Error> {
-        client.read(&format!("/api/jobs/{id}")).await
+    pub(super) async fn fetch(client: &Client, id: JobId) -> Result<Self, Error> {
+        client.get_json(&format!("/api/jobs/{id}")).await
     }
 
     /// Returns all tasks of the job, each with its stage.
@@ -97,14 +97,14 @@ impl Job {
     }
 
     /// Returns the job's duration as text, or `None` unless the job has both started and ended.
-    pub(super) fn took(&self) -> Option<String> {
-        Some(length_of_time(self.ended_at?.since(self.started_at?)))
+    pub(super) fn duration_text(&self) -> Option<String> {
+        Some(format_duration(self.ended_at?.since(self.started_at?)))
     }
 }
 
 impl Task {
     /// Returns the task's state and the reason for it, or `None` if the task has succeeded or has not ended.
-    pub(super) fn failure(&self) -> Option<String> {
+    pub(super) fn failure_text(&self) -> Option<String> {
         let reason = self
             .reason
             .clone()
@@ -120,7 +120,7 @@ impl Task {
 
 impl Stage {
     /// Describes a task of this stage: since when it runs, what it waits for, or how it ended.
-    pub(super) fn describe(&self, task: &Task) -> String {
+    pub(super) fn describe_task(&self, task: &Task) -> String {
         let detail = match (task.state, task.started_at, task.start_by) {
             (State::Running, Some(started_at), _) => format!("  since {started_at}"),
             (State::Pending, _, Some(deadline)) => format!("  waits for {} until {deadline}", task.host),
@@ -129,7 +129,7 @@ impl Stage {
             _ => String::new(),
         };
 
-        task.failure()
+        task.failure_text()
             .unwrap_or_else(|| format!("{}{detail}", task.state.name()))
     }
 
@@ -144,7 +144,7 @@ impl Stage {
     }
 
     /// Returns the stage's whole action as text. The words of a command are quoted as for a shell.
-    pub(super) fn command(&self) -> String {
+    pub(super) fn action_text(&self) -> String {
         if let Some(step) = &self.step {
             return step.clone();
         }
@@ -154,13 +154,13 @@ impl Stage {
             ActionView::Command(exec) => exec
                 .command
                 .iter()
-                .map(|word| quote(word))
+                .map(|word| shell_quote(word))
                 .collect::<Vec<_>>()
                 .join(" "),
             ActionView::File(file) => {
                 format!(
                     "put {}{}",
-                    quote(&file.to),
+                    shell_quote(&file.to),
                     if file.dry_run { " (dry run)" } else { "" }
                 )
             }
@@ -177,7 +177,7 @@ pub(super) fn is_plain_word(text: &str) -> bool {
 }
 
 /// Formats a duration as `1.5s`, `2m05s` or `1h30m`.
-pub(super) fn length_of_time(time: std::time::Duration) -> String {
+pub(super) fn format_duration(time: std::time::Duration) -> String {
     match time.as_secs() {
         ..60 => format!("{:.1}s", time.as_secs_f64()),
         seconds @ ..3600 => format!("{}m{:02}s", seconds / 60, seconds % 60),
@@ -186,7 +186,7 @@ pub(super) fn length_of_time(time: std::time::Duration) -> String {
 }
 
 /// Quotes a word for a shell, unless it needs no quotes.
-pub(super) fn quote(word: &str) -> String {
+pub(super) fn shell_quote(word: &str) -> String {
     if !word.is_empty() && is_plain_word(word) {
         word.to_owned()
     } else {

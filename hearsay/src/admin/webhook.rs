@@ -25,14 +25,14 @@ const EVENTS: [&str; 6] = [
 ];
 
 #[derive(Debug, Subcommand)]
-pub(crate) enum Command {
+pub(crate) enum WebhookCommand {
     /// Send future events to a URL, and print the secret that signs them.
     Add {
         name: String,
         /// URL that gets a POST for each event. `-` reads it from standard input, which keeps it out of `ps`.
         url: String,
         #[command(flatten)]
-        settings: Settings,
+        settings: WebhookSettings,
     },
     /// Change a webhook. Events that were not delivered yet are sent with the new settings.
     Set {
@@ -41,7 +41,7 @@ pub(crate) enum Command {
         #[arg(long)]
         url: Option<String>,
         #[command(flatten)]
-        settings: Settings,
+        settings: WebhookSettings,
     },
     /// List the webhooks, and why they fail.
     Ls,
@@ -52,7 +52,7 @@ pub(crate) enum Command {
 }
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct Settings {
+pub(crate) struct WebhookSettings {
     /// Events to send, separated by commas. A new webhook has all by default.
     #[arg(long, value_name = "EVENTS", value_delimiter = ',', value_parser = EVENTS, ignore_case = true)]
     events: Option<Vec<String>>,
@@ -78,31 +78,34 @@ struct Webhook {
     events: Vec<String>,
     state: String,
     /// The reason why deliveries are failing, if they are.
-    problem: Option<Note>,
+    problem: Option<DeliveryProblem>,
     secret: Option<String>,
 }
 
 /// A failure to deliver events, with the time at which it began.
 #[derive(Deserialize)]
-struct Note {
+struct DeliveryProblem {
     at: Time,
     detail: String,
 }
 
-impl Settings {
+impl WebhookSettings {
     /// Reads the files and the standard input that the arguments refer to, and returns the JSON body of the request. A
     /// setting that was not given is null.
-    fn body(self, url: Option<String>) -> Result<Value, Error> {
+    fn into_body(self, url: Option<String>) -> Result<Value, Error> {
         let url = match url {
             Some(url) if url == "-" => {
                 let name = Path::new("standard input");
-                let bytes = input::read(Ok(io::stdin()), name, input::FILE_MAX, "give one URL")?;
+                let bytes = input::read_limited(Ok(io::stdin()), name, input::FILE_BYTES_MAX, "give one URL")?;
                 Some(input::decode(&bytes, name)?)
             }
             url => url,
         };
 
-        let read = |path: Option<PathBuf>| path.map(|path| input::text(&path, input::FILE_MAX)).transpose();
+        let read = |path: Option<PathBuf>| {
+            path.map(|path| input::read_text(&path, input::FILE_BYTES_MAX))
+                .transpose()
+        };
         let events: Option<Vec<_>> = self
             .events
             .map(|events| events.iter().map(|event| event.to_lowercase()).collect());
@@ -112,13 +115,13 @@ impl Settings {
     }
 }
 
-impl Command {
+impl WebhookCommand {
     pub(crate) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
         let path = |name: &str| format!("/api/webhooks/{}", encode(name));
         match self {
             Self::Add { name, url, settings } => {
                 let is_secret_generated = settings.secret_file.is_none();
-                let mut body = settings.body(Some(url))?;
+                let mut body = settings.into_body(Some(url))?;
                 body["name"] = name.as_str().into();
                 let text = client.send("POST", "/api/webhooks", &body.to_string()).await?;
 
@@ -131,7 +134,7 @@ impl Command {
                 } else {
                     ""
                 };
-                output::complain(format_args!(
+                output::warn(format_args!(
                     "added the webhook {name}: `hearsay webhook test {name}` tries it.{note}"
                 ));
                 // The secret is printed only if the server has generated it.
@@ -142,7 +145,7 @@ impl Command {
             }
 
             Self::Set { name, url, settings } => {
-                let body = settings.body(url)?;
+                let body = settings.into_body(url)?;
                 let changes_nothing = body
                     .as_object()
                     .is_some_and(|fields| fields.values().all(Value::is_null));
@@ -160,7 +163,7 @@ impl Command {
                 }
             }
 
-            Self::Ls => list(&client.get("/api/webhooks").await?, json),
+            Self::Ls => print_webhooks(&client.get("/api/webhooks").await?, json),
             Self::Test { name } => {
                 let text = client.send("POST", &format!("{}/test", path(&name)), "").await?;
                 if json {
@@ -179,7 +182,7 @@ impl Command {
     }
 }
 
-fn list(text: &str, json: bool) -> Result<(), Error> {
+fn print_webhooks(text: &str, json: bool) -> Result<(), Error> {
     if json {
         return output::print_json(text);
     }
@@ -198,7 +201,7 @@ fn list(text: &str, json: bool) -> Result<(), Error> {
     output::print(output::table(&rows))?;
 
     for Webhook { name, problem, .. } in &webhooks {
-        if let Some(Note { at, detail }) = problem {
+        if let Some(DeliveryProblem { at, detail }) = problem {
             output::print(format_args!(
                 "{name} has been failing since {at}: {}",
                 output::escape(detail)

@@ -15,20 +15,20 @@ use super::settings::Settings;
 use crate::client::Client;
 use crate::error::Error;
 use crate::event::now_ms;
-use crate::handlers::{Handler, Marker, Replay, Runner, Start};
+use crate::handlers::{BusyMarker, Handler, HandlerRunner, ReplayDetector, RunnerOptions};
 
 /// The time that the remaining handlers get to finish after the agent has ended.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The event handlers of an agent, and the task that runs them.
 #[derive(Debug)]
-pub(super) struct Handlers {
+pub(super) struct EventHandlers {
     /// The Unix socket of the agent's API.
     socket: PathBuf,
     /// Recognises the old events that arrive when the agent joins. It is `None` if no events are to be skipped.
-    replay: Option<Replay>,
+    replay: Option<ReplayDetector>,
     /// The file that exists while handlers have work.
-    marker: Marker,
+    marker: BusyMarker,
     /// The maximum number of handlers that run at once.
     parallel: usize,
     handlers: watch::Sender<Vec<Handler>>,
@@ -38,16 +38,16 @@ pub(super) struct Handlers {
     task: Mutex<JoinSet<()>>,
 }
 
-impl Handlers {
+impl EventHandlers {
     /// Prepares the handlers without running any. Call this before the agent starts, because it records the start time
     /// and checks for the snapshot of an earlier run.
     pub(super) fn new(socket: PathBuf, settings: &Settings) -> Self {
         let data = &settings.config.data;
         // An agent with a snapshot receives only events that it has not seen, so none has to be skipped.
         let is_restart = data.as_ref().is_some_and(|data| data.join("snapshot").exists());
-        let replay = (!settings.own.replay_on_join && !is_restart).then(|| Replay::before(now_ms()));
+        let replay = (!settings.program.replay_on_join && !is_restart).then(|| ReplayDetector::before(now_ms()));
 
-        let (marker, was_busy) = Marker::take(data.clone());
+        let (marker, was_busy) = BusyMarker::take(data.clone());
         if was_busy {
             warn!(
                 "the agent was killed while its handlers had work: they may never run for the last events before that"
@@ -58,7 +58,7 @@ impl Handlers {
             socket,
             replay,
             marker,
-            parallel: settings.own.parallel_handlers.get().into(),
+            parallel: settings.program.parallel_handlers.get().into(),
             handlers: watch::Sender::default(),
             has_left: watch::Sender::default(),
             task: Mutex::default(),
@@ -74,8 +74,8 @@ impl Handlers {
         self.handlers.send_replace(handlers.to_vec());
 
         if task.is_empty() && !handlers.is_empty() {
-            let options = Start {
-                what: String::new(),
+            let options = RunnerOptions {
+                api_filter: String::new(),
                 with_members: true,
                 is_agent_new,
                 replay: self.replay.clone().filter(|_| is_agent_new),
@@ -84,9 +84,10 @@ impl Handlers {
             };
             let client = Client::Agent(self.socket.clone());
             let has_left = self.has_left.subscribe();
-            let runner = Runner::connect(client, options, self.handlers.subscribe(), |text| warn!("{text}")).await;
+            let runner =
+                HandlerRunner::connect(client, options, self.handlers.subscribe(), |text| warn!("{text}")).await;
             let runner = runner.map_err(|error| Error::Failed(format!("event_handlers cannot start: {error}")))?;
-            task.spawn(run(runner, has_left));
+            task.spawn(run_until_drained(runner, has_left));
         }
 
         Ok(())
@@ -94,21 +95,21 @@ impl Handlers {
 
     /// Lets the handlers finish after the agent has ended, and kills a handler that takes too long. `has_left` says
     /// whether the agent has left gracefully.
-    pub(super) async fn end(&self, has_left: bool) {
+    pub(super) async fn drain(&self, has_left: bool) {
         self.has_left.send_replace(has_left);
         self.task.lock().await.join_next().await;
     }
 }
 
 /// Runs the handlers until they have finished after the agent's end, but at most for `DRAIN_TIMEOUT` after that end.
-async fn run(mut runner: Runner, has_left: watch::Receiver<bool>) {
+async fn run_until_drained(mut runner: HandlerRunner, has_left: watch::Receiver<bool>) {
     let mut ended = has_left.clone();
     let deadline = async {
         let _ = ended.changed().await;
         sleep(DRAIN_TIMEOUT).await;
     };
     tokio::select! {
-        () = follow(&mut runner, has_left) => return,
+        () = follow_until_agent_ends(&mut runner, has_left) => return,
         () = deadline => {}
     }
 
@@ -121,7 +122,7 @@ async fn run(mut runner: Runner, has_left: watch::Receiver<bool>) {
 
 /// Runs the handlers until the agent has ended, and reconnects if the stream breaks earlier. After a graceful leave,
 /// the handlers also run for the agent's own leave.
-async fn follow(runner: &mut Runner, mut has_left: watch::Receiver<bool>) {
+async fn follow_until_agent_ends(runner: &mut HandlerRunner, mut has_left: watch::Receiver<bool>) {
     loop {
         runner.follow().await;
         tokio::select! {

@@ -28,25 +28,25 @@ use tokio::sync::{Mutex, watch};
 use tokio::time::{Interval, interval};
 use tracing::{error, info, warn};
 
-use crate::agent::handlers::Handlers;
+use crate::agent::handlers::EventHandlers;
 use crate::agent::log::Log;
-pub(crate) use crate::agent::settings::Sources;
-use crate::agent::settings::{Own, Settings};
+pub(crate) use crate::agent::settings::SettingsSources;
+use crate::agent::settings::{ProgramSettings, Settings};
 use crate::error::Error;
 use crate::socket;
 
 /// A running agent, together with its settings, log and event handlers.
 #[derive(Debug, Clone)]
-struct Program {
+struct RunningAgent {
     agent: Agent,
     /// The file, variables and flags from which a reload reads the settings again.
-    sources: Sources,
+    sources: SettingsSources,
     log: Arc<Log>,
     /// The settings that are in use.
     settings: watch::Sender<Settings>,
     /// A lock that is held during a reload, so that reloads do not overlap.
-    reloading: Arc<Mutex<()>>,
-    handlers: Arc<Handlers>,
+    reload_lock: Arc<Mutex<()>>,
+    handlers: Arc<EventHandlers>,
 }
 
 /// The Unix signals that the agent handles.
@@ -55,42 +55,42 @@ struct Signals {
     interrupt: Signal,
     terminate: Signal,
     /// SIGUSR1, which logs the counters.
-    user: Signal,
+    user_defined1: Signal,
 }
 
 /// The way in which an agent ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum End {
+enum Shutdown {
     /// The agent leaves the cluster gracefully, and announces that to the other members.
     Leave,
     /// The agent stops without announcing it.
     Stop,
     /// The agent has already left, at the request of a client.
-    Left,
+    AlreadyLeft,
     /// The agent leaves and starts again, because its address is out of date.
     Restart,
 }
 
 /// Runs an agent until it leaves or stops. The agent is restarted if its address becomes outdated.
-pub(crate) async fn run(sources: Sources) -> Result<(), Error> {
+pub(crate) async fn run(sources: SettingsSources) -> Result<(), Error> {
     // The signals are caught first, because they terminate a process that does not handle them.
     let mut signals = Signals::new().map_err(Error::failed)?;
     let mut settings = sources.read()?;
-    let log = Arc::new(Log::start(log::parse(&settings.own.log)?)?);
+    let log = Arc::new(Log::start(log::parse_filter(&settings.program.log)?)?);
     settings.warnings.iter().for_each(|warning| warn!("{warning}"));
 
     #[cfg(feature = "ssh")]
-    if let Some(destination) = &settings.own.ssh {
+    if let Some(destination) = &settings.program.ssh {
         // The future is boxed, so that agents without `--ssh` do not reserve memory for it.
         let ended = Box::pin(ssh::run(&settings, destination, &mut signals)).await;
         log.flush();
         return ended;
-    } else if settings.own.ssh_config.is_some() {
+    } else if settings.program.ssh_config.is_some() {
         return Err(Error::Usage("ssh_config: it needs --ssh".to_owned()));
     }
 
     loop {
-        match start(&sources, settings, &log, &mut signals).await {
+        match run_once(&sources, settings, &log, &mut signals).await {
             Ok(Some(current)) => settings = current,
             result => {
                 log.flush();
@@ -102,13 +102,13 @@ pub(crate) async fn run(sources: Sources) -> Result<(), Error> {
 
 /// Starts an agent and runs it until it ends. Returns its current settings if it must be started again, and `None`
 /// otherwise.
-async fn start(
-    sources: &Sources,
+async fn run_once(
+    sources: &SettingsSources,
     settings: Settings,
     log: &Arc<Log>,
     signals: &mut Signals,
 ) -> Result<Option<Settings>, Error> {
-    let socket = settings.own.api.clone().map_or_else(socket::place, Ok)?;
+    let socket = settings.program.api.clone().map_or_else(socket::prepare_path, Ok)?;
     // This is checked before joining, so that the cluster never sees a member that exits at once.
     if let Ok(other) = UnixStream::connect(&socket).await {
         let pid = other.peer_cred().ok().and_then(|other| other.pid()).unwrap_or_default();
@@ -119,29 +119,29 @@ async fn start(
     }
 
     #[cfg(feature = "tasks")]
-    let (tasks, settings) = match &settings.own.server {
+    let (tasks, settings) = match &settings.program.server {
         Some(token) => tokio::select! {
             // Enrolment waits until the server is up, so a signal must be able to interrupt it. The settings are then
             // read again, because the server may have said how to join its gossip network.
-            tasks = host::Tasks::prepare(token, &settings.config) => (Some(tasks?), sources.read()?),
+            tasks = host::EnrolledHost::prepare(token, &settings.config) => (Some(tasks?), sources.read()?),
             _ = signals.interrupt.recv() => return Ok(None),
             _ = signals.terminate.recv() => return Ok(None),
         },
         None => (None, settings),
     };
 
-    let handlers = Arc::new(Handlers::new(socket.clone(), &settings));
-    let (agent, events) = Agent::start(settings.config.clone()).await.map_err(explain)?;
-    let running = Program {
+    let handlers = Arc::new(EventHandlers::new(socket.clone(), &settings));
+    let (agent, events) = Agent::start(settings.config.clone()).await.map_err(to_command_error)?;
+    let running = RunningAgent {
         agent: agent.clone(),
         sources: sources.clone(),
         log: Arc::clone(log),
         settings: watch::Sender::new(settings),
-        reloading: Arc::default(),
+        reload_lock: Arc::default(),
         handlers,
     };
 
-    let (api, serf) = match running.listen(&socket).await {
+    let (api, serf) = match running.start_services(&socket).await {
         Ok(servers) => servers,
         Err(error) => {
             let _ = agent.leave().await;
@@ -158,25 +158,28 @@ async fn start(
     let _ = sd_notify::notify(&[NotifyState::Ready]);
 
     let shutdown = running.serve(signals, events).await;
-    if shutdown != End::Restart {
+    if shutdown != Shutdown::Restart {
         let _ = sd_notify::notify(&[NotifyState::Stopping]);
     }
 
     let result = match shutdown {
-        End::Leave | End::Stop => running.end(shutdown == End::Leave).await,
+        Shutdown::Leave | Shutdown::Stop => running.shut_down(shutdown == Shutdown::Leave).await,
         // The restart goes ahead even if no member has confirmed the last events. That error has been logged.
-        End::Restart => running.end(true).await.or(Ok(())),
-        End::Left => Ok(()),
+        Shutdown::Restart => running.shut_down(true).await.or(Ok(())),
+        Shutdown::AlreadyLeft => Ok(()),
     };
 
-    running.handlers.end(matches!(shutdown, End::Leave | End::Left)).await;
+    running
+        .handlers
+        .drain(matches!(shutdown, Shutdown::Leave | Shutdown::AlreadyLeft))
+        .await;
     api.end().await;
     if let Some(serf) = serf {
         serf.end().await;
     }
 
     result?;
-    Ok((shutdown == End::Restart).then(|| running.settings.borrow().clone()))
+    Ok((shutdown == Shutdown::Restart).then(|| running.settings.borrow().clone()))
 }
 
 /// Logs an event if it says that a member has joined, failed, left or restarted.
@@ -196,7 +199,7 @@ fn log_membership(event: &Event) {
 }
 
 /// Handles `POST /api/reload`.
-async fn reload(State(running): State<Program>) -> Result<Json<Value>, Problem> {
+async fn handle_reload(State(running): State<RunningAgent>) -> Result<Json<Value>, Problem> {
     match running.reload().await {
         Ok(Reloaded { changed, restart, .. }) => Ok(Json(json!({ "changed": changed, "restart": restart }))),
         Err(error) => Err(Problem::new(400, "nothing was reloaded", error)),
@@ -205,7 +208,7 @@ async fn reload(State(running): State<Program>) -> Result<Json<Value>, Problem> 
 
 /// Converts an error of `gossip_node` into the error with the right exit code. Invalid or refused settings are usage
 /// errors.
-fn explain(error: gossip_node::Error) -> Error {
+fn to_command_error(error: gossip_node::Error) -> Error {
     match error {
         gossip_node::Error::Config { .. } | gossip_node::Error::Refused(_) => Error::Usage(error.to_string()),
         _ => Error::failed(error),
@@ -218,27 +221,29 @@ impl Signals {
             hangup: signal(SignalKind::hangup())?,
             interrupt: signal(SignalKind::interrupt())?,
             terminate: signal(SignalKind::terminate())?,
-            user: signal(SignalKind::user_defined1())?,
+            user_defined1: signal(SignalKind::user_defined1())?,
         })
     }
 }
 
-impl Program {
+impl RunningAgent {
     /// Starts the HTTP API, Serf's RPC server if it is configured, and the event handlers.
-    async fn listen(&self, socket: &Path) -> Result<(http::Server, Option<rpc::Server>), Error> {
-        let settings = self.settings.borrow().own.clone();
+    async fn start_services(&self, socket: &Path) -> Result<(http::Server, Option<rpc::Server>), Error> {
+        let settings = self.settings.borrow().program.clone();
 
         let mut listen = Listen::new(socket);
         listen.http = settings.http;
         listen.token.clone_from(&settings.token);
         let routes = Router::new()
-            .route("/api/reload", post(reload))
+            .route("/api/reload", post(handle_reload))
             .with_state(self.clone());
         #[cfg(feature = "tasks")]
         let routes = routes.merge(host::relay::routes(
             settings.server.as_ref().and(self.settings.borrow().config.data.clone()),
         ));
-        let api = http::serve(&self.agent, listen, routes).await.map_err(explain)?;
+        let api = http::serve(&self.agent, listen, routes)
+            .await
+            .map_err(to_command_error)?;
 
         let mut access = rpc::Access::default();
         access.token = settings.rpc_auth.or(settings.token);
@@ -246,7 +251,11 @@ impl Program {
         access.ignore_unknown = settings.serf_ignore_unknown;
         access.log = settings.serf_rpc.map(|_| self.log.recent());
         let serf = match settings.serf_rpc {
-            Some(address) => Some(rpc::serve_with(&self.agent, address, access).await.map_err(explain)?),
+            Some(address) => Some(
+                rpc::serve_with(&self.agent, address, access)
+                    .await
+                    .map_err(to_command_error)?,
+            ),
             None => None,
         };
 
@@ -255,26 +264,26 @@ impl Program {
     }
 
     /// Handles signals, membership events and systemd's watchdog until the agent must end, and returns how it ends.
-    async fn serve(&self, signals: &mut Signals, mut events: Events) -> End {
-        let mut watchdog = watchdog();
-        let mut outdated = std::pin::pin!(self.address_outdated());
-        let leave_or_stop = |leaves| if leaves { End::Leave } else { End::Stop };
+    async fn serve(&self, signals: &mut Signals, mut events: Events) -> Shutdown {
+        let mut watchdog = watchdog_interval();
+        let mut outdated = std::pin::pin!(self.wait_for_outdated_address());
+        let leave_or_stop = |leaves| if leaves { Shutdown::Leave } else { Shutdown::Stop };
 
         loop {
             tokio::select! {
                 event = events.next() => match event {
                     Some(event) => log_membership(&event),
-                    None => return End::Left,
+                    None => return Shutdown::AlreadyLeft,
                 },
-                () = &mut outdated => return End::Restart,
+                () = &mut outdated => return Shutdown::Restart,
                 // The reload runs in a task of its own, because a disk or a name server may be slow.
                 _ = signals.hangup.recv() => drop(tokio::spawn(self.clone().reload_and_log())),
-                _ = signals.user.recv() => self.log_counters().await,
+                _ = signals.user_defined1.recv() => self.log_counters().await,
                 _ = signals.interrupt.recv() => {
-                    return leave_or_stop(!self.settings.borrow().own.skip_leave_on_interrupt);
+                    return leave_or_stop(!self.settings.borrow().program.skip_leave_on_interrupt);
                 }
-                _ = signals.terminate.recv() => return leave_or_stop(self.settings.borrow().own.leave_on_terminate),
-                () = tick(&mut watchdog) => {
+                _ = signals.terminate.recv() => return leave_or_stop(self.settings.borrow().program.leave_on_terminate),
+                () = next_watchdog_tick(&mut watchdog) => {
                     // The watchdog is notified only if the agent's own loop still responds.
                     if self.agent.with(|_| ()).await.is_ok() {
                         let _ = sd_notify::notify(&[NotifyState::Watchdog]);
@@ -286,10 +295,10 @@ impl Program {
 
     /// Waits until the machine's addresses have changed so that the agent can join only after a restart. It never
     /// returns if the agent runs the tasks of a control server.
-    async fn address_outdated(&self) {
+    async fn wait_for_outdated_address(&self) {
         // Such an agent never restarts itself, because its connection to the server lasts as long as the process.
         #[cfg(feature = "tasks")]
-        if self.settings.borrow().own.server.is_some() {
+        if self.settings.borrow().program.server.is_some() {
             return std::future::pending().await;
         }
 
@@ -300,7 +309,7 @@ impl Program {
     }
 
     /// Ends the agent: with a graceful leave if `leaves` is true, and otherwise without announcing it.
-    async fn end(&self, leaves: bool) -> Result<(), Error> {
+    async fn shut_down(&self, leaves: bool) -> Result<(), Error> {
         let agent = self.agent.clone();
         info!(goodbye = leaves, "ending");
         let result = if leaves {
@@ -322,7 +331,7 @@ impl Program {
     /// Reads the settings again and applies the changes. Returns the settings that have changed, and the settings that
     /// need a restart.
     async fn reload(&self) -> Result<Reloaded, Error> {
-        let _reloading = self.reloading.lock().await;
+        let _reloading = self.reload_lock.lock().await;
         let old = self.settings.borrow().clone();
         let sources = self.sources.clone();
 
@@ -331,13 +340,13 @@ impl Program {
         let new = tokio::task::spawn_blocking(move || sources.read())
             .await
             .map_err(Error::failed)??;
-        let filter = log::parse(&new.own.log)?;
+        let filter = log::parse_filter(&new.program.log)?;
 
-        let mut reloaded = self.agent.reload(new.config.clone()).await.map_err(explain)?;
+        let mut reloaded = self.agent.reload(new.config.clone()).await.map_err(to_command_error)?;
         self.log.set_filter(filter)?;
-        self.handlers.set(&new.own.event_handlers, false).await?;
-        let resets_tags = !new.own.serf_config.is_empty();
-        if resets_tags && self.restore_tags(&new.config.tags).await.map_err(explain)? {
+        self.handlers.set(&new.program.event_handlers, false).await?;
+        let resets_tags = !new.program.serf_config.is_empty();
+        if resets_tags && self.restore_tags(&new.config.tags).await.map_err(to_command_error)? {
             reloaded.changed.push("tags");
         }
 
@@ -345,21 +354,21 @@ impl Program {
             .iter()
             .filter(|warning| !old.warnings.contains(warning))
             .for_each(|warning| warn!("{warning}"));
-        let (changed, restart) = new.own.differences(&old.own);
+        let (changed, restart) = new.program.differences(&old.program);
         reloaded.changed.extend(changed);
         reloaded.restart.extend(restart);
 
         // All other settings keep their old values, so that every reload reports them until the agent is restarted.
-        let in_use = Own {
-            log: new.own.log,
-            leave_on_terminate: new.own.leave_on_terminate,
-            skip_leave_on_interrupt: new.own.skip_leave_on_interrupt,
-            replay_on_join: new.own.replay_on_join,
-            event_handlers: new.own.event_handlers,
-            serf_config: new.own.serf_config,
-            ..old.own
+        let in_use = ProgramSettings {
+            log: new.program.log,
+            leave_on_terminate: new.program.leave_on_terminate,
+            skip_leave_on_interrupt: new.program.skip_leave_on_interrupt,
+            replay_on_join: new.program.replay_on_join,
+            event_handlers: new.program.event_handlers,
+            serf_config: new.program.serf_config,
+            ..old.program
         };
-        self.settings.send_replace(Settings { own: in_use, ..new });
+        self.settings.send_replace(Settings { program: in_use, ..new });
 
         info!(
             changed = reloaded.changed.join(","),
@@ -400,13 +409,13 @@ impl Program {
 
 /// Returns the interval at which to notify systemd's watchdog, which is half its timeout, or `None` if the watchdog is
 /// off.
-fn watchdog() -> Option<Interval> {
+fn watchdog_interval() -> Option<Interval> {
     let timeout = sd_notify::watchdog_enabled()?;
     Some(interval((timeout / 2).max(Duration::from_millis(1))))
 }
 
 /// Waits for the next tick of the watchdog's interval, or forever if there is no watchdog.
-async fn tick(watchdog: &mut Option<Interval>) {
+async fn next_watchdog_tick(watchdog: &mut Option<Interval>) {
     match watchdog {
         Some(watchdog) => drop(watchdog.tick().await),
         None => std::future::pending().await,

@@ -19,10 +19,10 @@ use crate::error::Error;
 use crate::handlers::Handler;
 
 /// The maximum size of a file with settings, in bytes.
-const FILE_MAX: u64 = 1 << 20;
+const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// The keys that this program has in addition to the keys of `gossip_node::Config`, each with its help text.
-pub(super) const OWN: &[(&str, &str)] = &[
+pub(super) const PROGRAM_KEYS: &[(&str, &str)] = &[
     (
         "api",
         "File of the Unix socket at which commands and programs reach the agent.",
@@ -90,17 +90,17 @@ pub(crate) struct Settings {
     /// The settings of the library `gossip_node`.
     pub(crate) config: Config,
     /// The settings that only this program has.
-    pub(crate) own: Own,
+    pub(crate) program: ProgramSettings,
     /// The keys that the file, a variable or a flag has set.
-    pub(super) given: BTreeSet<&'static str>,
+    pub(super) explicit_keys: BTreeSet<&'static str>,
     /// The warnings about the settings, which the agent writes to its log.
     pub(super) warnings: Vec<String>,
 }
 
-/// The settings that this program has in addition to the library's. The constant `OWN` describes them.
+/// The settings that this program has in addition to the library's. The constant `PROGRAM_KEYS` describes them.
 #[derive(Debug, Clone, PartialEq, Deserialize)]
 #[serde(default)]
-pub(crate) struct Own {
+pub(crate) struct ProgramSettings {
     pub(crate) api: Option<PathBuf>,
     pub(crate) http: Option<SocketAddr>,
     pub(crate) serf_rpc: Option<SocketAddr>,
@@ -130,14 +130,14 @@ pub(crate) struct Own {
 
 /// The places from which the settings are read, at the start and at each reload.
 #[derive(Debug, Clone)]
-pub(crate) struct Sources {
+pub(crate) struct SettingsSources {
     file: Option<PathBuf>,
-    values: Vec<Value>,
+    overrides: Vec<SettingOverride>,
 }
 
 /// A value from the environment or a flag.
 #[derive(Debug, Clone)]
-struct Value {
+struct SettingOverride {
     key: &'static str,
     /// The texts of the value. There are several if the flag was repeated.
     texts: Vec<String>,
@@ -150,28 +150,28 @@ pub(super) fn keys() -> impl Iterator<Item = (&'static str, &'static str)> {
     Config::KEYS
         .iter()
         .map(|key| (key.name, key.about))
-        .chain(OWN.iter().copied())
+        .chain(PROGRAM_KEYS.iter().copied())
 }
 
 /// Returns the name of a setting's flag, without the leading dashes.
-fn flag(key: &str) -> String {
+fn flag_name(key: &str) -> String {
     key.replace('_', "-")
 }
 
 /// Returns the name of a setting's environment variable.
-fn variable(key: &str) -> String {
+fn variable_name(key: &str) -> String {
     format!("HEARSAY_{}", key.to_uppercase())
 }
 
 /// Returns a warning for an environment variable that is one typo away from a setting.
-fn misspelled(name: &str) -> Option<String> {
+fn misspelling_warning(name: &str) -> Option<String> {
     let meant = keys()
-        .map(|(key, _)| variable(key))
+        .map(|(key, _)| variable_name(key))
         .find(|known| strsim::osa_distance(known, name) == 1)?;
     Some(format!("{} has no effect: the setting is {meant}", name.escape_debug()))
 }
 
-impl clap::Args for Sources {
+impl clap::Args for SettingsSources {
     fn augment_args(command: Command) -> Command {
         let file = Arg::new("config")
             .long("config")
@@ -182,8 +182,8 @@ impl clap::Args for Sources {
         // `--api` is left out here, because it is a global flag of all commands.
         let flags = keys().filter(|(key, _)| *key != "api").map(|(key, about)| {
             let arg = Arg::new(key)
-                .long(flag(key))
-                .env(variable(key))
+                .long(flag_name(key))
+                .env(variable_name(key))
                 .value_name("VALUE")
                 .hide_env_values(true)
                 .help(about);
@@ -208,11 +208,11 @@ impl clap::Args for Sources {
     }
 }
 
-impl FromArgMatches for Sources {
+impl FromArgMatches for SettingsSources {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
         let value = |key: &'static str| {
             let texts = matches.try_get_many::<String>(key).ok().flatten()?.cloned().collect();
-            Some(Value {
+            Some(SettingOverride {
                 key,
                 texts,
                 is_flag: matches.value_source(key) == Some(ValueSource::CommandLine),
@@ -221,7 +221,7 @@ impl FromArgMatches for Sources {
 
         Ok(Self {
             file: matches.get_one("config").cloned(),
-            values: keys().filter_map(|(key, _)| value(key)).collect(),
+            overrides: keys().filter_map(|(key, _)| value(key)).collect(),
         })
     }
 
@@ -231,7 +231,7 @@ impl FromArgMatches for Sources {
     }
 }
 
-impl Sources {
+impl SettingsSources {
     /// Reads the settings from all sources, and merges them.
     pub(crate) fn read(&self) -> Result<Settings, Error> {
         let mut settings = self
@@ -239,17 +239,17 @@ impl Sources {
             .as_deref()
             .map_or_else(|| Ok(Settings::default()), settings_file::read)?;
 
-        for value in &self.values {
-            settings.given.insert(value.key);
+        for value in &self.overrides {
+            settings.explicit_keys.insert(value.key);
             if value.key == "serf_config" {
-                settings.own.serf_config = value.texts.iter().map(PathBuf::from).collect();
+                settings.program.serf_config = value.texts.iter().map(PathBuf::from).collect();
                 continue;
             }
             settings.set(value.key, &value.texts.join(",")).map_err(|reason| {
                 let source = if value.is_flag {
-                    format!("--{}", flag(value.key))
+                    format!("--{}", flag_name(value.key))
                 } else {
-                    variable(value.key)
+                    variable_name(value.key)
                 };
                 Error::Usage(format!("{source}: {reason}"))
             })?;
@@ -257,8 +257,8 @@ impl Sources {
 
         settings
             .warnings
-            .extend(std::env::vars_os().filter_map(|(name, _)| misspelled(name.to_str()?)));
-        if !settings.own.serf_config.is_empty() {
+            .extend(std::env::vars_os().filter_map(|(name, _)| misspelling_warning(name.to_str()?)));
+        if !settings.program.serf_config.is_empty() {
             serf::import(&mut settings)?;
         }
 
@@ -274,7 +274,7 @@ impl Sources {
             settings.config.name = rustix::system::uname().nodename().to_str().ok().map(str::to_owned);
         }
         #[cfg(feature = "tasks")]
-        if let Some(token) = &settings.own.server {
+        if let Some(token) = &settings.program.server {
             host::join_network(token, &mut settings.config);
         }
 
@@ -282,7 +282,7 @@ impl Sources {
     }
 }
 
-impl Default for Own {
+impl Default for ProgramSettings {
     fn default() -> Self {
         Self {
             api: None,
@@ -313,26 +313,26 @@ impl Settings {
     /// Sets the setting `key` from `text`, which has the syntax of the setting's flag.
     pub(super) fn set(&mut self, key: &'static str, text: &str) -> Result<(), String> {
         match key {
-            "api" => self.own.api = Some(text.into()),
-            "http" => self.own.http = Some(address(text)?),
-            "serf_rpc" => self.own.serf_rpc = Some(address(text)?),
-            "token" => self.own.token = Some(text.to_owned()),
-            "log" => text.clone_into(&mut self.own.log),
+            "api" => self.program.api = Some(text.into()),
+            "http" => self.program.http = Some(parse_address(text)?),
+            "serf_rpc" => self.program.serf_rpc = Some(parse_address(text)?),
+            "token" => self.program.token = Some(text.to_owned()),
+            "log" => text.clone_into(&mut self.program.log),
             #[cfg(feature = "tasks")]
-            "server" => self.own.server = Some(text.to_owned()),
+            "server" => self.program.server = Some(text.to_owned()),
             #[cfg(feature = "ssh")]
-            "ssh" => self.own.ssh = Some(text.to_owned()),
+            "ssh" => self.program.ssh = Some(text.to_owned()),
             #[cfg(feature = "ssh")]
-            "ssh_config" => self.own.ssh_config = Some(text.into()),
-            "serf_config" => self.own.serf_config = vec![text.into()],
-            "serf_keys" => self.own.serf_keys = switch(text)?,
-            "serf_ignore_unknown" => self.own.serf_ignore_unknown = switch(text)?,
+            "ssh_config" => self.program.ssh_config = Some(text.into()),
+            "serf_config" => self.program.serf_config = vec![text.into()],
+            "serf_keys" => self.program.serf_keys = parse_bool(text)?,
+            "serf_ignore_unknown" => self.program.serf_ignore_unknown = parse_bool(text)?,
             "parallel_handlers" => {
-                self.own.parallel_handlers = text
+                self.program.parallel_handlers = text
                     .parse()
                     .map_err(|_| format!("{text:?} is not a number from 1 to 255"))?;
             }
-            "leave_on_terminate" => self.own.leave_on_terminate = switch(text)?,
+            "leave_on_terminate" => self.program.leave_on_terminate = parse_bool(text)?,
             "protocol" if text.starts_with('{') => {
                 self.config.protocol = serde_json::from_str(text).map_err(|error| error.to_string())?;
             }
@@ -347,7 +347,7 @@ impl Settings {
 }
 
 /// Parses `IP:PORT`, `localhost:PORT`, or `:PORT`, which stands for all addresses.
-fn address(text: &str) -> Result<SocketAddr, String> {
+fn parse_address(text: &str) -> Result<SocketAddr, String> {
     let numeric = match text.split_once(':') {
         Some(("", port)) => format!("0.0.0.0:{port}"),
         Some(("localhost", port)) => format!("127.0.0.1:{port}"),
@@ -357,11 +357,11 @@ fn address(text: &str) -> Result<SocketAddr, String> {
 }
 
 /// Parses `true` or `false`.
-fn switch(text: &str) -> Result<bool, String> {
+fn parse_bool(text: &str) -> Result<bool, String> {
     text.parse().map_err(|_| format!("{text:?} is neither true nor false"))
 }
 
-impl Own {
+impl ProgramSettings {
     /// Returns the keys whose values differ, as two lists: the keys that a running agent applies at once, and the keys
     /// that need a restart.
     pub(crate) fn differences(&self, other: &Self) -> (Vec<&'static str>, Vec<&'static str>) {
@@ -410,7 +410,7 @@ impl Own {
 
 /// Reads a file with settings, which may also be a pipe.
 pub(super) fn read_text(path: &Path) -> Result<String, Error> {
-    let text = File::open(path).and_then(|file| base::text::read(file, FILE_MAX));
+    let text = File::open(path).and_then(|file| base::text::read(file, FILE_BYTES_MAX));
     text.map_err(|error| Error::Usage(format!("cannot read {}: {error}", path.display())))
 }
 
@@ -420,7 +420,7 @@ mod tests {
 
     #[test]
     fn a_tcp_address_may_omit_its_ip() {
-        let read = |text| address(text).ok().map(|address| address.to_string());
+        let read = |text| parse_address(text).ok().map(|address| address.to_string());
         assert_eq!(
             [":7", "localhost:7"].map(read).map(Option::unwrap),
             ["0.0.0.0:7", "127.0.0.1:7"]
@@ -430,7 +430,11 @@ mod tests {
 
     #[test]
     fn a_misspelled_variable_gets_a_warning_and_a_right_one_none() {
-        assert!(misspelled("HEARSAY_KEYRNG").unwrap().ends_with("HEARSAY_KEYRING"));
-        assert!(keys().all(|(key, _)| misspelled(&variable(key)).is_none()));
+        assert!(
+            misspelling_warning("HEARSAY_KEYRNG")
+                .unwrap()
+                .ends_with("HEARSAY_KEYRING")
+        );
+        assert!(keys().all(|(key, _)| misspelling_warning(&variable_name(key)).is_none()));
     }
 }

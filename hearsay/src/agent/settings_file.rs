@@ -10,14 +10,14 @@ use serde::Deserialize as _;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue, Deserializer};
 
-use super::settings::{OWN, Own, Settings, keys, read_text};
+use super::settings::{PROGRAM_KEYS, ProgramSettings, Settings, keys, read_text};
 use crate::error::Error;
 
 /// A problem in the file: its byte offset, if that is known, and its description.
-type Mistake = (Option<usize>, String);
+type FileProblem = (Option<usize>, String);
 
 /// Keys of Serf's configuration, each with the setting of Hearsay that takes its place.
-const OF_SERF: [(&str, &str); 11] = [
+const SERF_EQUIVALENTS: [(&str, &str); 11] = [
     ("node_name", "name"),
     ("start_join", "join"),
     ("retry_join", "join"),
@@ -47,7 +47,7 @@ pub(super) fn read(path: &Path) -> Result<Settings, Error> {
     }
 
     let line_number = |offset: usize| 1 + text.bytes().take(offset).filter(|&byte| byte == b'\n').count();
-    let locate = |(offset, reason): Mistake| {
+    let locate = |(offset, reason): FileProblem| {
         let line = offset.map(|offset| format!(":{}", line_number(offset)));
         format!("{name}{}: {}", line.unwrap_or_default(), reason.replace('\n', " "))
     };
@@ -58,9 +58,9 @@ pub(super) fn read(path: &Path) -> Result<Settings, Error> {
 }
 
 /// Parses the file's text. Returns the settings, and warnings about entries that are valid but probably mistakes.
-fn parse(text: &str) -> Result<(Settings, Vec<Mistake>), Mistake> {
+fn parse(text: &str) -> Result<(Settings, Vec<FileProblem>), FileProblem> {
     let to_problem = |error: toml::de::Error| (error.span().map(|span| span.start), error.message().to_owned());
-    let table = DeTable::parse(text).map_err(|error| explain(to_problem(error), text))?;
+    let table = DeTable::parse(text).map_err(|error| add_likely_cause(to_problem(error), text))?;
     let span = table.span();
 
     // The program's own keys are separated from the rest, because the library refuses keys that it does not know.
@@ -72,31 +72,31 @@ fn parse(text: &str) -> Result<(Settings, Vec<Mistake>), Mistake> {
 
     for (key, mut value) in table.into_inner() {
         let offset = Some(key.span().start);
-        let name = setting(key.get_ref()).ok_or_else(|| (offset, unknown(key.get_ref())))?;
+        let name = setting_named(key.get_ref()).ok_or_else(|| (offset, unknown_key_message(key.get_ref())))?;
         given.push(name);
 
         match (name, value.get_mut()) {
             ("tags" | "initial_state", DeValue::Table(tags)) => {
                 let role = if name == "tags" { "a tag" } else { "a key of the state" };
-                warnings.extend(misplaced(tags, role));
+                warnings.extend(misplaced_settings(tags, role));
                 if let Some((key, _)) = tags.iter().find(|(_, value)| value.get_ref().is_table()) {
                     let reason = "is text, not a table: put a name with dots in quotes, as in \"a.b\" = \"c\"";
                     return Err((Some(key.span().start), format!("{role} {reason}")));
                 }
-                tags.iter_mut().for_each(|(_, value)| quote(value, text));
+                tags.iter_mut().for_each(|(_, value)| stringify_scalar(value, text));
             }
             ("protocol", DeValue::Table(table)) => {
-                if let Some(problem) = misplaced(table, "part of [protocol]").next() {
+                if let Some(problem) = misplaced_settings(table, "part of [protocol]").next() {
                     return Err(problem);
                 }
             }
-            ("name" | "network" | "token", _) => quote(&mut value, text),
+            ("name" | "network" | "token", _) => stringify_scalar(&mut value, text),
             _ => {}
         }
 
-        if let Some(text) = as_flag(name, value.get_ref()) {
+        if let Some(text) = flag_text(name, value.get_ref()) {
             flag_texts.push((offset, name, text));
-        } else if OWN.iter().any(|(known, _)| *known == name) {
+        } else if PROGRAM_KEYS.iter().any(|(known, _)| *known == name) {
             program_table.insert(key, value);
         } else {
             library_table.insert(key, value);
@@ -105,9 +105,9 @@ fn parse(text: &str) -> Result<(Settings, Vec<Mistake>), Mistake> {
 
     let read = |table| Deserializer::from(Spanned::new(span.clone(), table));
     let mut settings = Settings {
-        own: Own::deserialize(read(program_table)).map_err(to_problem)?,
+        program: ProgramSettings::deserialize(read(program_table)).map_err(to_problem)?,
         config: Config::deserialize(read(library_table)).map_err(to_problem)?,
-        given: given.into_iter().collect(),
+        explicit_keys: given.into_iter().collect(),
         warnings: Vec::new(),
     };
 
@@ -120,7 +120,7 @@ fn parse(text: &str) -> Result<(Settings, Vec<Mistake>), Mistake> {
 }
 
 /// Adds the likely cause to a syntax error, such as a character from a web page that looks like a space or a quote.
-fn explain((offset, reason): Mistake, text: &str) -> Mistake {
+fn add_likely_cause((offset, reason): FileProblem, text: &str) -> FileProblem {
     let rest_of_line = offset
         .and_then(|offset| text.get(offset..)?.lines().next())
         .unwrap_or_default();
@@ -144,7 +144,7 @@ fn explain((offset, reason): Mistake, text: &str) -> Mistake {
 
 /// Returns a value as the text of its flag, if it is written that way: as a string, or as a list of strings for `tags`
 /// and `initial_state`.
-fn as_flag(name: &str, value: &DeValue<'_>) -> Option<String> {
+fn flag_text(name: &str, value: &DeValue<'_>) -> Option<String> {
     match value {
         DeValue::String(text) => Some(text.to_string()),
         DeValue::Array(tags) if name == "tags" || name == "initial_state" => Some(
@@ -158,7 +158,7 @@ fn as_flag(name: &str, value: &DeValue<'_>) -> Option<String> {
 }
 
 /// Replaces a number, Boolean or date by a string with its literal text in the file, so that `1.10` stays `1.10`.
-fn quote<'a>(value: &mut Spanned<DeValue<'a>>, text: &'a str) {
+fn stringify_scalar<'a>(value: &mut Spanned<DeValue<'a>>, text: &'a str) {
     if !matches!(
         value.get_ref(),
         DeValue::String(_) | DeValue::Array(_) | DeValue::Table(_)
@@ -170,10 +170,10 @@ fn quote<'a>(value: &mut Spanned<DeValue<'a>>, text: &'a str) {
 /// Finds the keys in a table that are names of top-level settings. `role` says what such a key means inside the table.
 ///
 /// This mistake is easy to make, because a line that is appended to a TOML file belongs to the file's last table.
-fn misplaced(table: &DeTable<'_>, role: &str) -> impl Iterator<Item = Mistake> {
+fn misplaced_settings(table: &DeTable<'_>, role: &str) -> impl Iterator<Item = FileProblem> {
     table
         .keys()
-        .filter(|key| meant(key.get_ref()).is_some())
+        .filter(|key| intended_setting(key.get_ref()).is_some())
         .map(move |key| {
             let reason = format!(
                 "`{}` is {role} here: if you mean the setting, move it above all tables",
@@ -184,19 +184,24 @@ fn misplaced(table: &DeTable<'_>, role: &str) -> impl Iterator<Item = Mistake> {
 }
 
 /// Returns the name of the setting that is spelt exactly as `key`, if there is one.
-fn setting(key: &str) -> Option<&'static str> {
+fn setting_named(key: &str) -> Option<&'static str> {
     keys().map(|(name, _)| name).find(|name| *name == key)
 }
 
 /// Returns the setting that a key probably means, if the key is another spelling of it or Serf's name for it.
-fn meant(key: &str) -> Option<&'static str> {
+fn intended_setting(key: &str) -> Option<&'static str> {
     let key = key.to_lowercase().replace('-', "_");
-    setting(&key).or_else(|| OF_SERF.iter().find(|(serf, _)| *serf == key).map(|(_, name)| *name))
+    setting_named(&key).or_else(|| {
+        SERF_EQUIVALENTS
+            .iter()
+            .find(|(serf, _)| *serf == key)
+            .map(|(_, name)| *name)
+    })
 }
 
 /// Returns the error message for an unknown key.
-fn unknown(key: &str) -> String {
-    match meant(key) {
+fn unknown_key_message(key: &str) -> String {
+    match intended_setting(key) {
         Some(name) => format!("there is no setting `{key}`: see `{name}` in \"hearsay agent --help\""),
         None => format!("there is no setting `{key}`: \"hearsay agent --help\" lists them, and tags go below [tags]"),
     }

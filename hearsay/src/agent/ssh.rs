@@ -10,14 +10,14 @@ use crate::error::Error;
 pub(super) async fn run(settings: &Settings, destination: &str, signals: &mut Signals) -> Result<(), Error> {
     let usage = |reason: &str| Error::Usage(format!("ssh: {reason}"));
     destination::check(destination).map_err(|reason| usage(&reason))?;
-    let token = settings.own.server.as_ref();
+    let token = settings.program.server.as_ref();
     let token =
         token.ok_or_else(|| usage("it needs --server, with a token of `hearsay host add NAME --ssh USER@HOST`"))?;
-    if !settings.given.contains("name") {
+    if !settings.explicit_keys.contains("name") {
         return Err(usage("it needs --name, since the default is the name of this machine"));
     }
 
-    let file = settings.own.ssh_config.as_deref();
+    let file = settings.program.ssh_config.as_deref();
     tokio::select! {
         ended = host::ssh::agent::run(token, destination, file, &settings.config) => Ok(ended?),
         _ = signals.interrupt.recv() => Ok(()),

@@ -9,35 +9,35 @@ use hyper::body::{Bytes, Incoming};
 use hyper::{HeaderMap, Response};
 use tokio::time::timeout;
 
-use super::PATIENCE;
-use super::connection::{Remote, Sender};
+use super::RESPONSE_TIMEOUT;
+use super::connection::{RemoteServer, RequestSender};
 
 /// The maximum length of a line in bytes: 1 MiB, plus two bytes for the line ending.
-pub(super) const LINE_MAX: usize = (1 << 20) + 2;
+pub(super) const LINE_BYTES_MAX: usize = (1 << 20) + 2;
 
 /// A response whose body is still to be read.
 #[derive(Debug)]
-pub(crate) struct Answer {
+pub(crate) struct ResponseReader {
     headers: HeaderMap,
     body: Incoming,
     /// Bytes that have arrived and are not part of `line` yet.
     chunk: Bytes,
     /// The part of a line that has arrived, so that a cancelled read loses nothing.
-    line: Vec<u8>,
+    partial_line: Vec<u8>,
     /// The reason why the body is incomplete. It is stored because hyper reports the error only once.
     failure: Option<String>,
     /// The connection to a server. It is kept for another request once the whole body has been read.
-    connection: Option<(Arc<Remote>, Sender)>,
+    connection: Option<(Arc<RemoteServer>, RequestSender)>,
 }
 
-impl Answer {
-    pub(super) fn new(response: Response<Incoming>, connection: Option<(Arc<Remote>, Sender)>) -> Self {
+impl ResponseReader {
+    pub(super) fn new(response: Response<Incoming>, connection: Option<(Arc<RemoteServer>, RequestSender)>) -> Self {
         let (head, body) = response.into_parts();
         Self {
             headers: head.headers,
             body,
             chunk: Bytes::new(),
-            line: Vec::new(),
+            partial_line: Vec::new(),
             failure: None,
             connection,
         }
@@ -56,14 +56,16 @@ impl Answer {
     /// Reads a line without its line ending. Returns `None` at the end of the body. The future is cancel-safe.
     ///
     /// A last line without a line ending is an error, because a proxy may present a truncated body as a complete one.
-    pub(crate) async fn line(&mut self) -> io::Result<Option<String>> {
-        let line = self.bytes().await?;
+    pub(crate) async fn read_line(&mut self) -> io::Result<Option<String>> {
+        let line = self.read_raw_line().await?;
         match line.last() {
             None => Ok(None),
             Some(b'\n') => Ok(Some(
                 String::from_utf8_lossy(&line).trim_end_matches(['\r', '\n']).to_owned(),
             )),
-            Some(_) if line.len() == LINE_MAX => Err(io::Error::new(ErrorKind::InvalidData, "a line exceeds 1 MiB")),
+            Some(_) if line.len() == LINE_BYTES_MAX => {
+                Err(io::Error::new(ErrorKind::InvalidData, "a line exceeds 1 MiB"))
+            }
             Some(_) => Err(io::Error::new(
                 ErrorKind::UnexpectedEof,
                 "the answer ends within a line",
@@ -71,52 +73,55 @@ impl Answer {
         }
     }
 
-    /// Reads a line with its line ending, or the next part of a line that exceeds `LINE_MAX`. The result is empty at
-    /// the end of the body. The future is cancel-safe.
-    pub(crate) async fn bytes(&mut self) -> io::Result<Vec<u8>> {
-        while self.line.last() != Some(&b'\n') && self.line.len() < LINE_MAX && self.fill().await? {
-            let room = self.chunk.len().min(LINE_MAX - self.line.len());
+    /// Reads a line with its line ending, or the next part of a line that exceeds `LINE_BYTES_MAX`. The result is empty
+    /// at the end of the body. The future is cancel-safe.
+    pub(crate) async fn read_raw_line(&mut self) -> io::Result<Vec<u8>> {
+        while self.partial_line.last() != Some(&b'\n')
+            && self.partial_line.len() < LINE_BYTES_MAX
+            && self.fill_chunk().await?
+        {
+            let room = self.chunk.len().min(LINE_BYTES_MAX - self.partial_line.len());
             let length = self.chunk[..room]
                 .iter()
                 .position(|&byte| byte == b'\n')
                 .map_or(room, |end| end + 1);
-            self.line.extend_from_slice(&self.chunk.split_to(length));
+            self.partial_line.extend_from_slice(&self.chunk.split_to(length));
         }
-        Ok(std::mem::take(&mut self.line))
+        Ok(std::mem::take(&mut self.partial_line))
     }
 
     /// Waits for the next server-sent event, and returns its data. Returns `None` when the stream has ended or broken.
-    pub(crate) async fn next(&mut self) -> Option<String> {
+    pub(crate) async fn next_event(&mut self) -> Option<String> {
         loop {
-            if let Some(data) = self.line().await.ok()??.strip_prefix("data:") {
+            if let Some(data) = self.read_line().await.ok()??.strip_prefix("data:") {
                 return Some(data.trim_ascii().to_owned());
             }
         }
     }
 
     /// Reads the next bytes of a body that does not consist of lines. Returns `None` at the end of the body.
-    pub(crate) async fn chunk(&mut self) -> io::Result<Option<Bytes>> {
-        let has_bytes = timeout(PATIENCE, self.fill()).await??;
+    pub(crate) async fn read_chunk(&mut self) -> io::Result<Option<Bytes>> {
+        let has_bytes = timeout(RESPONSE_TIMEOUT, self.fill_chunk()).await??;
         Ok(has_bytes.then(|| std::mem::take(&mut self.chunk)))
     }
 
     /// Reads the whole body as UTF-8 text.
-    pub(super) async fn text(&mut self) -> io::Result<String> {
-        let body = self.up_to(usize::MAX).await?;
+    pub(super) async fn read_text(&mut self) -> io::Result<String> {
+        let body = self.read_up_to(usize::MAX).await?;
         String::from_utf8(body).map_err(|error| io::Error::new(ErrorKind::InvalidData, error))
     }
 
     /// Reads the body until it ends, or until at least `length` bytes have arrived.
-    pub(super) async fn up_to(&mut self, length: usize) -> io::Result<Vec<u8>> {
+    pub(super) async fn read_up_to(&mut self, length: usize) -> io::Result<Vec<u8>> {
         let mut body = Vec::new();
-        while body.len() < length && timeout(PATIENCE, self.fill()).await?? {
+        while body.len() < length && timeout(RESPONSE_TIMEOUT, self.fill_chunk()).await?? {
             body.extend_from_slice(&std::mem::take(&mut self.chunk));
         }
         Ok(body)
     }
 
     /// Waits until `chunk` has bytes. Returns false at the end of the body.
-    async fn fill(&mut self) -> io::Result<bool> {
+    async fn fill_chunk(&mut self) -> io::Result<bool> {
         while self.chunk.is_empty() {
             if let Some(reason) = &self.failure {
                 return Err(io::Error::new(
@@ -127,10 +132,10 @@ impl Answer {
 
             match self.body.frame().await {
                 Some(Ok(frame)) => self.chunk = frame.into_data().unwrap_or_default(),
-                Some(Err(error)) => self.failure = Some(cause(&error)),
+                Some(Err(error)) => self.failure = Some(root_cause(&error)),
                 None => {
                     if let Some((remote, sender)) = self.connection.take() {
-                        remote.keep(sender);
+                        remote.keep_idle(sender);
                     }
                     return Ok(false);
                 }
@@ -141,7 +146,7 @@ impl Answer {
 }
 
 /// Returns the innermost cause of an error. The outer errors only say in which step it happened.
-pub(super) fn cause(error: &hyper::Error) -> String {
+pub(super) fn root_cause(error: &hyper::Error) -> String {
     let causes = std::iter::successors(Some(error as &dyn std::error::Error), |error| error.source());
     causes.last().map(ToString::to_string).unwrap_or_default()
 }

@@ -5,49 +5,49 @@ use std::time::Duration;
 
 use tokio::time::sleep;
 
-use super::{Answer, Client, encode, parse};
+use super::{Client, ResponseReader, encode, parse};
 use crate::error::Error;
 use crate::event::Event;
 
 /// The delay before a broken connection is opened again.
-const PAUSE: Duration = Duration::from_millis(100);
+const RECONNECT_DELAY: Duration = Duration::from_millis(100);
 
 /// A stream of the lines of an agent's history. It resumes after a broken connection, because an agent closes the
 /// connection of a reader that is too slow.
 #[derive(Debug)]
-pub(crate) struct Lines<'a> {
+pub(crate) struct HistoryStream<'a> {
     client: &'a Client,
     /// The API's filter for the kinds of lines.
-    what: &'a str,
-    stream: Answer,
+    filter: &'a str,
+    stream: ResponseReader,
     /// The number of the line after which the stream resumes.
-    last: Option<u64>,
+    last_id: Option<u64>,
 }
 
-impl<'a> Lines<'a> {
+impl<'a> HistoryStream<'a> {
     /// Opens a stream of the kinds of lines that `filter` selects. It begins after the line with the number `after`, or
     /// else with the next new line.
     pub(crate) async fn open(client: &'a Client, filter: &'a str, after: Option<u64>) -> Result<Self, Error> {
         let after_text = after.map(|after| format!("&after={after}")).unwrap_or_default();
         let stream = client
-            .stream("GET", &format!("/api/events?what={}{after_text}", encode(filter)), "")
+            .open_event_stream("GET", &format!("/api/events?what={}{after_text}", encode(filter)), "")
             .await?;
-        Ok(Self { client, what: filter, stream, last: after })
+        Ok(Self { client, filter, stream, last_id: after })
     }
 
     /// Waits for the next line, and returns both its JSON text and the parsed event.
     pub(crate) async fn next(&mut self) -> Result<(String, Event), Error> {
         loop {
-            if let Some(line) = self.stream.next().await {
+            if let Some(line) = self.stream.next_event().await {
                 let event: Event = parse(&line)?;
-                self.last = Some(event.id);
+                self.last_id = Some(event.id);
                 return Ok((line, event));
             }
 
-            sleep(PAUSE).await;
+            sleep(RECONNECT_DELAY).await;
             // If no line has arrived yet, the stream resumes at the beginning, since the whole history of a restarted
             // agent is new.
-            *self = Self::open(self.client, self.what, self.last.or(Some(0))).await?;
+            *self = Self::open(self.client, self.filter, self.last_id.or(Some(0))).await?;
         }
     }
 }

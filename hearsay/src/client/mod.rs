@@ -31,32 +31,32 @@ use tokio::time::timeout;
 use crate::error::Error;
 use crate::socket;
 use crate::tls::Trust;
-pub(crate) use answer::Answer;
-pub(crate) use connection::certificates;
-use connection::{Remote, Sender};
-pub(crate) use lines::Lines;
+pub(crate) use answer::ResponseReader;
+pub(crate) use connection::fetch_certificates;
+use connection::{RemoteServer, RequestSender};
+pub(crate) use lines::HistoryStream;
 pub(crate) use url::Url;
 
 /// The default timeout for the head of a response, and for each further part of a body that is not a stream. Even
 /// joining or leaving takes an agent at most 5 s.
-const PATIENCE: Duration = Duration::from_secs(15);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The timeout for `--sync`, which waits for the agent to catch up with another member, and for requests whose data has
 /// to be transferred first: a part of a file, a long message or a long response.
-const PATIENCE_PUT: Duration = Duration::from_secs(60);
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The timeout for `hearsay ask`. The server gives its language model two minutes.
-const PATIENCE_ADVICE: Duration = Duration::from_secs(135);
+const ADVICE_TIMEOUT: Duration = Duration::from_secs(135);
 
 // The routes that need a special timeout.
-pub(crate) const ADVICE: &str = "/api/advice";
-pub(crate) const LONG_MESSAGES: &str = "/api/long-messages";
-pub(crate) const REQUESTS: &str = "/api/requests";
-pub(crate) const SYNC: &str = "/api/sync";
-pub(crate) const TAKE_MESSAGE: &str = "/api/long-messages/take";
+pub(crate) const ADVICE_PATH: &str = "/api/advice";
+pub(crate) const LONG_MESSAGES_PATH: &str = "/api/long-messages";
+pub(crate) const REQUESTS_PATH: &str = "/api/requests";
+pub(crate) const SYNC_PATH: &str = "/api/sync";
+pub(crate) const TAKE_MESSAGE_PATH: &str = "/api/long-messages/take";
 
 /// The header that asks for a response in JSON.
-const JSON: Header<'_> = ("accept", "application/json");
+const ACCEPT_JSON: Header<'_> = ("accept", "application/json");
 
 /// The name and the value of an HTTP header.
 type Header<'a> = (&'static str, &'a str);
@@ -67,17 +67,17 @@ pub(crate) enum Client {
     /// The agent at a Unix socket.
     Agent(PathBuf),
     /// A control server.
-    Server(Arc<Remote>),
+    Server(Arc<RemoteServer>),
 }
 
 /// An error, with the HTTP status if a response was received.
 #[derive(Debug)]
-pub(crate) struct Failure {
+pub(crate) struct RequestFailure {
     pub(crate) status: Option<u16>,
     pub(crate) error: Error,
 }
 
-impl From<Error> for Failure {
+impl From<Error> for RequestFailure {
     fn from(error: Error) -> Self {
         Self { status: None, error }
     }
@@ -93,7 +93,7 @@ impl Client {
     /// Returns a client for a server. `token` authenticates an account, and is empty before a login. `trust` applies
     /// only to HTTPS.
     pub(crate) fn server(url: Url, trust: Trust, token: String) -> Self {
-        Self::Server(Arc::new(Remote::new(url, trust, token)))
+        Self::Server(Arc::new(RemoteServer::new(url, trust, token)))
     }
 
     /// Sends a GET request, and returns the JSON text of the response.
@@ -102,75 +102,93 @@ impl Client {
     }
 
     /// Sends a GET request, and returns the body of the response as bytes.
-    pub(crate) async fn bytes(&self, path: &str) -> Result<Vec<u8>, Error> {
-        self.lines(path)
+    pub(crate) async fn get_bytes(&self, path: &str) -> Result<Vec<u8>, Error> {
+        self.get_reader(path)
             .await?
-            .up_to(usize::MAX)
+            .read_up_to(usize::MAX)
             .await
-            .map_err(|error| self.lost(&error))
+            .map_err(|error| self.lost_error(&error))
     }
 
     /// Sends a GET request, and parses the JSON of the response.
-    pub(crate) async fn read<T: DeserializeOwned>(&self, path: &str) -> Result<T, Error> {
+    pub(crate) async fn get_json<T: DeserializeOwned>(&self, path: &str) -> Result<T, Error> {
         parse(&self.get(path).await?)
     }
 
     /// Sends a GET request to an agent. Returns the parsed response, and the number of the last entry in the agent's
     /// history that the response reflects.
-    pub(crate) async fn read_with_position<T: DeserializeOwned>(&self, path: &str) -> Result<(T, u64), Error> {
-        let mut answer = self.lines(path).await?;
-        let text = answer.text().await.map_err(|error| self.lost(&error))?;
+    pub(crate) async fn get_json_with_position<T: DeserializeOwned>(&self, path: &str) -> Result<(T, u64), Error> {
+        let mut answer = self.get_reader(path).await?;
+        let text = answer.read_text().await.map_err(|error| self.lost_error(&error))?;
         let position = answer.header("last-event-id").and_then(|number| number.parse().ok());
         let value = parse(&text)?;
-        let position = position.ok_or_else(|| self.lost(&"the header Last-Event-ID is missing"))?;
+        let position = position.ok_or_else(|| self.lost_error(&"the header Last-Event-ID is missing"))?;
         Ok((value, position))
     }
 
     /// Sends a request, and returns the body of the response.
     pub(crate) async fn send(&self, method: &str, path: &str, body: &str) -> Result<String, Error> {
-        self.text(method, path, body, &[JSON]).await
+        self.send_with_headers(method, path, body, &[ACCEPT_JSON]).await
     }
 
     /// Sends a POST request that asks for the details of its result. An older agent returns an empty body.
     pub(crate) async fn send_for_details(&self, path: &str, body: &str) -> Result<String, Error> {
-        self.text("POST", path, body, &[JSON, ("prefer", "return=representation")])
+        self.send_with_headers("POST", path, body, &[ACCEPT_JSON, ("prefer", "return=representation")])
             .await
     }
 
     /// Sends a request with an idempotency key. If the request is repeated with the same key, the server does not act
     /// twice.
     pub(crate) async fn send_keyed(&self, method: &str, path: &str, body: &str, key: &str) -> Result<String, Error> {
-        self.text(method, path, body, &[JSON, ("idempotency-key", key)]).await
+        self.send_with_headers(method, path, body, &[ACCEPT_JSON, ("idempotency-key", key)])
+            .await
     }
 
     /// Sends a request whose body may be any bytes, and returns the body of the response. An error includes the HTTP
     /// status, for callers that handle some statuses themselves.
-    pub(crate) async fn call(&self, method: &str, path: &str, body: Vec<u8>) -> Result<String, Failure> {
-        let mut answer = self.open_bytes(method, path, body.into(), &[JSON]).await?;
-        Ok(answer.text().await.map_err(|error| self.lost(&error))?)
+    pub(crate) async fn send_bytes(&self, method: &str, path: &str, body: Vec<u8>) -> Result<String, RequestFailure> {
+        let mut answer = self.open_bytes(method, path, body.into(), &[ACCEPT_JSON]).await?;
+        Ok(answer.read_text().await.map_err(|error| self.lost_error(&error))?)
     }
 
     /// Sends a GET request, and returns the response with its body unread, so that it can be read line by line.
-    pub(crate) async fn lines(&self, path: &str) -> Result<Answer, Error> {
+    pub(crate) async fn get_reader(&self, path: &str) -> Result<ResponseReader, Error> {
         self.open("GET", path, "", &[]).await
     }
 
     /// Opens a stream of server-sent events, each of which is a line of JSON.
-    pub(crate) async fn stream(&self, method: &str, path: &str, body: &str) -> Result<Answer, Error> {
+    pub(crate) async fn open_event_stream(
+        &self,
+        method: &str,
+        path: &str,
+        body: &str,
+    ) -> Result<ResponseReader, Error> {
         self.open(method, path, body, &[("accept", "text/event-stream")]).await
     }
 
     /// Sends a request with additional headers, and reads the whole body of the response.
-    async fn text(&self, method: &str, path: &str, body: &str, headers: &[Header<'_>]) -> Result<String, Error> {
+    async fn send_with_headers(
+        &self,
+        method: &str,
+        path: &str,
+        body: &str,
+        headers: &[Header<'_>],
+    ) -> Result<String, Error> {
         self.open(method, path, body, headers)
             .await?
-            .text()
+            .read_text()
             .await
-            .map_err(|error| self.lost(&error))
+            .map_err(|error| self.lost_error(&error))
     }
 
     /// Works like `open_bytes`, but takes text and omits the status from an error.
-    async fn open(&self, method: &str, path: &str, body: &str, headers: &[Header<'_>]) -> Result<Answer, Error> {
+    async fn open(
+        &self,
+        method: &str,
+        path: &str,
+        body: &str,
+        headers: &[Header<'_>],
+    ) -> Result<ResponseReader, Error> {
         self.open_bytes(method, path, body.to_owned().into(), headers)
             .await
             .map_err(|failure| failure.error)
@@ -184,8 +202,8 @@ impl Client {
         path: &str,
         body: Bytes,
         headers: &[Header<'_>],
-    ) -> Result<Answer, Failure> {
-        let request = self.request(method, path, body, headers)?;
+    ) -> Result<ResponseReader, RequestFailure> {
+        let request = self.build_request(method, path, body, headers)?;
         let (response, sender) = self.exchange(request).await?;
         let status = response.status();
 
@@ -193,18 +211,18 @@ impl Client {
             Self::Agent(_) => None,
             Self::Server(remote) => Some((Arc::clone(remote), sender)),
         };
-        let answer = Answer::new(response, connection);
+        let answer = ResponseReader::new(response, connection);
 
         if status.is_success() && !answer.is_html() {
             return Ok(answer);
         }
 
-        let error = refusal::explain(self, &format!("{method} {path}"), status, answer).await;
-        Err(Failure { status: Some(status.as_u16()), error })
+        let error = refusal::to_error(self, &format!("{method} {path}"), status, answer).await;
+        Err(RequestFailure { status: Some(status.as_u16()), error })
     }
 
     /// Builds a request with the headers that the agent or server needs.
-    fn request(
+    fn build_request(
         &self,
         method: &str,
         path: &str,
@@ -225,7 +243,7 @@ impl Client {
 
         if method != "GET" {
             let is_file = method == "PUT" && matches!(self, Self::Server(_));
-            let content_type = if is_file || path.starts_with(LONG_MESSAGES) {
+            let content_type = if is_file || path.starts_with(LONG_MESSAGES_PATH) {
                 "application/octet-stream"
             } else {
                 "application/json"
@@ -250,10 +268,10 @@ impl Client {
 
     /// Sends a request, and waits for the head of its response. Returns the response and the connection that it came
     /// on.
-    async fn exchange(&self, request: Request<Full<Bytes>>) -> Result<(Response<Incoming>, Sender), Error> {
+    async fn exchange(&self, request: Request<Full<Bytes>>) -> Result<(Response<Incoming>, RequestSender), Error> {
         let is_safe = request.method().is_safe();
         let timed_out = |_| {
-            self.lost(&format_args!(
+            self.lost_error(&format_args!(
                 "it takes too long{}",
                 if is_safe { "" } else { ", and may still act" }
             ))
@@ -263,18 +281,18 @@ impl Client {
         let is_file = request.method() == Method::PUT && matches!(self, Self::Server(_));
         let time_limit = match request.uri().path() {
             // The agent acknowledges the message when it responds, so the response must be read however late it comes.
-            TAKE_MESSAGE => Duration::MAX,
-            path if is_file || [LONG_MESSAGES, REQUESTS, SYNC].contains(&path) => PATIENCE_PUT,
-            path if path.starts_with("/api/queries/") => PATIENCE_PUT,
-            path if path.ends_with(ADVICE) => PATIENCE_ADVICE,
-            _ => PATIENCE,
+            TAKE_MESSAGE_PATH => Duration::MAX,
+            path if is_file || [LONG_MESSAGES_PATH, REQUESTS_PATH, SYNC_PATH].contains(&path) => TRANSFER_TIMEOUT,
+            path if path.starts_with("/api/queries/") => TRANSFER_TIMEOUT,
+            path if path.ends_with(ADVICE_PATH) => ADVICE_TIMEOUT,
+            _ => RESPONSE_TIMEOUT,
         };
 
         // The server may close a kept connection at any time, so only a request that can be repeated uses one. If the
         // attempt fails, the request is sent again on a new connection.
         if let Self::Server(remote) = self
             && (is_safe || is_file)
-            && let Some(mut sender) = remote.take()
+            && let Some(mut sender) = remote.take_idle()
         {
             let attempt = async {
                 sender.ready().await?;
@@ -286,7 +304,7 @@ impl Client {
         }
 
         let mut sender = match self {
-            Self::Agent(socket) => connection::to_agent(socket).await?,
+            Self::Agent(socket) => connection::connect_to_agent(socket).await?,
             Self::Server(remote) => remote.connect().await?,
         };
         let result = timeout(time_limit, sender.send_request(request))
@@ -297,7 +315,7 @@ impl Client {
             Err(error) if error.is_parse() => Err(Error::Failed(format!(
                 "no answer from {self}: this is no HTTP. Does the address begin with https://?"
             ))),
-            Err(error) => Err(self.lost(&answer::cause(&error))),
+            Err(error) => Err(self.lost_error(&answer::root_cause(&error))),
         }
     }
 
@@ -309,7 +327,7 @@ impl Client {
     }
 
     /// Returns the error for a response that did not arrive, or did not arrive completely.
-    fn lost(&self, reason: &dyn Display) -> Error {
+    fn lost_error(&self, reason: &dyn Display) -> Error {
         Error::Lost(format!("no answer from {self}: {reason}"))
     }
 }
@@ -318,7 +336,7 @@ impl Display for Client {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         match self {
             Self::Agent(socket) => write!(f, "the agent at {}", socket.display()),
-            Self::Server(remote) => write!(f, "the server at {}", remote.url.place()),
+            Self::Server(remote) => write!(f, "the server at {}", remote.url.address_with_path()),
         }
     }
 }

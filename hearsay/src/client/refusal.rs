@@ -4,15 +4,15 @@
 use hyper::StatusCode;
 use serde::Deserialize;
 
-use super::{Answer, Client};
+use super::{Client, ResponseReader};
 use crate::error::Error;
 use crate::output;
 
 /// The number of bytes after which reading the body of an unsuccessful response stops.
-const BODY_MAX: usize = 1 << 20;
+const BODY_BYTES_MAX: usize = 1 << 20;
 
 /// The maximum number of characters that are quoted from a response that does not come from the API.
-const QUOTE_MAX: usize = 200;
+const QUOTED_CHARS_MAX: usize = 200;
 
 /// The JSON body with which the API reports an error.
 #[derive(Debug, Default, Deserialize)]
@@ -24,26 +24,26 @@ struct Problem {
 
 /// Returns the error for an unsuccessful response. `request` is the method and the path of the request, for the
 /// message.
-pub(super) async fn explain(client: &Client, request: &str, status: StatusCode, mut answer: Answer) -> Error {
+pub(super) async fn to_error(client: &Client, request: &str, status: StatusCode, mut answer: ResponseReader) -> Error {
     if let Some(location) = answer.header("location").filter(|_| status.is_redirection()) {
         return Error::Failed(format!(
             "{request}: {client} redirects to {location}. Redirects are not followed: log in with the final address"
         ));
     }
 
-    let body = answer.up_to(BODY_MAX).await.unwrap_or_default();
+    let body = answer.read_up_to(BODY_BYTES_MAX).await.unwrap_or_default();
     let Problem { title, detail } = serde_json::from_slice(&body).unwrap_or_default();
     let reason = [detail, title].into_iter().find(|text| !text.is_empty());
     let describe_foreign = || {
         format!(
             "{request}: {client} answers {status}{}",
-            describe(status, &body, answer.is_html())
+            describe_foreign_body(status, &body, answer.is_html())
         )
     };
 
     match (client, status.as_u16(), reason) {
         (Client::Server(_), 502..=504, Some(reason)) => Error::Lost(reason),
-        (Client::Server(_), 502..=504, None) => client.lost(&format_args!("its proxy answers {status}")),
+        (Client::Server(_), 502..=504, None) => client.lost_error(&format_args!("its proxy answers {status}")),
         (_, 401, Some(_)) if client.token().is_some() => {
             Error::Failed(format!("the login at {client} has ended: hearsay login"))
         }
@@ -64,7 +64,7 @@ pub(super) async fn explain(client: &Client, request: &str, status: StatusCode, 
 }
 
 /// Describes a body that is not an error of the API, as text to append to an error message.
-fn describe(status: StatusCode, body: &[u8], is_html: bool) -> String {
+fn describe_foreign_body(status: StatusCode, body: &[u8], is_html: bool) -> String {
     let body = String::from_utf8_lossy(body);
     let quote = |text: &str| {
         let line: String = text
@@ -73,7 +73,7 @@ fn describe(status: StatusCode, body: &[u8], is_html: bool) -> String {
             .next()
             .unwrap_or_default()
             .chars()
-            .take(QUOTE_MAX)
+            .take(QUOTED_CHARS_MAX)
             .collect();
         if line.is_empty() || line == status.to_string() {
             String::new()

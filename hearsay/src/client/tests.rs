@@ -7,13 +7,13 @@ use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpListener;
 use tokio::time::sleep;
 
-use super::answer::LINE_MAX;
+use super::answer::LINE_BYTES_MAX;
 use super::*;
 
 /// A marker in a scripted response, at which the listener pauses for 100 ms. The marker itself is not sent.
-const PAUSE: char = '\u{1}';
+const PAUSE_MARKER: char = '\u{1}';
 
-const OK: &str = "HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok";
+const OK_RESPONSE: &str = "HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\nok";
 
 /// Starts a listener that accepts one connection for each list, answers its requests with the list's responses, and
 /// then closes it. An empty response at the end of a list leaves its request unanswered.
@@ -37,9 +37,14 @@ async fn serve(connections: Vec<Vec<String>>) -> (Client, Arc<AtomicUsize>) {
                     while !head.ends_with("\r\n\r\n") && stream.read_line(&mut head).await.unwrap() > 0 {}
                     assert!(head.is_empty() || head.contains(" /sub/x HTTP/1.1\r\n"), "{head}");
 
-                    for part in response.split(PAUSE) {
+                    for part in response.split(PAUSE_MARKER) {
                         let _ = stream.write_all(part.as_bytes()).await;
-                        sleep(Duration::from_millis(if response.contains(PAUSE) { 100 } else { 0 })).await;
+                        sleep(Duration::from_millis(if response.contains(PAUSE_MARKER) {
+                            100
+                        } else {
+                            0
+                        }))
+                        .await;
                     }
                 }
             });
@@ -50,12 +55,12 @@ async fn serve(connections: Vec<Vec<String>>) -> (Client, Arc<AtomicUsize>) {
 }
 
 /// Returns a client whose first request gets `response`.
-async fn once(response: &str) -> Client {
+async fn serve_once(response: &str) -> Client {
     serve(vec![vec![response.to_owned()]]).await.0
 }
 
 /// Returns a complete response with its `content-length`. `head` is the status, which further header lines may follow.
-fn whole(head: &str, body: &str) -> String {
+fn complete_response(head: &str, body: &str) -> String {
     format!("HTTP/1.1 {head}\r\ncontent-length: {}\r\n\r\n{body}", body.len())
 }
 
@@ -66,27 +71,27 @@ async fn a_body_that_was_cut_off_is_an_error() {
         "content-length: 9\r\n\r\na\nb",
         "\r\na\nb",
     ] {
-        let mut answer = once(&format!("HTTP/1.1 200 OK\r\n{rest}"))
+        let mut answer = serve_once(&format!("HTTP/1.1 200 OK\r\n{rest}"))
             .await
-            .lines("/x")
+            .get_reader("/x")
             .await
             .unwrap();
-        assert_eq!(answer.line().await.unwrap().as_deref(), Some("a"));
-        assert!(answer.line().await.is_err(), "{rest}");
+        assert_eq!(answer.read_line().await.unwrap().as_deref(), Some("a"));
+        assert!(answer.read_line().await.is_err(), "{rest}");
     }
 
     let cut = "HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\n[]";
-    assert!(matches!(once(cut).await.get("/x").await, Err(Error::Lost(_))));
-    let mut answer = once(cut).await.lines("/x").await.unwrap();
-    assert!(answer.bytes().await.is_err() && answer.bytes().await.is_err());
+    assert!(matches!(serve_once(cut).await.get("/x").await, Err(Error::Lost(_))));
+    let mut answer = serve_once(cut).await.get_reader("/x").await.unwrap();
+    assert!(answer.read_raw_line().await.is_err() && answer.read_raw_line().await.is_err());
 }
 
 #[tokio::test]
 async fn an_event_that_was_cut_off_ends_the_stream() {
-    let client = once("HTTP/1.0 200 OK\r\n\r\nid: 1\ndata: {}\r\n\ndata: {\"id\":").await;
-    let mut answer = client.stream("GET", "/x", "").await.unwrap();
+    let client = serve_once("HTTP/1.0 200 OK\r\n\r\nid: 1\ndata: {}\r\n\ndata: {\"id\":").await;
+    let mut answer = client.open_event_stream("GET", "/x", "").await.unwrap();
     assert_eq!(
-        (answer.next().await.as_deref(), answer.next().await),
+        (answer.next_event().await.as_deref(), answer.next_event().await),
         (Some("{}"), None)
     );
 }
@@ -94,28 +99,31 @@ async fn an_event_that_was_cut_off_ends_the_stream() {
 #[tokio::test]
 async fn a_line_may_have_a_mebibyte() {
     let long = "a".repeat(1 << 20);
-    let response = whole("200 OK", &format!("{long}\r\n{long}bcd\n"));
-    let mut answer = once(&response).await.lines("/x").await.unwrap();
+    let response = complete_response("200 OK", &format!("{long}\r\n{long}bcd\n"));
+    let mut answer = serve_once(&response).await.get_reader("/x").await.unwrap();
 
-    assert!(answer.line().await.unwrap().unwrap() == long);
-    assert_eq!(answer.line().await.unwrap_err().kind(), std::io::ErrorKind::InvalidData);
+    assert!(answer.read_line().await.unwrap().unwrap() == long);
+    assert_eq!(
+        answer.read_line().await.unwrap_err().kind(),
+        std::io::ErrorKind::InvalidData
+    );
 
-    let mut answer = once(&response).await.lines("/x").await.unwrap();
-    for length in [LINE_MAX, LINE_MAX, 2, 0] {
-        assert_eq!(answer.bytes().await.unwrap().len(), length);
+    let mut answer = serve_once(&response).await.get_reader("/x").await.unwrap();
+    for length in [LINE_BYTES_MAX, LINE_BYTES_MAX, 2, 0] {
+        assert_eq!(answer.read_raw_line().await.unwrap().len(), length);
     }
 }
 
 #[tokio::test]
 async fn a_cancelled_read_loses_nothing() {
-    let mut answer = once(&format!("HTTP/1.0 200 OK\r\n\r\na{PAUSE}b{PAUSE}c\n"))
+    let mut answer = serve_once(&format!("HTTP/1.0 200 OK\r\n\r\na{PAUSE_MARKER}b{PAUSE_MARKER}c\n"))
         .await
-        .lines("/x")
+        .get_reader("/x")
         .await
         .unwrap();
 
     let line = loop {
-        if let Ok(line) = timeout(Duration::from_millis(5), answer.line()).await {
+        if let Ok(line) = timeout(Duration::from_millis(5), answer.read_line()).await {
             break line.unwrap();
         }
     };
@@ -126,7 +134,12 @@ async fn a_cancelled_read_loses_nothing() {
 #[tokio::test]
 async fn only_requests_that_can_be_repeated_use_a_kept_connection() {
     let responses = |texts: &[&str]| texts.iter().map(|&text| text.to_owned()).collect();
-    let (client, count) = serve(vec![responses(&[OK, OK, ""]), responses(&[OK, OK]), responses(&[""])]).await;
+    let (client, count) = serve(vec![
+        responses(&[OK_RESPONSE, OK_RESPONSE, ""]),
+        responses(&[OK_RESPONSE, OK_RESPONSE]),
+        responses(&[""]),
+    ])
+    .await;
 
     // The third request is sent on the kept connection, gets no answer, and is repeated on a new one.
     for (method, connections) in [("POST", 1), ("GET", 1), ("GET", 2)] {
@@ -139,7 +152,7 @@ async fn only_requests_that_can_be_repeated_use_a_kept_connection() {
 
 #[tokio::test]
 async fn an_early_answer_to_a_long_request_is_read() {
-    let client = once(&whole("413 Payload Too Large", r#"{"detail":"send less"}"#)).await;
+    let client = serve_once(&complete_response("413 Payload Too Large", r#"{"detail":"send less"}"#)).await;
     assert_eq!(
         client
             .send("POST", "/x", &"a".repeat(32 << 20))
@@ -153,7 +166,7 @@ async fn an_early_answer_to_a_long_request_is_read() {
 #[tokio::test]
 async fn responses_of_proxies_are_explained() {
     let page = |status: &str, title: &str| {
-        whole(
+        complete_response(
             &format!("{status}\r\ncontent-type: text/html"),
             &format!("<html><title>{title}</title></html>"),
         )
@@ -166,13 +179,17 @@ async fn responses_of_proxies_are_explained() {
             "its proxy answers 502 Bad Gateway",
         ),
         (
-            whole("503 Service Unavailable", r#"{"detail":"cannot save"}"#),
+            complete_response("503 Service Unavailable", r#"{"detail":"cannot save"}"#),
             true,
             "cannot save",
         ),
-        (whole("504 Gateway Timeout", ""), true, "504 Gateway Timeout"),
         (
-            whole("308 Permanent Redirect\r\nlocation: https://a/x", ""),
+            complete_response("504 Gateway Timeout", ""),
+            true,
+            "504 Gateway Timeout",
+        ),
+        (
+            complete_response("308 Permanent Redirect\r\nlocation: https://a/x", ""),
             false,
             "redirects to https://a/x. ",
         ),
@@ -188,18 +205,18 @@ async fn responses_of_proxies_are_explained() {
         ),
         (page("413 Payload Too Large", ""), false, "raise the proxy's limit"),
         (
-            whole("401 Unauthorized", r#"{"title":"no valid token"}"#),
+            complete_response("401 Unauthorized", r#"{"title":"no valid token"}"#),
             false,
             "has ended: hearsay login",
         ),
         (
-            whole("400 Bad Request", "use HTTPS\n"),
+            complete_response("400 Bad Request", "use HTTPS\n"),
             false,
             "answers 400 Bad Request (use HTTPS)",
         ),
         ("SSH-2.0-OpenSSH\r\n".to_owned(), false, "this is no HTTP"),
     ] {
-        let error = once(&response).await.get("/x").await.unwrap_err();
+        let error = serve_once(&response).await.get("/x").await.unwrap_err();
         assert!(
             matches!(error, Error::Lost(_)) == is_lost && error.to_string().contains(text),
             "{error:?}"
@@ -213,7 +230,10 @@ async fn a_silent_listener_is_given_up() {
     let url = format!("https://{}", listener.local_addr().unwrap()).parse().unwrap();
     let client = Client::server(url, Trust::System, String::new());
 
-    let error = timeout(2 * PATIENCE, client.get("/x")).await.unwrap().unwrap_err();
+    let error = timeout(2 * RESPONSE_TIMEOUT, client.get("/x"))
+        .await
+        .unwrap()
+        .unwrap_err();
     assert!(
         matches!(error, Error::NoServer(..)) && error.to_string().contains("within 10 s"),
         "{error:?}"

@@ -20,7 +20,7 @@ pub(crate) struct Url {
 
 impl Url {
     /// Returns the host without the brackets of an IPv6 address, which is the form that DNS and certificates use.
-    pub(crate) fn name(&self) -> &str {
+    pub(crate) fn server_name(&self) -> &str {
         self.host.trim_matches(['[', ']'])
     }
 
@@ -30,7 +30,7 @@ impl Url {
     }
 
     /// Returns `HOST:PORT/PATH`, for messages.
-    pub(crate) fn place(&self) -> String {
+    pub(crate) fn address_with_path(&self) -> String {
         self.address() + &self.path
     }
 
@@ -44,7 +44,7 @@ impl Url {
     }
 
     pub(crate) fn is_loopback(&self) -> bool {
-        self.host == "localhost" || self.name().parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
+        self.host == "localhost" || self.server_name().parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
     }
 }
 
@@ -131,7 +131,10 @@ mod tests {
             ("https://[::1]", "https://[::1]", "[::1]:443"),
         ] {
             let parsed: Url = text.parse().unwrap();
-            assert_eq!((parsed.to_string().as_str(), parsed.place().as_str()), (url, place));
+            assert_eq!(
+                (parsed.to_string().as_str(), parsed.address_with_path().as_str()),
+                (url, place)
+            );
         }
     }
 

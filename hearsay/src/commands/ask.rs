@@ -9,12 +9,12 @@ use control::model::job::JobId;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::client::{ADVICE, Client, parse};
+use crate::client::{ADVICE_PATH, Client, parse};
 use crate::error::Error;
 use crate::output;
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct Arguments {
+pub(crate) struct AskArguments {
     /// The question. The model also gets unhealthy hosts, services and components, and recent events.
     #[arg(required = true)]
     question: Vec<String>,
@@ -39,7 +39,7 @@ struct Advice {
     job_dropped: Option<String>,
 }
 
-impl Arguments {
+impl AskArguments {
     pub(crate) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
         let Self { question, job, save, dry_run } = self;
         if let Some(path) = save.as_ref().filter(|path| path.symlink_metadata().is_ok()) {
@@ -51,7 +51,7 @@ impl Arguments {
 
         let body = json!({ "question": question.join(" "), "job": job }).to_string();
         let text = client
-            .send("POST", &format!("{ADVICE}?dry_run={dry_run}"), &body)
+            .send("POST", &format!("{ADVICE_PATH}?dry_run={dry_run}"), &body)
             .await?;
         if dry_run {
             let request = &parse::<Value>(&text)?["request"];
@@ -63,23 +63,23 @@ impl Arguments {
         }
 
         let Advice { answer, job, job_dropped } = parse(&text)?;
-        let job = job.map(job_file).transpose()?;
+        let job = job.map(job_to_toml).transpose()?;
         if json {
             output::print(text)?;
         } else {
-            print(&answer)?;
+            print_escaped(&answer)?;
             if let Some(job) = &job {
-                print(&format!("\nProposed job, which was not started:\n\n{job}"))?;
+                print_escaped(&format!("\nProposed job, which was not started:\n\n{job}"))?;
             }
             if let Some(reason) = job_dropped {
-                print(&format!("\nThe proposed job was dropped: {reason}"))?;
+                print_escaped(&format!("\nThe proposed job was dropped: {reason}"))?;
             }
         }
 
         match (save, job) {
-            (Some(path), Some(job)) => write(&path, &job)?,
+            (Some(path), Some(job)) => save_job(&path, &job)?,
             (Some(path), None) => {
-                output::complain(format_args!(
+                output::warn(format_args!(
                     "the model proposed no job that you could start: {} was not written",
                     path.display()
                 ));
@@ -91,7 +91,7 @@ impl Arguments {
 }
 
 /// Prints a text line by line, with tabs expanded and control characters escaped.
-fn print(text: &str) -> Result<(), Error> {
+fn print_escaped(text: &str) -> Result<(), Error> {
     text.lines()
         .try_for_each(|line| output::print(output::escape(&line.replace('\t', "    "))))
 }
@@ -105,14 +105,14 @@ fn print_request(request: &Value) -> Result<(), Error> {
         .unwrap_or_default();
     for message in messages.as_array().into_iter().flatten() {
         let [role, content] = ["role", "content"].map(|name| message[name].as_str().unwrap_or_default());
-        print(&format!("--- {role}\n{content}"))?;
+        print_escaped(&format!("--- {role}\n{content}"))?;
     }
 
-    print(&format!("--- settings\n{rest}"))
+    print_escaped(&format!("--- settings\n{rest}"))
 }
 
 /// Converts a proposed job into the TOML text of a job file.
-fn job_file(mut job: Value) -> Result<String, Error> {
+fn job_to_toml(mut job: Value) -> Result<String, Error> {
     remove_nulls(&mut job);
     toml::to_string(&job).map_err(|error| Error::Failed(format!("cannot write the proposed job as TOML: {error}")))
 }
@@ -130,12 +130,12 @@ fn remove_nulls(value: &mut Value) {
 }
 
 /// Saves a proposed job in a new file, with a comment that asks for a review.
-fn write(path: &Path, job: &str) -> Result<(), Error> {
+fn save_job(path: &Path, job: &str) -> Result<(), Error> {
     let text = format!("# A language model proposed this job. Review it before you submit it.\n{job}");
     let written = File::create_new(path).and_then(|mut file| file.write_all(text.as_bytes()));
     let path = path.display();
     written.map_err(|error| Error::Failed(format!("cannot write {path}: {error}")))?;
-    output::complain(format_args!(
+    output::warn(format_args!(
         "review {path}, then start it with: hearsay job submit {path}"
     ));
     Ok(())

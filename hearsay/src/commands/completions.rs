@@ -7,15 +7,20 @@ use crate::error::Error;
 use crate::output;
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct Arguments {
+pub(crate) struct CompletionsArguments {
     /// The shell.
     shell: Shell,
 }
 
-impl Arguments {
+impl CompletionsArguments {
     pub(crate) fn run(&self) -> Result<(), Error> {
         let mut script = Vec::new();
-        clap_complete::generate(self.shell, &mut crate::Arguments::command(), "hearsay", &mut script);
+        clap_complete::generate(
+            self.shell,
+            &mut crate::FullCommandLine::command(),
+            "hearsay",
+            &mut script,
+        );
         output::print(String::from_utf8_lossy(&script).trim_end())
     }
 }

@@ -4,5 +4,5 @@ use crate::client::Client;
 use crate::error::Error;
 
 pub(crate) async fn run(client: &Client, json: bool) -> Result<(), Error> {
-    super::info::print(&client.get("/api/counters").await?, json, |count| count != 0)
+    super::info::print_fields(&client.get("/api/counters").await?, json, |count| count != 0)
 }

@@ -4,11 +4,11 @@ use serde_json::json;
 
 use crate::client::Client;
 use crate::error::Error;
-use crate::event::body;
+use crate::event::payload_body;
 use crate::output;
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct Arguments {
+pub(crate) struct EventArguments {
     /// Name of the event.
     name: String,
     /// Text for the applications. With - it is read from standard input.
@@ -19,14 +19,14 @@ pub(crate) struct Arguments {
     coalesce: bool,
 }
 
-impl Arguments {
+impl EventArguments {
     pub(crate) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
         // A false `coalesce` becomes null and is left out, because older agents refuse fields that they do not know.
         let fields = [
             ("name", json!(self.name)),
             ("coalesce", json!(self.coalesce.then_some(true))),
         ];
-        let body = body(&super::payload(self.payload)?, fields);
+        let body = payload_body(&super::read_payload(self.payload)?, fields);
         let answer = client.send("POST", "/api/events", &body).await?;
         if json { output::print_json(&answer) } else { Ok(()) }
     }

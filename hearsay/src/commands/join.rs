@@ -8,35 +8,35 @@ use crate::error::Error;
 use crate::output;
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct Arguments {
+pub(crate) struct JoinArguments {
     /// Members to join through. dnssrv+NAME stands for the targets of SRV records. One that responds is enough; the
     /// others get a warning after at most 5 s.
     #[arg(value_name = "HOST[:PORT]", required = true)]
     seeds: Vec<String>,
     #[command(flatten)]
-    sync: super::sync::Flag,
+    sync: super::sync::SyncFlag,
 }
 
 /// The agent's response to a successful join.
 #[derive(Debug, Default, Deserialize)]
-struct Joined {
+struct JoinResponse {
     /// The reason for each seed through which the agent could not join.
     not_joined: Vec<String>,
 }
 
-impl Arguments {
+impl JoinArguments {
     pub(crate) async fn run(self, client: &Client) -> Result<(), Error> {
         let response = client
             .send_for_details("/api/join", &json!({ "seeds": self.seeds }).to_string())
             .await?;
         // An older agent sends an empty response.
-        let Joined { not_joined } = if response.is_empty() {
-            Joined::default()
+        let JoinResponse { not_joined } = if response.is_empty() {
+            JoinResponse::default()
         } else {
             parse(&response)?
         };
         for cause in not_joined {
-            output::complain(format_args!(
+            output::warn(format_args!(
                 "joined, but not through all seeds: {}",
                 output::escape(&cause)
             ));

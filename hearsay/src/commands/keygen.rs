@@ -7,13 +7,13 @@ use crate::error::Error;
 use crate::output;
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct Arguments {
+pub(crate) struct KeygenArguments {
     /// Number of the key. Each key of a file has its own.
     #[arg(default_value_t = 1)]
     id: u8,
 }
 
-impl Arguments {
+impl KeygenArguments {
     pub(crate) fn run(&self) -> Result<(), Error> {
         let mut secret = [0; 32];
         SysRng.try_fill_bytes(&mut secret).map_err(Error::failed)?;

@@ -4,14 +4,14 @@ use crate::client::Client;
 use crate::error::Error;
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct Arguments {
+pub(crate) struct LeaveArguments {
     /// Succeed although no member has confirmed the agent's last state, as in release 0.1.2. Unconfirmed events still
     /// fail the command.
     #[arg(long)]
     allow_unconfirmed_state: bool,
 }
 
-impl Arguments {
+impl LeaveArguments {
     pub(crate) async fn run(self, client: &Client) -> Result<(), Error> {
         if !self.allow_unconfirmed_state {
             return client.send("POST", "/api/leave", "").await.map(drop);

@@ -12,19 +12,19 @@ use crate::error::Error;
 use crate::output;
 
 /// The longest time for which `--wait` waits for members.
-const WAIT_MAX: Duration = Duration::from_secs(30);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The longest time to wait for the names of live members. It is short because a member need not have a name.
-const NAMES_WAIT_MAX: Duration = Duration::from_secs(3);
+const NAMES_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The interval at which `--wait` polls the list of members.
-const LOOK: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct Arguments {
+pub(crate) struct MembersArguments {
     /// List only members in these states, separated by commas.
     #[arg(long, value_delimiter = ',')]
-    state: Vec<State>,
+    state: Vec<MemberState>,
     /// Wait until the agent answers and this number of members are alive, at most 30 s.
     #[arg(long, value_name = "NUMBER")]
     wait: Option<usize>,
@@ -32,11 +32,11 @@ pub(crate) struct Arguments {
     #[arg(long)]
     versions: bool,
     #[command(flatten)]
-    sync: super::sync::Flag,
+    sync: super::sync::SyncFlag,
 }
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
-enum State {
+enum MemberState {
     Alive,
     Dead,
     Left,
@@ -51,14 +51,14 @@ struct Member {
     version: Option<String>,
 }
 
-impl Arguments {
+impl MembersArguments {
     pub(crate) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
         if let Some(number) = self.wait {
-            wait(client, number).await?;
+            wait_for_members(client, number).await?;
         }
         self.sync.wait(client).await?;
 
-        let text = client.get(&self.path()).await?;
+        let text = client.get(&self.request_path()).await?;
         if json {
             return output::print_json(&text);
         }
@@ -89,7 +89,7 @@ impl Arguments {
 
     /// Returns the path of the request. It has only the parameters that are needed, since older agents refuse those
     /// that they do not know.
-    fn path(&self) -> String {
+    fn request_path(&self) -> String {
         let mut parameters = Vec::new();
         if !self.state.is_empty() {
             let states: Vec<_> = self
@@ -112,18 +112,18 @@ impl Arguments {
 }
 
 /// Waits until the agent answers and knows at least `number` live members, and then waits briefly for their names.
-async fn wait(client: &Client, number: usize) -> Result<(), Error> {
-    let deadline = Instant::now() + WAIT_MAX;
+async fn wait_for_members(client: &Client, number: usize) -> Result<(), Error> {
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     let mut names_deadline = None;
 
     loop {
-        let alive = client.read::<Vec<Member>>("/api/members?state=alive").await;
+        let alive = client.get_json::<Vec<Member>>("/api/members?state=alive").await;
         let now = Instant::now();
         match alive {
             Ok(alive) if alive.len() >= number => {
                 // The agent lists a member's address as its name until the name has arrived.
                 let named = alive.iter().filter(|member| member.name != member.address).count();
-                if named >= number || now >= *names_deadline.get_or_insert(deadline.min(now + NAMES_WAIT_MAX)) {
+                if named >= number || now >= *names_deadline.get_or_insert(deadline.min(now + NAMES_TIMEOUT)) {
                     return Ok(());
                 }
             }
@@ -135,6 +135,6 @@ async fn wait(client: &Client, number: usize) -> Result<(), Error> {
             }
             _ => {}
         }
-        sleep(LOOK).await;
+        sleep(POLL_INTERVAL).await;
     }
 }

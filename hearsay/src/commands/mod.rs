@@ -40,58 +40,58 @@ use crate::{admin, agent};
 
 /// The maximum number of bytes that are read from standard input as the payload of a datagram. The agent enforces its
 /// own limit, and names it in its error.
-const PAYLOAD_MAX: usize = 64 << 10;
+const PAYLOAD_BYTES_MAX: usize = 64 << 10;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     /// Run an agent, a member of the cluster.
-    Agent(agent::Sources),
+    Agent(agent::SettingsSources),
     /// Run the server that gives jobs to hosts.
     #[cfg(feature = "server")]
-    Server(Box<server::Arguments>),
+    Server(Box<server::ServerArguments>),
     /// List the members.
-    Members(members::Arguments),
+    Members(members::MembersArguments),
     /// Start an event, which all members receive.
-    Event(event::Arguments),
+    Event(event::EventArguments),
     /// Ask members, and print their answers.
-    Query(query::Arguments),
+    Query(query::QueryArguments),
     /// Ask one member, and write its response of up to 1 MiB to standard output, or fail with its error.
-    Request(request::Arguments),
+    Request(request::RequestArguments),
     /// Send a message to one member. Without --long it may be lost.
-    Send(send::Arguments),
+    Send(send::SendArguments),
     /// Wait for one long message, and write its bytes to standard output.
     Receive,
     /// Print what happens.
-    Watch(watch::Arguments),
+    Watch(watch::WatchArguments),
     /// Run a command for each event, with the variables of Serf's event handlers.
-    On(on::Arguments),
+    On(on::OnArguments),
     /// Print or change the tags of the agent, until its next start. Serf's tags_file keeps them.
-    Tags(tags::Arguments),
+    Tags(tags::TagsArguments),
     /// Set keys of this agent, and read those of all members.
     #[command(subcommand)]
-    State(state::Command),
+    State(state::StateCommand),
     /// Print what the agent says about itself.
     Info,
     /// Print the counts of the agent that are above 0.
     Counters,
     /// Join through other members as well.
-    Join(join::Arguments),
+    Join(join::JoinArguments),
     /// Say goodbye and end the agent.
-    Leave(leave::Arguments),
+    Leave(leave::LeaveArguments),
     /// Remove a dead member that will not return. It then counts as left.
-    Remove(remove::Arguments),
+    Remove(remove::RemoveArguments),
     /// Read the agent's file, its variables and its keys again.
     Reload,
     /// Print the address of the agent's page for a browser.
     Page,
     #[command(flatten)]
-    Admin(admin::Command),
+    Admin(admin::AdminCommand),
     /// Ask the server's language model. It may propose a job, and never starts one.
-    Ask(ask::Arguments),
+    Ask(ask::AskArguments),
     /// Print a new line for a file of keys.
-    Keygen(keygen::Arguments),
+    Keygen(keygen::KeygenArguments),
     /// Print a script that completes the commands of a shell.
-    Completions(completions::Arguments),
+    Completions(completions::CompletionsArguments),
     /// Run an order. Only an agent starts this.
     #[cfg(feature = "tasks")]
     #[command(hide = true)]
@@ -128,9 +128,9 @@ impl Command {
             Self::Page => page::run(&client).await,
             // Commands with `--via` go through Kafka, so they need no login at the server.
             #[cfg(feature = "kafka")]
-            Self::Admin(admin::Command::Exec(arguments)) if arguments.is_via() => arguments.run_via(json).await,
+            Self::Admin(admin::AdminCommand::Exec(arguments)) if arguments.is_via() => arguments.run_via(json).await,
             #[cfg(feature = "kafka")]
-            Self::Admin(admin::Command::Job(command)) if command.is_via() => command.run_via(json).await,
+            Self::Admin(admin::AdminCommand::Job(command)) if command.is_via() => command.run_via(json).await,
             Self::Admin(command) => command.run(json).await,
             Self::Ask(arguments) => arguments.run(&admin::login::client()?, json).await,
             Self::Keygen(arguments) => arguments.run(),
@@ -142,12 +142,12 @@ impl Command {
 }
 
 /// Returns a payload argument as bytes. A single `-` stands for standard input.
-fn payload(text: String) -> Result<Vec<u8>, Error> {
-    payload_up_to(text, PAYLOAD_MAX)
+fn read_payload(text: String) -> Result<Vec<u8>, Error> {
+    read_payload_up_to(text, PAYLOAD_BYTES_MAX)
 }
 
-/// Works like `payload`, but fails if standard input has more than `max` bytes.
-fn payload_up_to(text: String, max: usize) -> Result<Vec<u8>, Error> {
+/// Works like `read_payload`, but fails if standard input has more than `max` bytes.
+fn read_payload_up_to(text: String, max: usize) -> Result<Vec<u8>, Error> {
     if text != "-" {
         return Ok(text.into_bytes());
     }

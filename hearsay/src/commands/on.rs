@@ -13,14 +13,14 @@ use tokio::time::{Instant, sleep};
 
 use crate::client::Client;
 use crate::error::Error;
-use crate::handlers::{Action, Filter, Handler, Runner, Start};
+use crate::handlers::{Handler, HandlerAction, HandlerFilter, HandlerRunner, RunnerOptions};
 use crate::output;
 
 /// The interval between attempts to reach an agent that has not started yet.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct Arguments {
+pub(crate) struct OnArguments {
     /// Kinds of lines, separated by commas, as for `watch` (member, member.dead, event:NAME, query:NAME) or as for Serf
     /// (member-join, user:NAME, *).
     what: String,
@@ -45,7 +45,7 @@ pub(crate) struct Arguments {
     command: Vec<OsString>,
 }
 
-impl Arguments {
+impl OnArguments {
     pub(crate) async fn run(self, api: Option<&Path>) -> Result<(), Error> {
         let stop_signals = [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()];
         let [mut interrupt, mut terminate, mut hangup] = stop_signals.map(signal);
@@ -67,15 +67,15 @@ impl Arguments {
 
         // Commands that run in parallel have tasks of their own, and must be killed separately.
         if let Some(runner) = &mut runner {
-            runner.kill().await;
+            runner.kill_parallel().await;
         }
         result
     }
 
     /// Runs the command for each selected entry of the agent's history, and reconnects when the agent restarts.
     ///
-    /// The `Runner` is stored in `runner`, so that the caller can still use it after dropping this future.
-    async fn follow(&self, api: Option<&Path>, runner: &mut Option<Runner>) -> Result<(), Error> {
+    /// The `HandlerRunner` is stored in `runner`, so that the caller can still use it after dropping this future.
+    async fn follow(&self, api: Option<&Path>, runner: &mut Option<HandlerRunner>) -> Result<(), Error> {
         let runner = runner.insert(self.connect(api).await?);
         loop {
             runner.follow().await;
@@ -84,15 +84,15 @@ impl Arguments {
     }
 
     /// Connects to the agent. If no agent answers, it retries for the time that `--wait` allows.
-    async fn connect(&self, api: Option<&Path>) -> Result<Runner, Error> {
-        let filter = Filter::parse(&self.what).map_err(Error::Failed)?;
-        let mut options = Start {
-            what: filter.for_api(),
+    async fn connect(&self, api: Option<&Path>) -> Result<HandlerRunner, Error> {
+        let filter = HandlerFilter::parse(&self.what).map_err(Error::Failed)?;
+        let mut options = RunnerOptions {
+            api_filter: filter.to_api_filter(),
             with_members: self.current,
             parallel: self.parallel.get().into(),
-            ..Start::default()
+            ..RunnerOptions::default()
         };
-        let action = Action::Program {
+        let action = HandlerAction::Program {
             arguments: self.command.clone(),
             timeout: self.timeout,
             stdout_response: self.stdout_response,
@@ -104,13 +104,13 @@ impl Arguments {
             // The client is created for each attempt, because the default socket is known only once an agent has
             // created it.
             let client = Client::new(api.map(Path::to_owned));
-            match Runner::connect(client, options.clone(), handlers.clone(), |text| output::complain(text)).await {
+            match HandlerRunner::connect(client, options.clone(), handlers.clone(), |text| output::warn(text)).await {
                 Err(error @ Error::NoAgent(_)) if started_at.elapsed() < self.wait => {
                     // The agent has yet to start, so all of its history will be new. The flag also limits the message
                     // to the first attempt.
                     if !options.is_agent_new {
                         options.is_agent_new = true;
-                        output::complain(format_args!("{error}. Waiting {} for it", format_duration(self.wait)));
+                        output::warn(format_args!("{error}. Waiting {} for it", format_duration(self.wait)));
                     }
                     sleep(RETRY_INTERVAL).await;
                 }

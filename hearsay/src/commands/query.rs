@@ -9,11 +9,11 @@ use serde_json::json;
 
 use crate::client::{Client, parse};
 use crate::error::Error;
-use crate::event::{Payload, body};
+use crate::event::{Payload, payload_body};
 use crate::output;
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct Arguments {
+pub(crate) struct QueryArguments {
     /// Name of the query.
     name: String,
     /// Text for the applications. With - it is read from standard input.
@@ -32,20 +32,20 @@ pub(crate) struct Arguments {
 
 /// The first message in the stream of a query's answers.
 #[derive(Debug, Deserialize)]
-struct Asked {
+struct QueryStarted {
     /// The number of members that were asked.
     members: usize,
 }
 
 /// The answer of one member.
 #[derive(Debug, Deserialize)]
-struct Answer {
+struct QueryAnswer {
     who: String,
     #[serde(flatten)]
     payload: Payload,
 }
 
-impl Arguments {
+impl QueryArguments {
     pub(crate) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
         let timeout = humantime::format_duration(self.timeout).to_string();
         let tags: Tags = self.tag.iter().cloned().collect();
@@ -62,10 +62,10 @@ impl Arguments {
             ("tags", tags),
             ("timeout", json!(timeout)),
         ];
-        let body = body(&super::payload(self.payload)?, fields);
+        let body = payload_body(&super::read_payload(self.payload)?, fields);
 
-        let mut answers = client.stream("POST", "/api/queries", &body).await?;
-        let Asked { members } = parse(&answers.next().await.unwrap_or_default())?;
+        let mut answers = client.open_event_stream("POST", "/api/queries", &body).await?;
+        let QueryStarted { members } = parse(&answers.next_event().await.unwrap_or_default())?;
         if members == 0 {
             return Err(Error::failed(
                 "no live member has these tags: \"hearsay members\" lists the exact values",
@@ -73,12 +73,12 @@ impl Arguments {
         }
 
         let mut answered = 0;
-        while let Some(line) = answers.next().await {
+        while let Some(line) = answers.next_event().await {
             answered += 1;
             if json {
                 output::print(line)?;
             } else {
-                let Answer { who, payload } = parse(&line)?;
+                let QueryAnswer { who, payload } = parse(&line)?;
                 output::print(format!("{}  {payload}", output::escape(&who)).trim_end())?;
             }
         }
@@ -88,7 +88,7 @@ impl Arguments {
             return Err(Error::Failed(summary));
         }
         if answered < members {
-            output::complain(summary);
+            output::warn(summary);
         }
         Ok(())
     }

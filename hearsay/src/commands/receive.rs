@@ -4,21 +4,21 @@
 use percent_encoding::percent_decode_str;
 use serde_json::json;
 
-use crate::client::{Answer, Client, TAKE_MESSAGE};
+use crate::client::{Client, ResponseReader, TAKE_MESSAGE_PATH};
 use crate::error::Error;
-use crate::event::body;
+use crate::event::payload_body;
 use crate::output;
 
 pub(crate) async fn run(client: &Client, json: bool) -> Result<(), Error> {
     loop {
-        let answer = client.stream("POST", TAKE_MESSAGE, "").await?;
+        let answer = client.open_event_stream("POST", TAKE_MESSAGE_PATH, "").await?;
         // The response has no sender if the agent's wait has ended without a message.
         let Some(who) = answer.header("hearsay-who") else {
             continue;
         };
         let who = percent_decode_str(who).decode_utf8_lossy().into_owned();
 
-        return write(answer, &who, json).await.map_err(|error| {
+        return write_message(answer, &who, json).await.map_err(|error| {
             let cause = if matches!(error, Error::Closed) {
                 "the pipe is closed".to_owned()
             } else {
@@ -33,10 +33,10 @@ pub(crate) async fn run(client: &Client, json: bool) -> Result<(), Error> {
 }
 
 /// Reads the message from the response, and writes it to standard output. `who` is the name of its sender.
-async fn write(mut answer: Answer, who: &str, json: bool) -> Result<(), Error> {
+async fn write_message(mut answer: ResponseReader, who: &str, json: bool) -> Result<(), Error> {
     let mut payload = Vec::new();
-    // `bytes` is used because it has no timeout, and this process may have been suspended.
-    while let piece = answer.bytes().await.map_err(Error::failed)?
+    // `read_raw_line` is used because it has no timeout, and this process may have been suspended.
+    while let piece = answer.read_raw_line().await.map_err(Error::failed)?
         && !piece.is_empty()
     {
         payload.extend(piece);
@@ -47,7 +47,7 @@ async fn write(mut answer: Answer, who: &str, json: bool) -> Result<(), Error> {
             ("who", json!(who)),
             ("address", json!(answer.header("hearsay-address"))),
         ];
-        return output::print(body(&payload, fields));
+        return output::print(payload_body(&payload, fields));
     }
     output::write(&payload)
 }

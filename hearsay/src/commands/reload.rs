@@ -7,7 +7,7 @@ use crate::error::Error;
 use crate::output;
 
 #[derive(Debug, Deserialize)]
-struct Reloaded {
+struct ReloadResponse {
     /// The settings whose new values are in use.
     changed: Vec<String>,
     /// The settings whose new values take effect only after a restart.
@@ -20,7 +20,7 @@ pub(crate) async fn run(client: &Client, json: bool) -> Result<(), Error> {
         return output::print_json(&answer);
     }
 
-    let Reloaded { changed, restart } = parse(&answer)?;
+    let ReloadResponse { changed, restart } = parse(&answer)?;
     for (label, keys) in [("changed", changed), ("at the next start", restart)] {
         if !keys.is_empty() {
             output::print(format!("{label}: {}", keys.join(", ")))?;

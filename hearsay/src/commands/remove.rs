@@ -5,12 +5,12 @@ use crate::client::{Client, encode};
 use crate::error::Error;
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct Arguments {
+pub(crate) struct RemoveArguments {
     /// Name or address of the member.
     member: String,
 }
 
-impl Arguments {
+impl RemoveArguments {
     pub(crate) async fn run(self, client: &Client) -> Result<(), Error> {
         client
             .send("DELETE", &format!("/api/members/{}", encode(&self.member)), "")

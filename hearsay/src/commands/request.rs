@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use crate::client::{Client, REQUESTS, parse};
+use crate::client::{Client, REQUESTS_PATH, parse};
 use crate::error::Error;
-use crate::event::{Payload, body};
+use crate::event::{Payload, payload_body};
 use crate::output;
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct Arguments {
+pub(crate) struct RequestArguments {
     /// Name or address of the member.
     to: String,
     /// Name of the query that its handlers see.
@@ -24,7 +24,7 @@ pub(crate) struct Arguments {
     timeout: Duration,
 }
 
-impl Arguments {
+impl RequestArguments {
     pub(crate) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
         let timeout = humantime::format_duration(self.timeout).to_string();
         let fields = [
@@ -32,9 +32,9 @@ impl Arguments {
             ("name", json!(self.name)),
             ("timeout", json!(timeout)),
         ];
-        let body = body(&super::payload(self.payload)?, fields);
+        let body = payload_body(&super::read_payload(self.payload)?, fields);
 
-        let response = client.send("POST", REQUESTS, &body).await?;
+        let response = client.send("POST", REQUESTS_PATH, &body).await?;
         if json {
             output::print(response)
         } else {

@@ -3,12 +3,12 @@
 
 use serde_json::json;
 
-use crate::client::{Client, Failure, LONG_MESSAGES, encode};
+use crate::client::{Client, LONG_MESSAGES_PATH, RequestFailure, encode};
 use crate::error::Error;
-use crate::event::body;
+use crate::event::payload_body;
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct Arguments {
+pub(crate) struct SendArguments {
     /// Name or address of the member.
     to: String,
     /// Text for its application. With - it is read from standard input.
@@ -18,32 +18,31 @@ pub(crate) struct Arguments {
     long: bool,
 }
 
-impl Arguments {
+impl SendArguments {
     pub(crate) async fn run(self, client: &Client) -> Result<(), Error> {
         if self.long {
-            let payload = super::payload_up_to(self.payload, gossip_node::LONG_MESSAGE_MAX)?;
-            let path = format!("{LONG_MESSAGES}?to={}", encode(&self.to));
+            let payload = super::read_payload_up_to(self.payload, gossip_node::LONG_MESSAGE_MAX)?;
+            let path = format!("{LONG_MESSAGES_PATH}?to={}", encode(&self.to));
             return client
-                .call("POST", &path, payload)
+                .send_bytes("POST", &path, payload)
                 .await
                 .map(drop)
                 .map_err(|failure| match failure {
                     // After a timeout or a lost response, the message may or may not have been delivered.
-                    Failure { status: Some(504), error } | Failure { error: error @ Error::Lost(_), .. } => {
-                        Error::Unconfirmed(error.to_string())
-                    }
-                    Failure { error, .. } => error,
+                    RequestFailure { status: Some(504), error }
+                    | RequestFailure { error: error @ Error::Lost(_), .. } => Error::Unconfirmed(error.to_string()),
+                    RequestFailure { error, .. } => error,
                 });
         }
 
-        let body = body(&super::payload(self.payload)?, [("to", json!(self.to))]);
+        let body = payload_body(&super::read_payload(self.payload)?, [("to", json!(self.to))]);
         client
-            .call("POST", "/api/messages", body.into())
+            .send_bytes("POST", "/api/messages", body.into())
             .await
             .map(drop)
             .map_err(|failure| match failure {
-                Failure { status: Some(413), error } => Error::Failed(format!("{error}, or use --long")),
-                Failure { error, .. } => error,
+                RequestFailure { status: Some(413), error } => Error::Failed(format!("{error}, or use --long")),
+                RequestFailure { error, .. } => error,
             })
     }
 }

@@ -20,13 +20,13 @@ use crate::error::Error;
 use crate::output;
 
 /// The message for a reload or check of the certificate when no certificate files are configured.
-const NO_FILES: &str = "there is no --certificate to reload, and other settings need a restart";
+const NO_CERTIFICATE_MESSAGE: &str = "there is no --certificate to reload, and other settings need a restart";
 
 #[derive(Debug, clap::Args)]
 #[command(subcommand_negates_reqs = true)]
-pub(crate) struct Arguments {
+pub(crate) struct ServerArguments {
     #[command(subcommand)]
-    command: Option<server_backup::Command>,
+    command: Option<server_backup::BackupCommand>,
     /// Folder for the database, logs and keys. It is made if it is missing.
     #[arg(long, value_name = "DIR", required = true)]
     data: Option<PathBuf>,
@@ -65,12 +65,12 @@ pub(crate) struct Arguments {
     #[arg(long, env = "HEARSAY_ERASE_UNREADABLE", value_parser = BoolishValueParser::new())]
     erase_unreadable: bool,
     #[command(flatten)]
-    integrations: Integrations,
+    integrations: IntegrationFlags,
 }
 
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Integrations")]
-struct Integrations {
+struct IntegrationFlags {
     /// Folder from which to take jobs. An FTP or SFTP server may serve it.
     #[arg(long, value_name = "DIR", requires = "drop_account", env = "HEARSAY_DROP")]
     drop: Option<String>,
@@ -123,9 +123,9 @@ struct Integrations {
     llm_model: Option<String>,
 }
 
-impl Integrations {
+impl IntegrationFlags {
     /// Converts the flags and the variable `HEARSAY_LLM_KEY` into the server's options.
-    fn options(self) -> Options {
+    fn into_options(self) -> Options {
         let source = |place: Option<String>, account| place.zip(account).map(|(place, name)| Source::new(place, name));
         let mut options = Options::default();
         let key = std::env::var("HEARSAY_LLM_KEY").ok();
@@ -142,7 +142,7 @@ impl Integrations {
     }
 }
 
-impl Arguments {
+impl ServerArguments {
     pub(crate) async fn run(self, json: bool) -> Result<(), Error> {
         let Self {
             data,
@@ -162,13 +162,13 @@ impl Arguments {
         let data = data.expect("clap requires it without a subcommand");
         let certificate = certificate.zip(certificate_key);
         if self.check_certificate {
-            return check(certificate);
+            return check_certificate_files(certificate);
         }
 
         let mut hangup = signal(SignalKind::hangup()).map_err(Error::failed)?;
         let mut interrupt = signal(SignalKind::interrupt()).map_err(Error::failed)?;
         let mut terminate = signal(SignalKind::terminate()).map_err(Error::failed)?;
-        let log = Log::start(log::parse("info")?)?;
+        let log = Log::start(log::parse_filter("info")?)?;
 
         // Raise the limit on open files as far as allowed, because each agent has a connection and the usual limit
         // is 1024.
@@ -185,7 +185,7 @@ impl Arguments {
             join,
             keyring,
         };
-        let mut options = self.integrations.options();
+        let mut options = self.integrations.into_options();
         options.advertise = self.advertise;
         options.plain_http = self.plain_http;
         options.erase_unreadable = self.erase_unreadable;
@@ -209,7 +209,7 @@ impl Arguments {
 
         let result = loop {
             tokio::select! {
-                _ = hangup.recv() => reload(&mut server).await,
+                _ = hangup.recv() => reload_certificate(&mut server).await,
                 _ = interrupt.recv() => break Ok(()),
                 _ = terminate.recv() => break Ok(()),
                 () = server.failed() => break Err(Error::failed("the server has ended by itself: see its log")),
@@ -224,9 +224,9 @@ impl Arguments {
 }
 
 /// Implements `--check-certificate`. `files` are the paths of the certificate and of its key.
-fn check(files: Option<(PathBuf, PathBuf)>) -> Result<(), Error> {
+fn check_certificate_files(files: Option<(PathBuf, PathBuf)>) -> Result<(), Error> {
     let Some((certificate, key)) = files else {
-        return output::print(NO_FILES);
+        return output::print(NO_CERTIFICATE_MESSAGE);
     };
     let fingerprint = server::check_certificate(&certificate, &key).map_err(Error::failed)?;
     output::print(format_args!(
@@ -236,10 +236,10 @@ fn check(files: Option<(PathBuf, PathBuf)>) -> Result<(), Error> {
 }
 
 /// Reloads the API's certificate after SIGHUP, and logs the result.
-async fn reload(server: &mut Server) {
+async fn reload_certificate(server: &mut Server) {
     match server.reload().await {
         Ok(true) => info!(fingerprint = server.fingerprint(), "reloaded the certificate"),
-        Ok(false) => info!("{NO_FILES}"),
+        Ok(false) => info!("{NO_CERTIFICATE_MESSAGE}"),
         Err(reason) => error!("the old certificate stays in use: {reason}"),
     }
 }

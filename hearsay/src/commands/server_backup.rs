@@ -11,20 +11,20 @@ use crate::error::Error;
 use crate::output;
 
 /// The data folder of a server that was installed from the Debian package.
-const PACKAGE_DATA: &str = "/var/lib/hearsay/server";
+const PACKAGE_DATA_FOLDER: &str = "/var/lib/hearsay/server";
 /// The systemd environment file with the settings of that server.
-const PACKAGE_SETTINGS: &str = "/etc/hearsay/server.env";
+const PACKAGE_ENV_FILE: &str = "/etc/hearsay/server.env";
 
 #[derive(Debug, clap::Subcommand)]
-pub(super) enum Command {
+pub(super) enum BackupCommand {
     /// Write the database, identity, keys, artifacts and logs into a private file. The server may be running.
-    Backup(Arguments),
+    Backup(BackupArguments),
     /// Unpack a backup into an empty data folder, and with --database into an empty PostgreSQL database.
-    Restore(Arguments),
+    Restore(BackupArguments),
 }
 
 #[derive(Debug, clap::Args)]
-pub(super) struct Arguments {
+pub(super) struct BackupArguments {
     /// The backup. Anyone who has it can give orders to every host.
     file: PathBuf,
     /// The server's data folder. Default: /var/lib/hearsay/server.
@@ -35,19 +35,19 @@ pub(super) struct Arguments {
     database: Option<String>,
 }
 
-impl Command {
+impl BackupCommand {
     /// Writes or restores a backup. `data` and `database` are the values from before the subcommand or from the
     /// environment. The subcommand's own flags override them.
     pub(super) async fn run(self, data: Option<PathBuf>, database: Option<String>, json: bool) -> Result<(), Error> {
         let is_restore = matches!(self, Self::Restore(_));
         let (Self::Backup(arguments) | Self::Restore(arguments)) = self;
 
-        let data = arguments.data.or(data).unwrap_or_else(|| PACKAGE_DATA.into());
+        let data = arguments.data.or(data).unwrap_or_else(|| PACKAGE_DATA_FOLDER.into());
         let database = arguments.database.or(database).or_else(|| {
-            let settings = std::fs::read(PACKAGE_SETTINGS)
+            let settings = std::fs::read(PACKAGE_ENV_FILE)
                 .ok()
-                .filter(|_| data == Path::new(PACKAGE_DATA))?;
-            database_in(&String::from_utf8_lossy(&settings))
+                .filter(|_| data == Path::new(PACKAGE_DATA_FOLDER))?;
+            database_setting(&String::from_utf8_lossy(&settings))
         });
 
         let file = arguments.file.clone();
@@ -72,7 +72,7 @@ impl Command {
         } = backup;
         warnings
             .iter()
-            .for_each(|warning| output::complain(format_args!("warning: {warning}")));
+            .for_each(|warning| output::warn(format_args!("warning: {warning}")));
         if json {
             return output::print(json!({
                 "created_at": created_at, "database": database, "hosts": hosts, "last_job": last_job, "files": files,
@@ -93,7 +93,7 @@ impl Command {
 }
 
 /// Returns the last value of `HEARSAY_DATABASE` in a systemd environment file, or `None` if it is missing or empty.
-fn database_in(settings: &str) -> Option<String> {
+fn database_setting(settings: &str) -> Option<String> {
     let mut pairs = settings.lines().rev().filter_map(|line| line.split_once('='));
     let value = pairs.find(|(name, _)| name.trim() == "HEARSAY_DATABASE")?.1.trim();
     let unquoted = ['"', '\'']
@@ -109,7 +109,7 @@ mod tests {
     #[test]
     fn the_last_setting_that_is_no_comment_counts() {
         let settings = "HEARSAY_DATABASE=a\r\n HEARSAY_DATABASE = 'postgres:///h?user=h'\r\n#HEARSAY_DATABASE=c\r\n";
-        assert_eq!(database_in(settings).unwrap(), "postgres:///h?user=h");
-        assert_eq!(database_in("HEARSAY_DATABASE=a\nHEARSAY_DATABASE=\n"), None);
+        assert_eq!(database_setting(settings).unwrap(), "postgres:///h?user=h");
+        assert_eq!(database_setting("HEARSAY_DATABASE=a\nHEARSAY_DATABASE=\n"), None);
     }
 }

@@ -11,13 +11,13 @@ use crate::error::Error;
 use crate::output::{self, escape};
 
 /// The maximum size of a value that is read from standard input. It is the highest value of the setting `state_max`.
-const VALUE_MAX: usize = 1 << 20;
+const VALUE_BYTES_MAX: usize = 1 << 20;
 
 /// The maximum number of characters of a value that `ls` and `watch` show.
-const SHOWN_MAX: usize = 100;
+const SHOWN_CHARS_MAX: usize = 100;
 
 #[derive(Debug, clap::Subcommand)]
-pub(crate) enum Command {
+pub(crate) enum StateCommand {
     /// Set a key of this agent, until the agent ends.
     Set {
         /// 1 to 255 bytes.
@@ -34,7 +34,7 @@ pub(crate) enum Command {
         #[arg(long)]
         member: Option<String>,
         #[command(flatten)]
-        sync: super::sync::Flag,
+        sync: super::sync::SyncFlag,
     },
     /// Delete a key of this agent.
     Rm {
@@ -50,7 +50,7 @@ pub(crate) enum Command {
         #[arg(long)]
         member: Option<String>,
         #[command(flatten)]
-        sync: super::sync::Flag,
+        sync: super::sync::SyncFlag,
     },
     /// Print the keys of all live members, and then their changes.
     Watch {
@@ -62,7 +62,7 @@ pub(crate) enum Command {
 
 /// The agent's response to a request for keys.
 #[derive(Debug, Deserialize)]
-struct List {
+struct StateList {
     entries: Vec<Box<RawValue>>,
     /// The members whose state the agent has no room for.
     missing: Vec<String>,
@@ -70,7 +70,7 @@ struct List {
 
 /// One key of one member. Its value is in `value` as text or in `value_base64`, and in neither if the key is gone.
 #[derive(Debug, Deserialize)]
-struct Entry {
+struct StateEntry {
     who: String,
     key: String,
     value: Option<String>,
@@ -80,8 +80,8 @@ struct Entry {
     departed: bool,
 }
 
-impl Entry {
-    fn owner(&self) -> String {
+impl StateEntry {
+    fn owner_label(&self) -> String {
         format!(
             "{}{}",
             escape(&self.who),
@@ -90,7 +90,7 @@ impl Entry {
     }
 
     /// Returns the value, or `None` if the key is gone.
-    fn bytes(&self) -> Option<Vec<u8>> {
+    fn value_bytes(&self) -> Option<Vec<u8>> {
         self.value
             .clone()
             .map(String::into_bytes)
@@ -98,21 +98,25 @@ impl Entry {
     }
 
     /// Returns the whole value as printable text.
-    fn text(&self) -> String {
-        escape(&String::from_utf8_lossy(&self.bytes().unwrap_or_default()))
+    fn value_text(&self) -> String {
+        escape(&String::from_utf8_lossy(&self.value_bytes().unwrap_or_default()))
     }
 
     /// Returns the value as printable text. A long value is truncated, and followed by its size.
-    fn summary(&self) -> String {
-        let text = self.text();
-        match text.char_indices().nth(SHOWN_MAX) {
-            Some((end, _)) => format!("{}… ({} bytes)", &text[..end], self.bytes().unwrap_or_default().len()),
+    fn value_summary(&self) -> String {
+        let text = self.value_text();
+        match text.char_indices().nth(SHOWN_CHARS_MAX) {
+            Some((end, _)) => format!(
+                "{}… ({} bytes)",
+                &text[..end],
+                self.value_bytes().unwrap_or_default().len()
+            ),
             None => text,
         }
     }
 }
 
-impl Command {
+impl StateCommand {
     pub(crate) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
         let member_parameter = |member: &Option<String>| {
             member
@@ -123,21 +127,21 @@ impl Command {
 
         match self {
             Self::Set { key, value } => {
-                let value = super::payload_up_to(value, VALUE_MAX)?;
+                let value = super::read_payload_up_to(value, VALUE_BYTES_MAX)?;
                 let body = json!({ "value_base64": BASE64_STANDARD.encode(value) });
-                client.send("PUT", &path(&key)?, &body.to_string()).await.map(drop)
+                client.send("PUT", &key_path(&key)?, &body.to_string()).await.map(drop)
             }
-            Self::Rm { key } => client.send("DELETE", &path(&key)?, "").await.map(drop),
+            Self::Rm { key } => client.send("DELETE", &key_path(&key)?, "").await.map(drop),
 
             Self::Get { key, member, sync } => {
                 sync.wait(client).await?;
                 let list = client
-                    .read(&format!("{}?{}", path(&key)?, member_parameter(&member)))
+                    .get_json(&format!("{}?{}", key_path(&key)?, member_parameter(&member)))
                     .await?;
-                show(list, json, |entries| {
+                print_list(list, json, |entries| {
                     entries.iter().try_for_each(|entry| match member {
-                        Some(_) => output::write(&entry.bytes().unwrap_or_default()),
-                        None => output::print(format!("{}  {}", entry.owner(), entry.text())),
+                        Some(_) => output::write(&entry.value_bytes().unwrap_or_default()),
+                        None => output::print(format!("{}  {}", entry.owner_label(), entry.value_text())),
                     })
                 })
             }
@@ -145,16 +149,16 @@ impl Command {
             Self::Ls { prefix, member, sync } => {
                 sync.wait(client).await?;
                 let list = client
-                    .read(&format!(
+                    .get_json(&format!(
                         "/api/state?prefix={}&{}",
                         encode(&prefix),
                         member_parameter(&member)
                     ))
                     .await?;
-                show(list, json, |entries| {
+                print_list(list, json, |entries| {
                     let rows = entries
                         .iter()
-                        .map(|entry| [entry.owner(), escape(&entry.key), entry.summary()]);
+                        .map(|entry| [entry.owner_label(), escape(&entry.key), entry.value_summary()]);
                     let head = ["MEMBER", "KEY", "VALUE"].map(str::to_owned);
                     output::print(output::table(&std::iter::once(head).chain(rows).collect::<Vec<_>>()))
                 })
@@ -166,7 +170,7 @@ impl Command {
 }
 
 /// Returns the path of a key in the agent's API.
-fn path(key: &str) -> Result<String, Error> {
+fn key_path(key: &str) -> Result<String, Error> {
     if key.is_empty() {
         return Err(Error::Usage("the key is empty: it needs 1 to 255 bytes".to_owned()));
     }
@@ -174,11 +178,15 @@ fn path(key: &str) -> Result<String, Error> {
 }
 
 /// Prints the entries as JSON or with `print_text`, and then fails if the list is incomplete.
-fn show(list: List, json: bool, print_text: impl FnOnce(&[Entry]) -> Result<(), Error>) -> Result<(), Error> {
+fn print_list(
+    list: StateList,
+    json: bool,
+    print_text: impl FnOnce(&[StateEntry]) -> Result<(), Error>,
+) -> Result<(), Error> {
     if json {
         list.entries.into_iter().try_for_each(output::print)?;
     } else {
-        let entries: Vec<Entry> = list
+        let entries: Vec<StateEntry> = list
             .entries
             .iter()
             .map(|entry| parse(entry.get()))
@@ -198,11 +206,11 @@ fn show(list: List, json: bool, print_text: impl FnOnce(&[Entry]) -> Result<(), 
 /// Prints the keys that begin with `prefix`, and then their changes. It fails when the agent closes the stream.
 async fn watch(client: &Client, prefix: &str, json: bool) -> Result<(), Error> {
     let mut changes = client
-        .stream("GET", &format!("/api/state?prefix={}", encode(prefix)), "")
+        .open_event_stream("GET", &format!("/api/state?prefix={}", encode(prefix)), "")
         .await?;
     let mut bytes = Vec::new();
     // A line with a long value arrives in several pieces.
-    while let Some(piece) = changes.bytes().await.ok().filter(|piece| !piece.is_empty()) {
+    while let Some(piece) = changes.read_raw_line().await.ok().filter(|piece| !piece.is_empty()) {
         bytes.extend(piece);
         if !bytes.ends_with(b"\n") {
             continue;
@@ -215,12 +223,12 @@ async fn watch(client: &Client, prefix: &str, json: bool) -> Result<(), Error> {
             continue;
         };
 
-        let entry: Entry = parse(line)?;
+        let entry: StateEntry = parse(line)?;
         let who = escape(&entry.who);
         let key = escape(&entry.key);
-        match entry.bytes() {
+        match entry.value_bytes() {
             _ if json => output::print(line)?,
-            Some(_) => output::print(format!("{who}  set  {key}  {}", entry.summary()))?,
+            Some(_) => output::print(format!("{who}  set  {key}  {}", entry.value_summary()))?,
             None => output::print(format!("{who}  gone  {key}"))?,
         }
     }

@@ -11,7 +11,7 @@ use crate::error::Error;
 use crate::output;
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct Arguments {
+pub(crate) struct TagsArguments {
     /// Tags to set. An empty value deletes the tag.
     #[arg(value_name = "KEY=VALUE", value_parser = parse_tag)]
     tags: Vec<(String, String)>,
@@ -19,11 +19,11 @@ pub(crate) struct Arguments {
 
 /// The part of the agent's description of itself that this command needs.
 #[derive(Debug, Deserialize)]
-struct Own {
+struct AgentInfo {
     tags: Tags,
 }
 
-impl Arguments {
+impl TagsArguments {
     pub(crate) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
         let answer = if self.tags.is_empty() {
             client.get("/api/self").await?
@@ -40,7 +40,7 @@ impl Arguments {
             return output::print_json(&answer);
         }
 
-        let Own { tags } = parse(&answer)?;
+        let AgentInfo { tags } = parse(&answer)?;
         tags.iter()
             .try_for_each(|(key, value)| output::print(output::escape(&format!("{key}={value}"))))
     }

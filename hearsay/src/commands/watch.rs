@@ -1,12 +1,12 @@
 //! Implements `hearsay watch`, which prints the local agent's history as it grows: events, queries, messages and
 //! changes of membership.
 
-use crate::client::{Client, Lines};
+use crate::client::{Client, HistoryStream};
 use crate::error::Error;
 use crate::output;
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct Arguments {
+pub(crate) struct WatchArguments {
     /// Kinds of lines, separated by commas: member, member.dead, event, event:NAME, query, message. Default: all.
     #[arg(default_value = "", hide_default_value = true)]
     what: String,
@@ -18,9 +18,9 @@ pub(crate) struct Arguments {
     count: Option<usize>,
 }
 
-impl Arguments {
+impl WatchArguments {
     pub(crate) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
-        let mut lines = Lines::open(client, &self.what, self.after).await?;
+        let mut lines = HistoryStream::open(client, &self.what, self.after).await?;
         for _ in 0..self.count.unwrap_or(usize::MAX) {
             let (line, event) = lines.next().await?;
             if json {

@@ -12,7 +12,7 @@ use crate::output;
 
 /// The local agent, as it describes itself in its API.
 #[derive(Debug, Clone, Deserialize)]
-pub(super) struct Own {
+pub(super) struct LocalAgent {
     pub(super) name: String,
     pub(super) address: String,
     pub(super) tags: Tags,
@@ -20,7 +20,7 @@ pub(super) struct Own {
 
 /// Returns a handler's standard input in Serf's format. For a change of membership it is the member's name, IP address,
 /// role and tags, separated by tabs. Otherwise it is the payload.
-pub(super) fn input(event: &Event) -> Vec<u8> {
+pub(super) fn serf_input(event: &Event) -> Vec<u8> {
     let mut input = match &event.address {
         Some(address) => {
             let ip = address
@@ -42,7 +42,7 @@ pub(super) fn input(event: &Event) -> Vec<u8> {
 }
 
 /// Returns the variables that Serf gives its event handlers.
-pub(super) fn variables(event: &Event, agent: &Own) -> Vec<(String, String)> {
+pub(super) fn serf_variables(event: &Event, agent: &LocalAgent) -> Vec<(String, String)> {
     let kind = serf_name(&event.what);
     let role = agent.tags.get("role").cloned().unwrap_or_default();
     let mut variables = vec![

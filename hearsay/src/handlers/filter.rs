@@ -18,9 +18,9 @@ const SERF_KINDS: [(&str, &str); 8] = [
 /// A list of kinds of entries, each optionally with the name that an event or query must have. An empty list matches
 /// every entry.
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) struct Filter(Vec<(&'static str, Option<String>)>);
+pub(crate) struct HandlerFilter(Vec<(&'static str, Option<String>)>);
 
-impl Filter {
+impl HandlerFilter {
     /// Parses a list such as `member-join,user:deploy` or `member,event:deploy`.
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
         let mut patterns = Vec::new();
@@ -58,7 +58,7 @@ impl Filter {
     }
 
     /// Returns true if the filter selects this event or query by its name, and not only by its kind.
-    pub(super) fn names(&self, event: &Event) -> bool {
+    pub(super) fn matches_by_name(&self, event: &Event) -> bool {
         self.0
             .iter()
             .any(|(kind, name)| *kind == event.what && name.is_some() && *name == event.name)
@@ -66,7 +66,7 @@ impl Filter {
 
     /// Returns the filter in the syntax of the agent's API. It also selects all changes of membership, which the
     /// `Runner` always has to follow.
-    pub(crate) fn for_api(&self) -> String {
+    pub(crate) fn to_api_filter(&self) -> String {
         if self.0.is_empty() {
             return String::new();
         }
@@ -98,17 +98,17 @@ mod tests {
             ("member-join, user:a:b", "member.alive,event:a:b"),
             ("member-update,user:", "member.tags,member.restarted,event"),
         ] {
-            assert_eq!(Filter::parse(serf).unwrap(), Filter::parse(own).unwrap());
+            assert_eq!(HandlerFilter::parse(serf).unwrap(), HandlerFilter::parse(own).unwrap());
         }
 
         assert_eq!(
-            Filter::parse("user:a,message").unwrap().for_api(),
+            HandlerFilter::parse("user:a,message").unwrap().to_api_filter(),
             "member,event:a,message"
         );
         assert!(
             ["deploy", "member-join:n1", "*:a"]
                 .iter()
-                .all(|text| Filter::parse(text).is_err())
+                .all(|text| HandlerFilter::parse(text).is_err())
         );
     }
 }

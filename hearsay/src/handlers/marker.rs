@@ -11,14 +11,14 @@ use tokio::task::spawn_blocking;
 
 /// The marker file, and whether this process has created it.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Marker {
+pub(crate) struct BusyMarker {
     /// The path of the file, or `None` if the agent has no data folder. Such an agent has no snapshot either, so it
     /// skips old events and warns about each of them.
     path: Option<PathBuf>,
     is_set: bool,
 }
 
-impl Marker {
+impl BusyMarker {
     /// Removes the file that the last run may have left in the data folder `data`. Returns the marker, and whether the
     /// file existed.
     pub(crate) fn take(data: Option<PathBuf>) -> (Self, bool) {
@@ -29,7 +29,7 @@ impl Marker {
 
     /// Creates or removes the file when `is_busy` changes. Errors are ignored, because the agent already warns if it
     /// cannot write its snapshot to the same folder.
-    pub(super) async fn set(&mut self, is_busy: bool) {
+    pub(super) async fn set_busy(&mut self, is_busy: bool) {
         if self.is_set == is_busy {
             return;
         }

@@ -1,8 +1,8 @@
 //! Runs event handlers, for `hearsay on` and for `event_handlers` in Serf's configuration. A handler is a command that
 //! runs for selected entries of the agent's history: events, queries and changes of membership.
 //!
-//! A [`Runner`] reads the history through the agent's API. `schedule` decides which entries the handlers get, and
-//! `process` runs a handler. Handlers run one at a time, unless the settings allow more.
+//! A [`HandlerRunner`] reads the history through the agent's API. `schedule` decides which entries the handlers get,
+//! and `process` runs a handler. Handlers run one at a time, unless the settings allow more.
 
 mod environment;
 mod filter;
@@ -17,21 +17,21 @@ use std::ffi::OsString;
 use std::fmt;
 use std::time::Duration;
 
-pub(crate) use self::filter::Filter;
-pub(crate) use self::marker::Marker;
-pub(crate) use self::replay::Replay;
-pub(crate) use self::runner::{Runner, Start};
+pub(crate) use self::filter::HandlerFilter;
+pub(crate) use self::marker::BusyMarker;
+pub(crate) use self::replay::ReplayDetector;
+pub(crate) use self::runner::{HandlerRunner, RunnerOptions};
 
 /// A command, and the filter that selects the entries for which it runs.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Handler {
-    pub(crate) filter: Filter,
-    pub(crate) action: Action,
+    pub(crate) filter: HandlerFilter,
+    pub(crate) action: HandlerAction,
 }
 
 /// The command that a handler runs.
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) enum Action {
+pub(crate) enum HandlerAction {
     /// A shell command from Serf's configuration. It has no time limit, and its output goes to the debug log.
     Script(String),
     /// A program with its arguments, from `hearsay on`. It inherits standard output and standard error unless they are
@@ -52,9 +52,12 @@ impl Handler {
                 return Err(format!("{filters:?} has an empty filter: remove the comma"));
             }
 
-            let filter = Filter::parse(filter);
+            let filter = HandlerFilter::parse(filter);
             let filter = filter.map_err(|reason| format!("{reason}. Put *= before a script that contains ="))?;
-            Ok(Self { filter, action: Action::Script(script.to_owned()) })
+            Ok(Self {
+                filter,
+                action: HandlerAction::Script(script.to_owned()),
+            })
         };
 
         let filters = if filters.is_empty() { "*" } else { filters };
@@ -62,7 +65,7 @@ impl Handler {
     }
 }
 
-impl fmt::Display for Action {
+impl fmt::Display for HandlerAction {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Script(script) => write!(f, "handler {script:?}"),

@@ -16,26 +16,26 @@ use tokio::process::{Child, Command};
 use tokio::time::timeout;
 use tracing::{debug, warn};
 
-use super::Action;
+use super::HandlerAction;
 use crate::output::escape;
 
 const SHELL: &str = "/bin/sh";
 
 /// The number of bytes that are kept from the end of a handler's output, except for a request. This is more than the
 /// answer to a query can hold.
-const OUTPUT_MAX: usize = 64 << 10;
+const OUTPUT_BYTES_MAX: usize = 64 << 10;
 
 /// The number of bytes from the end of a handler's output that a message quotes.
-const EXCERPT_MAX: usize = 1 << 10;
+const EXCERPT_BYTES_MAX: usize = 1 << 10;
 
 /// The number of bytes that Linux reads of a script's `#!` line.
-const SHEBANG_MAX: u64 = 256;
+const SHEBANG_BYTES_MAX: u64 = 256;
 
 /// The time after which the log warns that a script is holding up the other handlers.
-const SLOW_AFTER: Duration = Duration::from_secs(10);
+const SLOW_WARNING_DELAY: Duration = Duration::from_secs(10);
 
 /// The agent's environment variables that its scripts do not inherit: secrets, and its connection to systemd.
-const PRIVATE: [&str; 5] = [
+const PRIVATE_VARIABLES: [&str; 5] = [
     "HEARSAY_TOKEN",
     "HEARSAY_SERVER",
     "NOTIFY_SOCKET",
@@ -45,15 +45,15 @@ const PRIVATE: [&str; 5] = [
 
 /// One run of a handler.
 pub(super) struct Invocation<'a> {
-    pub(super) action: &'a Action,
+    pub(super) action: &'a HandlerAction,
     pub(super) variables: Vec<(String, OsString)>,
     pub(super) input: Vec<u8>,
-    pub(super) reply: Reply,
+    pub(super) reply: ExpectedReply,
 }
 
 /// The reply that the sender of an entry waits for.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Reply {
+pub(super) enum ExpectedReply {
     None,
     /// An answer to a query. It is optional: by default, a handler that prints nothing does not answer.
     Answer,
@@ -65,7 +65,7 @@ pub(super) enum Reply {
 }
 
 /// A running handler. Dropping it kills the handler's process group, unless the process has already been waited for.
-struct Running {
+struct HandlerProcess {
     child: Child,
     /// The pipe with the handler's captured output. Standard error shares it, except with `--stdout-response`.
     output: Option<pipe::Receiver>,
@@ -76,24 +76,24 @@ impl Invocation<'_> {
     /// none.
     pub(super) async fn run(self) -> Result<Option<Vec<u8>>, String> {
         let process = self
-            .start()
-            .map_err(|error| format!("cannot start: {}", self.explain(&error)))?;
+            .spawn()
+            .map_err(|error| format!("cannot start: {}", self.explain_spawn_error(&error)))?;
 
         // For a request, two more bytes are kept: one for a final newline, and one to notice that the output is too
         // long.
-        let is_request = matches!(self.reply, Reply::Response { .. });
-        let output_max = if is_request { RESPONSE_MAX + 2 } else { OUTPUT_MAX };
+        let is_request = matches!(self.reply, ExpectedReply::Response { .. });
+        let output_max = if is_request { RESPONSE_MAX + 2 } else { OUTPUT_BYTES_MAX };
         let mut finish = std::pin::pin!(process.finish(&self.input, output_max));
         let finished = match *self.action {
-            Action::Program { timeout: limit, .. } => {
+            HandlerAction::Program { timeout: limit, .. } => {
                 let killed = |_| format!("killed after {}", humantime::format_duration(limit));
                 timeout(limit, finish).await.map_err(killed)?
             }
-            Action::Script(_) => match timeout(SLOW_AFTER, &mut finish).await {
+            HandlerAction::Script(_) => match timeout(SLOW_WARNING_DELAY, &mut finish).await {
                 Ok(finished) => finished,
                 Err(_) => {
                     warn!(
-                        "{} has run for {SLOW_AFTER:?}, and other handlers may wait for it",
+                        "{} has run for {SLOW_WARNING_DELAY:?}, and other handlers may wait for it",
                         self.action
                     );
                     finish.await
@@ -107,13 +107,13 @@ impl Invocation<'_> {
         }
         debug!("{} succeeded{}", self.action, excerpt(&output));
 
-        let must_respond = self.reply == Reply::Response { is_named: true } || self.responds_with_stdout();
-        if self.reply == Reply::None || (output.is_empty() && !must_respond) {
+        let must_respond = self.reply == ExpectedReply::Response { is_named: true } || self.responds_with_stdout();
+        if self.reply == ExpectedReply::None || (output.is_empty() && !must_respond) {
             return Ok(None);
         }
 
         let is_truncated = output.len() == output_max;
-        if matches!(self.action, Action::Program { .. }) {
+        if matches!(self.action, HandlerAction::Program { .. }) {
             while output.ends_with(b"\n") {
                 output.pop();
             }
@@ -128,24 +128,24 @@ impl Invocation<'_> {
     }
 
     fn responds_with_stdout(&self) -> bool {
-        matches!(self.action, Action::Program { stdout_response: true, .. })
+        matches!(self.action, HandlerAction::Program { stdout_response: true, .. })
     }
 
     /// Spawns the handler. Its output is captured if it is needed for a reply, or if the handler is a script.
-    fn start(&self) -> io::Result<Running> {
-        let is_captured = self.reply != Reply::None || matches!(self.action, Action::Script(_));
+    fn spawn(&self) -> io::Result<HandlerProcess> {
+        let is_captured = self.reply != ExpectedReply::None || matches!(self.action, HandlerAction::Script(_));
         let (reader, writer) = is_captured.then(io::pipe).transpose()?.unzip();
         let output = reader
             .map(|reader| pipe::Receiver::from_owned_fd(reader.into()))
             .transpose()?;
-        let command = |program: &OsStr| self.command(program, writer.as_ref());
+        let command = |program: &OsStr| self.build_command(program, writer.as_ref());
 
         let child = match self.action {
-            Action::Script(script) => PRIVATE
+            HandlerAction::Script(script) => PRIVATE_VARIABLES
                 .iter()
                 .fold(command(SHELL.as_ref())?.args(["-c", script]), Command::env_remove)
                 .spawn(),
-            Action::Program { arguments, .. } => match command(&arguments[0])?.args(&arguments[1..]).spawn() {
+            HandlerAction::Program { arguments, .. } => match command(&arguments[0])?.args(&arguments[1..]).spawn() {
                 // A file without `#!` cannot be executed directly, but a shell runs it as a script. Passed this way,
                 // the arguments are not interpreted by the shell.
                 Err(error) if Errno::from_io_error(&error) == Some(Errno::NOEXEC) => command(SHELL.as_ref())?
@@ -155,15 +155,15 @@ impl Invocation<'_> {
                 spawned => spawned,
             },
         };
-        Ok(Running { child: child?, output })
+        Ok(HandlerProcess { child: child?, output })
     }
 
     /// Explains why the handler could not start. The system reports a missing interpreter as if the script itself were
     /// missing, so this reads the script's `#!` line.
-    fn explain(&self, error: &io::Error) -> String {
+    fn explain_spawn_error(&self, error: &io::Error) -> String {
         let mut head = Vec::new();
-        if let (Action::Program { arguments, .. }, io::ErrorKind::NotFound) = (self.action, error.kind()) {
-            let _ = File::open(&arguments[0]).and_then(|file| file.take(SHEBANG_MAX).read_to_end(&mut head));
+        if let (HandlerAction::Program { arguments, .. }, io::ErrorKind::NotFound) = (self.action, error.kind()) {
+            let _ = File::open(&arguments[0]).and_then(|file| file.take(SHEBANG_BYTES_MAX).read_to_end(&mut head));
         }
 
         let head = String::from_utf8_lossy(&head);
@@ -176,7 +176,7 @@ impl Invocation<'_> {
     }
 
     /// Prepares a command that runs in a process group of its own, and writes to the pipe `output` if one is given.
-    fn command(&self, program: &OsStr, output: Option<&PipeWriter>) -> io::Result<Command> {
+    fn build_command(&self, program: &OsStr, output: Option<&PipeWriter>) -> io::Result<Command> {
         let mut command = Command::new(program);
         command
             .process_group(0)
@@ -192,7 +192,7 @@ impl Invocation<'_> {
     }
 }
 
-impl Running {
+impl HandlerProcess {
     /// Writes the input to the process, and waits until it has closed its output and exited. Returns its exit status
     /// and the last `output_max` bytes of its output.
     async fn finish(mut self, input: &[u8], output_max: usize) -> io::Result<(ExitStatus, Vec<u8>)> {
@@ -204,7 +204,7 @@ impl Running {
     }
 }
 
-impl Drop for Running {
+impl Drop for HandlerProcess {
     fn drop(&mut self) {
         // A process that has been waited for has no ID any more, so its group is not killed. It may have left
         // background processes on purpose.
@@ -231,7 +231,7 @@ async fn read_tail(pipe: Option<pipe::Receiver>, bytes_max: usize) -> io::Result
 
 /// Returns a suffix for a message that quotes the end of the output. It is empty if the handler printed nothing.
 fn excerpt(output: &[u8]) -> String {
-    let tail = output[output.len().saturating_sub(EXCERPT_MAX)..].trim_ascii();
+    let tail = output[output.len().saturating_sub(EXCERPT_BYTES_MAX)..].trim_ascii();
     if tail.is_empty() {
         String::new()
     } else {

@@ -7,18 +7,18 @@ use crate::event::Event;
 
 /// The time after the first contact with the cluster in which old events are expected, in milliseconds. The limit
 /// bounds how long new events are wrongly skipped if their sender's clock is behind.
-const WINDOW_MS: u64 = 5_000;
+const REPLAY_WINDOW_MS: u64 = 5_000;
 
 /// A detector for the events that were sent before the agent started.
 #[derive(Debug, Clone)]
-pub(crate) struct Replay {
+pub(crate) struct ReplayDetector {
     /// The Unix time at which the agent started.
     started_ms: u64,
     /// The Unix time of the first `member.alive` entry in the agent's history.
     joined_ms: Option<u64>,
 }
 
-impl Replay {
+impl ReplayDetector {
     /// Returns a detector for events that were sent before `started_ms`, the Unix time at which the agent started.
     pub(crate) fn before(started_ms: u64) -> Self {
         Self { started_ms, joined_ms: None }
@@ -36,7 +36,7 @@ impl Replay {
 
         event.what == "event"
             && event.ltime.is_some_and(|time| time / 1000 < self.started_ms)
-            && self.joined_ms.is_none_or(|joined| event.at < joined + WINDOW_MS)
+            && self.joined_ms.is_none_or(|joined| event.at < joined + REPLAY_WINDOW_MS)
     }
 }
 
@@ -46,13 +46,13 @@ mod tests {
 
     #[test]
     fn only_events_from_before_the_start_that_arrive_with_the_join_are_old() {
-        let mut replay = Replay::before(100);
+        let mut replay = ReplayDetector::before(100);
         for (what, sent_ms, at, expected) in [
             ("member.alive", 0, 9_000, false),
             ("event", 99, 9_001, true),
             ("event", 100, 9_002, false),
             ("query", 99, 9_003, false),
-            ("event", 99, 9_000 + WINDOW_MS, false),
+            ("event", 99, 9_000 + REPLAY_WINDOW_MS, false),
         ] {
             let event = Event {
                 what: what.to_owned(),

@@ -15,14 +15,14 @@ use crate::event::Event;
 pub(super) struct Member {
     pub(super) name: String,
     pub(super) address: String,
-    pub(super) state: State,
+    pub(super) state: MemberState,
     pub(super) tags: Tags,
     pub(super) generation: Option<u32>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(super) enum State {
+pub(super) enum MemberState {
     Alive,
     Dead,
     Left,
@@ -37,9 +37,9 @@ impl Roster {
     pub(super) fn on_change(&mut self, event: Event) -> Vec<Event> {
         let address = event.address.clone().unwrap_or_default();
         let (state, is_update) = match event.what.as_str() {
-            "member.alive" => (State::Alive, false),
-            "member.dead" => (State::Dead, false),
-            "member.left" => (State::Left, false),
+            "member.alive" => (MemberState::Alive, false),
+            "member.dead" => (MemberState::Dead, false),
+            "member.left" => (MemberState::Left, false),
             "member.forgotten" => {
                 self.0.retain(|_, known| known.address != address);
                 // The name may live on at another address, and is then not reported as forgotten.
@@ -49,13 +49,16 @@ impl Roster {
                     vec![event]
                 };
             }
-            _ => (self.0.get(&event.who).map_or(State::Alive, |known| known.state), true),
+            _ => (
+                self.0.get(&event.who).map_or(MemberState::Alive, |known| known.state),
+                true,
+            ),
         };
 
         let name = event.who.clone();
         let tags = event.tags.clone();
         let generation = event.generation;
-        let mut entries = self.set(Member { name, address, state, tags, generation });
+        let mut entries = self.store(Member { name, address, state, tags, generation });
 
         // If a restart has changed the tags, the history has a separate entry for that, so it is not reported here.
         entries.retain(|entry| event.what != "member.restarted" || entry.what != "member.tags");
@@ -74,7 +77,7 @@ impl Roster {
                 .get(&member.name)
                 .is_some_and(|known| known.address == member.address)
         };
-        members.sort_by_key(|member| (member.state == State::Alive, is_known(member)));
+        members.sort_by_key(|member| (member.state == MemberState::Alive, is_known(member)));
         let listed: BTreeMap<_, _> = members
             .into_iter()
             .map(|member| (member.name.clone(), member))
@@ -82,7 +85,7 @@ impl Roster {
 
         let mut entries = Vec::new();
         for (_, gone) in self.0.extract_if(.., |name, _| !listed.contains_key(name)) {
-            if gone.state == State::Alive {
+            if gone.state == MemberState::Alive {
                 entries.push(gone.entry("member.dead"));
             }
             entries.push(gone.entry("member.forgotten"));
@@ -90,42 +93,42 @@ impl Roster {
 
         for (name, member) in listed {
             // The handlers are not told about a dead or departed member that they have never heard of.
-            let is_of_interest = member.state == State::Alive || self.0.contains_key(&name);
+            let is_of_interest = member.state == MemberState::Alive || self.0.contains_key(&name);
             if let Some(known) = self.0.get(&name)
-                && known.state == State::Alive
-                && member.state == State::Alive
+                && known.state == MemberState::Alive
+                && member.state == MemberState::Alive
                 && known.address != member.address
             {
                 entries.push(known.entry("member.dead"));
             }
 
-            let changes = self.set(member);
+            let changes = self.store(member);
             entries.extend(changes.into_iter().filter(|entry| is_of_interest || entry.who != name));
         }
         entries
     }
 
     /// Returns a `member.alive` entry for each live member.
-    pub(super) fn joins(&self) -> Vec<Event> {
+    pub(super) fn join_entries(&self) -> Vec<Event> {
         self.0
             .values()
-            .filter(|member| member.state == State::Alive)
+            .filter(|member| member.state == MemberState::Alive)
             .map(Member::state_entry)
             .collect()
     }
 
     /// Stores a member, and returns the entries that describe what has changed.
-    fn set(&mut self, member: Member) -> Vec<Event> {
+    fn store(&mut self, member: Member) -> Vec<Event> {
         // If the address had another name before, the member with that name counts as having left.
         let replaced = self.0.extract_if(.., |name, known| {
             known.address == member.address && *name != member.name
         });
-        let replaced = replaced.filter(|(_, known)| known.state == State::Alive);
+        let replaced = replaced.filter(|(_, known)| known.state == MemberState::Alive);
         let mut entries: Vec<_> = replaced.map(|(_, known)| known.entry("member.left")).collect();
 
         match self.0.get(&member.name) {
             Some(known) if (known.state, &known.address) == (member.state, &member.address) => {
-                if member.state == State::Alive && known.tags != member.tags {
+                if member.state == MemberState::Alive && known.tags != member.tags {
                     entries.push(member.entry("member.tags"));
                 }
             }
@@ -137,7 +140,7 @@ impl Roster {
     }
 
     fn is_alive(&self, name: &str) -> bool {
-        self.0.get(name).is_some_and(|known| known.state == State::Alive)
+        self.0.get(name).is_some_and(|known| known.state == MemberState::Alive)
     }
 }
 
@@ -145,9 +148,9 @@ impl Member {
     /// Returns the entry that announces the member's state.
     pub(super) fn state_entry(&self) -> Event {
         self.entry(match self.state {
-            State::Alive => "member.alive",
-            State::Dead => "member.dead",
-            State::Left => "member.left",
+            MemberState::Alive => "member.alive",
+            MemberState::Dead => "member.dead",
+            MemberState::Left => "member.left",
         })
     }
 
@@ -167,10 +170,10 @@ impl Member {
 
 #[cfg(test)]
 mod tests {
-    use super::State::{Alive, Dead, Left};
+    use super::MemberState::{Alive, Dead, Left};
     use super::*;
 
-    fn member(name: &str, address: u8, state: State) -> Member {
+    fn member(name: &str, address: u8, state: MemberState) -> Member {
         Member {
             name: name.to_owned(),
             address: address.to_string(),
@@ -181,7 +184,7 @@ mod tests {
     }
 
     /// Formats entries as words such as `a1:alive`: the member's name and address, and the kind without `member.`.
-    fn words(news: Vec<Event>) -> String {
+    fn describe_entries(news: Vec<Event>) -> String {
         let word = |event: Event| format!("{}{}:{}", event.who, event.address.unwrap(), &event.what[7..]);
         news.into_iter().map(word).collect::<Vec<_>>().join(" ")
     }
@@ -191,10 +194,10 @@ mod tests {
         let mut roster = Roster::default();
         let [a, b, c, d] = [("a", 1), ("b", 2), ("c", 3), ("d", 4)].map(|(name, at)| member(name, at, Alive));
         let first = roster.reconcile(vec![a.clone(), b, c, d, member("e", 5, Dead)]);
-        assert_eq!(words(first), "a1:alive b2:alive c3:alive d4:alive");
+        assert_eq!(describe_entries(first), "a1:alive b2:alive c3:alive d4:alive");
 
         assert_eq!(
-            words(roster.on_change(a.state_entry())),
+            describe_entries(roster.on_change(a.state_entry())),
             "",
             "a restarted agent announces it again"
         );
@@ -209,15 +212,15 @@ mod tests {
             member("d", 6, Alive),
             member("d", 4, Dead),
         ];
-        let news = words(roster.reconcile(list.clone()));
+        let news = describe_entries(roster.reconcile(list.clone()));
         assert_eq!(
             news,
             "c3:dead c3:forgotten e5:forgotten a1:tags b2:left d4:dead d6:alive"
         );
 
-        assert_eq!(words(roster.reconcile(list)), "");
+        assert_eq!(describe_entries(roster.reconcile(list)), "");
         assert_eq!(
-            words(roster.on_change(member("d", 4, Dead).entry("member.forgotten"))),
+            describe_entries(roster.on_change(member("d", 4, Dead).entry("member.forgotten"))),
             "",
             "the name lives"
         );
@@ -235,7 +238,7 @@ mod tests {
             tags: Tags::from([("k".to_owned(), "v".to_owned())]),
             ..member("a", 1, Alive)
         };
-        let news = ["member.restarted", "member.tags"].map(|what| words(roster.on_change(new.entry(what))));
+        let news = ["member.restarted", "member.tags"].map(|what| describe_entries(roster.on_change(new.entry(what))));
         assert_eq!(news, ["a1:restarted", "a1:tags"]);
     }
 
@@ -244,7 +247,7 @@ mod tests {
         let mut roster = Roster::default();
         roster.reconcile(vec![member("a", 1, Alive)]);
         assert_eq!(
-            words(roster.on_change(member("b", 1, Alive).entry("member.tags"))),
+            describe_entries(roster.on_change(member("b", 1, Alive).entry("member.tags"))),
             "a1:left b1:alive b1:tags"
         );
     }

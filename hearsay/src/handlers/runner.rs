@@ -11,21 +11,21 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::environment::{Own, input, variables};
-use super::process::{Invocation, Reply};
-use super::roster::{Member, State};
-use super::schedule::Schedule;
-use super::{Handler, Marker, Replay};
-use crate::client::{Answer, Client, encode, parse};
+use super::environment::{LocalAgent, serf_input, serf_variables};
+use super::process::{ExpectedReply, Invocation};
+use super::roster::{Member, MemberState};
+use super::schedule::HandlerSchedule;
+use super::{BusyMarker, Handler, ReplayDetector};
+use crate::client::{Client, ResponseReader, encode, parse};
 use crate::error::Error;
-use crate::event::{Event, body, now_ms};
+use crate::event::{Event, now_ms, payload_body};
 
 /// The interval between attempts to reach the agent.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The time that a restarted agent gets to find the other members. After it, the handlers are told that the members
 /// missing from the agent's list have failed.
-const REJOIN_TIME: Duration = Duration::from_secs(5);
+const REJOIN_GRACE_PERIOD: Duration = Duration::from_secs(5);
 
 /// The longest time to wait for the name of a new member, which the agent learns just after the member's address.
 const NAME_TIMEOUT: Duration = Duration::from_secs(1);
@@ -35,56 +35,56 @@ const SKIP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The options with which a runner starts.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Start {
+pub(crate) struct RunnerOptions {
     /// The API's filter for the entries that any of the handlers may want.
-    pub(crate) what: String,
+    pub(crate) api_filter: String,
     /// True if the handlers first get a join for each live member.
     pub(crate) with_members: bool,
     /// True if the agent has just started, so that all of its history is new.
     pub(crate) is_agent_new: bool,
     /// Recognises the old events for which no handler runs.
-    pub(crate) replay: Option<Replay>,
+    pub(crate) replay: Option<ReplayDetector>,
     /// The file that exists while handlers have work.
-    pub(crate) marker: Marker,
+    pub(crate) marker: BusyMarker,
     /// The maximum number of handlers that run at once for entries that are not about members. With a value below 2,
     /// all handlers run in order.
     pub(crate) parallel: usize,
 }
 
 /// Reads an agent's history, and runs the handlers for its entries.
-pub(crate) struct Runner {
+pub(crate) struct HandlerRunner {
     client: Client,
-    start: Start,
+    options: RunnerOptions,
     handlers: Vec<Handler>,
     /// Delivers the new list of handlers after a reload.
-    updates: watch::Receiver<Vec<Handler>>,
+    handler_updates: watch::Receiver<Vec<Handler>>,
     warn: fn(Arguments<'_>),
     /// The agent's own name, address and tags, as last seen.
-    own: Own,
-    schedule: Schedule,
+    agent: LocalAgent,
+    schedule: HandlerSchedule,
     /// The tasks of the handlers that run in parallel.
     running: JoinSet<()>,
-    stream: Answer,
+    stream: ResponseReader,
     /// The number of the last entry that was read.
     position: u64,
     /// The time at which to compare the members that the handlers know with the agent's member list.
     reconcile_at: Option<Instant>,
 }
 
-impl Runner {
+impl HandlerRunner {
     /// Connects to the agent. From then on, no entry is missed without a warning, which is reported through `warn`.
     pub(crate) async fn connect(
         client: Client,
-        options: Start,
+        options: RunnerOptions,
         mut handler_updates: watch::Receiver<Vec<Handler>>,
         warn: fn(Arguments<'_>),
     ) -> Result<Self, Error> {
-        let (mut members, latest_position): (Vec<Member>, _) = client.read_with_position("/api/members").await?;
-        let agent: Own = client.read("/api/self").await?;
+        let (mut members, latest_position): (Vec<Member>, _) = client.get_json_with_position("/api/members").await?;
+        let agent: LocalAgent = client.get_json("/api/self").await?;
         let position = if options.is_agent_new { 0 } else { latest_position };
-        let stream = open(&client, &options.what, position).await?;
+        let stream = open_history(&client, &options.api_filter, position).await?;
 
-        let mut schedule = Schedule::default();
+        let mut schedule = HandlerSchedule::default();
         if !options.with_members {
             // Handlers get no join for these members. With a new agent, the joins of the others are still to come in
             // its history.
@@ -95,18 +95,18 @@ impl Runner {
                     has_name(member)
                 }
             });
-            schedule.assume(members);
+            schedule.assume_known(members);
         }
         let reconcile_at = options.with_members.then(Instant::now);
 
         let handlers = handler_updates.borrow_and_update().clone();
         Ok(Self {
             client,
-            start: options,
+            options,
             handlers,
-            updates: handler_updates,
+            handler_updates,
             warn,
-            own: agent,
+            agent,
             schedule,
             running: JoinSet::new(),
             stream,
@@ -125,14 +125,14 @@ impl Runner {
             self.run_ready().await;
             tokio::select! {
                 biased;
-                Ok(()) = self.updates.changed() => self.update_handlers().await,
-                line = self.stream.next() => match line.and_then(|line| self.read(&line)) {
+                Ok(()) = self.handler_updates.changed() => self.update_handlers().await,
+                line = self.stream.next_event() => match line.and_then(|line| self.parse_entry(&line)) {
                     Some(event) => self.on_entry(event),
                     None => break,
                 },
                 Some(_) = self.running.join_next() => {}
-                () = wait(self.schedule.flush_after(now_ms())) => self.schedule.flush(),
-                () = wait(self.reconcile_at.map(|due| due - Instant::now())) => {}
+                () = sleep_or_pend(self.schedule.flush_after(now_ms())) => self.schedule.flush(),
+                () = sleep_or_pend(self.reconcile_at.map(|due| due - Instant::now())) => {}
             }
         }
 
@@ -144,7 +144,7 @@ impl Runner {
     }
 
     /// Kills the handlers that run in parallel.
-    pub(crate) async fn kill(&mut self) {
+    pub(crate) async fn kill_parallel(&mut self) {
         self.running.shutdown().await;
     }
 
@@ -153,7 +153,7 @@ impl Runner {
         let mut has_warned = false;
         self.stream = loop {
             sleep(RETRY_INTERVAL).await;
-            match open(&self.client, &self.start.what, self.position).await {
+            match open_history(&self.client, &self.options.api_filter, self.position).await {
                 Ok(stream) => break stream,
                 Err(error) if !has_warned => (self.warn)(format_args!("{error}. Waiting for it")),
                 Err(_) => {}
@@ -161,22 +161,22 @@ impl Runner {
             has_warned = true;
         };
 
-        self.reconcile_at = Some(Instant::now() + REJOIN_TIME);
+        self.reconcile_at = Some(Instant::now() + REJOIN_GRACE_PERIOD);
     }
 
     /// Runs the handlers for the leave of the agent itself.
     pub(crate) async fn announce_leave(&mut self) {
-        let Own { name, address, tags } = self.own.clone();
+        let LocalAgent { name, address, tags } = self.agent.clone();
         let generation = self
             .schedule
-            .joins()
+            .join_entries()
             .into_iter()
             .find(|entry| entry.who == name)
             .and_then(|entry| entry.generation);
         let member = Member {
             name,
             address,
-            state: State::Left,
+            state: MemberState::Left,
             tags,
             generation,
         };
@@ -187,24 +187,24 @@ impl Runner {
     /// Kills the parallel handlers after the agent has ended, and reads the rest of its history without running any
     /// handler. Returns the number of skipped entries that match a handler.
     pub(crate) async fn skip_rest(&mut self) -> usize {
-        self.kill().await;
+        self.kill_parallel().await;
 
         // An agent closes its streams when it ends, so the limit is only a safeguard.
         let deadline = Instant::now() + SKIP_TIMEOUT;
-        while let Ok(Some(line)) = timeout_at(deadline, self.stream.next()).await {
-            if let Some(event) = self.read(&line) {
+        while let Ok(Some(line)) = timeout_at(deadline, self.stream.next_event()).await {
+            if let Some(event) = self.parse_entry(&line) {
                 self.on_entry(event);
             }
         }
 
         self.schedule.flush();
-        self.start.marker.set(false).await;
+        self.options.marker.set_busy(false).await;
         let has_handler = |event: &Event| self.handlers.iter().any(|handler| handler.filter.matches(event));
         std::iter::from_fn(|| self.schedule.poll()).filter(has_handler).count()
     }
 
     /// Parses a line of the history. If that fails, it warns and returns `None`.
-    fn read(&self, line: &str) -> Option<Event> {
+    fn parse_entry(&self, line: &str) -> Option<Event> {
         parse(line)
             .inspect_err(|error| (self.warn)(format_args!("{error}")))
             .ok()
@@ -213,7 +213,7 @@ impl Runner {
     /// Passes an entry to the schedule, and warns about old events and about gaps in the history.
     fn on_entry(&mut self, event: Event) {
         self.position = event.id;
-        if self.start.replay.as_mut().is_some_and(|replay| replay.is_old(&event)) {
+        if self.options.replay.as_mut().is_some_and(|replay| replay.is_old(&event)) {
             let name = event.name.unwrap_or_default();
             return (self.warn)(format_args!(
                 "handlers skip the event {name:?}: it was sent before this agent started"
@@ -232,7 +232,7 @@ impl Runner {
                 self.reconcile_at = Some(Instant::now());
             }
             ("gap", None) => (self.warn)(format_args!("the agent was restarted: events may have been missed")),
-            _ if event.address.as_ref() == Some(&self.own.address) => self.own.tags.clone_from(&event.tags),
+            _ if event.address.as_ref() == Some(&self.agent.address) => self.agent.tags.clone_from(&event.tags),
             _ => {}
         }
 
@@ -243,20 +243,20 @@ impl Runner {
     /// it plans another attempt.
     async fn reconcile(&mut self) {
         let deadline = Instant::now() + NAME_TIMEOUT;
-        while let Ok((members, position)) = self.client.read_with_position::<Vec<Member>>("/api/members").await {
+        while let Ok((members, position)) = self.client.get_json_with_position::<Vec<Member>>("/api/members").await {
             if members.iter().all(has_name) || Instant::now() >= deadline {
                 self.reconcile_at = None;
-                return self.schedule.on_members(members, position);
+                return self.schedule.on_member_list(members, position);
             }
             sleep(RETRY_INTERVAL).await;
         }
-        self.reconcile_at = Some(Instant::now() + REJOIN_TIME);
+        self.reconcile_at = Some(Instant::now() + REJOIN_GRACE_PERIOD);
     }
 
     /// Replaces the handlers. Each new handler first gets a join for every live member.
     async fn update_handlers(&mut self) {
-        let old = std::mem::replace(&mut self.handlers, self.updates.borrow_and_update().clone());
-        for event in self.schedule.joins() {
+        let old = std::mem::replace(&mut self.handlers, self.handler_updates.borrow_and_update().clone());
+        for event in self.schedule.join_entries() {
             self.run_matching(&event, &old).await;
         }
     }
@@ -267,44 +267,50 @@ impl Runner {
             self.run_matching(&event, &[]).await;
         }
         let is_waiting = self.schedule.flush_after(now_ms()).is_some();
-        self.start.marker.set(is_waiting || !self.running.is_empty()).await;
+        self.options
+            .marker
+            .set_busy(is_waiting || !self.running.is_empty())
+            .await;
     }
 
     /// Runs each handler that matches an entry and is not in `except`.
     async fn run_matching(&mut self, event: &Event, except: &[Handler]) {
-        let is_named = self.handlers.iter().any(|handler| handler.filter.names(event));
+        let is_named = self
+            .handlers
+            .iter()
+            .any(|handler| handler.filter.matches_by_name(event));
         for handler in &self.handlers {
             if !handler.filter.matches(event) || except.contains(handler) {
                 continue;
             }
 
-            self.start.marker.set(true).await;
-            let is_parallel = self.start.parallel > 1 && event.address.is_none();
-            while is_parallel && self.running.len() >= self.start.parallel {
+            self.options.marker.set_busy(true).await;
+            let is_parallel = self.options.parallel > 1 && event.address.is_none();
+            while is_parallel && self.running.len() >= self.options.parallel {
                 self.running.join_next().await;
             }
 
             // If the agent has ended, the request fails, and the remaining entries are handled with its last known
             // tags.
-            if let Ok(agent) = self.client.read("/api/self").await {
-                self.own = agent;
+            if let Ok(agent) = self.client.get_json("/api/self").await {
+                self.agent = agent;
             }
 
             let client = self.client.clone();
-            let agent = self.own.clone();
+            let agent = self.agent.clone();
             let warn = self.warn;
             let reply = match (event.what.as_str(), event.request) {
                 // If any handler selects the request by its name, only such handlers respond.
-                ("query", true) if is_named && !handler.filter.names(event) => Reply::None,
-                ("query", true) => Reply::Response { is_named },
-                ("query", false) => Reply::Answer,
-                _ => Reply::None,
+                ("query", true) if is_named && !handler.filter.matches_by_name(event) => ExpectedReply::None,
+                ("query", true) => ExpectedReply::Response { is_named },
+                ("query", false) => ExpectedReply::Answer,
+                _ => ExpectedReply::None,
             };
 
             let handler = handler.clone();
             let event = event.clone();
             let task = async move {
-                if let Err(reason) = run(&client, &agent, &handler, &event, reply).await {
+                if let Err(reason) = run_handler(&client, &agent, &handler, &event, reply).await {
                     warn(format_args!("{}: {reason}", handler.action));
                 }
             };
@@ -318,12 +324,18 @@ impl Runner {
 }
 
 /// Runs a handler for an entry, and sends its reply if the entry is a query.
-async fn run(client: &Client, agent: &Own, handler: &Handler, event: &Event, reply: Reply) -> Result<(), String> {
+async fn run_handler(
+    client: &Client,
+    agent: &LocalAgent,
+    handler: &Handler,
+    event: &Event,
+    reply: ExpectedReply,
+) -> Result<(), String> {
     if event.request && event.ends_at.is_some_and(|end| end <= now_ms()) {
         return Err("not run: the request timed out while it waited for other handlers".to_owned());
     }
 
-    let mut variables: Vec<_> = variables(event, agent)
+    let mut variables: Vec<_> = serf_variables(event, agent)
         .into_iter()
         .map(|(key, value)| (key, value.into()))
         .collect();
@@ -340,17 +352,17 @@ async fn run(client: &Client, agent: &Own, handler: &Handler, event: &Event, rep
     let invocation = Invocation {
         action: &handler.action,
         variables,
-        input: input(event),
+        input: serf_input(event),
         reply,
     };
     let path = format!("/api/queries/{}/answer", event.id);
     match invocation.run().await {
         Ok(Some(response)) => {
-            let sent = client.send("POST", &path, &body(&response, [])).await;
+            let sent = client.send("POST", &path, &payload_body(&response, [])).await;
             sent.map(drop)
                 .map_err(|error| format!("its response was not sent: {error}"))
         }
-        Err(reason) if matches!(reply, Reply::Response { .. }) => {
+        Err(reason) if matches!(reply, ExpectedReply::Response { .. }) => {
             let error = json!({ "error": format!("handler: {reason}") }).to_string();
             // A failure to send the error is ignored, because the caller logs the reason in any case.
             let _ = client.send("POST", &path, &error).await;
@@ -361,19 +373,19 @@ async fn run(client: &Client, agent: &Own, handler: &Handler, event: &Event, rep
 }
 
 /// Opens the stream of the entries that `filter` selects, beginning after the entry with the number `after`.
-async fn open(client: &Client, filter: &str, after: u64) -> Result<Answer, Error> {
+async fn open_history(client: &Client, filter: &str, after: u64) -> Result<ResponseReader, Error> {
     client
-        .stream("GET", &format!("/api/events?what={}&after={after}", encode(filter)), "")
+        .open_event_stream("GET", &format!("/api/events?what={}&after={after}", encode(filter)), "")
         .await
 }
 
 /// Returns false if the name of a live member is not known yet. The member list then shows the address in its place.
 fn has_name(member: &Member) -> bool {
-    member.state != State::Alive || member.name != member.address
+    member.state != MemberState::Alive || member.name != member.address
 }
 
 /// Sleeps for `time`, or forever if it is `None`.
-async fn wait(time: Option<Duration>) {
+async fn sleep_or_pend(time: Option<Duration>) {
     match time {
         Some(time) => sleep(time).await,
         None => std::future::pending().await,

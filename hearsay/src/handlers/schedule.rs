@@ -12,7 +12,7 @@ use super::roster::{Member, Roster};
 use crate::event::Event;
 
 #[derive(Debug, Default)]
-pub(super) struct Schedule {
+pub(super) struct HandlerSchedule {
     /// The members as the handlers know them.
     roster: Roster,
     /// Holds back the events that a newer event of the same name may replace.
@@ -24,7 +24,7 @@ pub(super) struct Schedule {
     ready: VecDeque<Event>,
 }
 
-impl Schedule {
+impl HandlerSchedule {
     /// Processes the next entry of the history. Only entries about membership have an address.
     pub(super) fn on_entry(&mut self, event: Event) {
         self.ready.extend(self.coalescer.advance(event.at));
@@ -39,13 +39,13 @@ impl Schedule {
 
     /// Queues the changes that lead to the member list `members`, which reflects the history up to the entry
     /// `position`.
-    pub(super) fn on_members(&mut self, members: Vec<Member>, position: u64) {
+    pub(super) fn on_member_list(&mut self, members: Vec<Member>, position: u64) {
         self.listed_until = position;
         self.ready.extend(self.roster.reconcile(members));
     }
 
     /// Records members as already known, so that the handlers get no joins for them.
-    pub(super) fn assume(&mut self, members: Vec<Member>) {
+    pub(super) fn assume_known(&mut self, members: Vec<Member>) {
         self.roster.reconcile(members);
     }
 
@@ -66,8 +66,8 @@ impl Schedule {
     }
 
     /// Returns the entries with which a new handler begins: a join for each live member.
-    pub(super) fn joins(&self) -> Vec<Event> {
-        self.roster.joins()
+    pub(super) fn join_entries(&self) -> Vec<Event> {
+        self.roster.join_entries()
     }
 
     /// Takes the next entry that is ready for the handlers.

@@ -14,13 +14,13 @@ use tokio_rustls::rustls::crypto::{CryptoProvider, ring, verify_tls12_signature,
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use tokio_rustls::rustls::{ClientConfig, DigitallySignedStruct, Error, OtherError, SignatureScheme};
 
-pub(crate) use trust::{Chain, Distrust, Trust};
+pub(crate) use trust::{CertificateChain, CertificateError, Trust};
 
 /// Performs the TLS handshake with the server whose DNS name or IP address is `name`. If `trust` is `None`, any
 /// certificate is accepted.
-pub(crate) async fn encrypt(stream: TcpStream, name: &str, trust: Option<Trust>) -> io::Result<TlsStream<TcpStream>> {
-    let provider = Arc::new(provider());
-    let verifier = Arc::new(Verifier {
+pub(crate) async fn handshake(stream: TcpStream, name: &str, trust: Option<Trust>) -> io::Result<TlsStream<TcpStream>> {
+    let provider = Arc::new(crypto_provider());
+    let verifier = Arc::new(TrustVerifier {
         trust,
         name: name.to_owned(),
         provider: Arc::clone(&provider),
@@ -40,7 +40,7 @@ pub(crate) async fn encrypt(stream: TcpStream, name: &str, trust: Option<Trust>)
 
 /// Explains a handshake that has failed with a TLS error. Returns `None` for any other I/O error, after which a retry
 /// may succeed.
-pub(crate) fn refusal(error: &io::Error) -> Option<String> {
+pub(crate) fn explain_tls_error(error: &io::Error) -> Option<String> {
     Some(match error.get_ref()?.downcast_ref()? {
         Error::Other(OtherError(reason)) => reason.to_string(),
         Error::InvalidMessage(_) => "it does not speak HTTPS. Does the address begin with http://?".to_owned(),
@@ -53,14 +53,14 @@ pub(crate) fn refusal(error: &io::Error) -> Option<String> {
     deprecated,
     reason = "gRPC brings ring, and a second library of this kind would take long to compile"
 )]
-fn provider() -> CryptoProvider {
+fn crypto_provider() -> CryptoProvider {
     ring::default_provider()
 }
 
 /// Replaces rustls's check of the server's certificate with that of a `Trust`. The signatures of the handshake are
 /// verified as usual.
 #[derive(Debug)]
-struct Verifier {
+struct TrustVerifier {
     /// `None` accepts any certificate.
     trust: Option<Trust>,
     /// The server's DNS name or IP address.
@@ -68,7 +68,7 @@ struct Verifier {
     provider: Arc<CryptoProvider>,
 }
 
-impl ServerCertVerifier for Verifier {
+impl ServerCertVerifier for TrustVerifier {
     fn verify_server_cert(
         &self,
         leaf: &CertificateDer<'_>,
@@ -78,7 +78,7 @@ impl ServerCertVerifier for Verifier {
         _: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         if let Some(trust) = &self.trust {
-            let checked = trust.check(&Chain::of(leaf, issuers), &self.name);
+            let checked = trust.check(&CertificateChain::from_parts(leaf, issuers), &self.name);
             checked.map_err(|distrust| Error::Other(OtherError(Arc::new(distrust))))?;
         }
         Ok(ServerCertVerified::assertion())

@@ -12,7 +12,7 @@ use webpki::{EndEntityCert, Error, KeyUsage, anchor_from_trusted_cert};
 
 /// The system's certificate authorities, or those in `SSL_CERT_FILE` and `SSL_CERT_DIR`. They are loaded on first use,
 /// because reading them takes longer than a request.
-static SYSTEM: LazyLock<Vec<CertificateDer<'static>>> = LazyLock::new(base::pem::system_authorities);
+static SYSTEM_AUTHORITIES: LazyLock<Vec<CertificateDer<'static>>> = LazyLock::new(base::pem::system_authorities);
 
 /// The rule by which a server's certificate is accepted. No rule accepts a certificate outside its period of validity.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -21,35 +21,35 @@ pub(crate) enum Trust {
     System,
     /// One of these authorities must have issued the certificate for the server's name.
     Authorities(Vec<CertificateDer<'static>>),
-    /// The server must present this certificate, or a renewal of it: see [`Chain::renews`].
+    /// The server must present this certificate, or a renewal of it: see [`CertificateChain::matches_pin`].
     Pinned(CertificateDer<'static>),
 }
 
 /// The certificates that a server presents.
 #[derive(Debug)]
-pub(crate) struct Chain {
+pub(crate) struct CertificateChain {
     /// The server's own (end-entity) certificate.
-    pub(crate) own: CertificateDer<'static>,
+    pub(crate) leaf: CertificateDer<'static>,
     issuers: Vec<CertificateDer<'static>>,
 }
 
 /// The reason why a certificate is not accepted. In the messages, "it" is the server.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Distrust {
+pub(crate) enum CertificateError {
     #[error("its certificate expired at {}: renew it, and reload the server or its proxy", format_date(*.0))]
     Expired(UnixTime),
     #[error("its certificate is not valid before {}: check this machine's clock", format_date(*.0))]
-    Early(UnixTime),
+    NotYetValid(UnixTime),
     #[error(
         "its certificate is not for {name}, but for {}: use such a name",
         format_names(names)
     )]
-    Name { name: String, names: Vec<String> },
+    WrongName { name: String, names: Vec<String> },
     #[error(
         "its certificate, {0}, is not from a trusted authority. Log in with --ca FILE, or with --fingerprint if the \
          server's log shows the same"
     )]
-    Authority(String),
+    UnknownAuthority(String),
     #[error(
         "it has a new certificate, {0}, with another key and no known authority. If the server's log shows the same, \
          log in again with --fingerprint; or name the authority's file in SSL_CERT_FILE"
@@ -73,36 +73,36 @@ fn format_names(names: &[String]) -> String {
 
 impl Trust {
     /// Checks the certificates that a server has presented. `name` is the server's DNS name or IP address.
-    pub(crate) fn check(&self, chain: &Chain, name: &str) -> Result<(), Distrust> {
-        chain.check_period()?;
+    pub(crate) fn check(&self, chain: &CertificateChain, name: &str) -> Result<(), CertificateError> {
+        chain.check_validity_period()?;
         match self {
-            Self::System => chain.check_issued(&SYSTEM, name),
+            Self::System => chain.check_issued(&SYSTEM_AUTHORITIES, name),
             Self::Authorities(authorities) => chain.check_issued(authorities, name),
-            Self::Pinned(pinned) if chain.renews(pinned, name) => Ok(()),
-            Self::Pinned(_) => Err(Distrust::Changed(chain.fingerprint())),
+            Self::Pinned(pinned) if chain.matches_pin(pinned, name) => Ok(()),
+            Self::Pinned(_) => Err(CertificateError::Changed(chain.fingerprint())),
         }
     }
 }
 
-impl Chain {
+impl CertificateChain {
     /// Builds a chain from certificates in the order in which a server sends them. Returns `None` if there are none.
     pub(crate) fn new(certificates: &[CertificateDer<'_>]) -> Option<Self> {
         certificates
             .split_first()
-            .map(|(leaf, issuers)| Self::of(leaf, issuers))
+            .map(|(leaf, issuers)| Self::from_parts(leaf, issuers))
     }
 
-    pub(super) fn of(leaf: &CertificateDer<'_>, issuers: &[CertificateDer<'_>]) -> Self {
+    pub(super) fn from_parts(leaf: &CertificateDer<'_>, issuers: &[CertificateDer<'_>]) -> Self {
         let copy = |certificate: &CertificateDer<'_>| certificate.clone().into_owned();
         Self {
-            own: copy(leaf),
+            leaf: copy(leaf),
             issuers: issuers.iter().map(copy).collect(),
         }
     }
 
     /// Returns the fingerprint of the server's own certificate, as the server's log shows it.
     pub(crate) fn fingerprint(&self) -> String {
-        Sha256::digest(&self.own)
+        Sha256::digest(&self.leaf)
             .iter()
             .map(|byte| format!("{byte:02X}"))
             .collect::<Vec<_>>()
@@ -110,25 +110,25 @@ impl Chain {
     }
 
     /// Fails if the server's certificate has expired or is not yet valid.
-    pub(crate) fn check_period(&self) -> Result<(), Distrust> {
+    pub(crate) fn check_validity_period(&self) -> Result<(), CertificateError> {
         // webpki checks the period before it looks for an issuer, so this works without any authorities.
-        match verify(&self.parse()?, &[], &[], UnixTime::now()) {
-            Err(Error::CertExpired { not_after, .. }) => Err(Distrust::Expired(not_after)),
-            Err(Error::CertNotValidYet { not_before, .. }) => Err(Distrust::Early(not_before)),
+        match verify(&self.parse_leaf()?, &[], &[], UnixTime::now()) {
+            Err(Error::CertExpired { not_after, .. }) => Err(CertificateError::Expired(not_after)),
+            Err(Error::CertNotValidYet { not_before, .. }) => Err(CertificateError::NotYetValid(not_before)),
             _ => Ok(()),
         }
     }
 
     /// Fails unless one of the authorities has issued the server's certificate for `name`.
-    fn check_issued(&self, authorities: &[CertificateDer<'_>], name: &str) -> Result<(), Distrust> {
-        let leaf = self.parse()?;
+    fn check_issued(&self, authorities: &[CertificateDer<'_>], name: &str) -> Result<(), CertificateError> {
+        let leaf = self.parse_leaf()?;
         match verify(&leaf, authorities, &self.issuers, UnixTime::now()) {
-            Ok(()) if is_for(&leaf, name) => Ok(()),
-            Ok(()) => Err(Distrust::Name {
+            Ok(()) if is_valid_for_name(&leaf, name) => Ok(()),
+            Ok(()) => Err(CertificateError::WrongName {
                 name: name.to_owned(),
                 names: leaf.valid_dns_names().map(str::to_owned).collect(),
             }),
-            Err(_) => Err(Distrust::Authority(self.fingerprint())),
+            Err(_) => Err(CertificateError::UnknownAuthority(self.fingerprint())),
         }
     }
 
@@ -137,8 +137,8 @@ impl Chain {
     /// A certificate with the same public key is always accepted. One with a new key must be for the same server, and
     /// must come either from one of the system's authorities or from the issuer of the pinned certificate. That issuer
     /// can be verified only if the server includes it in its chain.
-    fn renews(&self, pinned: &CertificateDer<'_>, name: &str) -> bool {
-        let (Ok(leaf), Ok(old)) = (self.parse(), EndEntityCert::try_from(pinned)) else {
+    fn matches_pin(&self, pinned: &CertificateDer<'_>, name: &str) -> bool {
+        let (Ok(leaf), Ok(old)) = (self.parse_leaf(), EndEntityCert::try_from(pinned)) else {
             return false;
         };
         if leaf.subject_public_key_info() == old.subject_public_key_info() {
@@ -162,12 +162,12 @@ impl Chain {
             verify(&leaf, issuer, &[], now).is_ok() && verify(&old, issuer, &[], valid_from(&old)).is_ok()
         };
 
-        (is_for(&leaf, name) || has_old_names)
-            && (self.issuers.iter().any(issued_both) || verify(&leaf, &SYSTEM, &self.issuers, now).is_ok())
+        (is_valid_for_name(&leaf, name) || has_old_names)
+            && (self.issuers.iter().any(issued_both) || verify(&leaf, &SYSTEM_AUTHORITIES, &self.issuers, now).is_ok())
     }
 
-    fn parse(&self) -> Result<EndEntityCert<'_>, Distrust> {
-        EndEntityCert::try_from(&self.own).map_err(Distrust::Unusable)
+    fn parse_leaf(&self) -> Result<EndEntityCert<'_>, CertificateError> {
+        EndEntityCert::try_from(&self.leaf).map_err(CertificateError::Unusable)
     }
 }
 
@@ -183,7 +183,7 @@ fn verify(
         .iter()
         .filter_map(|authority| anchor_from_trusted_cert(authority).ok())
         .collect();
-    let algorithms = super::provider().signature_verification_algorithms.all;
+    let algorithms = super::crypto_provider().signature_verification_algorithms.all;
     let usage = KeyUsage::server_auth();
     certificate
         .verify_for_usage(algorithms, &anchors, intermediates, time, usage, None, None)
@@ -191,7 +191,7 @@ fn verify(
 }
 
 /// Returns whether a certificate is valid for this DNS name or IP address.
-fn is_for(certificate: &EndEntityCert<'_>, name: &str) -> bool {
+fn is_valid_for_name(certificate: &EndEntityCert<'_>, name: &str) -> bool {
     ServerName::try_from(name).is_ok_and(|name| certificate.verify_is_valid_for_subject_name(&name).is_ok())
 }
 

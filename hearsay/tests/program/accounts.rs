@@ -4,21 +4,21 @@ use std::fs::{self, File};
 use std::io::Write as _;
 use std::process::Stdio;
 
-use crate::support::{Ended, Place, Process, hearsay, wait_for};
+use crate::support::{CommandOutput, Process, Sandbox, hearsay, wait_for_text};
 
 /// A server process that listens on all addresses, and therefore serves HTTPS.
-struct Server {
+struct HttpsServer {
     /// The temporary folder with the server's data, its log and the login files.
-    place: Place,
+    place: Sandbox,
     process: Process,
     /// The loopback address of the API.
     address: String,
 }
 
-impl Server {
-    /// Starts a server, and reads the port of its API from its log. `network` is passed to `Place::new`.
+impl HttpsServer {
+    /// Starts a server, and reads the port of its API from its log. `network` is passed to `Sandbox::new`.
     fn start(network: u8) -> Self {
-        let place = Place::new(network);
+        let place = Sandbox::new(network);
         let data = place.path("server");
         let log = place.path("log");
         let mut command = hearsay(&["server", "--http", "0.0.0.0:0", "--listen", "127.0.0.1:0"]);
@@ -29,7 +29,7 @@ impl Server {
             .spawn()
             .unwrap();
 
-        wait_for(&log, "serving");
+        wait_for_text(&log, "serving");
         let text = fs::read_to_string(log).unwrap();
         let after_host = text.split("api=https://0.0.0.0:").nth(1).unwrap();
         let port = after_host.split(' ').next().unwrap();
@@ -41,7 +41,7 @@ impl Server {
     }
 
     /// Runs a command with the login file named `login`, and with `input` as its standard input.
-    fn run(&self, login: &str, input: &str, arguments: &[&str]) -> Ended {
+    fn run(&self, login: &str, input: &str, arguments: &[&str]) -> CommandOutput {
         let mut command = hearsay(arguments);
         command
             .env("HEARSAY_LOGIN", self.place.path(login))
@@ -53,60 +53,60 @@ impl Server {
     }
 
     /// Runs a command with the file `login`, asserts that it succeeds, and returns its standard output.
-    fn print(&self, input: &str, arguments: &[&str]) -> String {
+    fn run_ok(&self, input: &str, arguments: &[&str]) -> String {
         let ended = self.run("login", input, arguments);
         assert_eq!(
-            (ended.code, ended.error.as_str()),
+            (ended.code, ended.stderr.as_str()),
             (Some(0), ""),
             "{arguments:?}: {ended:?}"
         );
-        ended.out
+        ended.stdout
     }
 }
 
 #[test]
 fn an_administrator_manages_accounts_from_another_machine() {
-    let mut server = Server::start(110);
+    let mut server = HttpsServer::start(110);
     let url = format!("https://{}", server.address);
     let password = fs::read_to_string(server.place.path("server/first-password")).unwrap();
 
     let ended = server.run("login", &password, &["login", &url]);
-    let from_fingerprint = ended.error.split(" is ").nth(1).unwrap_or_default();
+    let from_fingerprint = ended.stderr.split(" is ").nth(1).unwrap_or_default();
     let fingerprint = from_fingerprint.split(':').take(32).collect::<Vec<_>>().join(":");
     // A fingerprint has 32 bytes, each as two digits, with colons between them.
     assert_eq!((ended.code, fingerprint.len()), (Some(0), 32 * 3 - 1), "{ended:?}");
-    wait_for(&server.place.path("log"), &fingerprint);
+    wait_for_text(&server.place.path("log"), &fingerprint);
 
     let plain = server.run("other", &password, &["login", &server.address]);
     assert!(
-        plain.error.contains("Does the address begin with https://?"),
+        plain.stderr.contains("Does the address begin with https://?"),
         "{plain:?}"
     );
 
-    server.print(
+    server.run_ok(
         "correct horse\n",
         &["account", "add", "olga", "--role", "operator", "--cluster", "web"],
     );
-    server.print("", &["account", "add", "ci", "--no-password"]);
-    server.print("", &["account", "role", "olga", "viewer", "--cluster", "db"]);
+    server.run_ok("", &["account", "add", "ci", "--no-password"]);
+    server.run_ok("", &["account", "role", "olga", "viewer", "--cluster", "db"]);
     let accounts = "ACCOUNT  LOGIN     ROLES\nadmin    password  admin\nci       tokens    viewer\n\
                     olga     password  viewer in db, operator in web\n";
-    assert_eq!(server.print("", &["account", "ls"]), accounts);
+    assert_eq!(server.run_ok("", &["account", "ls"]), accounts);
 
     // Changing the password ends the current login, so the command logs in again.
-    server.print("another horse\n", &["account", "password", "admin"]);
+    server.run_ok("another horse\n", &["account", "password", "admin"]);
     assert!(!server.place.path("server/first-password").exists());
 
-    let token = server.print("", &["token", "add", "--valid", "90d", "--account", "ci"]);
+    let token = server.run_ok("", &["token", "add", "--valid", "90d", "--account", "ci"]);
     server.place.write("ci.toml", &token);
     assert_eq!(server.run("ci.toml", "", &["history"]).code, Some(0));
 
-    let tokens = server.print("", &["token", "ls"]);
+    let tokens = server.run_ok("", &["token", "ls"]);
     let row = tokens
         .lines()
         .find(|line| line.contains("  api      ci "))
         .unwrap_or_else(|| panic!("{tokens}"));
-    server.print("", &["token", "rm", row.split(' ').next().unwrap()]);
+    server.run_ok("", &["token", "rm", row.split(' ').next().unwrap()]);
 
     for (login, arguments, code, error) in [
         ("ci.toml", &["history"][..], 1, "the login at the server at "),
@@ -126,20 +126,20 @@ fn an_administrator_manages_accounts_from_another_machine() {
     ] {
         let ended = server.run(login, "", arguments);
         assert!(
-            ended.code == Some(code) && ended.error.starts_with(&format!("hearsay: {error}")),
+            ended.code == Some(code) && ended.stderr.starts_with(&format!("hearsay: {error}")),
             "{ended:?}"
         );
     }
 
     assert_eq!(
-        server.print("", &["stats", "--by", "host", "--since", "7d"]),
+        server.run_ok("", &["stats", "--by", "host", "--since", "7d"]),
         "HOST  TASKS  FAILED  MEDIAN\n"
     );
-    server.print("", &["account", "rm", "olga"]);
+    server.run_ok("", &["account", "rm", "olga"]);
 
     // The login pins the first server's certificate, so it must not trust another server that takes its place.
     let login = fs::read_to_string(server.place.path("login")).unwrap();
-    let other = Server::start(111);
+    let other = HttpsServer::start(111);
     let login = login.replace(&server.address, &other.address);
     other.place.write("login", &login);
     for arguments in [
@@ -148,7 +148,7 @@ fn an_administrator_manages_accounts_from_another_machine() {
     ] {
         let ended = other.run("login", "secret\n", arguments);
         assert!(
-            ended.code == Some(1) && ended.error.contains("certificate"),
+            ended.code == Some(1) && ended.stderr.contains("certificate"),
             "{ended:?}"
         );
     }

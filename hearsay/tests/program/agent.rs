@@ -13,13 +13,13 @@ use std::time::Duration;
 
 use test_support::{need, require, require_that, until};
 
-use crate::support::{Place, Process, Signal, clean, hearsay, run, wait_for};
+use crate::support::{Process, Sandbox, Signal, clean_command, hearsay, run, wait_for_text};
 
 #[test]
 fn signals_reload_count_and_end() {
-    let place = Place::new(52);
+    let place = Sandbox::new(52);
     let file = place.write("a.toml", "log = \"info\"\n");
-    let mut agent = place.start(1, &["--config", &file]);
+    let mut agent = place.start_agent(1, &["--config", &file]);
     agent.wait_for_log("started");
 
     place.write(
@@ -41,16 +41,16 @@ fn signals_reload_count_and_end() {
     agent.wait_for_log("counters: ");
 
     agent.process.signal(Signal::INT);
-    assert_eq!(agent.process.end(), Some(0));
+    assert_eq!(agent.process.wait_for_exit(), Some(0));
     agent.wait_for_log("ending goodbye=true");
 }
 
 #[test]
 #[cfg(feature = "ssh")]
 fn every_reload_names_a_setting_that_waits_for_a_restart() {
-    let place = Place::new(244);
+    let place = Sandbox::new(244);
     let file = place.write("a.toml", "log = \"info\"\n");
-    let agent = place.start(1, &["--config", &file]);
+    let agent = place.start_agent(1, &["--config", &file]);
     agent.wait_for_log("started");
 
     place.write("a.toml", "log = \"info\"\nssh = \"far\"\nssh_config = \"/none\"\n");
@@ -64,43 +64,43 @@ fn every_reload_names_a_setting_that_waits_for_a_restart() {
 
 #[test]
 fn a_reload_that_hangs_stops_neither_the_agent_nor_its_end() {
-    let place = Place::new(58);
+    let place = Sandbox::new(58);
     let pipe = place.path("a.toml");
     mkfifo(&pipe);
-    let mut agent = place.start(1, &["--config", pipe.to_str().unwrap()]);
+    let mut agent = place.start_agent(1, &["--config", pipe.to_str().unwrap()]);
     fs::write(&pipe, "log = \"info\"\n").unwrap();
-    agent.print(&["members", "--wait", "1"]);
+    agent.run_ok(&["members", "--wait", "1"]);
 
     // Nobody writes to the pipe this time, so the reload blocks.
     agent.process.signal(Signal::HUP);
-    agent.print(&["event", "tick"]);
+    agent.run_ok(&["event", "tick"]);
     agent.process.terminate();
 }
 
 #[test]
 fn sigterm_is_a_goodbye_unless_the_settings_say_otherwise() {
-    let place = Place::new(53);
-    let [n1, mut n2, mut n3] = place.three();
+    let place = Sandbox::new(53);
+    let [n1, mut n2, mut n3] = place.start_three_agents();
 
     n2.process.terminate();
     until("n2 to be left", || {
-        n1.print(&["members", "--state", "left"]).contains("n2")
+        n1.run_ok(&["members", "--state", "left"]).contains("n2")
     });
 
     n3.process.signal(Signal::INT);
-    assert_eq!(n3.process.end(), Some(0));
+    assert_eq!(n3.process.wait_for_exit(), Some(0));
     until("n3 to be left", || {
-        n1.print(&["members", "--state", "left"]).contains("n3")
+        n1.run_ok(&["members", "--state", "left"]).contains("n3")
     });
 
-    let mut n2 = place.start(2, &["--leave-on-terminate", "false"]);
-    n1.print(&["members", "--wait", "2"]);
+    let mut n2 = place.start_agent(2, &["--leave-on-terminate", "false"]);
+    n1.run_ok(&["members", "--wait", "2"]);
     n2.process.terminate();
 
-    let n2 = place.start(2, &[]);
-    n2.print(&["members", "--wait", "2"]);
+    let n2 = place.start_agent(2, &[]);
+    n2.run_ok(&["members", "--wait", "2"]);
 
-    let lines = n1.print(&["watch", "--after", "0", "--count", "6", "member"]);
+    let lines = n1.run_ok(&["watch", "--after", "0", "--count", "6", "member"]);
     let lines: Vec<_> = lines
         .lines()
         .map(|line| line.split("  ").skip(1).take(2).collect::<Vec<_>>().join(" "))
@@ -121,22 +121,22 @@ fn sigterm_is_a_goodbye_unless_the_settings_say_otherwise() {
 
 #[test]
 fn leaving_with_events_that_nobody_took_is_a_failure() {
-    let place = Place::new(180);
+    let place = Sandbox::new(180);
     // Their seed n1 is not running, so each agent stays alone.
-    let [mut n2, n3] = [2, 3].map(|number| place.start(number, &[]));
+    let [mut n2, n3] = [2, 3].map(|number| place.start_agent(number, &[]));
     for agent in [&n2, &n3] {
-        agent.print(&["members", "--wait", "1"]);
-        agent.print(&["event", "lost"]);
+        agent.run_ok(&["members", "--wait", "1"]);
+        agent.run_ok(&["event", "lost"]);
     }
 
     n2.process.signal(Signal::TERM);
     assert_eq!(n3.run(&["leave"]).code, Some(1));
-    assert_eq!(n2.process.end(), Some(1));
+    assert_eq!(n2.process.wait_for_exit(), Some(1));
 }
 
 #[test]
 fn a_log_that_cannot_be_written_ends_nothing() {
-    let place = Place::new(54);
+    let place = Sandbox::new(54);
     let pipe = place.path("pipe");
     mkfifo(&pipe);
     // The pipe has a reader that never reads.
@@ -163,19 +163,19 @@ fn a_log_that_cannot_be_written_ends_nothing() {
         }
 
         let ended = run(&["members", "--api", api]);
-        assert!(ended.out.contains(&bind), "{ended:?}");
+        assert!(ended.stdout.contains(&bind), "{ended:?}");
         child.terminate();
     }
 }
 
 #[test]
 fn a_killed_agent_returns_from_its_folder_without_a_seed() {
-    let place = Place::new(55);
-    let n1 = place.start(1, &[]);
+    let place = Sandbox::new(55);
+    let n1 = place.start_agent(1, &[]);
     let folder = place.path("data");
     let data = folder.to_str().unwrap();
-    let mut n2 = place.start(2, &["--data", data]);
-    n2.print(&["members", "--wait", "2"]);
+    let mut n2 = place.start_agent(2, &["--data", data]);
+    n2.run_ok(&["members", "--wait", "2"]);
 
     let snapshot = folder.join("snapshot");
     until("a snapshot with both", || {
@@ -184,7 +184,7 @@ fn a_killed_agent_returns_from_its_folder_without_a_seed() {
     // The first snapshot may not have n1 yet. The next one follows 2 s later.
     std::thread::sleep(Duration::from_secs(3));
     n2.process.0.kill().unwrap();
-    assert_eq!(n2.process.end(), None, "it was killed");
+    assert_eq!(n2.process.wait_for_exit(), None, "it was killed");
 
     let api = place.path("again.sock");
     let log = place.path("again.log");
@@ -201,17 +201,17 @@ fn a_killed_agent_returns_from_its_folder_without_a_seed() {
         api,
     ]);
     let mut restarted = Process(command.stderr(File::create(&log).unwrap()).spawn().unwrap());
-    wait_for(&log, "restored from a snapshot");
+    wait_for_text(&log, "restored from a snapshot");
 
     let members = run(&["members", "--api", api, "--wait", "2"]);
-    assert!(members.out.contains("n1"), "{members:?}");
-    assert!(!n1.print(&["members", "--state", "dead"]).contains("n2"));
+    assert!(members.stdout.contains("n1"), "{members:?}");
+    assert!(!n1.run_ok(&["members", "--state", "dead"]).contains("n2"));
     restarted.terminate();
 }
 
 #[test]
 fn systemd_hears_when_the_agent_is_ready_and_that_it_lives() {
-    let place = Place::new(56);
+    let place = Sandbox::new(56);
     let path = place.path("notify");
     let socket = UnixDatagram::bind(&path).unwrap();
     socket.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
@@ -252,7 +252,7 @@ fn an_agent_without_a_named_socket_is_found() {
         return;
     }
 
-    let place = Place::new(57);
+    let place = Sandbox::new(57);
     let runtime = place.path("");
     let folder = place.path("hearsay");
     let command = |arguments: &[&str]| {
@@ -291,7 +291,7 @@ fn an_agent_that_started_before_the_network_follows_it() {
     if !require(&[need::USER_NAMESPACES]) {
         return;
     }
-    let place = Place::new(185);
+    let place = Sandbox::new(185);
 
     // The agent starts in a network namespace that has only loopback. Another address appears once it has begun to log.
     let script = r#"ip link set lo up
@@ -299,7 +299,7 @@ fn an_agent_that_started_before_the_network_follows_it() {
         exec "$0" agent --api socket --join 10.9.0.1:9"#;
 
     let log = place.write("log", "");
-    let mut command = clean("unshare");
+    let mut command = clean_command("unshare");
     command.args(["--map-root-user", "--net", "sh", "-ec", script]);
     command.arg(env!("CARGO_BIN_EXE_hearsay")).current_dir(place.path(""));
     let mut agent = Process(command.stderr(fs::File::create(&log).unwrap()).spawn().unwrap());
@@ -309,18 +309,18 @@ fn an_agent_that_started_before_the_network_follows_it() {
         "restarting at 10.9.0.1",
         "address=10.9.0.1:7400",
     ] {
-        wait_for(Path::new(&log), text);
+        wait_for_text(Path::new(&log), text);
     }
     agent.terminate();
 }
 
 #[test]
 fn an_agent_removes_only_its_own_socket() {
-    let place = Place::new(76);
-    let [mut n1, n2, _n3] = place.three();
+    let place = Sandbox::new(76);
+    let [mut n1, n2, _n3] = place.start_three_agents();
 
     // The path of n1's socket now leads to n2, and must survive the exit of n1.
     std::fs::rename(&n2.api, &n1.api).unwrap();
     n1.process.terminate();
-    assert!(n1.print(&["info"]).contains("n2"));
+    assert!(n1.run_ok(&["info"]).contains("n2"));
 }

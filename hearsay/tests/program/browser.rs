@@ -21,13 +21,13 @@ const PAGE_TIMEOUT: Duration = Duration::from_secs(40);
 /// A Chromium process with one open page.
 pub(crate) struct Browser {
     /// The pipe that carries DevTools commands to the browser.
-    orders: ChildStdin,
+    command_pipe: ChildStdin,
     /// The pipe that carries the browser's responses and events.
-    answers: BufReader<ChildStdout>,
+    response_pipe: BufReader<ChildStdout>,
     /// The DevTools session of the page. It is `None` only while `open` is running.
     session: Option<String>,
     /// The id of the last command.
-    last: u64,
+    last_command_id: u64,
     _process: Process,
     _folder: TempDir,
 }
@@ -54,37 +54,37 @@ impl Browser {
 
         let mut process = Process(command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap());
         let mut browser = Self {
-            orders: process.0.stdin.take().unwrap(),
-            answers: BufReader::new(process.0.stdout.take().unwrap()),
+            command_pipe: process.0.stdin.take().unwrap(),
+            response_pipe: BufReader::new(process.0.stdout.take().unwrap()),
             session: None,
-            last: 0,
+            last_command_id: 0,
             _process: process,
             _folder: folder,
         };
 
-        let target = browser.order("Target.createTarget", &json!({ "url": address }))["targetId"].take();
-        let attached = browser.order("Target.attachToTarget", &json!({ "targetId": target, "flatten": true }));
+        let target = browser.send_command("Target.createTarget", &json!({ "url": address }))["targetId"].take();
+        let attached = browser.send_command("Target.attachToTarget", &json!({ "targetId": target, "flatten": true }));
         browser.session = Some(attached["sessionId"].as_str().unwrap().to_owned());
         browser
     }
 
     /// Sends a DevTools command, and returns its result. Events that arrive in the meantime are skipped.
-    fn order(&mut self, method: &str, parameters: &Value) -> Value {
-        self.last += 1;
-        let mut command = json!({ "id": self.last, "method": method, "params": parameters });
+    fn send_command(&mut self, method: &str, parameters: &Value) -> Value {
+        self.last_command_id += 1;
+        let mut command = json!({ "id": self.last_command_id, "method": method, "params": parameters });
         if let Some(session) = &self.session {
             command["sessionId"] = session.as_str().into();
         }
         // A NUL byte ends each message, in both directions.
-        self.orders.write_all(format!("{command}\0").as_bytes()).unwrap();
+        self.command_pipe.write_all(format!("{command}\0").as_bytes()).unwrap();
 
         loop {
             let mut response = Vec::new();
-            self.answers.read_until(0, &mut response).unwrap();
+            self.response_pipe.read_until(0, &mut response).unwrap();
             assert_eq!(response.pop(), Some(0), "the browser has ended");
 
             let mut response: Value = serde_json::from_slice(&response).unwrap();
-            if response["id"] == self.last {
+            if response["id"] == self.last_command_id {
                 assert!(response["error"].is_null(), "{method}: {response}");
                 return response["result"].take();
             }
@@ -92,18 +92,18 @@ impl Browser {
     }
 
     /// Runs a script on the page, and returns its value.
-    fn run(&mut self, script: &str) -> Value {
+    fn evaluate(&mut self, script: &str) -> Value {
         let parameters = json!({ "expression": script, "returnByValue": true, "awaitPromise": true });
-        let mut response = self.order("Runtime.evaluate", &parameters);
+        let mut response = self.send_command("Runtime.evaluate", &parameters);
         response["result"]["value"].take()
     }
 
     /// Waits until the page shows `text`, or until it no longer does if `is_present` is false.
     #[track_caller]
-    pub(crate) fn wait(&mut self, text: &str, is_present: bool) {
+    pub(crate) fn wait_for_presence(&mut self, text: &str, is_present: bool) {
         let what = format!("{text:?} {} the page", if is_present { "on" } else { "gone from" });
         let page = || {
-            self.run("document.body.innerText")
+            self.evaluate("document.body.innerText")
                 .as_str()
                 .unwrap_or_default()
                 .to_owned()
@@ -113,8 +113,8 @@ impl Browser {
 
     /// Waits until the page shows `text`.
     #[track_caller]
-    pub(crate) fn see(&mut self, text: &str) {
-        self.wait(text, true);
+    pub(crate) fn wait_for_text(&mut self, text: &str) {
+        self.wait_for_presence(text, true);
     }
 
     /// Waits for an enabled link or button whose first line is `text`, and clicks on it.
@@ -124,32 +124,32 @@ impl Browser {
                 && !it.disabled); found?.click(); return !!found }})()",
             json!(text)
         );
-        until(&format!("a link or button {text:?}"), || self.run(&script) == true);
+        until(&format!("a link or button {text:?}"), || self.evaluate(&script) == true);
     }
 
     /// Waits for the form field with this name, and sets its value to `text`.
-    pub(crate) fn write(&mut self, name: &str, text: &str) {
+    pub(crate) fn fill_field(&mut self, name: &str, text: &str) {
         let script = format!(
             "(() => {{ const field = document.querySelector('[name={name}]'); if (!field) return false
                 field.value = {}; field.dispatchEvent(new Event('input')); return true }})()",
             json!(text)
         );
-        until(&format!("the field {name}"), || self.run(&script) == true);
+        until(&format!("the field {name}"), || self.evaluate(&script) == true);
     }
 }
 
 /// A demo cluster with a server and one host, which is stopped when this value is dropped.
-struct Site(TempDir);
+struct WebDemo(TempDir);
 
-impl Site {
+impl WebDemo {
     fn start() -> Self {
         let demo = Self(TempDir::new().unwrap());
-        demo.demo(&["up", "1"]);
+        demo.run_demo_command(&["up", "1"]);
         demo
     }
 
     /// Runs a subcommand of `hearsay demo`, which must succeed.
-    fn demo(&self, arguments: &[&str]) {
+    fn run_demo_command(&self, arguments: &[&str]) {
         let login = self.0.path().join("login.toml");
         let output = hearsay(&["demo"])
             .args(arguments)
@@ -166,15 +166,15 @@ impl Site {
     }
 }
 
-impl Drop for Site {
+impl Drop for WebDemo {
     fn drop(&mut self) {
-        self.demo(&["down"]);
+        self.run_demo_command(&["down"]);
     }
 }
 
 #[test]
 fn every_file_that_the_page_names_is_served() {
-    let demo = Site::start();
+    let demo = WebDemo::start();
     let mut pending = vec![String::new()];
     let mut served = BTreeSet::new();
 
@@ -216,9 +216,9 @@ fn the_page_computes_sha256_in_pieces_of_any_size() {
         return;
     }
 
-    let demo = Site::start();
+    let demo = WebDemo::start();
     let mut page = Browser::open(&format!("http://{}/", demo.address()));
-    page.see("Log in");
+    page.wait_for_text("Log in");
 
     // These are the example vectors of NIST. The padding of the third needs a block of its own.
     let two_blocks = "abcdbcdecdefdefgefghfghighijhijkijkljklmklmnlmnomnopnopq";
@@ -251,7 +251,11 @@ fn the_page_computes_sha256_in_pieces_of_any_size() {
                     for (let at = 0; at < bytes.length; at += {piece}) sum.add(bytes.subarray(at, at + {piece}))
                     return sum.finish() }})"
             );
-            assert_eq!(page.run(&script), digest, "{times} times {text:?} in pieces of {piece}");
+            assert_eq!(
+                page.evaluate(&script),
+                digest,
+                "{times} times {text:?} in pieces of {piece}"
+            );
         }
     }
 }

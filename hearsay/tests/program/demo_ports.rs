@@ -9,7 +9,7 @@ use std::thread;
 use std::time::Duration;
 
 use crate::jobs::Demo;
-use crate::support::Place;
+use crate::support::Sandbox;
 
 /// Responds to each request as a healthy server would. Returns a channel that receives the first line of each request.
 fn impersonate_server(listener: TcpListener) -> Receiver<String> {
@@ -43,13 +43,13 @@ fn another_program_at_the_saved_port_is_not_taken_for_the_server() {
     let port = listener.local_addr().unwrap().port();
     let requests = impersonate_server(listener);
 
-    let demo = Demo(Place::new(0));
+    let demo = Demo(Sandbox::new(0));
     fs::create_dir(demo.0.path("demo")).unwrap();
     demo.0.write("demo/ports", &format!("{port} 0"));
 
     let ended = demo.run(&["demo", "up", "1"]);
     assert!(
-        ended.code == Some(1) && ended.error.contains("Address already in use"),
+        ended.code == Some(1) && ended.stderr.contains("Address already in use"),
         "{ended:?}"
     );
     assert_eq!(requests.try_recv().ok(), None);
@@ -57,7 +57,7 @@ fn another_program_at_the_saved_port_is_not_taken_for_the_server() {
 
 #[test]
 fn a_new_demo_draws_again_if_its_port_is_taken_before_the_server_starts() {
-    let demo = Demo(Place::new(0));
+    let demo = Demo(Sandbox::new(0));
 
     thread::scope(|scope| {
         let up = scope.spawn(|| demo.run(&["demo", "up", "1"]));
@@ -80,7 +80,7 @@ fn a_new_demo_draws_again_if_its_port_is_taken_before_the_server_starts() {
     });
 
     assert!(
-        demo.print(&["exec", "--on", "h1", "--", "echo", "served"])
+        demo.run_ok(&["exec", "--on", "h1", "--", "echo", "served"])
             .contains("served")
     );
 }

@@ -7,24 +7,24 @@ use std::os::unix::fs::PermissionsExt as _;
 
 use test_support::until;
 
-use crate::following::{finish, start};
+use crate::following::{spawn_hearsay, wait_for_output};
 use crate::jobs::Demo;
 
 #[test]
 fn labels_are_merged_and_choose_hosts() {
     let demo = Demo::up("4");
     for host in ["h1", "h2", "h3"] {
-        demo.print(&["host", "label", host, "--add", "role=web,rack=3"]);
-        demo.print(&["host", "label", host, "--add", "env=test", "--remove", "rack"]);
+        demo.run_ok(&["host", "label", host, "--add", "role=web,rack=3"]);
+        demo.run_ok(&["host", "label", host, "--add", "env=test", "--remove", "rack"]);
     }
 
     let replaced = demo.run(&["host", "label", "h2", "role=web"]);
     assert!(
-        replaced.code == Some(0) && replaced.error.contains("dropped env=test from h2"),
+        replaced.code == Some(0) && replaced.stderr.contains("dropped env=test from h2"),
         "{replaced:?}"
     );
 
-    let table = demo.print(&["host", "ls", "--on", "h1"]);
+    let table = demo.run_ok(&["host", "ls", "--on", "h1"]);
     assert!(table.ends_with("  env=test,role=web\n"), "{table}");
     assert!(
         table.contains(concat!("  ", env!("CARGO_PKG_VERSION"), "  ")),
@@ -34,13 +34,13 @@ fn labels_are_merged_and_choose_hosts() {
     let list = format!("@{},!h1", demo.0.write("hosts", "\u{feff}h1\r\nh4 # spare\r\n"));
     for (selector, expected) in [("role=web,&env=test,!h3", "h1"), ("h[2-3]", "h2 h3"), (&list, "h4")] {
         assert_eq!(
-            demo.print(&["exec", "--on", selector, "--dry-run", "--", "false"]),
+            demo.run_ok(&["exec", "--on", selector, "--dry-run", "--", "false"]),
             format!("1 exec  {expected}\n")
         );
     }
-    assert_eq!(demo.print(&["--json", "job", "ls"]), "");
+    assert_eq!(demo.run_ok(&["--json", "job", "ls"]), "");
 
-    let commands = demo.print(&["host", "add", "h9"]);
+    let commands = demo.run_ok(&["host", "add", "h9"]);
     assert!(
         commands.contains("\necho 'HEARSAY_NAME=h9' >> /etc/hearsay/host.env\n"),
         "{commands}"
@@ -71,7 +71,7 @@ fn a_script_gets_input_and_variables_that_no_process_list_shows() {
         "/etc",
         "--",
     ];
-    let mut exec = start(
+    let mut exec = spawn_hearsay(
         &demo,
         &[&flags[..], &[ready.to_str().unwrap(), go.to_str().unwrap()]].concat(),
     );
@@ -84,27 +84,27 @@ fn a_script_gets_input_and_variables_that_no_process_list_shows() {
     }
 
     fs::write(go, "").unwrap();
-    let ended = finish(exec);
+    let ended = wait_for_output(exec);
     let expected = "h1  hidden-7f3a\nh1  hidden-7f3a /etc\njob 1 SUCCESSFUL: 1 of 1 hosts succeeded\n";
-    assert_eq!((ended.out.as_str(), ended.error.as_str()), (expected, ""));
+    assert_eq!((ended.stdout.as_str(), ended.stderr.as_str()), (expected, ""));
 
-    let shown = demo.print(&["job", "show", "1"]);
+    let shown = demo.run_ok(&["job", "show", "1"]);
     assert!(
         shown.contains("\n  env       A\n  stdin     12 bytes, hidden\n"),
         "{shown}"
     );
 
-    let mut exec = start(&demo, &["exec", "--on", "h1", "--", "cat"]);
+    let mut exec = spawn_hearsay(&demo, &["exec", "--on", "h1", "--", "cat"]);
     exec.stdin.take().unwrap().write_all(b"lost\n").unwrap();
     assert_eq!(
-        finish(exec)
-            .error
+        wait_for_output(exec)
+            .stderr
             .matches("standard input is ignored. Add --stdin")
             .count(),
         1
     );
     assert!(
-        demo.print(&["exec", "--on", "h1", "--shell", "--", "seq 3 |", "tail -1"])
+        demo.run_ok(&["exec", "--on", "h1", "--shell", "--", "seq 3 |", "tail -1"])
             .starts_with("h1  3\n")
     );
 }
@@ -119,23 +119,23 @@ fn put_warns_when_a_private_file_becomes_readable() {
 
     let planned = demo.run(&[&put[..], &["--dry-run"]].concat());
     assert!(
-        planned.error.contains("would be readable by other users on h1"),
+        planned.stderr.contains("would be readable by other users on h1"),
         "{planned:?}"
     );
-    assert!(demo.print(&["job", "ls"]).ends_with(" (dry run)\n"));
+    assert!(demo.run_ok(&["job", "ls"]).ends_with(" (dry run)\n"));
 
     let ended = demo.run(&put);
     assert!(
-        ended.code == Some(0) && ended.error.contains("private (mode 600), but its copy is readable"),
+        ended.code == Some(0) && ended.stderr.contains("private (mode 600), but its copy is readable"),
         "{ended:?}"
     );
 
     assert!(
-        demo.print(&[&put[..], &["--preserve"]].concat())
+        demo.run_ok(&[&put[..], &["--preserve"]].concat())
             .starts_with("h1  changed (mode 600)\n")
     );
     assert_eq!(
-        demo.print(&["put", &key, &copy, "--on", "all"])
+        demo.run_ok(&["put", &key, &copy, "--on", "all"])
             .matches("  unchanged (mode 600)\n")
             .count(),
         3

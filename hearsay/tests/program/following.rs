@@ -9,10 +9,10 @@ use serde_json::{Value, json};
 use test_support::until;
 
 use crate::jobs::Demo;
-use crate::support::{Ended, Signal, hearsay};
+use crate::support::{CommandOutput, Signal, hearsay};
 
 /// Starts `hearsay` with the demo's login, and with pipes for all three standard streams.
-pub(crate) fn start(demo: &Demo, arguments: &[&str]) -> Child {
+pub(crate) fn spawn_hearsay(demo: &Demo, arguments: &[&str]) -> Child {
     let mut command = hearsay(arguments);
     command.env("HEARSAY_LOGIN", demo.0.path("login.toml"));
     command
@@ -24,12 +24,12 @@ pub(crate) fn start(demo: &Demo, arguments: &[&str]) -> Child {
 }
 
 /// Waits until a command has exited, and returns its exit code and its remaining output.
-pub(crate) fn finish(child: Child) -> Ended {
+pub(crate) fn wait_for_output(child: Child) -> CommandOutput {
     child.wait_with_output().unwrap().into()
 }
 
 /// Stops a process of the demo with SIGTERM, and waits until it has exited. `name` is `server` or the name of a host.
-pub(crate) fn stop(demo: &Demo, name: &str) {
+pub(crate) fn stop_process(demo: &Demo, name: &str) {
     let lock = demo.0.path(&format!("demo/{name}/lock"));
     let pid = std::fs::read_to_string(&lock).unwrap().trim().parse().unwrap();
     kill_process(Pid::from_raw(pid).unwrap(), Signal::TERM).unwrap();
@@ -51,10 +51,10 @@ fn a_rollout_outlives_its_reader_and_exits_as_it_ended() {
         let trace = demo.0.write("trace", "");
         let line = format!("echo a; sleep 0.7; echo b; echo $HEARSAY_HOST >> {trace}; {last_command}");
 
-        let mut exec = start(&demo, &["exec", "--on", "all", "--parallel", "1", "--shell", &line]);
+        let mut exec = spawn_hearsay(&demo, &["exec", "--on", "all", "--parallel", "1", "--shell", &line]);
         // Reading the first line also closes the pipe.
         assert_eq!(first_line(exec.stdout.take().unwrap()), "h1  a");
-        assert_eq!(finish(exec).code, Some(code));
+        assert_eq!(wait_for_output(exec).code, Some(code));
         assert_eq!(std::fs::read_to_string(trace).unwrap(), "h1\nh2\nh3\n");
     }
 }
@@ -67,7 +67,7 @@ fn stages_are_in_order_and_output_is_intact() {
         { on = "h2", exec.command = ["printf", 'a\tb\033[31m!\n1%%\r2%%'] },
     ]"#;
 
-    let out = demo.print(&["job", "submit", &demo.0.write("job.toml", job)]);
+    let out = demo.run_ok(&["job", "submit", &demo.0.write("job.toml", job)]);
     let lines: Vec<&str> = out.lines().collect();
 
     assert_eq!(lines[0], "--- stage 1 of 2: count");
@@ -88,39 +88,39 @@ fn stages_are_in_order_and_output_is_intact() {
 
     let last_stage_log = demo.run(&["job", "log", "1", "--host", "h2"]);
     assert!(
-        last_stage_log.out == "a\tb\x1b[31m!\n1%\r2%" && last_stage_log.error.contains("--stage"),
+        last_stage_log.stdout == "a\tb\x1b[31m!\n1%\r2%" && last_stage_log.stderr.contains("--stage"),
         "{last_stage_log:?}"
     );
     assert_eq!(
-        demo.print(&["job", "log", "1", "--host", "h2", "--stage", "1"])
+        demo.run_ok(&["job", "log", "1", "--host", "h2", "--stage", "1"])
             .lines()
             .count(),
         100_000
     );
     // The log has the same lines, except for the summary at the end.
-    assert_eq!(demo.print(&["job", "log", "1"]).lines().count(), lines.len() - 1);
+    assert_eq!(demo.run_ok(&["job", "log", "1"]).lines().count(), lines.len() - 1);
 }
 
 #[test]
 fn more_hosts_than_connections_are_live_at_once() {
     let demo = Demo::up("70");
-    let mut exec = start(&demo, &["exec", "--on", "all", "--shell", "echo up; exec sleep 600"]);
+    let mut exec = spawn_hearsay(&demo, &["exec", "--on", "all", "--shell", "echo up; exec sleep 600"]);
     let mut lines = BufReader::new(exec.stdout.take().unwrap()).lines().map(Result::unwrap);
     assert!(lines.by_ref().take(70).all(|line| line.ends_with("  up")));
 
     kill_process(Pid::from_child(&exec), Signal::INT).unwrap();
     assert_eq!(lines.filter(|line| line.ends_with("CANCELED  cancelled")).count(), 70);
-    assert_eq!(finish(exec).code, Some(1));
+    assert_eq!(wait_for_output(exec).code, Some(1));
 
-    let history = demo.print(&["history", "--job", "1"]);
+    let history = demo.run_ok(&["history", "--job", "1"]);
     // Each of the 70 tasks has an event for its start and one for its end.
     assert!(history.lines().count() > 140 && history.lines().next().unwrap().contains("admin  job.submitted"));
     let newest = demo.run(&["history"]);
     assert!(
-        newest.out.lines().count() == 100 && newest.error.contains("--limit 0"),
+        newest.stdout.lines().count() == 100 && newest.stderr.contains("--limit 0"),
         "{newest:?}"
     );
-    let grouped = demo.print(&["job", "log", "1", "--group"]);
+    let grouped = demo.run_ok(&["job", "log", "1", "--group"]);
     assert_eq!(grouped, "=== h[1-70] (70 hosts)  CANCELED  cancelled\nup\n");
 }
 
@@ -128,28 +128,28 @@ fn more_hosts_than_connections_are_live_at_once() {
 fn a_waiting_job_says_what_it_waits_for() {
     let demo = Demo::up("2");
     assert_eq!(
-        demo.print(&["exec", "--on", "h1", "--exclusive", "--detach", "--", "sleep", "600"]),
+        demo.run_ok(&["exec", "--on", "h1", "--exclusive", "--detach", "--", "sleep", "600"]),
         "job 1\n"
     );
 
-    let mut exec = start(&demo, &["exec", "--on", "h1", "--exclusive", "--", "true"]);
+    let mut exec = spawn_hearsay(&demo, &["exec", "--on", "h1", "--exclusive", "--", "true"]);
     assert_eq!(
         first_line(exec.stderr.as_mut().unwrap()),
         "hearsay: job 2 waits for job 1 on h1"
     );
 
-    demo.print(&["job", "cancel", "1"]);
-    assert_eq!(finish(exec).code, Some(0));
+    demo.run_ok(&["job", "cancel", "1"]);
+    assert_eq!(wait_for_output(exec).code, Some(0));
     assert_eq!(demo.run(&["job", "follow", "1"]).code, Some(1));
 
-    stop(&demo, "h2");
+    stop_process(&demo, "h2");
     until("h2 to be lost", || {
-        demo.print(&["host", "ls", "--on", "h2"]).contains("lost")
+        demo.run_ok(&["host", "ls", "--on", "h2"]).contains("lost")
     });
     let ended = demo.run(&["exec", "--on", "h2", "--wait", "3s", "--", "true"]);
     assert!(
         ended
-            .error
+            .stderr
             .starts_with("hearsay: job 3 waits for h2, which is not connected"),
         "{ended:?}"
     );
@@ -159,17 +159,21 @@ fn a_waiting_job_says_what_it_waits_for() {
 fn a_cancellation_waits_for_a_server_that_restarts() {
     let demo = Demo::up("1");
     let command = ["exec", "--on", "h1", "--key", "k", "--shell", "echo up; exec sleep 600"];
-    let mut exec = start(&demo, &command);
+    let mut exec = spawn_hearsay(&demo, &command);
     assert_eq!(first_line(exec.stdout.as_mut().unwrap()), "h1  up");
 
-    stop(&demo, "server");
+    stop_process(&demo, "server");
     kill_process(Pid::from_child(&exec), Signal::TERM).unwrap();
-    demo.print(&["demo", "up", "1"]);
+    demo.run_ok(&["demo", "up", "1"]);
 
-    assert!(finish(exec).error.ends_with("job 1 CANCELED: 0 of 1 hosts succeeded\n"));
+    assert!(
+        wait_for_output(exec)
+            .stderr
+            .ends_with("job 1 CANCELED: 0 of 1 hosts succeeded\n")
+    );
     assert!(
         demo.run(&command)
-            .error
+            .stderr
             .starts_with("hearsay: the key belongs to job 1 ")
     );
 }
@@ -179,7 +183,7 @@ fn keep_going_fails_and_is_retried_while_tolerate_succeeds() {
     let demo = Demo::up("3");
     let tolerated = demo.run(&["exec", "--on", "all", "--tolerate", "3", "--", "false"]);
     assert!(
-        tolerated.code == Some(0) && tolerated.error.contains("--keep-going"),
+        tolerated.code == Some(0) && tolerated.stderr.contains("--keep-going"),
         "{tolerated:?}"
     );
 
@@ -194,23 +198,23 @@ fn keep_going_fails_and_is_retried_while_tolerate_succeeds() {
 
     let ended = demo.run(&["job", "submit", "--keep-going", &demo.0.write("job.toml", &job)]);
     assert_eq!(
-        (ended.code, ended.error.as_str()),
+        (ended.code, ended.stderr.as_str()),
         (Some(1), "hearsay: job 2 FAILED: 4 of 6 tasks succeeded\n")
     );
     assert!(
         ended
-            .out
+            .stdout
             .ends_with("h1  CANCELED  skipped: h1 failed in stage 1\nh2  done\nh3  done\n"),
         "{ended:?}"
     );
     assert!(
-        demo.print(&["job", "ls", "--host", "h2", "--state", "failed"])
+        demo.run_ok(&["job", "ls", "--host", "h2", "--state", "failed"])
             .contains("FAILED (SUCCESSFUL)")
     );
 
     assert_eq!(demo.run(&["job", "retry", "2", "--follow"]).code, Some(1));
     std::fs::write(fix_marker, "").unwrap();
-    let out = demo.print(&["job", "retry", "3", "--follow"]);
+    let out = demo.run_ok(&["job", "retry", "3", "--follow"]);
     assert!(
         out.ends_with("second\nh1  done\njob 4 SUCCESSFUL: 2 of 2 tasks succeeded\n"),
         "{out}"
@@ -219,7 +223,7 @@ fn keep_going_fails_and_is_retried_while_tolerate_succeeds() {
     let newest = demo.run(&["job", "ls", "--limit", "3"]);
     // The table has a heading and three jobs.
     assert!(
-        newest.out.lines().count() == 4 && newest.error.contains("--limit 0"),
+        newest.stdout.lines().count() == 4 && newest.stderr.contains("--limit 0"),
         "{newest:?}"
     );
 }
@@ -232,16 +236,19 @@ fn output_is_grouped_quiet_or_json() {
     let failure = "=== h1 (1 host)  FAILED  exit code 3\nno\u{fffd}\n";
 
     assert_eq!(
-        exec("--group", line).out,
+        exec("--group", line).stdout,
         format!("=== h2,h3 (2 hosts)\nyes\n{failure}")
     );
 
     let quiet = exec("--quiet", line);
-    assert_eq!((quiet.code, quiet.out.as_str()), (Some(1), failure));
-    assert_eq!(demo.print(&["exec", "--on", "all", "--quiet", "--", "echo", "yes"]), "");
+    assert_eq!((quiet.code, quiet.stdout.as_str()), (Some(1), failure));
+    assert_eq!(
+        demo.run_ok(&["exec", "--on", "all", "--quiet", "--", "echo", "yes"]),
+        ""
+    );
 
     let ended = exec("--json", line);
-    let tasks = &serde_json::from_str::<Value>(&ended.out).unwrap()["stages"][0]["tasks"];
+    let tasks = &serde_json::from_str::<Value>(&ended.stdout).unwrap()["stages"][0]["tasks"];
     let found = json!([
         ended.code,
         tasks[0]["exit_code"],
@@ -255,7 +262,7 @@ fn output_is_grouped_quiet_or_json() {
 #[test]
 fn cancel_on_close_ends_a_pipeline_with_0() {
     let demo = Demo::up("1");
-    let mut child = start(
+    let mut child = spawn_hearsay(
         &demo,
         &[
             "exec",
@@ -267,8 +274,8 @@ fn cancel_on_close_ends_a_pipeline_with_0() {
     );
 
     assert!(first_line(child.stdout.take().unwrap()).contains("ready"));
-    assert_eq!(finish(child).code, Some(0));
+    assert_eq!(wait_for_output(child).code, Some(0));
     until("the cancellation", || {
-        demo.print(&["job", "show", "1"]).contains(" CANCELED by admin")
+        demo.run_ok(&["job", "show", "1"]).contains(" CANCELED by admin")
     });
 }

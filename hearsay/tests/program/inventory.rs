@@ -6,7 +6,7 @@ use serde_json::Value;
 use crate::jobs::Demo;
 
 /// Returns the labels of each host, such as `a=1,b=2`.
-fn labels(demo: &Demo) -> Vec<String> {
+fn host_labels(demo: &Demo) -> Vec<String> {
     let format_labels = |line: &str| {
         let host: Value = serde_json::from_str(line).unwrap();
         let labels = host["labels"].as_object().unwrap().iter();
@@ -16,7 +16,7 @@ fn labels(demo: &Demo) -> Vec<String> {
             .join(",")
     };
 
-    demo.print(&["host", "ls", "--json"])
+    demo.run_ok(&["host", "ls", "--json"])
         .lines()
         .map(format_labels)
         .collect()
@@ -25,7 +25,7 @@ fn labels(demo: &Demo) -> Vec<String> {
 #[test]
 fn groups_become_labels_and_a_second_import_follows_the_inventory() {
     let demo = Demo::up("3");
-    demo.print(&["host", "label", "h1", "rack=7"]);
+    demo.run_ok(&["host", "label", "h1", "rack=7"]);
 
     let import =
         |text: &str, flags: &[&str]| demo.run(&[&["host", "import", &demo.0.write("hosts", text)], flags].concat());
@@ -36,49 +36,49 @@ fn groups_become_labels_and_a_second_import_follows_the_inventory() {
     let dry_run = import(ini_inventory, &["--dry-run"]);
     assert!(
         dry_run
-            .out
+            .stdout
             .ends_with("h3  +prod +web\nhosts: 3 would change, 0 unchanged, 1 not enrolled\n"),
         "{dry_run:?}"
     );
     assert!(
-        dry_run.error.contains("not enrolled: pg.") && dry_run.error.contains("`_x` is skipped"),
+        dry_run.stderr.contains("not enrolled: pg.") && dry_run.stderr.contains("`_x` is skipped"),
         "{dry_run:?}"
     );
-    assert_eq!(labels(&demo), ["rack=7", "", ""]);
+    assert_eq!(host_labels(&demo), ["rack=7", "", ""]);
 
     assert_eq!(import(ini_inventory, &[]).code, Some(0));
     assert_eq!(
-        labels(&demo),
+        host_labels(&demo),
         ["prod=true,rack=7,web=true", "prod=true,web=true", "prod=true,web=true"]
     );
     assert_eq!(
-        import(ini_inventory, &[]).out,
+        import(ini_inventory, &[]).stdout,
         "hosts: 0 changed, 3 unchanged, 1 not enrolled\n"
     );
 
     // In the second inventory, h2 moves to another group, and the host h3 and the group prod are gone.
     let yaml_inventory = "web:\n  hosts:\n    h1:\ndb:\n  hosts:\n    pg: {ansible_host: h2}\n";
     let ended = import(yaml_inventory, &[]);
-    assert!(ended.out.starts_with("h2 (pg)  +db -web\n"), "{ended:?}");
+    assert!(ended.stdout.starts_with("h2 (pg)  +db -web\n"), "{ended:?}");
     assert!(
         ended
-            .error
+            .stderr
             .ends_with("--prune: prod on h1, prod on h2, prod on h3, web on h3\n"),
         "{ended:?}"
     );
 
     // An import that fails must not prune any label.
-    let before = labels(&demo);
+    let before = host_labels(&demo);
     for (text, code) in [("", 2), ("[web]\nh1.example.org", 1), ("[new]\nh2\n[rack]\nh1", 1)] {
         assert_eq!(
-            (import(text, &["--prune"]).code, labels(&demo)),
+            (import(text, &["--prune"]).code, host_labels(&demo)),
             (Some(code), before.clone()),
             "{text}"
         );
     }
 
     assert_eq!(import(yaml_inventory, &["--prune", "--on", "!h2"]).code, Some(0));
-    assert_eq!(labels(&demo), ["rack=7,web=true", "db=true,prod=true", ""]);
+    assert_eq!(host_labels(&demo), ["rack=7,web=true", "db=true,prod=true", ""]);
 }
 
 #[test]
@@ -93,32 +93,32 @@ fn an_inventory_is_no_list_of_hosts() {
     ] {
         let ended = list(text);
         assert!(
-            ended.code == Some(2) && ended.error.contains("run `hearsay host import "),
+            ended.code == Some(2) && ended.stderr.contains("run `hearsay host import "),
             "{ended:?}"
         );
     }
 
     let ended = list("h1\n;h2\n");
     assert!(
-        ended.out.contains("\nh2") && ended.error.contains("hosts:2: `;` separates hosts, so `h2`"),
+        ended.stdout.contains("\nh2") && ended.stderr.contains("hosts:2: `;` separates hosts, so `h2`"),
         "{ended:?}"
     );
-    assert_eq!(list("h1;h2\n;\n").error, "");
+    assert_eq!(list("h1;h2\n;\n").stderr, "");
 }
 
 #[test]
 fn several_hosts_are_labelled_at_once_but_never_stripped() {
     let demo = Demo::up("3");
 
-    demo.print(&["host", "label", "h[1-2]", "--add", "role=web,env=test"]);
-    demo.print(&["host", "label", "all,!h1", "--remove", "env=test", "--add", "rack=1"]);
+    demo.run_ok(&["host", "label", "h[1-2]", "--add", "role=web,env=test"]);
+    demo.run_ok(&["host", "label", "all,!h1", "--remove", "env=test", "--add", "rack=1"]);
 
     assert_eq!(demo.run(&["host", "label", "role=web"]).code, Some(2));
     assert_eq!(demo.run(&["host", "label", "h1,h9", "--add", "a=b"]).code, Some(1));
     assert!(
         demo.run(&["host", "label", "all", "--add", "a=b c"])
-            .error
+            .stderr
             .ends_with("labelled 0 of 3 hosts\n")
     );
-    assert_eq!(labels(&demo), ["env=test,role=web", "rack=1,role=web", "rack=1"]);
+    assert_eq!(host_labels(&demo), ["env=test,role=web", "rack=1,role=web", "rack=1"]);
 }

@@ -8,26 +8,26 @@ use std::process::Stdio;
 
 use test_support::until;
 
-use crate::following::stop;
-use crate::support::{Ended, Place, hearsay};
+use crate::following::stop_process;
+use crate::support::{CommandOutput, Sandbox, hearsay};
 
-const EXAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../examples/jobs");
+const EXAMPLE_JOBS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../examples/jobs");
 
 /// A demo (a server and the hosts `h1`, `h2` … as local processes) that is shut down when it is dropped. The field is
 /// the temporary folder that holds the demo's files and its login.
-pub(crate) struct Demo(pub(crate) Place);
+pub(crate) struct Demo(pub(crate) Sandbox);
 
 impl Demo {
     /// Starts a demo with the given number of hosts.
     pub(crate) fn up(hosts: &str) -> Self {
-        let demo = Self(Place::new(0));
+        let demo = Self(Sandbox::new(0));
         let ended = demo.run(&["demo", "up", hosts]);
         assert_eq!(ended.code, Some(0), "{ended:?}");
         demo
     }
 
     /// Runs `hearsay` with the demo's login, and waits until it exits.
-    pub(crate) fn run(&self, arguments: &[&str]) -> Ended {
+    pub(crate) fn run(&self, arguments: &[&str]) -> CommandOutput {
         hearsay(arguments)
             .env("HEARSAY_LOGIN", self.0.path("login.toml"))
             .output()
@@ -36,14 +36,14 @@ impl Demo {
     }
 
     /// Runs a command that must succeed without writing to standard error, and returns its standard output.
-    pub(crate) fn print(&self, arguments: &[&str]) -> String {
+    pub(crate) fn run_ok(&self, arguments: &[&str]) -> String {
         let ended = self.run(arguments);
         assert_eq!(
-            (ended.code, ended.error.as_str()),
+            (ended.code, ended.stderr.as_str()),
             (Some(0), ""),
             "{arguments:?}: {ended:?}"
         );
-        ended.out
+        ended.stdout
     }
 }
 
@@ -54,7 +54,7 @@ impl Drop for Demo {
 }
 
 /// Returns the rows of the task table in the output of `job show`.
-fn table(shown: &str) -> impl Iterator<Item = &str> {
+fn task_rows(shown: &str) -> impl Iterator<Item = &str> {
     shown.lines().skip(2).take_while(|line| !line.is_empty())
 }
 
@@ -62,7 +62,7 @@ fn table(shown: &str) -> impl Iterator<Item = &str> {
 fn hosts_share_a_computation_and_get_files() {
     let demo = Demo::up("6");
 
-    let primes = demo.print(&["job", "submit", &format!("{EXAMPLES}/primes.toml")]);
+    let primes = demo.run_ok(&["job", "submit", &format!("{EXAMPLE_JOBS}/primes.toml")]);
     let counts = primes
         .lines()
         .filter_map(|line| line.strip_prefix('h')?.split_once("  ")?.1.parse::<u32>().ok());
@@ -72,23 +72,23 @@ fn hosts_share_a_computation_and_get_files() {
 
     // The other examples get only a dry run, because they need services that this machine may not have.
     for (host, label) in [("h1", "role=front"), ("h2", "role=front"), ("h3", "role=database")] {
-        demo.print(&["host", "label", host, label]);
+        demo.run_ok(&["host", "label", host, label]);
     }
 
-    for entry in fs::read_dir(EXAMPLES).unwrap() {
+    for entry in fs::read_dir(EXAMPLE_JOBS).unwrap() {
         let path = entry.unwrap().path();
         if path.extension().is_some_and(|extension| extension == "toml") {
-            demo.print(&["job", "submit", "--dry-run", path.to_str().unwrap()]);
+            demo.run_ok(&["job", "submit", "--dry-run", path.to_str().unwrap()]);
         }
     }
 
-    let plan = demo.print(&["job", "submit", "--dry-run", &format!("{EXAMPLES}/configure.toml")]);
+    let plan = demo.run_ok(&["job", "submit", "--dry-run", &format!("{EXAMPLE_JOBS}/configure.toml")]);
     assert_eq!(plan, "1 file  h1 h2\n2 exec  h1 h2\n");
 
     let new = demo.0.write("new", "a\nB\n");
     let old = demo.0.write("old", "a\nb\n");
     let put = ["put", &new, &old, "--on", "h1", "--check", "exit 4"];
-    let change = demo.print(&[&put[..], &["--dry-run"]].concat());
+    let change = demo.run_ok(&[&put[..], &["--dry-run"]].concat());
     assert!(
         change.contains("\nh1  -b\nh1  +B\n") && fs::read_to_string(&old).unwrap() == "a\nb\n",
         "{change}"
@@ -97,12 +97,12 @@ fn hosts_share_a_computation_and_get_files() {
     let failed = demo.run(&put);
     assert_eq!(failed.code, Some(1));
     let reason = format!("h1  FAILED  the check ended with exit code 4: {old} is as before\n");
-    assert!(failed.out.ends_with(&reason), "{failed:?}");
+    assert!(failed.stdout.ends_with(&reason), "{failed:?}");
 
     // This check appends to the target before it fails. The rollback must keep that edit in another file.
     let raced = demo.run(&[&put[..6], &[format!("echo theirs >>{old}; false").as_str()]].concat());
     let (_, kept) = raced
-        .out
+        .stdout
         .lines()
         .find_map(|line| line.split_once("during the check is in "))
         .unwrap();
@@ -112,7 +112,7 @@ fn hosts_share_a_computation_and_get_files() {
     );
 
     // The first five arguments are the same command without `--check`.
-    demo.print(&put[..5]);
+    demo.run_ok(&put[..5]);
     assert_eq!(fs::read_to_string(&old).unwrap(), "a\nB\n");
 
     let missing = demo.0.write(
@@ -122,7 +122,7 @@ fn hosts_share_a_computation_and_get_files() {
     let ended = demo.run(&["job", "submit", &missing]);
     let path = Path::new(&missing).with_file_name("none");
     assert_eq!(
-        ended.error,
+        ended.stderr,
         format!(
             "hearsay: cannot read {}: No such file or directory (os error 2)\n",
             path.display()
@@ -153,7 +153,7 @@ fn a_job_ends_with_its_reader_and_a_log_goes_on_after_a_restart() {
     exec.stdout.take().unwrap().read_exact(&mut line).unwrap();
     assert_eq!((&line, exec.wait().unwrap().code()), (b"h1  a\n", Some(1)));
     until("the cancelled job to end", || {
-        demo.run(&["job", "show", "1"]).out.contains(" CANCELED by admin")
+        demo.run(&["job", "show", "1"]).stdout.contains(" CANCELED by admin")
     });
 
     let job = demo.0.write(
@@ -171,18 +171,21 @@ fn a_job_ends_with_its_reader_and_a_log_goes_on_after_a_restart() {
     };
 
     let json_submit = start(&["--json", "job", "submit", &job]);
-    until("the job", || demo.run(&["job", "show", "2"]).out.contains("RUNNING"));
+    until("the job", || demo.run(&["job", "show", "2"]).stdout.contains("RUNNING"));
     let mut log = start(&["job", "log", "2", "--follow"]);
     let mut beginning = [0; 4];
     log.stdout.as_mut().unwrap().read_exact(&mut beginning).unwrap();
     assert_eq!(&beginning, b"1\n2\n");
 
-    stop(&demo, "server");
-    demo.print(&["demo", "up", "1"]);
+    stop_process(&demo, "server");
+    demo.run_ok(&["demo", "up", "1"]);
 
-    assert_eq!(Ended::from(log.wait_with_output().unwrap()).out, "3\n4\n5\n6\n7\n8\n");
-    let ended = Ended::from(json_submit.wait_with_output().unwrap());
-    let job: serde_json::Value = serde_json::from_str(&ended.out).unwrap();
+    assert_eq!(
+        CommandOutput::from(log.wait_with_output().unwrap()).stdout,
+        "3\n4\n5\n6\n7\n8\n"
+    );
+    let ended = CommandOutput::from(json_submit.wait_with_output().unwrap());
+    let job: serde_json::Value = serde_json::from_str(&ended.stdout).unwrap();
     assert_eq!(
         (&job["id"], &job["state"], ended.code),
         (&2.into(), &"SUCCESSFUL".into(), Some(0))
@@ -213,7 +216,7 @@ fn a_job_shows_what_it_waits_for_and_is_retried_from_the_stage_that_failed() {
     let login = demo.0.path("login.toml");
 
     let first_submit = std::thread::spawn(move || {
-        Ended::from(
+        CommandOutput::from(
             hearsay(&["job", "submit", &path])
                 .env("HEARSAY_LOGIN", login)
                 .output()
@@ -223,11 +226,11 @@ fn a_job_shows_what_it_waits_for_and_is_retried_from_the_stage_that_failed() {
 
     let mut shown = String::new();
     until("the second stage", || {
-        shown = demo.run(&["job", "show", "1"]).out;
+        shown = demo.run(&["job", "show", "1"]).stdout;
         shown.contains("waits for another host")
     });
 
-    let states: Vec<&str> = table(&shown)
+    let states: Vec<&str> = task_rows(&shown)
         .map(|line| line.split_once(" B").unwrap().1.trim())
         .collect();
     assert_eq!(states[..2], ["SUCCESSFUL", "SUCCESSFUL"], "{shown}");
@@ -237,24 +240,24 @@ fn a_job_shows_what_it_waits_for_and_is_retried_from_the_stage_that_failed() {
         "{shown}"
     );
     assert_eq!(
-        demo.print(&["job", "submit", "--dry-run", &job]).lines().last(),
+        demo.run_ok(&["job", "submit", "--dry-run", &job]).lines().last(),
         Some("would wait for job 1 on h1")
     );
 
     demo.0.write("ready.1", "");
     assert_eq!(
-        first_submit.join().unwrap().error,
+        first_submit.join().unwrap().stderr,
         "hearsay: job 1 FAILED: 2 of 5 tasks succeeded\n"
     );
 
     demo.0.write("ready", "");
-    assert_eq!(demo.print(&["job", "retry", "1"]), "job 2\n");
+    assert_eq!(demo.run_ok(&["job", "retry", "1"]), "job 2\n");
     until("the end of the retry", || {
-        demo.run(&["job", "show", "2"]).out.contains("SUCCESSFUL by admin")
+        demo.run(&["job", "show", "2"]).stdout.contains("SUCCESSFUL by admin")
     });
 
-    let shown = demo.print(&["job", "show", "2"]);
-    let tasks: Vec<&str> = table(&shown).map(|line| line.split_once("  ").unwrap().0).collect();
+    let shown = demo.run_ok(&["job", "show", "2"]);
+    let tasks: Vec<&str> = task_rows(&shown).map(|line| line.split_once("  ").unwrap().0).collect();
     assert_eq!(tasks, ["1 exec", "1 exec", "2 exec"], "{shown}");
 }
 
@@ -266,9 +269,9 @@ fn a_demo_neither_uses_nor_deletes_a_later_login_to_another_server() {
 
     assert!(
         demo.run(&["demo", "up", "2"])
-            .error
+            .stderr
             .contains("is a login to another server")
     );
-    demo.print(&["demo", "down"]);
-    assert_eq!(demo.print(&["--json", "host", "ls"]).lines().count(), 1);
+    demo.run_ok(&["demo", "down"]);
+    assert_eq!(demo.run_ok(&["--json", "host", "ls"]).lines().count(), 1);
 }

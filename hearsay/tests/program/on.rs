@@ -7,10 +7,10 @@ use std::process::Stdio;
 
 use test_support::until;
 
-use crate::support::{Agent, Ended, Place, Process, Signal, hearsay, wait_for};
+use crate::support::{Agent, CommandOutput, Process, Sandbox, Signal, hearsay, wait_for_text};
 
 /// Starts `hearsay on` for an agent in the background.
-fn on(agent: &Agent, arguments: &[&str]) -> Process {
+fn spawn_handler(agent: &Agent, arguments: &[&str]) -> Process {
     Process(
         agent
             .command(&[&["on"], arguments].concat())
@@ -22,28 +22,28 @@ fn on(agent: &Agent, arguments: &[&str]) -> Process {
 
 /// Sends an event repeatedly until `file` contains `text`. One event would not do, because `hearsay on` may not be
 /// watching yet.
-fn events_until(agent: &Agent, event: &[&str], file: &Path, text: &str) {
+fn send_events_until(agent: &Agent, event: &[&str], file: &Path, text: &str) {
     until(&format!("{text:?} in {}", file.display()), || {
-        agent.print(&[&["event"], event].concat());
+        agent.run_ok(&[&["event"], event].concat());
         fs::read_to_string(file).is_ok_and(|contents| contents.contains(text))
     });
 }
 
 #[test]
 fn a_command_has_the_variables_and_the_input_of_serf() {
-    let sandbox = Place::new(70);
-    let n1 = sandbox.start(1, &["--tags", "role=web,data-center=x"]);
-    n1.print(&["members", "--wait", "1"]);
+    let sandbox = Sandbox::new(70);
+    let n1 = sandbox.start_agent(1, &["--tags", "role=web,data-center=x"]);
+    n1.run_ok(&["members", "--wait", "1"]);
 
     let out = sandbox.path("out");
     let script = format!(
         "{{ env | grep ^SERF | sort; cat; }} > {0}.new; mv {0}.new {0}",
         out.display()
     );
-    let mut handler = on(&n1, &["event:deploy,member", "--", "sh", "-c", &script]);
+    let mut handler = spawn_handler(&n1, &["event:deploy,member", "--", "sh", "-c", &script]);
 
-    events_until(&n1, &["deploy", "v2"], &out, "v2\n");
-    n1.print(&["event", "other"]);
+    send_events_until(&n1, &["deploy", "v2"], &out, "v2\n");
+    n1.run_ok(&["event", "other"]);
 
     let text = fs::read_to_string(&out).unwrap();
     let text: Vec<_> = text
@@ -61,8 +61,8 @@ fn a_command_has_the_variables_and_the_input_of_serf() {
         [&["SERF_EVENT=user"], &common[..], &["SERF_USER_EVENT=deploy", "v2"]].concat()
     );
 
-    let _n2 = sandbox.start(2, &["--tags", "role=db"]);
-    wait_for(&out, "n2\t127.0.70.2\tdb\trole=db\n");
+    let _n2 = sandbox.start_agent(2, &["--tags", "role=db"]);
+    wait_for_text(&out, "n2\t127.0.70.2\tdb\trole=db\n");
     assert!(
         fs::read_to_string(&out)
             .unwrap()
@@ -74,14 +74,15 @@ fn a_command_has_the_variables_and_the_input_of_serf() {
 
 #[test]
 fn what_a_command_prints_answers_a_query() {
-    let sandbox = Place::new(71);
-    let [n1, n2, n3] = sandbox.three();
+    let sandbox = Sandbox::new(71);
+    let [n1, n2, n3] = sandbox.start_three_agents();
     let mut handlers = [
-        on(&n2, &["query:load", "--", "echo", "0.3"]),
-        on(&n3, &["query:load", "--", "false"]),
+        spawn_handler(&n2, &["query:load", "--", "echo", "0.3"]),
+        spawn_handler(&n3, &["query:load", "--", "false"]),
     ];
     let ask = |to, timeout| {
-        let Ended { code, out, error } = n1.run(&["query", "load", "--to", to, "--timeout", timeout]);
+        let CommandOutput { code, stdout: out, stderr: error } =
+            n1.run(&["query", "load", "--to", to, "--timeout", timeout]);
         (code, out, error)
     };
 
@@ -106,9 +107,9 @@ fn what_a_command_prints_answers_a_query() {
 
 #[test]
 fn a_command_that_takes_too_long_ends_with_all_that_it_started() {
-    let sandbox = Place::new(72);
-    let n1 = sandbox.start(1, &[]);
-    n1.print(&["members", "--wait", "1"]);
+    let sandbox = Sandbox::new(72);
+    let n1 = sandbox.start_agent(1, &[]);
+    n1.run_ok(&["members", "--wait", "1"]);
 
     for (timeout, stop_signal) in [("300ms", None), ("1h", Some(Signal::TERM)), ("1h", Some(Signal::INT))] {
         let pid = sandbox.path(&format!("{stop_signal:?}"));
@@ -123,8 +124,8 @@ fn a_command_that_takes_too_long_ends_with_all_that_it_started() {
             state.is_empty() || state.contains(") Z ")
         };
 
-        let mut handler = on(&n1, &["event", "--timeout", timeout, "--", "sh", "-c", &script]);
-        events_until(&n1, &["go"], &pid, "\n");
+        let mut handler = spawn_handler(&n1, &["event", "--timeout", timeout, "--", "sh", "-c", &script]);
+        send_events_until(&n1, &["go"], &pid, "\n");
         if stop_signal.is_none() {
             until("the time limit", is_gone);
         } else {
@@ -134,52 +135,52 @@ fn a_command_that_takes_too_long_ends_with_all_that_it_started() {
         // After the time limit, the command may already be running again for a later event, so its end is awaited once
         // more.
         handler.signal(stop_signal.unwrap_or(Signal::TERM));
-        assert_eq!(handler.end(), Some(0));
+        assert_eq!(handler.wait_for_exit(), Some(0));
         until("the end of the command", is_gone);
     }
 }
 
 #[test]
 fn it_goes_on_after_a_restart_of_the_agent() {
-    let sandbox = Place::new(73);
-    let mut n1 = sandbox.start(1, &[]);
-    n1.print(&["members", "--wait", "1"]);
+    let sandbox = Sandbox::new(73);
+    let mut n1 = sandbox.start_agent(1, &[]);
+    n1.run_ok(&["members", "--wait", "1"]);
 
     let out = sandbox.path("out");
     let script = format!("cat >> {}", out.display());
-    let mut handler = on(&n1, &["event", "--", "sh", "-c", &script]);
-    events_until(&n1, &["one", "1"], &out, "1\n");
+    let mut handler = spawn_handler(&n1, &["event", "--", "sh", "-c", &script]);
+    send_events_until(&n1, &["one", "1"], &out, "1\n");
 
     n1.process.signal(Signal::TERM);
-    n1.process.end();
-    let n1 = sandbox.start(1, &[]);
-    n1.print(&["members", "--wait", "1"]);
+    n1.process.wait_for_exit();
+    let n1 = sandbox.start_agent(1, &[]);
+    n1.run_ok(&["members", "--wait", "1"]);
 
-    n1.print(&["event", "two", "2"]);
-    wait_for(&out, "1\n2\n");
+    n1.run_ok(&["event", "two", "2"]);
+    wait_for_text(&out, "1\n2\n");
     handler.terminate();
 }
 
 #[test]
 fn a_script_without_an_interpreter_line_responds_as_under_serf() {
-    let sandbox = Place::new(175);
-    let n1 = sandbox.start(1, &[]);
+    let sandbox = Sandbox::new(175);
+    let n1 = sandbox.start_agent(1, &[]);
     let script = sandbox.write(
         "script",
         "[ $SERF_QUERY_NAME = silent ] || { echo \"$1\"; echo error >&2; echo; }\n",
     );
     fs::set_permissions(&script, std::os::unix::fs::PermissionsExt::from_mode(0o755)).unwrap();
-    let _child = on(&n1, &["query", "--", &script, "$HOME  *"]);
+    let _child = spawn_handler(&n1, &["query", "--", &script, "$HOME  *"]);
 
     let ask = |name| n1.run(&["query", name, "--timeout", "1s"]);
     until("a response", || ask("loud").code == Some(0));
-    assert_eq!(ask("loud").out, "n1  $HOME  *\\nerror\n");
-    assert_eq!(ask("silent").error, "hearsay: 0 of 1 members answered\n");
+    assert_eq!(ask("loud").stdout, "n1  $HOME  *\\nerror\n");
+    assert_eq!(ask("silent").stderr, "hearsay: 0 of 1 members answered\n");
 }
 
 #[test]
 fn it_waits_for_the_agent_and_tells_each_membership_change_once() {
-    let sandbox = Place::new(176);
+    let sandbox = Sandbox::new(176);
     let out = sandbox.path("out");
     let script = format!("echo $SERF_EVENT $(cut -f1) >> {}", out.display());
     let mut command = hearsay(&[
@@ -199,7 +200,7 @@ fn it_waits_for_the_agent_and_tells_each_membership_change_once() {
             .unwrap(),
     );
 
-    let [_n1, mut n2, mut n3] = sandbox.three();
+    let [_n1, mut n2, mut n3] = sandbox.start_three_agents();
     let lines = || {
         fs::read_to_string(&out)
             .unwrap_or_default()
@@ -211,7 +212,7 @@ fn it_waits_for_the_agent_and_tells_each_membership_change_once() {
 
     n2.process.terminate();
     n3.process.terminate();
-    let _n2 = sandbox.start(2, &[]);
+    let _n2 = sandbox.start_agent(2, &[]);
     until("the end of n3", || lines().len() > 3);
 
     let mut lines = lines();
@@ -225,29 +226,29 @@ fn it_waits_for_the_agent_and_tells_each_membership_change_once() {
 
 #[test]
 fn only_handlers_skip_coalesced_events_and_all_see_one_time() {
-    let sandbox = Place::new(177);
-    let agents = sandbox.three();
+    let sandbox = Sandbox::new(177);
+    let agents = sandbox.start_three_agents();
     let script = format!(
         "echo $SERF_USER_LTIME $(cut -f1) >> {}$SERF_SELF_NAME",
         sandbox.path("").display()
     );
     let _children = agents
         .each_ref()
-        .map(|agent| on(agent, &["*", "--current", "--", "sh", "-c", &script]));
+        .map(|agent| spawn_handler(agent, &["*", "--current", "--", "sh", "-c", &script]));
     let files = ["n1", "n2", "n3"].map(|name| sandbox.path(name));
-    files.iter().for_each(|file| wait_for(file, "n1\nn2\nn3\n"));
+    files.iter().for_each(|file| wait_for_text(file, "n1\nn2\nn3\n"));
 
     for version in ["v1", "v2"] {
-        agents[0].print(&["event", "--coalesce", "deploy", version]);
+        agents[0].run_ok(&["event", "--coalesce", "deploy", version]);
     }
     // Handlers get only the newest of the coalesced events, whereas `watch` gets all of them.
-    files.iter().for_each(|file| wait_for(file, " v2\n"));
+    files.iter().for_each(|file| wait_for_text(file, " v2\n"));
     let [a, b, c] = files.map(|file| fs::read_to_string(file).unwrap());
     assert!(a == b && b == c && !a.contains("v1"), "{a}{b}{c}");
 
     assert!(
         agents[1]
-            .print(&["watch", "--after", "0", "--count", "2", "event"])
+            .run_ok(&["watch", "--after", "0", "--count", "2", "event"])
             .contains("deploy v1")
     );
 }
@@ -256,8 +257,8 @@ fn only_handlers_skip_coalesced_events_and_all_see_one_time() {
 fn a_script_without_its_interpreter_is_not_called_missing() {
     use std::os::unix::fs::PermissionsExt as _;
 
-    let sandbox = Place::new(184);
-    let n1 = sandbox.start(1, &[]);
+    let sandbox = Sandbox::new(184);
+    let n1 = sandbox.start_agent(1, &[]);
 
     for (name, text, expected) in [
         ("windows", "#!/bin/sh\r\ntrue\r\n", "Windows line endings"),
@@ -272,14 +273,14 @@ fn a_script_without_its_interpreter_is_not_called_missing() {
         fs::set_permissions(&script, fs::Permissions::from_mode(0o700)).unwrap();
         let mut command = n1.command(&["on", "--current", "member-join", "--", &script]);
         let _child = Process(command.stderr(fs::File::create(&log).unwrap()).spawn().unwrap());
-        wait_for(&log, expected);
+        wait_for_text(&log, expected);
     }
 }
 
 #[test]
 fn a_query_runs_only_at_the_addressed_one_of_two_namesakes() {
-    let sandbox = Place::new(74);
-    let n1 = sandbox.start(1, &[]);
+    let sandbox = Sandbox::new(74);
+    let n1 = sandbox.start_agent(1, &[]);
 
     let twins = [2, 3].map(|number| {
         let api = sandbox.path(&format!("{number}.sock"));
@@ -303,19 +304,19 @@ fn a_query_runs_only_at_the_addressed_one_of_two_namesakes() {
             log,
         };
         // Each handler answers with the query's payload, and appends it to a file.
-        let handler = on(&agent, &["query", "--", "tee", "-a", agent.log.to_str().unwrap()]);
+        let handler = spawn_handler(&agent, &["query", "--", "tee", "-a", agent.log.to_str().unwrap()]);
         (agent, handler)
     });
 
     for agent in [&n1, &twins[0].0] {
         until("the tags of both", || {
-            agent.run(&["members"]).out.matches("twin=").count() == 2
+            agent.run(&["members"]).stdout.matches("twin=").count() == 2
         });
     }
 
     let ask_both = |text| {
         n1.run(&["query", "wipe", text, "--tag", "role=db", "--timeout", "1s"])
-            .out
+            .stdout
             .lines()
             .count()
             == 2
@@ -323,16 +324,16 @@ fn a_query_runs_only_at_the_addressed_one_of_two_namesakes() {
     until("both handlers", || ask_both("both"));
 
     assert_eq!(
-        n1.print(&["query", "wipe", "address", "--to", &sandbox.address(3)]),
+        n1.run_ok(&["query", "wipe", "address", "--to", &sandbox.address(3)]),
         "db  address\n"
     );
     assert_eq!(
         twins[0]
             .0
-            .print(&["query", "wipe", "itself", "--to", &sandbox.address(2)]),
+            .run_ok(&["query", "wipe", "itself", "--to", &sandbox.address(2)]),
         "db  itself\n"
     );
-    assert_eq!(n1.print(&["query", "wipe", "tag", "--tag", "twin=2"]), "db  tag\n");
+    assert_eq!(n1.run_ok(&["query", "wipe", "tag", "--tag", "twin=2"]), "db  tag\n");
 
     until("both handlers", || ask_both("both"));
     let runs = twins.map(|(agent, _)| fs::read_to_string(agent.log).unwrap().replace("both\n", ""));
@@ -341,8 +342,8 @@ fn a_query_runs_only_at_the_addressed_one_of_two_namesakes() {
 
 #[test]
 fn an_option_brings_the_responses_of_5318529() {
-    let sandbox = Place::new(75);
-    let n1 = sandbox.start(1, &[]);
+    let sandbox = Sandbox::new(75);
+    let n1 = sandbox.start_agent(1, &[]);
 
     let noisy = "echo warning >&2; echo 42";
     // `--stdout-response` restores the responses of release 0.1.1 (commit 5318529). The last case only needs a harmless
@@ -352,11 +353,11 @@ fn an_option_brings_the_responses_of_5318529() {
         ("noisy", "--stdout-response", noisy, "42"),
         ("default", "--timeout=1m", noisy, "warning\n42"),
     ] {
-        let _handler = on(&n1, &[&format!("query:{name}"), flag, "--", "sh", "-c", script]);
+        let _handler = spawn_handler(&n1, &[&format!("query:{name}"), flag, "--", "sh", "-c", script]);
         until("a response", || {
             n1.run(&["query", name, "--timeout", "500ms"]).code == Some(0)
         });
-        let response: serde_json::Value = serde_json::from_str(&n1.print(&["--json", "query", name])).unwrap();
+        let response: serde_json::Value = serde_json::from_str(&n1.run_ok(&["--json", "query", name])).unwrap();
         assert_eq!(response["payload"], expected);
     }
 }

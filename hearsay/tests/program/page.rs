@@ -7,14 +7,14 @@ use rustix::process::{Pid, kill_process};
 use test_support::{need, require};
 
 use crate::browser::Browser;
-use crate::support::{Place, Signal, hearsay};
+use crate::support::{Sandbox, Signal, hearsay};
 
 /// A demo (a server and its hosts as local processes) that is shut down when it is dropped.
-struct Demo(Place);
+struct PageDemo(Sandbox);
 
-impl Demo {
+impl PageDemo {
     /// Runs `hearsay demo` with these arguments, and asserts that it succeeds.
-    fn run(&self, arguments: &[&str]) {
+    fn run_demo_command(&self, arguments: &[&str]) {
         let output = hearsay(&["demo"])
             .args(arguments)
             .env("HEARSAY_LOGIN", self.0.path("login.toml"))
@@ -34,7 +34,7 @@ impl Demo {
     }
 
     /// Opens the web UI.
-    fn open(&self) -> Browser {
+    fn open_page(&self) -> Browser {
         // The file has the port of the API and the port for agents, in this order.
         let ports = fs::read_to_string(self.0.path("demo/ports")).unwrap();
         Browser::open(&format!("http://127.0.0.1:{}/", ports.split(' ').next().unwrap()))
@@ -43,9 +43,9 @@ impl Demo {
     /// Logs in as the admin, and waits until the page shows all three hosts as connected.
     fn log_in(&self, page: &mut Browser) {
         let password = fs::read_to_string(self.0.path("demo/server/first-password")).unwrap();
-        page.write("password", password.trim());
+        page.fill_field("password", password.trim());
         page.click("Log in");
-        page.see("3 hosts, all connected");
+        page.wait_for_text("3 hosts, all connected");
     }
 
     /// Kills the server (`server`) or the agent of a host (such as `h3`). Its lock file has its process id.
@@ -55,9 +55,9 @@ impl Demo {
     }
 }
 
-impl Drop for Demo {
+impl Drop for PageDemo {
     fn drop(&mut self) {
-        self.run(&["down"]);
+        self.run_demo_command(&["down"]);
     }
 }
 
@@ -67,41 +67,41 @@ fn a_command_is_followed_while_hosts_and_the_server_fail() {
         return;
     }
 
-    let demo = Demo(Place::new(0));
-    demo.run(&["up", "3"]);
-    let mut page = demo.open();
+    let demo = PageDemo(Sandbox::new(0));
+    demo.run_demo_command(&["up", "3"]);
+    let mut page = demo.open_page();
 
-    page.write("password", "wrong");
+    page.fill_field("password", "wrong");
     page.click("Log in");
-    page.see("name or password is wrong");
+    page.wait_for_text("name or password is wrong");
     demo.log_in(&mut page);
 
     page.click("Run");
-    page.write("on", "h*");
-    page.write(
+    page.fill_field("on", "h*");
+    page.fill_field(
         "command",
         "echo '<b>begin</b>'; while sleep 0.2; do echo $((i += 1)); done",
     );
     page.click("Run on 3 hosts");
-    page.see("3 running");
+    page.wait_for_text("3 running");
     page.click("h2");
-    page.see("Close");
-    page.see("<b>begin</b>\n1\n2\n");
+    page.wait_for_text("Close");
+    page.wait_for_text("<b>begin</b>\n1\n2\n");
 
     demo.kill("server");
-    page.see("The server does not answer.");
-    demo.run(&["up", "3"]);
-    page.wait("The server does not answer.", false);
+    page.wait_for_text("The server does not answer.");
+    demo.run_demo_command(&["up", "3"]);
+    page.wait_for_presence("The server does not answer.", false);
     // The command counts upwards, so this line shows that the page receives output again after the restart.
-    page.see("\n40\n");
+    page.wait_for_text("\n40\n");
 
     demo.kill("h3");
-    page.see("the host is dead");
+    page.wait_for_text("the host is dead");
     page.click("Cancel");
-    page.see("1 failed, 2 cancelled");
+    page.wait_for_text("1 failed, 2 cancelled");
     page.click("Hosts");
-    page.see("3 hosts, 2 connected");
-    page.see("dead, seen");
+    page.wait_for_text("3 hosts, 2 connected");
+    page.wait_for_text("dead, seen");
 }
 
 #[test]
@@ -110,32 +110,32 @@ fn output_is_shown_at_once_and_grouped_only_if_it_is_equal() {
         return;
     }
 
-    let demo = Demo(Place::new(0));
-    demo.run(&["up", "3"]);
-    let mut page = demo.open();
+    let demo = PageDemo(Sandbox::new(0));
+    demo.run_demo_command(&["up", "3"]);
+    let mut page = demo.open_page();
     demo.log_in(&mut page);
 
     page.click("Run");
-    page.write("on", "h[1-3]");
-    page.write("command", "echo answer $((HEARSAY_INDEX / 2))");
+    page.fill_field("on", "h[1-3]");
+    page.fill_field("command", "echo answer $((HEARSAY_INDEX / 2))");
     page.click("Run on 3 hosts");
-    page.see("2 hosts, same output");
-    page.see("answer 0");
-    page.see("answer 1");
+    page.wait_for_text("2 hosts, same output");
+    page.wait_for_text("answer 0");
+    page.wait_for_text("answer 1");
 
     // These outputs have the same length, and differ only after the part that the page reads.
     page.click("Run");
-    page.write("on", "all,!h3");
-    page.write("command", "seq 100000; echo last $HEARSAY_INDEX");
+    page.fill_field("on", "all,!h3");
+    page.fill_field("command", "seq 100000; echo last $HEARSAY_INDEX");
     page.click("Run on 2 hosts");
-    page.see("2 succeeded");
-    page.wait("Loading the output.", false);
-    page.see("The beginning of 589 kB, too long to compare.");
-    page.wait("same output", false);
+    page.wait_for_text("2 succeeded");
+    page.wait_for_presence("Loading the output.", false);
+    page.wait_for_text("The beginning of 589 kB, too long to compare.");
+    page.wait_for_presence("same output", false);
     page.click("Show the full log");
     // A long log is drawn in blocks, and `innerText` has an empty line between them.
-    page.see("\n100000\n");
-    page.see("last 0");
+    page.wait_for_text("\n100000\n");
+    page.wait_for_text("last 0");
 }
 
 #[test]
@@ -144,25 +144,25 @@ fn each_host_has_its_own_result() {
         return;
     }
 
-    let demo = Demo(Place::new(0));
-    demo.run(&["up", "3"]);
-    let mut page = demo.open();
+    let demo = PageDemo(Sandbox::new(0));
+    demo.run_demo_command(&["up", "3"]);
+    let mut page = demo.open_page();
     demo.log_in(&mut page);
 
     // The command fails on the first host only. With `keep-going`, the other hosts still run it.
     page.click("Run");
-    page.write("on", "all");
-    page.write("command", "test $HEARSAY_INDEX != 0");
-    page.write("parallel", "1");
-    page.write("on-failure", "keep-going");
+    page.fill_field("on", "all");
+    page.fill_field("command", "test $HEARSAY_INDEX != 0");
+    page.fill_field("parallel", "1");
+    page.fill_field("on-failure", "keep-going");
     page.click("Run on 3 hosts");
-    page.see("1 failed, 2 succeeded");
-    page.see("keep going");
-    page.see("exit code 1");
+    page.wait_for_text("1 failed, 2 succeeded");
+    page.wait_for_text("keep going");
+    page.wait_for_text("exit code 1");
 
     page.click("Hosts");
     page.click("h2");
-    page.see("successful\njob failed");
+    page.wait_for_text("successful\njob failed");
 }
 
 #[test]
@@ -171,9 +171,9 @@ fn stages_show_their_names_options_dry_runs_and_skipped_hosts() {
         return;
     }
 
-    let demo = Demo(Place::new(0));
-    demo.run(&["up", "3"]);
-    let mut page = demo.open();
+    let demo = PageDemo(Sandbox::new(0));
+    demo.run_demo_command(&["up", "3"]);
+    let mut page = demo.open_page();
     demo.log_in(&mut page);
 
     let target = demo.0.path("target").display().to_string();
@@ -194,13 +194,13 @@ fn stages_show_their_names_options_dry_runs_and_skipped_hosts() {
 
     page.click("Jobs");
     page.click("1");
-    page.see("Probe");
-    page.see("directory /usr");
-    page.see("variables COLOUR");
-    page.see("Dry run: this stage changes no file.");
-    page.see("+new line");
-    page.see("2 succeeded, 1 skipped");
-    page.see("the host failed in stage 1");
+    page.wait_for_text("Probe");
+    page.wait_for_text("directory /usr");
+    page.wait_for_text("variables COLOUR");
+    page.wait_for_text("Dry run: this stage changes no file.");
+    page.wait_for_text("+new line");
+    page.wait_for_text("2 succeeded, 1 skipped");
+    page.wait_for_text("the host failed in stage 1");
 }
 
 #[test]
@@ -209,11 +209,11 @@ fn the_overview_leads_to_the_failures_of_a_schedule_and_a_batch() {
         return;
     }
 
-    let demo = Demo(Place::new(0));
-    demo.run(&["up", "3"]);
-    let mut page = demo.open();
+    let demo = PageDemo(Sandbox::new(0));
+    demo.run_demo_command(&["up", "3"]);
+    let mut page = demo.open_page();
     demo.log_in(&mut page);
-    page.see("Nothing now or in the last 7 days");
+    page.wait_for_text("Nothing now or in the last 7 days");
 
     let file = demo.0.write(
         "job.toml",
@@ -225,7 +225,7 @@ fn the_overview_leads_to_the_failures_of_a_schedule_and_a_batch() {
 
     page.click("probe");
     page.click("Pause");
-    page.see("Resume");
+    page.wait_for_text("Resume");
 
     assert!(!demo.succeeds(&["schedule", "run", "probe"]));
     assert!(!demo.succeeds(&[
@@ -233,11 +233,11 @@ fn the_overview_leads_to_the_failures_of_a_schedule_and_a_batch() {
     ]));
 
     page.click("Overview");
-    page.see("on h2: exit code 1");
+    page.wait_for_text("on h2: exit code 1");
     page.click("Batch 1");
-    page.see("2 successful");
+    page.wait_for_text("2 successful");
 
     page.click("Overview");
     page.click("Dismiss past failures");
-    page.wait("on h2", false);
+    page.wait_for_presence("on h2", false);
 }

@@ -5,11 +5,11 @@ use std::path::Path;
 
 use test_support::{need, require};
 
-use crate::support::{Place, clean};
+use crate::support::{Sandbox, clean_command};
 
 #[test]
 fn three_agents_on_one_machine() {
-    let section = section("README.md", "Library and agent");
+    let section = read_section("README.md", "Library and agent");
     let rest = run_agents(&section, 80);
     assert!(rest.is_empty(), "the README does not show {rest:?}");
 }
@@ -19,7 +19,7 @@ fn python_and_a_query_handler_use_the_agents() {
     if !require(&[need::PYTHON]) {
         return;
     }
-    let section = section("docs/agent.md", "From the shell and from Python");
+    let section = read_section("docs/agent.md", "From the shell and from Python");
     // The Python block becomes a shell block that passes the code to `python3`.
     let section = section
         .replace("```python\n", "```sh\npython3 - <<'END'\n")
@@ -34,9 +34,9 @@ fn python_and_a_query_handler_use_the_agents() {
 
 #[test]
 fn a_command_on_the_hosts_of_the_demo() {
-    let section = section("README.md", "Control plane");
-    let sandbox = Place::new(81);
-    let (out, error) = run(&blocks(&section, "sh"), &sandbox);
+    let section = read_section("README.md", "Control plane");
+    let sandbox = Sandbox::new(81);
+    let (out, error) = run_script(&code_blocks(&section, "sh"), &sandbox);
 
     // The hosts answer in any order.
     let sorted = |text: &str| {
@@ -45,7 +45,7 @@ fn a_command_on_the_hosts_of_the_demo() {
         lines
     };
     let kernel = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap();
-    let expected = blocks(&section, "text").replace("6.1.0-28-amd64", kernel.trim());
+    let expected = code_blocks(&section, "text").replace("6.1.0-28-amd64", kernel.trim());
     let (_, out) = out
         .split_once("/first-password\n")
         .unwrap_or_else(|| panic!("the demo says nothing: {error}"));
@@ -55,13 +55,13 @@ fn a_command_on_the_hosts_of_the_demo() {
 /// Runs the commands of a section on 127.0.`net`.x, and asserts that the output begins with the text that the section
 /// shows. Returns the remaining words of the output.
 fn run_agents(section: &str, net: u8) -> Vec<String> {
-    let sandbox = Place::new(net);
+    let sandbox = Sandbox::new(net);
     let localize = |text: String| {
         text.replace("127.0.0.", &format!("127.0.{net}."))
             .replace("/tmp/", &format!("{}/", sandbox.path("").display()))
     };
 
-    let (out, error) = run(&localize(blocks(section, "sh")), &sandbox);
+    let (out, error) = run_script(&localize(code_blocks(section, "sh")), &sandbox);
     eprint!("{error}");
 
     // Words are compared because the column widths of the table depend on the addresses. Words with two colons are left
@@ -73,7 +73,7 @@ fn run_agents(section: &str, net: u8) -> Vec<String> {
             .collect()
     };
 
-    let expected = words(&localize(blocks(section, "text")));
+    let expected = words(&localize(code_blocks(section, "text")));
     let mut printed = words(&out);
     let rest = printed.split_off(expected.len().min(printed.len()));
     assert_eq!(printed, expected);
@@ -81,14 +81,14 @@ fn run_agents(section: &str, net: u8) -> Vec<String> {
 }
 
 /// Returns the section with the heading `title` from a Markdown page, whose path is relative to the repository.
-fn section(page: &str, title: &str) -> String {
+fn read_section(page: &str, title: &str) -> String {
     let text = std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(page)).unwrap();
     let (_, section) = text.split_once(&format!("## {title}\n")).unwrap();
     section.split_once("\n## ").unwrap().0.to_owned()
 }
 
 /// Returns the joined text of all code blocks in a language, such as `sh`.
-fn blocks(section: &str, language: &str) -> String {
+fn code_blocks(section: &str, language: &str) -> String {
     let opening_fence = format!("```{language}\n");
     section
         .split(&opening_fence)
@@ -97,9 +97,9 @@ fn blocks(section: &str, language: &str) -> String {
         .collect()
 }
 
-/// Runs a script with the built `hearsay` first in `PATH`, and returns its standard output and standard error. Lines
-/// with `cargo install` are skipped.
-fn run(script: &str, sandbox: &Place) -> (String, String) {
+/// Runs a script with the built `hearsay` first in `SCHEDULES_PATH`, and returns its standard output and standard
+/// error. Lines with `cargo install` are skipped.
+fn run_script(script: &str, sandbox: &Sandbox) -> (String, String) {
     let script = script
         .lines()
         .filter(|line| !line.starts_with("cargo install"))
@@ -110,7 +110,7 @@ fn run(script: &str, sandbox: &Place) -> (String, String) {
     let path = format!("{}:{}", program_folder.display(), std::env::var("PATH").unwrap());
 
     // When the time is up, `timeout` also stops any agent that the script has left running.
-    let mut shell = clean("timeout");
+    let mut shell = clean_command("timeout");
     shell
         .args(["60", "bash", "-c", &script])
         .env("PATH", path)

@@ -8,11 +8,11 @@ use std::process::Stdio;
 use test_support::until;
 
 use crate::jobs::Demo;
-use crate::support::{Ended, Place, Process, RELEASED_HOST, hearsay};
+use crate::support::{CommandOutput, Process, RELEASED_HOST_FOLDER, Sandbox, hearsay};
 
 /// Runs a command with a stored login, and accepts its connection at the address in that login.
-fn connect(name: &str) -> (Process, TcpStream, toml::Table) {
-    let file = format!("{RELEASED_HOST}/{name}");
+fn accept_connection(name: &str) -> (Process, TcpStream, toml::Table) {
+    let file = format!("{RELEASED_HOST_FOLDER}/{name}");
     let login: toml::Table = fs::read_to_string(&file).unwrap().parse().unwrap();
     let listener = TcpListener::bind(login["server"].as_str().unwrap()).unwrap();
     listener.set_nonblocking(true).unwrap();
@@ -35,7 +35,7 @@ fn connect(name: &str) -> (Process, TcpStream, toml::Table) {
 
 #[test]
 fn the_logins_of_5318529_are_used() {
-    let (_process, stream, login) = connect("login.toml");
+    let (_process, stream, login) = accept_connection("login.toml");
     let bearer = format!(": Bearer {}", login["token"].as_str().unwrap());
     let mut head = BufReader::new(stream)
         .lines()
@@ -43,7 +43,7 @@ fn the_logins_of_5318529_are_used() {
         .take_while(|line| !line.is_empty());
     assert!(head.any(|line| line.ends_with(&bearer)));
 
-    let (_process, mut stream, _) = connect("login-https.toml");
+    let (_process, mut stream, _) = accept_connection("login-https.toml");
     let mut record = [0; 2];
     stream.read_exact(&mut record).unwrap();
     assert_eq!(record, [0x16, 3], "a TLS handshake");
@@ -52,8 +52,8 @@ fn the_logins_of_5318529_are_used() {
 #[test]
 fn the_job_files_of_5318529_are_accepted() {
     let demo = Demo::up("6");
-    demo.print(&["host", "label", "h1", "role=front"]);
-    demo.print(&["host", "label", "h2", "role=database"]);
+    demo.run_ok(&["host", "label", "h1", "role=front"]);
+    demo.run_ok(&["host", "label", "h2", "role=database"]);
 
     for (name, expected) in [
         ("backup", "1 exec h2"),
@@ -62,11 +62,11 @@ fn the_job_files_of_5318529_are_accepted() {
         ("reboot", "1 reboot h1 h2 h3 h4 h5 h6 2 exec h1 h2 h3 h4 h5 h6"),
         ("restart", "1 exec h1"),
     ] {
-        let plan = demo.print(&[
+        let plan = demo.run_ok(&[
             "job",
             "submit",
             "--dry-run",
-            &format!("{RELEASED_HOST}/jobs/{name}.toml"),
+            &format!("{RELEASED_HOST_FOLDER}/jobs/{name}.toml"),
         ]);
         assert_eq!(
             plan.split_whitespace().collect::<Vec<_>>().join(" "),
@@ -79,7 +79,7 @@ fn the_job_files_of_5318529_are_accepted() {
 /// `.ci/mixed-versions` tries the same with the real server.
 #[test]
 fn nothing_is_submitted_to_a_server_whose_jobs_cannot_be_followed() {
-    let sandbox = Place::new(0);
+    let sandbox = Sandbox::new(0);
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let login = sandbox.write(
         "login",
@@ -113,7 +113,7 @@ fn nothing_is_submitted_to_a_server_whose_jobs_cannot_be_followed() {
         "job retry 1 --follow",
     ] {
         let mut process = hearsay(&command.split(' ').collect::<Vec<_>>());
-        let ended: Ended = process
+        let ended: CommandOutput = process
             .env("HEARSAY_LOGIN", &login)
             .current_dir(sandbox.path(""))
             .output()
@@ -125,7 +125,7 @@ fn nothing_is_submitted_to_a_server_whose_jobs_cannot_be_followed() {
             "{command}"
         );
         assert!(
-            ended.code == Some(1) && ended.error.contains("Nothing was started"),
+            ended.code == Some(1) && ended.stderr.contains("Nothing was started"),
             "{command}: {ended:?}"
         );
     }

@@ -11,16 +11,16 @@ use std::path::Path;
 use test_support::need::{APT, require};
 
 use self::answers::{RELEASE_0_1_2, RELEASE_0_1_3, create_database};
-use crate::following::stop;
+use crate::following::stop_process;
 use crate::jobs::Demo;
-use crate::support::{Ended, hearsay};
+use crate::support::{CommandOutput, hearsay};
 
 /// The folder in which release 0.1.3 had its server, its hosts, `opt` and the package root `apt`.
-const STORED_PLACE: &str = "/srv/sample";
+const STORED_FOLDER: &str = "/srv/sample";
 
 #[test]
 fn an_update_of_a4a1164_rolls_back_its_job_is_retried_and_its_service_starts() {
-    let demo = restore(&["h1"], |folder| {
+    let demo = restore_demo(&["h1"], |folder| {
         RELEASE_0_1_2.unpack("server/files.tar.gz", &folder.join("server"));
         RELEASE_0_1_2.load("server/database.sql", &folder.join("server/hearsay.db"));
         RELEASE_0_1_2.unpack("host/files.tar.gz", &folder.join("h1"));
@@ -28,34 +28,34 @@ fn an_update_of_a4a1164_rolls_back_its_job_is_retried_and_its_service_starts() {
     let read = |name| fs::read_to_string(demo.0.path("demo/h1").join(name)).unwrap();
 
     assert_eq!(read("components/web/root/installed-version"), "2.0\n");
-    demo.print(&["update", "rollback", "5"]);
+    demo.run_ok(&["update", "rollback", "5"]);
     assert_eq!(read("components/web/root/installed-version"), "1.0\n");
 
     let retried = demo.run(&["job", "retry", "2", "--follow"]);
-    assert!(retried.out.contains("h1  input blue\n"), "{retried:?}");
+    assert!(retried.stdout.contains("h1  input blue\n"), "{retried:?}");
 
     let before = read("services/notes/keeper/storage/starts");
-    demo.print(&["service", "start", "notes", "--soak", "0s"]);
+    demo.run_ok(&["service", "start", "notes", "--soak", "0s"]);
     assert_eq!(read("services/notes/keeper/storage/starts"), before + "grüezi\n");
 }
 
 #[test]
 fn the_hosts_of_0_1_3_run_its_job_schedule_and_service_and_roll_back_its_update_and_patch() {
-    let demo = restore(&["h1", "h2"], unpack_0_1_3);
+    let demo = restore_demo(&["h1", "h2"], unpack_0_1_3);
     let read = |name| fs::read_to_string(demo.0.path("demo").join(name)).unwrap();
 
     // The script prints its input, a variable, a secret and the length of that. All were stored encrypted.
     let retried = demo.run(&["job", "retry", "1", "--follow"]);
     assert!(
-        retried.code == Some(0) && retried.out.contains("h1  input blue *** 15\n"),
+        retried.code == Some(0) && retried.stdout.contains("h1  input blue *** 15\n"),
         "{retried:?}"
     );
 
-    let scheduled = demo.print(&["schedule", "run", "nightly"]);
+    let scheduled = demo.run_ok(&["schedule", "run", "nightly"]);
     assert!(scheduled.contains("h1  saved red\n"), "{scheduled}");
 
     assert_eq!(read("opt/current/version"), "2.0\n");
-    demo.print(&["update", "rollback", "4"]);
+    demo.run_ok(&["update", "rollback", "4"]);
     assert_eq!(read("opt/current/version"), "1.0\n");
 
     if require(&[APT]) {
@@ -64,14 +64,14 @@ fn the_hosts_of_0_1_3_run_its_job_schedule_and_service_and_roll_back_its_update_
         assert!(variables.contains(&format!("DPKG_ROOT={}\0", demo.0.path("demo/apt").display())));
 
         assert!(read("apt/var/lib/dpkg/status").contains("Version: 1.1\n"));
-        demo.print(&["patch", "rollback", "6"]);
+        demo.run_ok(&["patch", "rollback", "6"]);
 
         // Both packages now have this version.
         assert_eq!(read("apt/var/lib/dpkg/status").matches("Version: 1.0\n").count(), 2);
     }
 
     // The promotion has exchanged the members' roles, but their folders keep the names of the first ones.
-    demo.print(&["service", "start", "pair", "--soak", "0s"]);
+    demo.run_ok(&["service", "start", "pair", "--soak", "0s"]);
     assert_eq!(
         read("h1/services/pair/primary/storage/starts"),
         "primary word=grüezi\nspare word=grüezi\n"
@@ -85,12 +85,12 @@ fn the_hosts_of_0_1_3_run_its_job_schedule_and_service_and_roll_back_its_update_
 /// Runs a release's server and hosts as a demo, which ends their processes and creates no systemd unit.
 ///
 /// `unpack` puts the release's files into the demo's folder.
-fn restore(hosts: &[&str], unpack: impl FnOnce(&Path)) -> Demo {
+fn restore_demo(hosts: &[&str], unpack: impl FnOnce(&Path)) -> Demo {
     // The samples have no identity, gossip key or join token, so a new demo provides them.
     let demo = Demo::up("1");
     let folder = demo.0.path("demo");
-    stop(&demo, "h1");
-    stop(&demo, "server");
+    stop_process(&demo, "h1");
+    stop_process(&demo, "server");
     let enrolment: serde_json::Value = serde_json::from_slice(&fs::read(folder.join("h1/server")).unwrap()).unwrap();
 
     fs::remove_dir_all(folder.join("h1")).unwrap();
@@ -108,16 +108,16 @@ fn restore(hosts: &[&str], unpack: impl FnOnce(&Path)) -> Demo {
     }
 
     // The first call starts the processes and then fails, since the release's database does not know the demo's login.
-    start(&demo, hosts.len());
+    start_processes(&demo, hosts.len());
     log_in(&demo);
-    let started = start(&demo, hosts.len());
+    let started = start_processes(&demo, hosts.len());
     assert_eq!(started.code, Some(0), "{started:?}");
 
     demo
 }
 
 /// Starts what does not run, and waits for the hosts. They see the packages in the demo's `apt`, never this machine's.
-fn start(demo: &Demo, host_count: usize) -> Ended {
+fn start_processes(demo: &Demo, host_count: usize) -> CommandOutput {
     let mut command = hearsay(&["demo", "up", &host_count.to_string()]);
     command.env("HEARSAY_LOGIN", demo.0.path("login.toml"));
     command.env("APT_CONFIG", demo.0.path("demo/apt/apt.conf"));
@@ -142,25 +142,25 @@ fn log_in(demo: &Demo) {
 fn unpack_0_1_3(folder: &Path) {
     let new_folder = folder.to_str().unwrap();
     RELEASE_0_1_3.unpack("hosts/files.tar.gz", folder);
-    move_to_place(folder, new_folder);
+    rewrite_stored_paths(folder, new_folder);
 
     RELEASE_0_1_3.unpack("server/files.tar.gz", folder);
     let dump = RELEASE_0_1_3
         .shift_to_present()
         .apply(&RELEASE_0_1_3.read("server/database.sql"));
     // The webhook has a fixed address, at which the server's own test of this sample may be waiting for it.
-    let dump = dump.replace(STORED_PLACE, new_folder) + "DELETE FROM webhook;";
+    let dump = dump.replace(STORED_FOLDER, new_folder) + "DELETE FROM webhook;";
     create_database(&dump, &folder.join("server/hearsay.db"));
 }
 
-/// Replaces [`STORED_PLACE`] in all files below a folder.
-fn move_to_place(folder: &Path, new_folder: &str) {
+/// Replaces [`STORED_FOLDER`] in all files below a folder.
+fn rewrite_stored_paths(folder: &Path, new_folder: &str) {
     for entry in fs::read_dir(folder).unwrap() {
         let path = entry.unwrap().path();
         if path.is_dir() {
-            move_to_place(&path, new_folder);
-        } else if fs::read_to_string(&path).is_ok_and(|text| text.contains(STORED_PLACE)) {
-            replace_in_file(&path, STORED_PLACE, new_folder);
+            rewrite_stored_paths(&path, new_folder);
+        } else if fs::read_to_string(&path).is_ok_and(|text| text.contains(STORED_FOLDER)) {
+            replace_in_file(&path, STORED_FOLDER, new_folder);
         }
     }
 }

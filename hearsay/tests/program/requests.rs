@@ -6,11 +6,11 @@ use std::process::Stdio;
 
 use test_support::until;
 
-use crate::support::{Agent, Place, Process};
+use crate::support::{Agent, Process, Sandbox};
 
 /// Starts a handler that runs `script` for the query `job`, and waits until it responds. The agent must be n2. The
 /// script finds the request's payload in `$word`.
-fn handle(agent: &Agent, flags: &[&str], script: &str) -> Process {
+fn spawn_job_handler(agent: &Agent, flags: &[&str], script: &str) -> Process {
     let script = format!(r#"read -r word; [ "$word" != ready ] || exit 0; {script}"#);
     let mut command = agent.command(&[&["on", "query:job"], flags, &["--", "sh", "-c", &script]].concat());
     let process = Process(command.stderr(Stdio::null()).spawn().unwrap());
@@ -22,21 +22,21 @@ fn handle(agent: &Agent, flags: &[&str], script: &str) -> Process {
 
 #[test]
 fn a_request_prints_a_long_response_or_fails_with_the_handlers_error() {
-    let sandbox = Place::new(231);
-    let [n1, n2, _n3] = sandbox.three();
+    let sandbox = Sandbox::new(231);
+    let [n1, n2, _n3] = sandbox.start_three_agents();
     let script = r#"case $word in
         long) seq 100000 ;; huge) seq 1000000 ;; who) echo "$HEARSAY_FROM $HEARSAY_GENERATION" ;;
         *) echo 'disk full' >&2; exit 3 ;; esac"#;
-    let _handler = handle(&n2, &[], script);
+    let _handler = spawn_job_handler(&n2, &[], script);
 
     let request = |payload| n1.run(&["request", "n2", "job", payload, "--timeout", "50s"]);
     assert!(
         request("long")
-            .out
+            .stdout
             .split('\n')
             .eq((1..=100_000).map(|number| number.to_string()))
     );
-    assert_eq!(request("who").out, format!("{} 0", sandbox.address(1)));
+    assert_eq!(request("who").stdout, format!("{} 0", sandbox.address(1)));
 
     for (ended, text) in [
         (
@@ -51,7 +51,7 @@ fn a_request_prints_a_long_response_or_fails_with_the_handlers_error() {
         (n1.run(&["request", "n9", "job"]), "there is no member n9"),
     ] {
         assert!(
-            ended.code == Some(1) && ended.out.is_empty() && ended.error.contains(text),
+            ended.code == Some(1) && ended.stdout.is_empty() && ended.stderr.contains(text),
             "{ended:?}"
         );
     }
@@ -59,36 +59,36 @@ fn a_request_prints_a_long_response_or_fails_with_the_handlers_error() {
 
 #[test]
 fn an_observer_does_not_respond_to_a_request() {
-    let sandbox = Place::new(234);
+    let sandbox = Sandbox::new(234);
     // An observer is a handler for all events or all queries. It runs beside the handler for the query `load`.
     let [n1, n2] = [(1, "true"), (2, "query=false")].map(|(number, observer)| {
         let rpc = sandbox.address(number).replace(":7400", "");
         let handler = format!("query:load=echo 0.{number}");
         let text = serde_json::json!({ "rpc_addr": rpc, "event_handlers": [observer, handler] }).to_string();
-        sandbox.start(
+        sandbox.start_agent(
             number,
             &["--serf-config", &sandbox.write(&format!("{number}.json"), &text)],
         )
     });
-    n1.print(&["members", "--wait", "2"]);
+    n1.run_ok(&["members", "--wait", "2"]);
 
     for (member, load) in [("n1", "0.1"), ("n2", "0.2")] {
         until("it responds", || {
-            n2.run(&["request", member, "load", "--timeout", "5s"]).out.trim() == load
+            n2.run(&["request", member, "load", "--timeout", "5s"]).stdout.trim() == load
         });
     }
 
     let misspelt = n2.run(&["request", "n1", "laod", "--timeout", "1s"]);
     assert!(
-        misspelt.code == Some(1) && misspelt.error.contains("did not respond"),
+        misspelt.code == Some(1) && misspelt.stderr.contains("did not respond"),
         "{misspelt:?}"
     );
 }
 
 #[test]
 fn parallel_handlers_run_at_once_and_end_with_their_runner() {
-    let sandbox = Place::new(232);
-    let [n1, n2, _n3] = sandbox.three();
+    let sandbox = Sandbox::new(232);
+    let [n1, n2, _n3] = sandbox.start_three_agents();
     let started = sandbox.path("started");
     // Each handler waits until as many handlers have started as its payload says. Five requests for "5" therefore
     // finish only if they run in parallel, and requests for "99" never finish.
@@ -96,7 +96,7 @@ fn parallel_handlers_run_at_once_and_end_with_their_runner() {
         "echo $$ >>{0}; until [ $(wc -l <{0}) -ge $word ]; do sleep 0.05; done",
         started.display()
     );
-    let mut handler = handle(&n2, &["--parallel", "5"], &script);
+    let mut handler = spawn_job_handler(&n2, &["--parallel", "5"], &script);
     let request = |count| {
         Process(
             n1.command(&["request", "n2", "job", count, "--timeout", "50s"])
@@ -106,7 +106,10 @@ fn parallel_handlers_run_at_once_and_end_with_their_runner() {
         )
     };
 
-    assert_eq!(["5"; 5].map(request).each_mut().map(Process::end), [Some(0); 5]);
+    assert_eq!(
+        ["5"; 5].map(request).each_mut().map(Process::wait_for_exit),
+        [Some(0); 5]
+    );
 
     let _endless = ["99"; 2].map(request);
     let pids = || fs::read_to_string(&started).unwrap();
@@ -120,22 +123,22 @@ fn parallel_handlers_run_at_once_and_end_with_their_runner() {
 
 #[test]
 fn a_synced_newcomer_has_the_initial_state_and_keeps_it_when_its_owner_leaves() {
-    let sandbox = Place::new(233);
+    let sandbox = Sandbox::new(233);
     let value = "v".repeat(100_000);
     let settings = format!("state_max = \"128KiB\"\n[initial_state]\nlarge = \"{value}\"\n\"a/b\" = 1.10\n");
-    let n1 = sandbox.start(1, &["--config", &sandbox.write("n1.toml", &settings)]);
-    n1.print(&["members", "--wait", "1"]);
+    let n1 = sandbox.start_agent(1, &["--config", &sandbox.write("n1.toml", &settings)]);
+    n1.run_ok(&["members", "--wait", "1"]);
 
-    let n2 = sandbox.start(2, &["--keep-departed-state", "--initial-state", "pos=7"]);
-    n2.print(&["members", "--wait", "1"]);
-    assert_eq!(n2.print(&["state", "get", "large", "--member", "n1", "--sync"]), value);
+    let n2 = sandbox.start_agent(2, &["--keep-departed-state", "--initial-state", "pos=7"]);
+    n2.run_ok(&["members", "--wait", "1"]);
+    assert_eq!(n2.run_ok(&["state", "get", "large", "--member", "n1", "--sync"]), value);
 
-    n1.print(&["state", "set", "a/c", "last"]);
-    n1.print(&["leave"]);
-    let list = n2.print(&["state", "ls", "a/"]);
+    n1.run_ok(&["state", "set", "a/c", "last"]);
+    n1.run_ok(&["leave"]);
+    let list = n2.run_ok(&["state", "ls", "a/"]);
     assert_eq!(
         list,
         "MEMBER         KEY  VALUE\nn1 (departed)  a/b  1.10\nn1 (departed)  a/c  last\n"
     );
-    assert_eq!(n2.print(&["state", "get", "pos"]), "n2  7\n");
+    assert_eq!(n2.run_ok(&["state", "get", "pos"]), "n2  7\n");
 }

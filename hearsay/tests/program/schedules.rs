@@ -30,25 +30,25 @@ fn saved_work_runs_on_request_and_keeps_its_files() {
     );
     let file = demo.0.write("job.toml", &job.replace('\n', "\r\n"));
 
-    let added = demo.print(&["schedule", "add", "patch", "--job", &file, "--param", "word=hidden"]);
+    let added = demo.run_ok(&["schedule", "add", "patch", "--job", &file, "--param", "word=hidden"]);
     assert_eq!(added, "schedule patch: job as admin, on request\n");
 
     fs::remove_file(big).unwrap();
     // The file `big` was uploaded as an artifact. Each row of the list begins with a SHA-256 in 64 hexadecimal digits.
-    let artifact = demo.print(&words("artifact ls")).lines().nth(1).unwrap()[..64].to_owned();
+    let artifact = demo.run_ok(&words("artifact ls")).lines().nth(1).unwrap()[..64].to_owned();
     let refused = demo.run(&["artifact", "rm", &artifact]);
     assert!(
-        refused.code == Some(1) && refused.error.contains("the schedule patch uses the artifact"),
+        refused.code == Some(1) && refused.stderr.contains("the schedule patch uses the artifact"),
         "{refused:?}"
     );
 
-    let run_output = demo.print(&words("schedule run patch"));
+    let run_output = demo.run_ok(&words("schedule run patch"));
     assert!(
         run_output.contains("h2  hidden\nh2  in***\n") && fs::metadata(copy).unwrap().len() == 200_000,
         "{run_output}"
     );
 
-    let shown = demo.print(&words("schedule show patch"));
+    let shown = demo.run_ok(&words("schedule show patch"));
     let parts = [
         "last      job 1 SUCCESSFUL",
         "env       A",
@@ -63,15 +63,15 @@ fn saved_work_runs_on_request_and_keeps_its_files() {
 
     let file = demo.0.write("job.toml", "[[stage]]\non = 'h1'\nexec.shell = 'exit 3'");
     assert_eq!(demo.run(&["schedule", "add", "patch", "--job", &file]).code, Some(1));
-    demo.print(&["schedule", "add", "patch", "--job", &file, "--replace"]);
-    demo.print(&["artifact", "rm", &artifact]);
+    demo.run_ok(&["schedule", "add", "patch", "--job", &file, "--replace"]);
+    demo.run_ok(&["artifact", "rm", &artifact]);
     assert_ne!(demo.run(&words("schedule run patch")).code, Some(0));
-    assert!(demo.print(&words("schedule ls")).ends_with("job 2 FAILED\n"));
+    assert!(demo.run_ok(&words("schedule ls")).ends_with("job 2 FAILED\n"));
 
-    demo.print(&words("schedule rm patch"));
+    demo.run_ok(&words("schedule rm patch"));
     assert!(
         demo.run(&words("schedule run patch"))
-            .error
+            .stderr
             .contains("there is no schedule patch")
     );
 }
@@ -93,7 +93,7 @@ fn flags_that_the_work_would_ignore_are_refused() {
     ] {
         let ended = demo.run(&words(&format!("schedule add a{wrong_flags}")));
         assert!(
-            ended.code == Some(2) && ended.error.contains("Usage:"),
+            ended.code == Some(2) && ended.stderr.contains("Usage:"),
             "{wrong_flags}: {ended:?}"
         );
     }
@@ -102,15 +102,15 @@ fn flags_that_the_work_would_ignore_are_refused() {
     // A dry run prints the next ten times.
     assert_eq!(
         demo.run(&words(&format!("{line} --dry-run")))
-            .out
+            .stdout
             .matches("-01-01 00:00:00 JST\n")
             .count(),
         10
     );
-    assert_eq!(demo.print(&words("schedule ls --json")), "");
+    assert_eq!(demo.run_ok(&words("schedule ls --json")), "");
 
     assert_eq!(demo.run(&words(line)).code, Some(0));
-    let shown = demo.print(&words("schedule show a"));
+    let shown = demo.run_ok(&words("schedule show a"));
     assert!(
         ["@yearly Asia/Tokyo", "packages  lib*", "security  true", "canary    0"]
             .iter()
@@ -128,7 +128,7 @@ fn each_due_time_runs_at_most_once_although_the_server_is_killed() {
         &format!("[[stage]]\non = 'h1'\nexec.shell = 'echo >>{runs}'"),
     );
     // A cron expression with six fields includes seconds, so this schedule is due every second.
-    demo.print(&[
+    demo.run_ok(&[
         "schedule",
         "add",
         "tick",
@@ -154,12 +154,12 @@ fn each_due_time_runs_at_most_once_although_the_server_is_killed() {
         until("its exit", || {
             fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default().is_empty()
         });
-        demo.print(&words("demo up 1"));
+        demo.run_ok(&words("demo up 1"));
     }
 
-    assert!(demo.print(&words("schedule pause tick")).ends_with(", paused\n"));
+    assert!(demo.run_ok(&words("schedule pause tick")).ends_with(", paused\n"));
     let jobs = || {
-        demo.print(&words("job ls --json --limit 0"))
+        demo.run_ok(&words("job ls --json --limit 0"))
             .lines()
             .map(|line| line.parse().unwrap())
             .collect::<Vec<Value>>()
@@ -190,7 +190,7 @@ fn the_skips_that_a_long_run_causes_do_not_hide_its_failure() {
         "job.toml",
         &format!("[[stage]]\non = 'h1'\nexec.command = ['sh', '-c', '{line}']\n"),
     );
-    demo.print(&[
+    demo.run_ok(&[
         "schedule",
         "add",
         "slow",
@@ -205,13 +205,13 @@ fn the_skips_that_a_long_run_causes_do_not_hide_its_failure() {
     let wait_for_last_run = |last: &str| {
         test_support::until_seen(
             last,
-            || demo.print(&["schedule", "ls"]),
+            || demo.run_ok(&["schedule", "ls"]),
             |table| table.trim_end().ends_with(last),
         );
     };
     wait_for_last_run("skipped");
 
-    demo.print(&["schedule", "pause", "slow"]);
+    demo.run_ok(&["schedule", "pause", "slow"]);
     std::fs::write(end_marker, "").unwrap();
     wait_for_last_run("job 1 FAILED");
 }

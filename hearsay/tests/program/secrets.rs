@@ -2,7 +2,7 @@
 //! demo: a server and its hosts as local processes.
 
 use crate::jobs::Demo;
-use crate::support::clean;
+use crate::support::clean_command;
 
 #[test]
 fn a_secret_variable_is_in_no_output_and_no_file() {
@@ -19,7 +19,7 @@ fn a_secret_variable_is_in_no_output_and_no_file() {
         "--secret-env=TOKEN=tiger-lily",
         "--shell",
     ];
-    let printed = demo.print(&[&["exec"], &flags[..], &[split_script]].concat());
+    let printed = demo.run_ok(&[&["exec"], &flags[..], &[split_script]].concat());
     assert!(
         printed.contains("a *** b\n") && printed.contains("rose ***\n") && printed.contains("tig\n"),
         "{printed}"
@@ -34,7 +34,7 @@ fn a_secret_variable_is_in_no_output_and_no_file() {
         ]
         .concat(),
     );
-    let printed = batch.out + &batch.error;
+    let printed = batch.stdout + &batch.stderr;
     assert!(
         printed.contains("out ***") && printed.contains("error ***"),
         "{printed}"
@@ -49,15 +49,15 @@ fn a_secret_variable_is_in_no_output_and_no_file() {
         .concat(),
     );
     assert!(
-        changed.code == Some(1) && changed.error.contains("has changed its output"),
+        changed.code == Some(1) && changed.stderr.contains("has changed its output"),
         "{changed:?}"
     );
 
-    demo.print(&["batch", "rm", "2"]);
-    assert!(!demo.print(&["history"]).contains("echo $TOKEN\n"));
-    assert!(demo.print(&["job", "show", "1"]).contains("PLAIN TOKEN"));
+    demo.run_ok(&["batch", "rm", "2"]);
+    assert!(!demo.run_ok(&["history"]).contains("echo $TOKEN\n"));
+    assert!(demo.run_ok(&["job", "show", "1"]).contains("PLAIN TOKEN"));
 
-    let grep = clean("grep")
+    let grep = clean_command("grep")
         .args(["-rl", "-e", "tiger-lily"])
         .arg(demo.0.path("demo/server"))
         .output()
@@ -65,10 +65,10 @@ fn a_secret_variable_is_in_no_output_and_no_file() {
     // grep exits with 1 if it finds nothing.
     assert_eq!((grep.status.code(), grep.stdout.as_slice()), (Some(1), &b""[..]));
 
-    assert!(demo.run(&["job", "rm", "2"]).error.contains("`hearsay batch rm 1`"));
-    assert_eq!(demo.print(&["job", "rm", "1"]), "removed job 1\n");
+    assert!(demo.run(&["job", "rm", "2"]).stderr.contains("`hearsay batch rm 1`"));
+    assert_eq!(demo.run_ok(&["job", "rm", "1"]), "removed job 1\n");
     assert!(
-        demo.print(&["history", "--who", "admin", "--since", "1h"])
+        demo.run_ok(&["history", "--who", "admin", "--since", "1h"])
             .ends_with("admin  job.removed  job 1\n")
     );
 }
@@ -91,11 +91,11 @@ fn a_webhook_shows_its_secret_once_and_its_url_never() {
         "HOST.LOST",
     ]);
     assert!(
-        added.code == Some(0) && added.out.starts_with("whsec_") && added.out.lines().count() == 1,
+        added.code == Some(0) && added.stdout.starts_with("whsec_") && added.stdout.lines().count() == 1,
         "{added:?}"
     );
 
-    demo.print(&[
+    demo.run_ok(&[
         "webhook",
         "set",
         "chat",
@@ -103,7 +103,7 @@ fn a_webhook_shows_its_secret_once_and_its_url_never() {
         "job.failed,host.lost",
         "--text-only",
     ]);
-    let listed = demo.print(&["webhook", "ls"]);
+    let listed = demo.run_ok(&["webhook", "ls"]);
     assert!(
         listed.ends_with(&format!("http://{closed_address}  starting  job.failed,host.lost\n")),
         "{listed}"
@@ -111,12 +111,12 @@ fn a_webhook_shows_its_secret_once_and_its_url_never() {
 
     let tested = demo.run(&["webhook", "test", "chat"]);
     assert!(
-        tested.code == Some(1) && tested.error.contains("not delivered: cannot reach"),
+        tested.code == Some(1) && tested.stderr.contains("not delivered: cannot reach"),
         "{tested:?}"
     );
 
-    demo.print(&["webhook", "rm", "chat"]);
-    assert_eq!(demo.print(&["webhook", "ls"]).lines().count(), 1);
+    demo.run_ok(&["webhook", "rm", "chat"]);
+    assert_eq!(demo.run_ok(&["webhook", "ls"]).lines().count(), 1);
 }
 
 #[test]
@@ -125,7 +125,7 @@ fn the_trace_of_a_shell_reveals_no_secret_with_an_apostrophe() {
 
     for secret in ["TOKEN=it's-s3cret", "TOKEN=it's\\\ts3cret"] {
         let trace = r#"for shell in bash sh; do $shell -xc ': "$TOKEN"'; done"#;
-        let printed = demo.print(&["exec", "--on", "h1", "--secret-env", secret, "--shell", trace]);
+        let printed = demo.run_ok(&["exec", "--on", "h1", "--secret-env", secret, "--shell", trace]);
         assert!(
             printed.matches("***").count() == 2 && !printed.contains("s3cret"),
             "{printed}"
@@ -133,7 +133,7 @@ fn the_trace_of_a_shell_reveals_no_secret_with_an_apostrophe() {
     }
 
     let comparison = ["bash", "-xc", r#"[[ x != "$TOKEN" ]]"#];
-    let printed = demo.print(
+    let printed = demo.run_ok(
         &[
             &["exec", "--on", "h1", "--secret-env", "TOKEN=s3cret", "--"],
             &comparison[..],
@@ -148,7 +148,7 @@ fn removing_a_job_names_the_artifact_that_has_its_file() {
     let demo = Demo::up("1");
     let keytab = demo.0.path("keytab");
     std::fs::write(&keytab, b"\x05\x02\xff secret").unwrap();
-    demo.print(&[
+    demo.run_ok(&[
         "put",
         keytab.to_str().unwrap(),
         demo.0.path("copy").to_str().unwrap(),
@@ -157,10 +157,10 @@ fn removing_a_job_names_the_artifact_that_has_its_file() {
     ]);
 
     let removed = demo.run(&["job", "rm", "1"]);
-    let (_, sha256) = removed.error.trim().split_once("hearsay artifact rm ").unwrap();
+    let (_, sha256) = removed.stderr.trim().split_once("hearsay artifact rm ").unwrap();
     let stored = demo.0.path("demo/server/artifacts").join(sha256);
     assert!(removed.code == Some(0) && stored.exists(), "{removed:?}");
 
-    demo.print(&["artifact", "rm", sha256]);
+    demo.run_ok(&["artifact", "rm", sha256]);
     assert!(!stored.exists());
 }

@@ -6,16 +6,16 @@ use std::fs::{self, File};
 use serde_json::{Value, json};
 use test_support::until;
 
-use crate::support::{Agent, Place, Process, Signal, hearsay, run, wait_for};
+use crate::support::{Agent, Process, Sandbox, Signal, hearsay, run, wait_for_text};
 
 /// An encryption key in Serf's format: the 16 bytes 0 to 15 in Base64.
-const KEY: &str = "AAECAwQFBgcICQoLDA0ODw==";
+const ENCRYPT_KEY: &str = "AAECAwQFBgcICQoLDA0ODw==";
 
 /// Starts the agent `n<number>` in the test's folder, and waits until it knows `number` members.
 ///
 /// The agent reads a configuration folder, in which `1.json` has its name and addresses, `2.json` has `config`, and a
 /// third file must be ignored.
-fn start(sandbox: &Place, number: u8, config: &Value, flags: &[&str]) -> Agent {
+fn start_serf_agent(sandbox: &Sandbox, number: u8, config: &Value, flags: &[&str]) -> Agent {
     let name = format!("n{number}");
     let ip = |number| sandbox.address(number).replace(":7400", "");
     let base = json!({ "node_name": name, "bind": ip(number), "rpc_addr": ip(number), "retry_join": [ip(1)] });
@@ -38,29 +38,29 @@ fn start(sandbox: &Place, number: u8, config: &Value, flags: &[&str]) -> Agent {
         log,
     };
 
-    agent.print(&["members", "--wait", &number.to_string()]);
+    agent.run_ok(&["members", "--wait", &number.to_string()]);
     agent
 }
 
 #[test]
 fn files_are_merged_and_each_key_without_effect_gets_one_warning() {
-    let sandbox = Place::new(170);
+    let sandbox = Sandbox::new(170);
     let last_file = sandbox.write(
         "last",
         r#"{"Tags": {"b": 1.10}, "node_name": "", "discover": "b", "colour": 1}"#,
     );
     let config = json!({ "tags": { "a": "1", "b": "1" }, "role": "web", "discover": "a", "log_level": "ERR" });
-    let mut n1 = start(
+    let mut n1 = start_serf_agent(
         &sandbox,
         1,
         &config,
         &["--serf-config", &last_file, "--tags", "a=flag", "--log", "info"],
     );
 
-    n1.print(&["tags", "passing=1"]);
-    assert_eq!(n1.print(&["reload"]), "changed: tags\n");
+    n1.run_ok(&["tags", "passing=1"]);
+    assert_eq!(n1.run_ok(&["reload"]), "changed: tags\n");
     assert!(
-        n1.print(&["members"])
+        n1.run_ok(&["members"])
             .ends_with("n1    127.0.170.1:7946  alive  a=flag,b=1.10,role=web\n")
     );
 
@@ -75,22 +75,22 @@ fn files_are_merged_and_each_key_without_effect_gets_one_warning() {
 
 #[test]
 fn handlers_begin_with_the_members_and_follow_a_reload() {
-    let sandbox = Place::new(171);
-    let n1 = start(&sandbox, 1, &json!({ "encrypt_key": KEY }), &[]);
+    let sandbox = Sandbox::new(171);
+    let n1 = start_serf_agent(&sandbox, 1, &json!({ "encrypt_key": ENCRYPT_KEY }), &[]);
     let member_handler = "member-join,member-leave=echo $SERF_EVENT $(cut -f1) >> out";
     let handlers = [member_handler, "query=echo a$HEARSAY_TOKEN; echo b >&2"];
-    let mut n2 = start(
+    let mut n2 = start_serf_agent(
         &sandbox,
         2,
-        &json!({ "encrypt_key": KEY, "role": "db", "event_handlers": handlers }),
+        &json!({ "encrypt_key": ENCRYPT_KEY, "role": "db", "event_handlers": handlers }),
         &[],
     );
     n1.wait_for_log("member joined name=\"n2\"");
 
-    assert_eq!(n1.print(&["query", "q", "--tag", "role=db"]), "n2  a\\nb\\n\n");
+    assert_eq!(n1.run_ok(&["query", "q", "--tag", "role=db"]), "n2  a\\nb\\n\n");
     assert!(
         n1.run(&["query", "q", "--tag", "role=d"])
-            .error
+            .stderr
             .contains("no live member has these tags")
     );
 
@@ -100,10 +100,10 @@ fn handlers_begin_with_the_members_and_follow_a_reload() {
     );
     n2.process.signal(Signal::HUP);
     n2.wait_for_log("changed=\"tags,event_handlers\" restart=\"encrypt_key\"");
-    wait_for(&sandbox.path("new"), "n1\nn2\n");
+    wait_for_text(&sandbox.path("new"), "n1\nn2\n");
 
-    n2.print(&["leave"]);
-    assert_eq!(n2.process.end(), Some(0));
+    n2.run_ok(&["leave"]);
+    assert_eq!(n2.process.wait_for_exit(), Some(0));
     n1.wait_for_log("member left name=\"n2\"");
 
     let out = fs::read_to_string(sandbox.path("out")).unwrap();
@@ -114,25 +114,25 @@ fn handlers_begin_with_the_members_and_follow_a_reload() {
 
 #[test]
 fn tags_are_saved_before_they_change() {
-    let sandbox = Place::new(172);
+    let sandbox = Sandbox::new(172);
     let config = json!({ "tags_file": "state/tags" });
-    let n1 = start(&sandbox, 1, &config, &[]);
+    let n1 = start_serf_agent(&sandbox, 1, &config, &[]);
 
-    assert!(n1.run(&["tags", "lost=1"]).error.contains("cannot write state/tags"));
+    assert!(n1.run(&["tags", "lost=1"]).stderr.contains("cannot write state/tags"));
     fs::create_dir(sandbox.path("state")).unwrap();
-    n1.print(&["tags", "kept=1"]);
+    n1.run_ok(&["tags", "kept=1"]);
 
     // Dropping the agent kills it, so it cannot save anything on its way out.
     drop(n1);
-    let n1 = start(&sandbox, 1, &config, &[]);
-    assert_eq!(n1.print(&["tags"]), "kept=1\n");
+    let n1 = start_serf_agent(&sandbox, 1, &config, &[]);
+    assert_eq!(n1.run_ok(&["tags"]), "kept=1\n");
 
-    n1.print(&["tags", "kept=2"]);
+    n1.run_ok(&["tags", "kept=2"]);
     sandbox.write("state/tags", r#"{"kept":"1"}"#);
-    n1.print(&["reload"]);
-    assert_eq!(n1.print(&["tags"]), "kept=1\n", "a restored file applies");
+    n1.run_ok(&["reload"]);
+    assert_eq!(n1.run_ok(&["tags"]), "kept=1\n", "a restored file applies");
     sandbox.write("state/tags", "\u{feff}{\"kept\": 3}\r\n");
-    n1.print(&["reload"]);
+    n1.run_ok(&["reload"]);
     assert!(
         !sandbox.path("state/tags.replaced-1").exists(),
         "nothing was lost so far"
@@ -140,29 +140,29 @@ fn tags_are_saved_before_they_change() {
 
     let edited = r#"{"kept":"3","by-hand":"1"}"#;
     sandbox.write("state/tags", edited);
-    n1.print(&["tags", "kept=4"]);
+    n1.run_ok(&["tags", "kept=4"]);
     n1.wait_for_log("state/tags.replaced-1");
     assert_eq!(
         fs::read_to_string(sandbox.path("state/tags.replaced-1")).unwrap(),
         edited
     );
-    n1.print(&["tags", "kept=5"]);
+    n1.run_ok(&["tags", "kept=5"]);
     assert!(!sandbox.path("state/tags.replaced-2").exists());
 }
 
 #[test]
 fn a_handler_that_hangs_does_not_outlive_the_agent() {
-    let sandbox = Place::new(173);
-    let mut n1 = start(
+    let sandbox = Sandbox::new(173);
+    let mut n1 = start_serf_agent(
         &sandbox,
         1,
         &json!({ "event_handlers": ["sleep 1000 & echo $! > pid"] }),
         &[],
     );
-    wait_for(&sandbox.path("pid"), "\n");
+    wait_for_text(&sandbox.path("pid"), "\n");
 
     for name in ["a", "b", "c"] {
-        n1.print(&["event", name]);
+        n1.run_ok(&["event", name]);
     }
 
     n1.process.terminate();
@@ -175,26 +175,26 @@ fn a_handler_that_hangs_does_not_outlive_the_agent() {
 
 #[test]
 fn a_crash_with_waiting_handlers_is_reported_at_the_next_start() {
-    let sandbox = Place::new(183);
+    let sandbox = Sandbox::new(183);
     // The handler for the event `crash` kills its own agent.
     let config = json!({ "snapshot_path": "snapshot", "event_handlers": ["user:crash=kill -9 $PPID"] });
-    let mut n1 = start(&sandbox, 1, &config, &[]);
+    let mut n1 = start_serf_agent(&sandbox, 1, &config, &[]);
 
     n1.run(&["event", "crash"]);
-    assert_eq!(n1.process.end(), None);
+    assert_eq!(n1.process.wait_for_exit(), None);
 
-    let mut n1 = start(&sandbox, 1, &config, &[]);
+    let mut n1 = start_serf_agent(&sandbox, 1, &config, &[]);
     n1.wait_for_log("killed while its handlers had work");
     n1.process.terminate();
 
-    let n1 = start(&sandbox, 1, &config, &[]);
+    let n1 = start_serf_agent(&sandbox, 1, &config, &[]);
     n1.wait_for_log("serving");
     assert!(!fs::read_to_string(&n1.log).unwrap().contains("killed"));
 }
 
 #[test]
 fn protection_takes_effect_or_the_agent_does_not_start() {
-    let sandbox = Place::new(174);
+    let sandbox = Sandbox::new(174);
     let settings = sandbox.write("agent.toml", &format!("serf_config = {:?}", sandbox.path("serf.json")));
 
     for (config, expected) in [
@@ -202,17 +202,20 @@ fn protection_takes_effect_or_the_agent_does_not_start() {
             json!({ "encrypt_key": "AAECAwQF" }),
             "serf.json: encrypt_key: a key has 16, 24 or 32 bytes, not 6",
         ),
-        (json!({ "encrypt_key": [KEY] }), "encrypt_key: it must be a string"),
-        (json!({ "encryptKey": KEY }), "write encrypt_key"),
-        (json!({ "tags": { "encrypt_key": KEY } }), "is inside \"tags\""),
         (
-            json!({ "encrypt_key": KEY, "keyring_file": "keys" }),
+            json!({ "encrypt_key": [ENCRYPT_KEY] }),
+            "encrypt_key: it must be a string",
+        ),
+        (json!({ "encryptKey": ENCRYPT_KEY }), "write encrypt_key"),
+        (json!({ "tags": { "encrypt_key": ENCRYPT_KEY } }), "is inside \"tags\""),
+        (
+            json!({ "encrypt_key": ENCRYPT_KEY, "keyring_file": "keys" }),
             "keyring_file is set as well",
         ),
         (json!({ "keyring_file": "/none" }), "/none: cannot be read"),
         (json!({ "rpc_addr": ":7373" }), "set rpc_auth"),
         (json!({ "event_handlers": ["A=1 ./script"] }), "Put *= before"),
-        (json!([KEY]), "serf.json:1: expected a JSON object"),
+        (json!([ENCRYPT_KEY]), "serf.json:1: expected a JSON object"),
     ] {
         sandbox.write("serf.json", &config.to_string());
         let api = sandbox.path("api");
@@ -226,30 +229,30 @@ fn protection_takes_effect_or_the_agent_does_not_start() {
             api.to_str().unwrap(),
         ]);
         assert!(
-            ended.code == Some(2) && ended.error.contains(expected),
+            ended.code == Some(2) && ended.stderr.contains(expected),
             "{config}: {ended:?}"
         );
         // No error message may reveal the key.
-        assert!(!ended.error.contains("AAECAwQF"), "{ended:?}");
+        assert!(!ended.stderr.contains("AAECAwQF"), "{ended:?}");
     }
 }
 
 #[test]
 fn a_new_member_handles_old_events_only_on_request() {
-    let sandbox = Place::new(181);
-    let n1 = start(&sandbox, 1, &json!({}), &[]);
-    n1.print(&["event", "deploy", "old"]);
+    let sandbox = Sandbox::new(181);
+    let n1 = start_serf_agent(&sandbox, 1, &json!({}), &[]);
+    n1.run_ok(&["event", "deploy", "old"]);
 
     // The handler of each agent appends to a file that is named after its setting: `true` or `false`.
     let config =
         |replay: bool| json!({ "replay_on_join": replay, "event_handlers": [format!("user=cat >> {replay}")] });
-    let n2 = start(&sandbox, 2, &config(false), &[]);
-    let _n3 = start(&sandbox, 3, &config(true), &[]);
+    let n2 = start_serf_agent(&sandbox, 2, &config(false), &[]);
+    let _n3 = start_serf_agent(&sandbox, 3, &config(true), &[]);
 
     n2.wait_for_log("handlers skip the event");
-    wait_for(&sandbox.path("true"), "old\n");
+    wait_for_text(&sandbox.path("true"), "old\n");
 
-    n1.print(&["event", "deploy", "new"]);
-    wait_for(&sandbox.path("false"), "new\n");
+    n1.run_ok(&["event", "deploy", "new"]);
+    wait_for_text(&sandbox.path("false"), "new\n");
     assert_eq!(fs::read_to_string(sandbox.path("false")).unwrap(), "new\n");
 }

@@ -1,11 +1,11 @@
 //! Tests how an agent reads its settings from flags, environment variables and a file. A wrong setting must stop the
 //! agent at once, with an error that names the flag or the line.
 
-use crate::support::{Place, hearsay, run};
+use crate::support::{Sandbox, hearsay, run};
 
 #[test]
 fn a_wrong_value_is_named_with_its_place() {
-    let sandbox = Place::new(50);
+    let sandbox = Sandbox::new(50);
     let unknown = sandbox.write("unknown.toml", "name = \"n1\"\n\ncolour = 1\n");
     let number = sandbox.write("number.toml", "log = 3\n");
     let nested = sandbox.write("nested.toml", "[protocol]\nfan = 2\n");
@@ -62,22 +62,22 @@ fn a_wrong_value_is_named_with_its_place() {
         (&["--colour", "1"], "error: unexpected argument '--colour'".to_owned()),
     ] {
         let ended = run(&[&["agent"], arguments].concat());
-        assert!(ended.error.starts_with(&expected), "{arguments:?}: {}", ended.error);
-        assert_eq!((ended.code, ended.out.as_str()), (Some(2), ""), "{arguments:?}");
+        assert!(ended.stderr.starts_with(&expected), "{arguments:?}: {}", ended.stderr);
+        assert_eq!((ended.code, ended.stdout.as_str()), (Some(2), ""), "{arguments:?}");
         // Only the argument parser's own message has several lines.
         assert!(
-            arguments[0] == "--colour" || ended.error.lines().count() == 1,
+            arguments[0] == "--colour" || ended.stderr.lines().count() == 1,
             "{}",
-            ended.error
+            ended.stderr
         );
     }
 }
 
 #[test]
 fn a_flag_goes_before_a_variable_and_that_before_the_file() {
-    let sandbox = Place::new(51);
+    let sandbox = Sandbox::new(51);
     let file = sandbox.write("a.toml", "name = \"file\"\ntags = { rack = \"1\" }\nlog = \"info\"\n");
-    let mut agent = sandbox.start(1, &["--config", &file]);
+    let mut agent = sandbox.start_agent(1, &["--config", &file]);
     agent.wait_for_log("started name=\"n1\" address=127.0.51.1:7400");
     agent.process.terminate();
 
@@ -92,14 +92,14 @@ fn a_flag_goes_before_a_variable_and_that_before_the_file() {
 
 #[test]
 fn settings_work_as_people_type_them() {
-    let sandbox = Place::new(178);
+    let sandbox = Sandbox::new(178);
     let text = "\u{feff}protocol = \"wan\"\r\njoin = \"a,b\"\r\n[tags]\r\nrack = 7\r\nv = 1.10\r\nkeyring = \"k\"\r\n";
-    let n1 = sandbox.start(1, &["--config", &sandbox.write("a.toml", text)]);
+    let n1 = sandbox.start_agent(1, &["--config", &sandbox.write("a.toml", text)]);
     n1.wait_for_log("a.toml:6: `keyring` is a tag here");
 
     let seed = sandbox.address(1);
     let unused_address = sandbox.address(9);
-    let n2 = sandbox.start(
+    let n2 = sandbox.start_agent(
         2,
         &[
             "--join",
@@ -112,15 +112,15 @@ fn settings_work_as_people_type_them() {
             "c=3",
         ],
     );
-    n2.print(&["members", "--wait", "2"]);
+    n2.run_ok(&["members", "--wait", "2"]);
 
-    assert_eq!(n1.print(&["tags"]), "keyring=k\nrack=7\nv=1.10\n");
-    assert_eq!(n2.print(&["tags"]), "a=1\nb=2\nc=3\n");
+    assert_eq!(n1.run_ok(&["tags"]), "keyring=k\nrack=7\nv=1.10\n");
+    assert_eq!(n2.run_ok(&["tags"]), "a=1\nb=2\nc=3\n");
 }
 
 #[test]
 fn a_file_of_the_wrong_kind_is_named_as_such() {
-    let sandbox = Place::new(179);
+    let sandbox = Sandbox::new(179);
     for (text, expected) in [
         ("{\"node_name\": \"n1\"}", "--serf-config"),
         ("node_name = \"n1\"", "see `name`"),
@@ -137,6 +137,6 @@ fn a_file_of_the_wrong_kind_is_named_as_such() {
         ("n\0a\0m\0e\0", "UTF-16"),
     ] {
         let ended = run(&["agent", "--config", &sandbox.write("a", text)]);
-        assert!(ended.code == Some(2) && ended.error.contains(expected), "{ended:?}");
+        assert!(ended.code == Some(2) && ended.stderr.contains(expected), "{ended:?}");
     }
 }

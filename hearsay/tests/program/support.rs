@@ -12,10 +12,10 @@ use test_support::{until, until_seen};
 
 /// The folder with files that a host and the command line of release 0.1.1 (commit 5318529) have stored.
 #[cfg(feature = "tasks")]
-pub(crate) const RELEASED_HOST: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../released/5318529/host");
+pub(crate) const RELEASED_HOST_FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../released/5318529/host");
 
 /// A temporary folder for the sockets and files of a test, and a range of loopback addresses for its agents.
-pub(crate) struct Place {
+pub(crate) struct Sandbox {
     folder: TempDir,
     /// The third byte of the agents' addresses, 127.0.NETWORK.x. Tests that run in parallel need different numbers if
     /// they use these addresses.
@@ -36,15 +36,15 @@ pub(crate) struct Agent {
 
 /// The exit code and the output of a command that has exited.
 #[derive(Debug, PartialEq)]
-pub(crate) struct Ended {
+pub(crate) struct CommandOutput {
     /// The exit code, or `None` if a signal killed the command.
     pub(crate) code: Option<i32>,
-    pub(crate) out: String,
-    pub(crate) error: String,
+    pub(crate) stdout: String,
+    pub(crate) stderr: String,
 }
 
 /// Returns a command with empty standard input, and without the `HEARSAY_` variables of the person who runs the tests.
-pub(crate) fn clean(program: &str) -> Command {
+pub(crate) fn clean_command(program: &str) -> Command {
     let mut command = Command::new(program);
     for (key, _) in std::env::vars().filter(|(key, _)| key.starts_with("HEARSAY_")) {
         command.env_remove(key);
@@ -55,35 +55,35 @@ pub(crate) fn clean(program: &str) -> Command {
 
 /// Returns a command that runs the built `hearsay` with these arguments.
 pub(crate) fn hearsay(arguments: &[&str]) -> Command {
-    let mut command = clean(env!("CARGO_BIN_EXE_hearsay"));
+    let mut command = clean_command(env!("CARGO_BIN_EXE_hearsay"));
     command.args(arguments);
     command
 }
 
 /// Returns a command that runs `hearsay` for at most 60 s. If the time runs out, the exit code is 124.
-fn limited(arguments: &[&str]) -> Command {
-    let mut command = clean("timeout");
+fn time_limited_hearsay(arguments: &[&str]) -> Command {
+    let mut command = clean_command("timeout");
     command.args(["60", env!("CARGO_BIN_EXE_hearsay")]).args(arguments);
     command
 }
 
 /// Runs `hearsay` with these arguments, and waits until it exits.
-pub(crate) fn run(arguments: &[&str]) -> Ended {
-    limited(arguments).output().unwrap().into()
+pub(crate) fn run(arguments: &[&str]) -> CommandOutput {
+    time_limited_hearsay(arguments).output().unwrap().into()
 }
 
-impl From<Output> for Ended {
+impl From<Output> for CommandOutput {
     fn from(output: Output) -> Self {
         let text = |bytes| String::from_utf8(bytes).unwrap();
         Self {
             code: output.status.code(),
-            out: text(output.stdout),
-            error: text(output.stderr),
+            stdout: text(output.stdout),
+            stderr: text(output.stderr),
         }
     }
 }
 
-impl Place {
+impl Sandbox {
     pub(crate) fn new(network: u8) -> Self {
         Self { folder: TempDir::new().unwrap(), network }
     }
@@ -105,7 +105,7 @@ impl Place {
     }
 
     /// Starts the agent `n<number>` with additional flags. It joins n1, unless the flags include `--join`.
-    pub(crate) fn start(&self, number: u8, flags: &[&str]) -> Agent {
+    pub(crate) fn start_agent(&self, number: u8, flags: &[&str]) -> Agent {
         let api = self.path(&format!("n{number}.sock"));
         let log = self.path(&format!("n{number}.log"));
         let name = format!("n{number}");
@@ -130,8 +130,8 @@ impl Place {
     }
 
     /// Starts three agents, and waits until they know each other.
-    pub(crate) fn three(&self) -> [Agent; 3] {
-        let agents = [1, 2, 3].map(|number| self.start(number, &[]));
+    pub(crate) fn start_three_agents(&self) -> [Agent; 3] {
+        let agents = [1, 2, 3].map(|number| self.start_agent(number, &[]));
         for agent in &agents {
             let ended = agent.run(&["members", "--wait", "3"]);
             assert_eq!(ended.code, Some(0), "{ended:?}");
@@ -149,8 +149,8 @@ impl Agent {
     }
 
     /// Runs a command that talks to this agent, and waits until it exits.
-    pub(crate) fn run(&self, arguments: &[&str]) -> Ended {
-        limited(arguments)
+    pub(crate) fn run(&self, arguments: &[&str]) -> CommandOutput {
+        time_limited_hearsay(arguments)
             .env("HEARSAY_API", &self.api)
             .output()
             .unwrap()
@@ -158,20 +158,20 @@ impl Agent {
     }
 
     /// Runs a command that must succeed without writing to standard error, and returns its standard output.
-    pub(crate) fn print(&self, arguments: &[&str]) -> String {
+    pub(crate) fn run_ok(&self, arguments: &[&str]) -> String {
         let ended = self.run(arguments);
         assert_eq!(
-            (ended.code, ended.error.as_str()),
+            (ended.code, ended.stderr.as_str()),
             (Some(0), ""),
             "{arguments:?}: {ended:?}"
         );
-        ended.out
+        ended.stdout
     }
 
     /// Waits until the agent's log contains `text`.
     #[track_caller]
     pub(crate) fn wait_for_log(&self, text: &str) {
-        wait_for(&self.log, text);
+        wait_for_text(&self.log, text);
     }
 }
 
@@ -181,7 +181,7 @@ impl Process {
     }
 
     /// Waits until the process exits. Returns its exit code, or `None` if a signal killed it.
-    pub(crate) fn end(&mut self) -> Option<i32> {
+    pub(crate) fn wait_for_exit(&mut self) -> Option<i32> {
         until_seen("the end of a process", || self.0.try_wait().unwrap(), Option::is_some)
             .unwrap()
             .code()
@@ -190,7 +190,7 @@ impl Process {
     /// Stops the process with SIGTERM, as a service manager does, and asserts that it exits with 0.
     pub(crate) fn terminate(&mut self) {
         self.signal(Signal::TERM);
-        assert_eq!(self.end(), Some(0));
+        assert_eq!(self.wait_for_exit(), Some(0));
     }
 }
 
@@ -203,7 +203,7 @@ impl Drop for Process {
 
 /// Waits until `file` exists and contains `text`.
 #[track_caller]
-pub(crate) fn wait_for(file: &Path, text: &str) {
+pub(crate) fn wait_for_text(file: &Path, text: &str) {
     until(&format!("{text:?} in {}", file.display()), || {
         fs::read_to_string(file).is_ok_and(|contents| contents.contains(text))
     });

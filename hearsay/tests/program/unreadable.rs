@@ -3,11 +3,11 @@
 use std::fs::{self, File};
 
 use crate::jobs::Demo;
-use crate::support::{Ended, Place, hearsay};
+use crate::support::{CommandOutput, Sandbox, hearsay};
 
 /// Runs `command` with `content` in the file `name`, and asserts that it fails with an error about that file and leaves
 /// the file unchanged. The file's former content is restored afterwards.
-fn assert_refused(demo: &Demo, name: &str, content: &[u8], command: impl Fn() -> Ended) {
+fn assert_refused(demo: &Demo, name: &str, content: &[u8], command: impl Fn() -> CommandOutput) {
     let file = demo.0.path(name);
     let former = fs::read(&file).unwrap();
 
@@ -17,7 +17,10 @@ fn assert_refused(demo: &Demo, name: &str, content: &[u8], command: impl Fn() ->
     fs::write(&file, former).unwrap();
 
     let expected = format!("hearsay: cannot read {}: ", file.display());
-    assert!(ended.code == Some(1) && ended.error.starts_with(&expected), "{ended:?}");
+    assert!(
+        ended.code == Some(1) && ended.stderr.starts_with(&expected),
+        "{ended:?}"
+    );
     assert_eq!(kept.unwrap(), content);
 }
 
@@ -31,7 +34,7 @@ fn login_replaces_only_a_login_or_a_blank_file() {
     let log_in = || {
         let password = File::open(demo.0.path("demo/server/first-password")).unwrap();
         let mut command = hearsay(&["login", fields["server"].as_str().unwrap()]);
-        Ended::from(command.env("HEARSAY_LOGIN", &file).stdin(password).output().unwrap())
+        CommandOutput::from(command.env("HEARSAY_LOGIN", &file).stdin(password).output().unwrap())
     };
 
     let newer = format!("{valid_login}future = 1\n");
@@ -44,7 +47,7 @@ fn login_replaces_only_a_login_or_a_blank_file() {
     for content in [valid_login.as_str(), ""] {
         fs::write(&file, content).unwrap();
         assert_eq!(log_in().code, Some(0));
-        demo.print(&["host", "ls"]);
+        demo.run_ok(&["host", "ls"]);
     }
     assert_eq!(fs::read_to_string(neighbour).unwrap(), "another file");
 }
@@ -59,20 +62,23 @@ fn a_demo_keeps_its_unreadable_files() {
     }
     assert_refused(&demo, "demo/h1/server", b"garbage", || demo.run(&["demo", "up", "1"]));
 
-    demo.print(&["demo", "up", "1"]);
-    demo.print(&["demo", "down"]);
+    demo.run_ok(&["demo", "up", "1"]);
+    demo.run_ok(&["demo", "down"]);
     assert!(!demo.0.path("demo").exists() && !demo.0.path("login.toml").exists());
 }
 
 #[test]
 fn a_foreign_folder_named_demo_stays() {
-    let demo = Demo(Place::new(0));
+    let demo = Demo(Sandbox::new(0));
     fs::create_dir(demo.0.path("demo")).unwrap();
     let file = demo.0.write("demo/slides", "text");
 
     for command in ["up", "down"] {
         let ended = demo.run(&["demo", command]);
-        assert!(ended.code == Some(1) && ended.error.contains("not a demo"), "{ended:?}");
+        assert!(
+            ended.code == Some(1) && ended.stderr.contains("not a demo"),
+            "{ended:?}"
+        );
     }
     assert_eq!(fs::read_to_string(file).unwrap(), "text");
 }

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 /// Creates or replaces a file atomically. Only its owner may read the new file.
 pub fn write(path: &Path, content: &[u8]) -> io::Result<()> {
-    let draft = Draft::new(path)?;
+    let draft = AtomicFile::new(path)?;
     draft.file().write_all(content)?;
     draft.commit()
 }
@@ -17,22 +17,22 @@ pub fn write(path: &Path, content: &[u8]) -> io::Result<()> {
 /// Only the owner may read the draft, unless the caller gives its [`file`](Self::file) another owner or mode. On
 /// Windows the draft inherits the access control list of its folder.
 #[derive(Debug)]
-pub struct Draft {
+pub struct AtomicFile {
     file: File,
     temporary: PathBuf,
     target: PathBuf,
     is_committed: bool,
 }
 
-impl Draft {
+impl AtomicFile {
     /// Creates a draft named `TARGET.hearsay-new`. The name is fixed, so the target must have only one writer at a
     /// time.
     pub fn new(target: &Path) -> io::Result<Self> {
-        Self::named(target.with_added_extension("hearsay-new"), target)
+        Self::with_temporary_path(target.with_added_extension("hearsay-new"), target)
     }
 
     /// Creates a draft under the name `temporary`, which must be on the same file system as the target.
-    pub fn named(temporary: PathBuf, target: &Path) -> io::Result<Self> {
+    pub fn with_temporary_path(temporary: PathBuf, target: &Path) -> io::Result<Self> {
         // A file left by an interrupted write is not reused, because it may have other permissions or be a link.
         let _ = fs::remove_file(&temporary);
 
@@ -61,7 +61,7 @@ impl Draft {
     }
 }
 
-impl Drop for Draft {
+impl Drop for AtomicFile {
     fn drop(&mut self) {
         if !self.is_committed {
             let _ = fs::remove_file(&self.temporary);
@@ -109,7 +109,7 @@ fn move_into_place(file: &File, name: &Path, target: &Path) -> io::Result<()> {
 mod tests {
     use super::*;
 
-    fn names(folder: &Path) -> Vec<String> {
+    fn file_names(folder: &Path) -> Vec<String> {
         fs::read_dir(folder)
             .unwrap()
             .map(|entry| entry.unwrap().file_name().into_string().unwrap())
@@ -123,7 +123,7 @@ mod tests {
         write(&path, b"old").unwrap();
 
         for (commits, expected) in [(false, "old"), (true, "new")] {
-            let draft = Draft::new(&path).unwrap();
+            let draft = AtomicFile::new(&path).unwrap();
             draft.file().write_all(b"new").unwrap();
             assert_eq!(fs::read_to_string(&path).unwrap(), "old");
 
@@ -134,7 +134,7 @@ mod tests {
             }
 
             assert_eq!(fs::read_to_string(&path).unwrap(), expected);
-            assert_eq!(names(folder.path()), ["a"]);
+            assert_eq!(file_names(folder.path()), ["a"]);
         }
     }
 
@@ -146,7 +146,7 @@ mod tests {
         fs::create_dir(&occupied).unwrap();
 
         assert!(write(&occupied, b"new").is_err());
-        assert_eq!(names(folder.path()), ["a"]);
+        assert_eq!(file_names(folder.path()), ["a"]);
 
         fs::write(&complete, "new").unwrap();
         assert!(rename(&complete, &occupied).is_err());
@@ -154,7 +154,7 @@ mod tests {
         fs::remove_dir(&occupied).unwrap();
         rename(&complete, &occupied).unwrap();
         assert_eq!(fs::read_to_string(&occupied).unwrap(), "new");
-        assert_eq!(names(folder.path()), ["a"]);
+        assert_eq!(file_names(folder.path()), ["a"]);
     }
 
     #[test]
@@ -171,7 +171,7 @@ mod tests {
         write(&path, b"secret").unwrap();
         assert_eq!((mode(), fs::read_to_string(&other).unwrap().as_str()), (0o600, "other"));
 
-        let draft = Draft::new(&path).unwrap();
+        let draft = AtomicFile::new(&path).unwrap();
         draft.file().set_permissions(fs::Permissions::from_mode(0o644)).unwrap();
         draft.commit().unwrap();
         assert_eq!(mode(), 0o644);

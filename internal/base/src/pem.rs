@@ -21,9 +21,9 @@ pub fn read_certificates(file: &Path) -> io::Result<Vec<CertificateDer<'static>>
 pub fn certificates(bytes: &[u8]) -> io::Result<Vec<CertificateDer<'static>>> {
     let parsed: Vec<_> = CertificateDer::pem_slice_iter(normalise(bytes).as_bytes())
         .collect::<Result<_, _>>()
-        .map_err(invalid)?;
+        .map_err(invalid_data)?;
     if parsed.is_empty() {
-        Err(invalid("there is no certificate in it"))
+        Err(invalid_data("there is no certificate in it"))
     } else {
         Ok(parsed)
     }
@@ -32,15 +32,15 @@ pub fn certificates(bytes: &[u8]) -> io::Result<Vec<CertificateDer<'static>>> {
 /// Returns the first private key.
 pub fn key(bytes: &[u8]) -> io::Result<PrivateKeyDer<'static>> {
     PrivateKeyDer::from_pem_slice(normalise(bytes).as_bytes()).map_err(|error| match error {
-        pem::Error::NoItemsFound => invalid("there is no unencrypted key"),
-        error => invalid(error),
+        pem::Error::NoItemsFound => invalid_data("there is no unencrypted key"),
+        error => invalid_data(error),
     })
 }
 
 /// Converts PEM to UTF-8 with LF line endings and without byte order marks, so that any parser can read it.
 pub fn normalise(bytes: &[u8]) -> String {
     // Comments may have any encoding. A chain that `cat` has joined has a byte order mark for each of its files.
-    text::decode_lossy(bytes).replace(text::MARK, "")
+    text::decode_lossy(bytes).replace(text::BYTE_ORDER_MARK, "")
 }
 
 /// Returns the system's trusted certificate authorities, or those in `SSL_CERT_FILE` and `SSL_CERT_DIR` if either is
@@ -79,7 +79,7 @@ fn authorities_in(file: Option<PathBuf>, folders: &[PathBuf]) -> Vec<Certificate
     authorities
 }
 
-fn invalid(error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> io::Error {
+fn invalid_data(error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> io::Error {
     io::Error::new(ErrorKind::InvalidData, error)
 }
 

@@ -6,12 +6,12 @@ use std::fmt;
 use std::io::{self, Read};
 
 /// The byte order mark, as a character.
-pub const MARK: char = '\u{feff}';
+pub const BYTE_ORDER_MARK: char = '\u{feff}';
 
 /// The [reason](NotText::reason) for bytes in another encoding.
 pub const NOT_UTF_8: &str = "this is not UTF-8: save the file as UTF-8";
 /// The [reason](NotText::reason) for a NUL character.
-pub const NUL: &str = "this has a NUL character, like UTF-16 without a byte order mark: save the file as UTF-8";
+pub const HAS_NUL: &str = "this has a NUL character, like UTF-16 without a byte order mark: save the file as UTF-8";
 /// The [reason](NotText::reason) for damaged UTF-16.
 pub const BAD_UTF_16: &str = "the file begins like UTF-16, but is not: save it as UTF-8";
 
@@ -20,7 +20,7 @@ const UTF_8_MARK: &[u8] = "\u{feff}".as_bytes();
 /// The reason why some bytes are not valid text. It never quotes the bytes, because they may be secret.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct NotText {
+pub struct DecodeError {
     /// The number of the line with the problem, counted from 1.
     pub line: usize,
     /// The problem and its remedy.
@@ -38,19 +38,19 @@ pub fn read(source: impl Read, max: u64) -> io::Result<String> {
 }
 
 /// Returns the text without its byte order mark, and with LF as the end of each line.
-pub fn decode(bytes: &[u8]) -> Result<String, NotText> {
+pub fn decode(bytes: &[u8]) -> Result<String, DecodeError> {
     decode_keeping_line_ends(bytes).map(|text| unify_line_ends(&text))
 }
 
 /// Returns the text without its byte order mark.
-pub fn decode_keeping_line_ends(bytes: &[u8]) -> Result<String, NotText> {
+pub fn decode_keeping_line_ends(bytes: &[u8]) -> Result<String, DecodeError> {
     // If the bytes are not valid UTF-8, `text` is their valid prefix, which gives the line number of the error.
     let (text, is_whole) = match utf_16_units(bytes) {
         Some(units) => {
             let text = String::from_utf16(&units)
                 .ok()
                 .filter(|_| bytes.len().is_multiple_of(2));
-            (text.ok_or(NotText { line: 1, reason: BAD_UTF_16 })?, true)
+            (text.ok_or(DecodeError { line: 1, reason: BAD_UTF_16 })?, true)
         }
         None => {
             let valid = bytes.utf8_chunks().next().map_or("", |chunk| chunk.valid());
@@ -58,12 +58,12 @@ pub fn decode_keeping_line_ends(bytes: &[u8]) -> Result<String, NotText> {
         }
     };
 
-    let error_after = |before: &str, reason| NotText {
+    let error_after = |before: &str, reason| DecodeError {
         line: unify_line_ends(before).matches('\n').count() + 1,
         reason,
     };
     match text.split_once('\0') {
-        Some((before, _)) => Err(error_after(before, NUL)),
+        Some((before, _)) => Err(error_after(before, HAS_NUL)),
         None if is_whole => Ok(strip_mark(&text).to_owned()),
         None => Err(error_after(&text, NOT_UTF_8)),
     }
@@ -81,7 +81,7 @@ pub fn decode_lossy(bytes: &[u8]) -> String {
 
 /// Removes the byte order mark from a text that is already decoded, such as the value of a flag.
 pub fn strip_mark(text: &str) -> &str {
-    text.trim_start_matches(MARK)
+    text.trim_start_matches(BYTE_ORDER_MARK)
 }
 
 /// Removes the byte order mark from bytes that may or may not be UTF-8.
@@ -135,16 +135,16 @@ fn unify_line_ends(text: &str) -> String {
     }
 }
 
-impl fmt::Display for NotText {
+impl fmt::Display for DecodeError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "line {}: {}", self.line, self.reason)
     }
 }
 
-impl std::error::Error for NotText {}
+impl std::error::Error for DecodeError {}
 
-impl From<NotText> for io::Error {
-    fn from(error: NotText) -> Self {
+impl From<DecodeError> for io::Error {
+    fn from(error: DecodeError) -> Self {
         Self::new(io::ErrorKind::InvalidData, error)
     }
 }
@@ -186,13 +186,18 @@ mod tests {
         for (bytes, line, reason) in [
             (&b"a\r\n\xe4\n"[..], 2, NOT_UTF_8),
             (b"a\rb\r\xe4", 3, NOT_UTF_8),
-            (b"a\n\0", 2, NUL),
-            (b"a\0\xe4\0", 1, NUL),
-            (b"\xff\xfe\0\0a\0\0\0", 1, NUL),
+            (b"a\n\0", 2, HAS_NUL),
+            (b"a\0\xe4\0", 1, HAS_NUL),
+            (b"\xff\xfe\0\0a\0\0\0", 1, HAS_NUL),
             (b"\xff\xfea\0b", 1, BAD_UTF_16),
             (b"\xfe\xff\xd8\x00", 1, BAD_UTF_16),
         ] {
-            assert_eq!(decode(bytes), Err(NotText { line, reason }), "{}", bytes.escape_ascii());
+            assert_eq!(
+                decode(bytes),
+                Err(DecodeError { line, reason }),
+                "{}",
+                bytes.escape_ascii()
+            );
         }
     }
 

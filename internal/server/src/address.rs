@@ -8,7 +8,7 @@ use percent_encoding::percent_decode_str;
 /// A parsed URL of the form `SCHEME[s]://[USER:PASSWORD@]HOST[:PORT][,HOST[:PORT]…][/PATH][?NAME=VALUE&…]`, or a list
 /// of such URLs that are separated by commas.
 #[non_exhaustive]
-pub struct Address {
+pub struct ServiceAddress {
     /// True if the scheme ends in the `s` that asks for TLS.
     pub is_tls: bool,
     /// The user name and the password. The user name may be empty.
@@ -21,20 +21,20 @@ pub struct Address {
     pub options: BTreeMap<String, String>,
 }
 
-impl Address {
+impl ServiceAddress {
     /// Parses a URL or a list of URLs. `scheme` is the expected scheme without the `s`, `ports` are the default ports
     /// without and with TLS, and `known` has the names of the allowed options.
     pub fn parse(url: &str, scheme: &str, ports: [u16; 2], known: &[&str]) -> Result<Self, String> {
-        let mut addresses = split(url)
+        let mut addresses = split_urls(url)
             .into_iter()
             .map(|url| Self::parse_one(url, scheme, ports, known));
         let first = addresses.next().ok_or("the URL is empty")??;
-        addresses.try_fold(first, |merged, next| merged.join(next?))
+        addresses.try_fold(first, |merged, next| merged.merge(next?))
     }
 
     /// Merges the next URL of a list into this address. A login, a path or an option in any of the URLs applies to all
     /// servers, so the URLs must not contradict each other.
-    fn join(mut self, next: Self) -> Result<Self, String> {
+    fn merge(mut self, next: Self) -> Result<Self, String> {
         let differences = [
             ("scheme", self.is_tls != next.is_tls),
             (
@@ -88,7 +88,7 @@ impl Address {
             .map_or((None, rest), |(login, rest)| (Some(login), rest));
         let login = login.map(|login| {
             let (user, password) = login.split_once(':').ok_or("write the login as USER:PASSWORD@")?;
-            Ok::<_, String>((decode(user)?, decode(password)?))
+            Ok::<_, String>((percent_decode(user)?, percent_decode(password)?))
         });
 
         let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
@@ -96,7 +96,7 @@ impl Address {
         let default_port = ports[usize::from(is_tls)];
         let servers = servers
             .split(',')
-            .map(|text| server(text, default_port))
+            .map(|text| normalise_server(text, default_port))
             .collect::<Option<_>>()
             .ok_or("write each server as HOST:PORT, with a port up to 65535")?;
 
@@ -112,7 +112,7 @@ impl Address {
                 .split_once('=')
                 .filter(|(name, _)| known_options.contains(name))
                 .ok_or_else(unknown_option)?;
-            options.insert(name.to_owned(), decode(value)?);
+            options.insert(name.to_owned(), percent_decode(value)?);
         }
         let tls_option = ["ca", "cert", "key"]
             .into_iter()
@@ -132,7 +132,7 @@ impl Address {
 }
 
 /// Splits a list of URLs at each comma that is followed by a scheme.
-pub fn split(list: &str) -> Vec<&str> {
+pub fn split_urls(list: &str) -> Vec<&str> {
     let is_scheme =
         |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphabetic() || byte == b'+');
 
@@ -153,7 +153,7 @@ pub fn split(list: &str) -> Vec<&str> {
     urls
 }
 
-fn decode(text: &str) -> Result<String, String> {
+fn percent_decode(text: &str) -> Result<String, String> {
     let decoded = percent_decode_str(text).decode_utf8();
     decoded
         .map(Into::into)
@@ -162,7 +162,7 @@ fn decode(text: &str) -> Result<String, String> {
 
 /// Validates one server, and returns it as `HOST:PORT`, with `default_port` if it names none. Returns `None` if the
 /// server is not valid.
-fn server(text: &str, default_port: u16) -> Option<String> {
+fn normalise_server(text: &str, default_port: u16) -> Option<String> {
     let (host, port) = match text.rsplit_once(':').filter(|_| !text.ends_with(']')) {
         Some((host, port)) => (host, port.parse().ok().filter(|&port: &u16| port > 0)?),
         None => (text, default_port),
@@ -184,8 +184,8 @@ fn server(text: &str, default_port: u16) -> Option<String> {
 mod tests {
     use super::*;
 
-    fn parse(url: &str) -> Result<Address, String> {
-        Address::parse(url, "kafka", [9092, 9093], &["prefix", "ca"])
+    fn parse(url: &str) -> Result<ServiceAddress, String> {
+        ServiceAddress::parse(url, "kafka", [9092, 9093], &["prefix", "ca"])
     }
 
     #[test]
@@ -213,7 +213,7 @@ mod tests {
             "a,kafka://u:p,q@b",
             "u:p,q@a,u:p,q@b",
         ] {
-            let Address { servers, login, .. } = parse(&format!("kafka://{rest}")).unwrap();
+            let ServiceAddress { servers, login, .. } = parse(&format!("kafka://{rest}")).unwrap();
             assert_eq!(
                 (servers.join(" ").as_str(), login.unwrap().1.as_str()),
                 ("a:9092 b:9092", "p,q"),

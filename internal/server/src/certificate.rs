@@ -45,7 +45,7 @@ impl Certificate {
                 let certificate = Self::open(file, key)?;
                 // An expired or not yet valid certificate causes only a warning, because hosts do not use it, and their
                 // jobs can go on.
-                if let Err(problem) = certificate.check_period(file) {
+                if let Err(problem) = certificate.check_validity_period(file) {
                     warn!("{problem}");
                 }
                 Ok(Some(certificate))
@@ -66,7 +66,7 @@ impl Certificate {
         let der = chain[0].clone();
         let key = base::pem::key(key).map_err(|error| invalid(&error))?;
 
-        let config = ServerConfig::builder_with_provider(provider()).with_safe_default_protocol_versions();
+        let config = ServerConfig::builder_with_provider(crypto_provider()).with_safe_default_protocol_versions();
         let config = config
             .and_then(|config| config.with_no_client_auth().with_single_cert(chain, key))
             .map_err(|error| invalid(&error))?;
@@ -84,12 +84,12 @@ impl Certificate {
     /// Reads the files of a certificate and its key. Fails if the certificate has expired, or is not valid yet.
     pub fn open_valid(file: &Path, key: &Path) -> Result<Self, Error> {
         let certificate = Self::open(file, key)?;
-        certificate.check_period(file)?;
+        certificate.check_validity_period(file)?;
         Ok(certificate)
     }
 
     /// Fails if the certificate has expired, or is not valid yet. `file` names it in the error message.
-    fn check_period(&self, file: &Path) -> Result<(), Error> {
+    fn check_validity_period(&self, file: &Path) -> Result<(), Error> {
         // rustls checks the period of validity before it looks for an issuer, so an empty store of roots is enough. All
         // other errors are ignored below.
         let verified = ParsedCertificate::try_from(&self.der).and_then(|parsed| {
@@ -148,6 +148,6 @@ impl Debug for Certificate {
     deprecated,
     reason = "gRPC brings ring, and a second library of this kind would take long to compile"
 )]
-pub fn provider() -> Arc<CryptoProvider> {
+pub fn crypto_provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())
 }

@@ -12,9 +12,9 @@ use crate::Error;
 
 /// The exclusive lock on a data folder. Dropping it releases the folder.
 #[derive(Debug)]
-pub struct Lock(File);
+pub struct FolderLock(File);
 
-impl Drop for Lock {
+impl Drop for FolderLock {
     fn drop(&mut self) {
         // Closing the file does not release the lock while a child process, which another thread is just starting,
         // still has a copy of the descriptor.
@@ -24,7 +24,7 @@ impl Drop for Lock {
 
 /// Locks the data folder for this process, and creates the folder if it is missing. Fails if another process holds the
 /// lock.
-pub fn lock(data: &Path) -> Result<Lock, Error> {
+pub fn lock_folder(data: &Path) -> Result<FolderLock, Error> {
     let created = fs::DirBuilder::new().recursive(true).mode(0o700).create(data);
     created.map_err(|error| Error(format!("cannot make the folder {}: {error}", data.display())))?;
 
@@ -55,7 +55,7 @@ pub fn lock(data: &Path) -> Result<Lock, Error> {
         writeln!(file, "{}", std::process::id())
     };
     write_pid().map_err(unusable)?;
-    Ok(Lock(file))
+    Ok(FolderLock(file))
 }
 
 /// Writes a file that only its owner may read. The write is atomic, so nobody sees a partial file.

@@ -33,7 +33,7 @@ impl Identity {
     pub fn open(path: &Path, host: Option<&str>, after_loss: &str) -> Result<Self, Error> {
         let file_error = |problem: String| Error(format!("{}: {problem}", path.display()));
         if is_missing(path) {
-            let pem = new(host).map_err(|error| file_error(format!("cannot make a certificate: {error}")))?;
+            let pem = generate_pem(host).map_err(|error| file_error(format!("cannot make a certificate: {error}")))?;
             write_secret(path, &pem)?;
         }
 
@@ -48,7 +48,7 @@ impl Identity {
 
     /// Creates a new identity without saving it. The certificate is also valid for the name `host`.
     pub fn generate(host: Option<&str>) -> Result<Self, Error> {
-        let pem = new(host).map_err(|error| Error(format!("cannot make a certificate: {error}")))?;
+        let pem = generate_pem(host).map_err(|error| Error(format!("cannot make a certificate: {error}")))?;
         Self::from_pem(pem)
     }
 
@@ -66,7 +66,7 @@ impl Identity {
 }
 
 /// Generates a key and a self-signed certificate for `SERVER_NAME` and `host`, and returns both as PEM.
-fn new(host: Option<&str>) -> Result<String, rcgen::Error> {
+fn generate_pem(host: Option<&str>) -> Result<String, rcgen::Error> {
     let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
     let names: Vec<_> = [SERVER_NAME].into_iter().chain(host).map(str::to_owned).collect();
     let mut params = CertificateParams::new(names)?;

@@ -37,23 +37,23 @@ pub const CONNECTIONS_MAX: usize = 2048;
 const CLOSING_GRACE: Duration = Duration::from_millis(250);
 
 /// The time limit for a client's TLS handshake.
-const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The time after which a connection without a request is closed. It is also the time limit for receiving the body of a
 /// request.
-const IDLE_MAX: Duration = Duration::from_secs(60);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The time after which a client that has stopped reading loses its connection. It is long because a person may be
 /// reading a log page by page.
-const STUCK_MAX: Duration = Duration::from_secs(600);
+const STALL_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// The largest size of a request's body, in bytes.
-const BODY_MAX: usize = 1 << 20;
+const BODY_BYTES_MAX: usize = 1 << 20;
 
 /// The address from which a request came. Every request has it as an extension.
 #[derive(Debug, Clone, Copy)]
 #[non_exhaustive]
-pub struct Peer(pub SocketAddr);
+pub struct PeerAddress(pub SocketAddr);
 
 /// Listens at an address. Also returns the actual address, which has the port that the system chose if the given port
 /// was 0.
@@ -103,7 +103,7 @@ pub async fn serve_until(
     let mut warned_at = None::<Instant>;
 
     loop {
-        if permits.available_permits() == 0 && warned_at.is_none_or(|at| at.elapsed() >= IDLE_MAX) {
+        if permits.available_permits() == 0 && warned_at.is_none_or(|at| at.elapsed() >= IDLE_TIMEOUT) {
             warn!("the API has {capacity} connections: further ones wait until one ends");
             warned_at = Some(Instant::now());
         }
@@ -121,8 +121,8 @@ pub async fn serve_until(
 
         let socket = SockRef::from(&stream);
         // Errors are ignored, because they mean that the connection is gone already.
-        let _ = socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(IDLE_MAX));
-        let _ = socket.set_tcp_user_timeout(Some(STUCK_MAX));
+        let _ = socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(IDLE_TIMEOUT));
+        let _ = socket.set_tcp_user_timeout(Some(STALL_TIMEOUT));
         let _ = socket.set_tcp_nodelay(true);
 
         let tls = tls.as_ref().map(|current| current.borrow().acceptor.clone());
@@ -133,20 +133,20 @@ pub async fn serve_until(
             let _permit = permit;
             if let Some(plain) = plain {
                 let mut first_byte = [0];
-                let Ok(Ok(1)) = timeout(HANDSHAKE_MAX, stream.peek(&mut first_byte)).await else {
+                let Ok(Ok(1)) = timeout(HANDSHAKE_TIMEOUT, stream.peek(&mut first_byte)).await else {
                     return;
                 };
                 // An HTTP request begins with a capital letter, and a TLS handshake does not.
                 if first_byte[0].is_ascii_uppercase() {
-                    return answer(stream, peer, plain, HANDSHAKE_MAX, open).await;
+                    return serve_connection(stream, peer, plain, HANDSHAKE_TIMEOUT, open).await;
                 }
             }
 
             match tls {
-                None => answer(stream, peer, router, IDLE_MAX, open).await,
+                None => serve_connection(stream, peer, router, IDLE_TIMEOUT, open).await,
                 Some(tls) => {
-                    if let Ok(Ok(stream)) = timeout(HANDSHAKE_MAX, tls.accept(stream)).await {
-                        answer(stream, peer, router, IDLE_MAX, open).await;
+                    if let Ok(Ok(stream)) = timeout(HANDSHAKE_TIMEOUT, tls.accept(stream)).await {
+                        serve_connection(stream, peer, router, IDLE_TIMEOUT, open).await;
                     }
                 }
             }
@@ -163,7 +163,7 @@ pub async fn serve_until(
 
 /// Answers the requests of one connection, until no request arrives for the time `idle`, or the sender of `open` is
 /// dropped.
-async fn answer(
+async fn serve_connection(
     stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
     peer: SocketAddr,
     router: Router,
@@ -174,7 +174,7 @@ async fn answer(
     server.timer(TokioTimer::new()).header_read_timeout(idle);
     let router = TowerToHyperService::new(router);
     let service = service_fn(move |mut request: hyper::Request<Incoming>| {
-        request.extensions_mut().insert(Peer(peer));
+        request.extensions_mut().insert(PeerAddress(peer));
         router.call(request)
     });
 
@@ -196,12 +196,12 @@ async fn answer(
 /// client. It refuses a body that is too long or too slow.
 pub async fn read_body(request: Request, next: Next) -> Response {
     let (parts, body) = request.into_parts();
-    let problem = match timeout(IDLE_MAX, to_bytes(body, BODY_MAX)).await {
+    let problem = match timeout(IDLE_TIMEOUT, to_bytes(body, BODY_BYTES_MAX)).await {
         Ok(Ok(bytes)) => return next.run(Request::from_parts(parts, Body::from(bytes))).await,
         Ok(Err(_)) => Problem::new(
             413,
             "the body is too long",
-            format!("it may have {BODY_MAX} bytes: send less"),
+            format!("it may have {BODY_BYTES_MAX} bytes: send less"),
         ),
         Err(_) => Problem::new(408, "the body does not come", "send all of it within a minute"),
     };
@@ -230,7 +230,13 @@ mod tests {
             let (mut client, server) = duplex(1024);
             let (_listener, open) = watch::channel(());
             let idle = Duration::from_millis(100);
-            let server = tokio::spawn(answer(server, ([127, 0, 0, 1], 1).into(), router.clone(), idle, open));
+            let server = tokio::spawn(serve_connection(
+                server,
+                ([127, 0, 0, 1], 1).into(),
+                router.clone(),
+                idle,
+                open,
+            ));
 
             client
                 .write_all(format!("GET {path} HTTP/1.1\r\nhost: h\r\n\r\n").as_bytes())

@@ -12,7 +12,7 @@ use sha2::{Digest as _, Sha256};
 use crate::Error;
 
 /// Generates the bytes of a new secret with the system's random number generator.
-pub fn draw() -> Result<[u8; 16], Error> {
+pub fn generate() -> Result<[u8; 16], Error> {
     let mut bytes = [0; 16];
     SysRng
         .try_fill_bytes(&mut bytes)
@@ -21,7 +21,7 @@ pub fn draw() -> Result<[u8; 16], Error> {
 }
 
 /// Encodes a secret as base64url.
-pub fn text(secret: &[u8]) -> String {
+pub fn encode(secret: &[u8]) -> String {
     URL_SAFE_NO_PAD.encode(secret)
 }
 

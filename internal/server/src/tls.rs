@@ -14,11 +14,11 @@ use tokio_rustls::rustls::pki_types::ServerName;
 use tokio_rustls::rustls::sign::{CertifiedKey, SingleCertAndKey};
 use tokio_rustls::rustls::{ClientConfig, InconsistentKeys, RootCertStore};
 
-use super::address::Address;
-use crate::certificate::provider;
+use super::address::ServiceAddress;
+use crate::certificate::crypto_provider;
 
 /// The time limit for name resolution, TCP and TLS together.
-const CONNECT_MAX: Duration = Duration::from_secs(10);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A connection, which may be encrypted or not.
 pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -28,13 +28,13 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 /// Returns the TLS settings for an address, or `None` if it does not use TLS. The settings trust the authorities in the
 /// file that the option `ca=` names, or else those of the system. The options `cert=` and `key=` name the client's
 /// certificate and key.
-pub fn config(address: &Address) -> Result<Option<Arc<ClientConfig>>, String> {
-    config_suggesting(address, "?ca=FILE")
+pub fn client_config(address: &ServiceAddress) -> Result<Option<Arc<ClientConfig>>, String> {
+    client_config_with_hint(address, "?ca=FILE")
 }
 
 /// Like [`config`], for a service whose authorities are not named in its URL. If the system has no authorities, the
 /// error suggests `ca_option`.
-pub fn config_suggesting(address: &Address, ca_option: &str) -> Result<Option<Arc<ClientConfig>>, String> {
+pub fn client_config_with_hint(address: &ServiceAddress, ca_option: &str) -> Result<Option<Arc<ClientConfig>>, String> {
     if !address.is_tls {
         return Ok(None);
     }
@@ -53,10 +53,10 @@ pub fn config_suggesting(address: &Address, ca_option: &str) -> Result<Option<Ar
         ));
     }
 
-    let mut config = with_roots(roots)?;
+    let mut config = config_with_roots(roots)?;
     match (address.options.get("cert"), address.options.get("key")) {
         (Some(certificate), Some(key)) => {
-            Arc::make_mut(&mut config).client_auth_cert_resolver = identity(certificate, key)?;
+            Arc::make_mut(&mut config).client_auth_cert_resolver = read_client_identity(certificate, key)?;
         }
         (None, None) => {}
         _ => return Err("give both cert=FILE and key=FILE, which may be the same file".to_owned()),
@@ -66,7 +66,7 @@ pub fn config_suggesting(address: &Address, ca_option: &str) -> Result<Option<Ar
 }
 
 /// Reads the PEM files of a client's certificate and key.
-pub(crate) fn identity(certificate: &str, key: &str) -> Result<Arc<SingleCertAndKey>, String> {
+pub(crate) fn read_client_identity(certificate: &str, key: &str) -> Result<Arc<SingleCertAndKey>, String> {
     let chain = base::pem::read_certificates(certificate.as_ref());
     let chain = chain.map_err(|error| format!("client certificate {certificate}: {error}. Name a PEM file"))?;
 
@@ -75,7 +75,7 @@ pub(crate) fn identity(certificate: &str, key: &str) -> Result<Arc<SingleCertAnd
     let private_key = std::fs::read(key)
         .and_then(|bytes| base::pem::key(&bytes))
         .map_err(|error| key_error(&error))?;
-    let signing_key = provider()
+    let signing_key = crypto_provider()
         .key_provider
         .load_private_key(private_key)
         .map_err(|error| key_error(&error))?;
@@ -93,18 +93,18 @@ pub(crate) fn identity(certificate: &str, key: &str) -> Result<Arc<SingleCertAnd
 }
 
 /// Returns TLS settings that trust only the authorities in a PEM text.
-pub fn trusting(pem: &[u8]) -> Result<Arc<ClientConfig>, String> {
+pub fn config_trusting(pem: &[u8]) -> Result<Arc<ClientConfig>, String> {
     let certificates = base::pem::certificates(pem).map_err(|error| error.to_string())?;
     let mut roots = RootCertStore::empty();
     let (added, _) = roots.add_parsable_certificates(certificates);
     if added == 0 {
         return Err("there is no valid certificate in it".to_owned());
     }
-    with_roots(roots)
+    config_with_roots(roots)
 }
 
-fn with_roots(roots: RootCertStore) -> Result<Arc<ClientConfig>, String> {
-    let config = ClientConfig::builder_with_provider(provider()).with_safe_default_protocol_versions();
+fn config_with_roots(roots: RootCertStore) -> Result<Arc<ClientConfig>, String> {
+    let config = ClientConfig::builder_with_provider(crypto_provider()).with_safe_default_protocol_versions();
     let config = config.map_err(|error| format!("cannot set up TLS: {error}"))?;
     Ok(Arc::new(config.with_root_certificates(roots).with_no_client_auth()))
 }
@@ -131,8 +131,8 @@ pub async fn connect(server: &str, tls: Option<&Arc<ClientConfig>>) -> io::Resul
     let too_slow = |_| {
         Err(io::Error::other(format!(
             "no connection within {} s",
-            CONNECT_MAX.as_secs()
+            CONNECT_TIMEOUT.as_secs()
         )))
     };
-    timeout(CONNECT_MAX, connect).await.unwrap_or_else(too_slow)
+    timeout(CONNECT_TIMEOUT, connect).await.unwrap_or_else(too_slow)
 }

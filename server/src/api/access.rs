@@ -16,10 +16,10 @@ use control::model::job::JobId;
 use control::model::select::Select;
 use gossip_node::http::Problem;
 
-use super::{App, Shares, problem};
-use crate::clock::wall;
+use super::{App, AppState, refusal_to_problem};
+use crate::clock::wall_time;
 use crate::secret;
-use crate::store::{Purpose, Store, Token, no_job};
+use crate::store::{Store, Token, TokenPurpose, unknown_job};
 
 /// The account that sent a request.
 #[derive(Debug, Clone)]
@@ -27,21 +27,21 @@ pub(crate) struct Account {
     pub(crate) name: String,
     roles: Roles,
     /// The hash of the request's token.
-    token: String,
+    token_hash: String,
     /// True if the token comes from a login with a password, and false for a program's token from `POST /api/tokens`.
     is_login: bool,
 }
 
 /// How much of a job an account may see.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Sight {
+pub(crate) enum Visibility {
     /// The account sees neither scripts nor the diffs of files.
     Viewer,
     /// The account also sees scripts and diffs, because it may operate all the job's hosts.
     Operator,
 }
 
-impl Sight {
+impl Visibility {
     /// Returns whether the output of an action is hidden. Viewers may not see the output of a dry run that writes a
     /// file, because it prints the file's content.
     pub(crate) fn hides_output(self, action: &Action) -> bool {
@@ -50,9 +50,9 @@ impl Sight {
 }
 
 /// A middleware that refuses a request without a valid token, and otherwise adds the `Account` to the request.
-pub(super) async fn check(State(app): Shares, mut request: Request, next: Next) -> Response {
-    let account = match token(request.headers()) {
-        Some(token) => app.account(secret::hash(token)).await,
+pub(super) async fn authenticate(State(app): AppState, mut request: Request, next: Next) -> Response {
+    let account = match bearer_token(request.headers()) {
+        Some(token) => app.account_of_token(secret::hash(token)).await,
         None => Err(no_token()),
     };
 
@@ -67,7 +67,7 @@ pub(super) async fn check(State(app): Shares, mut request: Request, next: Next) 
 }
 
 /// Returns the bearer token in the header `Authorization`.
-fn token(headers: &HeaderMap) -> Option<&str> {
+fn bearer_token(headers: &HeaderMap) -> Option<&str> {
     let (scheme, token) = headers.get(header::AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
     scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
 }
@@ -80,7 +80,7 @@ fn no_token() -> Problem {
 
 impl Account {
     /// Fails with status 403 unless the account has `role` in `cluster`.
-    pub(crate) fn need(&self, role: Role, cluster: &str) -> Result<(), Problem> {
+    pub(crate) fn require_role(&self, role: Role, cluster: &str) -> Result<(), Problem> {
         if self.roles.have(role, cluster) {
             return Ok(());
         }
@@ -97,9 +97,9 @@ impl Account {
     }
 
     /// Fails with status 403 unless the account has `role` in at least one cluster.
-    pub(crate) fn need_somewhere(&self, role: Role) -> Result<(), Problem> {
+    pub(crate) fn require_role_somewhere(&self, role: Role) -> Result<(), Problem> {
         if self.roles.clusters(role).is_some_and(|clusters| clusters.is_empty()) {
-            self.need(role, ALL)
+            self.require_role(role, ALL)
         } else {
             Ok(())
         }
@@ -107,7 +107,7 @@ impl Account {
 
     /// Fails with status 403 if the request has a program's token. If such a token could create other tokens, removing
     /// it would not lock out somebody who has stolen it.
-    pub(super) fn need_login(&self) -> Result<(), Problem> {
+    pub(super) fn require_login(&self) -> Result<(), Problem> {
         let detail = "the token of a program cannot do this: log in with a password";
         if self.is_login {
             Ok(())
@@ -117,7 +117,7 @@ impl Account {
     }
 
     /// Returns whether the account may view the host.
-    pub(crate) fn sees(&self, host: &Host) -> bool {
+    pub(crate) fn can_view(&self, host: &Host) -> bool {
         self.roles.have(Role::Viewer, &host.cluster)
     }
 }
@@ -125,17 +125,17 @@ impl Account {
 impl App {
     /// Returns the account that owns the token with this hash. Fails with status 401 if the token is unknown or has
     /// expired.
-    pub(super) async fn account(self: &Arc<Self>, hash: String) -> Result<Account, Problem> {
+    pub(super) async fn account_of_token(self: &Arc<Self>, hash: String) -> Result<Account, Problem> {
         let find = move |store: &Store| {
-            let (name, is_login) = match store.token(&hash)?.filter(|token| token.expires_at > wall()) {
-                Some(Token { purpose: Purpose::Login { account }, .. }) => (account, true),
-                Some(Token { purpose: Purpose::Api { account }, .. }) => (account, false),
+            let (name, is_login) = match store.token(&hash)?.filter(|token| token.expires_at > wall_time()) {
+                Some(Token { purpose: TokenPurpose::Login { account }, .. }) => (account, true),
+                Some(Token { purpose: TokenPurpose::Api { account }, .. }) => (account, false),
                 _ => return Ok(None),
             };
             Ok(Some(Account {
                 roles: store.roles(&name)?,
                 name,
-                token: hash,
+                token_hash: hash,
                 is_login,
             }))
         };
@@ -150,7 +150,7 @@ impl App {
             Ok(Account {
                 roles: store.roles(&name)?,
                 name,
-                token: String::new(),
+                token_hash: String::new(),
                 is_login: false,
             })
         })
@@ -159,15 +159,22 @@ impl App {
 
     /// Reads an account again during a long request, with its present roles. Fails if its token has expired or was
     /// revoked since the request began.
-    pub(super) async fn check_again(self: &Arc<Self>, account: &Account) -> Result<Account, Problem> {
-        self.account(account.token.clone()).await
+    pub(super) async fn recheck_account(self: &Arc<Self>, account: &Account) -> Result<Account, Problem> {
+        self.account_of_token(account.token_hash.clone()).await
     }
 
     /// Returns the named host if the account has `role` in its cluster. A host that the account may not view counts as
     /// missing.
-    pub(super) async fn host(self: &Arc<Self>, account: &Account, name: &str, role: Role) -> Result<Host, Problem> {
+    pub(super) async fn check_host(
+        self: &Arc<Self>,
+        account: &Account,
+        name: &str,
+        role: Role,
+    ) -> Result<Host, Problem> {
         let hosts = self.read(Store::hosts).await?;
-        let host = hosts.into_iter().find(|host| host.name == name && account.sees(host));
+        let host = hosts
+            .into_iter()
+            .find(|host| host.name == name && account.can_view(host));
         let missing = || {
             Problem::new(
                 404,
@@ -177,7 +184,7 @@ impl App {
         };
         let host = host.ok_or_else(missing)?;
 
-        account.need(role, &host.cluster)?;
+        account.require_role(role, &host.cluster)?;
         Ok(host)
     }
 
@@ -188,29 +195,39 @@ impl App {
         account: &Account,
         id: JobId,
         role: Role,
-    ) -> Result<Sight, Problem> {
+    ) -> Result<Visibility, Problem> {
         let clusters = self.read(move |store| store.clusters_of_job(id)).await?;
         if clusters.is_empty() || !clusters.iter().all(|cluster| account.roles.have(Role::Viewer, cluster)) {
-            return Err(problem(no_job(id)));
+            return Err(refusal_to_problem(unknown_job(id)));
         }
 
-        clusters.iter().try_for_each(|cluster| account.need(role, cluster))?;
+        clusters
+            .iter()
+            .try_for_each(|cluster| account.require_role(role, cluster))?;
         let is_operator = clusters
             .iter()
             .all(|cluster| account.roles.have(Role::Operator, cluster));
-        Ok(if is_operator { Sight::Operator } else { Sight::Viewer })
+        Ok(if is_operator {
+            Visibility::Operator
+        } else {
+            Visibility::Viewer
+        })
     }
 
     /// Restricts the choices of hosts in a new job or update to the clusters that the account may operate. Fails with
     /// status 403 if that makes a valid choice invalid, or if the account may operate no cluster.
-    pub(crate) async fn narrow(self: &Arc<Self>, account: &Account, choices: Vec<&mut Select>) -> Result<(), Problem> {
+    pub(crate) async fn restrict_to_operable(
+        self: &Arc<Self>,
+        account: &Account,
+        choices: Vec<&mut Select>,
+    ) -> Result<(), Problem> {
         // `None` means that the account may operate all clusters.
         let Some(clusters) = account.roles.clusters(Role::Operator) else {
             return Ok(());
         };
 
         let hosts = self.read(Store::hosts).await?;
-        let visible = hosts.iter().filter(|host| account.sees(host));
+        let visible = hosts.iter().filter(|host| account.can_view(host));
         for on in choices {
             let chosen = on.choose(visible.clone());
             on.narrow(clusters.clone());
@@ -221,13 +238,13 @@ impl App {
                 // in the error.
                 let chosen = hosts.iter().filter(|host| chosen.contains(&host.name));
                 for host in chosen {
-                    account.need(Role::Operator, &host.cluster)?;
+                    account.require_role(Role::Operator, &host.cluster)?;
                 }
             }
         }
 
         if clusters.is_empty() {
-            account.need(Role::Operator, ALL)
+            account.require_role(Role::Operator, ALL)
         } else {
             Ok(())
         }

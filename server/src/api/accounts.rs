@@ -16,33 +16,33 @@ use tokio::task::spawn_blocking;
 
 use super::access::Account;
 use super::login::NewToken;
-use super::{App, Shares, broken, limit};
-use crate::clock::wall;
-use crate::driver::Message;
-use crate::opening::FIRST_PASSWORD;
+use super::{App, AppState, internal_error, list_limit};
+use crate::clock::wall_time;
+use crate::driver::DriverMessage;
+use crate::opening::FIRST_PASSWORD_FILE;
 use crate::secret;
-use crate::store::Purpose;
-use crate::store::accounts::{self, Change, TokenRow};
+use crate::store::TokenPurpose;
+use crate::store::accounts::{self, AccessChange, TokenRow};
 
 /// The smallest length of a password, in bytes.
-const PASSWORD_MIN: usize = 8;
+const PASSWORD_BYTES_MIN: usize = 8;
 
 /// The largest length of a password, in bytes.
-const PASSWORD_MAX: usize = 1024;
+const PASSWORD_BYTES_MAX: usize = 1024;
 
-type Changed = Result<Json<accounts::Account>, Problem>;
+type AccountResponse = Result<Json<accounts::AccountRow>, Problem>;
 
 impl App {
     /// Has the driver (the thread that writes to the database) save a change that `account` has made to accounts or
     /// tokens.
-    async fn change(&self, account: Account, change: Change) -> Result<(), Problem> {
-        self.ask(|reply| Message::Access(account.name, change, reply))
+    async fn save_access_change(&self, account: Account, change: AccessChange) -> Result<(), Problem> {
+        self.ask_driver(|reply| DriverMessage::Access(account.name, change, reply))
             .await
             .map(drop)
     }
 
     /// Reads an account that was just added or changed, for the response.
-    async fn shown(self: &Arc<Self>, name: String) -> Changed {
+    async fn account_response(self: &Arc<Self>, name: String) -> AccountResponse {
         let mut found = self.read(move |store| store.accounts(Some(&name))).await?;
         let gone = || Problem::new(404, "not found", "somebody has just removed the account");
         found.pop().map(Json).ok_or_else(gone)
@@ -50,22 +50,22 @@ impl App {
 }
 
 /// Validates a new password, if one is given, and returns its hash.
-async fn hash(password: Option<String>) -> Result<Option<String>, Problem> {
+async fn hash_new_password(password: Option<String>) -> Result<Option<String>, Problem> {
     let Some(password) = password else { return Ok(None) };
 
     let invalid = |detail: String| Problem::new(400, "not valid", detail).at("password");
-    if password.len() < PASSWORD_MIN {
+    if password.len() < PASSWORD_BYTES_MIN {
         return Err(invalid(format!(
-            "the password is too short: take {PASSWORD_MIN} characters or more"
+            "the password is too short: take {PASSWORD_BYTES_MIN} characters or more"
         )));
     }
-    text::check("the password", &password, PASSWORD_MAX).map_err(invalid)?;
+    text::check("the password", &password, PASSWORD_BYTES_MAX).map_err(invalid)?;
 
     spawn_blocking(move || secret::hash_password(&password))
         .await
-        .map_err(broken)?
+        .map_err(internal_error)?
         .map(Some)
-        .map_err(broken)
+        .map_err(internal_error)
 }
 
 /// Checks that each cluster in a request's `roles` is a valid name, or stands for all clusters.
@@ -85,19 +85,19 @@ fn check_clusters<'a>(mut clusters: impl Iterator<Item = &'a String>) -> Result<
 /// The query parameters that select a page of accounts.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Names {
+pub(super) struct AccountListQuery {
     after: Option<String>,
     limit: Option<u64>,
 }
 
 /// `GET /api/accounts`
 pub(super) async fn list(
-    State(app): Shares,
+    State(app): AppState,
     Extension(account): Extension<Account>,
-    Parameters(Names { after, limit }): Parameters<Names>,
-) -> Result<Json<Vec<accounts::Account>>, Problem> {
+    Parameters(AccountListQuery { after, limit }): Parameters<AccountListQuery>,
+) -> Result<Json<Vec<accounts::AccountRow>>, Problem> {
     // Only an admin of all clusters sees all accounts. Everybody else sees only their own.
-    let only_name = account.need(Role::Admin, ALL).is_err().then_some(account.name);
+    let only_name = account.require_role(Role::Admin, ALL).is_err().then_some(account.name);
     let mut found = app.read(move |store| store.accounts(only_name.as_deref())).await?;
 
     found.retain(|account| after.as_ref().is_none_or(|after| account.name > *after));
@@ -116,32 +116,32 @@ pub(super) struct NewAccount {
 
 /// `POST /api/accounts`
 pub(super) async fn add(
-    State(app): Shares,
+    State(app): AppState,
     Extension(account): Extension<Account>,
     Body(new): Body<NewAccount>,
-) -> Result<(StatusCode, Json<accounts::Account>), Problem> {
-    account.need_login()?;
-    account.need(Role::Admin, ALL)?;
+) -> Result<(StatusCode, Json<accounts::AccountRow>), Problem> {
+    account.require_login()?;
+    account.require_role(Role::Admin, ALL)?;
 
     let NewAccount { name, password, roles } = new;
     let invalid_name = |detail| Problem::new(400, "not valid", detail).at("name");
     text::check_name("the account", &name).map_err(invalid_name)?;
     check_clusters(roles.0.keys())?;
 
-    let change = Change::AddAccount {
+    let change = AccessChange::AddAccount {
         name: name.clone(),
-        password: hash(password).await?,
+        password: hash_new_password(password).await?,
         roles,
-        at: wall(),
+        at: wall_time(),
     };
-    app.change(account, change).await?;
-    Ok((StatusCode::CREATED, app.shown(name).await?))
+    app.save_access_change(account, change).await?;
+    Ok((StatusCode::CREATED, app.account_response(name).await?))
 }
 
 /// The body of a request that changes an account.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Changes {
+pub(super) struct AccountChanges {
     password: Option<String>,
     /// The new role in each cluster. `null` removes the role, and clusters that are not named stay as they are.
     #[serde(default)]
@@ -150,60 +150,64 @@ pub(super) struct Changes {
 
 /// `PATCH /api/accounts/{name}`
 pub(super) async fn change(
-    State(app): Shares,
+    State(app): AppState,
     Extension(account): Extension<Account>,
     Segment(name): Segment,
-    Body(Changes { password, roles }): Body<Changes>,
-) -> Changed {
-    account.need_login()?;
+    Body(AccountChanges { password, roles }): Body<AccountChanges>,
+) -> AccountResponse {
+    account.require_login()?;
     // People may change their own password.
     if account.name != name || !roles.is_empty() {
-        account.need(Role::Admin, ALL)?;
+        account.require_role(Role::Admin, ALL)?;
     }
 
     check_clusters(roles.keys())?;
-    let password = hash(password).await?;
+    let password = hash_new_password(password).await?;
     let has_password = password.is_some();
-    app.change(account, Change::EditAccount { name: name.clone(), password, roles })
-        .await?;
+    app.save_access_change(
+        account,
+        AccessChange::EditAccount { name: name.clone(), password, roles },
+    )
+    .await?;
 
     if has_password && name == "admin" {
         // The file with the first password is out of date now. It may have been deleted before, so a failure is
         // ignored.
-        let _ = tokio::fs::remove_file(app.data.join(FIRST_PASSWORD)).await;
+        let _ = tokio::fs::remove_file(app.data_folder.join(FIRST_PASSWORD_FILE)).await;
     }
 
-    app.shown(name).await
+    app.account_response(name).await
 }
 
 /// `DELETE /api/accounts/{name}`
 pub(super) async fn remove(
-    State(app): Shares,
+    State(app): AppState,
     Extension(account): Extension<Account>,
     Segment(name): Segment,
 ) -> Result<StatusCode, Problem> {
-    account.need_login()?;
-    account.need(Role::Admin, ALL)?;
-    app.change(account, Change::RemoveAccount(name)).await?;
+    account.require_login()?;
+    account.require_role(Role::Admin, ALL)?;
+    app.save_access_change(account, AccessChange::RemoveAccount(name))
+        .await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
 /// The query parameters that select a page of tokens.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Numbers {
+pub(super) struct TokenListQuery {
     after: Option<u64>,
     limit: Option<u64>,
 }
 
 /// `GET /api/tokens`
-pub(super) async fn tokens(
-    State(app): Shares,
+pub(super) async fn list_tokens(
+    State(app): AppState,
     Extension(account): Extension<Account>,
-    Parameters(filter): Parameters<Numbers>,
+    Parameters(filter): Parameters<TokenListQuery>,
 ) -> Result<Json<Vec<TokenRow>>, Problem> {
-    let limit = limit(filter.limit);
-    app.read(move |store| store.tokens(&account.name, filter.after, limit, wall()))
+    let limit = list_limit(filter.limit);
+    app.read(move |store| store.tokens(&account.name, filter.after, limit, wall_time()))
         .await
         .map(Json)
 }
@@ -211,7 +215,7 @@ pub(super) async fn tokens(
 /// The body of a request for a program's token.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct TokenWish {
+pub(super) struct TokenRequest {
     /// The time for which the token is valid.
     #[serde(with = "duration")]
     valid: Duration,
@@ -221,28 +225,28 @@ pub(super) struct TokenWish {
 
 /// `POST /api/tokens`
 pub(super) async fn add_token(
-    State(app): Shares,
+    State(app): AppState,
     Extension(account): Extension<Account>,
-    Body(TokenWish { valid, account: requested_owner }): Body<TokenWish>,
+    Body(TokenRequest { valid, account: requested_owner }): Body<TokenRequest>,
 ) -> Result<(StatusCode, Json<NewToken>), Problem> {
-    account.need_login()?;
+    account.require_login()?;
     let owner = requested_owner.unwrap_or_else(|| account.name.clone());
     if owner != account.name {
-        account.need(Role::Admin, ALL)?;
+        account.require_role(Role::Admin, ALL)?;
     }
 
-    let (token, new) = NewToken::draw(Purpose::Api { account: owner }, valid)?;
-    app.change(account, Change::AddToken(token)).await?;
+    let (token, new) = NewToken::generate(TokenPurpose::Api { account: owner }, valid)?;
+    app.save_access_change(account, AccessChange::AddToken(token)).await?;
     Ok((StatusCode::CREATED, Json(new)))
 }
 
 /// `DELETE /api/tokens/{id}`
 pub(super) async fn remove_token(
-    State(app): Shares,
+    State(app): AppState,
     Extension(account): Extension<Account>,
     Segment(text): Segment,
 ) -> Result<StatusCode, Problem> {
-    account.need_login()?;
+    account.require_login()?;
 
     let missing = || {
         Problem::new(
@@ -257,12 +261,12 @@ pub(super) async fn remove_token(
     // The list has the tokens that the account may remove, the newest first. So if the account may remove this token,
     // it is the first one below `id + 1`.
     let found = app
-        .read(move |store| store.tokens(&name, id.checked_add(1), 1, wall()))
+        .read(move |store| store.tokens(&name, id.checked_add(1), 1, wall_time()))
         .await?;
     if !found.iter().any(|token| token.id == id) {
         return Err(missing());
     }
 
-    app.change(account, Change::RemoveToken(id)).await?;
+    app.save_access_change(account, AccessChange::RemoveToken(id)).await?;
     Ok(StatusCode::NO_CONTENT)
 }

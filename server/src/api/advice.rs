@@ -10,12 +10,12 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use super::access::Account;
-use super::jobs::Options;
-use super::{Routes, Shares};
+use super::jobs::DryRunQuery;
+use super::{AppState, Routes};
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Question {
+struct AdviceRequest {
     question: String,
     /// The job that the question is about, if any.
     job: Option<JobId>,
@@ -28,10 +28,10 @@ pub(super) fn routes() -> Routes {
 /// `POST /api/advice`
 #[cfg_attr(not(feature = "advice"), allow(unused_variables))]
 async fn ask(
-    State(app): Shares,
+    State(app): AppState,
     Extension(account): Extension<Account>,
-    Parameters(Options { dry_run }): Parameters<Options>,
-    Body(Question { question, job }): Body<Question>,
+    Parameters(DryRunQuery { dry_run }): Parameters<DryRunQuery>,
+    Body(AdviceRequest { question, job }): Body<AdviceRequest>,
 ) -> Result<Json<Value>, Problem> {
     #[cfg(feature = "advice")]
     if let Some(adviser) = &app.adviser {

@@ -16,16 +16,16 @@ use serde::{Deserialize, Serialize};
 use tracing::info;
 
 use super::access::Account;
-use super::{App, Shares, limit};
-use crate::files::parts::{self, Extent};
-use crate::files::{blocking, disk_problem};
+use super::{App, AppState, list_limit};
+use crate::files::parts::{self, UploadProgress};
+use crate::files::{disk_problem, run_blocking};
 use crate::store::Store;
 use crate::store::artifacts::Artifact;
-use crate::store::readers::Lane;
+use crate::store::readers::ReadLane;
 
 /// The state of an upload. The artifact can be used once `received` equals `size`.
 #[derive(Serialize)]
-pub(super) struct Status {
+pub(super) struct UploadStatus {
     pub(super) sha256: Digest,
     pub(super) size: u64,
     pub(super) received: u64,
@@ -33,25 +33,28 @@ pub(super) struct Status {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Page {
+pub(super) struct ArtifactListQuery {
     after: Option<Digest>,
     limit: Option<u64>,
 }
 
 /// Parses the SHA-256 that names an artifact in a path. Fails if the account is not an operator of any cluster.
-pub(super) fn name(account: &Account, text: &str) -> Result<Digest, Problem> {
-    account.need_somewhere(Role::Operator)?;
+pub(super) fn parse_artifact_name(account: &Account, text: &str) -> Result<Digest, Problem> {
+    account.require_role_somewhere(Role::Operator)?;
     text.parse()
         .map_err(|detail| Problem::new(400, "not valid", detail).at("sha256"))
 }
 
 /// Returns the name of the uploader whose artifacts an account may use, which is its own name. Returns `None` for an
 /// admin of all clusters, who may use all artifacts.
-fn uploader(account: &Account) -> Option<String> {
-    account.need(Role::Admin, ALL).is_err().then(|| account.name.clone())
+fn uploader_filter(account: &Account) -> Option<String> {
+    account
+        .require_role(Role::Admin, ALL)
+        .is_err()
+        .then(|| account.name.clone())
 }
 
-fn unknown(account: &Account, sha256: &Digest) -> String {
+fn unknown_artifact_detail(account: &Account, sha256: &Digest) -> String {
     format!(
         "{} has no artifact {sha256}: upload the file with `hearsay artifact add`",
         account.name
@@ -61,9 +64,13 @@ fn unknown(account: &Account, sha256: &Digest) -> String {
 impl App {
     /// Returns the size of an artifact, or `None` if the account cannot use it. The file is checked as well as the row,
     /// because a database may have been restored without the files.
-    pub(super) async fn usable(self: &Arc<Self>, account: &Account, sha256: &Digest) -> Result<Option<u64>, Problem> {
+    pub(super) async fn usable_artifact_size(
+        self: &Arc<Self>,
+        account: &Account,
+        sha256: &Digest,
+    ) -> Result<Option<u64>, Problem> {
         let name = sha256.clone();
-        let uploader = uploader(account);
+        let uploader = uploader_filter(account);
         let path = self.artifacts.path(sha256);
         let row = self
             .read(move |store| store.artifact(&name, uploader.as_deref()))
@@ -80,9 +87,9 @@ impl App {
         sha256: &Digest,
         field: &str,
     ) -> Result<(), Problem> {
-        let size = self.usable(account, sha256).await?;
+        let size = self.usable_artifact_size(account, sha256).await?;
         size.map(drop)
-            .ok_or_else(|| Problem::new(400, "not valid", unknown(account, sha256)).at(field))
+            .ok_or_else(|| Problem::new(400, "not valid", unknown_artifact_detail(account, sha256)).at(field))
     }
 
     /// Checks that the account may use every artifact in the stages of a new job.
@@ -107,14 +114,14 @@ impl App {
 
 /// `GET /api/artifacts`
 pub(super) async fn list(
-    State(app): Shares,
+    State(app): AppState,
     Extension(account): Extension<Account>,
-    Parameters(page): Parameters<Page>,
+    Parameters(page): Parameters<ArtifactListQuery>,
 ) -> Result<Json<Vec<Artifact>>, Problem> {
-    account.need_somewhere(Role::Operator)?;
+    account.require_role_somewhere(Role::Operator)?;
 
-    let uploader = uploader(&account);
-    let limit = limit(page.limit);
+    let uploader = uploader_filter(&account);
+    let limit = list_limit(page.limit);
     let read = move |store: &Store| {
         let mut rows = store.artifacts(uploader.as_deref(), page.after.as_ref(), limit)?;
 
@@ -132,71 +139,71 @@ pub(super) async fn list(
         Ok(rows)
     };
 
-    app.read_in(Lane::List, read).await.map(Json)
+    app.read_in(ReadLane::List, read).await.map(Json)
 }
 
 /// `GET /api/jobs/{id}/artifacts`
-pub(super) async fn of_job(
-    State(app): Shares,
+pub(super) async fn list_for_job(
+    State(app): AppState,
     Extension(account): Extension<Account>,
     Segment(id): Segment,
 ) -> Result<Json<Vec<Artifact>>, Problem> {
-    let job = super::jobs::job_id(&id)?;
+    let job = super::jobs::parse_job_id(&id)?;
     app.check_job(&account, job, Role::Operator).await?;
     app.read(move |store| store.artifacts_of_job(job)).await.map(Json)
 }
 
 /// `GET /api/artifacts/{sha256}`
 pub(super) async fn show(
-    State(app): Shares,
+    State(app): AppState,
     Extension(account): Extension<Account>,
     Segment(text): Segment,
-) -> Result<Json<Status>, Problem> {
-    let sha256 = name(&account, &text)?;
-    if let Some(size) = app.usable(&account, &sha256).await? {
-        return Ok(Json(Status { sha256, size, received: size }));
+) -> Result<Json<UploadStatus>, Problem> {
+    let sha256 = parse_artifact_name(&account, &text)?;
+    if let Some(size) = app.usable_artifact_size(&account, &sha256).await? {
+        return Ok(Json(UploadStatus { sha256, size, received: size }));
     }
 
     // The artifact is not complete, but the account may have uploaded a part of it.
     let path = app.artifacts.parts.path(&sha256, &account.name);
-    let extent = blocking(move || Ok(parts::extent(&path)))
+    let extent = run_blocking(move || Ok(parts::upload_progress(&path)))
         .await
         .map_err(|error| disk_problem(&error))?;
-    let Extent { size, received } = extent.ok_or_else(|| missing(&account, &sha256))?;
-    Ok(Json(Status { sha256, size, received }))
+    let UploadProgress { size, received } = extent.ok_or_else(|| artifact_not_found(&account, &sha256))?;
+    Ok(Json(UploadStatus { sha256, size, received }))
 }
 
 /// `DELETE /api/artifacts/{sha256}`
 pub(super) async fn remove(
-    State(app): Shares,
+    State(app): AppState,
     Extension(account): Extension<Account>,
     Segment(text): Segment,
 ) -> Result<StatusCode, Problem> {
-    let sha256 = name(&account, &text)?;
+    let sha256 = parse_artifact_name(&account, &text)?;
 
     // Discard a partial upload first. Claiming it fails while an upload of this file is running.
     let claim = app.claim_upload(&account, &sha256)?;
     let discard = move || {
-        let had_part = claim.extent().is_some();
+        let had_part = claim.upload_progress().is_some();
         claim.discard()?;
         Ok(had_part)
     };
-    let had_part = blocking(discard).await.map_err(|error| disk_problem(&error))?;
+    let had_part = run_blocking(discard).await.map_err(|error| disk_problem(&error))?;
 
     let name = sha256.clone();
-    let owner = uploader(&account);
+    let owner = uploader_filter(&account);
     let row = app.read(move |store| store.artifact(&name, owner.as_deref())).await?;
     if row.is_some() {
-        app.remove_artifact(sha256.clone(), uploader(&account)).await?;
+        app.remove_artifact(sha256.clone(), uploader_filter(&account)).await?;
         info!(account = account.name, %sha256, "removed an artifact");
     } else if !had_part {
-        return Err(missing(&account, &sha256));
+        return Err(artifact_not_found(&account, &sha256));
     }
 
     Ok(StatusCode::NO_CONTENT)
 }
 
-fn missing(account: &Account, sha256: &Digest) -> Problem {
+fn artifact_not_found(account: &Account, sha256: &Digest) -> Problem {
     let detail = format!(
         "{} has no artifact {sha256}: `hearsay artifact ls` lists them",
         account.name

@@ -14,36 +14,40 @@ use gossip_node::http::{Parameters, Problem};
 use serde::Deserialize;
 
 use super::access::Account;
-use super::{App, Shares};
-use crate::store::readers::Lane;
+use super::{App, AppState};
+use crate::store::readers::ReadLane;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Filter {
+pub(super) struct ComponentListQuery {
     on: Option<Select>,
     name: Option<String>,
 }
 
 /// `GET /api/components`
 pub(super) async fn list(
-    State(app): Shares,
+    State(app): AppState,
     Extension(account): Extension<Account>,
-    Parameters(Filter { on, name }): Parameters<Filter>,
+    Parameters(ComponentListQuery { on, name }): Parameters<ComponentListQuery>,
 ) -> Result<Json<Vec<HostComponent>>, Problem> {
     let (hosts, mut rows) = app
-        .read_in(Lane::List, |store| Ok((store.hosts()?, store.components()?)))
+        .read_in(ReadLane::List, |store| Ok((store.hosts()?, store.components()?)))
         .await?;
-    let chosen = choose(&account, &hosts, on.as_ref())?;
+    let chosen = choose_visible_hosts(&account, &hosts, on.as_ref())?;
     rows.retain(|row| chosen.contains(&row.host) && name.as_ref().is_none_or(|name| row.component.name == *name));
 
-    app.mark_absent(&mut rows);
+    app.mark_absent_components(&mut rows);
     Ok(Json(rows))
 }
 
 /// Returns the names of the hosts that `on` selects among those that the account may view. Without `on`, it returns all
 /// hosts that the account may view.
-pub(crate) fn choose(account: &Account, hosts: &[Host], on: Option<&Select>) -> Result<BTreeSet<String>, Problem> {
-    let visible = hosts.iter().filter(|host| account.sees(host));
+pub(crate) fn choose_visible_hosts(
+    account: &Account,
+    hosts: &[Host],
+    on: Option<&Select>,
+) -> Result<BTreeSet<String>, Problem> {
+    let visible = hosts.iter().filter(|host| account.can_view(host));
     let Some(on) = on else {
         return Ok(visible.map(|host| host.name.clone()).collect());
     };
@@ -56,7 +60,7 @@ pub(crate) fn choose(account: &Account, hosts: &[Host], on: Option<&Select>) -> 
 impl App {
     /// Sets the health to unknown for each component whose host is not connected. A component that an update has left
     /// inconsistent keeps that state.
-    pub(crate) fn mark_absent(&self, rows: &mut [HostComponent]) {
+    pub(crate) fn mark_absent_components(&self, rows: &mut [HostComponent]) {
         let connected = self.shared.connected.lock().unwrap_or_else(PoisonError::into_inner);
         for row in rows
             .iter_mut()

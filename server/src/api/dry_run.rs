@@ -11,7 +11,7 @@ use gossip_node::http::Problem;
 use super::openapi;
 
 /// The method and path of each route that has the parameter `dry_run`, according to the OpenAPI document.
-static ROUTES: LazyLock<Vec<(String, String)>> = LazyLock::new(|| {
+static DRY_RUN_ROUTES: LazyLock<Vec<(String, String)>> = LazyLock::new(|| {
     let document = openapi::document();
     let mut routes = Vec::new();
     for (path, methods) in document["paths"].as_object().into_iter().flatten() {
@@ -26,7 +26,7 @@ static ROUTES: LazyLock<Vec<(String, String)>> = LazyLock::new(|| {
 });
 
 /// Responds with status 400 if a request that may change something asks for a dry run that its route lacks.
-pub(super) async fn check(request: Request, next: Next) -> Response {
+pub(super) async fn refuse_unsupported(request: Request, next: Next) -> Response {
     let method = request.method();
     let uri = request.uri();
     let mut parameters = uri.query().unwrap_or_default().split('&');
@@ -42,7 +42,7 @@ pub(super) async fn check(request: Request, next: Next) -> Response {
             && pattern.zip(given).all(fits)
     };
 
-    if wants_dry_run && !method.is_safe() && !ROUTES.iter().any(matches_request) {
+    if wants_dry_run && !method.is_safe() && !DRY_RUN_ROUTES.iter().any(matches_request) {
         let detail = "this route has no dry run, and nothing was done: leave the parameter out to act";
         return Problem::new(400, "not valid", detail).at("dry_run").into_response();
     }

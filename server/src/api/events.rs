@@ -15,16 +15,16 @@ use tokio::sync::{OwnedSemaphorePermit, watch};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::access::Account;
-use super::streams::{HEARTBEAT, NDJSON, abort, respond};
-use super::{App, LIST_MAX, Shares, limit};
-use crate::store::readers::Lane;
+use super::streams::{HEARTBEAT_INTERVAL, NDJSON, abort_error, streaming_response};
+use super::{App, AppState, LIST_LENGTH_MAX, list_limit};
+use crate::store::readers::ReadLane;
 use crate::store::{EventFilter, Store};
 
 /// The shortest time between two reads of the database for one client, so that a burst of events is read in batches.
-const STEP: Duration = Duration::from_millis(50);
+const READ_INTERVAL_MIN: Duration = Duration::from_millis(50);
 
 /// The state of one response that follows the history.
-struct Reader {
+struct EventStream {
     app: Arc<App>,
     account: Account,
     /// The client's filter. Its `after` is the last event that has been read or skipped.
@@ -40,15 +40,15 @@ struct Reader {
 
 /// `GET /api/events`
 pub(super) async fn list(
-    State(app): Shares,
+    State(app): AppState,
     Extension(account): Extension<Account>,
     Parameters(mut filter): Parameters<EventFilter>,
 ) -> Result<Response, Problem> {
-    let limit = limit(filter.limit);
+    let limit = list_limit(filter.limit);
     let query = filter.clone();
     let name = account.name.clone();
     let unsent = app
-        .read_in(Lane::List, move |store| store.events(&query, limit, &name))
+        .read_in(ReadLane::List, move |store| store.events(&query, limit, &name))
         .await?;
     if !filter.follow {
         return Ok(Json(unsent).into_response());
@@ -60,7 +60,7 @@ pub(super) async fn list(
     changed.mark_changed();
 
     let _permit = app.admit_stream()?;
-    let stream = Reader {
+    let stream = EventStream {
         app,
         account,
         filter,
@@ -69,28 +69,28 @@ pub(super) async fn list(
         read_at: Instant::now(),
         _permit,
     };
-    Ok(respond(NDJSON, try_unfold(stream, Reader::next)))
+    Ok(streaming_response(NDJSON, try_unfold(stream, EventStream::next_chunk)))
 }
 
-impl Reader {
+impl EventStream {
     /// Waits for the next piece of the response: new events, or an empty line as a heartbeat. Fails if the client's
     /// token is no longer valid.
-    async fn next(mut self) -> io::Result<Option<(Vec<u8>, Self)>> {
-        let mut heartbeat_at = Instant::now() + HEARTBEAT;
+    async fn next_chunk(mut self) -> io::Result<Option<(Vec<u8>, Self)>> {
+        let mut heartbeat_at = Instant::now() + HEARTBEAT_INTERVAL;
         while self.unsent.is_empty() {
             let has_changed = timeout_at(heartbeat_at, self.changed.changed()).await.is_ok();
-            sleep_until(self.read_at + STEP).await;
+            sleep_until(self.read_at + READ_INTERVAL_MIN).await;
 
-            self.app.check_again(&self.account).await.map_err(abort)?;
+            self.app.recheck_account(&self.account).await.map_err(abort_error)?;
             if has_changed {
-                self.read().await.map_err(abort)?;
+                self.read_events().await.map_err(abort_error)?;
             }
 
             if self.unsent.is_empty() && Instant::now() >= heartbeat_at {
                 if self.filter.heartbeat {
                     return Ok(Some((b"\n".to_vec(), self)));
                 }
-                heartbeat_at = Instant::now() + HEARTBEAT;
+                heartbeat_at = Instant::now() + HEARTBEAT_INTERVAL;
             }
         }
 
@@ -103,16 +103,16 @@ impl Reader {
     }
 
     /// Reads the next events into `unsent`, and moves the filter past them.
-    async fn read(&mut self) -> Result<(), Problem> {
+    async fn read_events(&mut self) -> Result<(), Problem> {
         let query = self.filter.clone();
         let name = self.account.name.clone();
-        let read = move |store: &Store| Ok((store.last_event()?, store.events(&query, LIST_MAX, &name)?));
+        let read = move |store: &Store| Ok((store.last_event()?, store.events(&query, LIST_LENGTH_MAX, &name)?));
         let newest;
-        (newest, self.unsent) = self.app.read_in(Lane::List, read).await?;
+        (newest, self.unsent) = self.app.read_in(ReadLane::List, read).await?;
         self.read_at = Instant::now();
 
         self.filter.after = self.filter.after.max(self.unsent.last().map(|event| event.id));
-        if self.unsent.len() as u64 == LIST_MAX {
+        if self.unsent.len() as u64 == LIST_LENGTH_MAX {
             // The page was full, so more events may be waiting.
             self.changed.mark_changed();
         } else {

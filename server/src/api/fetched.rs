@@ -16,15 +16,15 @@ use gossip_node::http::{Parameters, Problem, Segment};
 use serde::Deserialize;
 
 use super::access::Account;
-use super::jobs::job_id;
-use super::{App, Shares, streams};
-use crate::files::{blocking, disk_problem, fetched, read_chunk};
+use super::jobs::parse_job_id;
+use super::{App, AppState, streams};
+use crate::files::{disk_problem, fetched, read_chunk, run_blocking};
 use crate::store::Store;
 
 /// The query parameters that select a task of the job, and the byte at which a download begins.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Choice {
+pub(super) struct FetchedFileQuery {
     host: Option<String>,
     stage: Option<u32>,
     #[serde(default)]
@@ -34,12 +34,17 @@ pub(super) struct Choice {
 impl App {
     /// Returns the folder with the file of a successful `get` task. The account must be an operator of all hosts of the
     /// job.
-    async fn fetched(self: &Arc<Self>, account: &Account, id: &str, query: Choice) -> Result<PathBuf, Problem> {
-        let id = job_id(id)?;
+    async fn fetched_folder(
+        self: &Arc<Self>,
+        account: &Account,
+        id: &str,
+        query: FetchedFileQuery,
+    ) -> Result<PathBuf, Problem> {
+        let id = parse_job_id(id)?;
         self.check_job(account, id, Role::Operator).await?;
 
         let find = move |store: &Store| match store.task(id, query.host.as_deref(), query.stage)? {
-            Some(task) if task.state == job::State::Successful && store.is_get(&task)? => Ok(Some(task)),
+            Some(task) if task.state == job::State::Successful && store.is_get_task(&task)? => Ok(Some(task)),
             _ => Ok(None),
         };
         let detail = format!("job {id} has no such successful `get`: name its host and stage");
@@ -47,19 +52,19 @@ impl App {
             .read(find)
             .await?
             .ok_or_else(|| Problem::new(404, "not found", detail))?;
-        Ok(fetched::folder(&self.data, &task))
+        Ok(fetched::task_folder(&self.data_folder, &task))
     }
 }
 
 /// `GET /api/jobs/{id}/file`
 pub(super) async fn download(
-    State(app): Shares,
+    State(app): AppState,
     Extension(account): Extension<Account>,
     Segment(id): Segment,
-    Parameters(query): Parameters<Choice>,
+    Parameters(query): Parameters<FetchedFileQuery>,
 ) -> Result<Response, Problem> {
     let offset = query.offset;
-    let folder = app.fetched(&account, &id, query).await?;
+    let folder = app.fetched_folder(&account, &id, query).await?;
     let permit = app.admit_stream()?;
 
     let open = move || {
@@ -67,7 +72,7 @@ pub(super) async fn download(
         let offset = file.seek(SeekFrom::Start(offset.min(metadata.size)))?;
         Ok((file, metadata, offset))
     };
-    let (file, metadata, offset) = blocking(open).await.map_err(|error| match error.kind() {
+    let (file, metadata, offset) = run_blocking(open).await.map_err(|error| match error.kind() {
         io::ErrorKind::NotFound => Problem::new(404, "not found", "the server has deleted this file: get it again"),
         _ => disk_problem(&error),
     })?;
@@ -84,18 +89,18 @@ pub(super) async fn download(
         (HeaderName::from_static("file-size"), metadata.size.to_string()),
         (HeaderName::from_static("file-mode"), format!("{:03o}", metadata.mode)),
     ];
-    Ok((headers, streams::respond("application/octet-stream", chunks)).into_response())
+    Ok((headers, streams::streaming_response("application/octet-stream", chunks)).into_response())
 }
 
 /// `DELETE /api/jobs/{id}/file`
 pub(super) async fn remove(
-    State(app): Shares,
+    State(app): AppState,
     Extension(account): Extension<Account>,
     Segment(id): Segment,
-    Parameters(query): Parameters<Choice>,
+    Parameters(query): Parameters<FetchedFileQuery>,
 ) -> Result<StatusCode, Problem> {
-    let folder = app.fetched(&account, &id, query).await?;
-    blocking(move || fetched::remove(&folder))
+    let folder = app.fetched_folder(&account, &id, query).await?;
+    run_blocking(move || fetched::remove(&folder))
         .await
         .map_err(|error| disk_problem(&error))?;
     Ok(StatusCode::NO_CONTENT)

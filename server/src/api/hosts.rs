@@ -20,16 +20,16 @@ use serde_json::Value;
 
 use super::access::Account;
 use super::login::NewToken;
-use super::{App, Shares, broken};
-use crate::clock::wall;
-use crate::driver::Message;
+use super::{App, AppState, internal_error};
+use crate::clock::wall_time;
+use crate::driver::DriverMessage;
 use crate::secret;
-use crate::store::accounts::Change;
-use crate::store::{self, Purpose, Store, Token};
+use crate::store::accounts::AccessChange;
+use crate::store::{self, Store, Token, TokenPurpose};
 
 /// A host as the API shows it.
 #[derive(Serialize)]
-pub(super) struct View {
+pub(super) struct HostView {
     #[serde(flatten)]
     host: Host,
     /// What the host's agent reports about its machine.
@@ -42,7 +42,7 @@ pub(super) struct View {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Filter {
+pub(super) struct HostListQuery {
     on: Option<Select>,
     cluster: Option<String>,
     after: Option<String>,
@@ -60,12 +60,12 @@ pub(crate) fn shown_facts(host: &Host) -> Value {
 
 /// `GET /api/hosts`
 pub(super) async fn list(
-    State(app): Shares,
+    State(app): AppState,
     Extension(account): Extension<Account>,
-    Parameters(Filter { on, cluster, after, limit }): Parameters<Filter>,
-) -> Result<Json<Vec<View>>, Problem> {
+    Parameters(HostListQuery { on, cluster, after, limit }): Parameters<HostListQuery>,
+) -> Result<Json<Vec<HostView>>, Problem> {
     let mut hosts = app.read(Store::hosts).await?;
-    hosts.retain(|host| account.sees(host) && cluster.as_ref().is_none_or(|cluster| host.cluster == *cluster));
+    hosts.retain(|host| account.can_view(host) && cluster.as_ref().is_none_or(|cluster| host.cluster == *cluster));
     if let Some(on) = on {
         let chosen = on
             .choose(hosts.iter())
@@ -76,21 +76,23 @@ pub(super) async fn list(
 
     hosts.retain(|host| after.as_ref().is_none_or(|after| host.name > *after));
     hosts.truncate(limit.unwrap_or(usize::MAX));
-    Ok(Json(hosts.into_iter().map(|host| app.view(host)).collect()))
+    Ok(Json(hosts.into_iter().map(|host| app.host_view(host)).collect()))
 }
 
 /// `GET /api/hosts/{name}`
 pub(super) async fn show(
-    State(app): Shares,
+    State(app): AppState,
     Extension(account): Extension<Account>,
     Segment(name): Segment,
-) -> Result<Json<View>, Problem> {
-    Ok(Json(app.view(app.host(&account, &name, Role::Viewer).await?)))
+) -> Result<Json<HostView>, Problem> {
+    Ok(Json(
+        app.host_view(app.check_host(&account, &name, Role::Viewer).await?),
+    ))
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Labels {
+pub(super) struct LabelsRequest {
     /// Replaces all labels.
     labels: Option<BTreeMap<String, String>>,
     /// Sets or removes some labels.
@@ -98,23 +100,23 @@ pub(super) struct Labels {
 }
 
 /// `PATCH /api/hosts/{name}`
-pub(super) async fn label(
-    State(app): Shares,
+pub(super) async fn set_labels(
+    State(app): AppState,
     Extension(account): Extension<Account>,
     Segment(host): Segment,
-    Body(Labels { labels, merge }): Body<Labels>,
-) -> Result<Json<View>, Problem> {
-    app.host(&account, &host, Role::Operator).await?;
+    Body(LabelsRequest { labels, merge }): Body<LabelsRequest>,
+) -> Result<Json<HostView>, Problem> {
+    app.check_host(&account, &host, Role::Operator).await?;
 
     let who = account.name.clone();
     let name = host.clone();
     match (labels, merge) {
         (Some(labels), None) => {
-            app.ask(|reply| Message::Request(Request::Label { who, host, labels }, reply))
+            app.ask_driver(|reply| DriverMessage::Request(Request::Label { who, host, labels }, reply))
                 .await?
         }
         (None, Some(changes)) => {
-            app.ask(|reply| Message::Call(Call::Relabel { who, host, changes }, reply))
+            app.ask_driver(|reply| DriverMessage::Call(Call::Relabel { who, host, changes }, reply))
                 .await?
         }
         _ => return Err(Problem::new(400, "not valid", "send either `labels` or `merge`").at("labels")),
@@ -125,20 +127,20 @@ pub(super) async fn label(
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Destination {
+pub(super) struct MoveRequest {
     cluster: String,
 }
 
 /// `POST /api/hosts/{name}/move`
 pub(super) async fn move_to_cluster(
-    State(app): Shares,
+    State(app): AppState,
     Extension(account): Extension<Account>,
     Segment(name): Segment,
-    Body(Destination { cluster }): Body<Destination>,
-) -> Result<Json<View>, Problem> {
-    let host = app.host(&account, &name, Role::Admin).await?;
+    Body(MoveRequest { cluster }): Body<MoveRequest>,
+) -> Result<Json<HostView>, Problem> {
+    let host = app.check_host(&account, &name, Role::Admin).await?;
     text::check_name("the cluster", &cluster).map_err(|detail| Problem::new(400, "not valid", detail).at("cluster"))?;
-    account.need(Role::Admin, &cluster)?;
+    account.require_role(Role::Admin, &cluster)?;
 
     if host.cluster != cluster
         && let Some(detail) = app.read(move |store| obstacle_to_move(store, &host)).await?
@@ -151,7 +153,7 @@ pub(super) async fn move_to_cluster(
         host: name.clone(),
         cluster,
     };
-    app.ask(|reply| Message::Call(call, reply)).await?;
+    app.ask_driver(|reply| DriverMessage::Call(call, reply)).await?;
     show(State(app), Extension(account), Segment(name)).await
 }
 
@@ -181,12 +183,12 @@ fn obstacle_to_move(store: &Store, Host { name, cluster, .. }: &Host) -> store::
 
 /// `DELETE /api/hosts/{name}`
 pub(super) async fn remove(
-    State(app): Shares,
+    State(app): AppState,
     Extension(account): Extension<Account>,
     Segment(host): Segment,
 ) -> Result<StatusCode, Problem> {
-    app.host(&account, &host, Role::Admin).await?;
-    app.ask(|reply| Message::Request(Request::Remove { who: account.name, host }, reply))
+    app.check_host(&account, &host, Role::Admin).await?;
+    app.ask_driver(|reply| DriverMessage::Request(Request::Remove { who: account.name, host }, reply))
         .await?;
     Ok(StatusCode::NO_CONTENT)
 }
@@ -218,12 +220,12 @@ impl Default for NewJoinToken {
 }
 
 /// `POST /api/join-tokens`
-pub(super) async fn add_token(
-    State(app): Shares,
+pub(super) async fn add_join_token(
+    State(app): AppState,
     Extension(account): Extension<Account>,
     Body(new): Body<NewJoinToken>,
 ) -> Result<(StatusCode, Json<NewToken>), Problem> {
-    account.need_login()?;
+    account.require_login()?;
 
     let NewJoinToken { cluster, uses, valid, host } = new;
     let invalid = |field: &'static str| move |detail: String| Problem::new(400, "not valid", detail).at(field);
@@ -246,13 +248,13 @@ pub(super) async fn add_token(
         .find(|existing| host.as_ref() == Some(&existing.name));
     let visible_cluster = existing
         .as_ref()
-        .filter(|existing| account.sees(existing))
+        .filter(|existing| account.can_view(existing))
         .map(|existing| existing.cluster.clone());
     let cluster = cluster
         .or(visible_cluster.clone())
         .unwrap_or_else(|| "default".to_owned());
     text::check_name("the cluster", &cluster).map_err(invalid("cluster"))?;
-    account.need(Role::Admin, &cluster)?;
+    account.require_role(Role::Admin, &cluster)?;
 
     // A token cannot replace a host of another cluster. That host's agent would restart with the token, be refused, and
     // stay down.
@@ -267,15 +269,15 @@ pub(super) async fn add_token(
         return Err(Problem::new(409, "conflict", detail).at("cluster"));
     }
 
-    let bytes = secret::draw().map_err(broken)?;
-    let hash = secret::hash(&secret::text(&bytes));
-    let expires_at = wall().after(valid);
+    let bytes = secret::generate().map_err(internal_error)?;
+    let hash = secret::hash(&secret::encode(&bytes));
+    let expires_at = wall_time().after(valid);
     let token = Token {
         hash,
-        purpose: Purpose::Join { cluster, host, uses_left: uses },
+        purpose: TokenPurpose::Join { cluster, host, uses_left: uses },
         expires_at,
     };
-    app.ask(|reply| Message::Access(account.name, Change::AddToken(token), reply))
+    app.ask_driver(|reply| DriverMessage::Access(account.name, AccessChange::AddToken(token), reply))
         .await?;
     let response = NewToken {
         token: app.join_token(&bytes).to_string(),
@@ -285,7 +287,7 @@ pub(super) async fn add_token(
 }
 
 impl App {
-    fn view(&self, host: Host) -> View {
+    fn host_view(&self, host: Host) -> HostView {
         let is_connected = self
             .shared
             .connected
@@ -299,7 +301,7 @@ impl App {
             .unwrap_or_else(PoisonError::into_inner)
             .get(&host.name)
             .copied();
-        View {
+        HostView {
             facts: shown_facts(&host),
             connected: is_connected,
             alive,
@@ -309,7 +311,7 @@ impl App {
 
     fn join_token(self: &Arc<Self>, secret: &[u8]) -> JoinToken {
         JoinToken {
-            server: self.agents.clone(),
+            server: self.address_for_agents.clone(),
             secret: secret.to_vec(),
             certificate: self.certificate.clone(),
             gossip_port: Some(self.gossip_port),

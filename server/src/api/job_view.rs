@@ -8,11 +8,11 @@ use control::model::options::{HostOptions, JobOptions};
 use control::model::update::Update;
 use serde::Serialize;
 
-use super::access::Sight;
+use super::access::Visibility;
 
 /// A job as the API shows it.
 #[derive(Serialize)]
-pub(crate) struct View {
+pub(crate) struct JobView {
     #[serde(flatten)]
     job: Job,
     /// True if a failure stops only its own host, and the other hosts go on.
@@ -89,10 +89,10 @@ pub(super) struct OptionsView {
     parents: bool,
 }
 
-impl View {
+impl JobView {
     /// Builds the view of a job. `update` is the update or patch that the job belongs to, and `visibility` says how
     /// much the account may see.
-    pub(super) fn new(saved: SavedJob, options: &JobOptions, update: Option<&Update>, visibility: Sight) -> Self {
+    pub(super) fn new(saved: SavedJob, options: &JobOptions, update: Option<&Update>, visibility: Visibility) -> Self {
         let SavedJob { job, stages, tasks } = saved;
         // This relies on the tasks being ordered by stage.
         let mut tasks = tasks.into_iter().peekable();
@@ -131,7 +131,7 @@ impl From<Task> for TaskView {
 }
 
 impl OptionsView {
-    pub(super) fn new(options: &HostOptions, visibility: Sight) -> Self {
+    pub(super) fn new(options: &HostOptions, visibility: Visibility) -> Self {
         let HostOptions { user, cwd, stdin, script, owner, .. } = options;
         Self {
             user: user.clone(),
@@ -140,7 +140,7 @@ impl OptionsView {
             env_names: options.variables().map(|(name, _)| name.clone()).collect(),
             stdin_bytes: stdin.as_ref().map(Vec::len),
             script_bytes: script.as_ref().map(String::len),
-            script: script.clone().filter(|_| visibility == Sight::Operator),
+            script: script.clone().filter(|_| visibility == Visibility::Operator),
             stdout_only: options.stdout_only,
             parents: options.parents,
         }
@@ -148,7 +148,7 @@ impl OptionsView {
 }
 
 impl StageView {
-    pub(super) fn new(mut stage: Stage, options: &JobOptions, visibility: Sight) -> Self {
+    pub(super) fn new(mut stage: Stage, options: &JobOptions, visibility: Visibility) -> Self {
         if let Action::File(file) = &mut stage.action {
             file.content = None;
         }

@@ -14,17 +14,17 @@ use control::model::spec::JobSpec;
 use gossip_node::http::{Body, Parameters, Problem, Segment};
 use serde::{Deserialize, Serialize};
 
-use super::access::{Account, Sight};
-use super::job_view::View;
-use super::{App, Shares, limit, problem};
-use crate::driver::Message;
+use super::access::{Account, Visibility};
+use super::job_view::JobView;
+use super::{App, AppState, list_limit, refusal_to_problem};
+use crate::driver::DriverMessage;
 use crate::secret;
-use crate::store::readers::Lane;
-use crate::store::{JobFilter, Store, no_job};
+use crate::store::readers::ReadLane;
+use crate::store::{JobFilter, Store, unknown_job};
 
 /// A job in a list.
 #[derive(Serialize)]
-pub(super) struct Row {
+pub(super) struct JobListRow {
     #[serde(flatten)]
     job: Job,
     /// The state of one host's part of the job, if the list is filtered by that host.
@@ -32,10 +32,10 @@ pub(super) struct Row {
     host_state: Option<job::State>,
 }
 
-type Accepted = Result<(StatusCode, Json<View>), Problem>;
+type JobResponse = Result<(StatusCode, Json<JobView>), Problem>;
 
 /// Parses the number of a job in a path. Text that is not a number causes status 404.
-pub(super) fn job_id(text: &str) -> Result<JobId, Problem> {
+pub(super) fn parse_job_id(text: &str) -> Result<JobId, Problem> {
     text.parse()
         .map_err(|_| Problem::new(404, "not found", format!("`{text}` is not the number of a job")))
 }
@@ -43,32 +43,36 @@ pub(super) fn job_id(text: &str) -> Result<JobId, Problem> {
 impl App {
     /// Reads a job, and returns as much of it as `visibility` allows. The caller must have checked the account's
     /// access.
-    pub(crate) async fn job(self: &Arc<Self>, id: JobId, visibility: Sight) -> Result<Json<View>, Problem> {
+    pub(crate) async fn job_view(
+        self: &Arc<Self>,
+        id: JobId,
+        visibility: Visibility,
+    ) -> Result<Json<JobView>, Problem> {
         let read = move |store: &Store| {
             let Some(saved) = store.job(id)? else { return Ok(None) };
-            let options = store.options(id)?;
-            let update = store.update_of(&saved)?;
+            let options = store.job_options(id)?;
+            let update = store.update_of_job(&saved)?;
             Ok(Some((saved, options, update)))
         };
 
         let Some((saved, options, update)) = self.read(read).await? else {
             // A removed job can only be reached by repeating the idempotency key of its request.
-            let is_removed = self.read(move |store| store.is_removed(id)).await?;
+            let is_removed = self.read(move |store| store.is_job_removed(id)).await?;
             let detail = format!("this request has run as job {id}, which was removed: use a new key to run it again");
             return Err(if is_removed {
                 Problem::new(409, "conflict", detail)
             } else {
-                problem(no_job(id))
+                refusal_to_problem(unknown_job(id))
             });
         };
 
-        Ok(Json(View::new(saved, &options, update.as_ref(), visibility)))
+        Ok(Json(JobView::new(saved, &options, update.as_ref(), visibility)))
     }
 
     /// Fails if the account may not start a new job, and otherwise restricts the job to the hosts that the account may
     /// operate.
-    pub(crate) async fn admit(self: &Arc<Self>, account: &Account, job: &mut NewJob) -> Result<(), Problem> {
-        self.narrow(account, job.stage.iter_mut().map(|stage| &mut stage.on).collect())
+    pub(crate) async fn admit_job(self: &Arc<Self>, account: &Account, job: &mut NewJob) -> Result<(), Problem> {
+        self.restrict_to_operable(account, job.stage.iter_mut().map(|stage| &mut stage.on).collect())
             .await?;
         self.check_artifacts(account, job).await
     }
@@ -84,11 +88,11 @@ impl App {
     ) -> Result<(Answer, bool), Problem> {
         let key = key.map(|key| (key.to_owned(), secret::hash_request(&spec)));
         let JobSpec { mut job, options, .. } = spec;
-        self.narrow(&account, job.stage.iter_mut().map(|stage| &mut stage.on).collect())
+        self.restrict_to_operable(&account, job.stage.iter_mut().map(|stage| &mut stage.on).collect())
             .await?;
 
         // A repeated request gets its job even if its artifacts have been deleted since.
-        let earlier = self.earlier(&account, key.as_ref()).await?;
+        let earlier = self.earlier_request(&account, key.as_ref()).await?;
         if earlier.is_none() {
             self.check_artifacts(&account, &job).await?;
         }
@@ -98,25 +102,25 @@ impl App {
         } else {
             Call::Submit(Submission { author: account.name, job, key, former: None }, options)
         };
-        let answer = self.ask(|reply| Message::Call(call, reply)).await?;
+        let answer = self.ask_driver(|reply| DriverMessage::Call(call, reply)).await?;
         Ok((answer, earlier.is_some()))
     }
 
     /// Responds with status 202 and the job that the driver's answer names, or with the job `asked` if the answer names
     /// none.
-    async fn accepted(self: &Arc<Self>, answer: Answer, asked: JobId) -> Accepted {
+    async fn accepted_response(self: &Arc<Self>, answer: Answer, asked: JobId) -> JobResponse {
         let id = if let Answer::Job(id) = answer { id } else { asked };
-        Ok((StatusCode::ACCEPTED, self.job(id, Sight::Operator).await?))
+        Ok((StatusCode::ACCEPTED, self.job_view(id, Visibility::Operator).await?))
     }
 }
 
 /// `GET /api/jobs`
 pub(super) async fn list(
-    State(app): Shares,
+    State(app): AppState,
     Extension(account): Extension<Account>,
     Parameters(filter): Parameters<JobFilter>,
-) -> Result<Json<Vec<Row>>, Problem> {
-    let limit = limit(filter.limit);
+) -> Result<Json<Vec<JobListRow>>, Problem> {
+    let limit = list_limit(filter.limit);
     let read = move |store: &Store| {
         let row = |job: Job| {
             let states = filter
@@ -124,7 +128,10 @@ pub(super) async fn list(
                 .as_ref()
                 .map(|host| store.task_states(job.id, host))
                 .transpose()?;
-            Ok(Row { job, host_state: states.as_deref().map(combine) })
+            Ok(JobListRow {
+                job,
+                host_state: states.as_deref().map(combined_state),
+            })
         };
         store
             .jobs(&filter, limit, &account.name)?
@@ -133,11 +140,11 @@ pub(super) async fn list(
             .collect()
     };
 
-    app.read_in(Lane::List, read).await.map(Json)
+    app.read_in(ReadLane::List, read).await.map(Json)
 }
 
 /// Combines the states of a host's tasks into one state. It is successful only if all tasks are.
-fn combine(states: &[job::State]) -> job::State {
+fn combined_state(states: &[job::State]) -> job::State {
     use job::State::{Canceled, Failed, Pending, Running, Successful};
     [Failed, Running, Pending, Canceled]
         .into_iter()
@@ -147,25 +154,25 @@ fn combine(states: &[job::State]) -> job::State {
 
 /// `GET /api/jobs/{id}`
 pub(super) async fn show(
-    State(app): Shares,
+    State(app): AppState,
     Extension(account): Extension<Account>,
     Segment(id): Segment,
-) -> Result<Json<View>, Problem> {
-    let id = job_id(&id)?;
+) -> Result<Json<JobView>, Problem> {
+    let id = parse_job_id(&id)?;
     let visibility = app.check_job(&account, id, Role::Viewer).await?;
-    app.job(id, visibility).await
+    app.job_view(id, visibility).await
 }
 
 /// The query parameters of a route that supports a dry run.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Options {
+pub(super) struct DryRunQuery {
     #[serde(default)]
     pub(super) dry_run: bool,
 }
 
 /// Returns the request's header `Idempotency-Key`, which makes the request safe to repeat.
-pub(super) fn request_key(headers: &HeaderMap) -> Result<Option<&str>, Problem> {
+pub(super) fn idempotency_key(headers: &HeaderMap) -> Result<Option<&str>, Problem> {
     let key = headers.get("idempotency-key").map(|key| key.to_str());
     match key.transpose() {
         Ok(Some("")) | Err(_) => {
@@ -178,16 +185,19 @@ pub(super) fn request_key(headers: &HeaderMap) -> Result<Option<&str>, Problem> 
 
 /// `POST /api/jobs`
 pub(super) async fn submit(
-    State(app): Shares,
+    State(app): AppState,
     Extension(account): Extension<Account>,
-    Parameters(Options { dry_run }): Parameters<Options>,
+    Parameters(DryRunQuery { dry_run }): Parameters<DryRunQuery>,
     headers: HeaderMap,
     Body(spec): Body<JobSpec>,
 ) -> Result<Response, Problem> {
-    match app.submit_job(account, spec, request_key(&headers)?, dry_run).await? {
+    match app
+        .submit_job(account, spec, idempotency_key(&headers)?, dry_run)
+        .await?
+    {
         (Answer::Plan(plan), _) => Ok(Json(plan).into_response()),
         (answer, replayed) => {
-            let (status, mut job) = app.accepted(answer, 0).await?;
+            let (status, mut job) = app.accepted_response(answer, 0).await?;
             job.replayed = replayed;
             Ok((status, job).into_response())
         }
@@ -196,51 +206,55 @@ pub(super) async fn submit(
 
 /// `POST /api/jobs/{id}/cancel`
 pub(super) async fn cancel(
-    State(app): Shares,
+    State(app): AppState,
     Extension(account): Extension<Account>,
     Segment(id): Segment,
-) -> Accepted {
-    let job = job_id(&id)?;
+) -> JobResponse {
+    let job = parse_job_id(&id)?;
     app.check_job(&account, job, Role::Operator).await?;
     let answer = app
-        .ask(|reply| Message::Request(Request::Cancel { who: account.name, job }, reply))
+        .ask_driver(|reply| DriverMessage::Request(Request::Cancel { who: account.name, job }, reply))
         .await?;
-    app.accepted(answer, job).await
+    app.accepted_response(answer, job).await
 }
 
 /// `POST /api/jobs/{id}/retry`
 pub(super) async fn retry(
-    State(app): Shares,
+    State(app): AppState,
     Extension(account): Extension<Account>,
     Segment(id): Segment,
-) -> Accepted {
-    let job = job_id(&id)?;
+) -> JobResponse {
+    let job = parse_job_id(&id)?;
     app.check_job(&account, job, Role::Operator).await?;
 
     // Read the job first, so that a missing encryption key is reported as such.
-    app.read(move |store| store.job(job).and(store.options(job))).await?;
+    app.read(move |store| store.job(job).and(store.job_options(job)))
+        .await?;
 
     // Holding this lock keeps schedules from starting a run until the retry has been submitted.
     let _scheduler_guard = app.admit_retry(job).await?;
-    let answer = app.ask(|reply| Message::Retry(account.name, job, reply)).await?;
-    app.accepted(answer, job).await
+    let answer = app
+        .ask_driver(|reply| DriverMessage::Retry(account.name, job, reply))
+        .await?;
+    app.accepted_response(answer, job).await
 }
 
 /// `DELETE /api/jobs/{id}`
 pub(super) async fn remove(
-    State(app): Shares,
+    State(app): AppState,
     Extension(account): Extension<Account>,
     Segment(id): Segment,
 ) -> Result<StatusCode, Problem> {
-    let job = job_id(&id)?;
+    let job = parse_job_id(&id)?;
     app.check_job(&account, job, Role::Operator).await?;
-    if let Some(refusal) = app.read(move |store| store.refuse_removal(job)).await? {
-        return Err(problem(refusal));
+    if let Some(refusal) = app.read(move |store| store.removal_refusal(job)).await? {
+        return Err(refusal_to_problem(refusal));
     }
 
     // The files are deleted before the job, so that the request can be repeated after a failure. They are deleted again
     // afterwards, because more output may have arrived in between.
     app.remove_job_files(job).await?;
-    app.ask(|reply| Message::RemoveJob(account.name, job, reply)).await?;
+    app.ask_driver(|reply| DriverMessage::RemoveJob(account.name, job, reply))
+        .await?;
     app.remove_job_files(job).await.map(|()| StatusCode::NO_CONTENT)
 }

@@ -8,28 +8,28 @@ use axum::extract::State;
 use axum::{Extension, Json};
 use gossip_node::http::{Body, Problem};
 use serde::{Deserialize, Serialize};
-use server_base::listener::Peer;
+use server_base::listener::PeerAddress;
 use tokio::task::spawn_blocking;
 
-use super::{App, Shares, broken};
-use crate::clock::wall;
-use crate::driver::Message;
+use super::{App, AppState, internal_error};
+use crate::clock::wall_time;
+use crate::driver::DriverMessage;
 use crate::secret;
-use crate::store::accounts::Change;
-use crate::store::{Purpose, Token};
+use crate::store::accounts::AccessChange;
+use crate::store::{Token, TokenPurpose};
 
 /// Time for which a login is valid.
-const VALID: Duration = Duration::from_secs(30 * 86_400);
+const LOGIN_LIFETIME: Duration = Duration::from_secs(30 * 86_400);
 
-/// The largest number of wrong passwords for one name within `FAILURES_TIME`. Further attempts are refused.
+/// The largest number of wrong passwords for one name within `FAILURE_WINDOW`. Further attempts are refused.
 const FAILURES_MAX: usize = 5;
 
 /// The time for which a wrong password counts against its name.
-const FAILURES_TIME: Duration = Duration::from_secs(60);
+const FAILURE_WINDOW: Duration = Duration::from_secs(60);
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Login {
+pub(super) struct LoginRequest {
     name: String,
     password: String,
 }
@@ -43,9 +43,9 @@ pub(super) struct NewToken {
 
 impl NewToken {
     /// Generates a token. Returns the row for the database, which has only the hash, and the response for the owner.
-    pub(super) fn draw(purpose: Purpose, valid: Duration) -> Result<(Token, Self), Problem> {
-        let token = secret::text(&secret::draw().map_err(broken)?);
-        let expires_at = wall().after(valid);
+    pub(super) fn generate(purpose: TokenPurpose, valid: Duration) -> Result<(Token, Self), Problem> {
+        let token = secret::encode(&secret::generate().map_err(internal_error)?);
+        let expires_at = wall_time().after(valid);
         let row = Token { hash: secret::hash(&token), purpose, expires_at };
         Ok((row, Self { token, expires_at: expires_at.0 }))
     }
@@ -53,29 +53,32 @@ impl NewToken {
 
 /// `POST /api/login`
 pub(super) async fn login(
-    State(app): Shares,
-    Extension(peer): Extension<Peer>,
-    Body(login): Body<Login>,
+    State(app): AppState,
+    Extension(peer): Extension<PeerAddress>,
+    Body(login): Body<LoginRequest>,
 ) -> Result<Json<NewToken>, Problem> {
-    let Login { name, password } = login;
+    let LoginRequest { name, password } = login;
     let account = name.clone();
-    let password_hash = app.read(move |store| store.password(&account)).await?;
+    let password_hash = app.read(move |store| store.password_hash(&account)).await?;
 
     let name_hash = secret::hash(&name);
     // An unknown name is not recorded, because it may be a password that was typed into the wrong field.
     let record_failure = async || {
         let known_name = password_hash.as_ref().map(|_| name.clone());
-        let _ = app.driver.send(Message::FailedLogin(known_name, peer.0.ip())).await;
+        let _ = app
+            .driver
+            .send(DriverMessage::FailedLogin(known_name, peer.0.ip()))
+            .await;
     };
-    if let Err(problem) = app.count_failure(&name_hash) {
+    if let Err(problem) = app.count_login_attempt(&name_hash) {
         record_failure().await;
         return Err(problem);
     }
 
     let expected_hash = password_hash.clone();
-    let is_right = spawn_blocking(move || secret::is_password(&password, expected_hash.as_deref()))
+    let is_right = spawn_blocking(move || secret::verify_password(&password, expected_hash.as_deref()))
         .await
-        .map_err(broken)?;
+        .map_err(internal_error)?;
     if !is_right {
         record_failure().await;
         let detail =
@@ -83,14 +86,14 @@ pub(super) async fn login(
         return Err(Problem::new(401, "wrong password", detail));
     }
 
-    app.failures
+    app.login_failures
         .lock()
         .unwrap_or_else(PoisonError::into_inner)
         .remove(&name_hash);
-    let (token, response) = NewToken::draw(Purpose::Login { account: name.clone() }, VALID)?;
+    let (token, response) = NewToken::generate(TokenPurpose::Login { account: name.clone() }, LOGIN_LIFETIME)?;
     // The driver, the thread that writes to the database, refuses the login if the password has changed since its hash
     // was read.
-    app.ask(|reply| Message::Access(name, Change::LogIn { token, password: password_hash }, reply))
+    app.ask_driver(|reply| DriverMessage::Access(name, AccessChange::LogIn { token, password: password_hash }, reply))
         .await?;
     Ok(Json(response))
 }
@@ -98,10 +101,10 @@ pub(super) async fn login(
 impl App {
     /// Counts an attempt to log in as a failure, until the caller finds the password right and clears the count. Fails
     /// with status 429 if there have been too many failures. Names without an account are treated in the same way.
-    fn count_failure(&self, name_hash: &str) -> Result<(), Problem> {
-        let mut failures = self.failures.lock().unwrap_or_else(PoisonError::into_inner);
+    fn count_login_attempt(&self, name_hash: &str) -> Result<(), Problem> {
+        let mut failures = self.login_failures.lock().unwrap_or_else(PoisonError::into_inner);
         failures.retain(|_, times| {
-            times.retain(|time| time.elapsed() < FAILURES_TIME);
+            times.retain(|time| time.elapsed() < FAILURE_WINDOW);
             !times.is_empty()
         });
 

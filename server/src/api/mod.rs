@@ -45,58 +45,58 @@ use control::engine::{Problem as RefusalKind, Refusal};
 use gossip_node::http::Problem;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
-use crate::driver::{Message, Reply, Shared};
-use crate::files::Artifacts;
-use crate::health::Health;
+use crate::driver::{DriverMessage, Reply, SharedState};
+use crate::files::ArtifactFolder;
+use crate::health::HealthRegistry;
 use crate::page;
-use crate::store::readers::{Lane, Readers};
+use crate::store::readers::{ReadLane, ReaderPool};
 use crate::store::{self, Store};
 pub(crate) use streams::stream_permits;
 
 /// The largest number of elements that a request may ask for in a list.
-const LIST_MAX: u64 = 1000;
+const LIST_LENGTH_MAX: u64 = 1000;
 
-/// The number of elements in a list if the request gives no `limit`.
-const LIST: u64 = 100;
+/// The number of elements in a list if the request gives no `list_limit`.
+const LIST_LENGTH_DEFAULT: u64 = 100;
 
 /// The state that all handlers share.
 pub(crate) struct App {
-    pub(crate) driver: mpsc::Sender<Message>,
+    pub(crate) driver: mpsc::Sender<DriverMessage>,
     /// The connections with which handlers read the database.
-    pub(crate) readers: Readers,
+    pub(crate) readers: ReaderPool,
     /// Limits the number of streaming responses, each of which holds one permit.
-    pub(crate) streams: Arc<Semaphore>,
+    pub(crate) stream_permits: Arc<Semaphore>,
     /// The state in memory that the API shares with the driver, such as which hosts are connected.
-    pub(crate) shared: Arc<Shared>,
+    pub(crate) shared: Arc<SharedState>,
     /// The server's data folder.
-    pub(crate) data: PathBuf,
-    pub(crate) artifacts: Artifacts,
+    pub(crate) data_folder: PathBuf,
+    pub(crate) artifacts: ArtifactFolder,
     /// The address at which agents reach the server, for join tokens.
-    pub(crate) agents: String,
+    pub(crate) address_for_agents: String,
     /// Port of the server in the gossip network.
     pub(crate) gossip_port: u16,
     /// The certificate that agents trust, as DER.
     pub(crate) certificate: Vec<u8>,
     /// The times of recent wrong passwords, by the hash of the name that was given, whether or not such an account
     /// exists.
-    pub(crate) failures: Mutex<HashMap<String, Vec<Instant>>>,
+    pub(crate) login_failures: Mutex<HashMap<String, Vec<Instant>>>,
     pub(crate) scheduler: schedules::Scheduler,
     /// The health of the sources of jobs: Kafka, Redis and the drop folder.
-    pub(crate) sources: Health,
+    pub(crate) source_health: HealthRegistry,
     /// The health of the webhooks.
-    pub(crate) webhooks: Health,
+    pub(crate) webhook_health: HealthRegistry,
     #[cfg(feature = "advice")]
     pub(crate) adviser: Option<adviser::Adviser>,
 }
 
 /// The extractor with which a handler gets the shared `App`.
-type Shares = axum::extract::State<Arc<App>>;
+type AppState = axum::extract::State<Arc<App>>;
 
 /// Paths with their handlers.
 type Routes = Vec<(&'static str, MethodRouter<Arc<App>>)>;
 
 /// Returns the routes that need a token.
-fn table() -> Routes {
+fn authenticated_routes() -> Routes {
     let document = async || ([(CONTENT_TYPE, "application/json")], openapi::document().to_string());
     let routes = [
         ("/api/accounts", get(accounts::list).post(accounts::add)),
@@ -109,11 +109,11 @@ fn table() -> Routes {
         ("/api/components", get(components::list)),
         ("/api/components/{name}/sync", post(sync::start)),
         ("/api/events", get(events::list)),
-        ("/api/jobs/{id}/artifacts", get(artifacts::of_job)),
+        ("/api/jobs/{id}/artifacts", get(artifacts::list_for_job)),
         ("/api/hosts", get(hosts::list)),
         (
             "/api/hosts/{name}",
-            get(hosts::show).patch(hosts::label).delete(hosts::remove),
+            get(hosts::show).patch(hosts::set_labels).delete(hosts::remove),
         ),
         ("/api/hosts/{name}/move", post(hosts::move_to_cluster)),
         ("/api/jobs", get(jobs::list).post(jobs::submit)),
@@ -123,10 +123,10 @@ fn table() -> Routes {
         ("/api/jobs/{id}/log", get(output::log)),
         ("/api/jobs/{id}/retry", post(jobs::retry)),
         ("/api/jobs/{id}/stream", get(output::stream)),
-        ("/api/join-tokens", post(hosts::add_token)),
+        ("/api/join-tokens", post(hosts::add_join_token)),
         ("/api/openapi.json", get(document)),
         ("/api/statistics", get(statistics::statistics)),
-        ("/api/tokens", get(accounts::tokens).post(accounts::add_token)),
+        ("/api/tokens", get(accounts::list_tokens).post(accounts::add_token)),
         ("/api/tokens/{id}", delete(accounts::remove_token)),
         ("/api/updates", get(updates::list).post(updates::start)),
         ("/api/updates/{id}", get(updates::show)),
@@ -149,14 +149,14 @@ fn table() -> Routes {
 
 /// Builds the router of the API and the web UI.
 pub(crate) fn router(app: Arc<App>) -> Router {
-    let guarded = table()
+    let guarded = authenticated_routes()
         .into_iter()
         .fold(Router::new(), |router, (path, methods)| router.route(path, methods));
     // A layer applies only to the routes above it, so the routes after `access::check` need no token.
     guarded
         .fallback(async || Problem::new(404, "no such route", "GET /api/openapi.json lists them"))
-        .layer(middleware::from_fn(dry_run::check))
-        .layer(middleware::from_fn_with_state(Arc::clone(&app), access::check))
+        .layer(middleware::from_fn(dry_run::refuse_unsupported))
+        .layer(middleware::from_fn_with_state(Arc::clone(&app), access::authenticate))
         .route("/api/login", post(login::login))
         .route("/healthz", get(async || "ok\n"))
         .merge(page::router())
@@ -173,27 +173,27 @@ impl App {
         self: &Arc<Self>,
         query: impl FnOnce(&Store) -> store::Result<T> + Send + 'static,
     ) -> Result<T, Problem> {
-        self.read_in(Lane::Lookup, query).await
+        self.read_in(ReadLane::Lookup, query).await
     }
 
     /// Runs a query on one of the connections of `lane`, so that slow queries do not delay lookups. A row whose
     /// encryption key is missing causes status 409.
     pub(crate) async fn read_in<T: Send + 'static>(
         &self,
-        lane: Lane,
+        lane: ReadLane,
         query: impl FnOnce(&Store) -> store::Result<T> + Send + 'static,
     ) -> Result<T, Problem> {
         self.readers.read(lane, query).await.map_err(|error| {
             if error.is_missing_key() {
                 Problem::new(409, "no key", error.to_string())
             } else {
-                broken(error)
+                internal_error(error)
             }
         })
     }
 
     /// Sends a request to the driver, and waits for its answer.
-    pub(crate) async fn ask<T>(&self, message: impl FnOnce(Reply<T>) -> Message) -> Result<T, Problem> {
+    pub(crate) async fn ask_driver<T>(&self, message: impl FnOnce(Reply<T>) -> DriverMessage) -> Result<T, Problem> {
         let (reply, answer) = oneshot::channel();
         // A failure to send drops `reply`, which causes the error below.
         let _ = self.driver.send(message(reply)).await;
@@ -204,12 +204,12 @@ impl App {
                 "the server cannot save, or ends: see its log, and try again",
             )
         };
-        answer.await.map_err(unsaved)?.map_err(problem)
+        answer.await.map_err(unsaved)?.map_err(refusal_to_problem)
     }
 }
 
 /// Returns the response with status 503 for an internal failure, usually of the database.
-pub(crate) fn broken(error: impl std::fmt::Display) -> Problem {
+pub(crate) fn internal_error(error: impl std::fmt::Display) -> Problem {
     Problem::new(
         503,
         "no database",
@@ -218,7 +218,7 @@ pub(crate) fn broken(error: impl std::fmt::Display) -> Problem {
 }
 
 /// Converts a refusal by the driver into an error response.
-pub(crate) fn problem(refusal: Refusal) -> Problem {
+pub(crate) fn refusal_to_problem(refusal: Refusal) -> Problem {
     let (status, title) = match refusal.problem {
         RefusalKind::Invalid => (400, "not valid"),
         RefusalKind::Missing => (404, "not found"),
@@ -228,9 +228,9 @@ pub(crate) fn problem(refusal: Refusal) -> Problem {
     Problem::new(status, title, refusal.detail)
 }
 
-/// Returns the number of elements in a list, given the request's `limit`.
-fn limit(wanted: Option<u64>) -> u64 {
-    wanted.unwrap_or(LIST).min(LIST_MAX)
+/// Returns the number of elements in a list, given the request's `list_limit`.
+fn list_limit(wanted: Option<u64>) -> u64 {
+    wanted.unwrap_or(LIST_LENGTH_DEFAULT).min(LIST_LENGTH_MAX)
 }
 
 /// A middleware that reads the whole body of a request before its handler runs, except for the upload of an artifact.
@@ -250,7 +250,7 @@ mod tests {
     fn the_document_describes_all_routes() {
         let document = openapi::document();
         let described = document["paths"].as_object().unwrap().keys().map(String::as_str);
-        let mut routes: Vec<&str> = table()
+        let mut routes: Vec<&str> = authenticated_routes()
             .iter()
             .map(|&(path, _)| path)
             .chain(["/api/login", "/healthz"])

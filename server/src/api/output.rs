@@ -1,7 +1,7 @@
 //! The API routes for the output of jobs: a stream of JSON lines with the states and output of a whole job, and the
 //! plain log of one task (one stage of a job on one host). Both can follow a running job.
 //!
-//! A `Follower` decides what to send next. This file checks the account's access, and formats the response.
+//! A `JobFollower` decides what to send next. This file checks the account's access, and formats the response.
 
 use std::io::{self, Write as _};
 use std::sync::Arc;
@@ -24,21 +24,21 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout_at;
 
-use super::access::{Account, Sight};
+use super::access::{Account, Visibility};
 use super::job_view::{StageView, TaskView};
-use super::jobs::job_id;
-use super::streams::{HEARTBEAT, NDJSON, abort, respond};
-use super::{App, Shares, broken, problem};
-use crate::feed::Subscriber;
-use crate::follower::{Follower, Item, Until};
-use crate::store::no_job;
+use super::jobs::parse_job_id;
+use super::streams::{HEARTBEAT_INTERVAL, NDJSON, abort_error, streaming_response};
+use super::{App, AppState, internal_error, refusal_to_problem};
+use crate::feed::JobSubscriber;
+use crate::follower::{FollowItem, FollowUntil, JobFollower};
+use crate::store::unknown_job;
 
 /// The response header with the offset in the log at which the response begins.
-const OFFSET: HeaderName = HeaderName::from_static("log-offset");
+const LOG_OFFSET_HEADER: HeaderName = HeaderName::from_static("log-offset");
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct StreamFilter {
+pub(super) struct JobStreamQuery {
     host: Option<String>,
     stage: Option<u32>,
     /// The first stage to send, for a client that resumes.
@@ -52,7 +52,7 @@ pub(super) struct StreamFilter {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct LogFilter {
+pub(super) struct TaskLogQuery {
     host: Option<String>,
     stage: Option<u32>,
     /// The offset of the first byte to send. A negative number counts from the end.
@@ -65,7 +65,7 @@ pub(super) struct LogFilter {
 /// A line of the stream.
 #[derive(Serialize)]
 #[serde(rename_all = "snake_case")]
-enum Frame {
+enum StreamFrame {
     Job(Job),
     Stage {
         #[serde(flatten)]
@@ -78,7 +78,7 @@ enum Frame {
         host: String,
         offset: u64,
         #[serde(flatten)]
-        data: Data,
+        data: OutputData,
     },
     /// A range of a task's output that the server does not have.
     Gap {
@@ -94,13 +94,13 @@ enum Frame {
 /// Output as text if it is valid UTF-8, and as base64 otherwise.
 #[derive(Serialize)]
 #[serde(rename_all = "snake_case")]
-enum Data {
+enum OutputData {
     Text(String),
     Base64(String),
 }
 
 /// The format of a response.
-enum Format {
+enum OutputFormat {
     /// JSON lines, for which the job's options are needed to describe its stages.
     Frames(JobOptions),
     /// Only the bytes of the log.
@@ -108,17 +108,17 @@ enum Format {
 }
 
 /// The state of one response of either route.
-struct Reader {
+struct OutputStream {
     app: Arc<App>,
     account: Account,
-    sight: Sight,
+    visibility: Visibility,
     job: JobId,
     /// Collects the job's changes since the last poll.
-    subscriber: Arc<Subscriber>,
+    subscriber: Arc<JobSubscriber>,
     /// The source of the response's items. It is `None` before `open_follower`, while `next_chunk` is using it, and
     /// after the response has ended.
-    follower: Option<Follower>,
-    format: Format,
+    follower: Option<JobFollower>,
+    format: OutputFormat,
     /// The time at which the account's access was last checked.
     checked_at: Instant,
     /// The permit that counts this response against the limit on streams.
@@ -127,20 +127,20 @@ struct Reader {
 
 /// `GET /api/jobs/{id}/stream`
 pub(super) async fn stream(
-    State(app): Shares,
+    State(app): AppState,
     Extension(account): Extension<Account>,
     Segment(id): Segment,
-    Parameters(filter): Parameters<StreamFilter>,
+    Parameters(filter): Parameters<JobStreamQuery>,
 ) -> Result<Response, Problem> {
-    let job = job_id(&id)?;
-    let StreamFilter { host, stage, from_stage, max_bytes, follow } = filter;
-    let mut reader = Reader::new(app, account, job, host.clone()).await?;
+    let job = parse_job_id(&id)?;
+    let JobStreamQuery { host, stage, from_stage, max_bytes, follow } = filter;
+    let mut reader = OutputStream::new(app, account, job, host.clone()).await?;
 
     let (saved, options) = reader
         .app
-        .read(move |store| Ok((store.job(job)?, store.options(job)?)))
+        .read(move |store| Ok((store.job(job)?, store.job_options(job)?)))
         .await?;
-    let mut saved = saved.ok_or_else(|| problem(no_job(job)))?;
+    let mut saved = saved.ok_or_else(|| refusal_to_problem(unknown_job(job)))?;
 
     saved.tasks.retain(|task| {
         host.as_ref().is_none_or(|name| *name == task.host) && stage.is_none_or(|number| number == task.stage)
@@ -151,32 +151,34 @@ pub(super) async fn stream(
     saved.tasks.retain(|task| task.stage >= from_stage);
 
     let until = match (follow, host.is_some() || stage.is_some()) {
-        (false, _) => Until::Now,
-        (true, true) => Until::TasksEnd,
-        (true, false) => Until::JobEnds,
+        (false, _) => FollowUntil::Now,
+        (true, true) => FollowUntil::TasksEnd,
+        (true, false) => FollowUntil::JobEnds,
     };
 
-    reader.open(saved, until, max_bytes.unwrap_or(u64::MAX)).await?;
-    reader.format = Format::Frames(options);
-    Ok(respond(NDJSON, try_unfold(reader, Reader::next)))
+    reader
+        .open_follower(saved, until, max_bytes.unwrap_or(u64::MAX))
+        .await?;
+    reader.format = OutputFormat::Frames(options);
+    Ok(streaming_response(NDJSON, try_unfold(reader, OutputStream::next_chunk)))
 }
 
 /// `GET /api/jobs/{id}/log`
 pub(super) async fn log(
-    State(app): Shares,
+    State(app): AppState,
     Extension(account): Extension<Account>,
     Segment(id): Segment,
-    Parameters(filter): Parameters<LogFilter>,
+    Parameters(filter): Parameters<TaskLogQuery>,
 ) -> Result<Response, Problem> {
-    let job = job_id(&id)?;
-    let LogFilter { host, stage, offset, follow } = filter;
-    let mut reader = Reader::new(app, account, job, host.clone()).await?;
+    let job = parse_job_id(&id)?;
+    let TaskLogQuery { host, stage, offset, follow } = filter;
+    let mut reader = OutputStream::new(app, account, job, host.clone()).await?;
 
     let task_host = host.clone();
     let saved = reader.app.read(move |store| {
         store
             .task(job, task_host.as_deref(), stage)?
-            .map_or(Ok(None), |task| store.job_around(task))
+            .map_or(Ok(None), |task| store.job_with_only_task(task))
     });
     let saved = saved.await?.ok_or_else(|| match host {
         Some(host) => no_task(job, Some(&host), stage),
@@ -191,16 +193,23 @@ pub(super) async fn log(
     if saved
         .stages
         .iter()
-        .any(|stage| reader.sight.hides_output(&stage.action))
+        .any(|stage| reader.visibility.hides_output(&stage.action))
     {
         let detail = "the output of a dry run shows the content of files, so it needs the role operator";
         return Err(Problem::new(403, "not allowed", detail));
     }
 
-    let until = if follow { Until::TasksEnd } else { Until::Now };
-    let offset = reader.open(saved, until, u64::MAX).await?.seek(offset);
-    let response = respond("text/plain; charset=utf-8", try_unfold(reader, Reader::next));
-    Ok(([(OFFSET, offset.to_string())], response).into_response())
+    let until = if follow {
+        FollowUntil::TasksEnd
+    } else {
+        FollowUntil::Now
+    };
+    let offset = reader.open_follower(saved, until, u64::MAX).await?.seek(offset);
+    let response = streaming_response(
+        "text/plain; charset=utf-8",
+        try_unfold(reader, OutputStream::next_chunk),
+    );
+    Ok(([(LOG_OFFSET_HEADER, offset.to_string())], response).into_response())
 }
 
 fn no_task(job: JobId, host: Option<&str>, stage: Option<u32>) -> Problem {
@@ -212,7 +221,7 @@ fn no_task(job: JobId, host: Option<&str>, stage: Option<u32>) -> Problem {
     Problem::new(400, "no such task", detail).at(field)
 }
 
-impl Reader {
+impl OutputStream {
     /// Checks that the account may view the job, and subscribes to its changes. The caller must read the job only
     /// afterwards, so that no change is missed.
     async fn new(app: Arc<App>, account: Account, job: JobId, host: Option<String>) -> Result<Self, Problem> {
@@ -222,11 +231,11 @@ impl Reader {
         Ok(Self {
             app,
             account,
-            sight: visibility,
+            visibility,
             job,
             subscriber,
             follower: None,
-            format: Format::Plain,
+            format: OutputFormat::Plain,
             checked_at: Instant::now(),
             _permit,
         })
@@ -234,22 +243,27 @@ impl Reader {
 
     /// Creates the follower for a job that was read from the database. `limit` is the largest number of bytes of each
     /// task's output.
-    async fn open(&mut self, saved: SavedJob, until: Until, limit: u64) -> Result<&mut Follower, Problem> {
-        let data = self.app.data.clone();
-        let opened = spawn_blocking(move || Follower::open(&data, saved, until, limit))
+    async fn open_follower(
+        &mut self,
+        saved: SavedJob,
+        until: FollowUntil,
+        limit: u64,
+    ) -> Result<&mut JobFollower, Problem> {
+        let data = self.app.data_folder.clone();
+        let opened = spawn_blocking(move || JobFollower::open(&data, saved, until, limit))
             .await
-            .map_err(broken)?;
+            .map_err(internal_error)?;
         let unreadable = |error| Problem::new(500, "no logs", format!("the server cannot read the logs: {error}"));
         let mut follower = opened.map_err(unreadable)?;
 
-        follower.hide(|stage| self.sight.hides_output(&stage.action));
+        follower.hide_output(|stage| self.visibility.hides_output(&stage.action));
         Ok(self.follower.insert(follower))
     }
 
     /// Fails if the account has lost a right that it had when its request began.
     async fn check_access(&mut self) -> Result<(), Problem> {
-        let account = self.app.check_again(&self.account).await?;
-        let role = if self.sight == Sight::Operator {
+        let account = self.app.recheck_account(&self.account).await?;
+        let role = if self.visibility == Visibility::Operator {
             Role::Operator
         } else {
             Role::Viewer
@@ -259,17 +273,17 @@ impl Reader {
     }
 
     /// Waits for the next bytes of the response, and returns `None` after its end.
-    async fn next(mut self) -> io::Result<Option<(Vec<u8>, Self)>> {
+    async fn next_chunk(mut self) -> io::Result<Option<(Vec<u8>, Self)>> {
         let Some(mut follower) = self.follower.take() else {
             return Ok(None);
         };
 
         let mut bytes = Vec::new();
-        let mut heartbeat_at = Instant::now() + HEARTBEAT;
+        let mut heartbeat_at = Instant::now() + HEARTBEAT_INTERVAL;
         while bytes.is_empty() {
-            let changes = self.subscriber.take();
-            if changes.access || self.checked_at.elapsed() >= HEARTBEAT {
-                self.check_access().await.map_err(abort)?;
+            let changes = self.subscriber.take_changes();
+            if changes.access_changed || self.checked_at.elapsed() >= HEARTBEAT_INTERVAL {
+                self.check_access().await.map_err(abort_error)?;
             }
 
             follower.apply(changes, Instant::now());
@@ -278,16 +292,18 @@ impl Reader {
             let items = items?;
 
             let is_idle = items.is_empty();
-            let has_ended = matches!(items.last(), Some(Item::End));
-            items.into_iter().try_for_each(|item| self.write(item, &mut bytes))?;
+            let has_ended = matches!(items.last(), Some(FollowItem::End));
+            items
+                .into_iter()
+                .try_for_each(|item| self.write_item(item, &mut bytes))?;
             if has_ended {
                 // The follower is not put back, so the next call ends the response.
                 return Ok(Some((bytes, self)));
             }
 
             if Instant::now() >= heartbeat_at {
-                heartbeat_at = Instant::now() + HEARTBEAT;
-                if matches!(self.format, Format::Frames(_)) {
+                heartbeat_at = Instant::now() + HEARTBEAT_INTERVAL;
+                if matches!(self.format, OutputFormat::Frames(_)) {
                     bytes.push(b'\n');
                 }
             } else if is_idle {
@@ -303,33 +319,33 @@ impl Reader {
     }
 
     /// Appends an item to the response, in the response's format.
-    fn write(&self, item: Item, out: &mut Vec<u8>) -> io::Result<()> {
-        let Format::Frames(options) = &self.format else {
+    fn write_item(&self, item: FollowItem, out: &mut Vec<u8>) -> io::Result<()> {
+        let OutputFormat::Frames(options) = &self.format else {
             return match item {
-                Item::Output { data, .. } => out.write_all(&data),
-                Item::Gap { bytes, .. } => write!(out, "\n[{bytes} bytes are missing]\n"),
+                FollowItem::Output { data, .. } => out.write_all(&data),
+                FollowItem::Gap { bytes, .. } => write!(out, "\n[{bytes} bytes are missing]\n"),
                 _ => Ok(()),
             };
         };
 
         let frame = match item {
-            Item::Job(job) => Frame::Job(job),
-            Item::Stage(stage, hosts) => Frame::Stage {
-                view: StageView::new(stage, options, self.sight).without_script(),
+            FollowItem::Job(job) => StreamFrame::Job(job),
+            FollowItem::Stage(stage, hosts) => StreamFrame::Stage {
+                view: StageView::new(stage, options, self.visibility).without_script(),
                 hosts,
             },
-            Item::Task(task) => Frame::Task(task.into()),
-            Item::Output { stage, host, offset, data } => {
-                let base64 = |error: std::string::FromUtf8Error| Data::Base64(STANDARD.encode(error.as_bytes()));
-                Frame::Output {
+            FollowItem::Task(task) => StreamFrame::Task(task.into()),
+            FollowItem::Output { stage, host, offset, data } => {
+                let base64 = |error: std::string::FromUtf8Error| OutputData::Base64(STANDARD.encode(error.as_bytes()));
+                StreamFrame::Output {
                     stage,
                     host,
                     offset,
-                    data: String::from_utf8(data).map_or_else(base64, Data::Text),
+                    data: String::from_utf8(data).map_or_else(base64, OutputData::Text),
                 }
             }
-            Item::Gap { stage, host, offset, bytes } => Frame::Gap { stage, host, offset, bytes },
-            Item::End => Frame::End {},
+            FollowItem::Gap { stage, host, offset, bytes } => StreamFrame::Gap { stage, host, offset, bytes },
+            FollowItem::End => StreamFrame::End {},
         };
 
         serde_json::to_writer(&mut *out, &frame)?;

@@ -25,27 +25,27 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::access::Account;
-use super::components::choose;
-use super::jobs::{self, Options};
-use super::updates::{Family, Started, View};
-use super::{Routes, Shares};
+use super::components::choose_visible_hosts;
+use super::jobs::{self, DryRunQuery};
+use super::updates::{RouteFamily, StartedUpdate, UpdateView};
+use super::{AppState, Routes};
 use crate::store::Store;
-use crate::store::readers::Lane;
+use crate::store::readers::ReadLane;
 use crate::store::updates::UpdateFilter;
 
 /// The largest number of hosts that search for upgrades at once. There is a limit because they all read the package
 /// repositories.
-const SCANNING_MAX: u32 = 32;
+const SCANNING_HOSTS_MAX: u32 = 32;
 
 /// The time that a search for upgrades waits for a host that is not connected.
-const SCAN_WAIT: Duration = Duration::from_secs(5);
+const SCAN_HOST_WAIT: Duration = Duration::from_secs(5);
 
-type Accepted = Result<(StatusCode, Json<Value>), Problem>;
+type PatchResponse = Result<(StatusCode, Json<Value>), Problem>;
 
 pub(super) fn routes() -> Routes {
     vec![
         ("/api/patches", get(list).post(start)),
-        ("/api/patches/pending", get(pending).post(scan)),
+        ("/api/patches/pending", get(list_pending).post(scan)),
         ("/api/patches/{id}", get(show)),
         ("/api/patches/{id}/cancel", post(cancel)),
         ("/api/patches/{id}/rollback", post(roll_back)),
@@ -54,7 +54,7 @@ pub(super) fn routes() -> Routes {
 
 /// Converts a patch to JSON in which each package lists the names of its hosts. In the saved form, each host instead
 /// has indices into the list of packages.
-fn shown(mut view: View) -> Value {
+fn patch_json(mut view: UpdateView) -> Value {
     let packages = std::mem::take(&mut view.saved.update.packages);
     let mut hosts = vec![Vec::new(); packages.len()];
     for row in &mut view.saved.hosts {
@@ -71,14 +71,14 @@ fn shown(mut view: View) -> Value {
     let mut json = json!(view);
     json["packages"] = packages
         .into_iter()
-        .map(|(change, hosts)| json!(WithHosts { change, hosts }))
+        .map(|(change, hosts)| json!(ChangeWithHosts { change, hosts }))
         .collect();
     json
 }
 
 /// A change of a package, together with the hosts that it concerns.
 #[derive(Serialize)]
-struct WithHosts<T> {
+struct ChangeWithHosts<T> {
     #[serde(flatten)]
     change: T,
     hosts: Vec<String>,
@@ -86,46 +86,48 @@ struct WithHosts<T> {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Page {
+struct PatchListQuery {
     after: Option<u64>,
     limit: Option<u64>,
 }
 
 /// `GET /api/patches`
 async fn list(
-    State(app): Shares,
+    State(app): AppState,
     Extension(account): Extension<Account>,
-    Parameters(Page { after, limit }): Parameters<Page>,
+    Parameters(PatchListQuery { after, limit }): Parameters<PatchListQuery>,
 ) -> Result<Json<Vec<Value>>, Problem> {
     let filter = UpdateFilter { name: Some(patch::NAME.to_owned()), after, limit };
-    let patches = app.updates(account, filter).await?;
-    Ok(Json(patches.into_iter().map(shown).collect()))
+    let patches = app.update_views(account, filter).await?;
+    Ok(Json(patches.into_iter().map(patch_json).collect()))
 }
 
 /// `GET /api/patches/{id}`
 async fn show(
-    State(app): Shares,
+    State(app): AppState,
     Extension(account): Extension<Account>,
     Segment(id): Segment,
 ) -> Result<Json<Value>, Problem> {
-    let id = app.check_update(&account, (Family::Patches, &id), Role::Viewer).await?;
-    app.update_with_copies(account, id).await.map(shown).map(Json)
+    let id = app
+        .check_update(&account, (RouteFamily::Patches, &id), Role::Viewer)
+        .await?;
+    app.update_with_copies(account, id).await.map(patch_json).map(Json)
 }
 
 /// `POST /api/patches`
 async fn start(
-    State(app): Shares,
+    State(app): AppState,
     Extension(account): Extension<Account>,
-    Parameters(Options { dry_run }): Parameters<Options>,
+    Parameters(DryRunQuery { dry_run }): Parameters<DryRunQuery>,
     headers: HeaderMap,
     Body(patch): Body<NewPatch>,
-) -> Accepted {
+) -> PatchResponse {
     let started = app
-        .start_update(account, patch.into(), jobs::request_key(&headers)?, dry_run)
+        .start_update(account, patch.into(), jobs::idempotency_key(&headers)?, dry_run)
         .await?;
     let status = started.status();
-    let body = if let Started::Update(view) = started {
-        shown(*view)
+    let body = if let StartedUpdate::Update(view) = started {
+        patch_json(*view)
     } else {
         json!(started)
     };
@@ -133,31 +135,35 @@ async fn start(
 }
 
 /// `POST /api/patches/{id}/cancel`
-async fn cancel(State(app): Shares, Extension(account): Extension<Account>, Segment(id): Segment) -> Accepted {
-    let view = app.cancel_update(account, (Family::Patches, &id)).await?;
-    Ok((StatusCode::ACCEPTED, Json(shown(view))))
+async fn cancel(State(app): AppState, Extension(account): Extension<Account>, Segment(id): Segment) -> PatchResponse {
+    let view = app.cancel_update(account, (RouteFamily::Patches, &id)).await?;
+    Ok((StatusCode::ACCEPTED, Json(patch_json(view))))
 }
 
 /// `POST /api/patches/{id}/rollback`
-async fn roll_back(State(app): Shares, Extension(account): Extension<Account>, Segment(id): Segment) -> Accepted {
-    let view = app.roll_back(account, (Family::Patches, &id)).await?;
-    Ok((StatusCode::ACCEPTED, Json(shown(view))))
+async fn roll_back(
+    State(app): AppState,
+    Extension(account): Extension<Account>,
+    Segment(id): Segment,
+) -> PatchResponse {
+    let view = app.roll_back_update(account, (RouteFamily::Patches, &id)).await?;
+    Ok((StatusCode::ACCEPTED, Json(patch_json(view))))
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Hosts {
+struct PendingUpgradesQuery {
     on: Option<Select>,
 }
 
 /// `GET /api/patches/pending`. It returns the upgrades that the hosts have last reported, and contacts no host.
-async fn pending(
-    State(app): Shares,
+async fn list_pending(
+    State(app): AppState,
     Extension(account): Extension<Account>,
-    Parameters(Hosts { on }): Parameters<Hosts>,
+    Parameters(PendingUpgradesQuery { on }): Parameters<PendingUpgradesQuery>,
 ) -> Result<Json<Value>, Problem> {
-    let rows = app.read_in(Lane::List, Store::hosts).await?;
-    let chosen = choose(&account, &rows, on.as_ref())?;
+    let rows = app.read_in(ReadLane::List, Store::hosts).await?;
+    let chosen = choose_visible_hosts(&account, &rows, on.as_ref())?;
     let connected = app
         .shared
         .connected
@@ -192,14 +198,18 @@ async fn pending(
         }
     }
 
-    let packages = Vec::from_iter(packages.into_iter().map(|(change, hosts)| WithHosts { change, hosts }));
+    let packages = Vec::from_iter(
+        packages
+            .into_iter()
+            .map(|(change, hosts)| ChangeWithHosts { change, hosts }),
+    );
     Ok(Json(json!({ "packages": packages, "hosts": hosts })))
 }
 
 /// The body of a request that makes hosts search for pending upgrades.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Search {
+struct ScanRequest {
     on: Select,
     /// True if the hosts use their package lists as they are.
     #[serde(default)]
@@ -210,11 +220,11 @@ struct Search {
 
 /// `POST /api/patches/pending`. It starts a job in which the hosts search for pending upgrades.
 async fn scan(
-    state: Shares,
+    state: AppState,
     account: Extension<Account>,
-    options: Parameters<Options>,
+    options: Parameters<DryRunQuery>,
     headers: HeaderMap,
-    Body(Search { on, no_refresh, manager }): Body<Search>,
+    Body(ScanRequest { on, no_refresh, manager }): Body<ScanRequest>,
 ) -> Result<Response, Problem> {
     let mut scan = Scan::default();
     scan.no_refresh = no_refresh;
@@ -225,8 +235,8 @@ async fn scan(
 
     let defaults = NewStage::new(on, Step::Scan(scan).to_action());
     let stage = NewStage {
-        parallel: SCANNING_MAX,
-        wait: Some(SCAN_WAIT),
+        parallel: SCANNING_HOSTS_MAX,
+        wait: Some(SCAN_HOST_WAIT),
         timeout: Scan::TIMEOUT,
         ..defaults
     };

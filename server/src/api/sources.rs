@@ -8,19 +8,19 @@ use control::model::account::{ALL, Role};
 use gossip_node::http::gauge;
 
 use super::access::Account;
-use super::{App, Routes, Shares};
-use crate::health::{self, Report};
+use super::{App, AppState, Routes};
+use crate::health::{self, HealthReport};
 
 pub(super) fn routes() -> Routes {
     vec![("/api/sources", get(list))]
 }
 
 /// `GET /api/sources`
-async fn list(State(app): Shares, Extension(account): Extension<Account>) -> Json<Vec<Report>> {
-    let mut reports = app.sources.reports();
+async fn list(State(app): AppState, Extension(account): Extension<Account>) -> Json<Vec<HealthReport>> {
+    let mut reports = app.source_health.reports();
     // Only a viewer of all clusters gets the details, because they contain addresses, paths and the names of other
     // people's jobs.
-    if account.need(Role::Viewer, ALL).is_err() {
+    if account.require_role(Role::Viewer, ALL).is_err() {
         let notes = reports
             .iter_mut()
             .flat_map(|report| report.problem.iter_mut().chain(&mut report.loss));
@@ -33,13 +33,13 @@ async fn list(State(app): Shares, Extension(account): Extension<Account>) -> Jso
 
 /// Appends a Prometheus gauge with the health of each source.
 pub(super) fn add_metrics(app: &App, text: &mut String) {
-    let value = |report: Report| {
+    let value = |report: HealthReport| {
         (
             format!("source=\"{}\"", report.name),
-            usize::from(report.state == health::State::Healthy),
+            usize::from(report.state == health::HealthState::Healthy),
         )
     };
-    let values = app.sources.reports().into_iter().map(value);
+    let values = app.source_health.reports().into_iter().map(value);
     gauge(
         text,
         "source_healthy",

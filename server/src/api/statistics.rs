@@ -17,18 +17,18 @@ use gossip_node::http::{Parameters, Problem, gauge};
 use serde::Deserialize;
 
 use super::access::Account;
-use super::{App, Shares};
-use crate::clock::wall;
+use super::{App, AppState};
+use crate::clock::wall_time;
 use crate::store::Store;
-use crate::store::readers::Lane;
-use crate::store::statistics::{By, Statistic};
+use crate::store::readers::ReadLane;
+use crate::store::statistics::{GroupBy, TaskStatistics};
 
 /// The query parameters of `GET /api/statistics`.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Wish {
+pub(super) struct StatisticsQuery {
     /// The property by which the statistics are grouped.
-    by: By,
+    by: GroupBy,
     /// The length of the period to cover, up to now. The default is all history.
     #[serde(default, with = "duration::option")]
     since: Option<Duration>,
@@ -36,12 +36,12 @@ pub(super) struct Wish {
 
 /// `GET /api/statistics`
 pub(super) async fn statistics(
-    State(app): Shares,
+    State(app): AppState,
     Extension(account): Extension<Account>,
-    Parameters(Wish { by, since }): Parameters<Wish>,
-) -> Result<Json<Vec<Statistic>>, Problem> {
-    let since = since.map_or(0, |since| wall().0.saturating_sub(since.as_millis() as u64));
-    app.read_in(Lane::Report, move |store| {
+    Parameters(StatisticsQuery { by, since }): Parameters<StatisticsQuery>,
+) -> Result<Json<Vec<TaskStatistics>>, Problem> {
+    let since = since.map_or(0, |since| wall_time().0.saturating_sub(since.as_millis() as u64));
+    app.read_in(ReadLane::Report, move |store| {
         store.statistics(by, Time(since), &account.name)
     })
     .await
@@ -50,13 +50,13 @@ pub(super) async fn statistics(
 
 /// `GET /metrics`
 pub(super) async fn metrics(
-    State(app): Shares,
+    State(app): AppState,
     Extension(account): Extension<Account>,
 ) -> Result<impl IntoResponse, Problem> {
-    account.need(Role::Viewer, ALL)?;
+    account.require_role(Role::Viewer, ALL)?;
 
     let read = |store: &Store| Ok((store.hosts()?, store.jobs_by_state()?, store.open_tasks_by_state()?));
-    let (hosts, jobs, tasks) = app.read_in(Lane::List, read).await?;
+    let (hosts, jobs, tasks) = app.read_in(ReadLane::List, read).await?;
     let connected = app
         .shared
         .connected
@@ -88,7 +88,7 @@ pub(super) async fn metrics(
         &mut text,
         "jobs",
         "Jobs of the last 90 days by state.",
-        by_state(
+        counts_by_state(
             &jobs,
             &[Pending, Running, Successful, Failed, Canceled].map(job::State::name),
         ),
@@ -97,19 +97,19 @@ pub(super) async fn metrics(
         &mut text,
         "open_tasks",
         "Tasks of open jobs by state.",
-        by_state(&tasks, &[Pending, Running].map(job::State::name)),
+        counts_by_state(&tasks, &[Pending, Running].map(job::State::name)),
     );
 
     super::sources::add_metrics(&app, &mut text);
     super::webhooks::add_metrics(&app, &mut text);
-    add_updates(&app, &mut text).await?;
+    add_update_metrics(&app, &mut text).await?;
     super::services::add_metrics(&app, &account, &mut text).await?;
 
     Ok(([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], text))
 }
 
 /// Appends the gauges for updates, patches and the health of components.
-async fn add_updates(app: &App, text: &mut String) -> Result<(), Problem> {
+async fn add_update_metrics(app: &App, text: &mut String) -> Result<(), Problem> {
     use update::State::{Failed, Inconsistent, RolledBack, RollingBack, Running, Successful};
     let read = |store: &Store| {
         Ok((
@@ -118,23 +118,23 @@ async fn add_updates(app: &App, text: &mut String) -> Result<(), Problem> {
             store.components()?,
         ))
     };
-    let (updates, patches, mut components) = app.read_in(Lane::List, read).await?;
+    let (updates, patches, mut components) = app.read_in(ReadLane::List, read).await?;
 
     let states = [Running, Successful, Failed, RollingBack, RolledBack, Inconsistent].map(update::State::name);
     gauge(
         text,
         "updates",
         "Updates of the last 90 days, and older ones in use, by state.",
-        by_state(&updates, &states),
+        counts_by_state(&updates, &states),
     );
     gauge(
         text,
         "patches",
         "Patches of the last 90 days by state.",
-        by_state(&patches, &states),
+        counts_by_state(&patches, &states),
     );
 
-    app.mark_absent(&mut components);
+    app.mark_absent_components(&mut components);
     // Names of hosts and components cannot contain a character that needs escaping in a Prometheus label.
     let health = components.iter().map(|HostComponent { host, component, .. }| {
         (
@@ -153,7 +153,7 @@ async fn add_updates(app: &App, text: &mut String) -> Result<(), Problem> {
 
 /// Returns the Prometheus label and the count for each of `states`. A state that is missing from `rows` has the
 /// count 0.
-fn by_state(rows: &[(String, u64)], states: &[&str]) -> Vec<(String, usize)> {
+fn counts_by_state(rows: &[(String, u64)], states: &[&str]) -> Vec<(String, usize)> {
     let count = |state: &str| {
         rows.iter()
             .find(|(name, _)| name == state)

@@ -18,7 +18,7 @@ const STREAMS_MAX: usize = 1536;
 
 /// The longest time for which a stream with heartbeats stays silent. Proxies close idle responses, nginx after 60 s. It
 /// is also the longest interval between two checks of the reader's token.
-pub(super) const HEARTBEAT: Duration = Duration::from_secs(10);
+pub(super) const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(10);
 
 pub(super) const NDJSON: &str = "application/x-ndjson";
 
@@ -30,14 +30,14 @@ impl App {
     /// Returns a permit to hold for the life of a stream, or a 503 error if too many streams are open.
     pub(super) fn admit_stream(&self) -> Result<OwnedSemaphorePermit, Problem> {
         let detail = || format!("{STREAMS_MAX} clients follow jobs or events already: try again later");
-        Arc::clone(&self.streams)
+        Arc::clone(&self.stream_permits)
             .try_acquire_owned()
             .map_err(|_| Problem::new(503, "too many streams", detail()))
     }
 }
 
 /// Returns a streaming response, with headers that keep proxies from buffering or caching it.
-pub(super) fn respond(
+pub(super) fn streaming_response(
     content_type: &'static str,
     body: impl Stream<Item = io::Result<Vec<u8>>> + Send + 'static,
 ) -> Response {
@@ -50,6 +50,6 @@ pub(super) fn respond(
 }
 
 /// Converts an API error into an IO error, which aborts a response whose status has already been sent.
-pub(super) fn abort(problem: Problem) -> io::Error {
+pub(super) fn abort_error(problem: Problem) -> io::Error {
     io::Error::other(problem.detail)
 }

@@ -20,18 +20,18 @@ use gossip_node::http::{Body, Parameters, Problem, Segment};
 use serde::{Deserialize, Serialize};
 
 use super::access::Account;
-use super::components::choose;
-use super::jobs::{Options, request_key};
-use super::updates::{Started, View, draw_ticket};
-use super::{App, Shares, problem};
+use super::components::choose_visible_hosts;
+use super::jobs::{DryRunQuery, idempotency_key};
+use super::updates::{StartedUpdate, UpdateView, generate_ticket};
+use super::{App, AppState, refusal_to_problem};
 use crate::secret;
-use crate::store::readers::Lane;
+use crate::store::readers::ReadLane;
 use crate::store::{self, Store};
 
 /// The request body of a sync.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Request {
+pub(crate) struct SyncRequest {
     pub(crate) on: Select,
     pub(crate) canary: Option<u32>,
     pub(crate) parallel: Option<Parallel>,
@@ -41,12 +41,12 @@ pub(crate) struct Request {
 
 /// The response to a sync.
 #[derive(Serialize)]
-pub(crate) struct Synced {
+pub(crate) struct SyncResponse {
     /// The plan of the sync. It is `None` if the request repeated an idempotency key.
     #[serde(flatten)]
     plan: Option<Plan>,
     /// The update that the sync started or previewed. It is `None` if no host is lagging.
-    pub(crate) update: Option<Started>,
+    pub(crate) update: Option<StartedUpdate>,
 }
 
 /// The hosts that still have a release after its rollback, because a sync installed it on them.
@@ -61,7 +61,7 @@ pub(super) struct SyncedCopy {
 
 /// Returns the copies that later syncs have made of what `original`, an update or patch, installed. It considers only
 /// the updates whose hosts `account` may all see.
-fn copies_of(store: &Store, original: &SavedUpdate, account: &str) -> store::Result<Vec<SyncedCopy>> {
+fn synced_copies(store: &Store, original: &SavedUpdate, account: &str) -> store::Result<Vec<SyncedCopy>> {
     let mut holders = store.components()?;
     holders.retain(|row| installs(original, &row.component.name, &row.component.version));
 
@@ -93,28 +93,32 @@ fn copies_of(store: &Store, original: &SavedUpdate, account: &str) -> store::Res
 
 /// `POST /api/components/{name}/sync`
 pub(super) async fn start(
-    State(app): Shares,
+    State(app): AppState,
     Extension(account): Extension<Account>,
     Segment(name): Segment,
-    Parameters(Options { dry_run }): Parameters<Options>,
+    Parameters(DryRunQuery { dry_run }): Parameters<DryRunQuery>,
     headers: HeaderMap,
-    Body(request): Body<Request>,
-) -> Result<(StatusCode, Json<Synced>), Problem> {
+    Body(request): Body<SyncRequest>,
+) -> Result<(StatusCode, Json<SyncResponse>), Problem> {
     let synced = app
-        .sync(account, name, request, request_key(&headers)?, dry_run)
+        .sync_component(account, name, request, idempotency_key(&headers)?, dry_run)
         .await?;
-    let status = synced.update.as_ref().map_or(StatusCode::OK, Started::status);
+    let status = synced.update.as_ref().map_or(StatusCode::OK, StartedUpdate::status);
     Ok((status, Json(synced)))
 }
 
 impl App {
     /// Returns an update or a patch. If it was rolled back on request, the view names the copies that remain.
-    pub(super) async fn update_with_copies(self: &Arc<Self>, account: Account, id: JobId) -> Result<View, Problem> {
-        let mut view = self.update(id).await?;
+    pub(super) async fn update_with_copies(
+        self: &Arc<Self>,
+        account: Account,
+        id: JobId,
+    ) -> Result<UpdateView, Problem> {
+        let mut view = self.update_view(id).await?;
         if is_withdrawn(&view.saved) {
             let original = view.saved.clone();
             view.copies = self
-                .read(move |store| copies_of(store, &original, &account.name))
+                .read(move |store| synced_copies(store, &original, &account.name))
                 .await?;
         }
         Ok(view)
@@ -122,20 +126,20 @@ impl App {
 
     /// Brings the lagging hosts of the component `name` to its latest release, on behalf of an account. A dry run only
     /// reports what would happen.
-    pub(crate) async fn sync(
+    pub(crate) async fn sync_component(
         self: &Arc<Self>,
         account: Account,
         name: String,
-        mut request: Request,
+        mut request: SyncRequest,
         key: Option<&str>,
         dry_run: bool,
-    ) -> Result<Synced, Problem> {
+    ) -> Result<SyncResponse, Problem> {
         let hash = || secret::hash(&serde_json::to_string(&(&name, &request)).unwrap_or_default());
         let key = key.map(|key| (key.to_owned(), hash()));
-        self.narrow(&account, vec![&mut request.on]).await?;
+        self.restrict_to_operable(&account, vec![&mut request.on]).await?;
 
         // A repeated request is answered before planning, because the plan changes once its update has run.
-        if let Some((id, hash)) = self.earlier(&account, key.as_ref()).await?.filter(|_| !dry_run) {
+        if let Some((id, hash)) = self.earlier_request(&account, key.as_ref()).await?.filter(|_| !dry_run) {
             if key.is_some_and(|(_, request_hash)| request_hash != hash) {
                 return Err(Problem::new(
                     409,
@@ -144,11 +148,11 @@ impl App {
                 ));
             }
 
-            let mut view = self.update(id).await?;
+            let mut view = self.update_view(id).await?;
             view.replayed = true;
-            return Ok(Synced {
+            return Ok(SyncResponse {
                 plan: None,
-                update: Some(Started::Update(Box::new(view))),
+                update: Some(StartedUpdate::Update(Box::new(view))),
             });
         }
 
@@ -159,15 +163,15 @@ impl App {
             let history = store.rollback_history(&component, &account_name)?;
             Ok((store.hosts()?, updates, history, store.components()?))
         };
-        let (hosts, updates, history, mut components) = self.read_in(Lane::List, read).await?;
+        let (hosts, updates, history, mut components) = self.read_in(ReadLane::List, read).await?;
         components.retain(|row| row.component.name == name);
 
-        let hosts = Vec::from_iter(choose(&account, &hosts, Some(&request.on))?);
-        let requester = (account.name, draw_ticket()?);
+        let hosts = Vec::from_iter(choose_visible_hosts(&account, &hosts, Some(&request.on))?);
+        let requester = (account.name, generate_ticket()?);
         let planned = sync::plan_after_rollbacks(&name, &hosts, &updates, &history, &components, requester);
-        let (plan, start) = planned.map_err(problem)?;
+        let (plan, start) = planned.map_err(refusal_to_problem)?;
         let Some(mut start) = start else {
-            return Ok(Synced { plan: Some(plan), update: None });
+            return Ok(SyncResponse { plan: Some(plan), update: None });
         };
 
         let update = &mut start.update;
@@ -178,7 +182,7 @@ impl App {
         start.key = key;
 
         let started = self.submit_update(start, dry_run, false).await?;
-        Ok(Synced { plan: Some(plan), update: Some(started) })
+        Ok(SyncResponse { plan: Some(plan), update: Some(started) })
     }
 
     /// Checks that the artifact of a release is still stored, and drops the files of its previous versions that are
@@ -212,7 +216,7 @@ impl App {
 
     /// Returns the systemd units, the health check and the container's options that a new update inherits from the
     /// previous release on its hosts.
-    pub(super) async fn inheritance(
+    pub(super) async fn inherited_settings(
         self: &Arc<Self>,
         account: &Account,
         update: &NewUpdate,
@@ -224,7 +228,7 @@ impl App {
             .await?;
 
         // An invalid choice of hosts is ignored here, because starting the update reports it.
-        let hosts = Vec::from_iter(choose(account, &hosts, Some(&update.on)).unwrap_or_default());
+        let hosts = Vec::from_iter(choose_visible_hosts(account, &hosts, Some(&update.on)).unwrap_or_default());
         Ok(sync::inheritance(&update.release, &hosts, &updates))
     }
 }

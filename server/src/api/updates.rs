@@ -22,20 +22,20 @@ use serde::Serialize;
 use serde_json::{Map, Value};
 
 use super::access::Account;
-use super::jobs::{Options, request_key};
+use super::jobs::{DryRunQuery, idempotency_key};
 use super::sync::SyncedCopy;
-use super::{App, Shares, broken, limit, problem};
-use crate::driver::{Message, no_update};
+use super::{App, AppState, internal_error, list_limit, refusal_to_problem};
+use crate::driver::{DriverMessage, no_such_update};
 use crate::secret;
-use crate::store::readers::Lane;
+use crate::store::readers::ReadLane;
 use crate::store::updates::UpdateFilter;
 
 /// The maximum number of updates in one response. It is low because each update lists all its hosts.
-const LIST_MAX: u64 = 100;
+const LISTED_UPDATES_MAX: u64 = 100;
 
 /// An update as the API shows it.
 #[derive(Serialize)]
-pub(crate) struct View {
+pub(crate) struct UpdateView {
     #[serde(flatten)]
     pub(super) saved: SavedUpdate,
     /// The update's own job, and the latest restore jobs of its hosts.
@@ -51,13 +51,13 @@ pub(crate) struct View {
 /// The result of a request to start an update.
 #[derive(Serialize)]
 #[serde(untagged)]
-pub(crate) enum Started {
-    Update(Box<View>),
+pub(crate) enum StartedUpdate {
+    Update(Box<UpdateView>),
     /// The result of a dry run.
     Preview(Box<Preview>),
 }
 
-impl Started {
+impl StartedUpdate {
     /// Returns the number of the update, or `None` for a dry run.
     pub(crate) fn id(&self) -> Option<JobId> {
         if let Self::Update(view) = self {
@@ -76,9 +76,9 @@ impl Started {
     }
 }
 
-type Accepted = Result<(StatusCode, Json<View>), Problem>;
+type UpdateResponse = Result<(StatusCode, Json<UpdateView>), Problem>;
 
-impl From<SavedUpdate> for View {
+impl From<SavedUpdate> for UpdateView {
     fn from(saved: SavedUpdate) -> Self {
         let restores = saved.hosts.iter().flat_map(|host| host.jobs.iter().copied());
         let mut jobs: Vec<JobId> = restores.chain([saved.update.id]).collect();
@@ -90,17 +90,17 @@ impl From<SavedUpdate> for View {
 /// Selects the routes of either updates or patches. Both are stored in the same rows, but released clients do not know
 /// the kind of update that a patch is, so patches have routes of their own.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub(super) enum Family {
+pub(super) enum RouteFamily {
     Updates,
     Patches,
 }
 
 impl App {
-    pub(super) async fn update(self: &Arc<Self>, id: JobId) -> Result<View, Problem> {
+    pub(super) async fn update_view(self: &Arc<Self>, id: JobId) -> Result<UpdateView, Problem> {
         self.read(move |store| store.update(id))
             .await?
-            .map(View::from)
-            .ok_or_else(|| problem(no_update(id)))
+            .map(UpdateView::from)
+            .ok_or_else(|| refusal_to_problem(no_such_update(id)))
     }
 
     /// Parses `text` as the number of an update or patch, and checks that the account has `role` in the clusters of all
@@ -108,12 +108,12 @@ impl App {
     pub(super) async fn check_update(
         self: &Arc<Self>,
         account: &Account,
-        (family, text): (Family, &str),
+        (family, text): (RouteFamily, &str),
         role: Role,
     ) -> Result<JobId, Problem> {
         let [article, noun, list, other_noun] = match family {
-            Family::Updates => ["an", "update", "ls", "patch"],
-            Family::Patches => ["a", "patch", "history", "update"],
+            RouteFamily::Updates => ["an", "update", "ls", "patch"],
+            RouteFamily::Patches => ["a", "patch", "history", "update"],
         };
         let missing = |detail| Problem::new(404, "not found", detail);
         let id = text
@@ -125,39 +125,47 @@ impl App {
             .await?;
         let is_hidden = clusters
             .iter()
-            .any(|cluster| account.need(Role::Viewer, cluster).is_err());
+            .any(|cluster| account.require_role(Role::Viewer, cluster).is_err());
         if clusters.is_empty() || is_hidden {
             return Err(missing(format!(
                 "there is no {noun} {id}: `hearsay {noun} {list}` lists them"
             )));
         }
         let is_patch = name.as_deref() == Some(patch::NAME);
-        if is_patch != (family == Family::Patches) {
+        if is_patch != (family == RouteFamily::Patches) {
             return Err(missing(format!(
                 "there is no {noun} {id}: see `hearsay {other_noun} show {id}`"
             )));
         }
 
-        clusters.iter().try_for_each(|cluster| account.need(role, cluster))?;
+        clusters
+            .iter()
+            .try_for_each(|cluster| account.require_role(role, cluster))?;
         Ok(id)
     }
 
-    pub(super) async fn updates(&self, account: Account, filter: UpdateFilter) -> Result<Vec<View>, Problem> {
-        let limit = limit(filter.limit).min(LIST_MAX);
+    pub(super) async fn update_views(
+        &self,
+        account: Account,
+        filter: UpdateFilter,
+    ) -> Result<Vec<UpdateView>, Problem> {
+        let limit = list_limit(filter.limit).min(LISTED_UPDATES_MAX);
         let updates = self
-            .read_in(Lane::List, move |store| store.updates(&filter, limit, &account.name))
+            .read_in(ReadLane::List, move |store| {
+                store.updates(&filter, limit, &account.name)
+            })
             .await?;
-        Ok(updates.into_iter().map(View::from).collect())
+        Ok(updates.into_iter().map(UpdateView::from).collect())
     }
 
     /// Returns the job that an earlier request with the same idempotency key started, and the hash of that request.
-    pub(super) async fn earlier(
+    pub(super) async fn earlier_request(
         self: &Arc<Self>,
         account: &Account,
         key: Option<&(String, String)>,
     ) -> Result<Option<(JobId, String)>, Problem> {
         let request = key.map(|(key, _)| (account.name.clone(), key.clone()));
-        self.read(move |store| request.map_or(Ok(None), |(author, key)| store.request(&author, &key)))
+        self.read(move |store| request.map_or(Ok(None), |(author, key)| store.job_by_request_key(&author, &key)))
             .await
     }
 
@@ -168,14 +176,14 @@ impl App {
         mut update: NewUpdate,
         key: Option<&str>,
         dry_run: bool,
-    ) -> Result<Started, Problem> {
+    ) -> Result<StartedUpdate, Problem> {
         let hash = || secret::hash(&serde_json::to_string(&update).unwrap_or_default());
         let key = key.map(|key| (key.to_owned(), hash()));
 
-        self.narrow(&account, vec![&mut update.on]).await?;
+        self.restrict_to_operable(&account, vec![&mut update.on]).await?;
         update.release.check().map_err(|detail| invalid(&detail))?;
 
-        let earlier = self.earlier(&account, key.as_ref()).await?;
+        let earlier = self.earlier_request(&account, key.as_ref()).await?;
         let release = &update.release;
         let files = release.artifact.iter().map(|sha256| ("artifact", sha256));
         // A repeated request skips this check, so that it gets its update even if the artifact has been deleted since.
@@ -186,11 +194,11 @@ impl App {
         }
 
         let inherited = if release.inherit {
-            Some(self.inheritance(&account, &update).await?)
+            Some(self.inherited_settings(&account, &update).await?)
         } else {
             None
         };
-        let mut start = Start::new(account.name, update, draw_ticket()?);
+        let mut start = Start::new(account.name, update, generate_ticket()?);
         start.key = key;
         start.inherited = inherited;
         self.submit_update(start, dry_run, earlier.is_some()).await
@@ -203,75 +211,88 @@ impl App {
         start: Start,
         dry_run: bool,
         replayed: bool,
-    ) -> Result<Started, Problem> {
+    ) -> Result<StartedUpdate, Problem> {
         if dry_run {
             let preview = self
-                .ask(|reply| Message::Preview(Box::new(start.update), reply))
+                .ask_driver(|reply| DriverMessage::Preview(Box::new(start.update), reply))
                 .await?;
-            return Ok(Started::Preview(Box::new(preview)));
+            return Ok(StartedUpdate::Preview(Box::new(preview)));
         }
 
         let Answer::Job(id) = self
-            .ask(|reply| Message::Update(Request::Start(Box::new(start)), reply))
+            .ask_driver(|reply| DriverMessage::Update(Request::Start(Box::new(start)), reply))
             .await?
         else {
-            return Err(broken("the update has no number"));
+            return Err(internal_error("the update has no number"));
         };
-        Ok(Started::Update(Box::new(View { replayed, ..self.update(id).await? })))
+        Ok(StartedUpdate::Update(Box::new(UpdateView {
+            replayed,
+            ..self.update_view(id).await?
+        })))
     }
 
-    pub(super) async fn cancel_update(self: &Arc<Self>, account: Account, id: (Family, &str)) -> Result<View, Problem> {
+    pub(super) async fn cancel_update(
+        self: &Arc<Self>,
+        account: Account,
+        id: (RouteFamily, &str),
+    ) -> Result<UpdateView, Problem> {
         let update = self.check_update(&account, id, Role::Operator).await?;
-        self.ask(|reply| Message::Update(Request::Cancel { who: account.name, update }, reply))
+        self.ask_driver(|reply| DriverMessage::Update(Request::Cancel { who: account.name, update }, reply))
             .await?;
-        self.update(update).await
+        self.update_view(update).await
     }
 
-    pub(super) async fn roll_back(self: &Arc<Self>, account: Account, id: (Family, &str)) -> Result<View, Problem> {
+    pub(super) async fn roll_back_update(
+        self: &Arc<Self>,
+        account: Account,
+        id: (RouteFamily, &str),
+    ) -> Result<UpdateView, Problem> {
         let update = self.check_update(&account, id, Role::Operator).await?;
-        self.ask(|reply| Message::RollBack(account.name.clone(), update, reply))
+        self.ask_driver(|reply| DriverMessage::RollBack(account.name.clone(), update, reply))
             .await?;
         self.update_with_copies(account, update).await
     }
 }
 
 /// Generates a ticket: a random name for an update, which stays unique even if the update's number is reused.
-pub(super) fn draw_ticket() -> Result<Ticket, Problem> {
-    Ok((u128::from_le_bytes(secret::draw().map_err(broken)?) as u64).into())
+pub(super) fn generate_ticket() -> Result<Ticket, Problem> {
+    Ok((u128::from_le_bytes(secret::generate().map_err(internal_error)?) as u64).into())
 }
 
 /// `GET /api/updates`
 pub(super) async fn list(
-    State(app): Shares,
+    State(app): AppState,
     Extension(account): Extension<Account>,
     Parameters(filter): Parameters<UpdateFilter>,
-) -> Result<Json<Vec<View>>, Problem> {
+) -> Result<Json<Vec<UpdateView>>, Problem> {
     if filter.name.as_deref() == Some(patch::NAME) {
         return Ok(Json(Vec::new()));
     }
-    app.updates(account, filter).await.map(Json)
+    app.update_views(account, filter).await.map(Json)
 }
 
 /// `GET /api/updates/{id}`
 pub(super) async fn show(
-    State(app): Shares,
+    State(app): AppState,
     Extension(account): Extension<Account>,
     Segment(id): Segment,
-) -> Result<Json<View>, Problem> {
-    let id = app.check_update(&account, (Family::Updates, &id), Role::Viewer).await?;
+) -> Result<Json<UpdateView>, Problem> {
+    let id = app
+        .check_update(&account, (RouteFamily::Updates, &id), Role::Viewer)
+        .await?;
     app.update_with_copies(account, id).await.map(Json)
 }
 
 /// `POST /api/updates`
 pub(super) async fn start(
-    State(app): Shares,
+    State(app): AppState,
     Extension(account): Extension<Account>,
-    Parameters(Options { dry_run }): Parameters<Options>,
+    Parameters(DryRunQuery { dry_run }): Parameters<DryRunQuery>,
     headers: HeaderMap,
     Body(update): Body<NewUpdate>,
 ) -> Result<Response, Problem> {
     let started = app
-        .start_update(account, update, request_key(&headers)?, dry_run)
+        .start_update(account, update, idempotency_key(&headers)?, dry_run)
         .await?;
     Ok((started.status(), Json(started)).into_response())
 }
@@ -281,7 +302,7 @@ pub(super) async fn start(
 pub(crate) async fn start_on_host(app: Arc<App>, host: String, request: UpdateRequest) -> Result<Response, Problem> {
     let UpdateRequest { token, body, idempotency_key, dry_run } = request;
     let account = app
-        .account(secret::hash(&token))
+        .account_of_token(secret::hash(&token))
         .await
         .map_err(|problem| match problem.status {
             401 => Problem::new(401, "no valid token", "send an operator's token in this header").at("Hearsay-Token"),
@@ -305,7 +326,7 @@ pub(crate) async fn start_on_host(app: Arc<App>, host: String, request: UpdateRe
     start(
         State(app),
         Extension(account),
-        Parameters(Options { dry_run }),
+        Parameters(DryRunQuery { dry_run }),
         headers,
         body,
     )
@@ -319,20 +340,20 @@ fn invalid(detail: &str) -> Problem {
 
 /// `POST /api/updates/{id}/cancel`
 pub(super) async fn cancel(
-    State(app): Shares,
+    State(app): AppState,
     Extension(account): Extension<Account>,
     Segment(id): Segment,
-) -> Accepted {
-    let view = app.cancel_update(account, (Family::Updates, &id)).await?;
+) -> UpdateResponse {
+    let view = app.cancel_update(account, (RouteFamily::Updates, &id)).await?;
     Ok((StatusCode::ACCEPTED, Json(view)))
 }
 
 /// `POST /api/updates/{id}/rollback`
 pub(super) async fn roll_back(
-    State(app): Shares,
+    State(app): AppState,
     Extension(account): Extension<Account>,
     Segment(id): Segment,
-) -> Accepted {
-    let view = app.roll_back(account, (Family::Updates, &id)).await?;
+) -> UpdateResponse {
+    let view = app.roll_back_update(account, (RouteFamily::Updates, &id)).await?;
     Ok((StatusCode::ACCEPTED, Json(view)))
 }

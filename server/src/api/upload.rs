@@ -19,21 +19,21 @@ use tokio::time::timeout;
 use tracing::info;
 
 use super::access::Account;
-use super::artifacts::{Status, name};
-use super::{App, Shares};
-use crate::clock::wall;
-use crate::files::parts::{Claim, Part};
-use crate::files::sink::{BATCH, STALL};
-use crate::files::{blocking, disk_problem};
-use crate::store::artifacts::Change;
+use super::artifacts::{UploadStatus, parse_artifact_name};
+use super::{App, AppState};
+use crate::clock::wall_time;
+use crate::files::parts::{PartialUpload, PathClaim};
+use crate::files::sink::{STALL_TIMEOUT, WRITE_BATCH_BYTES};
+use crate::files::{disk_problem, run_blocking};
+use crate::store::artifacts::ArtifactChange;
 
 /// The largest body, in bytes, that the server still reads to its end after refusing the request.
-const DRAINED_MAX: u64 = 32 << 20;
+const DRAINED_BYTES_MAX: u64 = 32 << 20;
 
 /// The query parameters of a request that sends only a section of the file.
 #[derive(Clone, Copy, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Section {
+pub(super) struct UploadSection {
     /// The position in the file at which the body begins.
     offset: Option<u64>,
     /// The size of the whole file.
@@ -41,25 +41,31 @@ pub(super) struct Section {
 }
 
 pub(super) async fn put(
-    State(app): Shares,
+    State(app): AppState,
     Extension(account): Extension<Account>,
     Segment(text): Segment,
-    Parameters(section): Parameters<Section>,
+    Parameters(section): Parameters<UploadSection>,
     headers: HeaderMap,
     body: Body,
-) -> Result<(StatusCode, Json<Status>), Problem> {
+) -> Result<(StatusCode, Json<UploadStatus>), Problem> {
     let length = body.size_hint().exact();
     let mut body = body.into_data_stream();
     let result = async {
-        app.upload(&account, name(&account, &text)?, section, length, &mut body)
-            .await
+        app.upload(
+            &account,
+            parse_artifact_name(&account, &text)?,
+            section,
+            length,
+            &mut body,
+        )
+        .await
     }
     .await;
 
     // Drain a refused body. Otherwise a client that is still sending would see a connection reset instead of the error.
-    let is_sending = !headers.contains_key(header::EXPECT) && length.is_some_and(|length| length <= DRAINED_MAX);
+    let is_sending = !headers.contains_key(header::EXPECT) && length.is_some_and(|length| length <= DRAINED_BYTES_MAX);
     if is_sending && result.as_ref().is_err_and(|problem| problem.status != 408) {
-        let _ = timeout(STALL, async { while let Some(Ok(_)) = body.next().await {} }).await;
+        let _ = timeout(STALL_TIMEOUT, async { while let Some(Ok(_)) = body.next().await {} }).await;
     }
 
     let upload = result?;
@@ -71,12 +77,12 @@ pub(super) async fn put(
     Ok((status, Json(upload)))
 }
 
-impl Section {
+impl UploadSection {
     /// Validates the section, and returns the size of the whole file if it is known in advance. `length` is the
     /// declared length of the body.
-    fn size(self, length: Option<u64>) -> Result<Option<u64>, Problem> {
+    fn checked_file_size(self, length: Option<u64>) -> Result<Option<u64>, Problem> {
         if self.offset.is_some() && self.size.is_none() {
-            return Err(wrong(
+            return Err(invalid(
                 "size",
                 "a part needs the size of the whole file: write ?offset=N&size=TOTAL",
             ));
@@ -96,24 +102,24 @@ fn check_end(end: u64, size: Option<u64>) -> Result<(), Problem> {
             let detail = format!("an artifact may have {} GiB: split the file", SIZE_MAX >> 30);
             Err(Problem::new(413, "the artifact is too large", detail).at("size"))
         }
-        size if end > size => Err(wrong("size", format!("this part ends after the file's {size} bytes"))),
+        size if end > size => Err(invalid("size", format!("this part ends after the file's {size} bytes"))),
         _ => Ok(()),
     }
 }
 
 /// Returns a 400 error that points to a field of the request.
-fn wrong(field: &str, detail: impl std::fmt::Display) -> Problem {
+fn invalid(field: &str, detail: impl std::fmt::Display) -> Problem {
     Problem::new(400, "not valid", detail).at(field)
 }
 
 impl App {
     /// Takes the exclusive right to write the account's upload of a file. Fails while another request holds it.
-    pub(super) fn claim_upload(&self, account: &Account, sha256: &Digest) -> Result<Claim, Problem> {
+    pub(super) fn claim_upload(&self, account: &Account, sha256: &Digest) -> Result<PathClaim, Problem> {
         let parts = &self.artifacts.parts;
         parts.claim(parts.path(sha256, &account.name)).ok_or_else(|| {
             let detail = format!(
                 "another upload of this file is running. A silent one ends after {} s",
-                STALL.as_secs()
+                STALL_TIMEOUT.as_secs()
             );
             Problem::new(409, "conflict", detail)
         })
@@ -125,26 +131,27 @@ impl App {
         self: &Arc<Self>,
         account: &Account,
         sha256: Digest,
-        section: Section,
+        section: UploadSection,
         length: Option<u64>,
         body: &mut BodyDataStream,
-    ) -> Result<Status, Problem> {
-        let size = section.size(length)?;
+    ) -> Result<UploadStatus, Problem> {
+        let size = section.checked_file_size(length)?;
         let claim = self.claim_upload(account, &sha256)?;
 
         // An empty body at the end of an artifact that the account already has only renews its retention time.
         if let Some(size) = size.filter(|&size| section.offset == Some(size) && length == Some(0))
-            && self.usable(account, &sha256).await? == Some(size)
+            && self.usable_artifact_size(account, &sha256).await? == Some(size)
         {
-            self.change_artifact(Change::Renew(sha256.clone(), wall())).await?;
-            return Ok(Status { sha256, size, received: size });
+            self.change_artifact(ArtifactChange::Renew(sha256.clone(), wall_time()))
+                .await?;
+            return Ok(UploadStatus { sha256, size, received: size });
         }
 
-        let part = open(claim, section.offset, size).await?;
-        let mut part = receive(part, size, body).await?;
+        let part = open_part(claim, section.offset, size).await?;
+        let mut part = receive_body(part, size, body).await?;
         let received = part.sink.length();
         if let Some(size) = size.filter(|&size| received < size) {
-            return Ok(Status { sha256, size, received });
+            return Ok(UploadStatus { sha256, size, received });
         }
 
         let found = part.sink.digest();
@@ -152,7 +159,7 @@ impl App {
             part.is_resumable = false;
             // Deleting a large file takes a while.
             let _ = spawn_blocking(move || drop(part)).await;
-            return Err(wrong(
+            return Err(invalid(
                 "sha256",
                 format!("the content has the SHA-256 {found}, so it was dropped: send it again"),
             ));
@@ -160,16 +167,16 @@ impl App {
 
         self.add_artifact(part, sha256, account.name.clone()).await?;
         info!(account = account.name, sha256 = %found, size = received, "added an artifact");
-        Ok(Status { sha256: found, size: received, received })
+        Ok(UploadStatus { sha256: found, size: received, received })
     }
 }
 
 /// Opens the partial file at `offset`, which must equal the number of bytes received so far. Without an offset the
 /// upload starts from the beginning.
-async fn open(claim: Claim, offset: Option<u64>, size: Option<u64>) -> Result<Part, Problem> {
+async fn open_part(claim: PathClaim, offset: Option<u64>, size: Option<u64>) -> Result<PartialUpload, Problem> {
     let open = move || {
         let received = claim
-            .extent()
+            .upload_progress()
             .filter(|extent| Some(extent.size) == size)
             .map_or(0, |extent| extent.received);
         if let Some(offset) = offset.filter(|&offset| offset != received) {
@@ -178,15 +185,19 @@ async fn open(claim: Claim, offset: Option<u64>, size: Option<u64>) -> Result<Pa
         }
         claim.open(offset.unwrap_or(0), size).map(Ok)
     };
-    blocking(open).await.map_err(|error| disk_problem(&error))?
+    run_blocking(open).await.map_err(|error| disk_problem(&error))?
 }
 
 /// Appends a request body to a partial file. If the body is interrupted, the bytes received so far are still written.
-async fn receive(mut part: Part, size: Option<u64>, body: &mut BodyDataStream) -> Result<Part, Problem> {
+async fn receive_body(
+    mut part: PartialUpload,
+    size: Option<u64>,
+    body: &mut BodyDataStream,
+) -> Result<PartialUpload, Problem> {
     let mut batch = Vec::new();
     loop {
         // `end` is `Some` once the body has ended or failed.
-        let end = match timeout(STALL, body.next()).await {
+        let end = match timeout(STALL_TIMEOUT, body.next()).await {
             Ok(Some(Ok(bytes))) => {
                 batch.extend_from_slice(&bytes);
                 None
@@ -199,9 +210,9 @@ async fn receive(mut part: Part, size: Option<u64>, body: &mut BodyDataStream) -
         };
 
         check_end(part.sink.length() + batch.len() as u64, size)?;
-        if batch.len() >= BATCH || end.is_some() {
+        if batch.len() >= WRITE_BATCH_BYTES || end.is_some() {
             let write = move || part.sink.append(&batch).map(|()| (part, batch));
-            (part, batch) = blocking(write).await.map_err(|error| disk_problem(&error))?;
+            (part, batch) = run_blocking(write).await.map_err(|error| disk_problem(&error))?;
             batch.clear();
         }
 

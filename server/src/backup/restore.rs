@@ -9,23 +9,23 @@ use std::path::{Component, Path, PathBuf};
 use base::atomic::sync_folder;
 use control::model::job::JobId;
 use flate2::bufread::GzDecoder;
-use server_base::folder::{lock, write_secret};
+use server_base::folder::{lock_folder, write_secret};
 use tar::{Archive, Entries};
 
-use super::{Backup, FORMAT, MANIFEST, Manifest, OWN_DATABASE, UNFINISHED, note_database};
-use crate::clock::wall;
+use super::{Backup, BackupManifest, FORMAT_VERSION, MANIFEST_FILE, SQLITE_FILE, UNFINISHED_MARKER, record_database};
+use crate::clock::wall_time;
 use crate::error::Error;
 use crate::files;
-use crate::secret::IDENTITY;
-use crate::store::{Place, Store, preflight};
+use crate::secret::IDENTITY_FILE;
+use crate::store::{DatabaseLocation, Store, preflight};
 
 /// The maximum size of a manifest, in bytes.
-const MANIFEST_MAX: u64 = 4096;
+const MANIFEST_BYTES_MAX: u64 = 4096;
 
 /// The maximum number of open jobs that a warning lists.
 const NAMED_JOBS_MAX: usize = 20;
 
-type Input = GzDecoder<BufReader<File>>;
+type BackupDecoder = GzDecoder<BufReader<File>>;
 
 /// Restores a backup into a data folder that is missing or empty. If `database` is a URL, the tables go into that
 /// database, which must be empty too. A failure leaves the folder empty.
@@ -33,12 +33,12 @@ type Input = GzDecoder<BufReader<File>>;
 /// # Errors
 /// The backup is damaged or of a newer version, or a target is in use or cannot be written.
 pub fn restore(file: &Path, data: &Path, database: Option<String>) -> Result<Backup, Error> {
-    let place = Place::new(database, data)?;
+    let place = DatabaseLocation::new(database, data)?;
     let unreadable = |error| Error(format!("cannot restore {}: {error}", file.display()));
-    let mut archive = open(file).map_err(unreadable)?;
+    let mut archive = open_archive(file).map_err(unreadable)?;
     let mut entries = archive.entries().map_err(unreadable)?;
     let manifest = read_manifest(&mut entries).map_err(unreadable)?;
-    if manifest.format != FORMAT {
+    if manifest.format != FORMAT_VERSION {
         let file = file.display();
         let format = manifest.format;
         return Err(Error(format!(
@@ -46,13 +46,13 @@ pub fn restore(file: &Path, data: &Path, database: Option<String>) -> Result<Bac
         )));
     }
 
-    let _lock = lock(data)?;
+    let _lock = lock_folder(data)?;
     let unusable = |error| Error(format!("cannot restore into {}: {error}", data.display()));
     // Hand over the lock file at once. If root runs the restore and it is refused below, the folder's owner could
     // otherwise not open that file.
     give_to_owner(data, &data.join("lock")).map_err(unusable)?;
 
-    if !data.join(UNFINISHED).exists() && !contents(data).map_err(unusable)?.is_empty() {
+    if !data.join(UNFINISHED_MARKER).exists() && !folder_contents(data).map_err(unusable)?.is_empty() {
         let data = data.display();
         return Err(Error(format!(
             "{data} is not empty: move it away, and delete it once the restore has worked"
@@ -65,52 +65,52 @@ pub fn restore(file: &Path, data: &Path, database: Option<String>) -> Result<Bac
         .transpose()
         .map_err(refused)?;
 
-    write_secret(&data.join(UNFINISHED), "")?;
-    let unpacked = clear(data).and_then(|()| unpack(entries, data));
+    write_secret(&data.join(UNFINISHED_MARKER), "")?;
+    let unpacked = clear_folder(data).and_then(|()| unpack(entries, data));
     let restored = unpacked
-        .and_then(|files| verify(archive).map(|()| files))
+        .and_then(|files| verify_checksum(archive).map(|()| files))
         .map_err(|error| {
             Error(format!(
                 "cannot restore {} into {}: {}",
                 file.display(),
                 data.display(),
-                explain(&error)
+                describe_unpack_error(&error)
             ))
         });
-    let restored = restored.and_then(|files| finish(&place, target.as_ref(), &manifest, files));
+    let restored = restored.and_then(|files| restore_database(&place, target.as_ref(), &manifest, files));
 
     // If the folder cannot be emptied after a failure, the marker stays, so that no server starts with it.
-    if restored.is_err() && clear(data).is_err() {
+    if restored.is_err() && clear_folder(data).is_err() {
         return restored;
     }
-    fs::remove_file(data.join(UNFINISHED))
+    fs::remove_file(data.join(UNFINISHED_MARKER))
         .and_then(|()| sync_folder(data))
         .map_err(unusable)?;
     restored
 }
 
 /// Returns the manifest of a backup, or `None` if the file is not a readable backup.
-pub(super) fn manifest_of(file: &Path) -> Option<Manifest> {
-    open(file)
+pub(super) fn manifest_of(file: &Path) -> Option<BackupManifest> {
+    open_archive(file)
         .and_then(|mut archive| read_manifest(&mut archive.entries()?))
         .ok()
 }
 
-fn open(file: &Path) -> io::Result<Archive<Input>> {
+fn open_archive(file: &Path) -> io::Result<Archive<BackupDecoder>> {
     Ok(Archive::new(GzDecoder::new(BufReader::new(File::open(file)?))))
 }
 
-fn read_manifest(entries: &mut Entries<'_, Input>) -> io::Result<Manifest> {
+fn read_manifest(entries: &mut Entries<'_, BackupDecoder>) -> io::Result<BackupManifest> {
     let first = entries
         .next()
         .and_then(Result::ok)
-        .filter(|entry| *entry.path_bytes() == *MANIFEST.as_bytes());
-    let manifest = first.and_then(|entry| serde_json::from_reader(entry.take(MANIFEST_MAX)).ok());
+        .filter(|entry| *entry.path_bytes() == *MANIFEST_FILE.as_bytes());
+    let manifest = first.and_then(|entry| serde_json::from_reader(entry.take(MANIFEST_BYTES_MAX)).ok());
     manifest.ok_or_else(|| io::Error::other("it is not a file that `hearsay server backup` has written"))
 }
 
 /// Describes an error during unpacking. An error that does not come from the operating system means a damaged backup.
-fn explain(error: &io::Error) -> String {
+fn describe_unpack_error(error: &io::Error) -> String {
     match error.raw_os_error() {
         Some(_) => error.to_string(),
         None => format!("the backup is damaged or incomplete ({error}): use another one"),
@@ -118,17 +118,17 @@ fn explain(error: &io::Error) -> String {
 }
 
 /// Returns the entries of a data folder, except for the lock, `lost+found` and the marker of an unfinished restore.
-fn contents(data: &Path) -> io::Result<Vec<PathBuf>> {
-    let mut paths = files::entries(data)?;
+fn folder_contents(data: &Path) -> io::Result<Vec<PathBuf>> {
+    let mut paths = files::list_folder(data)?;
     paths.retain(|path| {
-        ["lock", "lost+found", UNFINISHED]
+        ["lock", "lost+found", UNFINISHED_MARKER]
             .iter()
             .all(|name| *path != data.join(name))
     });
     Ok(paths)
 }
 
-fn clear(data: &Path) -> io::Result<()> {
+fn clear_folder(data: &Path) -> io::Result<()> {
     let remove = |path: &PathBuf| {
         if path.is_dir() {
             fs::remove_dir_all(path)
@@ -136,11 +136,11 @@ fn clear(data: &Path) -> io::Result<()> {
             fs::remove_file(path)
         }
     };
-    contents(data)?.iter().try_for_each(remove)
+    folder_contents(data)?.iter().try_for_each(remove)
 }
 
 /// Extracts the files into the data folder, and returns their number, not counting the database.
-fn unpack(entries: Entries<'_, Input>, data: &Path) -> io::Result<u64> {
+fn unpack(entries: Entries<'_, BackupDecoder>, data: &Path) -> io::Result<u64> {
     let mut count: u64 = 0;
     for entry in entries {
         let mut entry = entry?;
@@ -164,7 +164,7 @@ fn unpack(entries: Entries<'_, Input>, data: &Path) -> io::Result<u64> {
         count += 1;
     }
 
-    let missing = [OWN_DATABASE, IDENTITY]
+    let missing = [SQLITE_FILE, IDENTITY_FILE]
         .into_iter()
         .find(|name| !data.join(name).exists());
     match missing {
@@ -174,29 +174,34 @@ fn unpack(entries: Entries<'_, Input>, data: &Path) -> io::Result<u64> {
 }
 
 /// Reads the archive to its end, so that the decoder verifies gzip's checksum.
-fn verify(archive: Archive<Input>) -> io::Result<()> {
+fn verify_checksum(archive: Archive<BackupDecoder>) -> io::Result<()> {
     io::copy(&mut archive.into_inner(), &mut io::sink()).map(drop)
 }
 
 /// Migrates the unpacked database to the current version, and copies it into `target` if there is one. Open batches are
 /// cancelled, so that their items do not run twice.
-fn finish(place: &Place, target: Option<&Store>, manifest: &Manifest, files: u64) -> Result<Backup, Error> {
+fn restore_database(
+    place: &DatabaseLocation,
+    target: Option<&Store>,
+    manifest: &BackupManifest,
+    files: u64,
+) -> Result<Backup, Error> {
     let data = &place.data;
-    let sqlite_place = Place::sqlite(&place.data);
+    let sqlite_place = DatabaseLocation::sqlite(&place.data);
     let failed = |error: &dyn std::fmt::Display| Error(format!("cannot restore into {place}: {error}"));
 
-    preflight::check(&sqlite_place, true)?;
+    preflight::check_database(&sqlite_place, true)?;
     let mut store = Store::open(&sqlite_place)?;
-    let cancelled = store.prevent_repetition(wall()).map_err(|error| failed(&error))?;
+    let cancelled = store.prevent_repetition(wall_time()).map_err(|error| failed(&error))?;
     let open_jobs = store.all_open_jobs().map_err(|error| failed(&error))?;
-    let contents = store.contents().map_err(|error| failed(&error))?;
+    let contents = store.summary().map_err(|error| failed(&error))?;
 
-    note_database(place)?;
+    record_database(place)?;
     if let Some(target) = target {
         store.copy_into(target).map_err(|error| failed(&error))?;
     }
     drop(store);
-    tidy(data, place.is_sqlite()).map_err(|error| failed(&error))?;
+    finalise_folder(data, place.is_sqlite()).map_err(|error| failed(&error))?;
 
     let warning = |batch| {
         format!(
@@ -241,11 +246,11 @@ fn open_jobs_warning(jobs: &[JobId]) -> Option<String> {
 
 /// Deletes the database files that are not needed, gives the other files to the folder's owner, and syncs them to disk.
 /// `keeps_database` is true if the server will use the SQLite database.
-fn tidy(data: &Path, keeps_database: bool) -> io::Result<()> {
-    for path in contents(data)? {
+fn finalise_folder(data: &Path, keeps_database: bool) -> io::Result<()> {
+    for path in folder_contents(data)? {
         let suffix = path
             .file_name()
-            .and_then(|name| name.to_str()?.strip_prefix(OWN_DATABASE));
+            .and_then(|name| name.to_str()?.strip_prefix(SQLITE_FILE));
         // A suffix with a dot marks the copy that a migration has made. The version follows the dot.
         if suffix.is_some_and(|suffix| !keeps_database || suffix.starts_with('.')) {
             fs::remove_file(path)?;
@@ -266,7 +271,7 @@ fn give_to_owner(data: &Path, path: &Path) -> io::Result<()> {
 
     lchown(path, Some(owner.uid()), Some(owner.gid()))?;
     if fs::symlink_metadata(path)?.is_dir() {
-        files::entries(path)?
+        files::list_folder(path)?
             .iter()
             .try_for_each(|path| give_to_owner(data, path))?;
     }

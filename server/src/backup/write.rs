@@ -8,19 +8,20 @@ use std::fs::{self, File};
 use std::io::{self, BufWriter, Read, Seek as _, Write};
 use std::path::{Path, PathBuf};
 
-use base::atomic::{Draft, folder_of};
+use base::atomic::{AtomicFile, folder_of};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use tar::{Builder, Header};
 
 use super::{
-    Backup, DATABASE_NOTE, FORMAT, MANIFEST, Manifest, OWN_DATABASE, check_complete, last_database, note, restore,
+    Backup, BackupManifest, FORMAT_VERSION, LAST_DATABASE_FILE, MANIFEST_FILE, SQLITE_FILE, check_restore_complete,
+    database_label, last_database, restore,
 };
-use crate::clock::wall;
+use crate::clock::wall_time;
 use crate::error::Error;
 use crate::files;
-use crate::secret::IDENTITY;
-use crate::store::{Place, Store};
+use crate::secret::IDENTITY_FILE;
+use crate::store::{DatabaseLocation, Store};
 
 /// Writes a backup of the server with this data folder to `file`. `database` is the URL of the server's database,
 /// unless it uses SQLite. The server may be running. Only its owner can read `file`, and only a complete backup
@@ -29,16 +30,16 @@ use crate::store::{Place, Store};
 /// # Errors
 /// Something cannot be read or written, or the database is not the one that the data folder was last used with.
 pub fn back_up(data: &Path, database: Option<String>, file: &Path) -> Result<Backup, Error> {
-    let place = Place::new(database, data)?;
+    let place = DatabaseLocation::new(database, data)?;
     check_source(&place)?;
     let (file, earlier) = &check_target(data, file)?;
     let write_error = |error| Error(format!("cannot write the backup {}: {error}", file.display()));
-    let scratch = Scratch::beside(file).map_err(write_error)?;
+    let scratch = ScratchFolder::beside(file).map_err(write_error)?;
 
-    let created_at = wall();
+    let created_at = wall_time();
     let copy_error = |error| Error(format!("cannot copy the database {place}: {error}"));
     let source = Store::open_source(&place).map_err(copy_error)?;
-    if let Some(lost) = source.unreadable().map_err(copy_error)? {
+    if let Some(lost) = source.find_unreadable().map_err(copy_error)? {
         return Err(Error(format!(
             "a backup would be incomplete, so none is written: {}",
             lost.describe()
@@ -46,7 +47,7 @@ pub fn back_up(data: &Path, database: Option<String>, file: &Path) -> Result<Bac
     }
 
     let mut snapshot = source.snapshot(&place, &scratch.folder).map_err(copy_error)?;
-    let contents = snapshot.contents().map_err(copy_error)?;
+    let contents = snapshot.summary().map_err(copy_error)?;
     let earlier_last_job = earlier.as_ref().map(|manifest| manifest.last_job);
     if let Some(newer) = earlier_last_job.filter(|&last_job| last_job > contents.last_job) {
         return Err(Error(format!(
@@ -57,35 +58,35 @@ pub fn back_up(data: &Path, database: Option<String>, file: &Path) -> Result<Bac
         )));
     }
 
-    let draft = Draft::named(scratch.folder.join("archive"), file).map_err(write_error)?;
+    let draft = AtomicFile::with_temporary_path(scratch.folder.join("archive"), file).map_err(write_error)?;
     let tar = Builder::new(GzEncoder::new(BufWriter::new(draft.file()), Compression::fast()));
-    let mut archive = Archive {
+    let mut archive = ArchiveWriter {
         tar,
-        data,
+        data_folder: data,
         last_job: contents.last_job,
-        files: 0,
+        file_count: 0,
         artifacts: BTreeSet::new(),
     };
-    let manifest = serde_json::json!(Manifest {
-        format: FORMAT,
+    let manifest = serde_json::json!(BackupManifest {
+        format: FORMAT_VERSION,
         created_at,
         last_job: contents.last_job
     })
     .to_string();
     archive
-        .append(Path::new(MANIFEST), manifest.len() as u64, manifest.as_bytes())
+        .append(Path::new(MANIFEST_FILE), manifest.len() as u64, manifest.as_bytes())
         .map_err(write_error)?;
-    archive.add(Path::new("")).map_err(write_error)?;
+    archive.add_tree(Path::new("")).map_err(write_error)?;
 
-    let gone = snapshot.drop_artifacts(|name| archive.artifacts.contains(Path::new(name.as_str())));
+    let gone = snapshot.drop_missing_artifacts(|name| archive.artifacts.contains(Path::new(name.as_str())));
     let warning = |name| format!("the artifact {name} is left out: its file is gone");
     let warnings = gone.map_err(copy_error)?.iter().map(warning).collect();
 
     // Closing the snapshot merges its write-ahead log into the database file.
     drop(snapshot);
-    let files = archive.files;
+    let files = archive.file_count;
     archive
-        .finish(&scratch.folder.join(OWN_DATABASE))
+        .finish(&scratch.folder.join(SQLITE_FILE))
         .and_then(|()| draft.commit())
         .map_err(write_error)?;
 
@@ -100,13 +101,13 @@ pub fn back_up(data: &Path, database: Option<String>, file: &Path) -> Result<Bac
 }
 
 /// Checks that the data folder belongs to a server, is completely restored, and was last used with this database.
-fn check_source(place: &Place) -> Result<(), Error> {
+fn check_source(place: &DatabaseLocation) -> Result<(), Error> {
     let data = place.data.display();
-    match File::open(place.data.join(IDENTITY)) {
+    match File::open(place.data.join(IDENTITY_FILE)) {
         Ok(_) => {}
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             return Err(Error(format!(
-                "{data} has no {IDENTITY}: name the server's data folder with --data"
+                "{data} has no {IDENTITY_FILE}: name the server's data folder with --data"
             )));
         }
         Err(error) => {
@@ -116,10 +117,10 @@ fn check_source(place: &Place) -> Result<(), Error> {
         }
     }
 
-    check_complete(&place.data)?;
-    match last_database(&place.data).filter(|last| *last != note(place)) {
+    check_restore_complete(&place.data)?;
+    match last_database(&place.data).filter(|last| *last != database_label(place)) {
         None => Ok(()),
-        Some(last) if last == OWN_DATABASE => Err(Error(format!(
+        Some(last) if last == SQLITE_FILE => Err(Error(format!(
             "the server of {data} was last started with SQLite, not {place}: start it with that database, or leave \
              out --database and HEARSAY_DATABASE"
         ))),
@@ -132,7 +133,7 @@ fn check_source(place: &Place) -> Result<(), Error> {
 
 /// Checks that `file` may be written. Returns its path with symbolic links resolved, and the manifest of the backup
 /// that it currently holds, if any.
-fn check_target(data: &Path, file: &Path) -> Result<(PathBuf, Option<Manifest>), Error> {
+fn check_target(data: &Path, file: &Path) -> Result<(PathBuf, Option<BackupManifest>), Error> {
     let refuse = |problem| {
         Err(Error(format!(
             "{} {problem}: name another file for the backup",
@@ -157,12 +158,12 @@ fn check_target(data: &Path, file: &Path) -> Result<(PathBuf, Option<Manifest>),
 }
 
 /// A private folder for the copy of the database and the unfinished archive. It is deleted when this value is dropped.
-struct Scratch {
+struct ScratchFolder {
     folder: PathBuf,
     _lock: File,
 }
 
-impl Scratch {
+impl ScratchFolder {
     /// Creates and locks the folder next to the backup's file.
     fn beside(file: &Path) -> io::Result<Self> {
         use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
@@ -186,45 +187,46 @@ impl Scratch {
             .map_err(|_| io::Error::other("another backup is writing it"))?;
 
         // A backup that was killed may have left files.
-        files::entries(&folder)?.iter().try_for_each(fs::remove_file)?;
+        files::list_folder(&folder)?.iter().try_for_each(fs::remove_file)?;
         Ok(Self { folder, _lock: lock })
     }
 }
 
-impl Drop for Scratch {
+impl Drop for ScratchFolder {
     fn drop(&mut self) {
         let _ = fs::remove_dir_all(&self.folder);
     }
 }
 
 /// A backup archive that is being written.
-struct Archive<'a, W: Write> {
+struct ArchiveWriter<'a, W: Write> {
     tar: Builder<GzEncoder<W>>,
-    data: &'a Path,
+    data_folder: &'a Path,
     /// The newest job in the copy of the database. The files of later jobs are left out.
     last_job: u64,
     /// The number of files added from the data folder.
-    files: u64,
+    file_count: u64,
     /// The names of the artifacts that have been added.
     artifacts: BTreeSet<PathBuf>,
 }
 
-impl<W: Write> Archive<'_, W> {
+impl<W: Write> ArchiveWriter<'_, W> {
     /// Returns whether a path below the data folder belongs in a backup.
-    fn wants(&self, path: &Path) -> bool {
+    fn should_include(&self, path: &Path) -> bool {
         let mut names = path.iter().map(|name| name.to_str().unwrap_or_default());
         match (names.next(), names.next()) {
-            (Some("lock" | "lost+found" | DATABASE_NOTE | MANIFEST), _) | (Some("artifacts"), Some("parts")) => false,
+            (Some("lock" | "lost+found" | LAST_DATABASE_FILE | MANIFEST_FILE), _)
+            | (Some("artifacts"), Some("parts")) => false,
             (Some("logs" | "fetched"), Some(job)) => job.parse::<u64>().ok().is_none_or(|job| job <= self.last_job),
             // Leave out the live database, the copies that migrations have made, and temporary files.
-            (Some(name), _) => !name.starts_with(OWN_DATABASE) && !name.ends_with(".hearsay-new"),
+            (Some(name), _) => !name.starts_with(SQLITE_FILE) && !name.ends_with(".hearsay-new"),
             (None, _) => true,
         }
     }
 
     /// Adds a file, or a folder recursively, unless the server has deleted it meanwhile. Symbolic links are followed.
-    fn add(&mut self, path: &Path) -> io::Result<()> {
-        let full_path = self.data.join(path);
+    fn add_tree(&mut self, path: &Path) -> io::Result<()> {
+        let full_path = self.data_folder.join(path);
         let with_path = |error: io::Error| io::Error::new(error.kind(), format!("{}: {error}", full_path.display()));
         let opened = fs::metadata(&full_path).and_then(|metadata| {
             let file = metadata.is_file().then(|| File::open(&full_path)).transpose()?;
@@ -236,16 +238,16 @@ impl<W: Write> Archive<'_, W> {
             Err(error) => Err(with_path(error)),
             Ok((Some(file), _)) => {
                 self.append_file(path, file).map_err(with_path)?;
-                self.files += 1;
+                self.file_count += 1;
                 self.artifacts
                     .extend(path.strip_prefix("artifacts").ok().map(Path::to_owned));
                 Ok(())
             }
             Ok((None, metadata)) if metadata.is_dir() => {
-                let entries = files::entries(&full_path).map_err(with_path)?;
+                let entries = files::list_folder(&full_path).map_err(with_path)?;
                 let paths = entries.iter().filter_map(|entry| Some(path.join(entry.file_name()?)));
-                let wanted: BTreeSet<PathBuf> = paths.filter(|path| self.wants(path)).collect();
-                wanted.iter().try_for_each(|path| self.add(path))
+                let wanted: BTreeSet<PathBuf> = paths.filter(|path| self.should_include(path)).collect();
+                wanted.iter().try_for_each(|path| self.add_tree(path))
             }
             Ok((None, _)) => Ok(()),
         }
@@ -267,7 +269,7 @@ impl<W: Write> Archive<'_, W> {
         let mut header = Header::new_gnu();
         header.set_size(length);
         header.set_mode(0o600);
-        header.set_mtime(wall().0 / 1000);
+        header.set_mtime(wall_time().0 / 1000);
         self.tar.append_data(&mut header, path, content)
     }
 
@@ -280,7 +282,7 @@ impl<W: Write> Archive<'_, W> {
             ));
         }
 
-        self.append_file(Path::new(OWN_DATABASE), File::open(database)?)?;
+        self.append_file(Path::new(SQLITE_FILE), File::open(database)?)?;
         self.tar.into_inner()?.finish()?.flush()
     }
 }
@@ -295,17 +297,17 @@ mod tests {
         let finish = || {
             let tar = Builder::new(GzEncoder::new(io::sink(), Compression::fast()));
             let data = folder.path();
-            Archive {
+            ArchiveWriter {
                 tar,
-                data,
+                data_folder: data,
                 last_job: 0,
-                files: 0,
+                file_count: 0,
                 artifacts: BTreeSet::new(),
             }
-            .finish(&data.join(OWN_DATABASE))
+            .finish(&data.join(SQLITE_FILE))
         };
 
-        let store = Store::open(&Place::sqlite(folder.path())).unwrap();
+        let store = Store::open(&DatabaseLocation::sqlite(folder.path())).unwrap();
         assert!(finish().unwrap_err().to_string().contains("incomplete"));
 
         drop(store);

@@ -10,7 +10,7 @@ use std::time::Duration;
 use control::model::event::What;
 
 /// The time without a session after which a host is lost.
-const PATIENCE: Duration = Duration::from_secs(60);
+const LOST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The hosts that have no session but are not lost yet, each with the time at which its absence began.
 #[derive(Debug, Default)]
@@ -35,7 +35,7 @@ impl Absences {
     pub(super) fn take_lost(&mut self, now: Duration, alive: &BTreeMap<String, bool>) -> Vec<(String, &'static str)> {
         let is_dead = |host: &String| alive.get(host) == Some(&false);
         let lost = self.0.extract_if(.., |host, since| {
-            is_dead(host) || now.saturating_sub(*since) >= PATIENCE
+            is_dead(host) || now.saturating_sub(*since) >= LOST_TIMEOUT
         });
 
         let reason = |host| {

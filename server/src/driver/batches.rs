@@ -9,18 +9,18 @@ use control::fleet::batches::Request;
 use control::model::batch::BatchId;
 use control::model::job::JobId;
 
-use super::{Driver, Reply, Waiting};
-use crate::clock::wall;
-use crate::store::batches::Chunk;
-use crate::store::{self, Write};
+use super::{Driver, Reply, WaitingCaller};
+use crate::clock::wall_time;
+use crate::store::batches::ListChunk;
+use crate::store::{self, StoreWrite};
 
-pub(crate) enum Message {
+pub(crate) enum BatchMessage {
     /// A request for the fleet.
     Request(Request),
     /// Retries a batch on behalf of the named account.
     Retry(String, BatchId),
     /// Saves a part of a list of items.
-    List(Vec<Chunk>),
+    SaveItems(Vec<ListChunk>),
 }
 
 pub(crate) fn no_batch(id: BatchId) -> Refusal {
@@ -31,21 +31,22 @@ pub(crate) fn no_batch(id: BatchId) -> Refusal {
 }
 
 impl Driver {
-    pub(super) fn take_batch(&mut self, message: Message, reply: Reply<Answer>) -> store::Result<()> {
+    pub(super) fn handle_batch_message(&mut self, message: BatchMessage, reply: Reply<Answer>) -> store::Result<()> {
         // Save pending changes first, so that the rows read below are current.
         self.flush();
 
         let mut request = match message {
-            Message::Request(request) => request,
-            Message::Retry(who, id) => {
+            BatchMessage::Request(request) => request,
+            BatchMessage::Retry(who, id) => {
                 let Some(batch) = self.store.batch(id)? else {
                     let _ = reply.send(Err(no_batch(id)));
                     return Ok(());
                 };
                 Request::Retry { who, batch: Box::new(batch) }
             }
-            Message::List(chunks) => {
-                self.writes.push((Write::List(chunks, wall()), reply));
+            BatchMessage::SaveItems(chunks) => {
+                self.pending_writes
+                    .push((StoreWrite::BatchList(chunks, wall_time()), reply));
                 return Ok(());
             }
         };
@@ -56,15 +57,15 @@ impl Driver {
                 let former = start
                     .key
                     .as_ref()
-                    .map(|(key, _)| self.store.batch_request(&start.author, key));
+                    .map(|(key, _)| self.store.batch_by_request_key(&start.author, key));
                 start.former = former.transpose()?.flatten();
             }
             // Make the next clean-up due at once.
-            Request::Remove { .. } => self.cleaned = None,
+            Request::Remove { .. } => self.cleaned_at = None,
             _ => {}
         }
 
-        self.pass_request(Waiting::Reply(reply), |id| Input::Batch(id, request));
+        self.pass_request(WaitingCaller::Reply(reply), |id| Input::Batch(id, request));
         Ok(())
     }
 

@@ -3,10 +3,10 @@
 use control::engine::{Answer, Enrolment, Problem, Refusal, Request};
 use control::session::grpc::proto;
 
-use super::{Driver, Reply, Waiting};
-use crate::clock::wall;
+use super::{Driver, Reply, WaitingCaller};
+use crate::clock::wall_time;
 use crate::secret;
-use crate::store::{self, Purpose, Token};
+use crate::store::{self, Token, TokenPurpose};
 
 impl Driver {
     /// Checks the machine's key and join token, and then asks the engine, the state machine for hosts and jobs, to add
@@ -15,7 +15,7 @@ impl Driver {
         let proto::EnrolRequest { secret, name, machine, key, last_order } = request;
         let token_hash = secret::hash(&secret);
         let key_hash = secret::hash(&key);
-        if key.len() < secret::LENGTH {
+        if key.len() < secret::LENGTH_MIN {
             let detail = format!("the key of {name} is too short: reinstall its agent");
             let _ = reply.send(Err(Refusal { problem: Problem::Invalid, detail }));
             return Ok(());
@@ -27,9 +27,12 @@ impl Driver {
             return Ok(());
         }
 
-        let token = self.store.token(&token_hash)?.filter(|token| token.expires_at > wall());
+        let token = self
+            .store
+            .token(&token_hash)?
+            .filter(|token| token.expires_at > wall_time());
         let Some(Token {
-            purpose: Purpose::Join { cluster, host, uses_left: 1.. },
+            purpose: TokenPurpose::Join { cluster, host, uses_left: 1.. },
             ..
         }) = token
         else {
@@ -49,7 +52,7 @@ impl Driver {
         }
 
         // A token that names a host replaces any existing host of that name.
-        let used_order = self.store.used_order(&name)?;
+        let used_order = self.store.highest_order(&name)?;
         let replaces = host.is_some();
         let enrolment = Enrolment {
             host: name,
@@ -60,7 +63,7 @@ impl Driver {
             used_order,
             replaces,
         };
-        self.ask(Request::Enrol(enrolment), Waiting::Enrol(token_hash, reply));
+        self.ask_engine(Request::Enrol(enrolment), WaitingCaller::Enrol(token_hash, reply));
         Ok(())
     }
 }

@@ -4,17 +4,17 @@
 use std::time::Duration;
 
 /// The kind of the events that record failed logins.
-pub(super) const FAILED: &str = "login.failed";
+pub(super) const LOGIN_FAILED_EVENT: &str = "login.failed";
 
 /// The maximum number of failures in one period that each get an event of their own.
-const SINGLE_MAX: u64 = 10;
-const PERIOD: Duration = Duration::from_secs(60);
+const PERIOD_EVENTS_MAX: u64 = 10;
+const RATE_PERIOD: Duration = Duration::from_secs(60);
 
 /// The count of failed logins in the current period.
 #[derive(Debug, Default)]
 pub(super) struct FailedLogins {
     /// Time of the period's first failure.
-    since: Duration,
+    period_start: Duration,
     count: u64,
 }
 
@@ -22,18 +22,18 @@ impl FailedLogins {
     /// Counts a failure, and returns whether it gets an event.
     pub(super) fn admit(&mut self, now: Duration) -> bool {
         if self.count == 0 {
-            self.since = now;
+            self.period_start = now;
         }
         self.count += 1;
-        self.count <= SINGLE_MAX
+        self.count <= PERIOD_EVENTS_MAX
     }
 
     /// Ends the period if its time is over or the server is stopping, and returns the number of its failures that got
     /// no event. Returns 0 while the period continues.
-    pub(super) fn take_rest(&mut self, now: Duration, is_ending: bool) -> u64 {
-        let is_over = is_ending || now.saturating_sub(self.since) >= PERIOD;
+    pub(super) fn take_suppressed(&mut self, now: Duration, is_ending: bool) -> u64 {
+        let is_over = is_ending || now.saturating_sub(self.period_start) >= RATE_PERIOD;
         if is_over {
-            std::mem::take(&mut self.count).saturating_sub(SINGLE_MAX)
+            std::mem::take(&mut self.count).saturating_sub(PERIOD_EVENTS_MAX)
         } else {
             0
         }
@@ -51,10 +51,10 @@ mod tests {
         let mut rests = Vec::new();
 
         for now in (0..130).map(Duration::from_secs) {
-            rests.extend(Some(logins.take_rest(now, false)).filter(|&rest| rest > 0));
+            rests.extend(Some(logins.take_suppressed(now, false)).filter(|&rest| rest > 0));
             single += (0..5).filter(|_| logins.admit(now)).count();
         }
-        rests.push(logins.take_rest(Duration::from_secs(130), true));
+        rests.push(logins.take_suppressed(Duration::from_secs(130), true));
 
         assert_eq!((single, rests), (30, vec![290, 290, 40]));
     }

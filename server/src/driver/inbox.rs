@@ -8,52 +8,59 @@ use control::model::options::JobOptions;
 use tokio::sync::oneshot;
 
 use super::{Driver, Reply};
-use crate::store::inbox::{Answer, Change, Position};
-use crate::store::{self, Write};
+use crate::store::inbox::{InboxAnswer, InboxChange, SourcePosition};
+use crate::store::{self, StoreWrite};
 
 /// The kind of the event for an [`Answer`] that refuses a message.
-pub(crate) const REFUSED: &str = "inbox.refused";
+pub(crate) const REFUSED_EVENT: &str = "inbox.refused";
 /// The kind of the event for an answer to a message whose key already has a job.
-pub(crate) const REPEATED: &str = "inbox.repeated";
+pub(crate) const REPEATED_EVENT: &str = "inbox.repeated";
 
-pub(crate) enum Message {
+pub(crate) enum InboxDriverMessage {
     /// Submits a job that has an idempotency key. If the engine (the state machine for hosts and jobs) refuses the job,
     /// the position is not saved.
-    Submit(Box<(Submission, JobOptions)>, Option<Position>, Reply<engine::Answer>),
+    Submit(
+        Box<(Submission, JobOptions)>,
+        Option<SourcePosition>,
+        Reply<engine::Answer>,
+    ),
     /// Records the answer to a message that started no job. The string is the name of the source's account.
-    Answer(String, Answer, Option<Position>, Reply<engine::Answer>),
+    Answer(String, InboxAnswer, Option<SourcePosition>, Reply<engine::Answer>),
     /// Saves positions without a job or an answer.
-    Save(Vec<Position>, Reply<engine::Answer>),
+    SavePositions(Vec<SourcePosition>, Reply<engine::Answer>),
 }
 
 impl Driver {
-    pub(super) fn take_inbox(&mut self, message: Message) -> store::Result<()> {
+    pub(super) fn handle_inbox_message(&mut self, message: InboxDriverMessage) -> store::Result<()> {
         let (change, reply) = match message {
-            Message::Submit(job, position, reply) => {
+            InboxDriverMessage::Submit(job, position, reply) => {
                 let (mut submission, options) = *job;
                 let author = submission.author.clone();
                 let (key, hash) = submission.key.clone().unwrap_or_default();
-                submission.former = self.store.request(&author, &key)?;
-                self.call(Call::Submit(submission, options), reply);
+                submission.former = self.store.job_by_request_key(&author, &key)?;
+                self.pass_call(Call::Submit(submission, options), reply);
 
                 let Some(position) = position else { return Ok(()) };
                 // The engine's answer is sent to `reply` after the same transaction, so this write gets a dummy
                 // channel.
                 let (dummy_reply, _) = oneshot::channel();
-                (Change::PositionAfterJob { position, author, key, hash }, dummy_reply)
+                (
+                    InboxChange::PositionAfterJob { position, author, key, hash },
+                    dummy_reply,
+                )
             }
-            Message::Answer(who, answer, position, reply) => {
-                let Answer { source, key, job, detail, .. } = &answer;
-                let what = if job.is_some() { REPEATED } else { REFUSED };
+            InboxDriverMessage::Answer(who, answer, position, reply) => {
+                let InboxAnswer { source, key, job, detail, .. } = &answer;
+                let what = if job.is_some() { REPEATED_EVENT } else { REFUSED_EVENT };
                 let event = self
                     .fleet
                     .note(self.now(), &who, what, *job, format!("{source}, key {key}: {detail}"));
-                (Change::Answer(event, answer, position), reply)
+                (InboxChange::Answer(event, answer, position), reply)
             }
-            Message::Save(positions, reply) => (Change::Positions(positions), reply),
+            InboxDriverMessage::SavePositions(positions, reply) => (InboxChange::Positions(positions), reply),
         };
 
-        self.writes.push((Write::Inbox(change), reply));
+        self.pending_writes.push((StoreWrite::Inbox(change), reply));
         Ok(())
     }
 }

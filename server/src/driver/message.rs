@@ -14,18 +14,18 @@ use control::session::{FromHost, Hello};
 use tokio::sync::{mpsc, oneshot};
 use tonic::Status;
 
-use crate::schedules::{Note, Schedule};
-use crate::store::accounts::Change;
+use crate::schedules::{Schedule, ScheduleNote};
+use crate::store::accounts::AccessChange;
 use crate::store::{artifacts, schedules, webhooks};
 
 /// The channel for the answer to a request. The driver drops it if the request could not be saved.
 pub(crate) type Reply<T> = oneshot::Sender<Result<T, Refusal>>;
 
 /// An item in the stream to an agent: a message, or finally the reason why the session ends.
-pub(crate) type Outgoing = Result<proto::ToHost, Status>;
+pub(crate) type OutgoingItem = Result<proto::ToHost, Status>;
 
 /// A request or notification for the driver. A `String` in first place is the name of the account that asks.
-pub(crate) enum Message {
+pub(crate) enum DriverMessage {
     /// A request that the engine, the state machine for hosts and jobs, answers.
     Request(Request, Reply<Answer>),
     /// Another kind of request that the engine answers, such as a submission with job options or a host's move to
@@ -38,54 +38,58 @@ pub(crate) enum Message {
     /// A request about an update.
     Update(fleet::Request, Reply<Answer>),
     /// A request about a stack or a service.
-    Service(super::services::Request, Reply<Answer>),
+    Service(super::services::ServiceCommand, Reply<Answer>),
     /// Rolls back an update.
     RollBack(String, JobId, Reply<Answer>),
     /// Asks what an update would do.
     Preview(Box<NewUpdate>, Reply<Preview>),
     /// A request about a batch.
-    Batch(super::batches::Message, Reply<Answer>),
+    Batch(super::batches::BatchMessage, Reply<Answer>),
     /// Changes accounts or tokens.
-    Access(String, Change, Reply<Answer>),
+    Access(String, AccessChange, Reply<Answer>),
     /// Changes the rows of artifacts.
-    Artifact(artifacts::Change, Reply<Answer>),
+    Artifact(artifacts::ArtifactChange, Reply<Answer>),
     /// Changes a schedule, and records events about it.
-    Schedule(Box<(Schedule, schedules::Change)>, Vec<Note>, Reply<Answer>),
+    Schedule(
+        Box<(Schedule, schedules::ScheduleChange)>,
+        Vec<ScheduleNote>,
+        Reply<Answer>,
+    ),
     /// A message from a job source such as Kafka, or a position up to which a source has been read.
-    Inbox(super::inbox::Message),
+    Inbox(super::inbox::InboxDriverMessage),
     /// Changes a webhook.
-    Webhook(String, webhooks::Request, Reply<Answer>),
+    Webhook(String, webhooks::WebhookChangeRequest, Reply<Answer>),
     /// Reports a failed login from an address. The account's name is `None` if no such account exists.
     FailedLogin(Option<String>, IpAddr),
     /// Enrols a machine as a host.
     Enrol(proto::EnrolRequest, Reply<Answer>),
     /// Opens a session.
-    Open(Opening),
+    OpenSession(OpenSessionRequest),
     /// A message that an agent has sent in its session.
     FromHost(SessionId, FromHost),
     /// A session is over.
-    Closed(SessionId),
+    SessionClosed(SessionId),
     /// The log of the order (a task sent to a host) with this number is synced to disk, so the agent may forget the
     /// order.
-    LogSafe(SessionId, u64),
+    LogSynced(SessionId, u64),
     /// The members of the gossip network by name. The value is true if the member is alive.
     Members(BTreeMap<String, bool>),
     /// Stops the driver.
-    End,
+    Stop,
 }
 
 /// An agent's request to open a session.
-pub(crate) struct Opening {
+pub(crate) struct OpenSessionRequest {
     /// The secret key that identifies the host.
     pub(crate) key: String,
     pub(crate) hello: Hello,
-    pub(crate) answer: oneshot::Sender<Result<Opened, Status>>,
+    pub(crate) answer: oneshot::Sender<Result<OpenedSession, Status>>,
 }
 
 /// An open session.
-pub(crate) struct Opened {
+pub(crate) struct OpenedSession {
     pub(crate) id: SessionId,
-    pub(crate) outgoing: mpsc::Receiver<Outgoing>,
+    pub(crate) outgoing: mpsc::Receiver<OutgoingItem>,
     /// Resolves when the driver ends the session.
     pub(crate) end: oneshot::Receiver<()>,
 }
@@ -98,7 +102,7 @@ pub(crate) struct SessionId {
 }
 
 /// Converts a refusal into the gRPC status that an agent receives.
-pub(crate) fn status(refusal: Refusal) -> Status {
+pub(crate) fn refusal_to_status(refusal: Refusal) -> Status {
     let Refusal { problem, detail } = refusal;
     match problem {
         Problem::Invalid => Status::invalid_argument(detail),

@@ -4,16 +4,16 @@ use control::engine::Answer;
 use control::model::job::JobId;
 
 use super::{Driver, Reply};
-use crate::store::{self, Write};
+use crate::store::{self, StoreWrite};
 
 /// The kind of the event that records the removal.
-const REMOVED: &str = "job.removed";
+const JOB_REMOVED: &str = "job.removed";
 
 impl Driver {
     pub(super) fn remove_job(&mut self, who: &str, id: JobId, reply: Reply<Answer>) -> store::Result<()> {
         // Save pending changes first, so that the rows read below are current.
         self.flush();
-        if let Some(refusal) = self.store.refuse_removal(id)? {
+        if let Some(refusal) = self.store.removal_refusal(id)? {
             let _ = reply.send(Err(refusal));
             return Ok(());
         }
@@ -22,12 +22,12 @@ impl Driver {
         for session in self.sessions.values_mut() {
             session.logs.retain(|_, log| log.job != id);
         }
-        self.fleet.note(self.now(), who, REMOVED, Some(id), String::new());
-        self.writes.push((Write::RemoveJob(id), reply));
+        self.fleet.note(self.now(), who, JOB_REMOVED, Some(id), String::new());
+        self.pending_writes.push((StoreWrite::RemoveJob(id), reply));
 
         // Save at once, so that no later message can read the job's rows and write them back.
         self.flush();
-        self.store.forget_deleted();
+        self.store.purge_deleted();
         Ok(())
     }
 }

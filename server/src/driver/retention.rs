@@ -7,46 +7,50 @@ use control::model::time::Time;
 use tracing::warn;
 
 use super::Driver;
-use crate::clock::wall;
+use crate::clock::wall_time;
 use crate::logs;
-use crate::store::{Failure, JOBS_MAX};
+use crate::store::{CLEANUP_JOBS_MAX, StoreError};
 
 /// The time for which ended jobs and events are kept.
-const KEPT: Duration = Duration::from_secs(90 * 86_400);
+const RETENTION_PERIOD: Duration = Duration::from_secs(90 * 86_400);
 /// The interval between two clean-ups.
-const CLEAN: Duration = Duration::from_secs(600);
+const CLEANUP_INTERVAL: Duration = Duration::from_secs(600);
 
 impl Driver {
     /// Deletes old batches and jobs with their logs, if a clean-up is due. One call deletes a limited number, and the
     /// clean-up stays due while more remain.
-    pub(super) fn clean(&mut self) {
-        if self.cleaned.is_some_and(|last| last.elapsed() < CLEAN) {
+    pub(super) fn clean_up_if_due(&mut self) {
+        if self.cleaned_at.is_some_and(|last| last.elapsed() < CLEANUP_INTERVAL) {
             return;
         }
 
         // Save pending changes first, because they may include a late report about an old job.
         self.flush();
 
-        let now = wall();
-        let cutoff = Time(now.0.saturating_sub(KEPT.as_millis() as u64));
-        let warn = |error: &Failure| warn!(%error, "cannot delete old jobs");
+        let now = wall_time();
+        let cutoff = Time(now.0.saturating_sub(RETENTION_PERIOD.as_millis() as u64));
+        let warn = |error: &StoreError| warn!(%error, "cannot delete old jobs");
         let (mut jobs, mut has_more) = self
             .store
-            .clean_batches(cutoff, now)
+            .delete_expired_batches(cutoff, now)
             .inspect_err(warn)
             .unwrap_or_default();
         if has_more {
-            self.store.forget_deleted();
+            self.store.purge_deleted();
         } else {
-            jobs = self.store.clean(cutoff, now).inspect_err(warn).unwrap_or_default();
-            has_more = jobs.len() >= JOBS_MAX;
+            jobs = self
+                .store
+                .delete_expired(cutoff, now)
+                .inspect_err(warn)
+                .unwrap_or_default();
+            has_more = jobs.len() >= CLEANUP_JOBS_MAX;
         }
 
         // The row of the newest job is never deleted, but its logs must go if the job was removed.
         jobs.extend(self.store.removed_newest_job().inspect_err(warn).unwrap_or_default());
-        self.cleaned = (!has_more).then(Instant::now);
+        self.cleaned_at = (!has_more).then(Instant::now);
 
-        let data = self.data.clone();
+        let data = self.data_folder.clone();
         // Delete the logs on another thread, because the disk may be slow. Nothing writes to them any more.
         thread::spawn(move || {
             for job in jobs {

@@ -4,17 +4,23 @@
 use control::engine::Answer;
 
 use super::{Driver, Reply};
-use crate::schedules::{Note, Schedule};
-use crate::store::Write;
-use crate::store::schedules::Change;
+use crate::schedules::{Schedule, ScheduleNote};
+use crate::store::StoreWrite;
+use crate::store::schedules::ScheduleChange;
 
 impl Driver {
-    pub(super) fn change_schedule(&mut self, change: Box<(Schedule, Change)>, notes: Vec<Note>, reply: Reply<Answer>) {
+    pub(super) fn change_schedule(
+        &mut self,
+        change: Box<(Schedule, ScheduleChange)>,
+        notes: Vec<ScheduleNote>,
+        reply: Reply<Answer>,
+    ) {
         let now = self.now();
         let name = &change.0.name;
-        let record_event =
-            |Note { who, what, job, detail }| self.fleet.note(now, &who, what, job, format!("{name}: {detail}"));
+        let record_event = |ScheduleNote { who, what, job, detail }| {
+            self.fleet.note(now, &who, what, job, format!("{name}: {detail}"))
+        };
         let events = notes.into_iter().map(record_event).collect();
-        self.writes.push((Write::Schedule(change, events), reply));
+        self.pending_writes.push((StoreWrite::Schedule(change, events), reply));
     }
 }

@@ -4,11 +4,11 @@ use control::engine::Answer;
 use control::fleet::{Begin, Input};
 use control::services::stack::Stack;
 
-use super::{Driver, Reply, Waiting};
-use crate::store::services::Change;
-use crate::store::{self, Write};
+use super::{Driver, Reply, WaitingCaller};
+use crate::store::services::ServiceTableChange;
+use crate::store::{self, StoreWrite};
 
-pub(crate) enum Request {
+pub(crate) enum ServiceCommand {
     /// Begins an operation on a service.
     Begin(Box<Begin>),
     /// Adds a stack, unless a stack with its name and version already exists.
@@ -16,15 +16,17 @@ pub(crate) enum Request {
 }
 
 impl Driver {
-    pub(super) fn request_service(&mut self, request: Request, reply: Reply<Answer>) -> store::Result<()> {
+    pub(super) fn request_service(&mut self, request: ServiceCommand, reply: Reply<Answer>) -> store::Result<()> {
         match request {
-            Request::AddStack(stack) => self.writes.push((Write::Service(Change::Stack(stack)), reply)),
-            Request::Begin(mut begin) => {
+            ServiceCommand::AddStack(stack) => self
+                .pending_writes
+                .push((StoreWrite::Service(ServiceTableChange::Stack(stack)), reply)),
+            ServiceCommand::Begin(mut begin) => {
                 // Look up whether an earlier request with this idempotency key has started a job.
                 if let Some((key, _)) = &begin.key {
-                    begin.former = self.store.request(&begin.draft.author, key)?;
+                    begin.former = self.store.job_by_request_key(&begin.draft.author, key)?;
                 }
-                self.pass_request(Waiting::Reply(reply), |id| Input::Service(id, begin));
+                self.pass_request(WaitingCaller::Reply(reply), |id| Input::Service(id, begin));
             }
         }
         Ok(())

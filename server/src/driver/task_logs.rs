@@ -11,18 +11,18 @@ use tokio::sync::mpsc;
 use tonic::Status;
 use tracing::warn;
 
-use super::{Driver, Message, SessionId};
-use crate::logs::{self, Log};
+use super::{Driver, DriverMessage, SessionId};
+use crate::logs::{self, TaskLog};
 use crate::store;
 
 /// Syncs complete logs to disk, and notifies the driver of each. It runs on a thread of its own, because each sync
 /// takes milliseconds, which the driver cannot spare.
-pub(crate) fn save_logs(finished: Receiver<(SessionId, u64, Log)>, driver: &mpsc::Sender<Message>) {
+pub(crate) fn sync_finished_logs(finished: Receiver<(SessionId, u64, TaskLog)>, driver: &mpsc::Sender<DriverMessage>) {
     for (id, order, log) in finished {
         if let Err(error) = log.sync() {
             // The agent keeps the log, and asks again in its next session.
             warn!(host = &*id.host, order, %error, "cannot save the log of a task");
-        } else if driver.blocking_send(Message::LogSafe(id, order)).is_err() {
+        } else if driver.blocking_send(DriverMessage::LogSynced(id, order)).is_err() {
             return;
         }
     }
@@ -31,18 +31,24 @@ pub(crate) fn save_logs(finished: Receiver<(SessionId, u64, Log)>, driver: &mpsc
 impl Driver {
     /// Appends to the log of an order, and returns the log's saved length. Returns `None` if the host has no session,
     /// or if the log cannot be written, which ends the session.
-    pub(super) fn append(&mut self, host: &str, order: u64, offset: u64, data: &[u8]) -> store::Result<Option<u64>> {
+    pub(super) fn append_log(
+        &mut self,
+        host: &str,
+        order: u64,
+        offset: u64,
+        data: &[u8],
+    ) -> store::Result<Option<u64>> {
         let Some(session) = self.sessions.get_mut(host) else {
             return Ok(None);
         };
         let log = match session.logs.entry(order) {
             Entry::Occupied(log) => Ok(log.into_mut()),
-            Entry::Vacant(slot) => match self.store.former(host, order)? {
+            Entry::Vacant(slot) => match self.store.former_task(host, order)? {
                 Some(former) if order > session.newest_order => {
                     session.newest_order = order;
-                    Ok(slot.insert(Log::empty(&self.data, &former.task)))
+                    Ok(slot.insert(TaskLog::empty(&self.data_folder, &former.task)))
                 }
-                Some(former) => Log::open(&self.data, &former.task).map(|log| slot.insert(log)),
+                Some(former) => TaskLog::open(&self.data_folder, &former.task).map(|log| slot.insert(log)),
                 // The database does not have this order. Confirm the data without storing it, so that the agent can
                 // drop the log.
                 None => return Ok(Some(offset.saturating_add(data.len() as u64))),
@@ -51,7 +57,7 @@ impl Driver {
 
         // When the disk is nearly full, skip the data and leave a gap in the log, because the database needs the
         // remaining space.
-        let (offset, data) = if data.is_empty() || logs::has_room(&self.data) {
+        let (offset, data) = if data.is_empty() || logs::has_room(&self.data_folder) {
             (offset, data)
         } else {
             (offset.saturating_add(data.len() as u64), &[][..])
@@ -65,7 +71,7 @@ impl Driver {
             }
             Err(error) => {
                 warn!(host, order, %error, "cannot write the log of a task");
-                self.hang_up(
+                self.close_session(
                     host,
                     Status::unavailable(format!("the server cannot write the log of order {order}: {error}")),
                 );
@@ -84,9 +90,9 @@ impl Driver {
             Some(log) if log.end() > 0 => {
                 let id = SessionId { host: host.into(), number: session.number };
                 // If the syncing thread has stopped, the agent simply keeps the log.
-                let _ = self.finished.send((id, order, log));
+                let _ = self.finished_logs.send((id, order, log));
             }
-            _ => self.send(host, ToHost::Forget(order)),
+            _ => self.send_to_host(host, ToHost::Forget(order)),
         }
     }
 }

@@ -5,10 +5,10 @@ use control::engine::{Answer, Problem, Refusal};
 use control::fleet::{Input, Request};
 use control::model::job::JobId;
 
-use super::{Driver, Reply, Waiting};
+use super::{Driver, Reply, WaitingCaller};
 use crate::store;
 
-pub(crate) fn no_update(id: JobId) -> Refusal {
+pub(crate) fn no_such_update(id: JobId) -> Refusal {
     Refusal {
         problem: Problem::Missing,
         detail: format!("there is no update {id}: `hearsay update ls` lists them"),
@@ -21,18 +21,18 @@ impl Driver {
         if let Request::Start(start) = &mut request
             && let Some((key, _)) = &start.key
         {
-            start.former = self.store.request(&start.author, key)?;
+            start.former = self.store.job_by_request_key(&start.author, key)?;
         }
 
-        self.pass_request(Waiting::Reply(reply), |id| Input::Update(id, request));
+        self.pass_request(WaitingCaller::Reply(reply), |id| Input::Update(id, request));
         Ok(())
     }
 
-    pub(super) fn roll_back(&mut self, who: String, id: JobId, reply: Reply<Answer>) -> store::Result<()> {
+    pub(super) fn request_rollback(&mut self, who: String, id: JobId, reply: Reply<Answer>) -> store::Result<()> {
         // Save pending changes first, so that the rows read below are current.
         self.flush();
         let Some(update) = self.store.update(id)? else {
-            let _ = reply.send(Err(no_update(id)));
+            let _ = reply.send(Err(no_such_update(id)));
             return Ok(());
         };
 

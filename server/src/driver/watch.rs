@@ -9,19 +9,19 @@ use control::model::event::Event;
 use tracing::warn;
 
 use super::Driver;
-use super::failed_logins::FAILED;
+use super::failed_logins::LOGIN_FAILED_EVENT;
 use crate::store::HOST_LOST;
-use crate::store::Write;
+use crate::store::StoreWrite;
 
 /// Replaces a login name that belongs to no account, because it may be a password typed into the wrong field.
-const UNKNOWN: &str = "(unknown)";
+const UNKNOWN_ACCOUNT: &str = "(unknown)";
 
 impl Driver {
     /// Updates the set of absent hosts from the events that have just been saved.
-    pub(super) fn watch_sessions(&mut self, saved: &[Write]) {
+    pub(super) fn update_absences(&mut self, saved: &[StoreWrite]) {
         let now = self.now().steady;
         for write in saved {
-            if let Write::Change(Change::Event(Event { what, host: Some(host), .. })) = write {
+            if let StoreWrite::Engine(Change::Event(Event { what, host: Some(host), .. })) = write {
                 self.absences.on_event(now, *what, host);
             }
         }
@@ -39,20 +39,20 @@ impl Driver {
 
     pub(super) fn record_failed_login(&mut self, account: Option<&str>, from: IpAddr) {
         if self.failed_logins.admit(self.now().steady) {
-            let who = account.unwrap_or(UNKNOWN);
+            let who = account.unwrap_or(UNKNOWN_ACCOUNT);
             let detail = format!("from {}", from.to_canonical());
             warn!("failed login of {who} {detail}");
-            self.fleet.note(self.now(), who, FAILED, None, detail);
+            self.fleet.note(self.now(), who, LOGIN_FAILED_EVENT, None, detail);
         }
     }
 
     /// Records one summary event for the failed logins that exceeded the rate limit, once their period is over.
     pub(super) fn record_further_failed_logins(&mut self) {
-        let count = self.failed_logins.take_rest(self.now().steady, self.is_ending);
+        let count = self.failed_logins.take_suppressed(self.now().steady, self.is_ending);
         if count > 0 {
             let detail = format!("{count} further failed logins within a minute");
             warn!("{detail}");
-            self.fleet.note(self.now(), "server", FAILED, None, detail);
+            self.fleet.note(self.now(), "server", LOGIN_FAILED_EVENT, None, detail);
         }
     }
 }

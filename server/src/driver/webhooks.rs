@@ -3,23 +3,28 @@
 use control::engine::Answer;
 
 use super::{Driver, Reply};
-use crate::store::webhooks::{Change, Request};
-use crate::store::{self, Write};
+use crate::store::webhooks::{WebhookChange, WebhookChangeRequest};
+use crate::store::{self, StoreWrite};
 
 impl Driver {
-    pub(super) fn change_webhook(&mut self, who: &str, request: Request, reply: Reply<Answer>) -> store::Result<()> {
+    pub(super) fn change_webhook(
+        &mut self,
+        who: &str,
+        request: WebhookChangeRequest,
+        reply: Reply<Answer>,
+    ) -> store::Result<()> {
         // Save pending changes first, because one of them may forbid this change.
         self.flush();
 
-        match self.store.change_webhook(request)? {
+        match self.store.check_webhook_request(request)? {
             Ok(change) => {
                 let (what, detail) = match &change {
-                    Change::Put(webhook, Some(_)) => ("webhook.added", webhook.to_string()),
-                    Change::Put(webhook, None) => ("webhook.changed", webhook.to_string()),
-                    Change::Remove(name) => ("webhook.removed", name.clone()),
+                    WebhookChange::Put(webhook, Some(_)) => ("webhook.added", webhook.to_string()),
+                    WebhookChange::Put(webhook, None) => ("webhook.changed", webhook.to_string()),
+                    WebhookChange::Remove(name) => ("webhook.removed", name.clone()),
                 };
                 self.fleet.note(self.now(), who, what, None, detail);
-                self.writes.push((Write::Webhook(change), reply));
+                self.pending_writes.push((StoreWrite::Webhook(change), reply));
             }
             Err(refusal) => drop(reply.send(Err(refusal))),
         }

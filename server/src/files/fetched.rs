@@ -9,54 +9,54 @@ use control::model::digest::Digest;
 use control::model::job::Task;
 use serde::{Deserialize, Serialize};
 
-use super::parts::Claim;
-use super::sink::Sink;
-use super::sync_names;
+use super::parts::PathClaim;
+use super::sink::HashingFile;
+use super::sync_ancestors;
 
 /// The folder for fetched files, within the server's data folder.
 pub(crate) const FOLDER: &str = "fetched";
 
 /// The attributes of a fetched file. They are written last, so their presence shows that the file is complete.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct About {
+pub(crate) struct FileAttributes {
     pub(crate) sha256: Digest,
     pub(crate) size: u64,
     pub(crate) mode: u32,
 }
 
 /// A file that a host is still sending. It is deleted on drop, unless `commit` has succeeded.
-pub(crate) struct Arrival {
-    pub(crate) sink: Sink,
+pub(crate) struct IncomingFile {
+    pub(crate) sink: HashingFile,
     folder: PathBuf,
-    is_kept: bool,
+    is_committed: bool,
     /// Keeps a second attempt from writing the same folder.
-    _claim: Claim,
+    _claim: PathClaim,
 }
 
-pub(crate) fn folder(data: &Path, task: &Task) -> PathBuf {
+pub(crate) fn task_folder(data: &Path, task: &Task) -> PathBuf {
     data.join(FOLDER)
         .join(task.job.to_string())
         .join(format!("{}-{}", task.stage, task.host))
 }
 
-pub(crate) fn open(folder: &Path) -> io::Result<(File, About)> {
+pub(crate) fn open(folder: &Path) -> io::Result<(File, FileAttributes)> {
     let attributes = serde_json::from_slice(&fs::read(folder.join("about"))?)?;
     Ok((File::open(folder.join("file"))?, attributes))
 }
 
 pub(crate) fn remove(folder: &Path) -> io::Result<()> {
-    super::remove(folder)
+    super::remove_if_exists(folder)
 }
 
-impl Arrival {
+impl IncomingFile {
     /// Starts a file of about `size` bytes, replacing any earlier attempt. Fails if the disk has no room for it.
-    pub(crate) fn begin(folder: PathBuf, claim: Claim, size: u64) -> io::Result<Self> {
+    pub(crate) fn begin(folder: PathBuf, claim: PathClaim, size: u64) -> io::Result<Self> {
         remove(&folder)?;
         fs::create_dir_all(&folder)?;
         let incoming = Self {
-            sink: Sink::open(&folder.join("file"), 0, None)?,
+            sink: HashingFile::open(&folder.join("file"), 0, None)?,
             folder,
-            is_kept: false,
+            is_committed: false,
             _claim: claim,
         };
         incoming.sink.check_room(size)?;
@@ -64,10 +64,10 @@ impl Arrival {
     }
 
     /// Completes the file: writes its attributes, and syncs everything to disk.
-    pub(crate) fn keep(mut self, mode: u32) -> io::Result<()> {
+    pub(crate) fn commit(mut self, mode: u32) -> io::Result<()> {
         self.sink.sync()?;
 
-        let attributes = About {
+        let attributes = FileAttributes {
             sha256: self.sink.digest(),
             size: self.sink.length(),
             mode: mode & 0o777,
@@ -78,15 +78,15 @@ impl Arrival {
         file.sync_all()?;
 
         // The four levels are the task's folder, the job's folder, `fetched` and the data folder.
-        sync_names(&path, 4)?;
-        self.is_kept = true;
+        sync_ancestors(&path, 4)?;
+        self.is_committed = true;
         Ok(())
     }
 }
 
-impl Drop for Arrival {
+impl Drop for IncomingFile {
     fn drop(&mut self) {
-        if !self.is_kept {
+        if !self.is_committed {
             // If this fails, the periodic clean-up tries again.
             let _ = remove(&self.folder);
         }

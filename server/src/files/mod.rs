@@ -24,27 +24,27 @@ use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
 use tracing::warn;
 
-use parts::Parts;
+use parts::PartFolder;
 
 /// The maximum number of bytes that are read from a file at once.
-const CHUNK: usize = 64 << 10;
+const CHUNK_BYTES: usize = 64 << 10;
 
 /// The folder of artifacts.
-pub(crate) struct Artifacts {
+pub(crate) struct ArtifactFolder {
     pub(crate) folder: PathBuf,
     /// The unfinished uploads.
-    pub(crate) parts: Arc<Parts>,
+    pub(crate) parts: Arc<PartFolder>,
     /// The lock that is held while an artifact's file and its database row are added or removed.
-    pub(crate) catalogue: Mutex<()>,
+    pub(crate) catalogue_lock: Mutex<()>,
 }
 
-impl Artifacts {
+impl ArtifactFolder {
     pub(crate) fn new(data: &Path) -> Self {
         let folder = data.join("artifacts");
         Self {
-            parts: Arc::new(Parts::new(folder.join("parts"))),
+            parts: Arc::new(PartFolder::new(folder.join("parts"))),
             folder,
-            catalogue: Mutex::new(()),
+            catalogue_lock: Mutex::new(()),
         }
     }
 
@@ -54,7 +54,7 @@ impl Artifacts {
 }
 
 /// Runs blocking file IO on another thread.
-pub(crate) async fn blocking<T: Send + 'static>(
+pub(crate) async fn run_blocking<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
     spawn_blocking(work).await?
@@ -63,8 +63,8 @@ pub(crate) async fn blocking<T: Send + 'static>(
 /// Reads the next chunk of a file, and returns the file with it. The chunk is empty at the end of the file.
 pub(crate) async fn read_chunk(mut file: File) -> io::Result<(File, Vec<u8>)> {
     // Allocate here and not in the closure, because each blocking thread would keep an allocator arena of its own.
-    let mut chunk = vec![0; CHUNK];
-    blocking(move || {
+    let mut chunk = vec![0; CHUNK_BYTES];
+    run_blocking(move || {
         let length = file.read(&mut chunk)?;
         chunk.truncate(length);
         Ok((file, chunk))
@@ -75,7 +75,7 @@ pub(crate) async fn read_chunk(mut file: File) -> io::Result<(File, Vec<u8>)> {
 /// Logs a disk error and converts it into an API error.
 pub(crate) fn disk_problem(error: &io::Error) -> Problem {
     warn!(%error, "cannot use a file");
-    if is_full(error) {
+    if is_disk_full(error) {
         let detail = format!("the server's disk is full: {error}. Free space there, as with `hearsay artifact rm`");
         return Problem::new(507, "no room", detail);
     }
@@ -83,7 +83,7 @@ pub(crate) fn disk_problem(error: &io::Error) -> Problem {
 }
 
 /// Returns whether an error means that there is no room for the file.
-pub(crate) fn is_full(error: &io::Error) -> bool {
+pub(crate) fn is_disk_full(error: &io::Error) -> bool {
     matches!(
         error.kind(),
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded | io::ErrorKind::FileTooLarge
@@ -91,21 +91,21 @@ pub(crate) fn is_full(error: &io::Error) -> bool {
 }
 
 /// Returns the paths in a folder. A missing folder counts as empty.
-pub(crate) fn entries(folder: &Path) -> io::Result<Vec<PathBuf>> {
+pub(crate) fn list_folder(folder: &Path) -> io::Result<Vec<PathBuf>> {
     match fs::read_dir(folder) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
         entries => entries?.map(|entry| Ok(entry?.path())).collect(),
     }
 }
 
-fn is_older(path: &Path, age: Duration) -> bool {
+fn is_older_than(path: &Path, age: Duration) -> bool {
     fs::metadata(path)
         .and_then(|metadata| metadata.modified())
         .is_ok_and(|modified| modified.elapsed().is_ok_and(|elapsed| elapsed > age))
 }
 
 /// Removes a file or a whole folder. A missing path is not an error.
-pub(crate) fn remove(path: &Path) -> io::Result<()> {
+pub(crate) fn remove_if_exists(path: &Path) -> io::Result<()> {
     let result = if path.is_dir() {
         fs::remove_dir_all(path)
     } else {
@@ -118,6 +118,6 @@ pub(crate) fn remove(path: &Path) -> io::Result<()> {
 }
 
 /// Syncs the `levels` folders above `path`, so that its name and the names of new parent folders survive a crash.
-pub(crate) fn sync_names(path: &Path, levels: usize) -> io::Result<()> {
+pub(crate) fn sync_ancestors(path: &Path, levels: usize) -> io::Result<()> {
     path.ancestors().skip(1).take(levels).try_for_each(sync_folder)
 }

@@ -10,56 +10,56 @@ use std::time::Duration;
 
 use control::model::digest::Digest;
 
-use super::sink::{Progress, Sink};
-use super::{entries, is_older, remove, sync_names};
+use super::sink::{HashProgress, HashingFile};
+use super::{is_older_than, list_folder, remove_if_exists, sync_ancestors};
 use crate::secret;
 
 /// The maximum number of running checksums that are kept between requests. A part without one is read again on
 /// resuming.
-const PAUSED_MAX: usize = 1024;
+const PAUSED_UPLOADS_MAX: usize = 1024;
 
 /// The folder of all unfinished uploads.
-pub(crate) struct Parts {
+pub(crate) struct PartFolder {
     folder: PathBuf,
-    state: Mutex<State>,
+    state: Mutex<PartFolderState>,
 }
 
 #[derive(Default)]
-struct State {
-    /// The paths for which a `Claim` exists.
+struct PartFolderState {
+    /// The paths for which a `PathClaim` exists.
     claimed: HashSet<PathBuf>,
     /// The length and running checksum of each part that is waiting for its next request.
-    paused: HashMap<PathBuf, Progress>,
+    paused: HashMap<PathBuf, HashProgress>,
 }
 
 /// The exclusive right to change a part. It is moved into the blocking work, so it lasts until a write has ended, even
 /// if the request was dropped.
-pub(crate) struct Claim {
-    parts: Arc<Parts>,
+pub(crate) struct PathClaim {
+    parts: Arc<PartFolder>,
     path: PathBuf,
 }
 
 /// A part that is open for writing.
-pub(crate) struct Part {
-    pub(crate) sink: Sink,
-    claim: Claim,
+pub(crate) struct PartialUpload {
+    pub(crate) sink: HashingFile,
+    claim: PathClaim,
     /// False if no later request can continue the part. It is then deleted on drop.
     pub(crate) is_resumable: bool,
 }
 
 /// The total size of an upload, and the offset at which it resumes.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Extent {
+pub(crate) struct UploadProgress {
     pub(crate) size: u64,
     pub(crate) received: u64,
 }
 
-impl Parts {
+impl PartFolder {
     pub(super) fn new(folder: PathBuf) -> Self {
         Self { folder, state: Mutex::default() }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn lock_state(&self) -> MutexGuard<'_, PartFolderState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -69,21 +69,21 @@ impl Parts {
     }
 
     /// Claims a path. Returns `None` while another claim on it exists.
-    pub(crate) fn claim(self: &Arc<Self>, path: PathBuf) -> Option<Claim> {
-        let is_free = self.state().claimed.insert(path.clone());
-        is_free.then(|| Claim { parts: Arc::clone(self), path })
+    pub(crate) fn claim(self: &Arc<Self>, path: PathBuf) -> Option<PathClaim> {
+        let is_free = self.lock_state().claimed.insert(path.clone());
+        is_free.then(|| PathClaim { parts: Arc::clone(self), path })
     }
 
     /// Deletes the parts that have not been written for the time `max_age`, and the size files that have no part.
-    pub(crate) fn clean(self: &Arc<Self>, max_age: Duration) -> io::Result<()> {
-        for path in entries(&self.folder)? {
+    pub(crate) fn remove_stale(self: &Arc<Self>, max_age: Duration) -> io::Result<()> {
+        for path in list_folder(&self.folder)? {
             let part = if path.extension().is_some_and(|extension| extension == "size") {
                 path.with_extension("")
             } else {
                 path
             };
             if let Some(claim) = self.claim(part)
-                && (!claim.path.exists() || is_older(&claim.path, max_age))
+                && (!claim.path.exists() || is_older_than(&claim.path, max_age))
             {
                 claim.discard()?;
             }
@@ -99,24 +99,24 @@ fn size_path(part: &Path) -> PathBuf {
 
 /// Returns the progress of the upload at a path, or `None` if there is nothing to resume. The last byte is never
 /// counted, because an upload is complete only once its checksum is verified.
-pub(crate) fn extent(part: &Path) -> Option<Extent> {
+pub(crate) fn upload_progress(part: &Path) -> Option<UploadProgress> {
     let size: u64 = fs::read_to_string(size_path(part)).ok()?.parse().ok()?;
     let written = fs::metadata(part).ok()?.len();
-    Some(Extent { size, received: written.min(size.checked_sub(1)?) })
+    Some(UploadProgress { size, received: written.min(size.checked_sub(1)?) })
 }
 
-impl Claim {
-    pub(crate) fn extent(&self) -> Option<Extent> {
-        extent(&self.path)
+impl PathClaim {
+    pub(crate) fn upload_progress(&self) -> Option<UploadProgress> {
+        upload_progress(&self.path)
     }
 
     /// Opens the part for writing from `offset` on. `size` is the total size, without which the upload cannot be
     /// resumed.
-    pub(crate) fn open(self, offset: u64, size: Option<u64>) -> io::Result<Part> {
+    pub(crate) fn open(self, offset: u64, size: Option<u64>) -> io::Result<PartialUpload> {
         fs::create_dir_all(&self.parts.folder)?;
-        let saved_progress = self.parts.state().paused.remove(&self.path);
-        let mut part = Part {
-            sink: Sink::open(&self.path, offset, saved_progress)?,
+        let saved_progress = self.parts.lock_state().paused.remove(&self.path);
+        let mut part = PartialUpload {
+            sink: HashingFile::open(&self.path, offset, saved_progress)?,
             claim: self,
             is_resumable: offset > 0,
         };
@@ -132,29 +132,29 @@ impl Claim {
     }
 
     pub(crate) fn discard(&self) -> io::Result<()> {
-        self.parts.state().paused.remove(&self.path);
-        remove(&self.path).and_then(|()| remove(&size_path(&self.path)))
+        self.parts.lock_state().paused.remove(&self.path);
+        remove_if_exists(&self.path).and_then(|()| remove_if_exists(&size_path(&self.path)))
     }
 }
 
-impl Drop for Claim {
+impl Drop for PathClaim {
     fn drop(&mut self) {
-        self.parts.state().claimed.remove(&self.path);
+        self.parts.lock_state().claimed.remove(&self.path);
     }
 }
 
-impl Part {
+impl PartialUpload {
     /// Syncs the complete file and renames it to its final path.
-    pub(crate) fn keep_as(mut self, path: &Path) -> io::Result<()> {
+    pub(crate) fn commit_to(mut self, path: &Path) -> io::Result<()> {
         self.is_resumable = false;
         self.sink.sync()?;
         fs::rename(&self.claim.path, path)?;
         // The two levels are the folder of artifacts, which may be new, and the data folder.
-        sync_names(path, 2)
+        sync_ancestors(path, 2)
     }
 }
 
-impl Drop for Part {
+impl Drop for PartialUpload {
     fn drop(&mut self) {
         let Some(progress) = self.sink.progress().filter(|_| self.is_resumable) else {
             // If this fails, the periodic clean-up tries again.
@@ -162,8 +162,8 @@ impl Drop for Part {
             return;
         };
 
-        let mut state = self.claim.parts.state();
-        if state.paused.len() < PAUSED_MAX {
+        let mut state = self.claim.parts.lock_state();
+        if state.paused.len() < PAUSED_UPLOADS_MAX {
             state.paused.insert(self.claim.path.clone(), progress);
         }
     }

@@ -11,36 +11,36 @@ use control::model::digest::Digest;
 use sha2::{Digest as _, Sha256};
 
 /// The timeout for a sender that has stopped sending a file. Until it expires, no other request can resume the file.
-pub(crate) const STALL: Duration = Duration::from_secs(20);
+pub(crate) const STALL_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The number of bytes that callers collect before they write.
-pub(crate) const BATCH: usize = 256 << 10;
+pub(crate) const WRITE_BATCH_BYTES: usize = 256 << 10;
 
 /// The number of bytes between two syncs, which keeps the final sync short. Free disk space is checked at the same
 /// interval.
-const SYNC_EVERY: u64 = 16 << 20;
+const SYNC_INTERVAL_BYTES: u64 = 16 << 20;
 
 /// The disk space, in bytes, that must stay free for the database and the logs.
-const RESERVE: u64 = 64 << 20;
+const DISK_RESERVE_BYTES: u64 = 64 << 20;
 
-pub(crate) struct Sink {
+pub(crate) struct HashingFile {
     file: File,
-    progress: Progress,
+    progress: HashProgress,
     /// False after a failed write, which may have left some of its bytes in the file.
     is_intact: bool,
 }
 
 /// The number of bytes written so far, and their running checksum.
 #[derive(Clone, Default)]
-pub(super) struct Progress {
+pub(super) struct HashProgress {
     length: u64,
     hash: Sha256,
 }
 
-impl Sink {
+impl HashingFile {
     /// Opens or creates a file, and truncates it to `offset`. The remaining content is read to compute its checksum,
     /// unless `saved_progress` already covers exactly that length.
-    pub(super) fn open(path: &Path, offset: u64, saved_progress: Option<Progress>) -> io::Result<Self> {
+    pub(super) fn open(path: &Path, offset: u64, saved_progress: Option<HashProgress>) -> io::Result<Self> {
         let mut file = File::options()
             .read(true)
             .write(true)
@@ -54,7 +54,7 @@ impl Sink {
             .filter(|saved_progress| saved_progress.length == offset)
             .unwrap_or_default();
         file.seek(SeekFrom::Start(progress.length))?;
-        let mut buffer = vec![0; super::CHUNK];
+        let mut buffer = vec![0; super::CHUNK_BYTES];
         while let length @ 1.. = file.read(&mut buffer)? {
             progress.hash.update(&buffer[..length]);
             progress.length += length as u64;
@@ -68,12 +68,12 @@ impl Sink {
         let disk = rustix::fs::fstatvfs(&self.file)?;
         let free = disk.f_bavail.saturating_mul(disk.f_frsize);
         // Some file systems report no sizes.
-        if disk.f_blocks == 0 || free >= bytes.saturating_add(RESERVE) {
+        if disk.f_blocks == 0 || free >= bytes.saturating_add(DISK_RESERVE_BYTES) {
             return Ok(());
         }
 
         let needed = bytes.div_ceil(1 << 20);
-        let reserve = RESERVE >> 20;
+        let reserve = DISK_RESERVE_BYTES >> 20;
         let free = free >> 20;
         let detail = format!("{needed} MiB and a reserve of {reserve} MiB are needed, and {free} MiB are free");
         Err(io::Error::new(io::ErrorKind::StorageFull, detail))
@@ -86,7 +86,7 @@ impl Sink {
         self.progress.hash.update(bytes);
         self.progress.length += bytes.len() as u64;
 
-        if old_length / SYNC_EVERY != self.progress.length / SYNC_EVERY {
+        if old_length / SYNC_INTERVAL_BYTES != self.progress.length / SYNC_INTERVAL_BYTES {
             self.file.sync_data()?;
             self.check_room(0)?;
         }
@@ -104,7 +104,7 @@ impl Sink {
     }
 
     /// Returns the state from which writing can resume, or `None` after a failed write.
-    pub(super) fn progress(&self) -> Option<Progress> {
+    pub(super) fn progress(&self) -> Option<HashProgress> {
         self.is_intact.then(|| self.progress.clone())
     }
 

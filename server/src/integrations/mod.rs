@@ -36,18 +36,18 @@ use crate::error::Error;
 use crate::settings::Options;
 
 /// The configured job sources, each with its validated settings and the name of the account as which it acts.
-pub(crate) struct Sources {
+pub(crate) struct JobSources {
     #[cfg(feature = "ftp")]
-    ftp: Option<(ftp::Folder, String)>,
+    ftp: Option<(ftp::DropFolder, String)>,
     #[cfg(feature = "kafka")]
-    kafka: Option<(kafka::Cluster, String)>,
+    kafka: Option<(kafka::ClusterConfig, String)>,
     #[cfg(feature = "redis")]
-    redis: Option<(redis::Redis, String)>,
+    redis: Option<(redis::RedisConfig, String)>,
     /// The age beyond which a message is refused.
     max_age: Option<std::time::Duration>,
 }
 
-impl Sources {
+impl JobSources {
     /// Validates the settings. It contacts no service, because a service may be down when the server starts.
     pub(crate) fn new(options: &Options) -> Result<Self, Error> {
         let Options {
@@ -76,17 +76,17 @@ impl Sources {
             #[cfg(feature = "kafka")]
             kafka: kafka
                 .as_ref()
-                .map(|source| source.check("--kafka", kafka::Cluster::parse))
+                .map(|source| source.validate("--kafka", kafka::ClusterConfig::parse))
                 .transpose()?,
             #[cfg(feature = "redis")]
             redis: redis
                 .as_ref()
-                .map(|source| source.check("--redis", redis::Redis::parse))
+                .map(|source| source.validate("--redis", redis::RedisConfig::parse))
                 .transpose()?,
             #[cfg(feature = "ftp")]
             ftp: drop
                 .as_ref()
-                .map(|source| source.check("--drop", ftp::Folder::open))
+                .map(|source| source.validate("--drop", ftp::DropFolder::open))
                 .transpose()?,
             max_age: *max_age,
         })

@@ -12,18 +12,18 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 
 #[cfg(any(feature = "kafka", feature = "redis"))]
-use super::{inbox::Inbox, inbox::SINCE_EVENT, retry::Part};
+use super::{inbox::FIRST_USE_EVENT, inbox::Inbox, retry::SourcePart};
 use crate::api::App;
-use crate::driver::inbox::{REFUSED, REPEATED};
-use crate::store::Ending;
-use crate::store::inbox::{Outgoing, Position};
-use crate::store::readers::Lane;
+use crate::driver::inbox::{REFUSED_EVENT, REPEATED_EVENT};
+use crate::store::JobEnding;
+use crate::store::inbox::{OutgoingEvent, SourcePosition};
+use crate::store::readers::ReadLane;
 
 /// The maximum number of events that one query examines.
-const BATCH: u64 = 256;
+const BATCH_EVENTS_MAX: u64 = 256;
 
 /// The delay before new events are read, so that a burst of them needs only a few transactions.
-const GATHER: Duration = Duration::from_millis(25);
+const COALESCE_DELAY: Duration = Duration::from_millis(25);
 
 /// A status message, which reports one event to a source of jobs such as Kafka or Redis.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -49,18 +49,18 @@ pub struct Status {
 }
 
 impl Status {
-    fn new(Outgoing { event, key, state, answer }: Outgoing) -> Self {
+    fn new(OutgoingEvent { event, key, state, answer }: OutgoingEvent) -> Self {
         let (message, detail) = match answer {
             Some((message, detail)) => (Some(message), detail),
             None => (None, event.detail),
         };
         let (what, state, detail) = match event.what.as_str() {
-            REFUSED => ("refused", None, detail),
-            REPEATED => ("repeated", state, detail),
+            REFUSED_EVENT => ("refused", None, detail),
+            REPEATED_EVENT => ("repeated", state, detail),
             what @ "job.submitted" => (what, Some(State::Pending), detail),
             what @ ("job.started" | "task.started") => (what, Some(State::Running), detail),
             what @ ("job.ended" | "task.ended") => {
-                let Ending { state, reason } = Ending::decode(&detail);
+                let JobEnding { state, reason } = JobEnding::decode(&detail);
                 (what, state, reason.to_owned())
             }
             what => (what, None, detail),
@@ -86,9 +86,9 @@ pub(super) struct Outbox {
     /// Only events that this account may see are returned. `None` means all events.
     account: Option<String>,
     /// The name under which the position is saved.
-    name: String,
+    position_name: String,
     /// The number of the last event that was examined.
-    after: u64,
+    last_event: u64,
     /// Marked as changed while there may be unread events.
     changed: watch::Receiver<()>,
 }
@@ -102,8 +102,8 @@ impl Outbox {
             app: Arc::clone(app),
             source,
             account,
-            name: name.to_owned(),
-            after,
+            position_name: name.to_owned(),
+            last_event: after,
             changed,
         }
     }
@@ -122,37 +122,37 @@ impl Outbox {
     }
 
     /// Returns the next batch of events without waiting for new ones. The batch may be empty.
-    pub(super) async fn read_events(&mut self) -> Result<Vec<Outgoing>, Problem> {
+    pub(super) async fn read_events(&mut self) -> Result<Vec<OutgoingEvent>, Problem> {
         if !self.changed.borrow_and_update().has_changed() {
             return Ok(Vec::new());
         }
 
         let source = self.source;
         let account = self.account.clone();
-        let after = self.after;
-        let read = self.app.read_in(Lane::List, move |store| {
-            store.outgoing(source, account.as_deref(), after, BATCH)
+        let after = self.last_event;
+        let read = self.app.read_in(ReadLane::List, move |store| {
+            store.outgoing_events(source, account.as_deref(), after, BATCH_EVENTS_MAX)
         });
         let (events, last) = read.await?;
 
         // A full batch may be followed by more events.
-        if last - after == BATCH {
+        if last - after == BATCH_EVENTS_MAX {
             self.changed.mark_changed();
         }
-        self.after = last;
+        self.last_event = last;
         Ok(events)
     }
 
     /// Returns the number of the last event that was examined.
-    pub(super) fn after(&self) -> u64 {
-        self.after
+    pub(super) fn last_event(&self) -> u64 {
+        self.last_event
     }
 
     /// Returns the position after `event`. The caller saves it once that event is published.
-    pub(super) fn position_at(&self, event: u64) -> Position {
-        Position {
+    pub(super) fn position_at(&self, event: u64) -> SourcePosition {
+        SourcePosition {
             source: self.source,
-            name: self.name.clone(),
+            name: self.position_name.clone(),
             value: Some(event.to_string()),
         }
     }
@@ -166,7 +166,7 @@ impl Outbox {
         let positions = inbox.positions().await?;
         let after = positions
             .get(name)
-            .or(positions.get(SINCE_EVENT))
+            .or(positions.get(FIRST_USE_EVENT))
             .and_then(|number| number.parse().ok());
         Ok(Self::new(
             &inbox.app,
@@ -178,21 +178,21 @@ impl Outbox {
     }
 
     /// Works like [`read_events`](Self::read_events), but converts the events to status messages.
-    pub(super) async fn read(&mut self) -> Result<Vec<Status>, Problem> {
+    pub(super) async fn read_statuses(&mut self) -> Result<Vec<Status>, Problem> {
         Ok(self.read_events().await?.into_iter().map(Status::new).collect())
     }
 
     /// Waits for the next events. Whenever all events have been read, it records a success of `part`, which publishes
     /// them.
-    pub(super) async fn next(&mut self, part: &Part) -> Result<Vec<Status>, Problem> {
+    pub(super) async fn next_statuses(&mut self, part: &SourcePart) -> Result<Vec<Status>, Problem> {
         loop {
             if self.is_idle() {
-                part.succeed();
+                part.record_success();
                 self.wait().await;
-                sleep(GATHER).await;
+                sleep(COALESCE_DELAY).await;
             }
 
-            let events = self.read().await?;
+            let events = self.read_statuses().await?;
             if !events.is_empty() {
                 return Ok(events);
             }
@@ -200,8 +200,8 @@ impl Outbox {
     }
 
     /// Returns the position after the events that have been returned so far.
-    pub(super) fn position(&self) -> Position {
-        self.position_at(self.after)
+    pub(super) fn position(&self) -> SourcePosition {
+        self.position_at(self.last_event)
     }
 }
 
@@ -212,10 +212,10 @@ mod tests {
     #[test]
     fn the_state_is_that_of_the_event() {
         let status = |what: &str, detail: &str| {
-            let mut row = Outgoing {
+            let mut row = OutgoingEvent {
                 key: Some("k1".to_owned()),
                 state: Some(State::Canceled),
-                ..Outgoing::default()
+                ..OutgoingEvent::default()
             };
             row.event.id = 12;
             row.event.job = Some(7);
@@ -233,6 +233,6 @@ mod tests {
         assert_eq!((failed.state, failed.detail.as_str()), (Some(State::Failed), "a: b"));
 
         assert_eq!(status("job.submitted", "FAILED").state, Some(State::Pending));
-        assert_eq!(status(REPEATED, "").state, Some(State::Canceled));
+        assert_eq!(status(REPEATED_EVENT, "").state, Some(State::Canceled));
     }
 }

@@ -10,36 +10,36 @@ use tokio::time::{Instant, sleep, timeout};
 use tracing::{info, warn};
 
 use super::inbox::Inbox;
-use crate::clock::wall;
+use crate::clock::wall_time;
 
 /// The pause between a failure and the next attempt.
-pub(super) const PAUSE: Duration = Duration::from_secs(1);
+pub(super) const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// The time for which an attempt must run without failing before the log reports a recovery. Every single call to a
 /// service has a shorter timeout.
-const STEADY: Duration = Duration::from_secs(45);
+const RECOVERY_PERIOD: Duration = Duration::from_secs(45);
 
 /// The minimum interval between two warnings about the same part.
-const REMINDER: Duration = Duration::from_secs(60);
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// A failure that may be temporary, with its message for the log.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub(super) struct Trouble(pub(super) String);
+pub(super) struct TransientError(pub(super) String);
 
-impl From<Problem> for Trouble {
+impl From<Problem> for TransientError {
     fn from(problem: Problem) -> Self {
         Self(problem.detail)
     }
 }
 
-impl From<std::io::Error> for Trouble {
+impl From<std::io::Error> for TransientError {
     fn from(error: std::io::Error) -> Self {
         Self(error.to_string())
     }
 }
 
-impl From<tokio::task::JoinError> for Trouble {
+impl From<tokio::task::JoinError> for TransientError {
     fn from(error: tokio::task::JoinError) -> Self {
         Self(error.to_string())
     }
@@ -48,32 +48,35 @@ impl From<tokio::task::JoinError> for Trouble {
 /// One part of the work with a source, such as reading jobs or writing their status.
 ///
 /// After a failure, the source counts as failing until this part succeeds or is dropped.
-pub(super) struct Part {
+pub(super) struct SourcePart {
     inbox: Arc<Inbox>,
     what: String,
 }
 
-impl Part {
+impl SourcePart {
     /// Creates a part. `what` completes the message "cannot …", and must be unique among the parts of the source.
     pub(super) fn new(inbox: &Arc<Inbox>, what: String) -> Self {
         Self { inbox: Arc::clone(inbox), what }
     }
 
     /// Records that this part has done all its current work, which clears its failure.
-    pub(super) fn succeed(&self) {
+    pub(super) fn record_success(&self) {
         self.inbox
             .app
-            .sources
-            .change(self.inbox.source, |source| source.on_success(&self.what));
+            .source_health
+            .update(self.inbox.source, |source| source.on_success(&self.what));
     }
 
     /// Repeats `work` until it succeeds, and reports each failure.
-    pub(super) async fn retry<T, F: Future<Output = Result<T, Trouble>>>(&self, mut work: impl FnMut() -> F) -> T {
+    pub(super) async fn retry<T, F: Future<Output = Result<T, TransientError>>>(
+        &self,
+        mut work: impl FnMut() -> F,
+    ) -> T {
         let Self { inbox, what } = self;
         let mut warned_at = None::<Instant>;
         loop {
             let mut attempt = pin!(work());
-            let result = match timeout(STEADY, &mut attempt).await {
+            let result = match timeout(RECOVERY_PERIOD, &mut attempt).await {
                 Ok(result) => result,
                 // The timeout does not cancel the attempt. It only shows that the work is running steadily.
                 Err(_) => {
@@ -92,23 +95,23 @@ impl Part {
             let detail = format!("cannot {what}: {error}");
             inbox
                 .app
-                .sources
-                .change(inbox.source, |source| source.on_failure(wall(), what, &detail));
-            if warned_at.is_none_or(|at| at.elapsed() >= REMINDER) {
+                .source_health
+                .update(inbox.source, |source| source.on_failure(wall_time(), what, &detail));
+            if warned_at.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL) {
                 warn!("cannot {what}, and keeps trying: {error}");
                 warned_at = Some(Instant::now());
             }
 
-            sleep(PAUSE).await;
+            sleep(RETRY_DELAY).await;
         }
     }
 }
 
-impl Drop for Part {
+impl Drop for SourcePart {
     fn drop(&mut self) {
         self.inbox
             .app
-            .sources
-            .change(self.inbox.source, |source| source.on_end(&self.what));
+            .source_health
+            .update(self.inbox.source, |source| source.clear_failure(&self.what));
     }
 }

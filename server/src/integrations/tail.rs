@@ -11,48 +11,48 @@ use tokio::task::spawn_blocking;
 use tokio::time::timeout_at;
 
 use super::inbox::Inbox;
-use crate::api::access::Sight;
-use crate::api::{broken, problem};
-use crate::feed::Subscriber;
-use crate::follower::{Follower, Item, Until};
-use crate::store::no_job;
+use crate::api::access::Visibility;
+use crate::api::{internal_error, refusal_to_problem};
+use crate::feed::JobSubscriber;
+use crate::follower::{FollowItem, FollowUntil, JobFollower};
+use crate::store::unknown_job;
 
 /// A reader of one job's progress and output.
-pub(super) struct Tail {
+pub(super) struct JobTail {
     inbox: Arc<Inbox>,
     job: JobId,
     /// The account's level of access to the job, which decides whether some output is hidden.
-    sight: Sight,
-    subscriber: Arc<Subscriber>,
+    visibility: Visibility,
+    subscriber: Arc<JobSubscriber>,
     /// `None` after the job's last item, and while a blocking task uses the follower to read the logs.
-    follower: Option<Follower>,
+    follower: Option<JobFollower>,
     /// True if the last poll returned items, in which case there may be more.
     has_more: bool,
 }
 
-impl Tail {
+impl JobTail {
     /// Starts to follow `job`.
     ///
     /// Like [`poll`](Self::poll), this fails with status 503 for a temporary problem. Any other status means that the
     /// job is gone, or that the account may not see it.
     pub(super) async fn open(inbox: &Arc<Inbox>, job: JobId) -> Result<Self, Problem> {
         let app = &inbox.app;
-        let data = inbox.app.data.clone();
+        let data = inbox.app.data_folder.clone();
         let subscriber = app.shared.feed.subscribe(job, None);
         let visibility = app.check_job(&inbox.account().await?, job, Role::Viewer).await?;
         let saved = app
             .read(move |store| store.job(job))
             .await?
-            .ok_or_else(|| problem(no_job(job)))?;
+            .ok_or_else(|| refusal_to_problem(unknown_job(job)))?;
 
-        let opened = spawn_blocking(move || Follower::open(&data, saved, Until::JobEnds, u64::MAX)).await;
-        let mut follower = opened.map_err(broken)?.map_err(unreadable)?;
-        follower.hide(|stage| visibility.hides_output(&stage.action));
+        let opened = spawn_blocking(move || JobFollower::open(&data, saved, FollowUntil::JobEnds, u64::MAX)).await;
+        let mut follower = opened.map_err(internal_error)?.map_err(unreadable_logs)?;
+        follower.hide_output(|stage| visibility.hides_output(&stage.action));
 
         Ok(Self {
             inbox: Arc::clone(inbox),
             job,
-            sight: visibility,
+            visibility,
             subscriber,
             follower: Some(follower),
             has_more: true,
@@ -64,11 +64,11 @@ impl Tail {
     }
 
     /// Returns the items that are available now. This is very cheap if nothing has changed.
-    pub(super) async fn poll(&mut self) -> Result<Vec<Item>, Problem> {
-        let changes = self.subscriber.take();
+    pub(super) async fn poll(&mut self) -> Result<Vec<FollowItem>, Problem> {
+        let changes = self.subscriber.take_changes();
         let now = Instant::now();
-        if changes.access {
-            let role = if self.sight == Sight::Operator {
+        if changes.access_changed {
+            let role = if self.visibility == Visibility::Operator {
                 Role::Operator
             } else {
                 Role::Viewer
@@ -85,11 +85,11 @@ impl Tail {
         follower.apply(changes, now);
         let (items, follower) = spawn_blocking(move || (follower.poll(now), follower))
             .await
-            .map_err(broken)?;
-        let items = items.map_err(unreadable)?;
+            .map_err(internal_error)?;
+        let items = items.map_err(unreadable_logs)?;
 
         self.has_more = !items.is_empty();
-        let has_ended = matches!(items.last(), Some(Item::End));
+        let has_ended = matches!(items.last(), Some(FollowItem::End));
         self.follower = (!has_ended).then_some(follower);
         Ok(items)
     }
@@ -113,6 +113,6 @@ impl Tail {
 
 /// Converts a failure to read the logs into a temporary problem.
 #[allow(clippy::needless_pass_by_value, reason = "so it fits `map_err`")]
-fn unreadable(error: std::io::Error) -> Problem {
+fn unreadable_logs(error: std::io::Error) -> Problem {
     Problem::new(503, "no logs", format!("the server cannot read the logs: {error}"))
 }

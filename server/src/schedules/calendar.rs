@@ -10,10 +10,11 @@ use jiff::tz::{TimeZone, TimeZoneDatabase};
 use jiff::{Timestamp, ZonedDateTime};
 
 /// The maximum length of a cron expression, in bytes.
-const CRON_MAX: usize = 512;
+const CRON_BYTES_MAX: usize = 512;
 
 /// The advice that ends an error message about a cron expression.
-const FORM: &str = "write minute, hour, day, month and weekday, such as \"30 2 * * mon-fri\", or a word such as @daily";
+const CRON_SYNTAX_HINT: &str =
+    "write minute, hour, day, month and weekday, such as \"30 2 * * mon-fri\", or a word such as @daily";
 
 pub(crate) struct CronCalendar {
     cron: Cron,
@@ -23,7 +24,7 @@ pub(crate) struct CronCalendar {
 impl CronCalendar {
     pub(crate) fn new(cron: &str, zone: &str) -> Result<Self, Problem> {
         let invalid = |field, detail| Problem::new(400, "not valid", detail).at(field);
-        let cron = parse(cron).map_err(|detail| invalid("cron", detail))?;
+        let cron = parse_cron(cron).map_err(|detail| invalid("cron", detail))?;
         Ok(Self {
             cron,
             zone: find_zone(zone).map_err(|detail| invalid("zone", detail))?,
@@ -31,12 +32,12 @@ impl CronCalendar {
     }
 
     /// Returns the name of the zone in its usual letter case.
-    pub(crate) fn zone(&self) -> &str {
+    pub(crate) fn zone_name(&self) -> &str {
         self.zone.iana_name().unwrap_or("UTC")
     }
 
     /// Returns a time as the clocks of the zone show it: `Sun 2027-03-28 03:00:00 CEST`.
-    pub(crate) fn local(&self, time: Time) -> String {
+    pub(crate) fn format_local(&self, time: Time) -> String {
         let Some(local) = self.zoned(time) else {
             return time.to_string();
         };
@@ -61,9 +62,10 @@ impl Calendar for CronCalendar {
 }
 
 /// Parses a cron expression of five fields, of six with seconds first, or a word such as `@daily`.
-fn parse(expression: &str) -> Result<Cron, String> {
-    text::check("`cron`", expression, CRON_MAX)?;
-    let invalid = |reason: &dyn std::fmt::Display| format!("the cron expression {expression:?} {reason}: {FORM}");
+fn parse_cron(expression: &str) -> Result<Cron, String> {
+    text::check("`cron`", expression, CRON_BYTES_MAX)?;
+    let invalid =
+        |reason: &dyn std::fmt::Display| format!("the cron expression {expression:?} {reason}: {CRON_SYNTAX_HINT}");
 
     let fields = Vec::from_iter(expression.split_whitespace());
     // As in Debian's cron, a time is fixed if neither minute nor hour starts with `*`. A fixed time runs once when the
@@ -135,13 +137,13 @@ mod tests {
     use super::*;
 
     /// Returns the first `count` due times after noon UTC on `day`, without their year.
-    fn next(cron: &str, zone: &str, day: &str, count: usize) -> String {
+    fn next_due_times(cron: &str, zone: &str, day: &str, count: usize) -> String {
         let calendar = CronCalendar::new(cron, zone).unwrap();
         let noon: Timestamp = format!("{day}T12:00:00Z").parse().unwrap();
         let noon = Time(noon.as_millisecond() as u64);
         let times = std::iter::successors(calendar.after(noon), |&time| calendar.after(time)).take(count);
         times
-            .map(|time| calendar.local(time)[9..].replace(":00 ", " "))
+            .map(|time| calendar.format_local(time)[9..].replace(":00 ", " "))
             .collect::<Vec<_>>()
             .join(", ")
     }
@@ -162,7 +164,7 @@ mod tests {
                 "01-01 12:00:20 UTC, 01-01 12:00:40 UTC, 01-01 12:01 UTC",
             ),
         ] {
-            assert_eq!(next(cron, "utc", "2027-01-01", 3), expected, "{cron}");
+            assert_eq!(next_due_times(cron, "utc", "2027-01-01", 3), expected, "{cron}");
         }
     }
 
@@ -195,7 +197,7 @@ mod tests {
                 "10-31 02:00 CEST, 10-31 02:40 CEST, 10-31 02:00 CET",
             ),
         ] {
-            assert_eq!(next(cron, "Europe/Berlin", day, 3), expected, "{cron}");
+            assert_eq!(next_due_times(cron, "Europe/Berlin", day, 3), expected, "{cron}");
         }
     }
 
@@ -221,6 +223,6 @@ mod tests {
 
     #[test]
     fn a_step_beyond_its_field_is_refused() {
-        assert!(parse("*/90 * * * *").unwrap_err().contains("step 90") && parse("0 */36 * * *").is_err());
+        assert!(parse_cron("*/90 * * * *").unwrap_err().contains("step 90") && parse_cron("0 */36 * * *").is_err());
     }
 }

@@ -9,7 +9,7 @@ mod simulation;
 mod work;
 
 pub(crate) use calendar::CronCalendar;
-pub(crate) use work::{Kind, Sync, Work};
+pub(crate) use work::{ScheduledWork, SyncOptions, WorkKind};
 
 use std::collections::BTreeSet;
 
@@ -20,15 +20,15 @@ use gossip_node::http::Problem;
 use serde::{Deserialize, Serialize};
 
 /// The kind of the event that reports due times for which no run started.
-pub(crate) const SKIPPED: &str = "schedule.skipped";
+pub(crate) const SCHEDULE_SKIPPED: &str = "schedule.skipped";
 
-/// A schedule, without the `Work` that it runs. Its JSON is a stored format.
+/// A schedule, without the `ScheduledWork` that it runs. Its JSON is a stored format.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Schedule {
     pub(crate) name: String,
     /// A random ID. It is kept when the schedule is replaced, but differs if the schedule is removed and added again.
     pub(crate) id: String,
-    pub(crate) kind: Kind,
+    pub(crate) kind: WorkKind,
     pub(crate) owner: String,
     /// The creation time of the owner's account. A later account with the same name is not the owner.
     pub(crate) owner_since: Time,
@@ -50,7 +50,7 @@ pub(crate) struct Timing {
 
 /// An event about a schedule. When it is saved, the schedule's name is put in front of `detail`.
 #[derive(Debug)]
-pub(crate) struct Note {
+pub(crate) struct ScheduleNote {
     pub(crate) who: String,
     pub(crate) what: &'static str,
     pub(crate) job: Option<JobId>,
@@ -73,7 +73,7 @@ impl Schedule {
     }
 }
 
-impl Note {
+impl ScheduleNote {
     pub(crate) fn new(who: &str, what: &'static str, detail: impl Into<String>) -> Self {
         Self {
             who: who.to_owned(),
@@ -84,8 +84,8 @@ impl Note {
     }
 }
 
-impl From<Skip> for Note {
+impl From<Skip> for ScheduleNote {
     fn from(skip: Skip) -> Self {
-        Self::new("server", SKIPPED, skip.to_string())
+        Self::new("server", SCHEDULE_SKIPPED, skip.to_string())
     }
 }

@@ -19,21 +19,21 @@ const HOUR: u64 = 60 * MINUTE;
 const DAY: u64 = 24 * HOUR;
 
 /// The start of 1 January 2027 in UTC, in milliseconds since the Unix epoch.
-const BEGIN: u64 = 1_798_761_600_000;
+const YEAR_START: u64 = 1_798_761_600_000;
 /// The start of summer time, on 28 March at 01:00 UTC.
-const SPRING: u64 = BEGIN + 86 * DAY + HOUR;
+const SUMMER_TIME_START: u64 = YEAR_START + 86 * DAY + HOUR;
 /// The end of summer time, on 31 October at 01:00 UTC.
-const AUTUMN: u64 = BEGIN + 303 * DAY + HOUR;
-const END: u64 = BEGIN + 365 * DAY;
+const SUMMER_TIME_END: u64 = YEAR_START + 303 * DAY + HOUR;
+const YEAR_END: u64 = YEAR_START + 365 * DAY;
 
 /// Returns the moments of the year at which Berlin's clocks show half past two.
 fn half_past_two() -> BTreeSet<u64> {
     let local_time_of_day = |time: u64| {
-        let is_summer_time = (SPRING..AUTUMN).contains(&time);
+        let is_summer_time = (SUMMER_TIME_START..SUMMER_TIME_END).contains(&time);
         let utc_offset = if is_summer_time { 2 * HOUR } else { HOUR };
         (time + utc_offset) % DAY
     };
-    (BEGIN..END)
+    (YEAR_START..YEAR_END)
         .step_by(30 * MINUTE as usize)
         .filter(|&time| local_time_of_day(time) == 150 * MINUTE)
         .collect()
@@ -43,7 +43,7 @@ fn half_past_two() -> BTreeSet<u64> {
 fn cases() -> [(&'static str, BTreeSet<u64>); 2] {
     let mut fixed = half_past_two();
     // A fixed time runs at the change in spring, when 02:30 does not exist, and only at the first 02:30 in autumn.
-    assert!(fixed.insert(SPRING) && fixed.remove(&(AUTUMN + 30 * MINUTE)) && fixed.len() == 365);
+    assert!(fixed.insert(SUMMER_TIME_START) && fixed.remove(&(SUMMER_TIME_END + 30 * MINUTE)) && fixed.len() == 365);
     [
         ("30 2 * * *", fixed),
         (
@@ -65,7 +65,7 @@ struct Database {
 }
 
 /// A simulated server with one schedule, and the record of what has happened. All times are in milliseconds.
-struct World {
+struct Simulation {
     random: TestRng,
     calendar: CronCalendar,
     /// The due times of the year.
@@ -77,7 +77,7 @@ struct World {
     /// The steady clock: the time that has really passed.
     steady: u64,
     /// The value of `steady` at the server's latest start.
-    booted: u64,
+    booted_at: u64,
     database: Database,
     /// The due times for which a job was started.
     started: BTreeSet<u64>,
@@ -87,21 +87,21 @@ struct World {
     /// this set.
     taken: BTreeSet<u64>,
     /// The number of occurrences of each kind of fault and event.
-    seen: BTreeMap<&'static str, u32>,
+    counts: BTreeMap<&'static str, u32>,
 }
 
-impl World {
+impl Simulation {
     fn new(seed: u8, (cron, expected): (&str, BTreeSet<u64>), is_faulty: bool) -> Self {
         let mut progress = Progress::default();
-        progress.begin(Time(BEGIN));
+        progress.begin(Time(YEAR_START));
         Self {
             random: TestRng::from_seed(RngAlgorithm::XorShift, &[seed + 1; 16]),
             calendar: CronCalendar::new(cron, "Europe/Berlin").unwrap(),
             expected,
             is_faulty,
-            wall: BEGIN,
+            wall: YEAR_START,
             steady: 0,
-            booted: 0,
+            booted_at: 0,
             database: Database {
                 progress: serde_json::to_string(&progress).unwrap(),
                 jobs: Vec::new(),
@@ -109,33 +109,33 @@ impl World {
             started: BTreeSet::new(),
             reported: BTreeSet::new(),
             taken: BTreeSet::new(),
-            seen: BTreeMap::new(),
+            counts: BTreeMap::new(),
         }
     }
 
     /// Returns true with a chance of 1 in `one_in` if faults are enabled, and counts the fault under `what`.
-    fn happens(&mut self, what: &'static str, one_in: u32) -> bool {
+    fn draw_fault(&mut self, what: &'static str, one_in: u32) -> bool {
         let happens = self.is_faulty && self.random.random_ratio(1, one_in);
-        *self.seen.entry(what).or_default() += u32::from(happens);
+        *self.counts.entry(what).or_default() += u32::from(happens);
         happens
     }
 
     /// Draws a random duration up to `max` on a logarithmic scale, so that seconds are as likely as days.
-    fn length(&mut self, max: u64) -> u64 {
+    fn draw_duration(&mut self, max: u64) -> u64 {
         (max >> self.random.random_range(0..20)).max(1)
     }
 
     /// Advances both clocks.
-    fn pass(&mut self, time: u64) {
+    fn advance(&mut self, time: u64) {
         self.wall += time;
         self.steady += time;
     }
 
     /// Restarts the server after an outage of random length.
     fn restart(&mut self) {
-        let outage = self.length(4 * DAY);
-        self.pass(outage);
-        self.booted = self.steady;
+        let outage = self.draw_duration(4 * DAY);
+        self.advance(outage);
+        self.booted_at = self.steady;
     }
 
     /// Polls the schedule as the server does, and restarts after each simulated crash.
@@ -161,7 +161,7 @@ impl World {
             .filter(|&index| self.database.jobs[index as usize].1 > self.steady);
         let now = Now {
             wall: Time(self.wall),
-            steady: Duration::from_millis(self.steady - self.booted),
+            steady: Duration::from_millis(self.steady - self.booted_at),
         };
         let skips = progress.poll(now, &self.calendar, Situation { id: "a", owner: "olga", open });
         self.save(&progress, skips)?;
@@ -172,14 +172,14 @@ impl World {
         let due = claim.due.unwrap().0;
         assert!(self.taken.insert(due) && (due..due + MINUTE).contains(&self.wall) && open.is_none());
 
-        if self.happens("crash before the request", 40) {
+        if self.draw_fault("crash before the request", 40) {
             return None;
         }
-        let outcome = if self.happens("refusal", 40) {
+        let outcome = if self.draw_fault("refusal", 40) {
             Outcome::Refused(String::new())
         } else {
             assert!(self.started.insert(due), "{} started twice", Time(due));
-            let length = if self.happens("long job", 30) {
+            let length = if self.draw_fault("long job", 30) {
                 30 * HOUR
             } else {
                 MINUTE
@@ -194,18 +194,18 @@ impl World {
 
     /// Commits the progress and checks the events about skips. Returns `None` if the server crashes first.
     fn save(&mut self, progress: &Progress, skips: impl IntoIterator<Item = Skip>) -> Option<()> {
-        if self.happens("crash before a commit", 60) {
+        if self.draw_fault("crash before a commit", 60) {
             return None;
         }
         self.database.progress = serde_json::to_string(progress).unwrap();
         for skip in skips {
-            self.judge(&skip);
+            self.check_skip(&skip);
         }
         Some(())
     }
 
     /// Checks that the event about a skip matches what really happened.
-    fn judge(&mut self, skip: &Skip) {
+    fn check_skip(&mut self, skip: &Skip) {
         let due = skip.due.0;
         let what = match skip.cause {
             Cause::Missed { count, last } => {
@@ -216,7 +216,7 @@ impl World {
                         .filter(|time| !self.taken.contains(time)),
                 );
                 assert!(
-                    count <= COUNTED_MAX && (last >= END || missed.len() == count as usize),
+                    count <= COUNTED_MAX && (last >= YEAR_END || missed.len() == count as usize),
                     "{skip}: {missed:?}"
                 );
                 self.reported.extend(missed);
@@ -238,18 +238,18 @@ impl World {
         };
 
         self.reported.insert(due);
-        *self.seen.entry(what).or_default() += 1;
+        *self.counts.entry(what).or_default() += 1;
     }
 
     /// Advances to the next due time and polls. Unless the server crashes, that time must then be in `taken`.
-    fn run_to_next(&mut self) {
+    fn run_to_next_due(&mut self) {
         let due = self.calendar.after(Time(self.wall)).unwrap().0;
-        let delay = self.length(MINUTE - 1);
-        let booted = self.booted;
-        self.pass(due - self.wall + delay);
+        let delay = self.draw_duration(MINUTE - 1);
+        let booted = self.booted_at;
+        self.advance(due - self.wall + delay);
         self.poll();
         assert!(
-            self.booted != booted || self.taken.contains(&due),
+            self.booted_at != booted || self.taken.contains(&due),
             "{} had no turn",
             Time(due)
         );
@@ -257,16 +257,16 @@ impl World {
 
     /// Occasionally makes the wall clock jump forwards or backwards.
     fn step_clock(&mut self) {
-        if self.happens("step ahead", 40) {
-            self.wall += self.length(4 * DAY);
+        if self.draw_fault("step ahead", 40) {
+            self.wall += self.draw_duration(4 * DAY);
             self.poll();
-        } else if self.happens("step back", 20) {
-            self.wall = BEGIN.max(self.wall - self.length(4 * DAY));
+        } else if self.draw_fault("step back", 20) {
+            self.wall = YEAR_START.max(self.wall - self.draw_duration(4 * DAY));
             self.poll();
-        } else if self.happens("years ahead and back", 500) {
+        } else if self.draw_fault("years ahead and back", 500) {
             self.wall += 1000 * DAY;
             self.poll();
-            self.run_to_next();
+            self.run_to_next_due();
             self.wall -= 1000 * DAY;
             self.poll();
         }
@@ -275,7 +275,7 @@ impl World {
     /// Takes a backup, advances past one due time, and then restores the backup.
     fn restore(&mut self) {
         let backup = (self.database.clone(), self.taken.clone());
-        self.run_to_next();
+        self.run_to_next_due();
         (self.database, self.taken) = backup;
         self.restart();
         self.poll();
@@ -286,19 +286,19 @@ impl World {
     /// A year has either restores or jumps of the clock, because a restored database cannot know about runs after its
     /// backup.
     fn run_year(&mut self, has_restores: bool) {
-        while self.wall < END {
-            self.run_to_next();
-            if self.happens("outage", 30) {
+        while self.wall < YEAR_END {
+            self.run_to_next_due();
+            if self.draw_fault("outage", 30) {
                 self.restart();
                 self.poll();
             } else if !has_restores {
                 self.step_clock();
-            } else if self.happens("restore", 20) {
+            } else if self.draw_fault("restore", 20) {
                 self.restore();
             }
         }
 
-        assert!(self.started.range(..END).all(|due| self.expected.contains(due)));
+        assert!(self.started.range(..YEAR_END).all(|due| self.expected.contains(due)));
         let unreported = Vec::from_iter(
             self.expected
                 .iter()
@@ -311,10 +311,10 @@ impl World {
 #[test]
 fn a_calm_year_starts_exactly_the_due_times() {
     for case in cases() {
-        let mut simulation = World::new(0, case, false);
+        let mut simulation = Simulation::new(0, case, false);
         simulation.run_year(false);
         assert_eq!(
-            BTreeSet::from_iter(simulation.started.range(..END).copied()),
+            BTreeSet::from_iter(simulation.started.range(..YEAR_END).copied()),
             simulation.expected
         );
         assert_eq!(simulation.reported, BTreeSet::new());
@@ -326,10 +326,10 @@ fn a_year_of_faults_starts_no_time_twice_and_reports_each_that_does_not_start() 
     let mut seen = BTreeMap::<_, u32>::new();
     for seed in 0..test_support::size(6, 12) {
         for case in cases() {
-            let mut simulation = World::new(seed, case, true);
+            let mut simulation = Simulation::new(seed, case, true);
             simulation.run_year(seed % 3 == 0);
             assert!(simulation.started.len() > simulation.expected.len() / 2, "seed {seed}");
-            for (what, count) in simulation.seen {
+            for (what, count) in simulation.counts {
                 *seen.entry(what).or_default() += count;
             }
         }

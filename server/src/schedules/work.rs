@@ -12,16 +12,16 @@ use serde::{Deserialize, Serialize};
 /// The body of the request that each run submits. Its JSON is a stored format.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum Work {
+pub(crate) enum ScheduledWork {
     Job(JobSpec),
     Patch(Box<NewPatch>),
-    Sync(Sync),
+    Sync(SyncOptions),
 }
 
-/// The variant of a `Work`, without its content.
+/// The variant of a `ScheduledWork`, without its content.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum Kind {
+pub(crate) enum WorkKind {
     Job,
     Patch,
     Sync,
@@ -30,7 +30,7 @@ pub(crate) enum Kind {
 /// The options of `hearsay update sync`, which installs a component's latest release on new and lagging hosts.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Sync {
+pub(crate) struct SyncOptions {
     pub(crate) component: String,
     pub(crate) on: Select,
     pub(crate) canary: Option<u32>,
@@ -39,12 +39,12 @@ pub(crate) struct Sync {
     pub(crate) skip_absent: bool,
 }
 
-impl Work {
-    pub(crate) fn kind(&self) -> Kind {
+impl ScheduledWork {
+    pub(crate) fn kind(&self) -> WorkKind {
         match self {
-            Self::Job(_) => Kind::Job,
-            Self::Patch(_) => Kind::Patch,
-            Self::Sync(_) => Kind::Sync,
+            Self::Job(_) => WorkKind::Job,
+            Self::Patch(_) => WorkKind::Patch,
+            Self::Sync(_) => WorkKind::Sync,
         }
     }
 

@@ -10,10 +10,10 @@ use flate2::read::GzDecoder;
 use tar::{Builder, Header};
 
 use super::digest;
-use super::folder::Folder;
+use super::folder::StackFolder;
 
 /// The path and the content of each file of a stack.
-type Files = &'static [(&'static str, &'static str)];
+type EmbeddedFiles = &'static [(&'static str, &'static str)];
 
 macro_rules! files {
     ($stack:literal: $($path:literal),*) => {
@@ -22,7 +22,7 @@ macro_rules! files {
 }
 
 /// The current version of each built-in stack. A test compares this list with the folder.
-pub(super) const STACKS: [Files; 5] = [
+pub(super) const CURRENT_STACKS: [EmbeddedFiles; 5] = [
     files!("hdfs": "datanode/check.sh", "datanode/install.sh", "datanode/run.sh", "datanode/safe.sh", "hadoop.sh",
         "hdfs.sh", "lib.sh", "namenode/check.sh", "namenode/init.sh", "namenode/install.sh", "namenode/layout.sh",
         "namenode/run.sh", "stack.toml", "templates/core-site.xml.j2", "templates/env.j2", "templates/hdfs-site.xml.j2",
@@ -46,7 +46,7 @@ pub(super) const STACKS: [Files; 5] = [
 
 /// The archives of the stack versions in releases 0.1.2 and 0.1.3. Services may still run these versions, and users may
 /// still request them.
-const RELEASED: [&[u8]; 10] = [
+const RELEASED_ARCHIVES: [&[u8]; 10] = [
     include_bytes!("../../stacks/compat/hdfs-1.tar.gz"),
     include_bytes!("../../stacks/compat/kafka-1.tar.gz"),
     include_bytes!("../../stacks/compat/redis-1.tar.gz"),
@@ -63,7 +63,7 @@ const RELEASED: [&[u8]; 10] = [
 pub(crate) fn all() -> &'static [(Stack, Vec<u8>)] {
     static ALL: LazyLock<Vec<(Stack, Vec<u8>)>> = LazyLock::new(|| {
         let load = |archive: Vec<u8>| {
-            let folder = Folder::read(archive.as_slice()).expect("a test reads the built-in stacks");
+            let folder = StackFolder::read(archive.as_slice()).expect("a test reads the built-in stacks");
             (Stack::new(folder.manifest, digest(&archive)), archive)
         };
         let decompress = |compressed| {
@@ -74,10 +74,10 @@ pub(crate) fn all() -> &'static [(Stack, Vec<u8>)] {
             archive
         };
 
-        RELEASED
+        RELEASED_ARCHIVES
             .into_iter()
             .map(decompress)
-            .chain(STACKS.into_iter().map(pack))
+            .chain(CURRENT_STACKS.into_iter().map(pack))
             .map(load)
             .collect()
     });

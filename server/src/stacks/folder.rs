@@ -13,22 +13,22 @@ use flate2::bufread::MultiGzDecoder;
 use tar::{Archive, EntryType};
 
 /// The maximum size of an uncompressed stack, in bytes. The software itself belongs in a package, not in the stack.
-pub(crate) const BYTES_MAX: u64 = 16 << 20;
+pub(crate) const STACK_BYTES_MAX: u64 = 16 << 20;
 
-const MANIFEST: &str = "stack.toml";
+const MANIFEST_FILE: &str = "stack.toml";
 
 /// The basic scripts of a role, of which the first two are required. A stack that declares `format = 2` may have
 /// further optional scripts.
-const SCRIPTS: [&str; 5] = ["run.sh", "check.sh", "install.sh", "init.sh", "safe.sh"];
+const BASIC_SCRIPTS: [&str; 5] = ["run.sh", "check.sh", "install.sh", "init.sh", "safe.sh"];
 
 /// The content of each file by its path. The content of a link is `None`.
-type Files = BTreeMap<String, Option<Vec<u8>>>;
+type StackFiles = BTreeMap<String, Option<Vec<u8>>>;
 
 /// The manifest and the files of a stack.
 #[derive(Debug)]
-pub(crate) struct Folder {
+pub(crate) struct StackFolder {
     pub(crate) manifest: Manifest,
-    files: Files,
+    files: StackFiles,
 }
 
 /// A template of a role.
@@ -40,38 +40,40 @@ pub(super) struct Template<'a> {
     pub(super) source: String,
 }
 
-impl Folder {
+impl StackFolder {
     /// Reads a plain or gzipped archive, and validates everything except the content of the templates.
     pub(crate) fn read(archive: impl BufRead) -> Result<Self, String> {
         let files = unpack(archive).map_err(|error| format!("cannot read the stack's archive: {error}"))?;
-        if !files.contains_key(MANIFEST) {
-            return Err(missing(&files, MANIFEST));
+        if !files.contains_key(MANIFEST_FILE) {
+            return Err(missing_file_error(&files, MANIFEST_FILE));
         }
 
-        let source = text(MANIFEST, files[MANIFEST].as_deref())?;
+        let source = decode_text(MANIFEST_FILE, files[MANIFEST_FILE].as_deref())?;
         let mut manifest: Manifest = toml::from_str(&source).map_err(|error: toml::de::Error| {
             let line = error
                 .span()
                 .map_or(1, |span| source[..span.start].matches('\n').count() + 1);
-            format!("{MANIFEST}:{line}: {}", error.message())
+            format!("{MANIFEST_FILE}:{line}: {}", error.message())
         })?;
 
         let optional = if manifest.format >= Some(2) { Script::ALL } else { &[] };
         for role in &mut manifest.roles {
             if !role.scripts.is_empty() {
                 return Err(format!(
-                    "{MANIFEST}: `scripts` follows from the files of {}: remove it",
+                    "{MANIFEST_FILE}: `scripts` follows from the files of {}: remove it",
                     role.name
                 ));
             }
             role.scripts = optional
                 .iter()
                 .copied()
-                .filter(|script| has(&files, &role.name, *script))
+                .filter(|script| has_script(&files, &role.name, *script))
                 .collect();
         }
 
-        manifest.check().map_err(|detail| format!("{MANIFEST}: {detail}"))?;
+        manifest
+            .check()
+            .map_err(|detail| format!("{MANIFEST_FILE}: {detail}"))?;
         for role in &manifest.roles {
             check_role(&files, &role.name, optional)?;
         }
@@ -89,11 +91,12 @@ impl Folder {
             .roles
             .iter()
             .flat_map(|role| Script::ALL.iter().map(move |script| (role, *script)));
-        let ignored = role_scripts.filter(|(role, script)| has(&self.files, &role.name, *script) && !role.has(*script));
+        let ignored =
+            role_scripts.filter(|(role, script)| has_script(&self.files, &role.name, *script) && !role.has(*script));
         ignored
             .map(|(role, script)| {
                 let file = script.file();
-                format!("{}/{file} runs only with `format = 2` in {MANIFEST}", role.name)
+                format!("{}/{file} runs only with `format = 2` in {MANIFEST_FILE}", role.name)
             })
             .collect()
     }
@@ -115,7 +118,7 @@ impl Folder {
                     .filter(|target| !target.is_empty() && !target.ends_with('/'));
                 let target =
                     target.ok_or_else(|| format!("{path} is no template: end its name with `.j2`, or move it"))?;
-                let source = text(path, content.as_deref())?;
+                let source = decode_text(path, content.as_deref())?;
                 templates.insert(target, Template { path, target, source });
             }
         }
@@ -125,12 +128,12 @@ impl Folder {
 }
 
 /// Returns whether the stack has the file of `script` for `role`.
-fn has(files: &Files, role: &str, script: Script) -> bool {
+fn has_script(files: &StackFiles, role: &str, script: Script) -> bool {
     files.contains_key(&format!("{role}/{}", script.file()))
 }
 
-/// Returns the bytes of a tar archive, decompressed if it is gzipped. Fails if they exceed `BYTES_MAX`.
-pub(crate) fn expand(mut archive: impl BufRead) -> io::Result<Vec<u8>> {
+/// Returns the bytes of a tar archive, decompressed if it is gzipped. Fails if they exceed `STACK_BYTES_MAX`.
+pub(crate) fn decompress(mut archive: impl BufRead) -> io::Result<Vec<u8>> {
     let is_gzip = archive.fill_buf()?.starts_with(b"\x1f\x8b");
     let source: Box<dyn Read> = if is_gzip {
         Box::new(MultiGzDecoder::new(archive))
@@ -138,9 +141,9 @@ pub(crate) fn expand(mut archive: impl BufRead) -> io::Result<Vec<u8>> {
         Box::new(archive)
     };
     let mut bytes = Vec::new();
-    source.take(BYTES_MAX + 1).read_to_end(&mut bytes)?;
-    if bytes.len() as u64 > BYTES_MAX {
-        let limit = BYTES_MAX >> 20;
+    source.take(STACK_BYTES_MAX + 1).read_to_end(&mut bytes)?;
+    if bytes.len() as u64 > STACK_BYTES_MAX {
+        let limit = STACK_BYTES_MAX >> 20;
         return Err(io::Error::other(format!(
             "it has more than {limit} MiB. Give the software as a package"
         )));
@@ -148,8 +151,8 @@ pub(crate) fn expand(mut archive: impl BufRead) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-fn unpack(archive: impl BufRead) -> io::Result<Files> {
-    let bytes = expand(archive)?;
+fn unpack(archive: impl BufRead) -> io::Result<StackFiles> {
+    let bytes = decompress(archive)?;
     let mut files = BTreeMap::new();
     let not_tar = |_| io::Error::other("it is no tar archive. Pack it with `tar -czf FILE -C FOLDER .`");
     for entry in Archive::new(bytes.as_slice()).entries()? {
@@ -188,15 +191,17 @@ fn unpack(archive: impl BufRead) -> io::Result<Files> {
 }
 
 /// Decodes a text file, accepting the encodings and line endings of Windows too. Fails for a link.
-fn text(path: &str, content: Option<&[u8]>) -> Result<String, String> {
+fn decode_text(path: &str, content: Option<&[u8]>) -> Result<String, String> {
     let content = content.ok_or_else(|| format!("{path} is a link: replace it by a copy"))?;
     let text = base::text::decode(content).map_err(|error| format!("{path}:{}: {}", error.line, error.reason))?;
     Ok(text.replace('\r', "\n"))
 }
 
 /// Fails if a required script is missing, or if a file looks like a misnamed script or a misplaced template.
-fn check_role(files: &Files, role: &str, optional: &[Script]) -> Result<(), String> {
-    let scripts = SCRIPTS.into_iter().chain(optional.iter().map(|script| script.file()));
+fn check_role(files: &StackFiles, role: &str, optional: &[Script]) -> Result<(), String> {
+    let scripts = BASIC_SCRIPTS
+        .into_iter()
+        .chain(optional.iter().map(|script| script.file()));
     for (i, script) in scripts.enumerate() {
         let path = format!("{role}/{script}");
         if files.contains_key(&path) {
@@ -218,8 +223,8 @@ fn check_role(files: &Files, role: &str, optional: &[Script]) -> Result<(), Stri
 
         match files.keys().find(is_misnamed) {
             Some(other) => return Err(format!("the stack has {other}, but no {path}: rename it")),
-            // The first two of `SCRIPTS` are required.
-            None if i < 2 => return Err(missing(files, &path)),
+            // The first two of `BASIC_SCRIPTS` are required.
+            None if i < 2 => return Err(missing_file_error(files, &path)),
             None => {}
         }
     }
@@ -239,12 +244,16 @@ fn check_role(files: &Files, role: &str, optional: &[Script]) -> Result<(), Stri
 
 /// Returns the error for a missing file. It points out the usual mistakes: wrong letter case, or an extra parent
 /// folder.
-fn missing(files: &Files, path: &str) -> String {
+fn missing_file_error(files: &StackFiles, path: &str) -> String {
     let nested = files.keys().find(|other| other.ends_with(&format!("/{path}")));
     let wrong_case = files.keys().find(|other| other.eq_ignore_ascii_case(path));
     match (wrong_case, nested) {
         (Some(other), _) => format!("the stack has {other}, but no {path}: rename it"),
-        (None, Some(other)) => format!("the stack has {other}, but no {path}: name the folder that has {MANIFEST}"),
-        (None, None) => format!("the stack has no {path}: it needs {MANIFEST}, and run.sh and check.sh for each role"),
+        (None, Some(other)) => {
+            format!("the stack has {other}, but no {path}: name the folder that has {MANIFEST_FILE}")
+        }
+        (None, None) => {
+            format!("the stack has no {path}: it needs {MANIFEST_FILE}, and run.sh and check.sh for each role")
+        }
     }
 }

@@ -14,19 +14,19 @@ use serde::Serialize;
 use similar::TextDiff;
 
 use super::digest;
-use super::folder::Folder;
+use super::folder::StackFolder;
 
 /// The maximum number of template instructions that may run for one file.
-const FUEL: u64 = 1_000_000;
+const INSTRUCTIONS_MAX: u64 = 1_000_000;
 
 /// The maximum size of one rendered file, in bytes.
-const FILE_MAX: usize = 1 << 20;
+const FILE_BYTES_MAX: usize = 1 << 20;
 /// The maximum total size of the rendered files of all members, in bytes.
-const BUNDLE_MAX: usize = 64 << 20;
+const BUNDLE_BYTES_MAX: usize = 64 << 20;
 
 /// A change of one file, with the hosts whose members of that role get exactly this change.
 #[derive(Debug, Serialize)]
-pub(crate) struct Diff {
+pub(crate) struct FileDiff {
     role: String,
     file: String,
     hosts: Vec<String>,
@@ -34,13 +34,13 @@ pub(crate) struct Diff {
     diff: String,
 }
 
-/// A buffer for a rendered file, which refuses to grow beyond `FILE_MAX`.
+/// A buffer for a rendered file, which refuses to grow beyond `FILE_BYTES_MAX`.
 #[derive(Default)]
-struct Output(Vec<u8>);
+struct BoundedBuffer(Vec<u8>);
 
-impl io::Write for Output {
+impl io::Write for BoundedBuffer {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        if self.0.len() + bytes.len() > FILE_MAX {
+        if self.0.len() + bytes.len() > FILE_BYTES_MAX {
             return Err(io::ErrorKind::FileTooLarge.into());
         }
         self.0.extend(bytes);
@@ -61,7 +61,7 @@ pub(crate) struct Templates {
 
 impl Templates {
     /// Compiles all templates.
-    pub(crate) fn new(folder: &Folder) -> Result<Self, String> {
+    pub(crate) fn new(folder: &StackFolder) -> Result<Self, String> {
         let mut environment = Environment::new();
         let syntax = SyntaxConfig::builder()
             .keep_trailing_newline(true)
@@ -71,7 +71,7 @@ impl Templates {
         environment.set_syntax(syntax.map_err(|error| error.to_string())?);
         environment.set_undefined_behavior(UndefinedBehavior::Strict);
         environment.set_auto_escape_callback(|_| AutoEscape::None);
-        environment.set_fuel(Some(FUEL));
+        environment.set_fuel(Some(INSTRUCTIONS_MAX));
         environment.set_debug(true);
 
         // Configuration files spell booleans in lower case.
@@ -81,11 +81,11 @@ impl Templates {
         });
         // `quote` makes a value one word for the shell.
         environment.add_filter("quote", |value: Value| {
-            plain(&value).map(|text| format!("'{}'", text.replace('\'', r"'\''")))
+            filter_input_text(&value).map(|text| format!("'{}'", text.replace('\'', r"'\''")))
         });
         environment.add_filter("xml", |value: Value| {
             let escape = |text: String| text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
-            plain(&value).map(|text| escape(text).replace('"', "&quot;"))
+            filter_input_text(&value).map(|text| escape(text).replace('"', "&quot;"))
         });
 
         let mut roles = BTreeMap::<_, Vec<_>>::new();
@@ -95,7 +95,7 @@ impl Templates {
                 paths.push((template.path.to_owned(), template.target.to_owned()));
                 environment
                     .add_template_owned(template.path.to_owned(), template.source)
-                    .map_err(|error| explain(&error))?;
+                    .map_err(|error| describe_error(&error))?;
             }
         }
 
@@ -120,22 +120,25 @@ impl Templates {
             let context = Value::from(Serde(&serde_json::json!({ "host": host })));
             let mut files = BTreeMap::new();
             for (path, target) in self.roles.get(&member.role).into_iter().flatten() {
-                let mut output = Output::default();
-                let template = self.environment.get_template(path).map_err(|error| explain(&error))?;
+                let mut output = BoundedBuffer::default();
+                let template = self
+                    .environment
+                    .get_template(path)
+                    .map_err(|error| describe_error(&error))?;
                 template
                     .render_captured_to(context.clone(), &mut output)
                     .map_err(|error| match error.kind() {
                         ErrorKind::WriteFailure => {
-                            format!("{path} renders more than {} MiB: shorten it", FILE_MAX >> 20)
+                            format!("{path} renders more than {} MiB: shorten it", FILE_BYTES_MAX >> 20)
                         }
-                        _ => format!("{} (for {})", explain(&error), member.host),
+                        _ => format!("{} (for {})", describe_error(&error), member.host),
                     })?;
 
                 total_bytes += output.0.len();
-                if total_bytes > BUNDLE_MAX {
+                if total_bytes > BUNDLE_BYTES_MAX {
                     return Err(format!(
                         "all members' files have more than {} MiB: shorten them",
-                        BUNDLE_MAX >> 20
+                        BUNDLE_BYTES_MAX >> 20
                     ));
                 }
 
@@ -152,7 +155,7 @@ impl Templates {
 }
 
 /// Converts the input of a filter to text. An undefined value is an error, and booleans are in lower case.
-fn plain(value: &Value) -> Result<String, minijinja::Error> {
+fn filter_input_text(value: &Value) -> Result<String, minijinja::Error> {
     match value.kind() {
         ValueKind::Undefined => Err(ErrorKind::UndefinedError.into()),
         ValueKind::Bool => Ok(value.is_true().to_string()),
@@ -161,7 +164,7 @@ fn plain(value: &Value) -> Result<String, minijinja::Error> {
 }
 
 /// Formats a template error with its file, its line and the offending expression.
-fn explain(error: &minijinja::Error) -> String {
+fn describe_error(error: &minijinja::Error) -> String {
     let place = format!("{}:{}", error.name().unwrap_or("template"), error.line().unwrap_or(1));
     let source = error
         .template_source()
@@ -174,13 +177,13 @@ fn explain(error: &minijinja::Error) -> String {
 }
 
 /// Compares the rendered files of a service before and after a change. Members with the same change share an entry.
-pub(crate) fn compare(old: &Bundle, new: &Bundle) -> Vec<Diff> {
+pub(crate) fn diff_bundles(old: &Bundle, new: &Bundle) -> Vec<FileDiff> {
     let old_files: BTreeMap<_, _> = old
         .members
         .iter()
         .map(|old| ((&old.host, &old.role), &old.files))
         .collect();
-    let mut diffs: Vec<Diff> = Vec::new();
+    let mut diffs: Vec<FileDiff> = Vec::new();
     for Rendered { host, role: folder, files, release, .. } in &new.members {
         let before = old_files.get(&(host, folder));
         let role = release.role.as_ref().unwrap_or(folder);
@@ -205,7 +208,7 @@ pub(crate) fn compare(old: &Bundle, new: &Bundle) -> Vec<Diff> {
                 .find(|existing| (&existing.role, &existing.file, &existing.diff) == (role, file, &diff))
             {
                 Some(existing) => existing.hosts.push(host.clone()),
-                None => diffs.push(Diff {
+                None => diffs.push(FileDiff {
                     role: role.clone(),
                     file: file.clone(),
                     hosts: vec![host.clone()],

@@ -14,8 +14,8 @@ use serde_json::json;
 
 use super::builtin::{self, pack};
 use super::digest;
-use super::folder::Folder;
-use super::render::{Templates, compare};
+use super::folder::StackFolder;
+use super::render::{Templates, diff_bundles};
 
 /// The `stack.toml` of a minimal stack with the single role `front`.
 const MANIFEST: &str = "name = 'web'\nversion = '1'\n[settings]\nword = 'hi'\nloud = false\n[[role]]\nname = 'front'\n";
@@ -44,7 +44,7 @@ fn hosts() -> Vec<Host> {
 /// Plans a new service of the stack in `archive` on all three hosts, and renders its files. `uses` lists the services
 /// that it depends on.
 fn render(archive: &[u8], settings: serde_json::Value, uses: &[Service]) -> Result<(Draft, Bundle), String> {
-    let folder = Folder::read(archive)?;
+    let folder = StackFolder::read(archive)?;
 
     let mut request = Request::default();
     request.stack = Some(Stack::new(folder.manifest.clone(), digest(archive)));
@@ -59,7 +59,7 @@ fn render(archive: &[u8], settings: serde_json::Value, uses: &[Service]) -> Resu
 
 /// Renders the latest version of a built-in stack with its default settings. It also asserts that bash accepts each
 /// member's `env` file.
-fn builtin(name: &str, uses: &[Service]) -> (Draft, Bundle) {
+fn render_builtin(name: &str, uses: &[Service]) -> (Draft, Bundle) {
     let (_, archive) = builtin::all()
         .iter()
         .rfind(|(stack, _)| stack.manifest.name == name)
@@ -81,7 +81,7 @@ fn builtin(name: &str, uses: &[Service]) -> (Draft, Bundle) {
 }
 
 /// Asserts that a rendered file of the member with this index contains each of `lines`, apart from indentation.
-fn has(bundle: &Bundle, member: usize, file: &str, lines: &[&str]) {
+fn assert_has_lines(bundle: &Bundle, member: usize, file: &str, lines: &[&str]) {
     let text = &bundle.members[member].files[file];
     for line in lines {
         assert!(text.lines().any(|found| found.trim() == *line), "{line}:\n{text}");
@@ -94,7 +94,7 @@ fn property(name: &str, value: &str) -> String {
 }
 
 /// Returns the archive of a minimal stack, with `files` added or replaced. The content `MISSING` leaves a file out.
-fn web(files: &[(&str, &str)]) -> Vec<u8> {
+fn web_stack(files: &[(&str, &str)]) -> Vec<u8> {
     let defaults = [
         ("stack.toml", MANIFEST),
         ("front/run.sh", "true"),
@@ -108,9 +108,9 @@ fn web(files: &[(&str, &str)]) -> Vec<u8> {
 
 #[test]
 fn all_files_of_the_folder_are_built_in() {
-    let current = &builtin::all()[builtin::all().len() - builtin::STACKS.len()..];
+    let current = &builtin::all()[builtin::all().len() - builtin::CURRENT_STACKS.len()..];
 
-    for ((stack, _), files) in current.iter().zip(builtin::STACKS) {
+    for ((stack, _), files) in current.iter().zip(builtin::CURRENT_STACKS) {
         let folder = Path::new(env!("CARGO_MANIFEST_DIR"))
             .join("stacks")
             .join(&stack.manifest.name);
@@ -171,7 +171,7 @@ fn other_settings_pass_through_unless_the_stack_manages_them() {
         render(archive, settings, &[]).map(|(_, bundle)| bundle)
     };
 
-    has(
+    assert_has_lines(
         &render("redis", json!({"conf.maxclients": 100, "conf.save": ""})).unwrap(),
         1,
         "redis.conf",
@@ -181,13 +181,13 @@ fn other_settings_pass_through_unless_the_stack_manages_them() {
         "zookeeper",
         json!({"conf.snapCount": "5000", "conf.4lw.commands.whitelist": "stat"}),
     );
-    has(
+    assert_has_lines(
         &zookeeper.unwrap(),
         0,
         "zoo.cfg",
         &["snapCount=5000", "4lw.commands.whitelist=srvr,ruok,mntr,conf,stat"],
     );
-    has(
+    assert_has_lines(
         &render("kafka", json!({"conf.num.io.threads": 4})).unwrap(),
         3,
         "server.properties",
@@ -208,7 +208,7 @@ fn other_settings_pass_through_unless_the_stack_manages_them() {
 
 #[test]
 fn optional_scripts_count_only_in_format_2() {
-    let old = Folder::read(web(&[("front/join.sh", "true"), ("front/leave.py", "")]).as_slice()).unwrap();
+    let old = StackFolder::read(web_stack(&[("front/join.sh", "true"), ("front/leave.py", "")]).as_slice()).unwrap();
     assert!(old.manifest.roles[0].scripts.is_empty());
     assert_eq!(
         old.warnings(),
@@ -216,8 +216,8 @@ fn optional_scripts_count_only_in_format_2() {
     );
 
     let read = |more: &str, script| {
-        Folder::read(
-            web(&[
+        StackFolder::read(
+            web_stack(&[
                 ("stack.toml", &format!("format = 2\n{MANIFEST}{more}")),
                 (script, "true"),
             ])
@@ -253,7 +253,7 @@ fn optional_scripts_count_only_in_format_2() {
 fn a_plus_keeps_the_line_break_after_a_tag() {
     let line = |end| format!("{{% for it in roles.front %}}{{{{ it.id }}}}{{% endfor {end}\nnext\n");
     let (_, bundle) = render(
-        &web(&[("templates/a.j2", &line("%}")), ("templates/b.j2", &line("+%}"))]),
+        &web_stack(&[("templates/a.j2", &line("%}")), ("templates/b.j2", &line("+%}"))]),
         json!({}),
         &[],
     )
@@ -267,26 +267,26 @@ fn a_plus_keeps_the_line_break_after_a_tag() {
 
 #[test]
 fn zookeeper_and_redis_get_ports_of_their_own() {
-    let (_, zookeeper) = builtin("zookeeper", &[]);
+    let (_, zookeeper) = render_builtin("zookeeper", &[]);
     let servers = [
         "server.1=192.0.2.1:2888:3888",
         "server.2=192.0.2.1:2889:3889",
         "server.3=[2001:db8::3]:2888:3888",
     ];
-    has(
+    assert_has_lines(
         &zookeeper,
         1,
         "zoo.cfg",
         &[&servers[..], &["clientPort=2182", "clientPortAddress=192.0.2.1"]].concat(),
     );
 
-    let (_, redis) = builtin("redis", &[]);
+    let (_, redis) = render_builtin("redis", &[]);
     assert_eq!(
         redis.members.iter().map(|it| &it.role).collect::<Vec<_>>(),
         ["primary", "replica", "replica"]
     );
     assert!(!redis.members[0].files["redis.conf"].contains("replicaof"));
-    has(
+    assert_has_lines(
         &redis,
         1,
         "redis.conf",
@@ -296,9 +296,9 @@ fn zookeeper_and_redis_get_ports_of_their_own() {
 
 #[test]
 fn kafka_has_one_quorum_and_distinct_nodes() {
-    let (_, kafka) = builtin("kafka", &[]);
+    let (_, kafka) = render_builtin("kafka", &[]);
     let voters = "controller.quorum.voters=1@192.0.2.1:9193,2@192.0.2.1:9194,3@[2001:db8::3]:9193";
-    has(
+    assert_has_lines(
         &kafka,
         0,
         "server.properties",
@@ -314,7 +314,7 @@ fn kafka_has_one_quorum_and_distinct_nodes() {
         "listeners=PLAINTEXT://192.0.2.1:9094",
         "min.insync.replicas=2",
     ];
-    has(&kafka, 3, "server.properties", &broker);
+    assert_has_lines(&kafka, 3, "server.properties", &broker);
 
     // A Kafka cluster id is a UUID of 16 bytes, in base64.
     let id = kafka.members[0].files["env"]
@@ -358,15 +358,15 @@ fn share_consumers_work_with_few_brokers_unless_a_setting_says_otherwise() {
 
 #[test]
 fn yarn_finds_the_namenode_of_its_hdfs() {
-    let (draft, hdfs) = builtin("hdfs", &[]);
+    let (draft, hdfs) = render_builtin("hdfs", &[]);
     let default_fs = property("fs.defaultFS", "hdfs://192.0.2.1:8020");
-    has(&hdfs, 1, "core-site.xml", &[&default_fs]);
+    assert_has_lines(&hdfs, 1, "core-site.xml", &[&default_fs]);
     let properties = [
         property("dfs.datanode.address", "192.0.2.1:9876"),
         property("dfs.replication", "2"),
     ];
-    has(&hdfs, 1, "hdfs-site.xml", &[&properties[0], &properties[1]]);
-    has(
+    assert_has_lines(&hdfs, 1, "hdfs-site.xml", &[&properties[0], &properties[1]]);
+    assert_has_lines(
         &hdfs,
         0,
         "hdfs-site.xml",
@@ -382,19 +382,19 @@ fn yarn_finds_the_namenode_of_its_hdfs() {
         "first_operation": 1, "established": true,
     });
 
-    let (_, yarn) = builtin("yarn", &[serde_json::from_value(service).unwrap()]);
-    has(&yarn, 2, "core-site.xml", &[&default_fs]);
+    let (_, yarn) = render_builtin("yarn", &[serde_json::from_value(service).unwrap()]);
+    assert_has_lines(&yarn, 2, "core-site.xml", &[&default_fs]);
     let properties = [
         property("yarn.resourcemanager.resource-tracker.address", "192.0.2.1:8031"),
         property("yarn.nodemanager.webapp.address", "[2001:db8::3]:8042"),
     ];
-    has(&yarn, 2, "yarn-site.xml", &[&properties[0], &properties[1]]);
+    assert_has_lines(&yarn, 2, "yarn-site.xml", &[&properties[0], &properties[1]]);
 }
 
 #[test]
 fn a_setting_stays_text() {
     let template = "{{ settings.word | quote }} {{ settings.word | xml }} {{ settings.loud }}\n";
-    let archive = web(&[("templates/a.j2", template)]);
+    let archive = web_stack(&[("templates/a.j2", template)]);
 
     let (_, old) = render(&archive, json!({}), &[]).unwrap();
     let (_, new) = render(&archive, json!({"word": "it's <{{ 1 }}>", "loud": "TRUE"}), &[]).unwrap();
@@ -403,7 +403,7 @@ fn a_setting_stays_text() {
         new.members[0].files["a"],
         "'it'\\''s <{{ 1 }}>' it's &lt;{{ 1 }}&gt; true\n"
     );
-    let diffs = json!(compare(&old, &new));
+    let diffs = json!(diff_bundles(&old, &new));
     assert_eq!(
         (diffs.as_array().unwrap().len(), &diffs[0]["hosts"]),
         (1, &json!(["h1", "h2", "h3"]))
@@ -419,7 +419,7 @@ fn a_setting_stays_text() {
 #[test]
 fn files_from_windows_give_the_same_result() {
     let windows = |text: &str| format!("\u{feff}{}", text.replace('\n', "\r\n"));
-    let archive = web(&[
+    let archive = web_stack(&[
         ("stack.toml", &windows(MANIFEST)),
         ("front/templates/a.j2", &windows("{{ host.id }}\n")),
     ]);
@@ -436,7 +436,7 @@ fn an_archive_from_macos_gives_the_same_result() {
         ("templates/a.j2", "text"),
     ];
 
-    let (_, bundle) = render(&web(&files), json!({}), &[]).unwrap();
+    let (_, bundle) = render(&web_stack(&files), json!({}), &[]).unwrap();
     assert_eq!(Vec::from_iter(bundle.members[0].files.keys()), ["a"]);
 }
 
@@ -488,9 +488,13 @@ fn each_mistake_is_named_with_its_place() {
             "renders more than 1 MiB",
         ),
     ] {
-        let error = render(&web(files), json!({}), &[]).unwrap_err();
+        let error = render(&web_stack(files), json!({}), &[]).unwrap_err();
         assert!(error.contains(expected), "{expected}: {error}");
     }
 
-    assert!(Folder::read(&[b'x'; 1024][..]).unwrap_err().contains("no tar archive"));
+    assert!(
+        StackFolder::read(&[b'x'; 1024][..])
+            .unwrap_err()
+            .contains("no tar archive")
+    );
 }

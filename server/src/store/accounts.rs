@@ -11,13 +11,13 @@ use control::model::job::JobId;
 use control::model::time::Time;
 use serde::Serialize;
 
-use super::database::{Database, Row, params};
-use super::rows::{self, from_name, number, some_number, word};
-use super::{Purpose, Result, Store, Token};
+use super::database::{Database, SqlRow, params};
+use super::rows::{self, read_name, read_optional_u64, read_u64, sql_int};
+use super::{Result, Store, Token, TokenPurpose};
 
 /// A change to accounts or tokens.
 #[derive(Debug, Clone)]
-pub(crate) enum Change {
+pub(crate) enum AccessChange {
     AddAccount {
         name: String,
         /// The hash of the password. Without a password, the account can only use tokens.
@@ -44,7 +44,7 @@ pub(crate) enum Change {
 
 /// An account as the API shows it.
 #[derive(Debug, Serialize)]
-pub(crate) struct Account {
+pub(crate) struct AccountRow {
     pub(crate) name: String,
     pub(crate) roles: Roles,
     pub(crate) has_password: bool,
@@ -70,7 +70,7 @@ pub(super) fn sees_all(account: &str) -> String {
 
 /// Returns an SQL expression for the cluster of a host. That is the last cluster for a removed host, and `ALL` for an
 /// unknown host.
-pub(super) fn cluster(host: &str) -> String {
+pub(super) fn cluster_of_host(host: &str) -> String {
     format!(
         "coalesce((SELECT cluster FROM host AS home WHERE home.name = {host}),
            (SELECT cluster FROM token WHERE purpose = 'removed' AND token.host = {host} ORDER BY id DESC LIMIT 1), '{ALL}')"
@@ -79,7 +79,7 @@ pub(super) fn cluster(host: &str) -> String {
 
 /// Returns an SQL condition that holds if the account has a role in the host's own cluster.
 pub(super) fn sees_host(account: &str, host: &str) -> String {
-    let cluster = cluster(host);
+    let cluster = cluster_of_host(host);
     format!("EXISTS (SELECT 1 FROM permission WHERE account = {account} AND permission.cluster = {cluster})")
 }
 
@@ -111,23 +111,26 @@ impl Store {
     /// Returns the clusters of a job's hosts, with [`ALL`] for a host that is no longer known. The list is empty if the
     /// job does not exist.
     pub(crate) fn clusters_of_job(&self, id: JobId) -> Result<Vec<String>> {
-        let sql = format!("SELECT DISTINCT {} FROM task WHERE job_id = ?1", cluster("task.host"));
-        self.all(&sql, params![word(id)], |row| row.get(0))
+        let sql = format!(
+            "SELECT DISTINCT {} FROM task WHERE job_id = ?1",
+            cluster_of_host("task.host")
+        );
+        self.query_all(&sql, params![sql_int(id)], |row| row.get(0))
     }
 
     /// Returns the account with this name, or with `None` all accounts, sorted by name.
-    pub(crate) fn accounts(&self, name: Option<&str>) -> Result<Vec<Account>> {
+    pub(crate) fn accounts(&self, name: Option<&str>) -> Result<Vec<AccountRow>> {
         let sql = "SELECT name, password, created_at FROM account WHERE ?1 IS NULL OR name = ?1 ORDER BY name";
-        let read = |row: &Row| {
+        let read = |row: &SqlRow| {
             let has_password = row.get::<Option<String>>(1)?.is_some();
-            Ok(Account {
+            Ok(AccountRow {
                 name: row.get(0)?,
                 roles: Roles::default(),
                 has_password,
-                created_at: Time(number(row, 2)?),
+                created_at: Time(read_u64(row, 2)?),
             })
         };
-        let mut accounts = self.all(sql, params![name], read)?;
+        let mut accounts = self.query_all(sql, params![name], read)?;
 
         for account in &mut accounts {
             account.roles = self.roles(&account.name)?;
@@ -137,7 +140,7 @@ impl Store {
 
     pub(crate) fn roles(&self, account: &str) -> Result<Roles> {
         let sql = "SELECT cluster, role FROM permission WHERE account = ?1";
-        let roles = self.all(sql, params![account], |row| Ok((row.get(0)?, from_name(row, 1)?)))?;
+        let roles = self.query_all(sql, params![account], |row| Ok((row.get(0)?, read_name(row, 1)?)))?;
         Ok(Roles(roles.into_iter().collect()))
     }
 
@@ -148,22 +151,22 @@ impl Store {
                OR EXISTS (SELECT 1 FROM permission WHERE permission.account = ?1 AND role = 'admin'
                           AND (permission.cluster = '*' OR permission.cluster = token.cluster)))
              ORDER BY id DESC LIMIT ?3";
-        let before = before.map_or(i64::MAX, word);
-        self.all(sql, params![account, before, word(limit), word(now.0)], |row| {
+        let before = before.map_or(i64::MAX, sql_int);
+        self.query_all(sql, params![account, before, sql_int(limit), sql_int(now.0)], |row| {
             Ok(TokenRow {
-                id: number(row, 0)?,
+                id: read_u64(row, 0)?,
                 purpose: row.get(1)?,
                 account: row.get(2)?,
                 cluster: row.get(3)?,
                 host: row.get(4)?,
-                uses_left: some_number(row, 5)?,
-                expires_at: Time(number(row, 6)?),
+                uses_left: read_optional_u64(row, 5)?,
+                expires_at: Time(read_u64(row, 6)?),
             })
         })
     }
 
     /// Returns the reason why a change is impossible. With `None`, the change cannot make the transaction fail.
-    pub(crate) fn refuse(&self, change: &Change) -> Result<Option<Refusal>> {
+    pub(crate) fn refuse_access_change(&self, change: &AccessChange) -> Result<Option<Refusal>> {
         let refuse = |problem, detail| Ok(Some(Refusal { problem, detail }));
         let missing = |name: &str| {
             let detail = format!("there is no account {name}: `hearsay account ls` lists the accounts");
@@ -172,24 +175,28 @@ impl Store {
         let exists = |name: &str| self.accounts(Some(name)).map(|found| !found.is_empty());
 
         match change {
-            Change::AddAccount { name, .. } if exists(name)? => refuse(
+            AccessChange::AddAccount { name, .. } if exists(name)? => refuse(
                 Problem::Conflict,
                 format!("there is an account {name} already: choose another name"),
             ),
-            Change::EditAccount { name, .. } | Change::RemoveAccount(name) if !exists(name)? => missing(name),
-            Change::AddToken(Token { purpose: Purpose::Api { account }, .. }) if !exists(account)? => missing(account),
-            Change::LogIn {
-                token: Token { purpose: Purpose::Login { account }, .. },
+            AccessChange::EditAccount { name, .. } | AccessChange::RemoveAccount(name) if !exists(name)? => {
+                missing(name)
+            }
+            AccessChange::AddToken(Token { purpose: TokenPurpose::Api { account }, .. }) if !exists(account)? => {
+                missing(account)
+            }
+            AccessChange::LogIn {
+                token: Token { purpose: TokenPurpose::Login { account }, .. },
                 password,
-            } if self.password(account)? != *password => refuse(
+            } if self.password_hash(account)? != *password => refuse(
                 Problem::Conflict,
                 format!("{account} has a new password: log in with that one"),
             ),
-            Change::RemoveAccount(name) if self.is_last_admin(name)? => refuse_last(name),
-            Change::EditAccount { name, roles, .. }
+            AccessChange::RemoveAccount(name) if self.is_last_admin(name)? => refuse_last_admin(name),
+            AccessChange::EditAccount { name, roles, .. }
                 if roles.get(ALL).is_some_and(|role| *role != Some(Role::Admin)) && self.is_last_admin(name)? =>
             {
-                refuse_last(name)
+                refuse_last_admin(name)
             }
             _ => Ok(None),
         }
@@ -199,17 +206,17 @@ impl Store {
     fn is_last_admin(&self, name: &str) -> Result<bool> {
         let sql = "SELECT name FROM account JOIN permission ON permission.account = name
              WHERE cluster = '*' AND role = 'admin' AND password IS NOT NULL";
-        let admins: Vec<String> = self.all(sql, &[], |row| row.get(0))?;
+        let admins: Vec<String> = self.query_all(sql, &[], |row| row.get(0))?;
         Ok(admins == [name])
     }
 }
 
-fn refuse_last(name: &str) -> Result<Option<Refusal>> {
+fn refuse_last_admin(name: &str) -> Result<Option<Refusal>> {
     let detail = format!("{name} is the last admin of all clusters with a password: make another one first");
     Ok(Some(Refusal { problem: Problem::Conflict, detail }))
 }
 
-impl Change {
+impl AccessChange {
     /// Returns the kind and the detail of the event that records this change. A login has no event.
     pub(crate) fn event(&self) -> Option<(What, String)> {
         let describe_roles = |roles: &mut dyn Iterator<Item = (&String, Option<Role>)>| {
@@ -233,15 +240,15 @@ impl Change {
             }
             Self::RemoveAccount(name) => (What::AccountRemoved, name.clone()),
             Self::AddToken(token) => match &token.purpose {
-                Purpose::Api { account } => (What::TokenAdded, format!("for {account}")),
-                Purpose::Join { cluster, host: None, .. } => {
+                TokenPurpose::Api { account } => (What::TokenAdded, format!("for {account}")),
+                TokenPurpose::Join { cluster, host: None, .. } => {
                     (What::TokenAdded, format!("for new hosts in the cluster {cluster}"))
                 }
-                Purpose::Join { cluster, host: Some(host), .. } => (
+                TokenPurpose::Join { cluster, host: Some(host), .. } => (
                     What::TokenAdded,
                     format!("for the host {host} in the cluster {cluster}"),
                 ),
-                Purpose::Login { .. } | Purpose::Removed => return None,
+                TokenPurpose::Login { .. } | TokenPurpose::Removed => return None,
             },
             Self::LogIn { .. } => return None,
             Self::RemoveToken(id) => (What::TokenRemoved, format!("token {id}")),
@@ -251,18 +258,18 @@ impl Change {
     }
 }
 
-pub(super) fn write(database: &Database, change: &Change) -> Result<()> {
+pub(super) fn write(database: &Database, change: &AccessChange) -> Result<()> {
     match change {
-        Change::AddAccount { name, password, roles, at } => {
+        AccessChange::AddAccount { name, password, roles, at } => {
             database.execute(
                 "INSERT INTO account VALUES (?1, ?2, ?3)",
-                params![name, password, word(at.0)],
+                params![name, password, sql_int(at.0)],
             )?;
             for (cluster, role) in &roles.0 {
                 write_role(database, name, cluster, Some(*role))?;
             }
         }
-        Change::EditAccount { name, password, roles } => {
+        AccessChange::EditAccount { name, password, roles } => {
             if let Some(password) = password {
                 database.execute(
                     "UPDATE account SET password = ?2 WHERE name = ?1",
@@ -277,12 +284,12 @@ pub(super) fn write(database: &Database, change: &Change) -> Result<()> {
                 write_role(database, name, cluster, *role)?;
             }
         }
-        Change::RemoveAccount(name) => database.execute("DELETE FROM account WHERE name = ?1", params![name])?,
-        Change::AddToken(token) | Change::LogIn { token, .. } => rows::write_token(database, token)?,
-        Change::RemoveToken(id) => {
+        AccessChange::RemoveAccount(name) => database.execute("DELETE FROM account WHERE name = ?1", params![name])?,
+        AccessChange::AddToken(token) | AccessChange::LogIn { token, .. } => rows::write_token(database, token)?,
+        AccessChange::RemoveToken(id) => {
             // Record the highest token number before a row is deleted, because older releases did not save it.
             rows::advance_token_id(database, 0)?;
-            database.execute("DELETE FROM token WHERE id = ?1", params![word(*id)])?;
+            database.execute("DELETE FROM token WHERE id = ?1", params![sql_int(*id)])?;
         }
     }
     Ok(())

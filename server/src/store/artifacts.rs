@@ -9,17 +9,17 @@ use control::model::step::Step;
 use control::model::time::Time;
 use serde::Serialize;
 
-use super::database::{Database, Row, params};
-use super::rows::{self, TASK, from_name, number, some_number, word};
+use super::database::{Database, SqlRow, params};
+use super::rows::{self, TASK_COLUMNS, read_name, read_optional_u64, read_u64, sql_int};
 use super::{Result, Store};
 
 /// The columns that [`artifact`] reads.
-const ARTIFACT: &str = "sha256, size, uploaded_at, (SELECT max(coalesce(job.ended_at, job.created_at))
+const ARTIFACT_COLUMNS: &str = "sha256, size, uploaded_at, (SELECT max(coalesce(job.ended_at, job.created_at))
     FROM artifact_use JOIN job ON job.id = artifact_use.job_id WHERE artifact_use.sha256 = artifact.sha256)";
 
 /// A change to artifacts.
 #[derive(Debug, Clone)]
-pub(crate) enum Change {
+pub(crate) enum ArtifactChange {
     /// Records that an account has uploaded the complete content.
     Add {
         sha256: Digest,
@@ -47,12 +47,12 @@ pub(crate) struct Artifact {
     pub(crate) release: Option<String>,
 }
 
-fn artifact(row: &Row) -> Result<Artifact> {
-    let uploaded_at = Time(number(row, 2)?);
-    let used_at = some_number(row, 3)?.map(Time);
+fn read_artifact(row: &SqlRow) -> Result<Artifact> {
+    let uploaded_at = Time(read_u64(row, 2)?);
+    let used_at = read_optional_u64(row, 3)?.map(Time);
     Ok(Artifact {
-        sha256: from_name(row, 0)?,
-        size: number(row, 1)?,
+        sha256: read_name(row, 0)?,
+        size: read_u64(row, 1)?,
         uploaded_at,
         used_at,
         release: None,
@@ -64,22 +64,22 @@ fn uploaded_by(account: &str) -> String {
     format!("({account} IS NULL OR sha256 IN (SELECT sha256 FROM artifact_uploader WHERE account = {account}))")
 }
 
-pub(super) fn write(database: &Database, change: &Change) -> Result<()> {
+pub(super) fn write(database: &Database, change: &ArtifactChange) -> Result<()> {
     match change {
-        Change::Add { sha256, size, account, at } => {
+        ArtifactChange::Add { sha256, size, account, at } => {
             let sql = "INSERT INTO artifact VALUES (?1, ?2, ?3) ON CONFLICT (sha256) DO UPDATE SET uploaded_at = ?3";
-            database.execute(sql, params![sha256.as_str(), word(*size), word(at.0)])?;
+            database.execute(sql, params![sha256.as_str(), sql_int(*size), sql_int(at.0)])?;
 
             // The account may have been removed during the upload.
             let sql = "INSERT INTO artifact_uploader SELECT ?1, name FROM account WHERE name = ?2
                        ON CONFLICT (sha256, account) DO NOTHING";
             database.execute(sql, params![sha256.as_str(), account])
         }
-        Change::Renew(sha256, at) => {
+        ArtifactChange::Renew(sha256, at) => {
             let sql = "UPDATE artifact SET uploaded_at = ?2 WHERE sha256 = ?1";
-            database.execute(sql, params![sha256.as_str(), word(at.0)])
+            database.execute(sql, params![sha256.as_str(), sql_int(at.0)])
         }
-        Change::Release(sha256, account) => {
+        ArtifactChange::Release(sha256, account) => {
             let sql = "DELETE FROM artifact_uploader WHERE sha256 = ?1 AND account = ?2";
             database.execute(sql, params![sha256.as_str(), account])?;
 
@@ -87,7 +87,9 @@ pub(super) fn write(database: &Database, change: &Change) -> Result<()> {
                        AND NOT EXISTS (SELECT 1 FROM artifact_uploader WHERE sha256 = ?1)";
             database.execute(sql, params![sha256.as_str()])
         }
-        Change::Remove(sha256) => database.execute("DELETE FROM artifact WHERE sha256 = ?1", params![sha256.as_str()]),
+        ArtifactChange::Remove(sha256) => {
+            database.execute("DELETE FROM artifact WHERE sha256 = ?1", params![sha256.as_str()])
+        }
     }
 }
 
@@ -96,87 +98,94 @@ pub(super) fn write_uses(database: &Database, stage: &Stage) -> Result<()> {
     let sql = "INSERT INTO artifact_use VALUES (?1, ?2, ?3) ON CONFLICT (job_id, stage, sha256) DO NOTHING";
     let step = stage.action.view().into_step();
     let mut artifacts = step.iter().flat_map(Step::artifacts);
-    artifacts.try_for_each(|sha256| database.execute(sql, params![word(stage.job), stage.number, sha256.as_str()]))
+    artifacts.try_for_each(|sha256| database.execute(sql, params![sql_int(stage.job), stage.number, sha256.as_str()]))
 }
 
 impl Store {
     /// Returns an artifact. If `account` is given, returns it only if that account has uploaded it.
     pub(crate) fn artifact(&self, sha256: &Digest, account: Option<&str>) -> Result<Option<Artifact>> {
         let sql = format!(
-            "SELECT {ARTIFACT} FROM artifact WHERE sha256 = ?1 AND {}",
+            "SELECT {ARTIFACT_COLUMNS} FROM artifact WHERE sha256 = ?1 AND {}",
             uploaded_by("?2")
         );
-        self.one(&sql, params![sha256.as_str(), account], artifact)
+        self.query_one(&sql, params![sha256.as_str(), account], read_artifact)
     }
 
     /// Returns a page of artifacts in the order of their digests, starting after `after`. If `account` is given, lists
     /// only its uploads.
     pub(crate) fn artifacts(&self, account: Option<&str>, after: Option<&Digest>, limit: u64) -> Result<Vec<Artifact>> {
         let sql = format!(
-            "SELECT {ARTIFACT} FROM artifact WHERE sha256 > ?2 AND {} ORDER BY sha256 LIMIT ?3",
+            "SELECT {ARTIFACT_COLUMNS} FROM artifact WHERE sha256 > ?2 AND {} ORDER BY sha256 LIMIT ?3",
             uploaded_by("?1")
         );
-        self.all(
+        self.query_all(
             &sql,
-            params![account, after.map_or("", Digest::as_str), word(limit)],
-            artifact,
+            params![account, after.map_or("", Digest::as_str), sql_int(limit)],
+            read_artifact,
         )
     }
 
     /// Returns the stored artifacts that a job uses.
     pub(crate) fn artifacts_of_job(&self, job: JobId) -> Result<Vec<Artifact>> {
         let sql = format!(
-            "SELECT {ARTIFACT} FROM artifact WHERE sha256 IN (SELECT sha256 FROM artifact_use WHERE job_id = ?1)
+            "SELECT {ARTIFACT_COLUMNS} FROM artifact WHERE sha256 IN (SELECT sha256 FROM artifact_use WHERE job_id = ?1)
              ORDER BY sha256"
         );
-        self.all(&sql, params![word(job)], artifact)
+        self.query_all(&sql, params![sql_int(job)], read_artifact)
     }
 
     /// Refuses to remove an artifact that an open job, a stack, a service or a schedule uses.
-    pub(crate) fn refuse_artifact(&self, change: &Change) -> Result<Option<Refusal>> {
-        let (Change::Release(sha256, _) | Change::Remove(sha256)) = change else {
+    pub(crate) fn refuse_artifact_change(&self, change: &ArtifactChange) -> Result<Option<Refusal>> {
+        let (ArtifactChange::Release(sha256, _) | ArtifactChange::Remove(sha256)) = change else {
             return Ok(None);
         };
-        if let Some(holder) = self.holder(sha256)? {
+        if let Some(holder) = self.artifact_holder(sha256)? {
             let detail = format!("{holder} uses the artifact {sha256}, which stays for as long as that exists");
             return Ok(Some(Refusal { problem: Problem::Conflict, detail }));
         }
 
         let sql = "SELECT id FROM job JOIN artifact_use ON job_id = id WHERE sha256 = ?1 AND ended_at IS NULL LIMIT 1";
-        let job: Option<JobId> = self.one(sql, params![sha256.as_str()], |row| number(row, 0))?;
+        let job: Option<JobId> = self.query_one(sql, params![sha256.as_str()], |row| read_u64(row, 0))?;
         let detail = |job| format!("job {job} uses the artifact {sha256}: wait for its end, or cancel it");
         Ok(job.map(|job| Refusal { problem: Problem::Conflict, detail: detail(job) }))
     }
 
     /// Returns whether a running task of a host uses an artifact.
-    pub(crate) fn is_used_on(&self, sha256: &Digest, host: &str) -> Result<bool> {
+    pub(crate) fn is_artifact_used_on(&self, sha256: &Digest, host: &str) -> Result<bool> {
         let sql = "SELECT job_id FROM artifact_use JOIN task USING (job_id, stage)
                    WHERE sha256 = ?1 AND host = ?2 AND state = ?3 LIMIT 1";
-        let row = self.one(sql, params![sha256.as_str(), host, State::Running.name()], |_| Ok(()))?;
+        let row = self.query_one(sql, params![sha256.as_str(), host, State::Running.name()], |_| Ok(()))?;
         Ok(row.is_some())
     }
 
     /// Returns whether a task's action is `get`, which fetches files from the host.
-    pub(crate) fn is_get(&self, task: &Task) -> Result<bool> {
+    pub(crate) fn is_get_task(&self, task: &Task) -> Result<bool> {
         let sql = "SELECT action FROM stage WHERE job_id = ?1 AND number = ?2";
-        let action: Option<Action> = self.one(sql, params![word(task.job), task.stage], |row| {
+        let action: Option<Action> = self.query_one(sql, params![sql_int(task.job), task.stage], |row| {
             self.0.decrypt_json(row, 0)
         })?;
         Ok(action.is_some_and(|action| matches!(action.view(), ActionView::Step(Step::Get(_), _))))
     }
 
     /// Returns the task that was sent to `host` under the order number `order`, if it is a running `get`.
-    pub(crate) fn running_get(&self, host: &str, order: u64) -> Result<Option<Task>> {
-        let sql = format!("SELECT {TASK} FROM task WHERE host = ?1 AND order_number = ?2 AND state = ?3");
-        let Some(task) = self.one(&sql, params![host, word(order), State::Running.name()], rows::task)? else {
+    pub(crate) fn running_get_task(&self, host: &str, order: u64) -> Result<Option<Task>> {
+        let sql = format!("SELECT {TASK_COLUMNS} FROM task WHERE host = ?1 AND order_number = ?2 AND state = ?3");
+        let Some(task) = self.query_one(
+            &sql,
+            params![host, sql_int(order), State::Running.name()],
+            rows::read_task,
+        )?
+        else {
             return Ok(None);
         };
-        Ok(self.is_get(&task)?.then_some(task))
+        Ok(self.is_get_task(&task)?.then_some(task))
     }
 
     /// Returns whether a job is open, or ended after this time.
     pub(crate) fn was_open_after(&self, job: JobId, time: Time) -> Result<bool> {
         let sql = "SELECT id FROM job WHERE id = ?1 AND (ended_at IS NULL OR ended_at > ?2)";
-        Ok(self.one(sql, params![word(job), word(time.0)], |_| Ok(()))?.is_some())
+        Ok(self
+            .query_one(sql, params![sql_int(job), sql_int(time.0)], |_| Ok(()))?
+            .is_some())
     }
 }

@@ -10,32 +10,34 @@ use control::model::digest::Digest;
 use control::model::job::JobId;
 use control::model::time::{Now, Time};
 
-use super::database::{Database, Failure, Result, Row, params};
-use super::inbox::RESTORED;
-use super::rows::{from_name, number, some_number};
-use super::{MIGRATIONS, Place, Store, VERSION_QUERY, Write, artifacts, parse_version};
+use super::database::{Database, Result, SqlRow, StoreError, params};
+use super::inbox::RESTORED_POSITION;
+use super::rows::{read_name, read_optional_u64, read_u64};
+use super::{DatabaseLocation, MIGRATIONS, Store, StoreWrite, VERSION_QUERY, artifacts, parse_version};
 
 /// The maximum number of rows that are held in memory at once. A row may be as large as a megabyte.
-const PAGE: usize = 200;
+const PAGE_ROWS_MAX: usize = 200;
 
 /// A summary of a copied database.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Contents {
+pub(crate) struct DatabaseSummary {
     /// The number of hosts.
     pub(crate) hosts: u64,
     pub(crate) last_job: JobId,
 }
 
 /// Returns the schema version without creating any table. Fails if the database is foreign or newer than this program.
-fn version(database: &Database) -> Result<usize> {
-    let foreign = |cause: String| Failure::Other(format!("it is not that of a Hearsay server ({cause})"));
+fn read_schema_version(database: &Database) -> Result<usize> {
+    let foreign = |cause: String| StoreError::Other(format!("it is not that of a Hearsay server ({cause})"));
     let version = database
-        .one(VERSION_QUERY, &[], parse_version)
+        .query_one(VERSION_QUERY, &[], parse_version)
         .map_err(|error| foreign(error.to_string()))?
         .ok_or_else(|| foreign("it has no schema version".to_owned()))?;
 
     if version > MIGRATIONS.len() {
-        return Err(Failure::Other("a newer version of this program has written it".into()));
+        return Err(StoreError::Other(
+            "a newer version of this program has written it".into(),
+        ));
     }
     Ok(version)
 }
@@ -44,21 +46,21 @@ fn version(database: &Database) -> Result<usize> {
 ///
 /// `sqlite` is whichever of the two is an SQLite database. It lists the tables in the order of their creation, which
 /// satisfies all foreign keys.
-fn copy(from: &Database, to: &Database, sqlite: &Database) -> Result<()> {
+fn copy_tables(from: &Database, to: &Database, sqlite: &Database) -> Result<()> {
     to.transaction(|| {
-        to.batch("CREATE TABLE IF NOT EXISTS meta (name TEXT PRIMARY KEY, value TEXT NOT NULL)")?;
-        MIGRATIONS[..version(from)?]
+        to.execute_script("CREATE TABLE IF NOT EXISTS meta (name TEXT PRIMARY KEY, value TEXT NOT NULL)")?;
+        MIGRATIONS[..read_schema_version(from)?]
             .iter()
-            .try_for_each(|statements| to.batch(statements))?;
+            .try_for_each(|statements| to.execute_script(statements))?;
 
         let sql = "SELECT name FROM sqlite_schema WHERE type = 'table' ORDER BY rowid";
-        let tables = sqlite.all(sql, &[], |row| row.get::<String>(0))?;
-        for table in tables.into_iter().filter(|table| is_ours(table)) {
-            let column_names = |sql: &str| sqlite.all(sql, params![table], |row| row.get::<String>(0));
+        let tables = sqlite.query_all(sql, &[], |row| row.get::<String>(0))?;
+        for table in tables.into_iter().filter(|table| is_server_table(table)) {
+            let column_names = |sql: &str| sqlite.query_all(sql, params![table], |row| row.get::<String>(0));
             let key = column_names("SELECT name FROM pragma_table_info(?1) WHERE pk > 0 ORDER BY pk")?;
             let columns = column_names("SELECT name FROM pragma_table_info(?1) ORDER BY pk = 0, pk, cid")?;
             copy_table(from, to, &table, &columns, key.len())
-                .map_err(|error| Failure::Other(format!("{table}: {error}")))?;
+                .map_err(|error| StoreError::Other(format!("{table}: {error}")))?;
         }
         Ok(())
     })
@@ -66,7 +68,7 @@ fn copy(from: &Database, to: &Database, sqlite: &Database) -> Result<()> {
 
 /// Returns whether the server's migrations create this table. Other programs may have added tables, such as the
 /// statistics of SQLite's `ANALYZE`.
-fn is_ours(table: &str) -> bool {
+fn is_server_table(table: &str) -> bool {
     table == "meta"
         || MIGRATIONS
             .iter()
@@ -84,14 +86,15 @@ fn copy_table(from: &Database, to: &Database, table: &str, columns: &[String], k
     let key = columns[..key_columns].join(", ");
     let names = columns.join(", ");
     let insert = format!("INSERT INTO {table} ({names}) VALUES ({})", placeholders(columns.len()));
-    let select = |condition: &str| format!("SELECT {names} FROM {table} {condition} ORDER BY {key} LIMIT {PAGE}");
+    let select =
+        |condition: &str| format!("SELECT {names} FROM {table} {condition} ORDER BY {key} LIMIT {PAGE_ROWS_MAX}");
     let select_next = select(&format!("WHERE ({key}) > ({})", placeholders(key_columns)));
-    let read = |row: &Row| Ok(row.0.clone());
+    let read = |row: &SqlRow| Ok(row.0.clone());
 
-    let mut rows = from.all(&select(""), &[], read)?;
+    let mut rows = from.query_all(&select(""), &[], read)?;
     while let Some(last) = rows.last() {
         rows.iter().try_for_each(|values| to.execute(&insert, values))?;
-        rows = from.all(&select_next, &last[..key_columns], read)?;
+        rows = from.query_all(&select_next, &last[..key_columns], read)?;
     }
     Ok(())
 }
@@ -99,15 +102,15 @@ fn copy_table(from: &Database, to: &Database, table: &str, columns: &[String], k
 impl Store {
     /// Opens a database of the current or an earlier schema version for reading. Fails if the data folder has none of
     /// its encryption keys, because the database then belongs to another folder.
-    pub(crate) fn open_source(place: &Place) -> Result<Self> {
+    pub(crate) fn open_source(place: &DatabaseLocation) -> Result<Self> {
         let source = Database::open_reader(place)?;
-        version(&source)?;
+        read_schema_version(&source)?;
 
         let ids = source.key_ids()?;
         let has_any_key = ids.iter().any(|id| source.keys.has(id));
         if !has_any_key && let Some(newest_id) = ids.last() {
             let key = source.keys.path(newest_id);
-            return Err(Failure::Other(format!(
+            return Err(StoreError::Other(format!(
                 "its key {} is missing, so it belongs to another data folder",
                 key.display()
             )));
@@ -118,9 +121,9 @@ impl Store {
 
     /// Writes a consistent snapshot of this database to a new SQLite file in `folder`, and opens that file. It does not
     /// block a running server.
-    pub(crate) fn snapshot(self, place: &Place, folder: &Path) -> Result<Self> {
+    pub(crate) fn snapshot(self, place: &DatabaseLocation, folder: &Path) -> Result<Self> {
         let from = self.0;
-        let target = Place::sqlite(folder);
+        let target = DatabaseLocation::sqlite(folder);
         if place.is_sqlite() {
             from.execute("VACUUM INTO ?1", params![target.to_string()])?;
             return Database::open(&target).map(Self);
@@ -128,45 +131,45 @@ impl Store {
 
         let to = Database::open(&target)?;
         from.transaction(|| {
-            from.batch("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ")?;
-            copy(&from, &to, &to)
+            from.execute_script("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ")?;
+            copy_tables(&from, &to, &to)
         })?;
         Ok(Self(to))
     }
 
-    pub(crate) fn contents(&self) -> Result<Contents> {
+    pub(crate) fn summary(&self) -> Result<DatabaseSummary> {
         let sql = "SELECT (SELECT count(*) FROM host), (SELECT max(id) FROM job)";
-        let read = |row: &Row| {
-            Ok(Contents {
-                hosts: number(row, 0)?,
-                last_job: some_number(row, 1)?.unwrap_or(0),
+        let read = |row: &SqlRow| {
+            Ok(DatabaseSummary {
+                hosts: read_u64(row, 0)?,
+                last_job: read_optional_u64(row, 1)?.unwrap_or(0),
             })
         };
-        self.one(sql, &[], read)?
-            .ok_or_else(|| Failure::Other("it cannot count its rows".to_owned()))
+        self.query_one(sql, &[], read)?
+            .ok_or_else(|| StoreError::Other("it cannot count its rows".to_owned()))
     }
 
     /// Deletes the rows of the artifacts that have no file, and returns their digests.
-    pub(crate) fn drop_artifacts(&mut self, has_file: impl Fn(&Digest) -> bool) -> Result<Vec<Digest>> {
+    pub(crate) fn drop_missing_artifacts(&mut self, has_file: impl Fn(&Digest) -> bool) -> Result<Vec<Digest>> {
         // The table `artifact` exists from schema version 3 on.
-        if version(&self.0)? < 3 {
+        if read_schema_version(&self.0)? < 3 {
             return Ok(Vec::new());
         }
 
-        let mut names: Vec<Digest> = self.all("SELECT sha256 FROM artifact", &[], |row| from_name(row, 0))?;
+        let mut names: Vec<Digest> = self.query_all("SELECT sha256 FROM artifact", &[], |row| read_name(row, 0))?;
         names.retain(|name| !has_file(name));
 
-        let remove = |name: &Digest| Write::Artifact(artifacts::Change::Remove(name.clone()));
-        let writes: Vec<Write> = names.iter().map(remove).collect();
+        let remove = |name: &Digest| StoreWrite::Artifact(artifacts::ArtifactChange::Remove(name.clone()));
+        let writes: Vec<StoreWrite> = names.iter().map(remove).collect();
         self.write(&writes)?;
         Ok(names)
     }
 
     /// Opens a database that is to receive a copy of another. Fails if it already has a server's tables.
-    pub(crate) fn open_empty(place: &Place) -> Result<Self> {
+    pub(crate) fn open_empty(place: &DatabaseLocation) -> Result<Self> {
         let store = Self(Database::open(place)?);
-        if store.version()? > 0 {
-            return Err(Failure::Other(
+        if store.schema_version()? > 0 {
+            return Err(StoreError::Other(
                 "it has the tables of a server: name a new database, or drop and create it".into(),
             ));
         }
@@ -175,13 +178,13 @@ impl Store {
 
     /// Copies all tables of this SQLite database into an empty one, completely or not at all.
     pub(crate) fn copy_into(&self, empty: &Self) -> Result<()> {
-        copy(&self.0, &empty.0, &self.0)
+        copy_tables(&self.0, &empty.0, &self.0)
     }
 
     /// Returns the numbers of the open jobs of all accounts, in order.
     pub(crate) fn all_open_jobs(&self) -> Result<Vec<JobId>> {
         let sql = "SELECT id FROM job WHERE ended_at IS NULL ORDER BY id";
-        self.all(sql, &[], |row| number(row, 0))
+        self.query_all(sql, &[], |row| read_u64(row, 0))
     }
 
     /// Prevents a restored database from starting work that the server may already have run since the backup. It
@@ -200,14 +203,14 @@ impl Store {
                 let cancel = Request::Cancel { who: "restore".to_owned(), batch };
                 fleet.handle_input(now, Input::Batch(batch, cancel));
             }
-            let (writes, _) = self.drain(&mut fleet, now)?;
+            let (writes, _) = self.drain_fleet(&mut fleet, now)?;
             self.write(&writes)?;
         }
 
         let sql = "INSERT INTO inbox_position SELECT source, ?1, ?2 FROM inbox_position WHERE name = 'since'
                    ON CONFLICT (source, name) DO UPDATE SET value = excluded.value";
         self.0
-            .transaction(|| self.0.execute(sql, params![RESTORED, now.0.to_string()]))?;
+            .transaction(|| self.0.execute(sql, params![RESTORED_POSITION, now.0.to_string()]))?;
         Ok(open)
     }
 }

@@ -5,15 +5,15 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-use super::keys::Keys;
+use super::keys::DatabaseKeys;
 #[cfg(feature = "postgres")]
-use super::postgres::Postgres;
+use super::postgres::PostgresConnection;
 use super::sqlite;
 use crate::error::Error;
 
 /// The reason why a database operation failed.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Failure {
+pub(crate) enum StoreError {
     /// A value is encrypted with a key whose file, at this path, is missing.
     #[error(
         "the secrets of this work are encrypted with the key {}, which is missing. Copy it from the former data folder \
@@ -25,7 +25,7 @@ pub(crate) enum Failure {
     Other(String),
 }
 
-impl Failure {
+impl StoreError {
     /// Returns whether the failure is due to a missing encryption key, rather than to a damaged row.
     pub(crate) fn is_missing_key(&self) -> bool {
         matches!(self, Self::MissingKey(_))
@@ -33,12 +33,12 @@ impl Failure {
 }
 
 /// The result of a database operation.
-pub(crate) type Result<T> = std::result::Result<T, Failure>;
+pub(crate) type Result<T> = std::result::Result<T, StoreError>;
 
 /// A connection to a database, with the keys that encrypt its secrets.
 pub(super) struct Database {
     connection: Box<dyn Connection>,
-    pub(super) keys: Keys,
+    pub(super) keys: DatabaseKeys,
 }
 
 /// The operations that SQLite and PostgreSQL each implement in their own way.
@@ -48,33 +48,33 @@ pub(super) trait Connection: Send {
 
     /// Commits the transaction.
     fn commit(&self) -> Result<()> {
-        self.batch("COMMIT")
+        self.execute_script("COMMIT")
     }
 
     /// Rolls back the transaction. A failure is ignored, because an earlier error may have rolled it back already.
     fn roll_back(&self) {
-        let _ = self.batch("ROLLBACK");
+        let _ = self.execute_script("ROLLBACK");
     }
 
     /// Executes one or more statements that have no parameters.
-    fn batch(&self, sql: &str) -> Result<()>;
+    fn execute_script(&self, sql: &str) -> Result<()>;
 
     /// Executes a statement, and returns its rows.
-    fn query(&self, sql: &str, params: &[Value]) -> Result<Vec<Row>>;
+    fn query(&self, sql: &str, params: &[SqlValue]) -> Result<Vec<SqlRow>>;
 
     /// Executes a statement within a transaction. The execution may be deferred until the commit.
-    fn execute(&self, sql: &str, params: &[Value]) -> Result<()> {
+    fn execute(&self, sql: &str, params: &[SqlValue]) -> Result<()> {
         self.query(sql, params).map(drop)
     }
 
     /// Fails if the connection is lost. A lost connection is never re-established.
-    fn check(&self) -> Result<()> {
+    fn check_connection(&self) -> Result<()> {
         Ok(())
     }
 
     /// Makes a backup copy of an SQLite file before it is migrated. Does nothing for PostgreSQL, which has its own
     /// tools for that.
-    fn copy(&self, _version: usize) -> Result<()> {
+    fn save_migration_copy(&self, _version: usize) -> Result<()> {
         Ok(())
     }
 
@@ -82,20 +82,20 @@ pub(super) trait Connection: Send {
     fn compact(&self, tables: &[&str]) -> Result<()>;
 
     /// Removes the remains of deleted values from the files, as far as that is possible without delay.
-    fn forget_deleted(&self) {}
+    fn purge_deleted(&self) {}
 }
 
 /// The location of a database and of its encryption keys.
 #[derive(Clone)]
-pub(crate) struct Place {
+pub(crate) struct DatabaseLocation {
     /// The server's data folder, which holds the encryption keys.
     pub(crate) data: PathBuf,
-    pub(super) tables: Tables,
+    pub(super) tables: TableLocation,
 }
 
 /// The location of a database's tables.
 #[derive(Clone)]
-pub(super) enum Tables {
+pub(super) enum TableLocation {
     /// The path of an SQLite file.
     File(PathBuf),
     /// The URL of a PostgreSQL database.
@@ -103,17 +103,17 @@ pub(super) enum Tables {
     Url(String),
 }
 
-impl Place {
+impl DatabaseLocation {
     /// Returns the location of the SQLite database in a data folder.
     pub(crate) fn sqlite(data: &Path) -> Self {
         Self {
             data: data.to_owned(),
-            tables: Tables::File(data.join("hearsay.db")),
+            tables: TableLocation::File(data.join("hearsay.db")),
         }
     }
 
     pub(crate) fn is_sqlite(&self) -> bool {
-        matches!(self.tables, Tables::File(_))
+        matches!(self.tables, TableLocation::File(_))
     }
 
     /// Returns the location of the PostgreSQL database at `url`, or with `None` that of the data folder's SQLite
@@ -127,7 +127,10 @@ impl Place {
         }
 
         #[cfg(feature = "postgres")]
-        return Ok(Self { data: data.to_owned(), tables: Tables::Url(url) });
+        return Ok(Self {
+            data: data.to_owned(),
+            tables: TableLocation::Url(url),
+        });
         #[cfg(not(feature = "postgres"))]
         Err(Error(
             "this program cannot use PostgreSQL: build it with the feature `postgres`".to_owned(),
@@ -135,12 +138,12 @@ impl Place {
     }
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for DatabaseLocation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.tables {
-            Tables::File(path) => path.display().fmt(f),
+            TableLocation::File(path) => path.display().fmt(f),
             #[cfg(feature = "postgres")]
-            Tables::Url(url) => f.write_str(without_secrets(url)),
+            TableLocation::Url(url) => f.write_str(without_secrets(url)),
         }
     }
 }
@@ -164,64 +167,74 @@ fn without_secrets(url: &str) -> &str {
 
 /// The value of a parameter or a column. NULL is `None`, so that it has a type too.
 #[derive(Clone)]
-pub(super) enum Value {
+pub(super) enum SqlValue {
     Text(Option<String>),
     Number(Option<i64>),
 }
 
 /// A row of a query's result.
-pub(super) struct Row(pub(super) Vec<Value>);
+pub(super) struct SqlRow(pub(super) Vec<SqlValue>);
 
 impl Database {
     /// Opens a database for writing, as the only server that uses it. A missing SQLite file is created.
-    pub(super) fn open(place: &Place) -> Result<Self> {
-        let keys = Keys::read(&place.data)?;
+    pub(super) fn open(place: &DatabaseLocation) -> Result<Self> {
+        let keys = DatabaseKeys::read(&place.data)?;
         let connection: Box<dyn Connection> = match &place.tables {
-            Tables::File(path) => Box::new(sqlite::open(path)?),
+            TableLocation::File(path) => Box::new(sqlite::open(path)?),
             #[cfg(feature = "postgres")]
-            Tables::Url(url) => Box::new(Postgres::open(url)?),
+            TableLocation::Url(url) => Box::new(PostgresConnection::open(url)?),
         };
         Ok(Self { connection, keys })
     }
 
     /// Opens a database for reading only.
-    pub(super) fn open_reader(place: &Place) -> Result<Self> {
+    pub(super) fn open_reader(place: &DatabaseLocation) -> Result<Self> {
         let connection: Box<dyn Connection> = match &place.tables {
-            Tables::File(path) => Box::new(sqlite::open_reader(path)?),
+            TableLocation::File(path) => Box::new(sqlite::open_reader(path)?),
             #[cfg(feature = "postgres")]
-            Tables::Url(url) => Box::new(Postgres::open_reader(url)?),
+            TableLocation::Url(url) => Box::new(PostgresConnection::open_reader(url)?),
         };
-        Ok(Self { connection, keys: Keys::read(&place.data)? })
+        Ok(Self { connection, keys: DatabaseKeys::read(&place.data)? })
     }
 
     /// Executes one or more statements that have no parameters.
-    pub(super) fn batch(&self, sql: &str) -> Result<()> {
-        self.connection.batch(sql)
+    pub(super) fn execute_script(&self, sql: &str) -> Result<()> {
+        self.connection.execute_script(sql)
     }
 
     /// Executes a statement within a transaction. The execution may be deferred until the commit.
-    pub(super) fn execute(&self, sql: &str, params: &[Value]) -> Result<()> {
+    pub(super) fn execute(&self, sql: &str, params: &[SqlValue]) -> Result<()> {
         self.connection.execute(sql, params)
     }
 
     /// Runs a query, and converts each row with `read`.
-    pub(super) fn all<T>(&self, sql: &str, params: &[Value], read: impl Fn(&Row) -> Result<T>) -> Result<Vec<T>> {
+    pub(super) fn query_all<T>(
+        &self,
+        sql: &str,
+        params: &[SqlValue],
+        read: impl Fn(&SqlRow) -> Result<T>,
+    ) -> Result<Vec<T>> {
         self.connection.query(sql, params)?.iter().map(read).collect()
     }
 
     /// Runs a query, and converts its first row with `read`. Returns `None` if there is no row.
-    pub(super) fn one<T>(&self, sql: &str, params: &[Value], read: impl Fn(&Row) -> Result<T>) -> Result<Option<T>> {
+    pub(super) fn query_one<T>(
+        &self,
+        sql: &str,
+        params: &[SqlValue],
+        read: impl Fn(&SqlRow) -> Result<T>,
+    ) -> Result<Option<T>> {
         self.connection.query(sql, params)?.first().map(read).transpose()
     }
 
     /// Fails if the connection is lost. A lost connection is never re-established.
-    pub(super) fn check(&self) -> Result<()> {
-        self.connection.check()
+    pub(super) fn check_connection(&self) -> Result<()> {
+        self.connection.check_connection()
     }
 
     /// Makes a backup copy of an SQLite file before it is migrated from `version`.
-    pub(super) fn copy(&self, version: usize) -> Result<()> {
-        self.connection.copy(version)
+    pub(super) fn save_migration_copy(&self, version: usize) -> Result<()> {
+        self.connection.save_migration_copy(version)
     }
 
     /// Rewrites at least these tables, so that no former value remains in their files.
@@ -230,13 +243,13 @@ impl Database {
     }
 
     /// Removes the remains of deleted values from the files, as far as that is possible without delay.
-    pub(super) fn forget_deleted(&self) {
-        self.connection.forget_deleted();
+    pub(super) fn purge_deleted(&self) {
+        self.connection.purge_deleted();
     }
 
-    /// Returns a value of the table `meta`.
-    pub(super) fn meta(&self, name: &str) -> Result<Option<String>> {
-        self.one("SELECT value FROM meta WHERE name = ?1", params![name], |row| {
+    /// Returns a value of the table `meta_value`.
+    pub(super) fn meta_value(&self, name: &str) -> Result<Option<String>> {
+        self.query_one("SELECT value FROM meta WHERE name = ?1", params![name], |row| {
             row.get(0)
         })
     }
@@ -252,11 +265,11 @@ impl Database {
     }
 }
 
-impl Row {
+impl SqlRow {
     /// Returns the value of a column.
     pub(super) fn get<T: FromValue>(&self, column: usize) -> Result<T> {
         let value = self.0.get(column).and_then(T::from_value);
-        value.ok_or_else(|| Failure::Other(format!("column {column} has a value of another type")))
+        value.ok_or_else(|| StoreError::Other(format!("column {column} has a value of another type")))
     }
 }
 
@@ -269,36 +282,36 @@ pub(super) use params;
 /// A type that can be a parameter of a statement.
 pub(super) trait ToValue {
     /// The NULL of this type.
-    const MISSING: Value;
-    fn to_value(&self) -> Value;
+    const NULL: SqlValue;
+    fn to_value(&self) -> SqlValue;
 }
 
 /// A type that can be read from a column.
 pub(super) trait FromValue: Sized {
     /// Converts a value. Returns `None` if it does not fit this type.
-    fn from_value(value: &Value) -> Option<Self>;
+    fn from_value(value: &SqlValue) -> Option<Self>;
 }
 
 impl ToValue for str {
-    const MISSING: Value = Value::Text(None);
+    const NULL: SqlValue = SqlValue::Text(None);
 
-    fn to_value(&self) -> Value {
+    fn to_value(&self) -> SqlValue {
         // PostgreSQL cannot store NUL characters, and untrusted input must not make a statement fail.
-        Value::Text(Some(self.replace('\0', "\u{fffd}")))
+        SqlValue::Text(Some(self.replace('\0', "\u{fffd}")))
     }
 }
 
 impl ToValue for String {
-    const MISSING: Value = Value::Text(None);
+    const NULL: SqlValue = SqlValue::Text(None);
 
-    fn to_value(&self) -> Value {
+    fn to_value(&self) -> SqlValue {
         self.as_str().to_value()
     }
 }
 
 impl FromValue for String {
-    fn from_value(value: &Value) -> Option<Self> {
-        if let Value::Text(text) = value {
+    fn from_value(value: &SqlValue) -> Option<Self> {
+        if let SqlValue::Text(text) = value {
             text.clone()
         } else {
             None
@@ -309,16 +322,16 @@ impl FromValue for String {
 macro_rules! numbers {
     ($($number:ty)*) => { $(
         impl ToValue for $number {
-            const MISSING: Value = Value::Number(None);
+            const NULL: SqlValue = SqlValue::Number(None);
 
-            fn to_value(&self) -> Value {
-                Value::Number(Some(i64::from(*self)))
+            fn to_value(&self) -> SqlValue {
+                SqlValue::Number(Some(i64::from(*self)))
             }
         }
 
         impl FromValue for $number {
-            fn from_value(value: &Value) -> Option<Self> {
-                if let Value::Number(Some(number)) = value { Self::try_from(*number).ok() } else { None }
+            fn from_value(value: &SqlValue) -> Option<Self> {
+                if let SqlValue::Number(Some(number)) = value { Self::try_from(*number).ok() } else { None }
             }
         }
     )* };
@@ -326,25 +339,25 @@ macro_rules! numbers {
 numbers!(i32 i64 u32);
 
 impl<T: ToValue + ?Sized> ToValue for &T {
-    const MISSING: Value = T::MISSING;
+    const NULL: SqlValue = T::NULL;
 
-    fn to_value(&self) -> Value {
+    fn to_value(&self) -> SqlValue {
         T::to_value(self)
     }
 }
 
 impl<T: ToValue> ToValue for Option<T> {
-    const MISSING: Value = T::MISSING;
+    const NULL: SqlValue = T::NULL;
 
-    fn to_value(&self) -> Value {
-        self.as_ref().map_or(T::MISSING, T::to_value)
+    fn to_value(&self) -> SqlValue {
+        self.as_ref().map_or(T::NULL, T::to_value)
     }
 }
 
 impl<T: FromValue> FromValue for Option<T> {
-    fn from_value(value: &Value) -> Option<Self> {
+    fn from_value(value: &SqlValue) -> Option<Self> {
         match value {
-            Value::Text(None) | Value::Number(None) => Some(None),
+            SqlValue::Text(None) | SqlValue::Number(None) => Some(None),
             value => T::from_value(value).map(Some),
         }
     }
@@ -363,7 +376,7 @@ mod tests {
             ("postgres://olga:a?b=c@db:5432/jobs?sslmode=require", "db:5432/jobs"),
             ("postgres://olga:a@b@db/jobs", "db/jobs"),
         ] {
-            let place = Place::new(Some(url.to_owned()), Path::new("data")).unwrap();
+            let place = DatabaseLocation::new(Some(url.to_owned()), Path::new("data")).unwrap();
             assert_eq!(place.to_string(), shown, "{url}");
         }
     }

@@ -16,80 +16,80 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::Store;
-use super::database::{Database, Result, Row, Value, params};
-use super::keys::PREFIX;
-use super::rows::{self, json, put, word};
+use super::database::{Database, Result, SqlRow, SqlValue, params};
+use super::keys::ENCRYPTED_PREFIX;
+use super::rows::{self, sql_int, to_json, upsert};
 
 /// The maximum number of jobs or updates that are encrypted in one transaction when old rows are migrated.
-const PAGE: u32 = 200;
+const PAGE_ROWS_MAX: u32 = 200;
 
 /// A column whose values may be encrypted.
-struct Column {
+struct EncryptedColumn {
     table: &'static str,
     name: &'static str,
     /// The column with the number or name by which users know a row.
-    id: &'static str,
+    id_column: &'static str,
     /// The word that messages use for such a row.
     noun: &'static str,
     /// The statements that erase the row `?1` together with the rows that depend on it.
-    erase: &'static [&'static str],
+    erase_statements: &'static [&'static str],
 }
 
 /// The columns that are searched for values whose key is missing.
-const ENCRYPTED: &[Column] = &[
-    Column {
+const ENCRYPTED_COLUMNS: &[EncryptedColumn] = &[
+    EncryptedColumn {
         table: "stage",
         name: "action",
-        id: "job_id",
+        id_column: "job_id",
         noun: "job",
-        erase: super::removal::ERASE,
+        erase_statements: super::removal::ERASE_STATEMENTS,
     },
-    Column {
+    EncryptedColumn {
         table: "job_options",
         name: "options",
-        id: "job_id",
+        id_column: "job_id",
         noun: "job",
-        erase: super::removal::ERASE,
+        erase_statements: super::removal::ERASE_STATEMENTS,
     },
-    Column {
+    EncryptedColumn {
         table: "rollout",
         name: "content",
-        id: "id",
+        id_column: "id",
         noun: "update",
-        erase: &["DELETE FROM rollout WHERE id = ?1"],
+        erase_statements: &["DELETE FROM rollout WHERE id = ?1"],
     },
-    Column {
+    EncryptedColumn {
         table: "schedule_work",
         name: "work",
-        id: "name",
+        id_column: "name",
         noun: "schedule",
-        erase: &["DELETE FROM schedule WHERE name = ?1"],
+        erase_statements: &["DELETE FROM schedule WHERE name = ?1"],
     },
-    Column {
+    EncryptedColumn {
         table: "batch",
         name: "content",
-        id: "id",
+        id_column: "id",
         noun: "batch",
-        erase: &[
+        erase_statements: &[
             "UPDATE batch SET is_removed = 1, request_key = NULL, content = '', ended_at = coalesce(ended_at, 0)
                   WHERE id = ?1",
         ],
     },
-    Column {
+    EncryptedColumn {
         table: "webhook",
         name: "content",
-        id: "name",
+        id_column: "name",
         noun: "webhook",
-        erase: super::webhooks::ERASE,
+        erase_statements: super::webhooks::ERASE_STATEMENTS,
     },
 ];
 
 /// A type whose values may contain secrets, and must then be stored encrypted.
-pub(super) trait Secrets: Serialize + DeserializeOwned {
+pub(super) trait MaybeSecret: Serialize + DeserializeOwned {
     fn has_secrets(&self) -> bool;
 }
 
-impl Secrets for Action {
+impl MaybeSecret for Action {
     /// A command does not count as a secret, because every viewer can see it.
     fn has_secrets(&self) -> bool {
         match self.view() {
@@ -100,26 +100,26 @@ impl Secrets for Action {
     }
 }
 
-impl Secrets for HostOptions {
+impl MaybeSecret for HostOptions {
     /// Variables, standard input and scripts are secret, except for the variable that holds a batch's item.
     fn has_secrets(&self) -> bool {
         self.variables().any(|(name, _)| name != "HEARSAY_ITEM") || self.stdin.is_some() || self.script.is_some()
     }
 }
 
-impl Secrets for JobOptions {
+impl MaybeSecret for JobOptions {
     fn has_secrets(&self) -> bool {
         self.stages.iter().any(|stage| stage.host.has_secrets())
     }
 }
 
-impl Secrets for Batch {
+impl MaybeSecret for Batch {
     fn has_secrets(&self) -> bool {
         self.options.has_secrets()
     }
 }
 
-impl Secrets for Update {
+impl MaybeSecret for Update {
     /// The arguments of a container are secret, because they include its environment variables.
     fn has_secrets(&self) -> bool {
         !self.release.arguments.is_empty()
@@ -131,21 +131,21 @@ impl Secrets for Update {
 }
 
 /// The maximum number of unreadable rows of each kind that a message names.
-const NAMED_MAX: usize = 20;
+const LISTED_ROWS_MAX: usize = 20;
 
 /// The rows that the server cannot decrypt because their key is missing.
 #[derive(Debug, Default)]
-pub(crate) struct Unreadable {
+pub(crate) struct UnreadableRows {
     /// The paths of the missing key files.
     pub(crate) keys: BTreeSet<PathBuf>,
     /// The numbers or names of the rows, by their kind, such as `job`.
     pub(crate) rows: BTreeMap<&'static str, Vec<String>>,
 }
 
-impl Unreadable {
+impl UnreadableRows {
     /// Lists the rows that cannot be decrypted, grouped by their kind.
-    pub(crate) fn name_rows(&self) -> String {
-        let list = |(noun, names): (&&str, &Vec<String>)| match names.split_at_checked(NAMED_MAX) {
+    pub(crate) fn list_rows(&self) -> String {
+        let list = |(noun, names): (&&str, &Vec<String>)| match names.split_at_checked(LISTED_ROWS_MAX) {
             Some((named, more @ [_, ..])) => format!("{noun} {} and {} more", named.join(", "), more.len()),
             _ => format!("{noun} {}", names.join(", ")),
         };
@@ -160,33 +160,37 @@ impl Unreadable {
              former data folder or from a backup, and restart the server. If it is lost, start once with \
              --erase-unreadable",
             keys.join(" or "),
-            self.name_rows()
+            self.list_rows()
         )
     }
 }
 
 impl Database {
     pub(super) fn encrypt_json(&self, value: &impl Serialize) -> Result<String> {
-        self.keys.encrypt(&json(value))
+        self.keys.encrypt(&to_json(value))
     }
 
     /// Returns the JSON of a value, encrypted if it has secrets.
-    pub(super) fn protect(&self, value: &impl Secrets) -> Result<String> {
+    pub(super) fn encrypt_if_secret(&self, value: &impl MaybeSecret) -> Result<String> {
         if value.has_secrets() {
             self.encrypt_json(value)
         } else {
-            Ok(json(value))
+            Ok(to_json(value))
         }
     }
 
     /// Reads a column of JSON that may be encrypted.
-    pub(super) fn decrypt_json<T: DeserializeOwned>(&self, row: &Row, column: usize) -> Result<T> {
-        rows::parse(&self.keys.decrypt(row.get(column)?)?, column)
+    pub(super) fn decrypt_json<T: DeserializeOwned>(&self, row: &SqlRow, column: usize) -> Result<T> {
+        rows::parse_json(&self.keys.decrypt(row.get(column)?)?, column)
     }
 
     /// Works like [`decrypt_json`](Self::decrypt_json), but returns `None` if the key is missing, so that a list can
     /// leave out the row.
-    pub(super) fn readable_json<T: DeserializeOwned>(&self, row: &Row, column: usize) -> Result<Option<T>> {
+    pub(super) fn decrypt_json_if_readable<T: DeserializeOwned>(
+        &self,
+        row: &SqlRow,
+        column: usize,
+    ) -> Result<Option<T>> {
         let is_readable = self.keys.can_read(&row.get::<String>(column)?);
         is_readable.then(|| self.decrypt_json(row, column)).transpose()
     }
@@ -194,10 +198,10 @@ impl Database {
     /// Encrypts the hash of a request, unless it is already encrypted. Someone who steals the database could otherwise
     /// test guesses of the request's secrets against the hash.
     pub(super) fn encrypt_hash(&self, hash: &str) -> Result<String> {
-        if hash.starts_with(PREFIX) {
+        if hash.starts_with(ENCRYPTED_PREFIX) {
             Ok(hash.to_owned())
         } else {
-            self.keys.encrypt_comparably(hash)
+            self.keys.encrypt_deterministic(hash)
         }
     }
 
@@ -214,7 +218,7 @@ impl Database {
     /// Returns the IDs of all keys that this database has used, the oldest first.
     pub(super) fn key_ids(&self) -> Result<Vec<String>> {
         Ok(self
-            .meta("keys")?
+            .meta_value("keys")?
             .iter()
             .flat_map(|ids| ids.split(' '))
             .map(str::to_owned)
@@ -225,24 +229,28 @@ impl Database {
     /// written before the database used encryption.
     pub(super) fn start_encrypting(&mut self) -> Result<()> {
         let mut ids = self.key_ids()?;
-        self.keys.current = ids.iter().rfind(|id| self.keys.has(id)).cloned();
-        if self.keys.current.is_none() {
+        self.keys.current_id = ids.iter().rfind(|id| self.keys.has(id)).cloned();
+        if self.keys.current_id.is_none() {
             ids.push(self.keys.create()?);
-            self.transaction(|| put(self, "meta", 1, "name, value", params!["keys", ids.join(" ")]))?;
-            self.keys.current = ids.pop();
+            self.transaction(|| upsert(self, "meta", 1, "name, value", params!["keys", ids.join(" ")]))?;
+            self.keys.current_id = ids.pop();
         }
 
         // The migration that introduced encryption sets this marker if there were any jobs.
-        if self.meta("clear_text")?.is_none() {
+        if self.meta_value("clear_text")?.is_none() {
             return Ok(());
         }
 
-        self.rewrite("stage", "job_id", "action", |text| self.protect_text::<Action>(text))?;
-        self.rewrite("job_options", "job_id", "options", |text| {
-            self.protect_text::<JobOptions>(text)
+        self.rewrite_column("stage", "job_id", "action", |text| {
+            self.encrypt_text_if_secret::<Action>(text)
         })?;
-        self.rewrite("rollout", "id", "content", |text| self.protect_text::<Update>(text))?;
-        self.rewrite("job", "id", "request_hash", |hash| self.encrypt_hash(hash))?;
+        self.rewrite_column("job_options", "job_id", "options", |text| {
+            self.encrypt_text_if_secret::<JobOptions>(text)
+        })?;
+        self.rewrite_column("rollout", "id", "content", |text| {
+            self.encrypt_text_if_secret::<Update>(text)
+        })?;
+        self.rewrite_column("job", "id", "request_hash", |hash| self.encrypt_hash(hash))?;
 
         // Free pages still contain the clear text, including that of jobs that were deleted long ago.
         self.compact(&["stage", "job_options", "rollout", "job"])?;
@@ -250,7 +258,7 @@ impl Database {
     }
 
     /// Encrypts the JSON of a `T` if it has secrets. JSON that cannot be parsed is encrypted too.
-    fn protect_text<T: Secrets>(&self, text: &str) -> Result<String> {
+    fn encrypt_text_if_secret<T: MaybeSecret>(&self, text: &str) -> Result<String> {
         let has_secrets = serde_json::from_str::<T>(text)
             .ok()
             .is_none_or(|value| value.has_secrets());
@@ -262,23 +270,23 @@ impl Database {
     }
 
     /// Applies `change` to each unencrypted value of the column `name`, in pages that are ordered by the column `id`.
-    fn rewrite(&self, table: &str, id: &str, name: &str, change: impl Fn(&str) -> Result<String>) -> Result<()> {
+    fn rewrite_column(&self, table: &str, id: &str, name: &str, change: impl Fn(&str) -> Result<String>) -> Result<()> {
         let select = format!(
             "SELECT {id}, {name} FROM {table}
-             WHERE {id} IN (SELECT {id} FROM {table} WHERE {id} > ?1 ORDER BY {id} LIMIT {PAGE}) ORDER BY {id}"
+             WHERE {id} IN (SELECT {id} FROM {table} WHERE {id} > ?1 ORDER BY {id} LIMIT {PAGE_ROWS_MAX}) ORDER BY {id}"
         );
         let update = format!("UPDATE {table} SET {name} = ?3 WHERE {id} = ?1 AND {name} = ?2");
 
         let mut after = 0;
         loop {
-            let read = |row: &Row| Ok((row.get::<i64>(0)?, row.get::<Option<String>>(1)?));
-            let page = self.all(&select, params![after], read)?;
+            let read = |row: &SqlRow| Ok((row.get::<i64>(0)?, row.get::<Option<String>>(1)?));
+            let page = self.query_all(&select, params![after], read)?;
             let Some(&(last, _)) = page.last() else { return Ok(()) };
 
             let values = page.iter().filter_map(|(id, text)| Some((id, text.as_ref()?)));
             self.transaction(|| {
                 values
-                    .filter(|(_, text)| !text.starts_with(PREFIX))
+                    .filter(|(_, text)| !text.starts_with(ENCRYPTED_PREFIX))
                     .try_for_each(|(id, old)| match change(old)? {
                         new if new == *old => Ok(()),
                         new => self.execute(&update, params![id, old, new]),
@@ -290,13 +298,13 @@ impl Database {
     }
 
     /// Finds the values whose key is missing. Returns the column, the row's ID and the key's ID for each.
-    fn unreadable_rows(&self) -> Result<Vec<(&'static Column, Value, String)>> {
+    fn unreadable_rows(&self) -> Result<Vec<(&'static EncryptedColumn, SqlValue, String)>> {
         let mut found = Vec::new();
         for key in self.key_ids()?.into_iter().filter(|id| !self.keys.has(id)) {
-            for column @ Column { table, name, id, .. } in ENCRYPTED {
+            for column @ EncryptedColumn { table, name, id_column: id, .. } in ENCRYPTED_COLUMNS {
                 let sql = format!("SELECT DISTINCT {id} FROM {table} WHERE {name} LIKE ?1 ORDER BY {id}");
-                let pattern = format!("{PREFIX}{key}:%");
-                let row_ids = self.all(&sql, params![pattern], |row| Ok(row.0[0].clone()))?;
+                let pattern = format!("{ENCRYPTED_PREFIX}{key}:%");
+                let row_ids = self.query_all(&sql, params![pattern], |row| Ok(row.0[0].clone()))?;
                 found.extend(row_ids.into_iter().map(|row_id| (column, row_id, key.clone())));
             }
         }
@@ -306,13 +314,13 @@ impl Database {
 
 impl Store {
     /// Returns the rows that cannot be decrypted because their key is missing, or `None` if there are none.
-    pub(crate) fn unreadable(&self) -> Result<Option<Unreadable>> {
-        let mut found = Unreadable::default();
+    pub(crate) fn find_unreadable(&self) -> Result<Option<UnreadableRows>> {
+        let mut found = UnreadableRows::default();
         let mut seen = BTreeSet::new();
         for (column, id, key) in self.0.unreadable_rows()? {
             let name = match id {
-                Value::Text(name) => name.unwrap_or_default(),
-                Value::Number(number) => number.unwrap_or_default().to_string(),
+                SqlValue::Text(name) => name.unwrap_or_default(),
+                SqlValue::Number(number) => number.unwrap_or_default().to_string(),
             };
 
             found.keys.insert(self.0.keys.path(&key));
@@ -324,7 +332,7 @@ impl Store {
         Ok((!found.rows.is_empty()).then_some(found))
     }
 
-    /// Erases the rows that [`unreadable`](Self::unreadable) returns, and records an event about it.
+    /// Erases the rows that [`find_unreadable`](Self::find_unreadable) returns, and records an event about it.
     ///
     /// The engine, the state machine that numbers the events, must not be running, because this function takes the next
     /// event number itself.
@@ -333,10 +341,10 @@ impl Store {
         let event = self.last_event()? + 1;
         self.0.transaction(|| {
             let sql = "INSERT INTO event (id, at, who, what, detail) VALUES (?1, ?2, 'server', 'server.erased', ?3)";
-            self.0.execute(sql, params![word(event), word(now.0), detail])?;
+            self.0.execute(sql, params![sql_int(event), sql_int(now.0), detail])?;
 
             for (column, id, _) in &rows {
-                for sql in column.erase {
+                for sql in column.erase_statements {
                     self.0.execute(sql, std::slice::from_ref(id))?;
                 }
             }

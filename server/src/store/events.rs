@@ -8,15 +8,15 @@ use control::model::time::Time;
 use serde::{Deserialize as _, Deserializer, de};
 
 use super::database::{Result, params};
-use super::rows::{self, EVENT, some_number, word};
+use super::rows::{self, EVENT_COLUMNS, read_optional_u64, sql_int};
 use super::{Store, accounts};
-use crate::clock::wall;
+use crate::clock::wall_time;
 
 /// The kind of the event that records a lost host.
 pub(crate) const HOST_LOST: &str = "host.lost";
 
 /// An SQL condition that selects the kinds of events that release 0.1.1 can parse.
-const RELEASED_KINDS: &str =
+const LEGACY_KINDS_CONDITION: &str =
     "AND what IN ('job.submitted', 'job.started', 'job.cancelled', 'job.ended', 'task.started',
     'task.ended', 'task.late', 'order.unknown', 'host.enrolled', 'host.removed', 'host.labelled', 'host.connected',
     'host.disconnected', 'host.alive', 'host.dead', 'account.added', 'account.changed', 'account.removed',
@@ -39,14 +39,14 @@ pub(crate) struct EventFilter {
     /// True if a stream sends empty lines while it is idle, to keep proxies from closing it.
     #[serde(default)]
     pub(crate) heartbeat: bool,
-    pub(crate) kinds: Option<Kinds>,
+    pub(crate) kinds: Option<EventKinds>,
 }
 
 /// The value of the parameter `kinds`. Without that parameter, a client gets only the kinds of events that release
 /// 0.1.1 can parse.
 #[derive(Debug, Clone, Copy, serde::Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum Kinds {
+pub(crate) enum EventKinds {
     All,
 }
 
@@ -54,13 +54,13 @@ pub(crate) enum Kinds {
 ///
 /// The table of events has no column for the state. Every release stores it in `detail`, as `STATE` or `STATE: REASON`,
 /// and the removal of a job erases only the reason.
-pub(crate) struct Ending<'a> {
+pub(crate) struct JobEnding<'a> {
     pub(crate) state: Option<State>,
     /// The reason, which may be empty.
     pub(crate) reason: &'a str,
 }
 
-impl<'a> Ending<'a> {
+impl<'a> JobEnding<'a> {
     pub(crate) fn decode(detail: &'a str) -> Self {
         let (state, reason) = detail.split_once(": ").unwrap_or((detail, ""));
         Self { state: final_state(state), reason }
@@ -96,7 +96,7 @@ fn time_or_duration<'de, D: Deserializer<'de>>(deserializer: D) -> std::result::
     let text = String::deserialize(deserializer)?;
     let ago = |duration| {
         let millis = Time(0).after(duration).0;
-        Time(wall().0.saturating_sub(millis))
+        Time(wall_time().0.saturating_sub(millis))
     };
     text.parse()
         .map(Time)
@@ -123,27 +123,27 @@ impl Store {
         } else {
             "(?3 IS NULL OR host = ?3)"
         };
-        let of_kind = filter.kinds.map_or(RELEASED_KINDS, |_| "");
+        let of_kind = filter.kinds.map_or(LEGACY_KINDS_CONDITION, |_| "");
         let sql = format!(
-            "SELECT {EVENT} FROM event WHERE id > ?1 AND id < ?7 AND {of_job} AND {of_host} {of_kind}
+            "SELECT {EVENT_COLUMNS} FROM event WHERE id > ?1 AND id < ?7 AND {of_job} AND {of_host} {of_kind}
              AND (?4 IS NULL OR who = ?4) AND at >= ?8 AND {} ORDER BY id {order} LIMIT ?5",
             accounts::sees_event("?6")
         );
 
-        let after_id = word(after.unwrap_or(0));
-        let before_id = before.map_or(i64::MAX, word);
-        let since = since.map_or(0, |time| word(time.0));
+        let after_id = sql_int(after.unwrap_or(0));
+        let before_id = before.map_or(i64::MAX, sql_int);
+        let since = since.map_or(0, |time| sql_int(time.0));
         let params = params![
             after_id,
-            job.map(word),
+            job.map(sql_int),
             host,
             who,
-            word(limit),
+            sql_int(limit),
             account,
             before_id,
             since
         ];
-        let mut events = self.all(&sql, params, rows::event)?;
+        let mut events = self.query_all(&sql, params, rows::read_event)?;
         if after.is_none() {
             events.reverse();
         }
@@ -152,7 +152,7 @@ impl Store {
 
     /// Returns the number of the last event.
     pub(crate) fn last_event(&self) -> Result<u64> {
-        let last = self.one("SELECT max(id) FROM event", &[], |row| some_number(row, 0))?;
+        let last = self.query_one("SELECT max(id) FROM event", &[], |row| read_optional_u64(row, 0))?;
         Ok(last.flatten().unwrap_or(0))
     }
 
@@ -161,6 +161,6 @@ impl Store {
         let sql = "SELECT name FROM host WHERE (SELECT what FROM event WHERE event.host = host.name
                      AND what IN (?1, 'host.connected', 'host.enrolled', 'task.started')
                      ORDER BY id DESC LIMIT 1) IS DISTINCT FROM ?1";
-        self.all(sql, params![HOST_LOST], |row| row.get(0))
+        self.query_all(sql, params![HOST_LOST], |row| row.get(0))
     }
 }

@@ -11,14 +11,14 @@ use control::model::job::{JobId, State};
 use super::Store;
 use super::accounts::{sees_event, sees_job};
 use super::database::{Database, Result, params};
-use super::rows::{self, EVENT, from_name, number, put, some_number, word};
+use super::rows::{self, EVENT_COLUMNS, read_name, read_optional_u64, read_u64, sql_int, upsert};
 
 /// The name of the position that holds the time at which the database was restored from a backup.
-pub(crate) const RESTORED: &str = "restored";
+pub(crate) const RESTORED_POSITION: &str = "restored";
 
 /// A named value with which a source remembers its progress, such as an offset in a Kafka partition.
 #[derive(Debug, Clone)]
-pub(crate) struct Position {
+pub(crate) struct SourcePosition {
     pub(crate) source: &'static str,
     pub(crate) name: String,
     /// The new value. `None` deletes the position.
@@ -27,10 +27,10 @@ pub(crate) struct Position {
 
 /// The answer to an incoming message that started no job, because it was refused or a repetition.
 #[derive(Debug, Clone)]
-pub(crate) struct Answer {
+pub(crate) struct InboxAnswer {
     pub(crate) source: &'static str,
     /// The ID of the message within its source.
-    pub(crate) message: String,
+    pub(crate) message_id: String,
     /// The idempotency key of the message.
     pub(crate) key: String,
     /// The job that already has this key, or `None` if the message was refused.
@@ -41,22 +41,22 @@ pub(crate) struct Answer {
 }
 
 /// A change to positions or answers.
-pub(crate) enum Change {
-    Positions(Vec<Position>),
+pub(crate) enum InboxChange {
+    Positions(Vec<SourcePosition>),
     /// Writes a position only if the job of this request exists. The same transaction may just have written the job.
     PositionAfterJob {
-        position: Position,
+        position: SourcePosition,
         author: String,
         key: String,
         hash: String,
     },
     /// Saves an answer under the number of its event, together with the position after the message.
-    Answer(u64, Answer, Option<Position>),
+    Answer(u64, InboxAnswer, Option<SourcePosition>),
 }
 
 /// An event to be published to an external service.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Outgoing {
+pub(crate) struct OutgoingEvent {
     pub(crate) event: Event,
     /// The idempotency key of the incoming message or of the job, if the source's account submitted it.
     pub(crate) key: Option<String>,
@@ -66,13 +66,13 @@ pub(crate) struct Outgoing {
     pub(crate) answer: Option<(String, String)>,
 }
 
-pub(super) fn write(database: &Database, change: &Change) -> Result<()> {
+pub(super) fn write(database: &Database, change: &InboxChange) -> Result<()> {
     match change {
-        Change::Positions(positions) => positions
+        InboxChange::Positions(positions) => positions
             .iter()
             .try_for_each(|position| write_position(database, position)),
-        Change::PositionAfterJob {
-            position: Position { source, name, value },
+        InboxChange::PositionAfterJob {
+            position: SourcePosition { source, name, value },
             author,
             key,
             hash,
@@ -83,9 +83,20 @@ pub(super) fn write(database: &Database, change: &Change) -> Result<()> {
             let hash = database.encrypt_hash(hash)?;
             database.execute(sql, params![source, name, value, author, key, hash])
         }
-        Change::Answer(event, Answer { source, message, key, status, detail, job: _ }, position) => {
-            let values = params![word(*event), source, message, key, u32::from(*status), detail];
-            put(
+        InboxChange::Answer(
+            event,
+            InboxAnswer {
+                source,
+                message_id: message,
+                key,
+                status,
+                detail,
+                job: _,
+            },
+            position,
+        ) => {
+            let values = params![sql_int(*event), source, message, key, u32::from(*status), detail];
+            upsert(
                 database,
                 "inbox_answer",
                 1,
@@ -99,9 +110,9 @@ pub(super) fn write(database: &Database, change: &Change) -> Result<()> {
     }
 }
 
-fn write_position(database: &Database, Position { source, name, value }: &Position) -> Result<()> {
+fn write_position(database: &Database, SourcePosition { source, name, value }: &SourcePosition) -> Result<()> {
     match value {
-        Some(value) => put(
+        Some(value) => upsert(
             database,
             "inbox_position",
             2,
@@ -117,24 +128,24 @@ fn write_position(database: &Database, Position { source, name, value }: &Positi
 
 impl Store {
     /// Returns the positions of a source by name.
-    pub(crate) fn positions(&self, source: &str) -> Result<BTreeMap<String, String>> {
+    pub(crate) fn source_positions(&self, source: &str) -> Result<BTreeMap<String, String>> {
         let sql = "SELECT name, value FROM inbox_position WHERE source = ?1";
-        let positions = self.all(sql, params![source], |row| Ok((row.get(0)?, row.get(1)?)))?;
+        let positions = self.query_all(sql, params![source], |row| Ok((row.get(0)?, row.get(1)?)))?;
         Ok(positions.into_iter().collect())
     }
 
     /// Returns the answer that a message has already received, if any.
-    pub(crate) fn answer(&self, source: &'static str, message: &str) -> Result<Option<Answer>> {
+    pub(crate) fn inbox_answer(&self, source: &'static str, message: &str) -> Result<Option<InboxAnswer>> {
         let sql = "SELECT request_key, job_id, status, inbox_answer.detail
                    FROM inbox_answer JOIN event ON event.id = event_id WHERE source = ?1 AND message = ?2";
-        self.one(sql, params![source, message], |row| {
-            Ok(Answer {
+        self.query_one(sql, params![source, message], |row| {
+            Ok(InboxAnswer {
                 source,
-                message: message.to_owned(),
+                message_id: message.to_owned(),
                 key: row.get(0)?,
-                job: some_number(row, 1)?,
+                job: read_optional_u64(row, 1)?,
                 detail: row.get(3)?,
-                status: u16::try_from(number(row, 2)?).unwrap_or(400),
+                status: u16::try_from(read_u64(row, 2)?).unwrap_or(400),
             })
         })
     }
@@ -144,18 +155,18 @@ impl Store {
     ///
     /// A source publishes its own answers, and the other events that `account` sees. Without an account, it publishes
     /// all of those other events.
-    pub(crate) fn outgoing(
+    pub(crate) fn outgoing_events(
         &self,
         source: &str,
         account: Option<&str>,
         after: u64,
         limit: u64,
-    ) -> Result<(Vec<Outgoing>, u64)> {
+    ) -> Result<(Vec<OutgoingEvent>, u64)> {
         let last = self.last_event()?.clamp(after, after.saturating_add(limit));
 
         let answer_column = |column| format!("(SELECT {column} FROM inbox_answer WHERE event_id = event.id)");
         let sql = format!(
-            "SELECT {EVENT},
+            "SELECT {EVENT_COLUMNS},
              coalesce({}, (SELECT request_key FROM job WHERE id = event.job_id AND author = ?2)),
                (SELECT state FROM job WHERE id = event.job_id), {}, {}
              FROM event WHERE id > ?3 AND id <= ?4 AND coalesce({} = ?1, {}) ORDER BY id",
@@ -166,11 +177,11 @@ impl Store {
             account.map_or_else(|| "1 = 1".to_owned(), |_| sees_event("?2")),
         );
 
-        let events = self.all(&sql, params![source, account, word(after), word(last)], |row| {
-            let state = row.get::<Option<String>>(8)?.map(|_| from_name(row, 8)).transpose()?;
+        let events = self.query_all(&sql, params![source, account, sql_int(after), sql_int(last)], |row| {
+            let state = row.get::<Option<String>>(8)?.map(|_| read_name(row, 8)).transpose()?;
             let answer = row.get::<Option<String>>(9)?.zip(row.get(10)?);
-            Ok(Outgoing {
-                event: rows::event(row)?,
+            Ok(OutgoingEvent {
+                event: rows::read_event(row)?,
                 key: row.get(7)?,
                 state,
                 answer,
@@ -185,6 +196,6 @@ impl Store {
             "SELECT id FROM job WHERE ended_at IS NULL AND {} ORDER BY id",
             sees_job("?1", "job.id")
         );
-        self.all(&sql, params![account], |row| number(row, 0))
+        self.query_all(&sql, params![account], |row| read_u64(row, 0))
     }
 }

@@ -9,7 +9,7 @@ use control::model::options::JobOptions;
 use serde::{Deserialize as _, Deserializer, de};
 
 use super::database::{Result, params};
-use super::rows::{self, JOB, STAGE, TASK, number, some_number, word};
+use super::rows::{self, JOB_COLUMNS, STAGE_COLUMNS, TASK_COLUMNS, read_optional_u64, read_u64, sql_int};
 use super::{Store, accounts};
 
 /// The query parameters that select jobs.
@@ -48,7 +48,7 @@ pub(super) fn state_in_any_case<'de, D: Deserializer<'de>>(
 }
 
 /// Returns the refusal of a request that names an unknown job.
-pub(crate) fn no_job(id: JobId) -> Refusal {
+pub(crate) fn unknown_job(id: JobId) -> Refusal {
     Refusal {
         problem: Problem::Missing,
         detail: format!("there is no job {id}: `hearsay job ls` lists the jobs"),
@@ -59,17 +59,17 @@ impl Store {
     /// Returns a job with its stages and tasks.
     pub(crate) fn job(&self, id: JobId) -> Result<Option<SavedJob>> {
         let Some(job) = self.job_row(id)? else { return Ok(None) };
-        let sql = format!("SELECT {STAGE} FROM stage WHERE job_id = ?1 ORDER BY number");
-        let stages = self.all(&sql, params![word(id)], |row| rows::stage(&self.0, row))?;
-        let sql = format!("SELECT {TASK} FROM task WHERE job_id = ?1 ORDER BY stage, host");
-        let tasks = self.all(&sql, params![word(id)], rows::task)?;
+        let sql = format!("SELECT {STAGE_COLUMNS} FROM stage WHERE job_id = ?1 ORDER BY number");
+        let stages = self.query_all(&sql, params![sql_int(id)], |row| rows::read_stage(&self.0, row))?;
+        let sql = format!("SELECT {TASK_COLUMNS} FROM task WHERE job_id = ?1 ORDER BY stage, host");
+        let tasks = self.query_all(&sql, params![sql_int(id)], rows::read_task)?;
         Ok(Some(SavedJob { job, stages, tasks }))
     }
 
     /// Returns a job without its stages.
     pub(crate) fn job_row(&self, id: JobId) -> Result<Option<Job>> {
-        let sql = format!("SELECT {JOB} FROM job WHERE id = ?1 AND is_removed = 0");
-        let Some(job) = self.one(&sql, params![word(id)], rows::job)? else {
+        let sql = format!("SELECT {JOB_COLUMNS} FROM job WHERE id = ?1 AND is_removed = 0");
+        let Some(job) = self.query_one(&sql, params![sql_int(id)], rows::read_job)? else {
             return Ok(None);
         };
         Ok(Some(Job {
@@ -81,22 +81,22 @@ impl Store {
     /// Returns the action of a job's first stage, or `None` if there is no such stage or its encryption key is missing.
     pub(crate) fn first_action(&self, id: JobId) -> Result<Option<Action>> {
         let sql = "SELECT action FROM stage WHERE job_id = ?1 AND number = 1";
-        let action = self.one(sql, params![word(id)], |row| self.0.readable_json(row, 0))?;
+        let action = self.query_one(sql, params![sql_int(id)], |row| self.0.decrypt_json_if_readable(row, 0))?;
         Ok(action.flatten())
     }
 
-    pub(crate) fn options(&self, id: JobId) -> Result<JobOptions> {
+    pub(crate) fn job_options(&self, id: JobId) -> Result<JobOptions> {
         let sql = "SELECT options FROM job_options WHERE job_id = ?1";
-        let options = self.one(sql, params![word(id)], |row| self.0.decrypt_json(row, 0))?;
+        let options = self.query_one(sql, params![sql_int(id)], |row| self.0.decrypt_json(row, 0))?;
         Ok(options.unwrap_or_default())
     }
 
     /// Returns the job of `task`, reduced to that task and its stage.
-    pub(crate) fn job_around(&self, task: Task) -> Result<Option<SavedJob>> {
+    pub(crate) fn job_with_only_task(&self, task: Task) -> Result<Option<SavedJob>> {
         let job = self.job_row(task.job)?;
-        let sql = format!("SELECT {STAGE} FROM stage WHERE job_id = ?1 AND number = ?2");
-        let stages = self.all(&sql, params![word(task.job), task.stage], |row| {
-            rows::stage(&self.0, row)
+        let sql = format!("SELECT {STAGE_COLUMNS} FROM stage WHERE job_id = ?1 AND number = ?2");
+        let stages = self.query_all(&sql, params![sql_int(task.job), task.stage], |row| {
+            rows::read_stage(&self.0, row)
         })?;
         Ok(job.map(|job| SavedJob { job, stages, tasks: vec![task] }))
     }
@@ -104,19 +104,19 @@ impl Store {
     /// Returns the states of a host's tasks in a job.
     pub(crate) fn task_states(&self, job: JobId, host: &str) -> Result<Vec<State>> {
         let sql = "SELECT state FROM task WHERE host = ?1 AND job_id = ?2";
-        self.all(sql, params![host, word(job)], |row| rows::from_name(row, 0))
+        self.query_all(sql, params![host, sql_int(job)], |row| rows::read_name(row, 0))
     }
 
     /// Returns the hosts on which a task of the job has this state, sorted by name.
     pub(crate) fn hosts_in_state(&self, job: JobId, state: State) -> Result<Vec<String>> {
         let sql = "SELECT DISTINCT host FROM task WHERE job_id = ?1 AND state = ?2 ORDER BY host";
-        self.all(sql, params![word(job), state.name()], |row| row.get(0))
+        self.query_all(sql, params![sql_int(job), state.name()], |row| row.get(0))
     }
 
     /// Returns the job that is a retry of this one, if there is any.
     pub(crate) fn retry_of(&self, id: JobId) -> Result<Option<JobId>> {
-        self.one("SELECT id FROM job WHERE retry_of = ?1", params![word(id)], |row| {
-            number(row, 0)
+        self.query_one("SELECT id FROM job WHERE retry_of = ?1", params![sql_int(id)], |row| {
+            read_u64(row, 0)
         })
     }
 
@@ -129,38 +129,46 @@ impl Store {
             "batch_id IS NULL AND ?7 IS NULL"
         };
         let sql = format!(
-            "SELECT {JOB} FROM job WHERE id < ?1 AND (?2 IS NULL OR state = ?2) AND (?3 IS NULL OR author = ?3)
+            "SELECT {JOB_COLUMNS} FROM job WHERE id < ?1 AND (?2 IS NULL OR state = ?2) AND (?3 IS NULL OR author = ?3)
              AND (?4 IS NULL OR EXISTS (SELECT 1 FROM task WHERE task.host = ?4 AND task.job_id = job.id))
              AND {of_batch} AND is_removed = 0 AND {} ORDER BY id DESC LIMIT ?5",
             accounts::sees_job("?6", "job.id")
         );
 
         let JobFilter { state, host, author, batch, after, limit: _ } = filter;
-        let after = after.map_or(i64::MAX, word);
-        let batch = batch.map(word);
-        self.all(
+        let after = after.map_or(i64::MAX, sql_int);
+        let batch = batch.map(sql_int);
+        self.query_all(
             &sql,
-            params![after, state.map(State::name), author, host, word(limit), account, batch],
-            rows::job,
+            params![
+                after,
+                state.map(State::name),
+                author,
+                host,
+                sql_int(limit),
+                account,
+                batch
+            ],
+            rows::read_job,
         )
     }
 
     /// Returns the job that `author` submitted with the idempotency key `key`, and the hash of that request.
-    pub(crate) fn request(&self, author: &str, key: &str) -> Result<Option<(JobId, String)>> {
+    pub(crate) fn job_by_request_key(&self, author: &str, key: &str) -> Result<Option<(JobId, String)>> {
         let sql = "SELECT id, request_hash FROM job WHERE author = ?1 AND request_key = ?2";
-        self.one(sql, params![author, key], |row| {
-            Ok((number(row, 0)?, self.0.decrypt_hash(row.get(1)?)?))
+        self.query_one(sql, params![author, key], |row| {
+            Ok((read_u64(row, 0)?, self.0.decrypt_hash(row.get(1)?)?))
         })
     }
 
     /// Returns the task that was sent to `host` under the order number `order`, and whether its job was cancelled.
-    pub(crate) fn former(&self, host: &str, order: u64) -> Result<Option<Former>> {
-        let sql = format!("SELECT {TASK} FROM task WHERE host = ?1 AND order_number = ?2");
-        let Some(task) = self.one(&sql, params![host, word(order)], rows::task)? else {
+    pub(crate) fn former_task(&self, host: &str, order: u64) -> Result<Option<Former>> {
+        let sql = format!("SELECT {TASK_COLUMNS} FROM task WHERE host = ?1 AND order_number = ?2");
+        let Some(task) = self.query_one(&sql, params![host, sql_int(order)], rows::read_task)? else {
             return Ok(None);
         };
         let sql = "SELECT cancelled_at FROM job WHERE id = ?1";
-        let cancelled_at = self.one(sql, params![word(task.job)], |row| some_number(row, 0))?;
+        let cancelled_at = self.query_one(sql, params![sql_int(task.job)], |row| read_optional_u64(row, 0))?;
         Ok(Some(Former {
             task,
             is_cancelled: cancelled_at.flatten().is_some(),
@@ -173,17 +181,17 @@ impl Store {
     /// Without `host`, the job must have a single host, or else the result is `None`.
     pub(crate) fn task(&self, job: JobId, host: Option<&str>, stage: Option<u32>) -> Result<Option<Task>> {
         let sql = format!(
-            "SELECT {TASK} FROM task WHERE job_id = ?1 AND (?3 IS NULL OR stage = ?3) AND (host = ?2
+            "SELECT {TASK_COLUMNS} FROM task WHERE job_id = ?1 AND (?3 IS NULL OR stage = ?3) AND (host = ?2
                OR ?2 IS NULL AND NOT EXISTS (SELECT 1 FROM task AS other WHERE other.job_id = ?1 AND other.host <> task.host))
              ORDER BY CASE WHEN order_number IS NULL THEN -stage ELSE stage END DESC LIMIT 1"
         );
-        self.one(&sql, params![word(job), host, stage], rows::task)
+        self.query_one(&sql, params![sql_int(job), host, stage], rows::read_task)
     }
 
     /// Returns the highest order number that a host of this name ever had.
-    pub(crate) fn used_order(&self, host: &str) -> Result<u64> {
+    pub(crate) fn highest_order(&self, host: &str) -> Result<u64> {
         let sql = "SELECT max(order_number) FROM task WHERE host = ?1";
-        let highest = self.one(sql, params![host], |row| some_number(row, 0))?;
+        let highest = self.query_one(sql, params![host], |row| read_optional_u64(row, 0))?;
         Ok(highest.flatten().unwrap_or(0))
     }
 }

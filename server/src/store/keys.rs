@@ -15,32 +15,32 @@ use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, NONCE_LEN, Nonce, UnboundK
 use ring::hmac::{self, HMAC_SHA256};
 use ring::rand::{SystemRandom, generate};
 
-use super::{Failure, Result};
+use super::{Result, StoreError};
 
 /// The folder that holds the keys, relative to the data folder.
-pub(crate) const FOLDER: &str = "database-keys";
+pub(crate) const KEYS_FOLDER: &str = "database-keys";
 
 /// The prefix of an encrypted value. No unencrypted value has it, because those are JSON or hashes.
-pub(super) const PREFIX: &str = "encrypted:1:";
+pub(super) const ENCRYPTED_PREFIX: &str = "encrypted:1:";
 
 /// The number of hexadecimal digits in the ID of a key.
 const ID_DIGITS: usize = 16;
 
 /// The keys of a data folder, by ID.
-pub(super) struct Keys {
+pub(super) struct DatabaseKeys {
     folder: PathBuf,
-    keys: BTreeMap<String, Key>,
+    keys: BTreeMap<String, EncryptionKey>,
     /// The ID of the key that encrypts new values. A read-only connection has none.
-    pub(super) current: Option<String>,
+    pub(super) current_id: Option<String>,
 }
 
-struct Key {
+struct EncryptionKey {
     cipher: LessSafeKey,
     /// The HMAC key that derives a nonce from the text, for deterministic encryption.
-    nonces: hmac::Key,
+    nonce_key: hmac::Key,
 }
 
-impl Key {
+impl EncryptionKey {
     /// Derives a key and its ID from the secret in a key file.
     fn derive(secret: &[u8; 32]) -> (String, Self) {
         let root = hmac::Key::new(HMAC_SHA256, secret);
@@ -52,7 +52,7 @@ impl Key {
         let cipher = UnboundKey::new(&CHACHA20_POLY1305, cipher.as_ref()).expect("SHA-256 has the length of a key");
         let key = Self {
             cipher: LessSafeKey::new(cipher),
-            nonces: hmac::Key::new(HMAC_SHA256, nonces.as_ref()),
+            nonce_key: hmac::Key::new(HMAC_SHA256, nonces.as_ref()),
         };
         (id, key)
     }
@@ -71,46 +71,46 @@ impl Key {
 }
 
 /// Returns random bytes from the operating system.
-fn draw<T: ring::rand::RandomlyConstructable>() -> Result<T> {
+fn random_bytes<T: ring::rand::RandomlyConstructable>() -> Result<T> {
     let drawn =
-        generate(&SystemRandom::new()).map_err(|_| Failure::Other("the system gives no random bytes".to_owned()));
+        generate(&SystemRandom::new()).map_err(|_| StoreError::Other("the system gives no random bytes".to_owned()));
     drawn.map(ring::rand::Random::expose)
 }
 
-impl Keys {
+impl DatabaseKeys {
     /// Reads the keys in a data folder, which may have none.
     pub(super) fn read(data: &Path) -> Result<Self> {
-        let folder = data.join(FOLDER);
+        let folder = data.join(KEYS_FOLDER);
         let unreadable = |path: &Path, error| {
-            Failure::Other(format!(
+            StoreError::Other(format!(
                 "cannot read {}: {error}. Restore it from a backup, or move it away",
                 path.display()
             ))
         };
 
         let mut keys = BTreeMap::new();
-        for path in crate::files::entries(&folder).map_err(|error| unreadable(&folder, error))? {
+        for path in crate::files::list_folder(&folder).map_err(|error| unreadable(&folder, error))? {
             let is_id = |name: &&str| name.len() == ID_DIGITS && name.bytes().all(|byte| byte.is_ascii_hexdigit());
             if let Some(id) = path.file_name().and_then(|name| name.to_str()).filter(is_id) {
-                let key = Key::read(&path, id).map_err(|error| unreadable(&path, error))?;
+                let key = EncryptionKey::read(&path, id).map_err(|error| unreadable(&path, error))?;
                 keys.insert(id.to_owned(), key);
             }
         }
 
-        Ok(Self { folder, keys, current: None })
+        Ok(Self { folder, keys, current_id: None })
     }
 
     /// Creates a key, syncs its file to disk, and returns its ID.
     pub(super) fn create(&mut self) -> Result<String> {
-        let secret = draw()?;
-        let (id, key) = Key::derive(&secret);
+        let secret = random_bytes()?;
+        let (id, key) = EncryptionKey::derive(&secret);
 
         let save = || {
             fs::DirBuilder::new().recursive(true).mode(0o700).create(&self.folder)?;
             base::atomic::sync_folder(base::atomic::folder_of(&self.folder))?;
             base::atomic::write(&self.path(&id), format!("{}\n", STANDARD.encode(secret)).as_bytes())
         };
-        save().map_err(|error| Failure::Other(format!("cannot write {}: {error}", self.path(&id).display())))?;
+        save().map_err(|error| StoreError::Other(format!("cannot write {}: {error}", self.path(&id).display())))?;
 
         self.keys.insert(id.clone(), key);
         Ok(id)
@@ -126,45 +126,45 @@ impl Keys {
 
     /// Returns whether a value is unencrypted, or its key is available.
     pub(super) fn can_read(&self, value: &str) -> bool {
-        split(value).is_none_or(|(id, _)| self.has(id))
+        split_encrypted(value).is_none_or(|(id, _)| self.has(id))
     }
 
     pub(super) fn encrypt(&self, text: &str) -> Result<String> {
-        self.seal(text, |_| draw())
+        self.seal(text, |_| random_bytes())
     }
 
     /// Encrypts deterministically: equal texts give equal values, which an SQL statement can compare.
-    pub(super) fn encrypt_comparably(&self, text: &str) -> Result<String> {
+    pub(super) fn encrypt_deterministic(&self, text: &str) -> Result<String> {
         self.seal(text, |key| {
-            let tag = hmac::sign(&key.nonces, text.as_bytes());
+            let tag = hmac::sign(&key.nonce_key, text.as_bytes());
             Ok(*tag.as_ref().first_chunk().expect("SHA-256 is longer than a nonce"))
         })
     }
 
     /// Encrypts `text` with the current key, and with the nonce that `nonce` returns.
-    fn seal(&self, text: &str, nonce: impl FnOnce(&Key) -> Result<[u8; NONCE_LEN]>) -> Result<String> {
-        let current = self.current.as_ref().and_then(|id| self.keys.get_key_value(id));
+    fn seal(&self, text: &str, nonce: impl FnOnce(&EncryptionKey) -> Result<[u8; NONCE_LEN]>) -> Result<String> {
+        let current = self.current_id.as_ref().and_then(|id| self.keys.get_key_value(id));
         let (id, key) =
-            current.ok_or_else(|| Failure::Other("this connection has no key to encrypt with".to_owned()))?;
+            current.ok_or_else(|| StoreError::Other("this connection has no key to encrypt with".to_owned()))?;
 
         let nonce = nonce(key)?;
         let mut bytes = text.as_bytes().to_vec();
         let sealed = key
             .cipher
             .seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::empty(), &mut bytes);
-        sealed.map_err(|_| Failure::Other("a value is too long to encrypt".to_owned()))?;
+        sealed.map_err(|_| StoreError::Other("a value is too long to encrypt".to_owned()))?;
 
         let encoded = STANDARD.encode([&nonce[..], &bytes].concat());
-        Ok(format!("{PREFIX}{id}:{encoded}"))
+        Ok(format!("{ENCRYPTED_PREFIX}{id}:{encoded}"))
     }
 
     /// Decrypts a value. An unencrypted value is returned unchanged.
     pub(super) fn decrypt(&self, value: String) -> Result<String> {
-        let Some((id, encoded)) = split(&value) else {
+        let Some((id, encoded)) = split_encrypted(&value) else {
             return Ok(value);
         };
         let Some(key) = self.keys.get(id) else {
-            return Err(Failure::MissingKey(self.path(id)));
+            return Err(StoreError::MissingKey(self.path(id)));
         };
 
         let open = || {
@@ -176,13 +176,13 @@ impl Keys {
                 .ok()?;
             String::from_utf8(text.to_vec()).ok()
         };
-        open().ok_or_else(|| Failure::Other("an encrypted value is damaged".to_owned()))
+        open().ok_or_else(|| StoreError::Other("an encrypted value is damaged".to_owned()))
     }
 }
 
 /// Splits an encrypted value into the ID of its key and the base64 part. Returns `None` for an unencrypted value.
-fn split(value: &str) -> Option<(&str, &str)> {
-    value.strip_prefix(PREFIX)?.split_once(':')
+fn split_encrypted(value: &str) -> Option<(&str, &str)> {
+    value.strip_prefix(ENCRYPTED_PREFIX)?.split_once(':')
 }
 
 #[cfg(test)]
@@ -193,22 +193,25 @@ mod tests {
     fn only_the_key_opens_an_unchanged_value() {
         let data = tempfile::tempdir().unwrap();
         let other = tempfile::tempdir().unwrap();
-        let mut keys = Keys::read(data.path()).unwrap();
+        let mut keys = DatabaseKeys::read(data.path()).unwrap();
         let id = keys.create().unwrap();
-        keys.current = Some(id.clone());
+        keys.current_id = Some(id.clone());
 
         let value = keys.encrypt("größe").unwrap();
         assert_ne!(value, keys.encrypt("größe").unwrap());
         assert_eq!(
-            keys.encrypt_comparably("a").unwrap(),
-            keys.encrypt_comparably("a").unwrap()
+            keys.encrypt_deterministic("a").unwrap(),
+            keys.encrypt_deterministic("a").unwrap()
         );
         assert_eq!(
-            Keys::read(data.path()).unwrap().decrypt(value.clone()).unwrap(),
+            DatabaseKeys::read(data.path()).unwrap().decrypt(value.clone()).unwrap(),
             "größe"
         );
 
-        let missing = Keys::read(other.path()).unwrap().decrypt(value.clone()).unwrap_err();
+        let missing = DatabaseKeys::read(other.path())
+            .unwrap()
+            .decrypt(value.clone())
+            .unwrap_err();
         assert!(
             missing
                 .to_string()
@@ -216,7 +219,7 @@ mod tests {
             "{missing}"
         );
 
-        let start = PREFIX.len() + ID_DIGITS + 1;
+        let start = ENCRYPTED_PREFIX.len() + ID_DIGITS + 1;
         for at in start..value.len() {
             let mut changed = value.clone();
             changed.replace_range(at..=at, if &value[at..=at] == "A" { "B" } else { "A" });
@@ -228,11 +231,11 @@ mod tests {
 
         let text = fs::read_to_string(keys.path(&id)).unwrap();
         fs::write(keys.path(&id), format!("\u{feff}{}", text.replace('\n', "\r\n"))).unwrap();
-        assert!(Keys::read(data.path()).unwrap().has(&id));
+        assert!(DatabaseKeys::read(data.path()).unwrap().has(&id));
 
         fs::write(keys.path(&id), STANDARD.encode([7; 32])).unwrap();
         assert!(
-            Keys::read(data.path())
+            DatabaseKeys::read(data.path())
                 .err()
                 .unwrap()
                 .to_string()

@@ -37,13 +37,13 @@ use control::model::options::JobOptions;
 use control::model::time::{Now, Time};
 
 use crate::error::Error;
-use database::{Database, Row, Value, params};
-pub(crate) use database::{Failure, Place, Result};
+use database::{Database, SqlRow, SqlValue, params};
+pub(crate) use database::{DatabaseLocation, Result, StoreError};
 #[cfg(feature = "advice")]
-pub(crate) use events::Kinds;
-pub(crate) use events::{BatchEnding, Ending, EventFilter, HOST_LOST};
-pub(crate) use jobs::{JobFilter, no_job};
-use rows::{HOST, number, some_number, word};
+pub(crate) use events::EventKinds;
+pub(crate) use events::{BatchEnding, EventFilter, HOST_LOST, JobEnding};
+pub(crate) use jobs::{JobFilter, unknown_job};
+use rows::{HOST_COLUMNS, read_optional_u64, read_u64, sql_int};
 
 /// The SQL of each migration of the schema, in order. The schema version is the number of migrations applied.
 const MIGRATIONS: [&str; 5] = [
@@ -63,69 +63,69 @@ const MIGRATIONS: [&str; 5] = [
 ];
 
 /// The first schema version that encrypts secrets.
-pub(crate) const FIRST_ENCRYPTED: usize = 5;
+pub(crate) const FIRST_ENCRYPTED_VERSION: usize = 5;
 
 /// The query for the schema version. It finds no row before the first migration.
 const VERSION_QUERY: &str = "SELECT value FROM meta WHERE name = 'schema'";
 
-/// The maximum number of jobs that one call of `Store::clean` deletes.
-pub(crate) const JOBS_MAX: usize = 100;
+/// The maximum number of jobs that one call of `Store::delete_expired` deletes.
+pub(crate) const CLEANUP_JOBS_MAX: usize = 100;
 
 /// A connection to the database.
 pub(crate) struct Store(Database);
 
 /// A change to the database.
-pub(crate) enum Write {
+pub(crate) enum StoreWrite {
     /// A change that the engine decided.
-    Change(Change),
+    Engine(Change),
     /// A change to updates, components or batches.
     Fleet(fleet::Change),
     /// A change to stacks or services.
-    Service(services::Change),
+    Service(services::ServiceTableChange),
     /// The options of a new job.
-    Options(JobId, JobOptions),
+    JobOptions(JobId, JobOptions),
     /// Erases a job that has ended.
     RemoveJob(JobId),
     /// A change to accounts or tokens.
-    Access(accounts::Change),
+    Access(accounts::AccessChange),
     /// A change to artifacts.
-    Artifact(artifacts::Change),
+    Artifact(artifacts::ArtifactChange),
     /// The items of a batch that is about to start, and the time at which they are saved.
-    List(Vec<batches::Chunk>, Time),
+    BatchList(Vec<batches::ListChunk>, Time),
     /// A change to the server's read and write positions in external services, or an answer to a message from one.
-    Inbox(inbox::Change),
+    Inbox(inbox::InboxChange),
     /// A change to a schedule, with the numbers of the events about it.
-    Schedule(Box<(crate::schedules::Schedule, schedules::Change)>, Vec<u64>),
+    Schedule(Box<(crate::schedules::Schedule, schedules::ScheduleChange)>, Vec<u64>),
     /// A change to webhooks.
-    Webhook(webhooks::Change),
+    Webhook(webhooks::WebhookChange),
     /// Consumes one use of the join token with this hash.
     UseToken(String),
 }
 
-impl TryFrom<fleet::Save> for Write {
-    type Error = Failure;
+impl TryFrom<fleet::Save> for StoreWrite {
+    type Error = StoreError;
 
     fn try_from(save: fleet::Save) -> Result<Self> {
         match save {
-            fleet::Save::Engine(change) => Ok(Self::Change(change)),
-            fleet::Save::Options(job, options) => Ok(Self::Options(job, options)),
+            fleet::Save::Engine(change) => Ok(Self::Engine(change)),
+            fleet::Save::Options(job, options) => Ok(Self::JobOptions(job, options)),
             fleet::Save::Fleet(change) => Ok(Self::Fleet(change)),
-            fleet::Save::Service(change) => Ok(Self::Service(services::Change::Fleet(change))),
-            other => Err(Failure::Other(format!("there is no table for {other:?}"))),
+            fleet::Save::Service(change) => Ok(Self::Service(services::ServiceTableChange::Fleet(change))),
+            other => Err(StoreError::Other(format!("there is no table for {other:?}"))),
         }
     }
 }
 
 /// The rows that the engine and the fleet need after a start.
-pub(crate) struct Loaded {
+pub(crate) struct LoadedState {
     saved: Saved,
     options: BTreeMap<JobId, JobOptions>,
     fleet: fleet::Saved,
     /// The hosts that have not been reported as lost since their last session.
-    pub(crate) expected: Vec<String>,
+    pub(crate) expected_hosts: Vec<String>,
 }
 
-impl Loaded {
+impl LoadedState {
     pub(crate) fn into_fleet(self, now: Now) -> Fleet {
         Fleet::resume(now, Engine::load_with(now, self.saved, self.options), self.fleet)
     }
@@ -135,13 +135,13 @@ impl Loaded {
 #[derive(Debug, Clone)]
 pub(crate) struct Token {
     pub(crate) hash: String,
-    pub(crate) purpose: Purpose,
+    pub(crate) purpose: TokenPurpose,
     pub(crate) expires_at: Time,
 }
 
 /// The purpose of a token.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Purpose {
+pub(crate) enum TokenPurpose {
     /// The token of a login, whose holder acts as the account.
     Login { account: String },
     /// A token for a program. It acts as the account, but may neither change accounts nor create tokens.
@@ -157,14 +157,14 @@ pub(crate) enum Purpose {
 }
 
 /// Parses the row of [`VERSION_QUERY`].
-fn parse_version(row: &Row) -> Result<usize> {
+fn parse_version(row: &SqlRow) -> Result<usize> {
     let text: String = row.get(0)?;
     text.parse()
-        .map_err(|_| Failure::Other(format!("its schema version {text:?} is not a number")))
+        .map_err(|_| StoreError::Other(format!("its schema version {text:?} is not a number")))
 }
 
 /// Returns the migrations that a database of this version needs. Fails if the database is newer than this program.
-fn pending_migrations(place: &Place, version: usize) -> std::result::Result<&'static [&'static str], Error> {
+fn pending_migrations(place: &DatabaseLocation, version: usize) -> std::result::Result<&'static [&'static str], Error> {
     let newer = || {
         Error(format!(
             "a newer version of this program has written {place}: install that version"
@@ -175,10 +175,10 @@ fn pending_migrations(place: &Place, version: usize) -> std::result::Result<&'st
 
 impl Store {
     /// Opens the server's database for writing, and migrates it to the current schema version.
-    pub(crate) fn open(place: &Place) -> std::result::Result<Self, Error> {
-        let unusable = |error: Failure| Error(format!("cannot use the database {place}: {error}"));
+    pub(crate) fn open(place: &DatabaseLocation) -> std::result::Result<Self, Error> {
+        let unusable = |error: StoreError| Error(format!("cannot use the database {place}: {error}"));
         let mut store = Self(Database::open(place).map_err(unusable)?);
-        let version = store.version().map_err(unusable)?;
+        let version = store.schema_version().map_err(unusable)?;
         let migrations = pending_migrations(place, version)?;
         store.migrate(version, migrations).map_err(unusable)?;
         store.0.start_encrypting().map_err(unusable)?;
@@ -186,26 +186,26 @@ impl Store {
     }
 
     /// Opens the same database for reading only.
-    pub(crate) fn open_reader(place: &Place) -> Result<Self> {
+    pub(crate) fn open_reader(place: &DatabaseLocation) -> Result<Self> {
         Database::open_reader(place).map(Self)
     }
 
     /// Fails if the connection is lost. A lost connection is never re-established.
-    pub(crate) fn check(&self) -> Result<()> {
-        self.0.check()
+    pub(crate) fn check_connection(&self) -> Result<()> {
+        self.0.check_connection()
     }
 
     /// Removes the remains of deleted values from the database's files, as far as that is possible without delay.
-    pub(crate) fn forget_deleted(&self) {
-        self.0.forget_deleted();
+    pub(crate) fn purge_deleted(&self) {
+        self.0.purge_deleted();
     }
 
     /// Returns the schema version, which is 0 for a new database. Creates the table `meta` if it is missing.
-    fn version(&self) -> Result<usize> {
+    fn schema_version(&self) -> Result<usize> {
         self.0
-            .batch("CREATE TABLE IF NOT EXISTS meta (name TEXT PRIMARY KEY, value TEXT NOT NULL)")?;
-        let version = self.one(VERSION_QUERY, &[], |row| {
-            parse_version(row).map_err(|error| Failure::Other(format!("{error}. Restore it from a backup")))
+            .execute_script("CREATE TABLE IF NOT EXISTS meta (name TEXT PRIMARY KEY, value TEXT NOT NULL)")?;
+        let version = self.query_one(VERSION_QUERY, &[], |row| {
+            parse_version(row).map_err(|error| StoreError::Other(format!("{error}. Restore it from a backup")))
         })?;
         Ok(version.unwrap_or(0))
     }
@@ -214,12 +214,12 @@ impl Store {
     /// copied first.
     fn migrate(&self, version: usize, migrations: &[&str]) -> Result<()> {
         if version > 0 && !migrations.is_empty() {
-            self.0.copy(version)?;
+            self.0.save_migration_copy(version)?;
         }
 
         for (version, statements) in (version + 1..).zip(migrations) {
             self.0.transaction(|| {
-                self.0.batch(statements)?;
+                self.0.execute_script(statements)?;
                 let sql = "INSERT INTO meta VALUES ('schema', ?1) ON CONFLICT (name) DO UPDATE SET value = ?1";
                 self.0.execute(sql, params![version.to_string()])
             })?;
@@ -228,28 +228,28 @@ impl Store {
     }
 
     /// Applies all writes in one transaction.
-    pub(crate) fn write(&mut self, writes: &[Write]) -> Result<()> {
+    pub(crate) fn write(&mut self, writes: &[StoreWrite]) -> Result<()> {
         if writes.is_empty() {
             return Ok(());
         }
 
         self.0.transaction(|| {
             writes.iter().try_for_each(|write| match write {
-                Write::Change(change) => rows::write(&self.0, change),
-                Write::Fleet(fleet::Change::Batch(change)) => batches::write(&self.0, change),
-                Write::List(chunks, at) => chunks
+                StoreWrite::Engine(change) => rows::write(&self.0, change),
+                StoreWrite::Fleet(fleet::Change::Batch(change)) => batches::write(&self.0, change),
+                StoreWrite::BatchList(chunks, at) => chunks
                     .iter()
                     .try_for_each(|chunk| batches::write_chunk(&self.0, chunk, *at)),
-                Write::Fleet(change) => updates::write(&self.0, change),
-                Write::Service(change) => services::write(&self.0, change),
-                Write::Options(job, options) => rows::write_options(&self.0, *job, options),
-                Write::RemoveJob(job) => removal::write(&self.0, *job),
-                Write::Access(change) => accounts::write(&self.0, change),
-                Write::Artifact(change) => artifacts::write(&self.0, change),
-                Write::Inbox(change) => inbox::write(&self.0, change),
-                Write::Schedule(change, events) => schedules::write(&self.0, &change.0, &change.1, events),
-                Write::Webhook(change) => webhooks::write(&self.0, change),
-                Write::UseToken(hash) => self.0.execute(
+                StoreWrite::Fleet(change) => updates::write(&self.0, change),
+                StoreWrite::Service(change) => services::write(&self.0, change),
+                StoreWrite::JobOptions(job, options) => rows::write_options(&self.0, *job, options),
+                StoreWrite::RemoveJob(job) => removal::erase_job(&self.0, *job),
+                StoreWrite::Access(change) => accounts::write(&self.0, change),
+                StoreWrite::Artifact(change) => artifacts::write(&self.0, change),
+                StoreWrite::Inbox(change) => inbox::write(&self.0, change),
+                StoreWrite::Schedule(change, events) => schedules::write(&self.0, &change.0, &change.1, events),
+                StoreWrite::Webhook(change) => webhooks::write(&self.0, change),
+                StoreWrite::UseToken(hash) => self.0.execute(
                     "UPDATE token SET uses_left = uses_left - 1 WHERE hash = ?1",
                     params![hash],
                 ),
@@ -260,11 +260,11 @@ impl Store {
     /// Takes the fleet's pending decisions, and returns the writes to save and the effects to carry out.
     ///
     /// If the fleet first needs waiting items of a batch, this reads them from the database and passes them in.
-    pub(crate) fn drain(&self, fleet: &mut Fleet, now: Now) -> Result<(Vec<Write>, Vec<Effect>)> {
+    pub(crate) fn drain_fleet(&self, fleet: &mut Fleet, now: Now) -> Result<(Vec<StoreWrite>, Vec<Effect>)> {
         loop {
             match fleet.drain() {
                 Ok(Decisions { saves, effects, .. }) => {
-                    let writes = saves.into_iter().map(Write::try_from).collect::<Result<_>>()?;
+                    let writes = saves.into_iter().map(StoreWrite::try_from).collect::<Result<_>>()?;
                     return Ok((writes, effects));
                 }
                 Err(wanted) => {
@@ -275,46 +275,48 @@ impl Store {
         }
     }
 
-    /// Deletes events and updates from before `cutoff`, up to `JOBS_MAX` jobs that ended before `cutoff`, and
+    /// Deletes events and updates from before `cutoff`, up to `CLEANUP_JOBS_MAX` jobs that ended before `cutoff`, and
     /// tokens that expired before `now`. Returns the numbers of the deleted jobs.
     ///
     /// The newest rows always stay, because the engine continues its numbering from them.
-    pub(crate) fn clean(&mut self, cutoff: Time, now: Time) -> Result<Vec<JobId>> {
+    pub(crate) fn delete_expired(&mut self, cutoff: Time, now: Time) -> Result<Vec<JobId>> {
         self.0.transaction(|| {
             let sql = "SELECT id FROM job WHERE batch_id IS NULL AND ended_at < ?1 AND id < (SELECT max(id) FROM job)
                        ORDER BY id LIMIT ?2";
-            let jobs: Vec<JobId> = self.all(sql, params![word(cutoff.0), word(JOBS_MAX as u64)], |row| {
-                number(row, 0)
-            })?;
+            let jobs: Vec<JobId> = self.query_all(
+                sql,
+                params![sql_int(cutoff.0), sql_int(CLEANUP_JOBS_MAX as u64)],
+                |row| read_u64(row, 0),
+            )?;
             for &job in &jobs {
-                self.0.execute("DELETE FROM job WHERE id = ?1", params![word(job)])?;
+                self.0.execute("DELETE FROM job WHERE id = ?1", params![sql_int(job)])?;
             }
 
-            updates::clean(&self.0, cutoff)?;
-            services::clean(&self.0, cutoff)?;
+            updates::delete_expired(&self.0, cutoff)?;
+            services::delete_expired(&self.0, cutoff)?;
 
             let sql = "DELETE FROM event WHERE at < ?1 AND id < (SELECT max(id) FROM event)";
-            self.0.execute(sql, params![word(cutoff.0)])?;
+            self.0.execute(sql, params![sql_int(cutoff.0)])?;
             self.0
-                .execute("DELETE FROM token WHERE expires_at < ?1", params![word(now.0)])?;
+                .execute("DELETE FROM token WHERE expires_at < ?1", params![sql_int(now.0)])?;
             Ok(jobs)
         })
     }
 
-    fn all<T>(&self, sql: &str, params: &[Value], read: impl Fn(&Row) -> Result<T>) -> Result<Vec<T>> {
-        self.0.all(sql, params, read)
+    fn query_all<T>(&self, sql: &str, params: &[SqlValue], read: impl Fn(&SqlRow) -> Result<T>) -> Result<Vec<T>> {
+        self.0.query_all(sql, params, read)
     }
 
-    fn one<T>(&self, sql: &str, params: &[Value], read: impl Fn(&Row) -> Result<T>) -> Result<Option<T>> {
-        self.0.one(sql, params, read)
+    fn query_one<T>(&self, sql: &str, params: &[SqlValue], read: impl Fn(&SqlRow) -> Result<T>) -> Result<Option<T>> {
+        self.0.query_one(sql, params, read)
     }
 
     /// Loads the state that the engine and the fleet need after a start.
-    pub(crate) fn load(&self) -> Result<Loaded> {
+    pub(crate) fn load(&self) -> Result<LoadedState> {
         let open_jobs = self.all_open_jobs()?;
         let options = open_jobs
             .iter()
-            .map(|&id| Ok((id, self.options(id)?)))
+            .map(|&id| Ok((id, self.job_options(id)?)))
             .collect::<Result<_>>()?;
         let jobs = open_jobs
             .into_iter()
@@ -322,7 +324,7 @@ impl Store {
             .collect::<Result<_>>()?;
 
         let max_id = |sql| {
-            self.one(sql, &[], |row| some_number(row, 0))
+            self.query_one(sql, &[], |row| read_optional_u64(row, 0))
                 .map(|last| last.flatten().unwrap_or(0))
         };
         let last_job = max_id("SELECT max(id) FROM job")?;
@@ -336,48 +338,52 @@ impl Store {
         fleet.operations = self.open_operations()?;
         (fleet.batches, fleet.last_batch) = self.open_batches()?;
 
-        Ok(Loaded {
+        Ok(LoadedState {
             saved,
             options,
             fleet,
-            expected: self.expected_hosts()?,
+            expected_hosts: self.expected_hosts()?,
         })
     }
 
     pub(crate) fn hosts(&self) -> Result<Vec<Host>> {
-        self.all(&format!("SELECT {HOST} FROM host ORDER BY name"), &[], rows::host)
+        self.query_all(
+            &format!("SELECT {HOST_COLUMNS} FROM host ORDER BY name"),
+            &[],
+            rows::read_host,
+        )
     }
 
     /// Returns the name of the host whose key has this hash.
     pub(crate) fn host_of_key(&self, hash: &str) -> Result<Option<String>> {
-        self.one("SELECT name FROM host WHERE key_hash = ?1", params![hash], |row| {
+        self.query_one("SELECT name FROM host WHERE key_hash = ?1", params![hash], |row| {
             row.get(0)
         })
     }
 
     pub(crate) fn token(&self, hash: &str) -> Result<Option<Token>> {
         let sql = "SELECT purpose, account, cluster, host, uses_left, expires_at FROM token WHERE hash = ?1";
-        self.one(sql, params![hash], |row| {
+        self.query_one(sql, params![hash], |row| {
             let purpose = match row.get::<String>(0)?.as_str() {
-                "login" => Purpose::Login { account: row.get(1)? },
-                "api" => Purpose::Api { account: row.get(1)? },
+                "login" => TokenPurpose::Login { account: row.get(1)? },
+                "api" => TokenPurpose::Api { account: row.get(1)? },
                 "join" => {
-                    let uses_left = some_number(row, 4)?.unwrap_or(0);
-                    Purpose::Join { cluster: row.get(2)?, host: row.get(3)?, uses_left }
+                    let uses_left = read_optional_u64(row, 4)?.unwrap_or(0);
+                    TokenPurpose::Join { cluster: row.get(2)?, host: row.get(3)?, uses_left }
                 }
-                _ => Purpose::Removed,
+                _ => TokenPurpose::Removed,
             };
             Ok(Token {
                 hash: hash.to_owned(),
                 purpose,
-                expires_at: Time(number(row, 5)?),
+                expires_at: Time(read_u64(row, 5)?),
             })
         })
     }
 
     /// Returns the hash of an account's password, or `None` if the account does not exist or has no password.
-    pub(crate) fn password(&self, account: &str) -> Result<Option<String>> {
-        let password = self.one(
+    pub(crate) fn password_hash(&self, account: &str) -> Result<Option<String>> {
+        let password = self.query_one(
             "SELECT password FROM account WHERE name = ?1",
             params![account],
             |row| row.get(0),
@@ -387,7 +393,9 @@ impl Store {
 
     /// Returns whether there is an account.
     pub(crate) fn has_accounts(&self) -> Result<bool> {
-        Ok(self.one("SELECT name FROM account LIMIT 1", &[], |_| Ok(()))?.is_some())
+        Ok(self
+            .query_one("SELECT name FROM account LIMIT 1", &[], |_| Ok(()))?
+            .is_some())
     }
 
     /// Adds an account that is admin of all clusters. `password` is the hash of its password.
@@ -395,7 +403,7 @@ impl Store {
         self.0.transaction(|| {
             self.0.execute(
                 "INSERT INTO account VALUES (?1, ?2, ?3)",
-                params![name, password, word(now.0)],
+                params![name, password, sql_int(now.0)],
             )?;
             self.0
                 .execute("INSERT INTO permission VALUES (?1, '*', 'admin')", params![name])
@@ -431,10 +439,10 @@ mod tests {
         engine.handle(now, Input::Timeout);
 
         let effects = std::iter::from_fn(|| engine.poll_effect());
-        let writes: Vec<Write> = effects
+        let writes: Vec<StoreWrite> = effects
             .filter_map(|effect| {
                 if let Effect::Save(change) = effect {
-                    Some(Write::Change(change))
+                    Some(StoreWrite::Engine(change))
                 } else {
                     None
                 }
@@ -446,7 +454,8 @@ mod tests {
     #[test]
     fn old_rows_go_and_numbers_go_on() {
         let folder = tempfile::tempdir().unwrap();
-        let mut store = Store::open(&Place::new(test_database::url(folder.path()), folder.path()).unwrap()).unwrap();
+        let mut store =
+            Store::open(&DatabaseLocation::new(test_database::url(folder.path()), folder.path()).unwrap()).unwrap();
         store.add_admin("admin", "", Time(1)).unwrap();
 
         let host = Host {
@@ -470,7 +479,7 @@ mod tests {
         };
         let hosts = [other, host];
         store
-            .write(&hosts.clone().map(|host| Write::Change(Change::Host(host))))
+            .write(&hosts.clone().map(|host| StoreWrite::Engine(Change::Host(host))))
             .unwrap();
         assert_eq!(store.hosts().unwrap(), hosts, "in the order of bytes");
 
@@ -478,7 +487,7 @@ mod tests {
             add_job(&mut store, at);
         }
 
-        assert_eq!(store.clean(Time(25), Time(25)).unwrap(), [1, 2]);
+        assert_eq!(store.delete_expired(Time(25), Time(25)).unwrap(), [1, 2]);
         assert!(store.job(2).unwrap().is_none() && store.task(2, None, None).unwrap().is_none());
         assert!(
             store
@@ -489,7 +498,7 @@ mod tests {
         );
 
         // The newest rows stay, however old they are.
-        assert_eq!(store.clean(Time(1000), Time(1000)).unwrap(), [0; 0]);
+        assert_eq!(store.delete_expired(Time(1000), Time(1000)).unwrap(), [0; 0]);
         add_job(&mut store, 2000);
         assert_eq!(
             store
@@ -506,13 +515,14 @@ mod tests {
     #[test]
     fn an_old_password_opens_nothing() {
         let folder = tempfile::tempdir().unwrap();
-        let mut store = Store::open(&Place::new(test_database::url(folder.path()), folder.path()).unwrap()).unwrap();
+        let mut store =
+            Store::open(&DatabaseLocation::new(test_database::url(folder.path()), folder.path()).unwrap()).unwrap();
         store.add_admin("admin", "new", Time(1)).unwrap();
         let is_refused = |account: &str, password: &str| {
-            let purpose = Purpose::Login { account: account.to_owned() };
+            let purpose = TokenPurpose::Login { account: account.to_owned() };
             let token = Token { hash: "h".to_owned(), purpose, expires_at: Time(9) };
             store
-                .refuse(&accounts::Change::LogIn { token, password: Some(password.to_owned()) })
+                .refuse_access_change(&accounts::AccessChange::LogIn { token, password: Some(password.to_owned()) })
                 .unwrap()
                 .is_some()
         };
@@ -523,14 +533,14 @@ mod tests {
     #[test]
     fn a_copy_stays_when_the_tables_change() {
         let folder = tempfile::tempdir().unwrap();
-        let place = Place::new(None, folder.path()).unwrap();
+        let place = DatabaseLocation::new(None, folder.path()).unwrap();
         let old_version = MIGRATIONS.len();
         let store = Store::open(&place).unwrap();
 
         store
             .migrate(old_version, &["ALTER TABLE host ADD COLUMN rack TEXT"])
             .unwrap();
-        assert_eq!(store.version().unwrap(), old_version + 1);
+        assert_eq!(store.schema_version().unwrap(), old_version + 1);
         assert!(
             Store::open(&place)
                 .err()
@@ -545,6 +555,6 @@ mod tests {
             folder.path().join("hearsay.db"),
         )
         .unwrap();
-        assert_eq!(Store::open(&place).unwrap().version().unwrap(), old_version);
+        assert_eq!(Store::open(&place).unwrap().schema_version().unwrap(), old_version);
     }
 }

@@ -10,15 +10,15 @@ use std::path::Path;
 use rusqlite::Connection;
 use rusqlite::config::DbConfig;
 
-use super::database::{Connection as _, Tables};
-use super::{Failure, Place, Result, VERSION_QUERY, parse_version, pending_migrations, sqlite};
+use super::database::{Connection as _, TableLocation};
+use super::{DatabaseLocation, Result, StoreError, VERSION_QUERY, parse_version, pending_migrations, sqlite};
 use crate::error::Error;
 
 /// The length of the database header, in bytes.
-const HEADER: u64 = 100;
+const HEADER_BYTES: u64 = 100;
 
 /// The length of the header of a write-ahead log, in bytes.
-const WAL_HEADER: u64 = 32;
+const WAL_HEADER_BYTES: u64 = 32;
 
 /// The two magic numbers of a write-ahead log.
 const WAL_MAGIC: [u32; 2] = [0x377f_0682, 0x377f_0683];
@@ -27,11 +27,11 @@ const WAL_MAGIC: [u32; 2] = [0x377f_0682, 0x377f_0683];
 ///
 /// `was_used` says whether the data folder has had a complete database. If it has not, an empty file is accepted as the
 /// leftover of an interrupted first start.
-pub(crate) fn check(place: &Place, was_used: bool) -> std::result::Result<(), Error> {
+pub(crate) fn check_database(place: &DatabaseLocation, was_used: bool) -> std::result::Result<(), Error> {
     let version = match &place.tables {
-        Tables::File(path) => inspect(path, was_used),
+        TableLocation::File(path) => inspect_files(path, was_used),
         #[cfg(feature = "postgres")]
-        Tables::Url(_) => return Ok(()),
+        TableLocation::Url(_) => return Ok(()),
     };
     let version = version.map_err(|error| {
         Error(format!(
@@ -44,24 +44,25 @@ pub(crate) fn check(place: &Place, was_used: bool) -> std::result::Result<(), Er
 }
 
 /// Returns the schema version of a sound database, or 0 if its tables have yet to be created.
-fn inspect(path: &Path, was_used: bool) -> Result<usize> {
+fn inspect_files(path: &Path, was_used: bool) -> Result<usize> {
     // SQLite keeps the log beside the target of a symbolic link.
     let mut wal = fs::canonicalize(path)
         .unwrap_or_else(|_| path.to_owned())
         .into_os_string();
     wal.push("-wal");
-    let has_frames = has_frames(wal.as_ref()).map_err(|error| Failure::Other(format!("{}: {error}", wal.display())))?;
+    let has_frames =
+        wal_has_frames(wal.as_ref()).map_err(|error| StoreError::Other(format!("{}: {error}", wal.display())))?;
 
-    match length(path).map_err(|error| Failure::Other(error.to_string()))? {
-        None if has_frames => Err(Failure::Other(format!(
+    match file_length(path).map_err(|error| StoreError::Other(error.to_string()))? {
+        None if has_frames => Err(StoreError::Other(format!(
             "it is missing, but {} holds changes to it",
             wal.display()
         ))),
         None => Ok(0),
         Some(0) if !was_used && !has_frames => Ok(0),
-        Some(..HEADER) => Err(Failure::Other("it is empty or truncated".to_owned())),
+        Some(..HEADER_BYTES) => Err(StoreError::Other("it is empty or truncated".to_owned())),
         Some(_) => match inspect_tables(path)? {
-            0 if was_used => Err(Failure::Other(format!(
+            0 if was_used => Err(StoreError::Other(format!(
                 "its tables are gone; {} may have been lost",
                 wal.display()
             ))),
@@ -75,11 +76,11 @@ fn inspect_tables(path: &Path) -> Result<usize> {
     // The connection is not read-only, because SQLite may have to roll back a transaction that a crash interrupted.
     let connection = Connection::open(path)?;
     connection.set_db_config(DbConfig::SQLITE_DBCONFIG_NO_CKPT_ON_CLOSE, true)?;
-    connection.busy_timeout(sqlite::PATIENCE)?;
+    connection.busy_timeout(sqlite::BUSY_TIMEOUT)?;
 
     let verdict: String = connection.query_row("PRAGMA quick_check(1)", [], |row| row.get(0))?;
     if verdict != "ok" {
-        return Err(Failure::Other(format!(
+        return Err(StoreError::Other(format!(
             "it is damaged ({})",
             verdict.replace('\n', " ")
         )));
@@ -93,7 +94,7 @@ fn inspect_tables(path: &Path) -> Result<usize> {
 
     let has_other_tables = has_rows("SELECT 1 FROM sqlite_schema WHERE tbl_name <> 'meta'")?;
     if has_other_tables || (has_meta && has_rows("SELECT 1 FROM meta LIMIT 1")?) {
-        return Err(Failure::Other(
+        return Err(StoreError::Other(
             "it has tables but no schema version, so it may belong to another program".to_owned(),
         ));
     }
@@ -105,8 +106,8 @@ fn inspect_tables(path: &Path) -> Result<usize> {
 ///
 /// Fails if it has frames but an invalid header. No crash can cause that, because the header is synced before the
 /// frames are written.
-fn has_frames(wal: &Path) -> io::Result<bool> {
-    if length(wal)?.is_none_or(|length| length <= WAL_HEADER) {
+fn wal_has_frames(wal: &Path) -> io::Result<bool> {
+    if file_length(wal)?.is_none_or(|length| length <= WAL_HEADER_BYTES) {
         return Ok(false);
     }
 
@@ -120,7 +121,7 @@ fn has_frames(wal: &Path) -> io::Result<bool> {
 }
 
 /// Returns the length of a file, or `None` if it is missing.
-fn length(path: &Path) -> io::Result<Option<u64>> {
+fn file_length(path: &Path) -> io::Result<Option<u64>> {
     match fs::metadata(path) {
         Ok(metadata) => Ok(Some(metadata.len())),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),

@@ -6,11 +6,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 
-use super::{Failure, Place, Result, Store};
+use super::{DatabaseLocation, Result, Store, StoreError};
 
 /// A kind of read, which has its own share of the connections.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Lane {
+pub(crate) enum ReadLane {
     /// A read by key, such as checking a token or fetching one job.
     Lookup,
     /// A read of one page of a list, whose filter may scan many rows.
@@ -19,50 +19,50 @@ pub(crate) enum Lane {
     Report,
 }
 
-/// The maximum number of connections for each [`Lane`], in the order of the variants.
-const CONNECTIONS: [usize; 3] = [2, 2, 1];
+/// The maximum number of connections for each [`ReadLane`], in the order of the variants.
+const LANE_CONNECTIONS_MAX: [usize; 3] = [2, 2, 1];
 
-pub(crate) struct Readers {
-    pool: Arc<Pool>,
+pub(crate) struct ReaderPool {
+    cache: Arc<ConnectionCache>,
     lanes: [Arc<Semaphore>; 3],
 }
 
-struct Pool {
-    place: Place,
+struct ConnectionCache {
+    place: DatabaseLocation,
     idle: Mutex<Vec<Store>>,
 }
 
-impl Readers {
+impl ReaderPool {
     /// Creates a pool with the connection `first`. Further connections are opened on demand.
-    pub(crate) fn new(place: Place, first: Store) -> Self {
+    pub(crate) fn new(place: DatabaseLocation, first: Store) -> Self {
         Self {
-            pool: Arc::new(Pool { place, idle: Mutex::new(vec![first]) }),
-            lanes: CONNECTIONS.map(|count| Arc::new(Semaphore::new(count))),
+            cache: Arc::new(ConnectionCache { place, idle: Mutex::new(vec![first]) }),
+            lanes: LANE_CONNECTIONS_MAX.map(|count| Arc::new(Semaphore::new(count))),
         }
     }
 
     /// Waits for a free slot in `lane`, and runs `query` with a connection on a blocking thread.
     pub(crate) async fn read<T: Send + 'static>(
         &self,
-        lane: Lane,
+        lane: ReadLane,
         query: impl FnOnce(&Store) -> Result<T> + Send + 'static,
     ) -> Result<T> {
         let permit = Arc::clone(&self.lanes[lane as usize]).acquire_owned().await;
-        let cache = Arc::clone(&self.pool);
+        let cache = Arc::clone(&self.cache);
         let read = spawn_blocking(move || {
             // The query keeps running if the caller is cancelled, so this thread holds the permit.
             let _permit = permit;
 
             let idle = || cache.idle.lock().unwrap_or_else(PoisonError::into_inner);
             let store = idle().pop();
-            let store = store.filter(|store| store.check().is_ok());
+            let store = store.filter(|store| store.check_connection().is_ok());
             let store = store.map_or_else(|| Store::open_reader(&cache.place), Ok)?;
 
             let result = query(&store);
             idle().push(store);
             result
         });
-        read.await.map_err(|error| Failure::Other(error.to_string()))?
+        read.await.map_err(|error| StoreError::Other(error.to_string()))?
     }
 }
 
@@ -73,9 +73,9 @@ mod tests {
     #[tokio::test]
     async fn a_report_that_hangs_delays_no_other_read() {
         let folder = tempfile::tempdir().unwrap();
-        let place = Place::new(None, folder.path()).unwrap();
+        let place = DatabaseLocation::new(None, folder.path()).unwrap();
         let _writer = Store::open(&place).unwrap();
-        let readers = Arc::new(Readers::new(place.clone(), Store::open_reader(&place).unwrap()));
+        let readers = Arc::new(ReaderPool::new(place.clone(), Store::open_reader(&place).unwrap()));
 
         let (release, released) = std::sync::mpsc::channel::<()>();
         let released = Arc::new(Mutex::new(released));
@@ -86,11 +86,11 @@ mod tests {
             let released = Arc::clone(&released);
             let started = started.clone();
             let hang = move |_: &Store| Ok((started.send(()), released.lock().unwrap().recv()));
-            reports.spawn(async move { readers.read(Lane::Report, hang).await });
+            reports.spawn(async move { readers.read(ReadLane::Report, hang).await });
         }
         has_started.recv().await;
 
-        for lane in [Lane::Lookup, Lane::List] {
+        for lane in [ReadLane::Lookup, ReadLane::List] {
             assert_eq!(readers.read(lane, Store::hosts).await.unwrap(), []);
         }
 

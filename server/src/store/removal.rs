@@ -5,12 +5,12 @@ use control::engine::{Problem, Refusal};
 use control::model::job::JobId;
 
 use super::database::{Database, Result, params};
-use super::rows::{number, word};
-use super::{Store, no_job};
+use super::rows::{read_u64, sql_int};
+use super::{Store, unknown_job};
 
 /// The statements that erase the job `?1`. The events of the job and its tasks lose their details, but keep the
 /// account, the kind, the host and the final state.
-pub(super) const ERASE: &[&str] = &[
+pub(super) const ERASE_STATEMENTS: &[&str] = &[
     "DELETE FROM stage WHERE job_id = ?1",
     "DELETE FROM job_options WHERE job_id = ?1",
     "UPDATE job SET is_removed = 1, name = '', reason = NULL, ended_at = coalesce(ended_at, created_at),
@@ -20,19 +20,19 @@ pub(super) const ERASE: &[&str] = &[
      WHERE job_id = ?1 AND (what LIKE 'job.%' OR what LIKE 'task.%')",
 ];
 
-pub(super) fn write(database: &Database, job: JobId) -> Result<()> {
-    ERASE
+pub(super) fn erase_job(database: &Database, job: JobId) -> Result<()> {
+    ERASE_STATEMENTS
         .iter()
-        .try_for_each(|sql| database.execute(sql, params![word(job)]))
+        .try_for_each(|sql| database.execute(sql, params![sql_int(job)]))
 }
 
 impl Store {
     /// Returns the reason why a job cannot be removed now, or `None` if it can.
-    pub(crate) fn refuse_removal(&self, id: JobId) -> Result<Option<Refusal>> {
+    pub(crate) fn removal_refusal(&self, id: JobId) -> Result<Option<Refusal>> {
         let conflict = |detail| Ok(Some(Refusal { problem: Problem::Conflict, detail }));
         let sql = "SELECT ended_at FROM job WHERE id = ?1 AND is_removed = 0";
-        match self.one(sql, params![word(id)], |row| row.get::<Option<i64>>(0))? {
-            None => return Ok(Some(no_job(id))),
+        match self.query_one(sql, params![sql_int(id)], |row| row.get::<Option<i64>>(0))? {
+            None => return Ok(Some(unknown_job(id))),
             Some(None) => return conflict(format!("job {id} is still open: wait for its end, or cancel it")),
             Some(Some(_)) => {}
         }
@@ -75,16 +75,16 @@ impl Store {
 
     /// Returns the newest job if it has been removed. The clean-up never deletes the row of the newest job.
     pub(crate) fn removed_newest_job(&self) -> Result<Option<JobId>> {
-        self.one(
+        self.query_one(
             "SELECT id FROM job WHERE id = (SELECT max(id) FROM job) AND is_removed = 1",
             &[],
-            |row| number(row, 0),
+            |row| read_u64(row, 0),
         )
     }
 
     /// Returns whether somebody has removed this job.
-    pub(crate) fn is_removed(&self, id: JobId) -> Result<bool> {
+    pub(crate) fn is_job_removed(&self, id: JobId) -> Result<bool> {
         let sql = "SELECT id FROM job WHERE id = ?1 AND is_removed = 1";
-        Ok(self.one(sql, params![word(id)], |_| Ok(()))?.is_some())
+        Ok(self.query_one(sql, params![sql_int(id)], |_| Ok(()))?.is_some())
     }
 }

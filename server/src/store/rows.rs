@@ -13,19 +13,19 @@ use control::model::time::Time;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::database::{Database, Failure, Result, Row, Value, params};
-use super::{Purpose, Token, artifacts};
+use super::database::{Database, Result, SqlRow, SqlValue, StoreError, params};
+use super::{Token, TokenPurpose, artifacts};
 
 /// The columns of `host`. This list and the following ones start with the primary key, and have the order in which the
 /// functions below read and write the columns.
-pub(super) const HOST: &str =
+pub(super) const HOST_COLUMNS: &str =
     "name, cluster, machine, key_hash, labels, facts, next_order, seen_order, gossip_address, enrolled_at, seen_at";
-pub(super) const JOB: &str = "id, name, state, reason, author, request_key, request_hash, exclusive, retry_of, created_at, started_at, \
+pub(super) const JOB_COLUMNS: &str = "id, name, state, reason, author, request_key, request_hash, exclusive, retry_of, created_at, started_at, \
                               cancelled_at, ended_at";
-pub(super) const STAGE: &str = "job_id, number, state, action, parallel, tolerate, wait, timeout";
-pub(super) const TASK: &str = "job_id, stage, host, state, reason, order_number, exit_code, log_bytes, start_by, started_at, deadline, \
+pub(super) const STAGE_COLUMNS: &str = "job_id, number, state, action, parallel, tolerate, wait, timeout";
+pub(super) const TASK_COLUMNS: &str = "job_id, stage, host, state, reason, order_number, exit_code, log_bytes, start_by, started_at, deadline, \
                                ended_at, reported_at";
-pub(super) const EVENT: &str = "id, at, who, what, job_id, host, detail";
+pub(super) const EVENT_COLUMNS: &str = "id, at, who, what, job_id, host, detail";
 
 pub(super) fn write(database: &Database, change: &Change) -> Result<()> {
     match change {
@@ -36,8 +36,16 @@ pub(super) fn write(database: &Database, change: &Change) -> Result<()> {
         Change::Task(row) => write_task(database, row),
         Change::Event(row) => {
             let Event { id, at, who, what, job, host, detail } = row;
-            let values = params![word(*id), word(at.0), who, name(what), job.map(word), host, detail];
-            put(database, "event", 1, EVENT, values)
+            let values = params![
+                sql_int(*id),
+                sql_int(at.0),
+                who,
+                serialized_name(what),
+                job.map(sql_int),
+                host,
+                detail
+            ];
+            upsert(database, "event", 1, EVENT_COLUMNS, values)
         }
     }
 }
@@ -48,15 +56,15 @@ fn write_host(database: &Database, row: &Host) -> Result<()> {
         row.cluster,
         row.machine,
         row.key_hash,
-        json(&row.labels),
+        to_json(&row.labels),
         row.facts,
-        word(row.next_order),
-        word(row.seen_order),
+        sql_int(row.next_order),
+        sql_int(row.seen_order),
         row.gossip_address,
-        word(row.enrolled_at.0),
-        word(row.seen_at.0)
+        sql_int(row.enrolled_at.0),
+        sql_int(row.seen_at.0)
     ];
-    put(database, "host", 1, HOST, values)
+    upsert(database, "host", 1, HOST_COLUMNS, values)
 }
 
 /// Deletes a host, but keeps the hash of its key and its cluster as a token with the purpose `removed`.
@@ -79,7 +87,7 @@ fn write_job(database: &Database, row: &Job) -> Result<()> {
         .map(|hash| database.encrypt_hash(hash))
         .transpose()?;
     let values = params![
-        word(row.id),
+        sql_int(row.id),
         name,
         row.state.name(),
         reason,
@@ -87,67 +95,69 @@ fn write_job(database: &Database, row: &Job) -> Result<()> {
         request_key,
         request_hash,
         i64::from(*exclusive),
-        row.retry_of.map(word),
-        word(row.created_at.0),
-        time(row.started_at),
-        time(row.cancelled_at),
-        time(row.ended_at)
+        row.retry_of.map(sql_int),
+        sql_int(row.created_at.0),
+        sql_time(row.started_at),
+        sql_time(row.cancelled_at),
+        sql_time(row.ended_at)
     ];
-    put(database, "job", 1, JOB, values)
+    upsert(database, "job", 1, JOB_COLUMNS, values)
 }
 
 pub(super) fn write_options(database: &Database, job: JobId, options: &JobOptions) -> Result<()> {
-    put(
+    upsert(
         database,
         "job_options",
         1,
         "job_id, options",
-        params![word(job), database.protect(options)?],
+        params![sql_int(job), database.encrypt_if_secret(options)?],
     )
 }
 
 fn write_stage(database: &Database, row: &Stage) -> Result<()> {
     let millis = |duration: Duration| i64::try_from(duration.as_millis()).unwrap_or(i64::MAX);
     let values = params![
-        word(row.job),
+        sql_int(row.job),
         row.number,
         row.state.name(),
-        database.protect(&row.action)?,
+        database.encrypt_if_secret(&row.action)?,
         row.parallel,
         row.tolerate,
         row.wait.map(millis),
         millis(row.timeout),
         row.action.name()
     ];
-    put(database, "stage", 2, &format!("{STAGE}, kind"), values)?;
+    upsert(database, "stage", 2, &format!("{STAGE_COLUMNS}, kind"), values)?;
     artifacts::write_uses(database, row)
 }
 
 fn write_task(database: &Database, row: &Task) -> Result<()> {
     let values = params![
-        word(row.job),
+        sql_int(row.job),
         row.stage,
         row.host,
         row.state.name(),
         row.reason,
-        row.order_number.map(word),
+        row.order_number.map(sql_int),
         row.exit_code,
-        word(row.log_bytes),
-        time(row.start_by),
-        time(row.started_at),
-        time(row.deadline),
-        time(row.ended_at),
-        time(row.reported_at)
+        sql_int(row.log_bytes),
+        sql_time(row.start_by),
+        sql_time(row.started_at),
+        sql_time(row.deadline),
+        sql_time(row.ended_at),
+        sql_time(row.reported_at)
     ];
-    put(database, "task", 3, TASK, values)
+    upsert(database, "task", 3, TASK_COLUMNS, values)
 }
 
 pub(super) fn write_token(database: &Database, token: &Token) -> Result<()> {
     let (purpose, account, cluster, host, uses) = match &token.purpose {
-        Purpose::Login { account } => ("login", Some(account), None, None, None),
-        Purpose::Api { account } => ("api", Some(account), None, None, None),
-        Purpose::Join { cluster, host, uses_left } => ("join", None, Some(cluster), host.as_ref(), Some(*uses_left)),
-        Purpose::Removed => ("removed", None, None, None, None),
+        TokenPurpose::Login { account } => ("login", Some(account), None, None, None),
+        TokenPurpose::Api { account } => ("api", Some(account), None, None, None),
+        TokenPurpose::Join { cluster, host, uses_left } => {
+            ("join", None, Some(cluster), host.as_ref(), Some(*uses_left))
+        }
+        TokenPurpose::Removed => ("removed", None, None, None, None),
     };
 
     let sql = "INSERT INTO token (hash, id, purpose, account, cluster, host, uses_left, expires_at)
@@ -159,8 +169,8 @@ pub(super) fn write_token(database: &Database, token: &Token) -> Result<()> {
         account,
         cluster,
         host,
-        uses.map(word),
-        word(token.expires_at.0),
+        uses.map(sql_int),
+        sql_int(token.expires_at.0),
         id
     ];
     database.execute(sql, values)
@@ -172,10 +182,10 @@ pub(super) fn write_token(database: &Database, token: &Token) -> Result<()> {
 pub(super) fn advance_token_id(database: &Database, step: i64) -> Result<i64> {
     let sql = "SELECT coalesce(max(id), 0) FROM token
                UNION ALL SELECT CAST(value AS BIGINT) FROM meta WHERE name = 'last_token'";
-    let used_ids = database.all(sql, &[], |row| row.get::<i64>(0))?;
+    let used_ids = database.query_all(sql, &[], |row| row.get::<i64>(0))?;
     let id = used_ids.into_iter().max().unwrap_or(0) + step;
 
-    put(
+    upsert(
         database,
         "meta",
         1,
@@ -186,7 +196,13 @@ pub(super) fn advance_token_id(database: &Database, step: i64) -> Result<i64> {
 }
 
 /// Inserts a row, or updates the row with the same primary key. The key is the first `key_columns` of `columns`.
-pub(super) fn put(database: &Database, table: &str, key_columns: usize, columns: &str, values: &[Value]) -> Result<()> {
+pub(super) fn upsert(
+    database: &Database,
+    table: &str,
+    key_columns: usize,
+    columns: &str,
+    values: &[SqlValue],
+) -> Result<()> {
     let names: Vec<&str> = columns.split(", ").collect();
     let placeholders: Vec<String> = (1..=names.len()).map(|i| format!("?{i}")).collect();
     let assignments: Vec<String> = names[key_columns..]
@@ -203,131 +219,132 @@ pub(super) fn put(database: &Database, table: &str, key_columns: usize, columns:
     database.execute(&sql, values)
 }
 
-pub(super) fn host(row: &Row) -> Result<Host> {
+pub(super) fn read_host(row: &SqlRow) -> Result<Host> {
     Ok(Host {
         name: row.get(0)?,
         cluster: row.get(1)?,
         machine: row.get(2)?,
         key_hash: row.get(3)?,
-        labels: from_json(row, 4)?,
+        labels: read_json(row, 4)?,
         facts: row.get(5)?,
-        next_order: number(row, 6)?,
-        seen_order: number(row, 7)?,
+        next_order: read_u64(row, 6)?,
+        seen_order: read_u64(row, 7)?,
         gossip_address: row.get(8)?,
-        enrolled_at: Time(number(row, 9)?),
-        seen_at: Time(number(row, 10)?),
+        enrolled_at: Time(read_u64(row, 9)?),
+        seen_at: Time(read_u64(row, 10)?),
     })
 }
 
-pub(super) fn job(row: &Row) -> Result<Job> {
+pub(super) fn read_job(row: &SqlRow) -> Result<Job> {
     Ok(Job {
-        id: number(row, 0)?,
+        id: read_u64(row, 0)?,
         name: row.get(1)?,
-        state: from_name(row, 2)?,
+        state: read_name(row, 2)?,
         reason: row.get(3)?,
         author: row.get(4)?,
         request_key: row.get(5)?,
         request_hash: row.get(6)?,
-        exclusive: number(row, 7)? != 0,
-        retry_of: some_number(row, 8)?,
-        created_at: Time(number(row, 9)?),
-        started_at: some_time(row, 10)?,
-        cancelled_at: some_time(row, 11)?,
-        ended_at: some_time(row, 12)?,
+        exclusive: read_u64(row, 7)? != 0,
+        retry_of: read_optional_u64(row, 8)?,
+        created_at: Time(read_u64(row, 9)?),
+        started_at: read_optional_time(row, 10)?,
+        cancelled_at: read_optional_time(row, 11)?,
+        ended_at: read_optional_time(row, 12)?,
     })
 }
 
-pub(super) fn stage(database: &Database, row: &Row) -> Result<Stage> {
+pub(super) fn read_stage(database: &Database, row: &SqlRow) -> Result<Stage> {
     Ok(Stage {
-        job: number(row, 0)?,
+        job: read_u64(row, 0)?,
         number: row.get(1)?,
-        state: from_name(row, 2)?,
+        state: read_name(row, 2)?,
         action: database.decrypt_json(row, 3)?,
         parallel: row.get(4)?,
         tolerate: row.get(5)?,
-        wait: some_number(row, 6)?.map(Duration::from_millis),
-        timeout: Duration::from_millis(number(row, 7)?),
+        wait: read_optional_u64(row, 6)?.map(Duration::from_millis),
+        timeout: Duration::from_millis(read_u64(row, 7)?),
     })
 }
 
-pub(super) fn task(row: &Row) -> Result<Task> {
+pub(super) fn read_task(row: &SqlRow) -> Result<Task> {
     Ok(Task {
-        job: number(row, 0)?,
+        job: read_u64(row, 0)?,
         stage: row.get(1)?,
         host: row.get(2)?,
-        state: from_name(row, 3)?,
+        state: read_name(row, 3)?,
         reason: row.get(4)?,
-        order_number: some_number(row, 5)?,
+        order_number: read_optional_u64(row, 5)?,
         exit_code: row.get(6)?,
-        log_bytes: number(row, 7)?,
-        start_by: some_time(row, 8)?,
-        started_at: some_time(row, 9)?,
-        deadline: some_time(row, 10)?,
-        ended_at: some_time(row, 11)?,
-        reported_at: some_time(row, 12)?,
+        log_bytes: read_u64(row, 7)?,
+        start_by: read_optional_time(row, 8)?,
+        started_at: read_optional_time(row, 9)?,
+        deadline: read_optional_time(row, 10)?,
+        ended_at: read_optional_time(row, 11)?,
+        reported_at: read_optional_time(row, 12)?,
     })
 }
 
-pub(super) fn event(row: &Row) -> Result<fleet::Event> {
+pub(super) fn read_event(row: &SqlRow) -> Result<fleet::Event> {
     let mut event = fleet::Event::default();
-    event.id = number(row, 0)?;
-    event.at = Time(number(row, 1)?);
+    event.id = read_u64(row, 0)?;
+    event.at = Time(read_u64(row, 1)?);
     event.who = row.get(2)?;
     event.what = row.get(3)?;
-    event.job = some_number(row, 4)?;
+    event.job = read_optional_u64(row, 4)?;
     event.host = row.get(5)?;
     event.detail = row.get(6)?;
     Ok(event)
 }
 
 /// Converts a number to the signed type that the database stores, saturating at its maximum.
-pub(super) fn word(number: u64) -> i64 {
+pub(super) fn sql_int(number: u64) -> i64 {
     i64::try_from(number).unwrap_or(i64::MAX)
 }
 
-fn time(time: Option<Time>) -> Option<i64> {
-    time.map(|time| word(time.0))
+fn sql_time(time: Option<Time>) -> Option<i64> {
+    time.map(|time| sql_int(time.0))
 }
 
 /// Reads a column as an unsigned number. NULL and negative values become 0.
-pub(super) fn number(row: &Row, column: usize) -> Result<u64> {
-    some_number(row, column).map(Option::unwrap_or_default)
+pub(super) fn read_u64(row: &SqlRow, column: usize) -> Result<u64> {
+    read_optional_u64(row, column).map(Option::unwrap_or_default)
 }
 
 /// Reads a nullable column as an unsigned number. Negative values become 0.
-pub(super) fn some_number(row: &Row, column: usize) -> Result<Option<u64>> {
+pub(super) fn read_optional_u64(row: &SqlRow, column: usize) -> Result<Option<u64>> {
     Ok(row
         .get::<Option<i64>>(column)?
         .map(|number| u64::try_from(number).unwrap_or(0)))
 }
 
-fn some_time(row: &Row, column: usize) -> Result<Option<Time>> {
-    Ok(some_number(row, column)?.map(Time))
+fn read_optional_time(row: &SqlRow, column: usize) -> Result<Option<Time>> {
+    Ok(read_optional_u64(row, column)?.map(Time))
 }
 
-pub(super) fn json(value: &impl Serialize) -> String {
+pub(super) fn to_json(value: &impl Serialize) -> String {
     serde_json::to_string(value).expect("maps of texts are JSON")
 }
 
 /// Returns the name of a state or kind, as the API writes it.
-fn name(value: &impl Serialize) -> String {
-    json(value).trim_matches('"').to_owned()
+fn serialized_name(value: &impl Serialize) -> String {
+    to_json(value).trim_matches('"').to_owned()
 }
 
 /// Reads a text column into a type that is serialised as a string, such as a state.
-pub(super) fn from_name<T: DeserializeOwned>(row: &Row, column: usize) -> Result<T> {
-    serde_json::from_value(serde_json::Value::String(row.get(column)?)).map_err(|error| wrong(column, &error))
+pub(super) fn read_name<T: DeserializeOwned>(row: &SqlRow, column: usize) -> Result<T> {
+    serde_json::from_value(serde_json::Value::String(row.get(column)?))
+        .map_err(|error| unexpected_value(column, &error))
 }
 
-pub(super) fn from_json<T: DeserializeOwned>(row: &Row, column: usize) -> Result<T> {
-    parse(&row.get::<String>(column)?, column)
+pub(super) fn read_json<T: DeserializeOwned>(row: &SqlRow, column: usize) -> Result<T> {
+    parse_json(&row.get::<String>(column)?, column)
 }
 
 /// Parses JSON that was read from `column`, which is named in the error.
-pub(super) fn parse<T: DeserializeOwned>(json: &str, column: usize) -> Result<T> {
-    serde_json::from_str(json).map_err(|error| wrong(column, &error))
+pub(super) fn parse_json<T: DeserializeOwned>(json: &str, column: usize) -> Result<T> {
+    serde_json::from_str(json).map_err(|error| unexpected_value(column, &error))
 }
 
-fn wrong(column: usize, error: &serde_json::Error) -> Failure {
-    Failure::Other(format!("column {column} has an unexpected value: {error}"))
+fn unexpected_value(column: usize, error: &serde_json::Error) -> StoreError {
+    StoreError::Other(format!("column {column} has an unexpected value: {error}"))
 }

@@ -9,12 +9,12 @@ use serde::{Deserialize, Serialize};
 
 use super::Store;
 use super::accounts::sees_event;
-use super::database::{Database, Failure, Result, Row, params};
-use super::rows::{self, EVENT, from_json, json, put, some_number, word};
-use crate::schedules::{Schedule, Work};
+use super::database::{Database, Result, SqlRow, StoreError, params};
+use super::rows::{self, EVENT_COLUMNS, read_json, read_optional_u64, sql_int, to_json, upsert};
+use crate::schedules::{Schedule, ScheduledWork};
 
 /// The version of the JSON format of a schedule and of its work.
-const FORMAT: u32 = 1;
+const FORMAT_VERSION: u32 = 1;
 
 /// A stored value with the version of its format.
 #[derive(Serialize, Deserialize)]
@@ -24,11 +24,11 @@ struct Versioned<T> {
 }
 
 /// A change to a schedule.
-pub(crate) enum Change {
+pub(crate) enum ScheduleChange {
     /// Saves the schedule, and leaves its work unchanged.
     Progress,
     /// Saves the schedule together with this work.
-    Work(Work),
+    Work(ScheduledWork),
     Remove,
 }
 
@@ -40,26 +40,28 @@ pub(crate) struct RunState {
 }
 
 /// Applies a change to a schedule, and links the events with the numbers `events` to the schedule and its clusters.
-pub(super) fn write(database: &Database, schedule: &Schedule, change: &Change, events: &[u64]) -> Result<()> {
+pub(super) fn write(database: &Database, schedule: &Schedule, change: &ScheduleChange, events: &[u64]) -> Result<()> {
     let name = &schedule.name;
     for &event in events {
         for cluster in &schedule.clusters {
             database.execute(
                 "INSERT INTO schedule_event VALUES (?1, ?2, ?3)",
-                params![word(event), cluster, schedule.id],
+                params![sql_int(event), cluster, schedule.id],
             )?;
         }
     }
 
-    if matches!(change, Change::Remove) {
+    if matches!(change, ScheduleChange::Remove) {
         return database.execute("DELETE FROM schedule WHERE name = ?1", params![name]);
     }
-    let content = json(&Versioned { format: FORMAT, value: schedule });
-    put(database, "schedule", 1, "name, content", params![name, content])?;
+    let content = to_json(&Versioned { format: FORMAT_VERSION, value: schedule });
+    upsert(database, "schedule", 1, "name, content", params![name, content])?;
 
-    let Change::Work(work) = change else { return Ok(()) };
-    let encrypted = database.encrypt_json(&Versioned { format: FORMAT, value: work })?;
-    put(database, "schedule_work", 1, "name, work", params![name, encrypted])?;
+    let ScheduleChange::Work(work) = change else {
+        return Ok(());
+    };
+    let encrypted = database.encrypt_json(&Versioned { format: FORMAT_VERSION, value: work })?;
+    upsert(database, "schedule_work", 1, "name, work", params![name, encrypted])?;
 
     database.execute("DELETE FROM schedule_artifact WHERE name = ?1", params![name])?;
     let sql = "INSERT INTO schedule_artifact VALUES (?1, ?2)";
@@ -79,54 +81,58 @@ pub(super) fn sees_schedule_event(account: &str) -> String {
 }
 
 /// Checks the format of a stored value, and deserialises it.
-fn open<T: DeserializeOwned>(Versioned { format, value }: Versioned<serde_json::Value>) -> Result<T> {
-    if format != FORMAT {
-        return Err(Failure::Other(format!(
+fn decode_versioned<T: DeserializeOwned>(Versioned { format, value }: Versioned<serde_json::Value>) -> Result<T> {
+    if format != FORMAT_VERSION {
+        return Err(StoreError::Other(format!(
             "a schedule has the format {format}: install the version that wrote it"
         )));
     }
     // Discard serde's message, because it may quote a secret.
-    serde_json::from_value(value).map_err(|_| Failure::Other("a schedule has an unexpected value".to_owned()))
+    serde_json::from_value(value).map_err(|_| StoreError::Other("a schedule has an unexpected value".to_owned()))
 }
 
-fn schedule(row: &Row) -> Result<Schedule> {
-    open(from_json(row, 0)?)
+fn read_schedule(row: &SqlRow) -> Result<Schedule> {
+    decode_versioned(read_json(row, 0)?)
 }
 
 impl Store {
     pub(crate) fn schedules(&self) -> Result<Vec<Schedule>> {
-        self.all("SELECT content FROM schedule ORDER BY name", &[], schedule)
+        self.query_all("SELECT content FROM schedule ORDER BY name", &[], read_schedule)
     }
 
     pub(crate) fn schedule_count(&self) -> Result<u64> {
-        let count = self.one("SELECT count(*) FROM schedule", &[], |row| rows::number(row, 0))?;
+        let count = self.query_one("SELECT count(*) FROM schedule", &[], |row| rows::read_u64(row, 0))?;
         Ok(count.unwrap_or(0))
     }
 
     pub(crate) fn schedule(&self, name: &str) -> Result<Option<Schedule>> {
-        self.one("SELECT content FROM schedule WHERE name = ?1", params![name], schedule)
+        self.query_one(
+            "SELECT content FROM schedule WHERE name = ?1",
+            params![name],
+            read_schedule,
+        )
     }
 
-    pub(crate) fn work(&self, name: &str) -> Result<Option<Work>> {
-        self.one("SELECT work FROM schedule_work WHERE name = ?1", params![name], |row| {
-            open(self.0.decrypt_json(row, 0)?)
+    pub(crate) fn schedule_work(&self, name: &str) -> Result<Option<ScheduledWork>> {
+        self.query_one("SELECT work FROM schedule_work WHERE name = ?1", params![name], |row| {
+            decode_versioned(self.0.decrypt_json(row, 0)?)
         })
     }
 
     /// Returns those of a schedule's latest `limit` events that the account sees, the newest first.
     pub(crate) fn schedule_events(&self, id: &str, limit: u64, account: &str) -> Result<Vec<Event>> {
         let sql = format!(
-            "SELECT {EVENT} FROM event WHERE id IN (
+            "SELECT {EVENT_COLUMNS} FROM event WHERE id IN (
                SELECT DISTINCT event_id FROM schedule_event WHERE schedule_id = ?1 ORDER BY event_id DESC LIMIT ?2)
              AND {} ORDER BY id DESC",
             sees_event("?3")
         );
-        self.all(&sql, params![id, word(limit), account], rows::event)
+        self.query_all(&sql, params![id, sql_int(limit), account], rows::read_event)
     }
 
     /// Returns the schedule that started a job. For a retry, it follows the chain of retries back to the original job.
     pub(crate) fn schedule_of_job(&self, job: JobId) -> Result<Option<Schedule>> {
-        let Some(key) = self.first_request_key(job)? else {
+        let Some(key) = self.original_request_key(job)? else {
             return Ok(None);
         };
         Ok(self
@@ -144,14 +150,14 @@ impl Store {
         }
 
         let sql = "SELECT id FROM job WHERE retry_of IS NOT NULL AND ended_at IS NULL";
-        let open_retries = self.all(sql, &[], |row| rows::number(row, 0))?;
+        let open_retries = self.query_all(sql, &[], |row| rows::read_u64(row, 0))?;
         self.first_of_schedule(schedule, open_retries)
     }
 
     /// Returns the newest retry of any of a schedule's runs, provided that the retry is newer than `job`.
     pub(crate) fn retry_after(&self, schedule: &Schedule, job: JobId) -> Result<Option<JobId>> {
         let sql = "SELECT id FROM job WHERE retry_of IS NOT NULL AND id > ?1 ORDER BY id DESC";
-        let later_retries = self.all(sql, params![word(job)], |row| rows::number(row, 0))?;
+        let later_retries = self.query_all(sql, params![sql_int(job)], |row| rows::read_u64(row, 0))?;
         self.first_of_schedule(schedule, later_retries)
     }
 
@@ -159,7 +165,7 @@ impl Store {
     fn first_of_schedule(&self, schedule: &Schedule, jobs: Vec<JobId>) -> Result<Option<JobId>> {
         for job in jobs {
             if self
-                .first_request_key(job)?
+                .original_request_key(job)?
                 .is_some_and(|key| schedule.has_run_with_key(&key))
             {
                 return Ok(Some(job));
@@ -177,12 +183,12 @@ impl Store {
     }
 
     /// Returns the idempotency key of the original job in a chain of retries. A retry has no key of its own.
-    fn first_request_key(&self, mut job: JobId) -> Result<Option<String>> {
+    fn original_request_key(&self, mut job: JobId) -> Result<Option<String>> {
         loop {
             let sql = "SELECT retry_of, request_key FROM job WHERE id = ?1";
-            let read = |row: &Row| Ok((some_number(row, 0)?, row.get(1)?));
+            let read = |row: &SqlRow| Ok((read_optional_u64(row, 0)?, row.get(1)?));
 
-            match self.one(sql, params![word(job)], read)? {
+            match self.query_one(sql, params![sql_int(job)], read)? {
                 Some((Some(earlier), _)) => job = earlier,
                 Some((None, key)) => return Ok(key),
                 None => return Ok(None),
@@ -192,20 +198,20 @@ impl Store {
 
     /// Returns the state of the run that began with `job`, or `None` if the job has been deleted.
     pub(crate) fn state_of_run(&self, job: JobId) -> Result<Option<RunState>> {
-        let read = |row: &Row| {
+        let read = |row: &SqlRow| {
             Ok(RunState {
                 name: row.get(0)?,
-                ended_at: some_number(row, 1)?.map(Time),
+                ended_at: read_optional_u64(row, 1)?.map(Time),
             })
         };
 
         let sql = "SELECT state, ended_at FROM rollout WHERE id = ?1";
-        if let Some(state) = self.one(sql, params![word(job)], read)? {
+        if let Some(state) = self.query_one(sql, params![sql_int(job)], read)? {
             return Ok(Some(state));
         }
 
         let sql = "SELECT state, ended_at FROM job WHERE id = ?1 AND is_removed = 0";
-        self.one(sql, params![word(job)], read)
+        self.query_one(sql, params![sql_int(job)], read)
     }
 }
 
@@ -216,8 +222,8 @@ mod tests {
     use super::*;
 
     fn reopen<T: Serialize + DeserializeOwned>(stored: &Value) -> Result<Value> {
-        let value: T = open(serde_json::from_value(stored.clone()).unwrap())?;
-        Ok(json!(Versioned { format: FORMAT, value }))
+        let value: T = decode_versioned(serde_json::from_value(stored.clone()).unwrap())?;
+        Ok(json!(Versioned { format: FORMAT_VERSION, value }))
     }
 
     #[test]
@@ -226,11 +232,11 @@ mod tests {
         assert_eq!(reopen::<Schedule>(&rows[0]).unwrap(), rows[0]);
         rows[1..]
             .iter()
-            .for_each(|work| assert_eq!(reopen::<Work>(work).unwrap(), *work));
+            .for_each(|work| assert_eq!(reopen::<ScheduledWork>(work).unwrap(), *work));
 
         rows[1]["format"] = 2.into();
         assert!(
-            reopen::<Work>(&rows[1])
+            reopen::<ScheduledWork>(&rows[1])
                 .unwrap_err()
                 .to_string()
                 .contains("has the format 2")

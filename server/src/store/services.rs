@@ -11,46 +11,46 @@ use control::services::stack::Stack;
 use control::services::{Operation, Service, Version};
 
 use super::Store;
-use super::database::{Database, Failure, Result, params};
-use super::rows::{from_json, json, put, word};
+use super::database::{Database, Result, StoreError, params};
+use super::rows::{read_json, sql_int, to_json, upsert};
 
 /// A change to the tables of stacks and services.
-pub(crate) enum Change {
+pub(crate) enum ServiceTableChange {
     /// A change that the fleet, the server's state machine, has decided.
     Fleet(ServiceChange),
     /// Adds a stack, unless one with the same name and version exists.
     Stack(Box<Stack>),
 }
 
-pub(super) fn write(database: &Database, change: &Change) -> Result<()> {
+pub(super) fn write(database: &Database, change: &ServiceTableChange) -> Result<()> {
     match change {
-        Change::Stack(stack) => {
+        ServiceTableChange::Stack(stack) => {
             let sql = "INSERT INTO stack VALUES (?1, ?2, (SELECT coalesce(max(number), 0) + 1 FROM stack), ?3, ?4)
                        ON CONFLICT (name, version) DO NOTHING";
             let name = &stack.manifest.name;
             let version = &stack.manifest.version;
-            database.execute(sql, params![name, version, stack.artifact.as_str(), json(stack)])
+            database.execute(sql, params![name, version, stack.artifact.as_str(), to_json(stack)])
         }
-        Change::Fleet(ServiceChange::Service(row)) => {
-            put(
+        ServiceTableChange::Fleet(ServiceChange::Service(row)) => {
+            upsert(
                 database,
                 "service",
                 2,
                 "cluster, name, content",
-                params![row.cluster, row.name, json(row)],
+                params![row.cluster, row.name, to_json(row)],
             )?;
-            hold(database, &row.cluster, &row.name, &row.deployment.config)
+            retain_artifact(database, &row.cluster, &row.name, &row.deployment.config)
         }
-        Change::Fleet(ServiceChange::Version((cluster, name), row)) => {
-            let values = params![cluster, name, row.number, json(row)];
-            put(database, "service_version", 3, "cluster, name, number, content", values)?;
+        ServiceTableChange::Fleet(ServiceChange::Version((cluster, name), row)) => {
+            let values = params![cluster, name, row.number, to_json(row)];
+            upsert(database, "service_version", 3, "cluster, name, number, content", values)?;
             let mut artifacts = row.recipe.package.iter().chain([&row.recipe.stack.artifact]);
-            artifacts.try_for_each(|sha256| hold(database, cluster, name, sha256))
+            artifacts.try_for_each(|sha256| retain_artifact(database, cluster, name, sha256))
         }
-        Change::Fleet(ServiceChange::Operation(row)) => {
-            let ended_at = row.ended_at.map(|time| word(time.0));
-            let values = params![word(row.id), row.cluster, row.service, ended_at, json(row)];
-            put(
+        ServiceTableChange::Fleet(ServiceChange::Operation(row)) => {
+            let ended_at = row.ended_at.map(|time| sql_int(time.0));
+            let values = params![sql_int(row.id), row.cluster, row.service, ended_at, to_json(row)];
+            upsert(
                 database,
                 "service_operation",
                 1,
@@ -58,52 +58,52 @@ pub(super) fn write(database: &Database, change: &Change) -> Result<()> {
                 values,
             )
         }
-        Change::Fleet(ServiceChange::Remove((cluster, name))) => database.execute(
+        ServiceTableChange::Fleet(ServiceChange::Remove((cluster, name))) => database.execute(
             "DELETE FROM service WHERE cluster = ?1 AND name = ?2",
             params![cluster, name],
         ),
-        Change::Fleet(other) => Err(Failure::Other(format!("there is no table for {other:?}"))),
+        ServiceTableChange::Fleet(other) => Err(StoreError::Other(format!("there is no table for {other:?}"))),
     }
 }
 
 /// Records that a service needs an artifact (a file stored at the server), which then cannot be removed.
-fn hold(database: &Database, cluster: &str, name: &str, sha256: &Digest) -> Result<()> {
+fn retain_artifact(database: &Database, cluster: &str, name: &str, sha256: &Digest) -> Result<()> {
     let sql = "INSERT INTO service_artifact VALUES (?1, ?2, ?3) ON CONFLICT (sha256, cluster, name) DO NOTHING";
     database.execute(sql, params![cluster, name, sha256.as_str()])
 }
 
 /// Deletes the operations that ended before `cutoff`, unless their service still exists.
-pub(super) fn clean(database: &Database, cutoff: Time) -> Result<()> {
+pub(super) fn delete_expired(database: &Database, cutoff: Time) -> Result<()> {
     let sql = "DELETE FROM service_operation WHERE ended_at < ?1 AND NOT EXISTS (SELECT 1 FROM service
                  WHERE service.cluster = service_operation.cluster AND service.name = service_operation.name)";
-    database.execute(sql, params![word(cutoff.0)])
+    database.execute(sql, params![sql_int(cutoff.0)])
 }
 
 impl Store {
     /// Returns the stacks that were added, the oldest first.
     pub(crate) fn stacks(&self) -> Result<Vec<Stack>> {
-        self.all("SELECT content FROM stack ORDER BY number", &[], |row| {
-            from_json(row, 0)
+        self.query_all("SELECT content FROM stack ORDER BY number", &[], |row| {
+            read_json(row, 0)
         })
     }
 
     pub(crate) fn services(&self) -> Result<Vec<Service>> {
-        self.all("SELECT content FROM service ORDER BY cluster, name", &[], |row| {
-            from_json(row, 0)
+        self.query_all("SELECT content FROM service ORDER BY cluster, name", &[], |row| {
+            read_json(row, 0)
         })
     }
 
     /// Returns the settings versions of a service, the oldest first.
-    pub(crate) fn versions(&self, cluster: &str, name: &str) -> Result<Vec<Version>> {
+    pub(crate) fn settings_versions(&self, cluster: &str, name: &str) -> Result<Vec<Version>> {
         let sql = "SELECT content FROM service_version WHERE cluster = ?1 AND name = ?2 ORDER BY number";
-        self.all(sql, params![cluster, name], |row| from_json(row, 0))
+        self.query_all(sql, params![cluster, name], |row| read_json(row, 0))
     }
 
     pub(crate) fn operation(&self, id: JobId) -> Result<Option<Operation>> {
-        self.one(
+        self.query_one(
             "SELECT content FROM service_operation WHERE id = ?1",
-            params![word(id)],
-            |row| from_json(row, 0),
+            params![sql_int(id)],
+            |row| read_json(row, 0),
         )
     }
 
@@ -112,27 +112,27 @@ impl Store {
     pub(crate) fn operations(&self, service: &Service, after: Option<u64>, limit: u64) -> Result<Vec<Operation>> {
         let sql = "SELECT content FROM service_operation WHERE cluster = ?1 AND name = ?2 AND id < ?3 AND id >= ?5
                    ORDER BY id DESC LIMIT ?4";
-        let after = after.map_or(i64::MAX, word);
-        let first = word(service.first_operation);
-        self.all(
+        let after = after.map_or(i64::MAX, sql_int);
+        let first = sql_int(service.first_operation);
+        self.query_all(
             sql,
-            params![service.cluster, service.name, after, word(limit), first],
-            |row| from_json(row, 0),
+            params![service.cluster, service.name, after, sql_int(limit), first],
+            |row| read_json(row, 0),
         )
     }
 
     /// Returns the operations that have not ended, the oldest first.
     pub(super) fn open_operations(&self) -> Result<Vec<Operation>> {
         let sql = "SELECT content FROM service_operation WHERE ended_at IS NULL ORDER BY id";
-        self.all(sql, &[], |row| from_json(row, 0))
+        self.query_all(sql, &[], |row| read_json(row, 0))
     }
 
     /// Returns a phrase such as `the stack redis` for one stack, service or schedule that needs an artifact, or `None`
     /// if none of them does.
-    pub(super) fn holder(&self, sha256: &Digest) -> Result<Option<String>> {
+    pub(super) fn artifact_holder(&self, sha256: &Digest) -> Result<Option<String>> {
         let sql = "SELECT 'the stack ' || name FROM stack WHERE sha256 = ?1
                    UNION ALL SELECT 'the service ' || name FROM service_artifact WHERE sha256 = ?1
                    UNION ALL SELECT 'the schedule ' || name FROM schedule_artifact WHERE sha256 = ?1 LIMIT 1";
-        self.one(sql, params![sha256.as_str()], |row| row.get(0))
+        self.query_one(sql, params![sha256.as_str()], |row| row.get(0))
     }
 }

@@ -8,22 +8,22 @@ use std::time::Duration;
 use rusqlite::types::{ToSql, Value as Stored};
 use rusqlite::{Connection, OpenFlags, params_from_iter};
 
-use super::database::{self, Failure, Result, Row, Value, params};
+use super::database::{self, Result, SqlRow, SqlValue, StoreError, params};
 
 /// How long a statement waits for the locks of other connections (SQLite's busy timeout).
-pub(super) const PATIENCE: Duration = Duration::from_secs(5);
+pub(super) const BUSY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The shorter busy timeout for work that is not essential.
-const BRIEFLY: Duration = Duration::from_millis(200);
+const SHORT_BUSY_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// The statement that moves the write-ahead log into the database file, and empties the log. The first column of its
 /// result is 1 if a reader has prevented that.
-const CHECKPOINT: &str = "PRAGMA wal_checkpoint(TRUNCATE)";
+const CHECKPOINT_SQL: &str = "PRAGMA wal_checkpoint(TRUNCATE)";
 
 /// Opens a database file for reading and writing, and creates it if it is missing.
 pub(super) fn open(path: &Path) -> Result<Connection> {
     let connection = Connection::open(path)?;
-    connection.busy_timeout(PATIENCE)?;
+    connection.busy_timeout(BUSY_TIMEOUT)?;
     connection.execute_batch("PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; PRAGMA foreign_keys = ON;")?;
     connection.pragma_update(None, "secure_delete", true)?;
     Ok(connection)
@@ -32,24 +32,24 @@ pub(super) fn open(path: &Path) -> Result<Connection> {
 /// Opens a database file for reading only.
 pub(super) fn open_reader(path: &Path) -> Result<Connection> {
     let connection = Connection::open_with_flags(path, OpenFlags::SQLITE_OPEN_READ_ONLY)?;
-    connection.busy_timeout(PATIENCE)?;
+    connection.busy_timeout(BUSY_TIMEOUT)?;
     Ok(connection)
 }
 
 impl database::Connection for Connection {
     fn begin(&self) -> Result<()> {
-        self.batch("BEGIN IMMEDIATE")
+        self.execute_script("BEGIN IMMEDIATE")
     }
 
-    fn batch(&self, sql: &str) -> Result<()> {
+    fn execute_script(&self, sql: &str) -> Result<()> {
         Ok(self.execute_batch(sql)?)
     }
 
-    fn query(&self, sql: &str, params: &[Value]) -> Result<Vec<Row>> {
+    fn query(&self, sql: &str, params: &[SqlValue]) -> Result<Vec<SqlRow>> {
         let params = params.iter().map(|value| -> &dyn ToSql {
             match value {
-                Value::Text(text) => text,
-                Value::Number(number) => number,
+                SqlValue::Text(text) => text,
+                SqlValue::Number(number) => number,
             }
         });
 
@@ -60,40 +60,40 @@ impl database::Connection for Connection {
         let mut found = Vec::new();
         while let Some(row) = rows.next()? {
             let value = |column| match row.get(column)? {
-                Stored::Integer(number) => Ok(Value::Number(Some(number))),
-                Stored::Text(text) => Ok(Value::Text(Some(text))),
-                Stored::Null => Ok(Value::Number(None)),
+                Stored::Integer(number) => Ok(SqlValue::Number(Some(number))),
+                Stored::Text(text) => Ok(SqlValue::Text(Some(text))),
+                Stored::Null => Ok(SqlValue::Number(None)),
                 Stored::Real(_) | Stored::Blob(_) => {
-                    Err(Failure::Other(format!("column {column} has an unexpected type")))
+                    Err(StoreError::Other(format!("column {column} has an unexpected type")))
                 }
             };
-            found.push(Row((0..columns).map(value).collect::<Result<_>>()?));
+            found.push(SqlRow((0..columns).map(value).collect::<Result<_>>()?));
         }
 
         Ok(found)
     }
 
     fn compact(&self, _tables: &[&str]) -> Result<()> {
-        self.batch("VACUUM")?;
+        self.execute_script("VACUUM")?;
 
-        let rows = self.query(CHECKPOINT, &[])?;
+        let rows = self.query(CHECKPOINT_SQL, &[])?;
         let is_blocked = rows.first().map_or(Ok(0), |row| row.get::<i64>(0))? != 0;
         if is_blocked {
-            return Err(Failure::Other(
+            return Err(StoreError::Other(
                 "another program keeps reading it, so its clear text cannot be erased: end that".into(),
             ));
         }
         Ok(())
     }
 
-    fn forget_deleted(&self) {
+    fn purge_deleted(&self) {
         // The checkpoint may fail during a long read, such as a backup. Later checkpoints then overwrite the log.
-        let _ = self.busy_timeout(BRIEFLY);
-        let _ = self.query(CHECKPOINT, &[]);
-        let _ = self.busy_timeout(PATIENCE);
+        let _ = self.busy_timeout(SHORT_BUSY_TIMEOUT);
+        let _ = self.query(CHECKPOINT_SQL, &[]);
+        let _ = self.busy_timeout(BUSY_TIMEOUT);
     }
 
-    fn copy(&self, version: usize) -> Result<()> {
+    fn save_migration_copy(&self, version: usize) -> Result<()> {
         let copy = format!("{}.{version}", self.path().unwrap_or_default());
         let temporary = format!("{copy}.new");
 
@@ -109,7 +109,7 @@ impl database::Connection for Connection {
             }
             base::atomic::rename(Path::new(&temporary), Path::new(&copy))
         };
-        save().map_err(|error| Failure::Other(format!("cannot save its copy {copy}: {error}")))
+        save().map_err(|error| StoreError::Other(format!("cannot save its copy {copy}: {error}")))
     }
 }
 
@@ -119,7 +119,7 @@ fn have_equal_content(one: &str, other: &str) -> io::Result<bool> {
     Ok(bytes(one)?.eq(bytes(other)?))
 }
 
-impl From<rusqlite::Error> for Failure {
+impl From<rusqlite::Error> for StoreError {
     fn from(error: rusqlite::Error) -> Self {
         Self::Other(error.to_string())
     }

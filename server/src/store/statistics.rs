@@ -5,14 +5,14 @@ use control::model::time::Time;
 use serde::{Deserialize, Serialize};
 
 use super::accounts::sees_job;
-use super::database::{Row, params};
-use super::rows::{number, some_number, word};
+use super::database::{SqlRow, params};
+use super::rows::{read_optional_u64, read_u64, sql_int};
 use super::{Result, Store};
 
 /// The property by which the statistics group tasks.
 #[derive(Debug, Clone, Copy, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum By {
+pub(crate) enum GroupBy {
     Host,
     Author,
     Action,
@@ -20,7 +20,7 @@ pub(crate) enum By {
 
 /// The figures for one group of tasks. Only tasks that succeeded or failed are counted.
 #[derive(Debug, Serialize)]
-pub(crate) struct Statistic {
+pub(crate) struct TaskStatistics {
     /// The host, author or kind of action that the tasks have in common.
     name: String,
     count: u64,
@@ -32,11 +32,11 @@ pub(crate) struct Statistic {
 impl Store {
     /// Returns the figures for each group of tasks that have ended since a time. Only the jobs that the account may see
     /// are counted.
-    pub(crate) fn statistics(&self, by: By, since: Time, account: &str) -> Result<Vec<Statistic>> {
+    pub(crate) fn statistics(&self, by: GroupBy, since: Time, account: &str) -> Result<Vec<TaskStatistics>> {
         let group_column = match by {
-            By::Host => "task.host",
-            By::Author => "job.author",
-            By::Action => "stage.kind",
+            GroupBy::Host => "task.host",
+            GroupBy::Author => "job.author",
+            GroupBy::Action => "stage.kind",
         };
 
         // The median is computed from row numbers, because not every database has a function for it. Tasks that never
@@ -54,22 +54,22 @@ impl Store {
             sees_job("?2", "seen.id")
         );
 
-        self.all(&sql, params![word(since.0), account], |row| {
-            Ok(Statistic {
-                count: number(row, 1)?,
-                failures: number(row, 2)?,
+        self.query_all(&sql, params![sql_int(since.0), account], |row| {
+            Ok(TaskStatistics {
+                count: read_u64(row, 1)?,
+                failures: read_u64(row, 2)?,
                 name: row.get(0)?,
-                median_ms: some_number(row, 3)?,
+                median_ms: read_optional_u64(row, 3)?,
             })
         })
     }
 
     /// Returns the number of jobs in each state. Removed jobs and the jobs of batches are not counted.
     pub(crate) fn jobs_by_state(&self) -> Result<Vec<(String, u64)>> {
-        self.all(
+        self.query_all(
             "SELECT state, count(*) FROM job WHERE batch_id IS NULL AND is_removed = 0 GROUP BY state",
             &[],
-            by_state,
+            read_state_count,
         )
     }
 
@@ -77,11 +77,11 @@ impl Store {
     pub(crate) fn open_tasks_by_state(&self) -> Result<Vec<(String, u64)>> {
         let sql = "SELECT task.state, count(*) FROM job JOIN task ON task.job_id = job.id
                    WHERE job.ended_at IS NULL AND task.state IN ('PENDING', 'RUNNING') GROUP BY task.state";
-        self.all(sql, &[], by_state)
+        self.query_all(sql, &[], read_state_count)
     }
 }
 
 /// Reads a row that consists of a state and a count.
-fn by_state(row: &Row) -> Result<(String, u64)> {
-    Ok((row.get(0)?, number(row, 1)?))
+fn read_state_count(row: &SqlRow) -> Result<(String, u64)> {
+    Ok((row.get(0)?, read_u64(row, 1)?))
 }

@@ -16,9 +16,9 @@ use control::model::time::Time;
 use control::model::update::{SavedUpdate, State, Update};
 
 use super::Store;
-use super::accounts::{cluster, sees_all, sees_host};
-use super::database::{Database, Failure, Result, Row, params};
-use super::rows::{EVENT, from_json, json, number, put, word};
+use super::accounts::{cluster_of_host, sees_all, sees_host};
+use super::database::{Database, Result, SqlRow, StoreError, params};
+use super::rows::{EVENT_COLUMNS, read_json, read_u64, sql_int, to_json, upsert};
 
 /// The query parameters that select the updates of a list.
 #[derive(Debug, Default, serde::Deserialize)]
@@ -47,42 +47,42 @@ const IS_STANDING: &str = "(state = 'SUCCESSFUL' AND EXISTS (
 pub(super) fn write(database: &Database, change: &Change) -> Result<()> {
     match change {
         Change::Update(row) => {
-            let ended_at = row.ended_at.map(|time| word(time.0));
+            let ended_at = row.ended_at.map(|time| sql_int(time.0));
             let values = params![
-                word(row.id),
+                sql_int(row.id),
                 row.release.name,
                 row.state.name(),
                 ended_at,
-                database.protect(&**row)?
+                database.encrypt_if_secret(&**row)?
             ];
-            put(database, "rollout", 1, "id, name, state, ended_at, content", values)
+            upsert(database, "rollout", 1, "id, name, state, ended_at, content", values)
         }
-        Change::UpdateHost(id, row) => put(
+        Change::UpdateHost(id, row) => upsert(
             database,
             "rollout_host",
             2,
             "rollout_id, host, content",
-            params![word(*id), row.host, json(row)],
+            params![sql_int(*id), row.host, to_json(row)],
         ),
-        Change::Component(row) => put(
+        Change::Component(row) => upsert(
             database,
             "component",
             2,
             "host, name, content",
-            params![row.host, row.component.name, json(row)],
+            params![row.host, row.component.name, to_json(row)],
         ),
         Change::RemoveComponent { host, name } => database.execute(
             "DELETE FROM component WHERE host = ?1 AND name = ?2",
             params![host, name],
         ),
-        Change::Event(Event { id, at, who, what, job, host, detail, .. }) => put(
+        Change::Event(Event { id, at, who, what, job, host, detail, .. }) => upsert(
             database,
             "event",
             1,
-            EVENT,
-            params![word(*id), word(at.0), who, what, job.map(word), host, detail],
+            EVENT_COLUMNS,
+            params![sql_int(*id), sql_int(at.0), who, what, job.map(sql_int), host, detail],
         ),
-        other => Err(Failure::Other(format!("there is no table for {other:?}"))),
+        other => Err(StoreError::Other(format!("there is no table for {other:?}"))),
     }
 }
 
@@ -90,7 +90,7 @@ pub(super) fn write(database: &Database, change: &Change) -> Result<()> {
 ///
 /// Standing updates are kept, because `update sync` installs their releases on new and lagging hosts. An update for
 /// which a host still owes a restore has not ended, so it is kept too.
-pub(super) fn clean(database: &Database, cutoff: Time) -> Result<()> {
+pub(super) fn delete_expired(database: &Database, cutoff: Time) -> Result<()> {
     // An update that was rolled back on request prevents `update sync` from spreading its release. It is therefore kept
     // for as long as a host may still have that release.
     let sql = format!(
@@ -100,7 +100,7 @@ pub(super) fn clean(database: &Database, cutoff: Time) -> Result<()> {
              SELECT 1 FROM rollout
              WHERE undone.name IN (rollout.name, ?2) AND rollout.ended_at <= undone.ended_at AND {IS_STANDING}))"
     );
-    database.execute(&sql, params![word(cutoff.0), patch::NAME])
+    database.execute(&sql, params![sql_int(cutoff.0), patch::NAME])
 }
 
 impl Store {
@@ -110,12 +110,12 @@ impl Store {
         // host name sorts the update's own row first.
         let sql = "SELECT content, '' AS host FROM rollout WHERE id = ?1
                    UNION ALL SELECT content, host FROM rollout_host WHERE rollout_id = ?1 ORDER BY host";
-        let rows: Vec<String> = self.all(sql, params![word(id)], |row| row.get(0))?;
+        let rows: Vec<String> = self.query_all(sql, params![sql_int(id)], |row| row.get(0))?;
         let Some((update, hosts)) = rows.split_first() else {
             return Ok(None);
         };
 
-        let damaged = |error| Failure::Other(format!("update {id} has an unexpected value: {error}"));
+        let damaged = |error| StoreError::Other(format!("update {id} has an unexpected value: {error}"));
         let hosts = hosts
             .iter()
             .map(|host| serde_json::from_str(host).map_err(damaged))
@@ -129,11 +129,11 @@ impl Store {
 
     /// Returns the update that a job installs or restores, or `None` for any other job. The first step of such a job
     /// has the update's ticket, the random name by which hosts know the update.
-    pub(crate) fn update_of(&self, saved: &SavedJob) -> Result<Option<Update>> {
+    pub(crate) fn update_of_job(&self, saved: &SavedJob) -> Result<Option<Update>> {
         self.update_of_action(saved.job.id, saved.stages.first().map(|stage| &stage.action))
     }
 
-    /// Like [`update_of`](Self::update_of), but takes only the job's number and its first action.
+    /// Like [`update_of_job`](Self::update_of_job), but takes only the job's number and its first action.
     pub(crate) fn update_of_action(&self, id: JobId, action: Option<&Action>) -> Result<Option<Update>> {
         let (name, ticket, earliest) = match action.and_then(|action| action.view().into_step()) {
             Some(Step::Prepare(ticket, release)) => (release.name, ticket, id),
@@ -142,8 +142,8 @@ impl Store {
         };
 
         let sql = "SELECT content FROM rollout WHERE name = ?1 AND id BETWEEN ?2 AND ?3";
-        let updates = self.all(sql, params![name, word(earliest), word(id)], |row| {
-            self.0.readable_json(row, 0)
+        let updates = self.query_all(sql, params![name, sql_int(earliest), sql_int(id)], |row| {
+            self.0.decrypt_json_if_readable(row, 0)
         })?;
         Ok(updates
             .into_iter()
@@ -165,16 +165,18 @@ impl Store {
             State::Successful if update.release.is_patch() => {
                 !self.later_updates(update)?.iter().any(is_successful_patch)
             }
-            _ => self.one(&standing_sql, params![word(update.id)], |_| Ok(()))?.is_some(),
+            _ => self
+                .query_one(&standing_sql, params![sql_int(update.id)], |_| Ok(()))?
+                .is_some(),
         })
     }
 
     /// Returns the updates that have not ended, the oldest first.
     pub(super) fn open_updates(&self) -> Result<Vec<SavedUpdate>> {
-        let open = self.all(
+        let open = self.query_all(
             "SELECT id FROM rollout WHERE ended_at IS NULL ORDER BY id",
             &[],
-            |row| number(row, 0),
+            |row| read_u64(row, 0),
         )?;
         self.updates_by_id(open)
     }
@@ -191,13 +193,13 @@ impl Store {
         );
 
         let params = params![
-            filter.after.map_or(i64::MAX, word),
+            filter.after.map_or(i64::MAX, sql_int),
             filter.name,
-            word(limit),
+            sql_int(limit),
             account,
             patch::NAME
         ];
-        let found = self.all(&sql, params, |row| Ok((number(row, 0)?, row.get::<String>(1)?)))?;
+        let found = self.query_all(&sql, params, |row| Ok((read_u64(row, 0)?, row.get::<String>(1)?)))?;
         let readable = found.into_iter().filter(|(_, content)| self.0.keys.can_read(content));
         self.updates_by_id(readable.map(|(id, _)| id).collect())
     }
@@ -236,7 +238,7 @@ impl Store {
                OR NOT EXISTS (SELECT 1 FROM rollout_host WHERE rollout_id = rollout.id AND NOT {sees_host}))
              ORDER BY id DESC"
         );
-        self.updates_by_id(self.all(&sql, params![name, account], |row| number(row, 0))?)
+        self.updates_by_id(self.query_all(&sql, params![name, account], |row| read_u64(row, 0))?)
     }
 
     /// Returns all updates or only the standing ones, without their hosts. Patches are left out.
@@ -245,14 +247,14 @@ impl Store {
         let sql = format!("SELECT content FROM rollout WHERE name <> ?1 AND {condition} ORDER BY id");
 
         // A standing update that cannot be decrypted is an error. If it were left out, its artifact would seem unused.
-        let read = |row: &Row| {
+        let read = |row: &SqlRow| {
             if only_standing {
                 self.0.decrypt_json(row, 0).map(Some)
             } else {
-                self.0.readable_json(row, 0)
+                self.0.decrypt_json_if_readable(row, 0)
             }
         };
-        let updates = self.all(&sql, params![patch::NAME], read)?;
+        let updates = self.query_all(&sql, params![patch::NAME], read)?;
         Ok(updates.into_iter().flatten().collect())
     }
 
@@ -267,8 +269,8 @@ impl Store {
                      SELECT 1 FROM rollout_host AS later JOIN rollout_host AS own ON own.host = later.host
                      WHERE later.rollout_id = rollout.id AND own.rollout_id = ?1)
                    ORDER BY id DESC";
-        let values = params![word(update.id), update.release.name, patch::NAME];
-        let ids = self.all(sql, values, |row| number(row, 0))?;
+        let values = params![sql_int(update.id), update.release.name, patch::NAME];
+        let ids = self.query_all(sql, values, |row| read_u64(row, 0))?;
         self.updates_by_id(ids)
     }
 
@@ -276,14 +278,14 @@ impl Store {
     pub(crate) fn clusters_of_update(&self, id: JobId) -> Result<Vec<String>> {
         let sql = format!(
             "SELECT DISTINCT {} FROM rollout_host WHERE rollout_id = ?1",
-            cluster("rollout_host.host")
+            cluster_of_host("rollout_host.host")
         );
-        self.all(&sql, params![word(id)], |row| row.get(0))
+        self.query_all(&sql, params![sql_int(id)], |row| row.get(0))
     }
 
     /// Returns the name of an update's component.
     pub(crate) fn name_of_update(&self, id: JobId) -> Result<Option<String>> {
-        self.one("SELECT name FROM rollout WHERE id = ?1", params![word(id)], |row| {
+        self.query_one("SELECT name FROM rollout WHERE id = ?1", params![sql_int(id)], |row| {
             row.get(0)
         })
     }
@@ -292,12 +294,12 @@ impl Store {
     pub(crate) fn updates_by_state(&self, of_patches: bool) -> Result<Vec<(String, u64)>> {
         let relation = if of_patches { "=" } else { "<>" };
         let sql = format!("SELECT state, count(*) FROM rollout WHERE name {relation} ?1 GROUP BY state");
-        self.all(&sql, params![patch::NAME], |row| Ok((row.get(0)?, number(row, 1)?)))
+        self.query_all(&sql, params![patch::NAME], |row| Ok((row.get(0)?, read_u64(row, 1)?)))
     }
 
     pub(crate) fn components(&self) -> Result<Vec<HostComponent>> {
-        self.all("SELECT content FROM component ORDER BY host, name", &[], |row| {
-            from_json(row, 0)
+        self.query_all("SELECT content FROM component ORDER BY host, name", &[], |row| {
+            read_json(row, 0)
         })
     }
 }

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 /// The kinds of events to which a webhook can subscribe.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) enum Kind {
+pub(crate) enum WebhookEventKind {
     #[serde(rename = "job.failed")]
     JobFailed,
     #[serde(rename = "batch.failed")]
@@ -19,7 +19,7 @@ pub(crate) enum Kind {
     Skipped,
 }
 
-impl Kind {
+impl WebhookEventKind {
     pub(super) const ALL: [Self; 6] = [
         Self::JobFailed,
         Self::BatchFailed,

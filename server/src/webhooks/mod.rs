@@ -6,7 +6,7 @@ mod notice;
 mod receiver;
 mod settings;
 
-pub(crate) use kind::Kind;
-pub(crate) use notice::Notice;
-pub(crate) use receiver::{Failure, Receiver};
-pub(crate) use settings::{Edit, Webhook};
+pub(crate) use kind::WebhookEventKind;
+pub(crate) use notice::WebhookNotice;
+pub(crate) use receiver::{DeliveryFailure, WebhookReceiver};
+pub(crate) use settings::{Webhook, WebhookEdit};

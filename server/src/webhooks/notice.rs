@@ -6,7 +6,7 @@ use control::model::time::Time;
 use serde_json::{Value, json};
 
 /// The content of a webhook's message.
-pub(crate) struct Notice {
+pub(crate) struct WebhookNotice {
     pub(crate) kind: &'static str,
     pub(crate) at: Time,
     /// A sentence for people to read.
@@ -15,7 +15,7 @@ pub(crate) struct Notice {
     pub(crate) data: Value,
 }
 
-impl Notice {
+impl WebhookNotice {
     pub(crate) fn test(at: Time, webhook: &str, who: &str) -> Self {
         let text = format!("{who} is testing the webhook {webhook}");
         Self {
@@ -50,7 +50,7 @@ mod tests {
 
     #[test]
     fn a_name_mentions_nobody_in_a_chat() {
-        let body = Notice::test(Time(0), "<!channel> & @all", "[a](b)").body(true);
+        let body = WebhookNotice::test(Time(0), "<!channel> & @all", "[a](b)").body(true);
         assert_eq!(
             body,
             "{\"text\":\"[a]\u{200b}(b) is testing the webhook &lt;!channel&gt; &amp; @\u{200b}all\"}"

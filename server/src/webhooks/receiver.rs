@@ -10,54 +10,54 @@ use hyper::header::{AUTHORIZATION, RETRY_AFTER};
 use hyper::http::uri::PathAndQuery;
 use hyper::{Request, StatusCode};
 use ring::hmac::{self, HMAC_SHA256};
-use server_base::address::Address;
+use server_base::address::ServiceAddress;
 use server_base::tls;
 use tokio::time::timeout;
 use tokio_rustls::rustls::ClientConfig;
 
 use super::Webhook;
-use crate::clock::wall;
+use crate::clock::wall_time;
 use crate::http_client;
 
 pub(super) const SECRET_PREFIX: &str = "whsec_";
 
 /// The timeout for one attempt to send a message.
-const TIMEOUT: Duration = Duration::from_secs(15);
+const SEND_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The maximum length of a webhook's URL, in bytes.
-const URL_MAX: usize = 4096;
+const URL_BYTES_MAX: usize = 4096;
 
 /// The HTTP endpoint to which a webhook posts, with the key for signing.
-pub(crate) struct Receiver {
+pub(crate) struct WebhookReceiver {
     server: String,
     tls: Option<Arc<ClientConfig>>,
     path: PathAndQuery,
     /// The value of the `Authorization` header, if the URL has a user and password.
-    login: Option<String>,
-    key: hmac::Key,
+    authorization: Option<String>,
+    signing_key: hmac::Key,
 }
 
 /// A failed attempt to send a message.
-pub(crate) struct Failure {
+pub(crate) struct DeliveryFailure {
     pub(crate) detail: String,
     /// The delay that the receiver requested with `Retry-After`.
     pub(crate) retry_after: Option<Duration>,
 }
 
 /// Splits a URL into its address and its path with the query. The fragment is dropped.
-fn split(url: &str) -> Result<(Address, &str), String> {
+fn split_url(url: &str) -> Result<(ServiceAddress, &str), String> {
     let url = url.split('#').next().unwrap_or(url);
     let server_start = url.find("://").map_or(0, |at| at + "://".len());
     let path_start = url[server_start..]
         .find(['/', '?'])
         .map_or(url.len(), |at| server_start + at);
     let (origin, path) = url.split_at(path_start);
-    Ok((Address::parse(origin, "http", [80, 443], &[])?, path))
+    Ok((ServiceAddress::parse(origin, "http", [80, 443], &[])?, path))
 }
 
 /// Returns the scheme and the server of a URL, without a default port. The result is empty for an invalid URL.
 pub(super) fn origin(url: &str) -> String {
-    let Ok((address, _)) = split(url) else {
+    let Ok((address, _)) = split_url(url) else {
         return String::new();
     };
 
@@ -70,13 +70,13 @@ pub(super) fn origin(url: &str) -> String {
     format!("{scheme}://{}", server.strip_suffix(default_port).unwrap_or(server))
 }
 
-impl Receiver {
+impl WebhookReceiver {
     pub(crate) fn new(webhook: &Webhook) -> Result<Self, String> {
-        if webhook.url.len() > URL_MAX {
-            return Err(format!("the URL has more than {URL_MAX} bytes"));
+        if webhook.url.len() > URL_BYTES_MAX {
+            return Err(format!("the URL has more than {URL_BYTES_MAX} bytes"));
         }
 
-        let (address, path) = split(&webhook.url)?;
+        let (address, path) = split_url(&webhook.url)?;
         let [server] = &address.servers[..] else {
             return Err("the URL names several servers: name one".to_owned());
         };
@@ -86,8 +86,8 @@ impl Receiver {
 
         let tls = match (&webhook.ca, address.is_tls) {
             (Some(_), false) => return Err("`ca` needs TLS: begin the URL with https://".to_owned()),
-            (Some(pem), true) => Some(tls::trusting(pem.as_bytes()).map_err(|error| format!("`ca`: {error}"))?),
-            (None, _) => tls::config_suggesting(&address, "--ca FILE")?,
+            (Some(pem), true) => Some(tls::config_trusting(pem.as_bytes()).map_err(|error| format!("`ca`: {error}"))?),
+            (None, _) => tls::client_config_with_hint(&address, "--ca FILE")?,
         };
 
         let encoded_key = webhook.secret.strip_prefix(SECRET_PREFIX).unwrap_or(&webhook.secret);
@@ -105,33 +105,33 @@ impl Receiver {
             server: server.clone(),
             tls,
             path,
-            login: credentials.map(|credentials| format!("Basic {credentials}")),
-            key: hmac::Key::new(HMAC_SHA256, &key),
+            authorization: credentials.map(|credentials| format!("Basic {credentials}")),
+            signing_key: hmac::Key::new(HMAC_SHA256, &key),
         })
     }
 
     /// Posts `body` once. `id` identifies the message, and stays the same across retries.
-    pub(crate) async fn send(&self, id: &str, body: &str) -> Result<(), Failure> {
-        let timestamp = wall().0 / 1000;
-        let signature = hmac::sign(&self.key, format!("{id}.{timestamp}.{body}").as_bytes());
+    pub(crate) async fn send(&self, id: &str, body: &str) -> Result<(), DeliveryFailure> {
+        let timestamp = wall_time().0 / 1000;
+        let signature = hmac::sign(&self.signing_key, format!("{id}.{timestamp}.{body}").as_bytes());
         let mut head = Request::builder()
             .uri(self.path.clone())
             .header("webhook-id", id)
             .header("webhook-timestamp", timestamp)
             .header("webhook-signature", format!("v1,{}", STANDARD.encode(signature)));
-        if let Some(login) = &self.login {
+        if let Some(login) = &self.authorization {
             head = head.header(AUTHORIZATION, login);
         }
 
-        let failed = |detail| Failure { detail, retry_after: None };
-        let post = http_client::post(&self.server, self.tls.as_ref(), head, body.to_owned());
-        let response = timeout(TIMEOUT, post)
+        let failed = |detail| DeliveryFailure { detail, retry_after: None };
+        let post = http_client::post_json(&self.server, self.tls.as_ref(), head, body.to_owned());
+        let response = timeout(SEND_TIMEOUT, post)
             .await
             .map_err(|_| {
                 failed(format!(
                     "{} has not responded within {} s",
                     self.server,
-                    TIMEOUT.as_secs()
+                    SEND_TIMEOUT.as_secs()
                 ))
             })?
             .map_err(|error| failed(format!("cannot reach {}: {error}", self.server)))?;
@@ -148,7 +148,7 @@ impl Receiver {
             .get(RETRY_AFTER)
             .and_then(|value| value.to_str().ok()?.parse().ok());
         let detail = format!("{} responds with {}{remedy}", self.server, response.status());
-        Err(Failure {
+        Err(DeliveryFailure {
             detail,
             retry_after: retry_after.map(Duration::from_secs),
         })

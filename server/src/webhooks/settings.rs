@@ -10,8 +10,8 @@ use control::model::text;
 use control::model::time::Time;
 use serde::{Deserialize, Serialize};
 
-use super::Kind;
-use super::receiver::{Receiver, SECRET_PREFIX, origin};
+use super::WebhookEventKind;
+use super::receiver::{SECRET_PREFIX, WebhookReceiver, origin};
 use crate::secret;
 
 /// A webhook as it is stored.
@@ -25,7 +25,7 @@ pub(crate) struct Webhook {
     pub(crate) secret: String,
     /// The certificate authorities to trust instead of the system's, as PEM.
     pub(super) ca: Option<String>,
-    pub(crate) events: BTreeSet<Kind>,
+    pub(crate) events: BTreeSet<WebhookEventKind>,
     /// True if a message's body has only the field `text`.
     pub(crate) text_only: bool,
     pub(crate) author: String,
@@ -35,43 +35,43 @@ pub(crate) struct Webhook {
 /// The settings that an API request changes. Fields that are `None` stay as they are.
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Edit {
+pub(crate) struct WebhookEdit {
     /// The name of a new webhook. An existing webhook cannot be renamed.
     pub(crate) name: Option<String>,
     url: Option<String>,
     secret: Option<String>,
     /// An empty string restores the system's certificate authorities.
     ca: Option<String>,
-    events: Option<BTreeSet<Kind>>,
+    events: Option<BTreeSet<WebhookEventKind>>,
     text_only: Option<bool>,
 }
 
 impl Webhook {
     /// Creates a webhook from `edit`. By default it has a random secret and subscribes to all kinds of events.
-    pub(crate) fn new(author: String, now: Time, mut edit: Edit) -> Result<Self, String> {
+    pub(crate) fn new(author: String, now: Time, mut edit: WebhookEdit) -> Result<Self, String> {
         let (Some(name), Some(_)) = (edit.name.take(), &edit.url) else {
             return Err("a new webhook needs `name` and `url`".to_owned());
         };
         text::check_name("the name", &name)?;
 
-        let draw = || secret::draw().map_err(|error| error.to_string());
+        let draw = || secret::generate().map_err(|error| error.to_string());
         let defaults = Self {
             name,
-            id: secret::hash(&secret::text(&draw()?))[..16].to_owned(),
+            id: secret::hash(&secret::encode(&draw()?))[..16].to_owned(),
             url: String::new(),
             secret: format!("{SECRET_PREFIX}{}", STANDARD.encode([draw()?, draw()?].concat())),
             ca: None,
-            events: Kind::ALL.into(),
+            events: WebhookEventKind::ALL.into(),
             text_only: false,
             author,
             created_at: now,
         };
-        defaults.edit(edit)
+        defaults.apply_edit(edit)
     }
 
     /// Applies `edit`, and validates the result.
-    pub(crate) fn edit(self, edit: Edit) -> Result<Self, String> {
-        let Edit { name, url, secret, ca, events, text_only } = edit;
+    pub(crate) fn apply_edit(self, edit: WebhookEdit) -> Result<Self, String> {
+        let WebhookEdit { name, url, secret, ca, events, text_only } = edit;
         if name.is_some_and(|name| name != self.name) {
             return Err("a webhook keeps its name: add another one, and remove this one".to_owned());
         }
@@ -89,7 +89,7 @@ impl Webhook {
             return Err("`events` is empty: name at least one, or leave it out".to_owned());
         }
         // Building a receiver validates the URL, the certificates and the secret.
-        Receiver::new(&new).map(|_| new)
+        WebhookReceiver::new(&new).map(|_| new)
     }
 
     /// Returns the scheme and the server of the URL, which are safe to show.

@@ -12,27 +12,27 @@ use test_support::TIMEOUT;
 use tokio::io::AsyncReadExt as _;
 use tokio::time::timeout;
 
-use crate::support::{Agent, Client, start};
+use crate::support::{ApiClient, MockAgent, start_server};
 
-/// The password of every account that `World::account` adds.
+/// The password of every account that `TwoClusterServer::add_account` adds.
 const PASSWORD: &str = "correct horse";
 
 /// A running server with the host h1 in the cluster `web` and the host h2 in the cluster `db`. Neither host is
 /// connected.
-pub(crate) struct World {
+pub(crate) struct TwoClusterServer {
     pub(crate) data: TempDir,
     pub(crate) server: Server,
-    pub(crate) admin: Client,
+    pub(crate) admin: ApiClient,
 }
 
-impl World {
+impl TwoClusterServer {
     pub(crate) async fn new() -> Self {
         let data = tempfile::tempdir().unwrap();
-        let server = start(data.path()).await;
-        let admin = Client::login(&server, data.path()).await;
+        let server = start_server(data.path()).await;
+        let admin = ApiClient::log_in_as_admin(&server, data.path()).await;
 
         for (cluster, host) in [("web", "h1"), ("db", "h2")] {
-            Agent::new(admin.join_token(json!({ "cluster": cluster })).await, host)
+            MockAgent::new(admin.join_token(json!({ "cluster": cluster })).await, host)
                 .enrol()
                 .await
                 .unwrap();
@@ -42,7 +42,7 @@ impl World {
     }
 
     /// Adds an account, and logs in to it.
-    pub(crate) async fn account(&self, name: &str, roles: Value) -> Client {
+    pub(crate) async fn add_account(&self, name: &str, roles: Value) -> ApiClient {
         let account = json!({ "name": name, "password": PASSWORD, "roles": roles });
         let (status, answer) = self.admin.send("POST", "/api/accounts", &[], &account).await;
         assert_eq!((status, &answer["roles"]), (201, &roles), "{answer}");
@@ -51,20 +51,22 @@ impl World {
 
     /// Adds the accounts vera (viewer in `web`), olga (operator in `web`, viewer in `db`) and adam (admin in `web`),
     /// and returns their clients in this order. It also runs job 1 on both hosts, and job 2 on h1 only.
-    async fn people(&self) -> [Client; 3] {
-        let vera = self.account("vera", json!({ "web": "viewer" })).await;
-        let olga = self.account("olga", json!({ "web": "operator", "db": "viewer" })).await;
-        let adam = self.account("adam", json!({ "web": "admin" })).await;
+    async fn add_accounts_and_jobs(&self) -> [ApiClient; 3] {
+        let vera = self.add_account("vera", json!({ "web": "viewer" })).await;
+        let olga = self
+            .add_account("olga", json!({ "web": "operator", "db": "viewer" }))
+            .await;
+        let adam = self.add_account("adam", json!({ "web": "admin" })).await;
 
         // For olga, `all` means only the hosts that she may operate.
         for client in [&self.admin, &olga] {
             let (status, answer) = client.send("POST", "/api/jobs", &[], &job("all")).await;
             assert_eq!(status, 202, "{answer}");
-            self.admin.ended(answer["id"].as_u64().unwrap()).await;
+            self.admin.until_ended(answer["id"].as_u64().unwrap()).await;
         }
 
         let tasks = &self.admin.get("/api/jobs/2").await["stages"][0]["tasks"];
-        assert_eq!(names(tasks, "host"), ["h1"]);
+        assert_eq!(field_values(tasks, "host"), ["h1"]);
 
         [vera, olga, adam]
     }
@@ -77,7 +79,7 @@ fn job(on: &str) -> Value {
 
 /// Sends each request, and asserts the status and the detail of its refusal. An entry is the client, the method, the
 /// path, the body, the expected status and the expected detail.
-async fn refuse(requests: &[(&Client, &str, &str, Value, u16, &str)]) {
+async fn assert_refused(requests: &[(&ApiClient, &str, &str, Value, u16, &str)]) {
     for (client, method, path, body, status, detail) in requests {
         let (actual_status, answer) = client.send(method, path, &[], body).await;
         assert_eq!(
@@ -89,14 +91,14 @@ async fn refuse(requests: &[(&Client, &str, &str, Value, u16, &str)]) {
 }
 
 /// Returns the field `key` of each object in a JSON array.
-fn names(list: &Value, key: &str) -> Vec<Value> {
+fn field_values(list: &Value, key: &str) -> Vec<Value> {
     list.as_array().unwrap().iter().map(|row| row[key].clone()).collect()
 }
 
 #[tokio::test]
 async fn accounts_do_only_what_their_roles_allow() {
-    let world = World::new().await;
-    let [vera, olga, adam] = world.people().await;
+    let world = TwoClusterServer::new().await;
+    let [vera, olga, adam] = world.add_accounts_and_jobs().await;
 
     let no_job = "there is no job 1: `hearsay job ls` lists the jobs";
     let no_host = "there is no host h2: `hearsay host ls` lists the hosts";
@@ -112,7 +114,7 @@ async fn accounts_do_only_what_their_roles_allow() {
     let all_admin = "adam needs the role admin in all clusters: `hearsay account role adam admin` gives it";
     let new_account = json!({ "name": "eve", "roles": { "*": "admin" } });
 
-    refuse(&[
+    assert_refused(&[
         (&vera, "POST", "/api/jobs", job("all"), 403, web_operator),
         (&vera, "POST", "/api/jobs", job("h2"), 403, any_operator),
         (&vera, "POST", "/api/jobs/2/cancel", Value::Null, 403, web_operator),
@@ -190,17 +192,17 @@ async fn accounts_do_only_what_their_roles_allow() {
 
 #[tokio::test]
 async fn accounts_see_only_their_clusters() {
-    let world = World::new().await;
+    let world = TwoClusterServer::new().await;
     let admin = &world.admin;
-    let [vera, olga, adam] = world.people().await;
+    let [vera, olga, adam] = world.add_accounts_and_jobs().await;
 
-    assert_eq!(names(&vera.get("/api/hosts").await, "name"), ["h1"]);
-    assert_eq!(names(&vera.get("/api/accounts").await, "name"), ["vera"]);
-    assert_eq!(names(&vera.get("/api/statistics?by=host").await, "name"), ["h1"]);
-    assert_eq!(names(&olga.get("/api/hosts").await, "name"), ["h1", "h2"]);
+    assert_eq!(field_values(&vera.get("/api/hosts").await, "name"), ["h1"]);
+    assert_eq!(field_values(&vera.get("/api/accounts").await, "name"), ["vera"]);
+    assert_eq!(field_values(&vera.get("/api/statistics?by=host").await, "name"), ["h1"]);
+    assert_eq!(field_values(&olga.get("/api/hosts").await, "name"), ["h1", "h2"]);
 
     for (client, jobs) in [(&vera, &[2][..]), (&olga, &[2, 1]), (&adam, &[2]), (admin, &[2, 1])] {
-        assert_eq!(names(&client.get("/api/jobs").await, "id"), jobs);
+        assert_eq!(field_values(&client.get("/api/jobs").await, "id"), jobs);
         let events = client.get("/api/events").await;
         let submitted = events
             .as_array()
@@ -210,22 +212,22 @@ async fn accounts_see_only_their_clusters() {
         assert!(submitted.map(|event| &event["job"]).eq(jobs.iter().rev()), "{events}");
     }
 
-    assert!(!names(&vera.get("/api/events").await, "host").contains(&json!("h2")));
-    assert!(names(&admin.get("/api/events").await, "what").contains(&json!("account.added")));
+    assert!(!field_values(&vera.get("/api/events").await, "host").contains(&json!("h2")));
+    assert!(field_values(&admin.get("/api/events").await, "what").contains(&json!("account.added")));
 
     // The jobs of a removed host stay visible to the accounts that could see them.
     assert_eq!(adam.send("DELETE", "/api/hosts/h1", &[], &Value::Null).await.0, 204);
-    assert_eq!(names(&vera.get("/api/jobs").await, "id"), [2]);
+    assert_eq!(field_values(&vera.get("/api/jobs").await, "id"), [2]);
 
     // A join token for a host's name does not let the admin of another cluster take over that host.
     let token = adam.join_token(json!({ "cluster": "web", "host": "h3" })).await;
-    Agent::new(admin.join_token(json!({ "cluster": "db" })).await, "h3")
+    MockAgent::new(admin.join_token(json!({ "cluster": "db" })).await, "h3")
         .enrol()
         .await
         .unwrap();
-    let thief = Agent {
+    let thief = MockAgent {
         key: "another-key-0123456789abcdef".to_owned(),
-        ..Agent::new(token, "h3")
+        ..MockAgent::new(token, "h3")
     };
     let refusal = thief.enrol().await.unwrap_err();
     assert_eq!(
@@ -238,21 +240,21 @@ async fn accounts_see_only_their_clusters() {
 
 #[tokio::test]
 async fn a_new_password_ends_the_logins_and_not_the_tokens() {
-    let world = World::new().await;
+    let world = TwoClusterServer::new().await;
     let admin = &world.admin;
-    let olga = world.account("olga", json!({ "*": "viewer" })).await;
+    let olga = world.add_account("olga", json!({ "*": "viewer" })).await;
 
     let (status, token) = olga.send("POST", "/api/tokens", &[], &json!({ "valid": "90d" })).await;
     assert_eq!(status, 201, "{token}");
-    let program = Client {
+    let program = ApiClient {
         token: token["token"].as_str().unwrap().to_owned(),
         ..olga.clone()
     };
     let tokens = program.get("/api/tokens").await;
-    assert_eq!(names(&tokens, "purpose"), ["api", "login"]);
+    assert_eq!(field_values(&tokens, "purpose"), ["api", "login"]);
 
     let needs_login = "the token of a program cannot do this: log in with a password";
-    refuse(&[
+    assert_refused(&[
         (
             &program,
             "POST",
@@ -294,8 +296,8 @@ async fn a_new_password_ends_the_logins_and_not_the_tokens() {
 
     let needs_token =
         "send the header \"Authorization: Bearer TOKEN\" with a token of POST /api/login. An old one may have ended";
-    refuse(&[(&olga, "GET", "/api/hosts", Value::Null, 401, needs_token)]).await;
-    assert_eq!(names(&program.get("/api/tokens").await, "purpose"), ["api"]);
+    assert_refused(&[(&olga, "GET", "/api/hosts", Value::Null, 401, needs_token)]).await;
+    assert_eq!(field_values(&program.get("/api/tokens").await, "purpose"), ["api"]);
 
     let olga = admin.log_in("olga", "another horse").await;
     let path = format!("/api/tokens/{}", tokens[0]["id"]);
@@ -307,16 +309,16 @@ async fn a_new_password_ends_the_logins_and_not_the_tokens() {
 
 #[tokio::test]
 async fn who_loses_a_role_reads_no_further() {
-    let world = World::new().await;
-    let h3 = Agent::new(world.admin.join_token(json!({ "cluster": "web" })).await, "h3");
+    let world = TwoClusterServer::new().await;
+    let h3 = MockAgent::new(world.admin.join_token(json!({ "cluster": "web" })).await, "h3");
     h3.enrol().await.unwrap();
-    let mut session = h3.session(0, &[]).await.unwrap();
-    let vera = world.account("vera", json!({ "web": "viewer" })).await;
+    let mut session = h3.open_session(0, &[]).await.unwrap();
+    let vera = world.add_account("vera", json!({ "web": "viewer" })).await;
 
     let sleep = json!({ "stage": [{ "on": "h3", "exec": { "command": ["sleep", "60"] } }] });
     assert_eq!(world.admin.send("POST", "/api/jobs", &[], &sleep).await.0, 202);
-    session.order().await;
-    session.log(1, 0, "public").await;
+    session.expect_order().await;
+    session.send_log(1, 0, "public").await;
 
     let (_, mut follower) = vera.follow("/api/jobs/1/log?follow=true").await;
     let mut seen = Vec::new();
@@ -332,7 +334,7 @@ async fn who_loses_a_role_reads_no_further() {
         world.admin.send("PATCH", "/api/accounts/vera", &[], &roles).await.0,
         200
     );
-    session.log(1, 6, "secret").await;
+    session.send_log(1, 6, "secret").await;
 
     timeout(TIMEOUT, follower.read_to_end(&mut seen))
         .await
@@ -345,13 +347,13 @@ async fn who_loses_a_role_reads_no_further() {
 
 #[tokio::test]
 async fn somebody_can_always_change_accounts() {
-    let world = World::new().await;
+    let world = TwoClusterServer::new().await;
     let admin = &world.admin;
-    let olga = world.account("olga", json!({ "*": "viewer" })).await;
+    let olga = world.add_account("olga", json!({ "*": "viewer" })).await;
 
     let last_admin = "admin is the last admin of all clusters with a password: make another one first";
     let no_account = "there is no account paul: `hearsay account ls` lists the accounts";
-    refuse(&[
+    assert_refused(&[
         (admin, "DELETE", "/api/accounts/admin", Value::Null, 409, last_admin),
         (
             admin,
@@ -414,20 +416,20 @@ async fn somebody_can_always_change_accounts() {
         204
     );
     assert_eq!(admin.send("GET", "/api/hosts", &[], &Value::Null).await.0, 401);
-    assert_eq!(names(&olga.get("/api/accounts").await, "name"), ["olga"]);
+    assert_eq!(field_values(&olga.get("/api/accounts").await, "name"), ["olga"]);
 
     world.server.end().await;
 }
 
 #[tokio::test]
 async fn what_is_too_much_is_refused() {
-    let world = World::new().await;
+    let world = TwoClusterServer::new().await;
 
     let oversized_job = json!({ "name": "x".repeat(1 << 20) });
     let wrong_login = json!({ "name": "admin", "password": "wrong" });
     let wrong_password =
         "name or password is wrong. The first password is in the file first-password of the server's data folder";
-    refuse(&[(
+    assert_refused(&[(
         &world.admin,
         "POST",
         "/api/jobs",
@@ -439,7 +441,7 @@ async fn what_is_too_much_is_refused() {
 
     // After five wrong passwords within a minute, the server refuses further attempts for that name.
     for _ in 0..5 {
-        refuse(&[(
+        assert_refused(&[(
             &world.admin,
             "POST",
             "/api/login",
@@ -449,7 +451,7 @@ async fn what_is_too_much_is_refused() {
         )])
         .await;
     }
-    refuse(&[(
+    assert_refused(&[(
         &world.admin,
         "POST",
         "/api/login",
@@ -486,27 +488,27 @@ async fn what_is_too_much_is_refused() {
 
 #[tokio::test]
 async fn tasks_are_counted() {
-    let world = World::new().await;
+    let world = TwoClusterServer::new().await;
     let admin = &world.admin;
-    let agent = Agent::new(admin.join_token(json!({ "cluster": "web" })).await, "h3");
+    let agent = MockAgent::new(admin.join_token(json!({ "cluster": "web" })).await, "h3");
     agent.enrol().await.unwrap();
-    let mut session = agent.session(0, &[]).await.unwrap();
+    let mut session = agent.open_session(0, &[]).await.unwrap();
 
     for order in 1..=3 {
         let (status, answer) = admin.send("POST", "/api/jobs", &[], &job("h3")).await;
         assert_eq!(status, 202, "{answer}");
-        session.order().await;
+        session.expect_order().await;
         session.succeed(order, 0).await;
         assert_eq!(session.receive().await.unwrap(), ToHost::Forget(order));
-        admin.ended(answer["id"].as_u64().unwrap()).await;
+        admin.until_ended(answer["id"].as_u64().unwrap()).await;
     }
 
     // These two tasks fail, because their hosts are not connected.
     let (_, answer) = admin.send("POST", "/api/jobs", &[], &job("h1,h2")).await;
-    admin.ended(answer["id"].as_u64().unwrap()).await;
+    admin.until_ended(answer["id"].as_u64().unwrap()).await;
 
     let hosts = admin.get("/api/statistics?by=host&since=1h").await;
-    assert_eq!(names(&hosts, "name"), ["h1", "h2", "h3"]);
+    assert_eq!(field_values(&hosts, "name"), ["h1", "h2", "h3"]);
     assert_eq!(
         (&hosts[0]["count"], &hosts[0]["failures"], &hosts[0]["median_ms"]),
         (&json!(1), &json!(1), &Value::Null)
@@ -522,7 +524,7 @@ async fn tasks_are_counted() {
         );
     }
 
-    let (status, metrics) = admin.text("GET", "/metrics", &[], &Value::Null).await;
+    let (status, metrics) = admin.send_for_text("GET", "/metrics", &[], &Value::Null).await;
     assert_eq!(status, 200);
     for line in [
         "hearsay_hosts 3",
@@ -538,12 +540,12 @@ async fn tasks_are_counted() {
 
 #[tokio::test]
 async fn the_document_names_the_methods_that_the_routes_have() {
-    let world = World::new().await;
+    let world = TwoClusterServer::new().await;
     let document = world.admin.get("/api/openapi.json").await;
 
     for (path, operations) in document["paths"].as_object().unwrap() {
         // No route has the method TRACE, so the refusal lists the route's methods in its `Allow` header.
-        let response = world.admin.call("TRACE", path, b"").await;
+        let response = world.admin.send_bytes("TRACE", path, b"").await;
         let allowed = response.header("allow").expect("a list of methods");
         let mut allowed: Vec<String> = allowed
             .split(',')
@@ -563,7 +565,7 @@ async fn the_document_names_the_methods_that_the_routes_have() {
 
 #[tokio::test]
 async fn a_repeated_revocation_hits_no_other_token() {
-    let world = World::new().await;
+    let world = TwoClusterServer::new().await;
     let add_token = async || {
         let request = json!({ "valid": "1h" });
         assert_eq!(world.admin.send("POST", "/api/tokens", &[], &request).await.0, 201);
@@ -581,7 +583,7 @@ async fn a_repeated_revocation_hits_no_other_token() {
     let revoke = async || {
         world
             .admin
-            .text("DELETE", &format!("/api/tokens/{last_id}"), &[], &Value::Null)
+            .send_for_text("DELETE", &format!("/api/tokens/{last_id}"), &[], &Value::Null)
             .await
             .0
     };

@@ -15,46 +15,46 @@ use test_support::until_async;
 use tokio::io::AsyncWriteExt as _;
 use tonic::{Code, Status};
 
-use crate::support::{Agent, Client, sqlite_config, start};
+use crate::support::{ApiClient, MockAgent, sqlite_config, start_server};
 
 /// The body of a request that has none.
-const NONE: &Value = &Value::Null;
+const NO_BODY: &Value = &Value::Null;
 
 fn sha256(content: &[u8]) -> String {
     Digest::from(<[u8; 32]>::from(Sha256::digest(content))).to_string()
 }
 
 /// Returns the API path of the artifact with this content.
-fn route(content: &[u8]) -> String {
+fn artifact_route(content: &[u8]) -> String {
     format!("/api/artifacts/{}", sha256(content))
 }
 
-async fn put(client: &Client, path: &str, body: &[u8]) -> (u16, Value) {
-    let response = client.call("PUT", path, body).await;
+async fn put(client: &ApiClient, path: &str, body: &[u8]) -> (u16, Value) {
+    let response = client.send_bytes("PUT", path, body).await;
     (response.status, response.json())
 }
 
 /// Sends a request without a body, and returns the status of the response.
-async fn status(client: &Client, method: &str, path: &str) -> u16 {
-    client.text(method, path, &[], NONE).await.0
+async fn request_status(client: &ApiClient, method: &str, path: &str) -> u16 {
+    client.send_for_text(method, path, &[], NO_BODY).await.0
 }
 
 /// Adds an account with a role in the cluster `web`, and logs in to it.
-async fn account(admin: &Client, name: &str, role: &str) -> Client {
+async fn add_account(admin: &ApiClient, name: &str, role: &str) -> ApiClient {
     let account = json!({ "name": name, "password": "long-enough-1", "roles": { "web": role } });
     assert_eq!(admin.send("POST", "/api/accounts", &[], &account).await.0, 201);
     admin.log_in(name, "long-enough-1").await
 }
 
 /// Enrols a host in the cluster `web`, without opening a session.
-async fn host(admin: &Client, name: &str) -> Agent {
-    let agent = Agent::new(admin.join_token(json!({ "cluster": "web" })).await, name);
+async fn enrol_host(admin: &ApiClient, name: &str) -> MockAgent {
+    let agent = MockAgent::new(admin.join_token(json!({ "cluster": "web" })).await, name);
     agent.enrol().await.unwrap();
     agent
 }
 
 /// Downloads the artifact with this content from `offset` on, as a host does.
-async fn fetch(agent: &Agent, content: &[u8], offset: u64) -> Result<Vec<u8>, Status> {
+async fn fetch(agent: &MockAgent, content: &[u8], offset: u64) -> Result<Vec<u8>, Status> {
     let request = agent.with_key(FetchRequest { sha256: sha256(content), offset });
     let mut replies = TransferClient::new(agent.channel().await)
         .fetch(request)
@@ -69,7 +69,7 @@ async fn fetch(agent: &Agent, content: &[u8], offset: u64) -> Result<Vec<u8>, St
 }
 
 /// Uploads a file in a single message, as a host does for the `get` task with this order number.
-async fn upload(agent: &Agent, order: u64, data: &[u8], sha256: String) -> Result<(), Code> {
+async fn upload(agent: &MockAgent, order: u64, data: &[u8], sha256: String) -> Result<(), Code> {
     let message = UploadRequest {
         order,
         size: 0,
@@ -88,14 +88,14 @@ async fn upload(agent: &Agent, order: u64, data: &[u8], sha256: String) -> Resul
 #[tokio::test]
 async fn an_upload_resumes_after_a_lost_connection_and_a_restart() {
     let data = tempfile::tempdir().unwrap();
-    let server = start(data.path()).await;
-    let client = Client::login(&server, data.path()).await;
+    let server = start_server(data.path()).await;
+    let client = ApiClient::log_in_as_admin(&server, data.path()).await;
     let content: Vec<u8> = (0..3_000_000_u32).map(|i| (i % 251) as u8).collect();
-    let path = route(&content);
+    let path = artifact_route(&content);
     let size = content.len();
     let path_from = |offset: usize| format!("{path}?offset={offset}&size={size}");
 
-    assert_eq!(status(&client, "GET", &path).await, 404);
+    assert_eq!(request_status(&client, "GET", &path).await, 404);
     let expected = json!({ "sha256": sha256(&content), "size": size, "received": 1000 });
     assert_eq!(put(&client, &path_from(0), &content[..1000]).await, (202, expected));
     let (code, problem) = put(&client, &path_from(999), &content[999..]).await;
@@ -123,8 +123,8 @@ async fn an_upload_resumes_after_a_lost_connection_and_a_restart() {
     .await;
     server.end().await;
 
-    let server = start(data.path()).await;
-    let client = Client::login(&server, data.path()).await;
+    let server = start_server(data.path()).await;
+    let client = ApiClient::log_in_as_admin(&server, data.path()).await;
     let received = usize::try_from(client.get(&path).await["received"].as_u64().unwrap()).unwrap();
     assert!((1001..=1_500_000).contains(&received));
     assert_eq!(client.get("/api/artifacts").await, json!([]));
@@ -140,10 +140,10 @@ async fn an_upload_resumes_after_a_lost_connection_and_a_restart() {
 #[tokio::test]
 async fn bad_uploads_are_refused_and_leave_nothing() {
     let data = tempfile::tempdir().unwrap();
-    let server = start(data.path()).await;
-    let client = Client::login(&server, data.path()).await;
+    let server = start_server(data.path()).await;
+    let client = ApiClient::log_in_as_admin(&server, data.path()).await;
 
-    let path = route(b"right");
+    let path = artifact_route(b"right");
     for (path, code, field) in [
         (path.clone(), 400, "sha256"),
         ("/api/artifacts/..".to_owned(), 400, "sha256"),
@@ -163,34 +163,40 @@ async fn bad_uploads_are_refused_and_leave_nothing() {
         assert_eq!(put(&client, &largest, b"r").await.0, 507);
     }
 
-    assert_eq!(status(&client, "GET", &path).await, 404);
+    assert_eq!(request_status(&client, "GET", &path).await, 404);
     assert_eq!(fs::read_dir(data.path().join("artifacts/parts")).unwrap().count(), 0);
-    assert_eq!(put(&client, &route(b""), b"").await.0, 201);
+    assert_eq!(put(&client, &artifact_route(b""), b"").await.0, 201);
     server.end().await;
 }
 
 #[tokio::test]
 async fn only_uploaders_use_an_artifact_and_only_running_tasks_fetch_it() {
     let data = tempfile::tempdir().unwrap();
-    let server = start(data.path()).await;
-    let admin = Client::login(&server, data.path()).await;
-    let olga = account(&admin, "olga", "operator").await;
-    let paul = account(&admin, "paul", "operator").await;
-    let h1 = host(&admin, "h1").await;
-    let h2 = host(&admin, "h2").await;
+    let server = start_server(data.path()).await;
+    let admin = ApiClient::log_in_as_admin(&server, data.path()).await;
+    let olga = add_account(&admin, "olga", "operator").await;
+    let paul = add_account(&admin, "paul", "operator").await;
+    let h1 = enrol_host(&admin, "h1").await;
+    let h2 = enrol_host(&admin, "h2").await;
 
     let content = b"\0secret";
-    let path = route(b"\0secret");
-    let vera = account(&admin, "vera", "viewer").await;
+    let path = artifact_route(b"\0secret");
+    let vera = add_account(&admin, "vera", "viewer").await;
     assert_eq!(put(&vera, &path, content).await.0, 403);
     assert_eq!(put(&olga, &path, content).await.0, 201);
 
     assert_eq!(
-        (status(&paul, "GET", &path).await, status(&paul, "DELETE", &path).await),
+        (
+            request_status(&paul, "GET", &path).await,
+            request_status(&paul, "DELETE", &path).await
+        ),
         (404, 404)
     );
     assert_eq!(
-        (paul.get("/api/artifacts").await, status(&admin, "GET", &path).await),
+        (
+            paul.get("/api/artifacts").await,
+            request_status(&admin, "GET", &path).await
+        ),
         (json!([]), 200)
     );
     // Knowing an artifact's digest and size must not be enough to gain access to it.
@@ -213,39 +219,45 @@ async fn only_uploaders_use_an_artifact_and_only_running_tasks_fetch_it() {
         Code::PermissionDenied,
         "the task has not started"
     );
-    let mut session = h1.session(0, &[]).await.unwrap();
-    session.order().await;
+    let mut session = h1.open_session(0, &[]).await.unwrap();
+    session.expect_order().await;
     assert_eq!(fetch(&h1, content, 1).await.unwrap(), b"secret");
 
     assert_eq!(fetch(&h2, content, 0).await.unwrap_err().code(), Code::PermissionDenied);
-    let stranger = Agent::new(h1.token.clone(), "h3");
+    let stranger = MockAgent::new(h1.token.clone(), "h3");
     assert_eq!(
         fetch(&stranger, content, 0).await.unwrap_err().code(),
         Code::Unauthenticated
     );
-    assert_eq!(status(&admin, "DELETE", &path).await, 409);
+    assert_eq!(request_status(&admin, "DELETE", &path).await, 409);
 
     session.succeed(1, 0).await;
-    admin.ended(1).await;
+    admin.until_ended(1).await;
     assert_eq!(fetch(&h1, content, 0).await.unwrap_err().code(), Code::PermissionDenied);
 
     let file = data.path().join("artifacts").join(sha256(content));
     assert_eq!(
-        (status(&olga, "DELETE", &path).await, status(&paul, "GET", &path).await),
+        (
+            request_status(&olga, "DELETE", &path).await,
+            request_status(&paul, "GET", &path).await
+        ),
         (204, 200)
     );
-    assert_eq!((status(&paul, "DELETE", &path).await, file.exists()), (204, false));
+    assert_eq!(
+        (request_status(&paul, "DELETE", &path).await, file.exists()),
+        (204, false)
+    );
     server.end().await;
 }
 
 #[tokio::test]
 async fn only_a_running_get_uploads_and_only_operators_download() {
     let data = tempfile::tempdir().unwrap();
-    let server = start(data.path()).await;
-    let admin = Client::login(&server, data.path()).await;
-    let h1 = host(&admin, "h1").await;
-    let h2 = host(&admin, "h2").await;
-    let mut session = h1.session(0, &[]).await.unwrap();
+    let server = start_server(data.path()).await;
+    let admin = ApiClient::log_in_as_admin(&server, data.path()).await;
+    let h1 = enrol_host(&admin, "h1").await;
+    let h2 = enrol_host(&admin, "h2").await;
+    let mut session = h1.open_session(0, &[]).await.unwrap();
 
     for stage in [
         json!({ "on": "h1", "get": { "path": "/etc/key" } }),
@@ -253,7 +265,7 @@ async fn only_a_running_get_uploads_and_only_operators_download() {
     ] {
         let job = json!({ "stage": [stage] });
         assert_eq!(admin.send("POST", "/api/jobs", &[], &job).await.0, 202);
-        session.order().await;
+        session.expect_order().await;
     }
 
     assert_eq!(
@@ -269,28 +281,29 @@ async fn only_a_running_get_uploads_and_only_operators_download() {
     assert_eq!(upload(&h1, 1, b"key", sha256(b"key")).await, Ok(()));
 
     session.succeed(1, 0).await;
-    admin.ended(1).await;
+    admin.until_ended(1).await;
     assert_eq!(
         upload(&h1, 1, b"new", sha256(b"new")).await,
         Err(Code::PermissionDenied)
     );
 
-    let olga = account(&admin, "olga", "operator").await;
-    let vera = account(&admin, "vera", "viewer").await;
+    let olga = add_account(&admin, "olga", "operator").await;
+    let vera = add_account(&admin, "vera", "viewer").await;
     assert_eq!(
-        olga.text("GET", "/api/jobs/1/file?host=h1&offset=1", &[], NONE).await,
+        olga.send_for_text("GET", "/api/jobs/1/file?host=h1&offset=1", &[], NO_BODY)
+            .await,
         (200, "ey".to_owned())
     );
     assert_eq!(
         (
-            status(&vera, "GET", "/api/jobs/1/file").await,
-            status(&olga, "GET", "/api/jobs/2/file").await
+            request_status(&vera, "GET", "/api/jobs/1/file").await,
+            request_status(&olga, "GET", "/api/jobs/2/file").await
         ),
         (403, 404)
     );
 
-    assert_eq!(status(&olga, "DELETE", "/api/jobs/1/file").await, 204);
-    assert_eq!(status(&olga, "GET", "/api/jobs/1/file").await, 404);
+    assert_eq!(request_status(&olga, "DELETE", "/api/jobs/1/file").await, 204);
+    assert_eq!(request_status(&olga, "GET", "/api/jobs/1/file").await, 404);
 
     server.end().await;
 }
@@ -311,21 +324,25 @@ fn age_files(folder: &Path) {
 async fn unused_files_are_deleted() {
     let data = tempfile::tempdir().unwrap();
     let server = Server::start(sqlite_config(data.path())).await.unwrap();
-    let admin = Client::login(&server, data.path()).await;
-    host(&admin, "h1").await;
+    let admin = ApiClient::log_in_as_admin(&server, data.path()).await;
+    enrol_host(&admin, "h1").await;
 
     for content in ["unused", "used", "new"].map(str::as_bytes) {
-        assert_eq!(put(&admin, &route(content), content).await.0, 201);
+        assert_eq!(put(&admin, &artifact_route(content), content).await.0, 201);
     }
     let job = json!({ "stage": [{ "on": "h1", "wait": "1h", "file": { "to": "/a", "artifact": sha256(b"used") } }] });
     assert_eq!(admin.send("POST", "/api/jobs", &[], &job).await.0, 202);
     assert_eq!(
-        put(&admin, &format!("{}?size=9", route(b"abandoned")), b"aban").await.0,
+        put(&admin, &format!("{}?size=9", artifact_route(b"abandoned")), b"aban")
+            .await
+            .0,
         202
     );
     age_files(&data.path().join("artifacts/parts"));
     assert_eq!(
-        put(&admin, &format!("{}?size=6", route(b"paused")), b"pau").await.0,
+        put(&admin, &format!("{}?size=6", artifact_route(b"paused")), b"pau")
+            .await
+            .0,
         202
     );
     server.end().await;
@@ -341,7 +358,7 @@ async fn unused_files_are_deleted() {
     age_files(&data.path().join("artifacts"));
 
     let server = Server::start(sqlite_config(data.path())).await.unwrap();
-    let admin = Client::login(&server, data.path()).await;
+    let admin = ApiClient::log_in_as_admin(&server, data.path()).await;
 
     until_async("the removal of the unused file", async || {
         !data.path().join("artifacts").join(sha256(b"unused")).exists()
@@ -356,7 +373,7 @@ async fn unused_files_are_deleted() {
         ("paused", 200),
     ] {
         assert_eq!(
-            status(&admin, "GET", &route(content.as_bytes())).await,
+            request_status(&admin, "GET", &artifact_route(content.as_bytes())).await,
             code,
             "{content}"
         );

@@ -9,8 +9,8 @@ use serde_json::{Value, json};
 use server::{Backup, Config, Error, Server};
 use tokio::task::spawn_blocking;
 
-use crate::batches::{host, next_item, upload};
-use crate::support::{Client, Session, database, sqlite_config, start};
+use crate::batches::{enrol_host, next_item, upload_artifact};
+use crate::support::{AgentSession, ApiClient, database, sqlite_config, start_server};
 
 /// Backs up the data folder `data` into `file`. `url` names a PostgreSQL database, and `None` means SQLite.
 async fn back_up(data: &Path, url: Option<String>, file: &Path) -> Result<Backup, Error> {
@@ -30,7 +30,7 @@ async fn restore(file: &Path, data: &Path, url: Option<String>) -> Result<Backup
 }
 
 /// Returns the sorted names of the entries of a folder.
-fn names(folder: &Path) -> Vec<String> {
+fn entry_names(folder: &Path) -> Vec<String> {
     let mut names: Vec<_> = folder
         .read_dir()
         .unwrap()
@@ -46,13 +46,13 @@ fn assert_refused(result: Result<Backup, Error>, expected: &str) {
 }
 
 /// Runs job 1 on h1, with a secret script and a log, and then causes many events.
-async fn make_history(client: &Client, session: &mut Session) {
+async fn make_history(client: &ApiClient, session: &mut AgentSession) {
     let job = json!({ "stage": [{ "on": "h1", "exec": { "script": "echo secret" } }] });
     assert_eq!(client.send("POST", "/api/jobs", &[], &job).await.0, 202);
-    let order = session.order().await.number;
-    session.log(order, 0, "output").await;
+    let order = session.expect_order().await.number;
+    session.send_log(order, 0, "output").await;
     session.succeed(order, 6).await;
-    client.ended(1).await;
+    client.until_ended(1).await;
 
     // Each change adds an event. A backup copies 200 rows at a time, so 210 events need a second page.
     for number in 0..210 {
@@ -69,11 +69,11 @@ async fn back_up_twice(data: &Path, file: &Path) {
         assert_eq!((backup.hosts, backup.last_job, backup.warnings.len()), (1, 2, 0));
     }
 
-    assert_eq!(names(file.parent().unwrap()), ["server.tar.gz"]);
+    assert_eq!(entry_names(file.parent().unwrap()), ["server.tar.gz"]);
     assert_eq!(file.metadata().unwrap().permissions().mode() & 0o777, 0o600);
 
     let empty = tempfile::tempdir().unwrap();
-    start(empty.path()).await.end().await;
+    start_server(empty.path()).await.end().await;
     assert_refused(
         back_up(empty.path(), database::url(empty.path()), file).await,
         "has jobs up to 2",
@@ -84,12 +84,12 @@ async fn back_up_twice(data: &Path, file: &Path) {
 async fn a_restored_server_has_everything_and_repeats_nothing() {
     let data = tempfile::tempdir().unwrap();
     let backups = tempfile::tempdir().unwrap();
-    let server = start(data.path()).await;
-    let client = Client::login(&server, data.path()).await;
-    let mut agent = host(&client, "h1", "web").await;
-    let mut session = agent.session(0, &[]).await.unwrap();
+    let server = start_server(data.path()).await;
+    let client = ApiClient::log_in_as_admin(&server, data.path()).await;
+    let mut agent = enrol_host(&client, "h1", "web").await;
+    let mut session = agent.open_session(0, &[]).await.unwrap();
 
-    let artifact = upload(&client, b"content").await;
+    let artifact = upload_artifact(&client, b"content").await;
     make_history(&client, &mut session).await;
     let batch = json!({ "on": "all", "command": ["echo", "{}"], "items": ["a", "b", "c"] });
     assert_eq!(client.send("POST", "/api/batches", &[], &batch).await.0, 202);
@@ -101,8 +101,8 @@ async fn a_restored_server_has_everything_and_repeats_nothing() {
         "/api/events?kinds=all&after=0&limit=215",
         "/api/artifacts",
     ];
-    let responses = async |client: &Client| {
-        futures_util::future::join_all(paths.map(|path| client.text("GET", path, &[], &Value::Null))).await
+    let responses = async |client: &ApiClient| {
+        futures_util::future::join_all(paths.map(|path| client.send_for_text("GET", path, &[], &Value::Null))).await
     };
     let before = responses(&client).await;
 
@@ -141,26 +141,26 @@ async fn a_restored_server_has_everything_and_repeats_nothing() {
         let server = Server::start(Config { database: url, ..sqlite_config(target.path()) })
             .await
             .unwrap();
-        let client = Client { http: server.http(), token: client.token.clone() };
+        let client = ApiClient { http: server.http(), token: client.token.clone() };
         assert_eq!(responses(&client).await, before);
 
         agent.token.server = server.agents().to_owned();
-        assert_eq!(client.exec(&["echo", "new", "job", "3"]).await, 3);
-        let mut session = agent.session(order, &[]).await.unwrap();
+        assert_eq!(client.submit_command(&["echo", "new", "job", "3"]).await, 3);
+        let mut session = agent.open_session(order, &[]).await.unwrap();
         assert_eq!(
             next_item(&mut session).await,
             (order + 1, "3".to_owned()),
             "a new job waits for its host, and runs"
         );
 
-        client.ended(2).await;
+        client.until_ended(2).await;
         let batch = client.get("/api/batches/1").await;
         assert_eq!(
             (&batch["state"], &batch["running"]),
             (&json!("CANCELED"), &json!(0)),
             "{batch}"
         );
-        assert_eq!(client.exec(&["true"]).await, 4, "no item has started again");
+        assert_eq!(client.submit_command(&["true"]).await, 4, "no item has started again");
 
         server.end().await;
     }
@@ -207,7 +207,7 @@ async fn a_wrong_file_or_folder_is_refused_and_nothing_is_lost() {
     for damaged in truncated.chain([&wrong_checksum[..]]) {
         fs::write(&file, damaged).unwrap();
         assert_refused(restore(&file, &target, None).await, "cannot restore");
-        assert_eq!(names(&target), ["lock"], "{}", damaged.len());
+        assert_eq!(entry_names(&target), ["lock"], "{}", damaged.len());
     }
 
     // A restore that was killed leaves these files.

@@ -9,35 +9,37 @@ use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 use test_support::until_async;
 
-use crate::support::{Agent, Client, Session, start};
+use crate::support::{AgentSession, ApiClient, MockAgent, start_server};
 
 /// The body of a request that has none.
-const NONE: &Value = &Value::Null;
+const NO_BODY: &Value = &Value::Null;
 
 /// Enrols a host, without opening a session.
-pub(crate) async fn host(admin: &Client, name: &str, cluster: &str) -> Agent {
-    let agent = Agent::new(admin.join_token(json!({ "cluster": cluster })).await, name);
+pub(crate) async fn enrol_host(admin: &ApiClient, name: &str, cluster: &str) -> MockAgent {
+    let agent = MockAgent::new(admin.join_token(json!({ "cluster": cluster })).await, name);
     agent.enrol().await.unwrap();
     agent
 }
 
 /// Adds an account, and logs in to it.
-async fn account(admin: &Client, name: &str, roles: Value) -> Client {
+async fn add_account(admin: &ApiClient, name: &str, roles: Value) -> ApiClient {
     let body = json!({ "name": name, "password": "a long password", "roles": roles });
     assert_eq!(admin.send("POST", "/api/accounts", &[], &body).await.0, 201);
     admin.log_in(name, "a long password").await
 }
 
 /// Uploads an artifact, and returns its SHA-256.
-pub(crate) async fn upload(client: &Client, content: &[u8]) -> String {
+pub(crate) async fn upload_artifact(client: &ApiClient, content: &[u8]) -> String {
     let name = Digest::from(<[u8; 32]>::from(Sha256::digest(content))).to_string();
-    let response = client.call("PUT", &format!("/api/artifacts/{name}"), content).await;
+    let response = client
+        .send_bytes("PUT", &format!("/api/artifacts/{name}"), content)
+        .await;
     assert_eq!(response.status, 201, "{response:?}");
     name
 }
 
 /// Waits for the next order, skipping other messages. Returns the order's number and its item.
-pub(crate) async fn next_item(session: &mut Session) -> (u64, String) {
+pub(crate) async fn next_item(session: &mut AgentSession) -> (u64, String) {
     loop {
         if let ToHost::Order(Order { number, action, .. }) = session.receive().await.unwrap() {
             let action: Value = serde_json::from_str(&action).unwrap();
@@ -48,7 +50,7 @@ pub(crate) async fn next_item(session: &mut Session) -> (u64, String) {
 }
 
 /// Returns the field `key` of each object in a JSON array.
-fn column(list: &Value, key: &str) -> Value {
+fn field_values(list: &Value, key: &str) -> Value {
     list.as_array().unwrap().iter().map(|row| row[key].clone()).collect()
 }
 
@@ -60,9 +62,9 @@ fn has_logs(data: &Path) -> bool {
 #[tokio::test]
 async fn a_route_without_a_dry_run_refuses_one() {
     let data = tempfile::tempdir().unwrap();
-    let server = start(data.path()).await;
-    let client = Client::login(&server, data.path()).await;
-    host(&client, "h1", "web").await;
+    let server = start_server(data.path()).await;
+    let client = ApiClient::log_in_as_admin(&server, data.path()).await;
+    enrol_host(&client, "h1", "web").await;
 
     let batch = json!({ "on": "all", "command": ["true"], "count": 1 });
     for (method, path) in [
@@ -83,10 +85,10 @@ async fn a_route_without_a_dry_run_refuses_one() {
 #[tokio::test]
 async fn a_batch_outlives_a_restart_is_retried_and_removed() {
     let data = tempfile::tempdir().unwrap();
-    let server = start(data.path()).await;
-    let client = Client::login(&server, data.path()).await;
-    let mut agent = host(&client, "h1", "web").await;
-    let mut session = agent.session(0, &[]).await.unwrap();
+    let server = start_server(data.path()).await;
+    let client = ApiClient::log_in_as_admin(&server, data.path()).await;
+    let mut agent = enrol_host(&client, "h1", "web").await;
+    let mut session = agent.open_session(0, &[]).await.unwrap();
 
     let body = json!({"on": "all", "command": ["echo", "{}"], "items": ["a b", "c", "d"]});
     let key = ["Idempotency-Key: k"];
@@ -101,40 +103,40 @@ async fn a_batch_outlives_a_restart_is_retried_and_removed() {
     assert_eq!(next_item(&mut session).await, (2, "c".to_owned()));
     server.end().await;
 
-    let server = start(data.path()).await;
-    let client = Client::login(&server, data.path()).await;
+    let server = start_server(data.path()).await;
+    let client = ApiClient::log_in_as_admin(&server, data.path()).await;
     agent.token = client.join_token(json!({})).await;
-    let mut session = agent.session(2, &[2]).await.unwrap();
+    let mut session = agent.open_session(2, &[2]).await.unwrap();
     assert_eq!(
         client.send("POST", "/api/batches", &key, &body).await.1["replayed"],
         true
     );
 
     session.succeed(2, 2).await;
-    session.log(2, 0, "C\n").await;
+    session.send_log(2, 0, "C\n").await;
     assert_eq!(next_item(&mut session).await, (3, "d".to_owned()));
     let page = client.get("/api/batches/1/output").await;
     assert_eq!(
-        (column(&page["parts"], "text"), &page["next"]["number"]),
+        (field_values(&page["parts"], "text"), &page["next"]["number"]),
         (json!(["", "C\n"]), &json!(2))
     );
 
     // This log begins at offset 5, so its first five bytes count as lost.
-    session.log(3, 5, "D\n").await;
+    session.send_log(3, 5, "D\n").await;
     session.succeed(3, 7).await;
     until_async("the failure", async || {
         client.get("/api/batches/1").await["state"] == "FAILED"
     })
     .await;
     assert_eq!(
-        column(&client.get("/api/batches/1/items?state=failed").await, "reason"),
+        field_values(&client.get("/api/batches/1/items?state=failed").await, "reason"),
         json!(["no luck"])
     );
-    assert_eq!(client.send("POST", "/api/jobs/1/retry", &[], NONE).await.0, 409);
+    assert_eq!(client.send("POST", "/api/jobs/1/retry", &[], NO_BODY).await.0, 409);
 
-    assert_eq!(client.send("POST", "/api/batches/1/retry", &[], NONE).await.0, 202);
+    assert_eq!(client.send("POST", "/api/batches/1/retry", &[], NO_BODY).await.0, 202);
     assert_eq!(next_item(&mut session).await, (4, "a b".to_owned()));
-    assert_eq!(client.send("DELETE", "/api/batches/1", &[], NONE).await.0, 409);
+    assert_eq!(client.send("DELETE", "/api/batches/1", &[], NO_BODY).await.0, 409);
     session.succeed(4, 0).await;
     until_async("the success", async || {
         client.get("/api/batches/1").await["state"] == "SUCCESSFUL"
@@ -143,26 +145,26 @@ async fn a_batch_outlives_a_restart_is_retried_and_removed() {
 
     let page = client.get("/api/batches/1/output?number=1&offset=1").await;
     let parts = (
-        column(&page["parts"], "text"),
-        column(&page["parts"], "lost"),
+        field_values(&page["parts"], "text"),
+        field_values(&page["parts"], "lost"),
         &page["next"],
     );
-    assert_eq!(parts, (json!(["\n", "D\n"]), json!([0, 5]), NONE));
+    assert_eq!(parts, (json!(["\n", "D\n"]), json!([0, 5]), NO_BODY));
     let page = client
         .get(&format!("/api/batches/1/output?number=1&offset={}", u64::MAX))
         .await;
-    assert_eq!(column(&page["parts"], "text"), json!(["", "D\n"]));
+    assert_eq!(field_values(&page["parts"], "text"), json!(["", "D\n"]));
 
     assert_eq!(client.get("/api/jobs").await, json!([]));
     assert_eq!(
-        column(&client.get("/api/jobs?batch=1").await, "id"),
+        field_values(&client.get("/api/jobs?batch=1").await, "id"),
         json!([4, 3, 2, 1])
     );
 
-    assert_eq!(client.send("DELETE", "/api/batches/1", &[], NONE).await.0, 204);
-    assert_eq!(client.send("GET", "/api/batches/1", &[], NONE).await.0, 404);
+    assert_eq!(client.send("DELETE", "/api/batches/1", &[], NO_BODY).await.0, 204);
+    assert_eq!(client.send("GET", "/api/batches/1", &[], NO_BODY).await.0, 404);
     until_async("the clean-up", async || {
-        column(&client.get("/api/jobs?batch=1").await, "id") == json!([]) && !has_logs(data.path())
+        field_values(&client.get("/api/jobs?batch=1").await, "id") == json!([]) && !has_logs(data.path())
     })
     .await;
 
@@ -173,12 +175,12 @@ async fn a_batch_outlives_a_restart_is_retried_and_removed() {
 #[tokio::test]
 async fn accounts_have_only_the_batches_of_their_clusters() {
     let data = tempfile::tempdir().unwrap();
-    let server = start(data.path()).await;
-    let admin = Client::login(&server, data.path()).await;
-    host(&admin, "h1", "web").await;
-    host(&admin, "h2", "db").await;
-    let olga = account(&admin, "olga", json!({"web": "operator"})).await;
-    let vera = account(&admin, "vera", json!({"web": "viewer"})).await;
+    let server = start_server(data.path()).await;
+    let admin = ApiClient::log_in_as_admin(&server, data.path()).await;
+    enrol_host(&admin, "h1", "web").await;
+    enrol_host(&admin, "h2", "db").await;
+    let olga = add_account(&admin, "olga", json!({"web": "operator"})).await;
+    let vera = add_account(&admin, "vera", json!({"web": "viewer"})).await;
 
     let body = json!({"on": "all", "command": ["true"], "count": 3});
     assert_eq!(
@@ -191,8 +193,8 @@ async fn accounts_have_only_the_batches_of_their_clusters() {
     );
     assert_eq!(vera.send("POST", "/api/batches", &[], &body).await.0, 403);
 
-    assert_eq!(column(&vera.get("/api/batches").await, "id"), json!([2]));
-    assert_eq!(column(&admin.get("/api/batches").await, "id"), json!([2, 1]));
+    assert_eq!(field_values(&vera.get("/api/batches").await, "id"), json!([2]));
+    assert_eq!(field_values(&admin.get("/api/batches").await, "id"), json!([2, 1]));
 
     for (client, method, path, status) in [
         (&olga, "GET", "1", 404),
@@ -207,13 +209,16 @@ async fn accounts_have_only_the_batches_of_their_clusters() {
         (&olga, "GET", "x", 404),
     ] {
         assert_eq!(
-            client.send(method, &format!("/api/batches/{path}"), &[], NONE).await.0,
+            client
+                .send(method, &format!("/api/batches/{path}"), &[], NO_BODY)
+                .await
+                .0,
             status,
             "{method} {path}"
         );
     }
 
-    let events = column(&vera.get("/api/events?kinds=all").await, "what");
+    let events = field_values(&vera.get("/api/events?kinds=all").await, "what");
     assert_eq!(
         events,
         json!(["host.enrolled", "batch.started", "batch.cancelled", "batch.ended"])
@@ -226,12 +231,16 @@ async fn accounts_have_only_the_batches_of_their_clusters() {
 #[tokio::test]
 async fn the_lines_of_an_artifact_are_items_and_a_bad_one_is_named() {
     let data = tempfile::tempdir().unwrap();
-    let server = start(data.path()).await;
-    let client = Client::login(&server, data.path()).await;
-    let mut session = host(&client, "h1", "web").await.session(0, &[]).await.unwrap();
+    let server = start_server(data.path()).await;
+    let client = ApiClient::log_in_as_admin(&server, data.path()).await;
+    let mut session = enrol_host(&client, "h1", "web")
+        .await
+        .open_session(0, &[])
+        .await
+        .unwrap();
 
     let start_batch = async |content: &[u8]| {
-        let body = json!({"on": "all", "command": ["echo", "{}"], "artifact": upload(&client, content).await});
+        let body = json!({"on": "all", "command": ["echo", "{}"], "artifact": upload_artifact(&client, content).await});
         client.send("POST", "/api/batches", &[], &body).await
     };
 

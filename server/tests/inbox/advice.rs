@@ -10,11 +10,11 @@ use serde_json::{Value, json};
 use server::{Model, Options};
 use tokio::net::TcpListener;
 
-use super::{Site, job};
-use crate::support::Client;
+use super::{InboxServer, job};
+use crate::support::ApiClient;
 
 /// Returns the options of a server that uses the model at `url`, with the API key `the-key`.
-fn options(url: String) -> Options {
+fn model_options(url: String) -> Options {
     let mut options = Options::default();
     options.llm = Some(Model::new(url, "m".to_owned(), Some("the-key".to_owned())));
     options
@@ -57,11 +57,11 @@ async fn start_model() -> (Options, Arc<Mutex<Vec<Value>>>) {
     };
 
     tokio::spawn(axum::serve(listener, Router::new().route("/v1/chat/completions", post(complete))).into_future());
-    (options(url), requests)
+    (model_options(url), requests)
 }
 
 /// Asks the adviser. `query` is the URL's query with its `?`, or is empty.
-async fn ask(client: &Client, query: &str, question: Value) -> (u16, Value) {
+async fn ask(client: &ApiClient, query: &str, question: Value) -> (u16, Value) {
     client
         .send("POST", &format!("/api/advice{query}"), &[], &question)
         .await
@@ -71,17 +71,17 @@ async fn ask(client: &Client, query: &str, question: Value) -> (u16, Value) {
 async fn the_model_sees_what_the_asker_sees_and_starts_nothing() {
     let data = tempfile::tempdir().unwrap();
     let (options, requests) = start_model().await;
-    let site = Site::new(data.path(), options).await;
+    let site = InboxServer::new(data.path(), options).await;
     let ci = site.admin.log_in("ci", "password of ci").await;
-    let mut session = site.h1.session(0, &[]).await.unwrap();
+    let mut session = site.h1.open_session(0, &[]).await.unwrap();
 
     for host in ["h1", "d1"] {
         assert_eq!(site.admin.send("POST", "/api/jobs", &[], &job(host)).await.0, 202);
     }
-    let order = session.order().await.number;
-    session.log(order, 0, "disk full\n").await;
+    let order = session.expect_order().await.number;
+    session.send_log(order, 0, "disk full\n").await;
     session.succeed(order, 10).await;
-    site.admin.ended(1).await;
+    site.admin.until_ended(1).await;
 
     // A dry run returns the prompt, without sending it to the model.
     let dry_run = async |client, job: Value| ask(client, "?dry_run=true", json!({ "question": "?", "job": job })).await;
@@ -121,7 +121,7 @@ async fn the_model_sees_what_the_asker_sees_and_starts_nothing() {
         "{problem}"
     );
     assert_eq!(
-        (ask(&ci, "", json!({ "question": " " })).await.0, site.jobs().await),
+        (ask(&ci, "", json!({ "question": " " })).await.0, site.job_count().await),
         (400, 2)
     );
 
@@ -131,7 +131,7 @@ async fn the_model_sees_what_the_asker_sees_and_starts_nothing() {
 #[tokio::test]
 async fn a_missing_model_is_told_from_one_that_is_down() {
     let data = tempfile::tempdir().unwrap();
-    let site = Site::new(data.path(), Options::default()).await;
+    let site = InboxServer::new(data.path(), Options::default()).await;
 
     assert_eq!(ask(&site.admin, "", json!({ "question": "?" })).await.0, 501);
 
@@ -139,7 +139,7 @@ async fn a_missing_model_is_told_from_one_that_is_down() {
     let socket = tokio::net::TcpSocket::new_v4().unwrap();
     socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
     let url = format!("http://{}/v1", socket.local_addr().unwrap());
-    let site = site.restart(data.path(), options(url), || ()).await;
+    let site = site.restart(data.path(), model_options(url), || ()).await;
     assert_eq!(ask(&site.admin, "", json!({ "question": "?" })).await.0, 502);
 
     site.server.end().await;
@@ -148,7 +148,7 @@ async fn a_missing_model_is_told_from_one_that_is_down() {
 /// Starts a mock model that refuses the response format `json_schema`, and wraps its JSON in reasoning and prose. Its
 /// answer repeats the request's URI, response format, and the headers `authorization` and `api-key`. Returns the
 /// model's URL.
-async fn start_echo() -> String {
+async fn start_echo_model() -> String {
     let complete = async |uri: Uri, headers: HeaderMap, Json(request): Json<Value>| {
         let format = request["response_format"]["type"].as_str().unwrap_or("none");
         if format == "json_schema" {
@@ -177,8 +177,8 @@ async fn start_echo() -> String {
 #[tokio::test]
 async fn options_suit_servers_without_schemas_and_azure() {
     let data = tempfile::tempdir().unwrap();
-    let address = start_echo().await;
-    let mut site = Site::new(data.path(), options(format!("{address}/v1"))).await;
+    let address = start_echo_model().await;
+    let mut site = InboxServer::new(data.path(), model_options(format!("{address}/v1"))).await;
 
     let (status, problem) = ask(&site.admin, "", json!({ "question": "?" })).await;
     let detail = problem["detail"].as_str().unwrap();
@@ -206,7 +206,7 @@ async fn options_suit_servers_without_schemas_and_azure() {
         ),
     ] {
         site = site
-            .restart(data.path(), options(format!("{address}{url}")), || ())
+            .restart(data.path(), model_options(format!("{address}{url}")), || ())
             .await;
         let advice = ask(&site.admin, "", json!({ "question": "?" })).await;
         assert_eq!(advice, (200, json!({ "answer": sent, "job": job("h1") })));

@@ -11,28 +11,28 @@ use serde_json::{Value, json};
 use server::{Options, Source};
 use test_support::until_async;
 
-use super::{Site, job, until_found};
+use super::{InboxServer, job, until_found};
 
 /// Returns the options of a server that takes jobs from `folder`, and runs them as the account `ci`.
-fn options(folder: &Path) -> Options {
+fn drop_options(folder: &Path) -> Options {
     let mut options = Options::default();
     options.drop = Some(Source::new(folder.display().to_string(), "ci".to_owned()));
     options
 }
 
 /// Writes the marker which says that the job `name` is completely uploaded.
-fn mark(folder: &Path, name: &str) {
+fn mark_ready(folder: &Path, name: &str) {
     fs::write(folder.join(format!("in/{name}.ready")), "").unwrap();
 }
 
 /// Writes a job and its marker into `in/`.
-fn upload(folder: &Path, name: &str, job: &Value) {
+fn upload_job(folder: &Path, name: &str, job: &Value) {
     fs::write(folder.join(format!("in/{name}.json")), job.to_string()).unwrap();
-    mark(folder, name);
+    mark_ready(folder, name);
 }
 
 /// Waits for the result file of the job `name`, and returns its contents.
-async fn result(folder: &Path, name: &str) -> Value {
+async fn until_result(folder: &Path, name: &str) -> Value {
     let text = until_found(name, || {
         fs::read_to_string(folder.join(format!("out/{name}.json"))).ok()
     })
@@ -46,24 +46,26 @@ async fn a_job_runs_once_through_a_restart_and_leaves_its_result() {
     let folder = tempfile::tempdir().unwrap();
     let data = data.path();
     let folder = folder.path();
-    let site = Site::new(data, options(folder)).await;
-    let mut session = site.h1.session(0, &[]).await.unwrap();
+    let site = InboxServer::new(data, drop_options(folder)).await;
+    let mut session = site.h1.open_session(0, &[]).await.unwrap();
 
     fs::write(folder.join("in/unmarked.json"), job("h1").to_string()).unwrap();
     fs::write(folder.join("out/a.h7.log"), "of an earlier job").unwrap();
-    upload(folder, "a", &job("all"));
-    let order = session.order().await.number;
+    upload_job(folder, "a", &job("all"));
+    let order = session.expect_order().await.number;
     assert!(!folder.join("out/a.json").exists());
 
     // A crash after moving the job, but before deleting its marker, would leave this marker.
-    let site = site.restart(data, options(folder), || mark(folder, "a")).await;
-    let session = site.h1.session(order, &[order]).await.unwrap();
+    let site = site
+        .restart(data, drop_options(folder), || mark_ready(folder, "a"))
+        .await;
+    let session = site.h1.open_session(order, &[order]).await.unwrap();
     until_async("the marker to go", async || !folder.join("in/a.ready").exists()).await;
 
-    session.log(order, 0, "hello\n").await;
+    session.send_log(order, 0, "hello\n").await;
     session.succeed(order, 6).await;
 
-    let ended = result(folder, "a").await;
+    let ended = until_result(folder, "a").await;
     assert_eq!(
         (&ended["state"], &ended["author"]),
         (&json!("SUCCESSFUL"), &json!("ci")),
@@ -82,15 +84,17 @@ async fn a_job_runs_once_through_a_restart_and_leaves_its_result() {
     assert!(folder.join("in/unmarked.json").exists() && !folder.join("out/a.h7.log").exists());
 
     // A marker without a job gets a refusal as its result. The job's real result is kept, under another name.
-    let site = site.restart(data, options(folder), || mark(folder, "a")).await;
+    let site = site
+        .restart(data, drop_options(folder), || mark_ready(folder, "a"))
+        .await;
     until_async("the repeated marker to go", async || {
         !folder.join("in/a.ready").exists()
     })
     .await;
-    mark(folder, "a");
+    mark_ready(folder, "a");
     until_async("the third marker to go", async || !folder.join("in/a.ready").exists()).await;
     assert!(
-        result(folder, "a").await["detail"]
+        until_result(folder, "a").await["detail"]
             .as_str()
             .unwrap()
             .ends_with("out/a.json.replaced-1")
@@ -102,7 +106,7 @@ async fn a_job_runs_once_through_a_restart_and_leaves_its_result() {
             .contains("SUCCESSFUL")
     );
 
-    assert_eq!(site.jobs().await, 1);
+    assert_eq!(site.job_count().await, 1);
     site.server.end().await;
 }
 
@@ -114,12 +118,12 @@ async fn each_wrong_upload_is_answered_and_the_next_proceeds() {
     let folder = folder.path();
 
     fs::create_dir(folder.join("in")).unwrap();
-    upload(folder, "early", &job("h1"));
+    upload_job(folder, "early", &job("h1"));
     // The pause makes the marker clearly older than the server's first start.
     tokio::time::sleep(Duration::from_millis(50)).await;
 
-    let site = Site::new(data, options(folder)).await;
-    let mut session = site.h1.session(0, &[]).await.unwrap();
+    let site = InboxServer::new(data, drop_options(folder)).await;
+    let mut session = site.h1.open_session(0, &[]).await.unwrap();
 
     let target = folder.join("target.json");
     fs::write(&target, job("h1").to_string()).unwrap();
@@ -128,19 +132,19 @@ async fn each_wrong_upload_is_answered_and_the_next_proceeds() {
     fs::create_dir_all(folder.join("in/folder.toml/inside")).unwrap();
     fs::write(folder.join("in/cut.toml"), "stage = [{ on = ").unwrap();
     for name in ["link", "folder", "cut", "alone"] {
-        mark(folder, name);
+        mark_ready(folder, name);
     }
-    upload(folder, "long", &json!({ "name": "x".repeat(1 << 20) }));
-    upload(
+    upload_job(folder, "long", &json!({ "name": "x".repeat(1 << 20) }));
+    upload_job(
         folder,
         "from",
         &json!({ "stage": [{ "on": "h1", "file": { "from": "/a", "to": "/b" } }] }),
     );
-    upload(folder, "foreign", &job("d1"));
+    upload_job(folder, "foreign", &job("d1"));
 
-    upload(folder, "z", &job("h1"));
-    session.order().await;
-    upload(folder, "stop", &json!({ "cancel": 1 }));
+    upload_job(folder, "z", &job("h1"));
+    session.expect_order().await;
+    upload_job(folder, "stop", &json!({ "cancel": 1 }));
 
     for (name, detail) in [
         ("early", "before the server first used"),
@@ -152,7 +156,7 @@ async fn each_wrong_upload_is_answered_and_the_next_proceeds() {
         ("from", "`from`"),
         ("foreign", "d1"),
     ] {
-        let problem = result(folder, name).await;
+        let problem = until_result(folder, name).await;
         assert!(
             problem["detail"].as_str().is_some_and(|text| text.contains(detail)),
             "{name}: {problem}"
@@ -164,7 +168,7 @@ async fn each_wrong_upload_is_answered_and_the_next_proceeds() {
         control::session::ToHost::Cancel(_)
     ));
     assert_eq!(
-        (site.jobs().await, fs::read_to_string(target).unwrap()),
+        (site.job_count().await, fs::read_to_string(target).unwrap()),
         (1, job("h1").to_string())
     );
     assert!(folder.join("in/early.json").exists());
@@ -183,7 +187,7 @@ async fn the_output_folder_of_another_program_is_refused() {
     let folder = tempfile::tempdir().unwrap();
     fs::create_dir_all(folder.path().join("out/site.json")).unwrap();
 
-    let started = server::Server::start_with(crate::support::config(data.path()), options(folder.path())).await;
+    let started = server::Server::start_with(crate::support::config(data.path()), drop_options(folder.path())).await;
     assert!(started.is_err_and(|error| error.to_string().contains("could replace the files")));
 }
 
@@ -191,7 +195,7 @@ async fn the_output_folder_of_another_program_is_refused() {
 async fn a_folder_that_is_gone_shows_in_the_health() {
     let data = tempfile::tempdir().unwrap();
     let folder = tempfile::tempdir().unwrap();
-    let site = Site::new(data.path(), options(folder.path())).await;
+    let site = InboxServer::new(data.path(), drop_options(folder.path())).await;
     let incoming = folder.path().join("in");
     site.until_source_is("drop", "healthy").await;
 

@@ -17,26 +17,26 @@ use serde_json::{Value, json};
 use server::{Options, Server, Source};
 use test_support::until_seen_async;
 
-use crate::support::{Agent, Client, config};
+use crate::support::{ApiClient, MockAgent, config};
 
 /// A running server with the host h1 in the cluster `web`, the host d1 in the cluster `db`, and the account `ci`, which
 /// is an operator in `web`.
 #[allow(dead_code, reason = "each feature uses a part")]
-struct Site {
+struct InboxServer {
     server: Server,
-    admin: Client,
-    h1: Agent,
+    admin: ApiClient,
+    h1: MockAgent,
 }
 
 #[allow(dead_code, reason = "each feature uses a part")]
-impl Site {
+impl InboxServer {
     async fn new(data: &Path, options: Options) -> Self {
         let server = Server::start_with(config(data), options).await.unwrap();
-        let admin = Client::login(&server, data).await;
+        let admin = ApiClient::log_in_as_admin(&server, data).await;
 
-        let h1 = Agent::new(admin.join_token(json!({ "cluster": "web" })).await, "h1");
+        let h1 = MockAgent::new(admin.join_token(json!({ "cluster": "web" })).await, "h1");
         h1.enrol().await.unwrap();
-        Agent::new(admin.join_token(json!({ "cluster": "db" })).await, "d1")
+        MockAgent::new(admin.join_token(json!({ "cluster": "db" })).await, "d1")
             .enrol()
             .await
             .unwrap();
@@ -67,7 +67,7 @@ impl Site {
             u8::from(state == "healthy")
         );
         let observe = async || {
-            let (_, metrics) = self.admin.text("GET", "/metrics", &[], &Value::Null).await;
+            let (_, metrics) = self.admin.send_for_text("GET", "/metrics", &[], &Value::Null).await;
             let has_line = metrics.contains(&line);
             (self.admin.get("/api/sources").await[0].take(), has_line)
         };
@@ -80,7 +80,7 @@ impl Site {
     }
 
     /// Returns the number of jobs that the server has.
-    async fn jobs(&self) -> usize {
+    async fn job_count(&self) -> usize {
         self.admin.get("/api/jobs").await.as_array().unwrap().len()
     }
 }

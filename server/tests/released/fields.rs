@@ -4,8 +4,8 @@ use serde_json::{Value, json};
 use server::Server;
 
 use super::answers::RELEASE_0_1_2;
-use super::{log_in, select};
-use crate::support::{Agent, Client, sqlite_config, start};
+use super::{log_in_as_sample, select_fields};
+use crate::support::{ApiClient, MockAgent, sqlite_config, start_server};
 
 #[tokio::test]
 async fn the_jobs_of_a4a1164_name_their_update_whatever_their_names_are() {
@@ -18,7 +18,7 @@ async fn the_jobs_of_a4a1164_name_their_update_whatever_their_names_are() {
         .unwrap();
 
     let server = Server::start(sqlite_config(data.path())).await.unwrap();
-    let client = log_in(&server).await;
+    let client = log_in_as_sample(&server).await;
 
     // A command, a `put`, two updates, the restore of the second one, and the operation of a service.
     for (job, update) in [
@@ -41,29 +41,31 @@ async fn the_jobs_of_a4a1164_name_their_update_whatever_their_names_are() {
 #[tokio::test]
 async fn a_skipped_task_says_so_in_the_job_and_in_its_stream() {
     let data = tempfile::tempdir().unwrap();
-    let server = start(data.path()).await;
-    let client = Client::login(&server, data.path()).await;
-    let agent = Agent::new(client.join_token(json!({})).await, "h1");
+    let server = start_server(data.path()).await;
+    let client = ApiClient::log_in_as_admin(&server, data.path()).await;
+    let agent = MockAgent::new(client.join_token(json!({})).await, "h1");
     agent.enrol().await.unwrap();
-    let mut session = agent.session(0, &[]).await.unwrap();
+    let mut session = agent.open_session(0, &[]).await.unwrap();
 
     let stage = json!({ "on": "all", "exec": { "command": ["true"] } });
     let request = json!({ "keep_going": true, "stage": [stage, stage] });
     client.send("POST", "/api/jobs", &[], &request).await;
-    let order = session.order().await;
+    let order = session.expect_order().await;
     session.fail(order.number, "skipped: by the command").await;
 
-    let job = client.ended(1).await;
+    let job = client.until_ended(1).await;
     let tasks = json!([job["stages"][0]["tasks"][0], job["stages"][1]["tasks"][0]]);
     assert_eq!(
-        select(&tasks, &["state", "skipped", "common_reason"]),
+        select_fields(&tasks, &["state", "skipped", "common_reason"]),
         json!([
             ["FAILED", null, "skipped: by the command"],
             ["CANCELED", true, "the host failed in stage 1"]
         ])
     );
 
-    let (_, stream) = client.text("GET", "/api/jobs/1/stream", &[], &Value::Null).await;
+    let (_, stream) = client
+        .send_for_text("GET", "/api/jobs/1/stream", &[], &Value::Null)
+        .await;
     let frames = stream
         .lines()
         .filter_map(|line| serde_json::from_str::<Value>(line).ok());

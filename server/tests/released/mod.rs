@@ -17,12 +17,12 @@ use server::Server;
 
 use self::answers::RELEASE_0_1_2;
 use self::times::Shift;
-use crate::support::{Client, sqlite_config};
+use crate::support::{ApiClient, sqlite_config};
 
-const SAMPLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../released/5318529/server");
+const SAMPLE_FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../released/5318529/server");
 
 /// Job, host and content of each task log.
-const LOGS: [(u64, &str, &str); 5] = [
+const SAMPLE_LOGS: [(u64, &str, &str); 5] = [
     (1, "h1", "größe 0\n"),
     (1, "h2", "größe 1\n"),
     (1, "h3", "größe 2\n"),
@@ -33,7 +33,7 @@ const LOGS: [(u64, &str, &str); 5] = [
 /// Creates the database from a dump, with all its times moved so that its last event is now.
 ///
 /// The server ends overdue tasks and deletes old jobs, so a test with the stored times would depend on the date.
-pub(crate) fn load(data: &Path, dump: &str) -> Connection {
+pub(crate) fn load_dump(data: &Path, dump: &str) -> Connection {
     let stored = Connection::open_in_memory().unwrap();
     stored.execute_batch(dump).unwrap();
     let last_event: i64 = stored
@@ -48,12 +48,15 @@ pub(crate) fn load(data: &Path, dump: &str) -> Connection {
 }
 
 /// Restores the sample of the release. Returns its events.
-fn restore(data: &Path) -> Value {
-    let database = load(data, &fs::read_to_string(format!("{SAMPLE}/database.sql")).unwrap());
-    for (job, host, _) in LOGS.iter().filter(|(.., text)| !text.is_empty()) {
+fn restore_sample(data: &Path) -> Value {
+    let database = load_dump(
+        data,
+        &fs::read_to_string(format!("{SAMPLE_FOLDER}/database.sql")).unwrap(),
+    );
+    for (job, host, _) in SAMPLE_LOGS.iter().filter(|(.., text)| !text.is_empty()) {
         let log = format!("logs/{job}/1/{host}.0");
         fs::create_dir_all(data.join(&log).parent().unwrap()).unwrap();
-        fs::copy(format!("{SAMPLE}/{log}"), data.join(&log)).unwrap();
+        fs::copy(format!("{SAMPLE_FOLDER}/{log}"), data.join(&log)).unwrap();
     }
 
     let mut statement = database
@@ -69,22 +72,24 @@ fn restore(data: &Path) -> Value {
 }
 
 /// Returns the named fields of each object in a list, as rows.
-fn select(list: &Value, fields: &[&str]) -> Value {
+fn select_fields(list: &Value, fields: &[&str]) -> Value {
     let row = |item: &Value| fields.iter().map(|&field| item[field].clone()).collect::<Value>();
     list.as_array().unwrap().iter().map(row).collect()
 }
 
 /// Logs in with the account that the sample of each release has.
-async fn log_in(server: &Server) -> Client {
-    Client { http: server.http(), token: String::new() }
+async fn log_in_as_sample(server: &Server) -> ApiClient {
+    ApiClient { http: server.http(), token: String::new() }
         .log_in("sample", "sample-password-1")
         .await
 }
 
 /// Checks that the server still responds with all that a release's `answers.json` has.
-async fn assert_responses(client: &Client, stored: &Value) {
+async fn assert_responses(client: &ApiClient, stored: &Value) {
     for (path, stored) in stored["admin"].as_object().unwrap() {
-        let (status, text) = client.text("GET", &format!("/{path}"), &[], &Value::Null).await;
+        let (status, text) = client
+            .send_for_text("GET", &format!("/{path}"), &[], &Value::Null)
+            .await;
         assert_eq!(status, 200, "{path}: {text}");
 
         let actual = if stored.is_string() {
@@ -99,20 +104,20 @@ async fn assert_responses(client: &Client, stored: &Value) {
 #[tokio::test]
 async fn the_data_of_5318529_opens_whole() {
     let data = tempfile::tempdir().unwrap();
-    let stored_events = restore(data.path());
+    let stored_events = restore_sample(data.path());
     fs::write(data.path().join("hearsay.db.1"), "an earlier copy").unwrap();
     let server = Server::start(sqlite_config(data.path())).await.unwrap();
-    let client = log_in(&server).await;
+    let client = log_in_as_sample(&server).await;
     assert!(!data.path().join("first-password").exists());
 
     assert_eq!(
-        select(&client.get("/api/accounts").await, &["name", "roles", "has_password"]),
+        select_fields(&client.get("/api/accounts").await, &["name", "roles", "has_password"]),
         json!([["admin", { "*": "admin" }, true], ["sample", { "*": "admin" }, true]])
     );
 
     let hosts = client.get("/api/hosts").await;
     assert_eq!(
-        select(&hosts, &["name", "cluster", "labels"]),
+        select_fields(&hosts, &["name", "cluster", "labels"]),
         json!([["h1", "demo", {}], ["h2", "demo", { "role": "front" }], ["h3", "demo", {}]])
     );
     assert_eq!(hosts[0]["facts"]["kernel"], "6.1.0");
@@ -120,18 +125,18 @@ async fn the_data_of_5318529_opens_whole() {
     let events = client.get("/api/events?after=0&limit=30").await;
     assert_eq!(events.as_array().unwrap().len(), 30);
     assert_eq!(
-        select(&events, &["id", "at", "who", "what", "job", "host", "detail"]),
+        select_fields(&events, &["id", "at", "who", "what", "job", "host", "detail"]),
         stored_events
     );
 
-    check_jobs(&client).await;
-    for (job, host, text) in LOGS {
+    assert_sample_jobs(&client).await;
+    for (job, host, text) in SAMPLE_LOGS {
         let log = client
-            .text("GET", &format!("/api/jobs/{job}/log?host={host}"), &[], &Value::Null)
+            .send_for_text("GET", &format!("/api/jobs/{job}/log?host={host}"), &[], &Value::Null)
             .await;
         assert_eq!(log, (200, text.to_owned()), "job {job} on {host}");
     }
-    assert_eq!(client.exec(&["true"]).await, 4, "job numbers continue");
+    assert_eq!(client.submit_command(&["true"]).await, 4, "job numbers continue");
 
     assert!(
         data.path().join("hearsay.db.1").exists(),
@@ -151,16 +156,16 @@ async fn the_data_of_a4a1164_gives_the_responses_of_that_release() {
     RELEASE_0_1_2.unpack("server/files.tar.gz", data.path());
 
     let server = Server::start(sqlite_config(data.path())).await.unwrap();
-    assert_responses(&log_in(&server).await, &stored).await;
+    assert_responses(&log_in_as_sample(&server).await, &stored).await;
     server.end().await;
 }
 
 #[tokio::test]
 async fn the_options_in_schema_2_open_whole() {
     let data = tempfile::tempdir().unwrap();
-    load(data.path(), include_str!("schema-2.sql"));
+    load_dump(data.path(), include_str!("schema-2.sql"));
     let server = Server::start(sqlite_config(data.path())).await.unwrap();
-    let client = Client::login(&server, data.path()).await;
+    let client = ApiClient::log_in_as_admin(&server, data.path()).await;
 
     let (status, job) = client.send("POST", "/api/jobs/1/retry", &[], &Value::Null).await;
     assert_eq!((status, &job["keep_going"]), (202, &json!(true)), "{job}");
@@ -169,20 +174,20 @@ async fn the_options_in_schema_2_open_whole() {
         "user": "nobody", "cwd": "/srv", "env_names": ["A"], "stdin_bytes": 5, "script_bytes": 6, "script": "exit 3",
     });
     let expected = json!([["first", exec], [null, { "owner": "nobody:nogroup" }]]);
-    assert_eq!(select(&job["stages"], &["name", "options"]), expected);
+    assert_eq!(select_fields(&job["stages"], &["name", "options"]), expected);
     server.end().await;
 }
 
 #[tokio::test]
 async fn the_debt_in_schema_3_opens_whole() {
     let data = tempfile::tempdir().unwrap();
-    load(data.path(), include_str!("schema-3.sql"));
+    load_dump(data.path(), include_str!("schema-3.sql"));
     let server = Server::start(sqlite_config(data.path())).await.unwrap();
-    let client = Client::login(&server, data.path()).await;
+    let client = ApiClient::log_in_as_admin(&server, data.path()).await;
 
     let updates = client.get("/api/updates").await;
     assert_eq!(
-        select(
+        select_fields(
             &updates,
             &["name", "version", "kind", "check", "soak", "state", "reason", "jobs"]
         ),
@@ -198,13 +203,13 @@ async fn the_debt_in_schema_3_opens_whole() {
         ]])
     );
     assert_eq!(
-        select(&updates[0]["hosts"], &["host", "state", "canary", "deferred"]),
+        select_fields(&updates[0]["hosts"], &["host", "state", "canary", "deferred"]),
         json!([["h1", "owed", true, true], ["h2", "restored", false, false]])
     );
 
     let components = client.get("/api/components").await;
     assert_eq!(
-        select(&components, &["host", "name", "version", "state"]),
+        select_fields(&components, &["host", "name", "version", "state"]),
         json!([["h1", "web", "1.0", "unknown"]])
     );
 
@@ -219,24 +224,24 @@ async fn the_debt_in_schema_3_opens_whole() {
 #[tokio::test]
 async fn the_service_and_the_batch_in_schema_4_open_whole() {
     let data = tempfile::tempdir().unwrap();
-    load(data.path(), include_str!("schema-4.sql"));
+    load_dump(data.path(), include_str!("schema-4.sql"));
     let server = Server::start(sqlite_config(data.path())).await.unwrap();
-    let client = Client::login(&server, data.path()).await;
+    let client = ApiClient::log_in_as_admin(&server, data.path()).await;
 
     let services = client.get("/api/services").await;
     assert_eq!(
-        select(&services, &["name", "stack", "settings_version"]),
+        select_fields(&services, &["name", "stack", "settings_version"]),
         json!([["hello", "greeter", 2]])
     );
     assert_eq!(
-        select(&services[0]["members"], &["host", "id", "stale"]),
+        select_fields(&services[0]["members"], &["host", "id", "stale"]),
         json!([["h1", 1, false], ["h2", 2, false]])
     );
 
     let settings = client.get("/api/services/demo/hello/settings").await;
     assert_eq!(settings["settings"], json!({ "greeting": "Grüße", "port": 38080 }));
     assert_eq!(
-        select(
+        select_fields(
             &client.get("/api/services/demo/hello/history").await,
             &["kind", "state", "settings_version"]
         ),
@@ -250,7 +255,7 @@ async fn the_service_and_the_batch_in_schema_4_open_whole() {
 
     let batches = client.get("/api/batches").await;
     assert_eq!(
-        select(&batches, &["state", "successful", "running", "pending"]),
+        select_fields(&batches, &["state", "successful", "running", "pending"]),
         json!([["RUNNING", 2, 2, 1]])
     );
     assert_eq!(
@@ -274,10 +279,10 @@ async fn a_backup_of_format_1_opens_whole() {
         .execute_batch(end_now_sql)
         .unwrap();
     let server = Server::start(sqlite_config(data.path())).await.unwrap();
-    let client = Client::login(&server, data.path()).await;
+    let client = ApiClient::log_in_as_admin(&server, data.path()).await;
 
     assert_eq!(
-        select(&client.get("/api/jobs").await, &["id"]),
+        select_fields(&client.get("/api/jobs").await, &["id"]),
         json!([[4], [3], [2], [1]])
     );
     let options = &client.get("/api/jobs/4").await["stages"][0]["options"];
@@ -286,7 +291,10 @@ async fn a_backup_of_format_1_opens_whole() {
         (&json!("echo \"größe $A\"; exit 3\n"), &json!(["A"]))
     );
     assert_eq!(
-        client.text("GET", "/api/jobs/4/log", &[], &Value::Null).await.1,
+        client
+            .send_for_text("GET", "/api/jobs/4/log", &[], &Value::Null)
+            .await
+            .1,
         "größe ***\n"
     );
 
@@ -299,26 +307,29 @@ async fn a_backup_of_format_1_opens_whole() {
 
     let members = &client.get("/api/services").await[0]["members"];
     assert_eq!(
-        select(members, &["host", "role"]),
+        select_fields(members, &["host", "role"]),
         json!([["h1", "hand"], ["h2", "head"]])
     );
     let history = client.get("/api/services/demo/q/history").await;
-    assert_eq!(select(&history, &["kind"]), json!([["shrink"], ["promote"], ["add"]]));
+    assert_eq!(
+        select_fields(&history, &["kind"]),
+        json!([["shrink"], ["promote"], ["add"]])
+    );
 
     let batches = client.get("/api/batches").await;
     assert_eq!(
-        select(&batches, &["state", "expand", "max_failures"]),
+        select_fields(&batches, &["state", "expand", "max_failures"]),
         json!([["SUCCESSFUL", true, 1]])
     );
     assert_eq!(batches[0]["options"]["env_names"], json!(["B"]));
 
     let schedule = json!([client.get("/api/schedules/nightly").await]);
     assert_eq!(
-        select(&schedule, &["cron", "zone", "paused"]),
+        select_fields(&schedule, &["cron", "zone", "paused"]),
         json!([["30 2 * * *", "Europe/Berlin", true]])
     );
     assert_eq!(
-        select(
+        select_fields(
             &client.get("/api/webhooks").await,
             &["name", "origin", "events", "text_only"]
         ),
@@ -327,9 +338,9 @@ async fn a_backup_of_format_1_opens_whole() {
     server.end().await;
 }
 
-async fn check_jobs(client: &Client) {
+async fn assert_sample_jobs(client: &ApiClient) {
     assert_eq!(
-        select(
+        select_fields(
             &client.get("/api/jobs").await,
             &["id", "name", "state", "reason", "author", "exclusive"]
         ),
@@ -375,12 +386,12 @@ async fn check_jobs(client: &Client) {
     ] {
         let job = client.get(&format!("/api/jobs/{job}")).await;
         assert_eq!(
-            select(&job["stages"], &["state", "action"]),
+            select_fields(&job["stages"], &["state", "action"]),
             json!([[job["state"], action]]),
             "{job}"
         );
         assert_eq!(
-            select(
+            select_fields(
                 &job["stages"][0]["tasks"],
                 &["host", "state", "reason", "exit_code", "log_bytes"]
             ),

@@ -18,8 +18,8 @@ use tokio::time::timeout;
 
 use super::answers::{RELEASE_0_1_3, create_database, move_times};
 use super::times::Shift;
-use super::{assert_responses, log_in};
-use crate::support::{Client, sqlite_config};
+use super::{assert_responses, log_in_as_sample};
+use crate::support::{ApiClient, sqlite_config};
 
 /// The sample's webhook has this address in an encrypted row, so a test cannot choose another one.
 const WEBHOOK_ADDRESS: &str = "127.0.215.251:28489";
@@ -60,7 +60,7 @@ async fn assert_opens_whole(data: &Path, shift: Shift, deliveries: &mut Unbounde
     // The logs are read first, so that the test notices if the server deletes one.
     let logs = read_logs(data);
     let server = Server::start(sqlite_config(data)).await.unwrap();
-    let client = log_in(&server).await;
+    let client = log_in_as_sample(&server).await;
 
     assert_responses(&client, &stored_responses(shift)).await;
     assert_logs(&client, logs).await;
@@ -70,7 +70,7 @@ async fn assert_opens_whole(data: &Path, shift: Shift, deliveries: &mut Unbounde
         "job 2 stays erased"
     );
     assert_failure_of_job_14(&timeout(TIMEOUT, deliveries.recv()).await.unwrap().unwrap());
-    assert_eq!(client.exec(&["true"]).await, 15, "job numbers continue");
+    assert_eq!(client.submit_command(&["true"]).await, 15, "job numbers continue");
 
     server.end().await;
     // A later delivery, such as one about the absent hosts, must not count for the next server.
@@ -150,11 +150,11 @@ fn read_logs(data: &Path) -> Vec<(String, String)> {
     logs
 }
 
-async fn assert_logs(client: &Client, logs: Vec<(String, String)>) {
+async fn assert_logs(client: &ApiClient, logs: Vec<(String, String)>) {
     assert_eq!(logs.len(), 30);
     for (route, stored) in logs {
         assert_eq!(
-            client.text("GET", &route, &[], &Value::Null).await,
+            client.send_for_text("GET", &route, &[], &Value::Null).await,
             (200, stored),
             "{route}"
         );

@@ -4,14 +4,14 @@
 use serde_json::{Value, json};
 use test_support::until_seen_async;
 
-use crate::access::World;
-use crate::secrets::stolen;
-use crate::support::{Agent, Client, database, start};
+use crate::access::TwoClusterServer;
+use crate::secrets::database_contents;
+use crate::support::{ApiClient, MockAgent, database, start_server};
 
 /// A cron expression that is due every second.
-const EACH_SECOND: &str = "* * * * * *";
+const EVERY_SECOND: &str = "* * * * * *";
 /// The body of a request that has none.
-const NULL: &Value = &Value::Null;
+const NO_BODY: &Value = &Value::Null;
 
 /// Returns a job that fails at once, because it does not wait for its hosts to connect.
 fn job(on: &str) -> Value {
@@ -19,12 +19,12 @@ fn job(on: &str) -> Value {
 }
 
 /// Returns a schedule that runs `job` at the times of a cron expression, in UTC.
-fn timed(name: &str, cron: &str, job: &Value) -> Value {
+fn cron_schedule(name: &str, cron: &str, job: &Value) -> Value {
     json!({ "name": name, "cron": cron, "zone": "UTC", "job": job })
 }
 
 /// Sends a request, written as `METHOD PATH`, and asserts the status of the response. Returns the response's body.
-async fn send(client: &Client, request: &str, body: &Value, status: u16) -> Value {
+async fn send(client: &ApiClient, request: &str, body: &Value, status: u16) -> Value {
     let (method, path) = request.split_once(' ').unwrap();
     let (actual_status, answer) = client.send(method, path, &[], body).await;
     assert_eq!(actual_status, status, "{request} {body}: {answer}");
@@ -32,7 +32,7 @@ async fn send(client: &Client, request: &str, body: &Value, status: u16) -> Valu
 }
 
 /// Asserts that a request fails with `status`, and with a message that contains `detail`.
-async fn refused(client: &Client, request: &str, body: &Value, status: u16, detail: &str) {
+async fn assert_refused(client: &ApiClient, request: &str, body: &Value, status: u16, detail: &str) {
     let answer = send(client, request, body, status).await;
     assert!(
         answer["detail"].as_str().unwrap().contains(detail),
@@ -41,7 +41,7 @@ async fn refused(client: &Client, request: &str, body: &Value, status: u16, deta
 }
 
 /// Returns the events about schedules that the client may see, each as `WHO WHAT DETAIL`.
-async fn events(client: &Client) -> Vec<String> {
+async fn schedule_events(client: &ApiClient) -> Vec<String> {
     let events = client.get("/api/events?kinds=all&limit=1000").await;
     let line = |event: &Value| {
         ["who", "what", "detail"]
@@ -58,21 +58,21 @@ async fn events(client: &Client) -> Vec<String> {
 }
 
 /// Waits until the server has skipped a run of the schedule `name`, with a message that contains `reason`.
-async fn until_skipped(client: &Client, name: &str, reason: &str) {
+async fn until_skipped(client: &ApiClient, name: &str, reason: &str) {
     let prefix = format!("server schedule.skipped {name}: ");
     let has_skip = |lines: &Vec<String>| {
         lines
             .iter()
             .any(|line| line.starts_with(&prefix) && line.contains(reason))
     };
-    until_seen_async(reason, async || events(client).await, has_skip).await;
+    until_seen_async(reason, async || schedule_events(client).await, has_skip).await;
 }
 
 /// Runs a schedule once as `client`, and waits until its job has ended. Returns the job's author and hosts, separated
 /// by spaces.
-async fn run(world: &World, client: &Client, name: &str) -> String {
-    let started = send(client, &format!("POST /api/schedules/{name}/run"), NULL, 202).await;
-    let job = world.admin.ended(started["job"].as_u64().unwrap()).await;
+async fn run_to_end(world: &TwoClusterServer, client: &ApiClient, name: &str) -> String {
+    let started = send(client, &format!("POST /api/schedules/{name}/run"), NO_BODY, 202).await;
+    let job = world.admin.until_ended(started["job"].as_u64().unwrap()).await;
     let hosts = job["stages"][0]["tasks"]
         .as_array()
         .unwrap()
@@ -85,10 +85,10 @@ async fn run(world: &World, client: &Client, name: &str) -> String {
 
 #[tokio::test]
 async fn a_run_has_the_present_hosts_and_rights_of_the_owner() {
-    let world = World::new().await;
+    let world = TwoClusterServer::new().await;
     let admin = &world.admin;
-    let olga = world.account("olga", json!({ "web": "operator" })).await;
-    let paul = world.account("paul", json!({ "web": "operator" })).await;
+    let olga = world.add_account("olga", json!({ "web": "operator" })).await;
+    let paul = world.add_account("paul", json!({ "web": "operator" })).await;
 
     send(
         &olga,
@@ -97,13 +97,13 @@ async fn a_run_has_the_present_hosts_and_rights_of_the_owner() {
         201,
     )
     .await;
-    assert_eq!(run(&world, admin, "a").await, "olga h1");
+    assert_eq!(run_to_end(&world, admin, "a").await, "olga h1");
 
-    Agent::new(admin.join_token(json!({ "cluster": "web" })).await, "h3")
+    MockAgent::new(admin.join_token(json!({ "cluster": "web" })).await, "h3")
         .enrol()
         .await
         .unwrap();
-    assert_eq!(run(&world, &paul, "a").await, "olga h1 h3");
+    assert_eq!(run_to_end(&world, &paul, "a").await, "olga h1 h3");
 
     send(
         admin,
@@ -112,21 +112,21 @@ async fn a_run_has_the_present_hosts_and_rights_of_the_owner() {
         200,
     )
     .await;
-    refused(
+    assert_refused(
         &paul,
         "POST /api/schedules/a/run",
-        NULL,
+        NO_BODY,
         403,
         "paul needs the role operator in the cluster db",
     )
     .await;
-    assert_eq!(run(&world, &olga, "a").await, "olga h1 h2 h3");
-    send(&paul, "GET /api/schedules/a", NULL, 404).await;
+    assert_eq!(run_to_end(&world, &olga, "a").await, "olga h1 h2 h3");
+    send(&paul, "GET /api/schedules/a", NO_BODY, 404).await;
 
     send(
         &olga,
         "POST /api/schedules?replace=true",
-        &timed("a", EACH_SECOND, &job("all")),
+        &cron_schedule("a", EVERY_SECOND, &job("all")),
         200,
     )
     .await;
@@ -138,15 +138,15 @@ async fn a_run_has_the_present_hosts_and_rights_of_the_owner() {
     )
     .await;
     until_skipped(admin, "a", "olga needs the role operator").await;
-    send(admin, "DELETE /api/accounts/olga", NULL, 204).await;
+    send(admin, "DELETE /api/accounts/olga", NO_BODY, 204).await;
     until_skipped(admin, "a", "its owner olga was removed").await;
 
     // A new account with the same name does not become the owner.
-    world.account("olga", json!({ "*": "operator" })).await;
-    refused(
+    world.add_account("olga", json!({ "*": "operator" })).await;
+    assert_refused(
         admin,
         "POST /api/schedules/a/run",
-        NULL,
+        NO_BODY,
         409,
         "its owner olga was removed",
     )
@@ -159,19 +159,19 @@ async fn a_run_has_the_present_hosts_and_rights_of_the_owner() {
         200,
     )
     .await;
-    assert_eq!(run(&world, admin, "a").await, "admin h2");
+    assert_eq!(run_to_end(&world, admin, "a").await, "admin h2");
 }
 
 #[tokio::test]
 async fn a_schedule_and_its_events_are_hidden_as_a_job_is() {
-    let world = World::new().await;
+    let world = TwoClusterServer::new().await;
     let admin = &world.admin;
-    let vera = world.account("vera", json!({ "web": "viewer" })).await;
-    let olga = world.account("olga", json!({ "web": "operator" })).await;
+    let vera = world.add_account("vera", json!({ "web": "viewer" })).await;
+    let olga = world.add_account("olga", json!({ "web": "operator" })).await;
 
     let exec = json!({ "script": "echo SCRIPT", "stdin": "SECRET", "env": { "A": "SECRET" } });
     let stages = json!([{ "on": "h1", "exec": exec }, { "on": "h1", "file": { "to": "/a", "content": "SECRET" } }]);
-    let web = timed("web", "@yearly", &json!({ "stage": stages }));
+    let web = cron_schedule("web", "@yearly", &json!({ "stage": stages }));
     let saved = send(admin, "POST /api/schedules", &web, 201).await;
     let both = json!({ "name": "both", "job": job("all") });
     send(admin, "POST /api/schedules", &both, 201).await;
@@ -190,11 +190,11 @@ async fn a_schedule_and_its_events_are_hidden_as_a_job_is() {
 
     for request in ["POST /web/run", "POST /web/pause", "POST /web/resume", "DELETE /web"] {
         let request = request.replace(" /", " /api/schedules/");
-        send(&vera, &request, NULL, 403).await;
-        refused(
+        send(&vera, &request, NO_BODY, 403).await;
+        assert_refused(
             &olga,
             &request.replace("web", "both"),
-            NULL,
+            NO_BODY,
             404,
             "there is no schedule both",
         )
@@ -203,7 +203,7 @@ async fn a_schedule_and_its_events_are_hidden_as_a_job_is() {
 
     let new = json!({ "name": "new", "job": job("h1") });
     send(&vera, "POST /api/schedules", &new, 403).await;
-    refused(
+    assert_refused(
         &olga,
         "POST /api/schedules?replace=true",
         &json!({ "name": "both", "job": job("h1") }),
@@ -214,20 +214,20 @@ async fn a_schedule_and_its_events_are_hidden_as_a_job_is() {
 
     for _ in 0..2 {
         assert_eq!(
-            send(&olga, "POST /api/schedules/web/pause", NULL, 200).await["next"],
+            send(&olga, "POST /api/schedules/web/pause", NO_BODY, 200).await["next"],
             json!([])
         );
     }
-    let replacement = timed("web", "0  3 1 1 *", &job("h1"));
+    let replacement = cron_schedule("web", "0  3 1 1 *", &job("h1"));
     let replaced = send(&olga, "POST /api/schedules?replace=true", &replacement, 200).await;
     assert_eq!(
         (&replaced["paused"], replaced["events"].as_array().unwrap().len()),
         (&json!(true), 3)
     );
 
-    send(&olga, "POST /api/schedules/web/resume", NULL, 200).await;
-    send(&olga, "DELETE /api/schedules/web", NULL, 204).await;
-    send(admin, "DELETE /api/schedules/both", NULL, 204).await;
+    send(&olga, "POST /api/schedules/web/resume", NO_BODY, 200).await;
+    send(&olga, "DELETE /api/schedules/web", NO_BODY, 204).await;
+    send(admin, "DELETE /api/schedules/both", NO_BODY, 204).await;
 
     let expected = [
         "admin schedule.added web: runs at @yearly in UTC as admin",
@@ -238,19 +238,19 @@ async fn a_schedule_and_its_events_are_hidden_as_a_job_is() {
     ];
     // The admin also sees the two events of the schedule `both`.
     assert_eq!(
-        (events(&vera).await, events(admin).await.len()),
+        (schedule_events(&vera).await, schedule_events(admin).await.len()),
         (expected.map(str::to_owned).to_vec(), 7)
     );
 }
 
 #[tokio::test]
 async fn a_run_does_not_overlap_and_a_key_means_one_run_of_one_schedule() {
-    let world = World::new().await;
+    let world = TwoClusterServer::new().await;
     let admin = &world.admin;
     let waiting = json!({ "stage": [{ "on": "h1", "wait": "1h", "exec": { "command": ["true"] } }] });
     let run_with_key = async || {
         admin
-            .send("POST", "/api/schedules/a/run", &["Idempotency-Key: k"], NULL)
+            .send("POST", "/api/schedules/a/run", &["Idempotency-Key: k"], NO_BODY)
             .await
             .1
     };
@@ -270,10 +270,10 @@ async fn a_run_does_not_overlap_and_a_key_means_one_run_of_one_schedule() {
         run_with_key().await,
         json!({ "kind": "job", "job": 1, "replayed": true })
     );
-    refused(
+    assert_refused(
         admin,
         "POST /api/schedules/a/run",
-        NULL,
+        NO_BODY,
         409,
         "job 1 of an earlier run has not ended",
     )
@@ -282,15 +282,15 @@ async fn a_run_does_not_overlap_and_a_key_means_one_run_of_one_schedule() {
     send(
         admin,
         "POST /api/schedules?replace=true",
-        &timed("a", EACH_SECOND, &waiting),
+        &cron_schedule("a", EVERY_SECOND, &waiting),
         200,
     )
     .await;
     until_skipped(admin, "a", "job 1 of an earlier run has not ended").await;
-    send(admin, "POST /api/jobs/1/cancel", NULL, 202).await;
+    send(admin, "POST /api/jobs/1/cancel", NO_BODY, 202).await;
     until_skipped(admin, "a", "job 2 of an earlier run has not ended").await;
 
-    send(admin, "DELETE /api/schedules/a", NULL, 204).await;
+    send(admin, "DELETE /api/schedules/a", NO_BODY, 204).await;
     let again = send(
         admin,
         "POST /api/schedules",
@@ -300,7 +300,7 @@ async fn a_run_does_not_overlap_and_a_key_means_one_run_of_one_schedule() {
     .await;
     assert_eq!(
         (&again["last_skip"], again["events"].as_array().unwrap().len()),
-        (NULL, 1)
+        (NO_BODY, 1)
     );
     assert_eq!(
         run_with_key().await,
@@ -311,7 +311,7 @@ async fn a_run_does_not_overlap_and_a_key_means_one_run_of_one_schedule() {
 
 #[tokio::test]
 async fn mistakes_are_refused_and_change_nothing() {
-    let world = World::new().await;
+    let world = TwoClusterServer::new().await;
     let admin = &world.admin;
     send(
         admin,
@@ -331,10 +331,14 @@ async fn mistakes_are_refused_and_change_nothing() {
             400,
             "needs `zone`",
         ),
-        (timed("a", "0 0 30 2 *", &job("h1")), 400, "is never due"),
-        (timed("a", "@daily", &job("h9")), 400, "there is no host h9"),
-        (timed("a", "@daily", &json!({ "stage": [] })), 400, "has no stage"),
-        (timed("a", "@daily", &artifact), 400, "has no artifact"),
+        (cron_schedule("a", "0 0 30 2 *", &job("h1")), 400, "is never due"),
+        (cron_schedule("a", "@daily", &job("h9")), 400, "there is no host h9"),
+        (
+            cron_schedule("a", "@daily", &json!({ "stage": [] })),
+            400,
+            "has no stage",
+        ),
+        (cron_schedule("a", "@daily", &artifact), 400, "has no artifact"),
         (
             json!({ "name": "a", "patch": { "on": "h1", "packages": ["-o"] } }),
             400,
@@ -346,10 +350,10 @@ async fn mistakes_are_refused_and_change_nothing() {
             "no update of web",
         ),
     ] {
-        refused(admin, "POST /api/schedules?replace=true", &body, status, detail).await;
+        assert_refused(admin, "POST /api/schedules?replace=true", &body, status, detail).await;
     }
 
-    refused(
+    assert_refused(
         admin,
         "POST /api/schedules",
         &json!({ "name": "a", "job": job("h2") }),
@@ -357,17 +361,17 @@ async fn mistakes_are_refused_and_change_nothing() {
         "--replace",
     )
     .await;
-    refused(admin, "POST /api/schedules/a/pause", NULL, 409, "only on request").await;
+    assert_refused(admin, "POST /api/schedules/a/pause", NO_BODY, 409, "only on request").await;
     send(
         admin,
         "POST /api/schedules?replace=true&dry_run=true",
-        &timed("a", "@daily", &job("h2")),
+        &cron_schedule("a", "@daily", &job("h2")),
         200,
     )
     .await;
     assert_eq!(admin.get("/api/schedules/a").await, before);
 
-    let patch = json!({ "name": "p", "cron": EACH_SECOND, "zone": "UTC", "patch": { "on": "h1" } });
+    let patch = json!({ "name": "p", "cron": EVERY_SECOND, "zone": "UTC", "patch": { "on": "h1" } });
     let warning = &send(admin, "POST /api/schedules", &patch, 201).await["warning"];
     assert!(warning.as_str().unwrap().starts_with("not connected: h1"), "{warning}");
     until_skipped(admin, "p", "not connected: h1").await;
@@ -375,9 +379,15 @@ async fn mistakes_are_refused_and_change_nothing() {
 
 #[tokio::test]
 async fn a_restart_reports_the_times_that_it_missed() {
-    let World { data, server, admin } = World::new().await;
+    let TwoClusterServer { data, server, admin } = TwoClusterServer::new().await;
 
-    send(&admin, "POST /api/schedules", &timed("a", EACH_SECOND, &job("h1")), 201).await;
+    send(
+        &admin,
+        "POST /api/schedules",
+        &cron_schedule("a", EVERY_SECOND, &job("h1")),
+        201,
+    )
+    .await;
     until_seen_async(
         "a run",
         async || admin.get("/api/schedules/a").await,
@@ -389,20 +399,26 @@ async fn a_restart_reports_the_times_that_it_missed() {
     // The schedule is due every second, so the server misses at least one run during this pause.
     tokio::time::sleep(std::time::Duration::from_millis(1100)).await;
 
-    let server = start(data.path()).await;
-    let admin = Client { http: server.http(), ..admin };
+    let server = start_server(data.path()).await;
+    let admin = ApiClient { http: server.http(), ..admin };
 
     until_skipped(&admin, "a", "the server was stopped").await;
     let has_resumed = |lines: &Vec<String>| lines.last().unwrap().contains("schedule.started");
-    until_seen_async("a later run", async || events(&admin).await, has_resumed).await;
+    until_seen_async("a later run", async || schedule_events(&admin).await, has_resumed).await;
 }
 
 #[tokio::test]
 async fn saved_work_is_encrypted_and_without_its_key_the_runs_are_skipped() {
-    let World { data, server, admin } = World::new().await;
+    let TwoClusterServer { data, server, admin } = TwoClusterServer::new().await;
 
     let job = json!({ "stage": [{ "on": "h1", "wait": "0s", "exec": { "script": "echo script-secret" } }] });
-    send(&admin, "POST /api/schedules", &timed("a", EACH_SECOND, &job), 201).await;
+    send(
+        &admin,
+        "POST /api/schedules",
+        &cron_schedule("a", EVERY_SECOND, &job),
+        201,
+    )
+    .await;
     until_seen_async(
         "a run",
         async || admin.get("/api/schedules/a").await,
@@ -410,13 +426,13 @@ async fn saved_work_is_encrypted_and_without_its_key_the_runs_are_skipped() {
     )
     .await;
 
-    let contents = stolen(data.path(), database::url(data.path()));
-    assert!(contents.contains(EACH_SECOND) && !contents.contains("script-secret"));
+    let contents = database_contents(data.path(), database::url(data.path()));
+    assert!(contents.contains(EVERY_SECOND) && !contents.contains("script-secret"));
     server.end().await;
 
     std::fs::remove_dir_all(data.path().join("database-keys")).unwrap();
-    let server = start(data.path()).await;
-    let admin = Client { http: server.http(), ..admin };
+    let server = start_server(data.path()).await;
+    let admin = ApiClient { http: server.http(), ..admin };
 
     until_skipped(&admin, "a", "database-keys").await;
     assert_eq!(admin.get("/api/schedules").await[0]["name"], "a");
@@ -436,12 +452,12 @@ async fn saved_work_is_encrypted_and_without_its_key_the_runs_are_skipped() {
 
 #[tokio::test]
 async fn a_retry_is_a_run_of_its_schedule() {
-    let world = World::new().await;
+    let world = TwoClusterServer::new().await;
     let admin = &world.admin;
     let waiting = json!({ "stage": [{ "on": "h1", "wait": "1h", "exec": { "command": ["true"] } }] });
     let cancel = async |job: u64| {
-        send(admin, &format!("POST /api/jobs/{job}/cancel"), NULL, 202).await;
-        admin.ended(job).await;
+        send(admin, &format!("POST /api/jobs/{job}/cancel"), NO_BODY, 202).await;
+        admin.until_ended(job).await;
     };
 
     send(
@@ -452,13 +468,13 @@ async fn a_retry_is_a_run_of_its_schedule() {
     )
     .await;
 
-    send(admin, "POST /api/schedules/a/run", NULL, 202).await;
+    send(admin, "POST /api/schedules/a/run", NO_BODY, 202).await;
     cancel(1).await;
-    send(admin, "POST /api/schedules/a/run", NULL, 202).await;
-    refused(
+    send(admin, "POST /api/schedules/a/run", NO_BODY, 202).await;
+    assert_refused(
         admin,
         "POST /api/jobs/1/retry",
-        NULL,
+        NO_BODY,
         409,
         "job 2 of the same schedule has not ended",
     )
@@ -466,26 +482,26 @@ async fn a_retry_is_a_run_of_its_schedule() {
     cancel(2).await;
 
     // Job 3 is a retry of the last run. Job 4 is a retry of an older run, and job 5 is a retry of job 4.
-    send(admin, "POST /api/jobs/2/retry", NULL, 202).await;
-    refused(
+    send(admin, "POST /api/jobs/2/retry", NO_BODY, 202).await;
+    assert_refused(
         admin,
         "POST /api/schedules/a/run",
-        NULL,
+        NO_BODY,
         409,
         "job 3 of an earlier run has not ended",
     )
     .await;
     assert_eq!(admin.get("/api/schedules/a").await["last_run"]["job"], 3);
     cancel(3).await;
-    send(admin, "POST /api/jobs/1/retry", NULL, 202).await;
+    send(admin, "POST /api/jobs/1/retry", NO_BODY, 202).await;
     cancel(4).await;
-    send(admin, "POST /api/jobs/4/retry", NULL, 202).await;
+    send(admin, "POST /api/jobs/4/retry", NO_BODY, 202).await;
     assert_eq!(admin.get("/api/schedules/a").await["last_run"]["job"], 5);
 
     send(
         admin,
         "POST /api/schedules?replace=true",
-        &timed("a", EACH_SECOND, &waiting),
+        &cron_schedule("a", EVERY_SECOND, &waiting),
         200,
     )
     .await;

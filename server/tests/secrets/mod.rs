@@ -9,13 +9,13 @@ use control::session::{Order, ToHost};
 use serde_json::{Value, json};
 use server::{Options, Server};
 
-use crate::support::{Agent, Client, Session, config, database, sqlite_config, start};
+use crate::support::{AgentSession, ApiClient, MockAgent, config, database, sqlite_config, start_server};
 
 /// The secrets of [`job`]. Standard input is stored as base64.
 const SECRETS: [&str; 4] = ["script-secret", "env-secret", "c3RkaW4tc2VjcmV0", "file-secret"];
 
 /// Returns a job for h1 whose script, environment, standard input and file each contain a secret.
-fn job() -> Value {
+fn job_with_secrets() -> Value {
     let exec = json!({ "script": "echo script-secret", "env": { "A": "env-secret" }, "stdin": "stdin-secret" });
     let file = json!({ "to": "/etc/db.conf", "content": "file-secret" });
     json!({ "name": "deploy-name", "stage": [{ "on": "h1", "exec": exec }, { "on": "h1", "file": file }] })
@@ -23,7 +23,7 @@ fn job() -> Value {
 
 /// Returns everything that a thief of the database would get, as text: the live files of SQLite, or a dump of the
 /// PostgreSQL database at `url`.
-pub(crate) fn stolen(data: &Path, url: Option<String>) -> String {
+pub(crate) fn database_contents(data: &Path, url: Option<String>) -> String {
     let bytes = match url {
         Some(url) => Command::new("pg_dump").arg(url).output().unwrap().stdout,
         // Another process reads the files, because closing one in this process would release the locks of the server's
@@ -45,15 +45,15 @@ pub(crate) fn stolen(data: &Path, url: Option<String>) -> String {
 }
 
 /// Enrols the host h1, and opens its session.
-async fn host(client: &Client) -> (Agent, Session) {
-    let agent = Agent::new(client.join_token(json!({})).await, "h1");
+async fn connect_host(client: &ApiClient) -> (MockAgent, AgentSession) {
+    let agent = MockAgent::new(client.join_token(json!({})).await, "h1");
     agent.enrol().await.unwrap();
-    let session = agent.session(0, &[]).await.unwrap();
+    let session = agent.open_session(0, &[]).await.unwrap();
     (agent, session)
 }
 
 /// Waits for the next order, and skips other messages.
-async fn next_order(session: &mut Session) -> Order {
+async fn next_order(session: &mut AgentSession) -> Order {
     loop {
         if let ToHost::Order(order) = session.receive().await.unwrap() {
             return order;
@@ -62,21 +62,21 @@ async fn next_order(session: &mut Session) -> Order {
 }
 
 /// Submits a job, always with the same idempotency key.
-async fn submit(client: &Client, job: &Value) -> (u16, Value) {
+async fn submit_with_key(client: &ApiClient, job: &Value) -> (u16, Value) {
     client.send("POST", "/api/jobs", &["Idempotency-Key: k1"], job).await
 }
 
 /// Runs [`job`] as job 1, which fails in its first stage.
-async fn fail_job(client: &Client, session: &mut Session) {
-    assert_eq!(submit(client, &job()).await.0, 202);
+async fn fail_job(client: &ApiClient, session: &mut AgentSession) {
+    assert_eq!(submit_with_key(client, &job_with_secrets()).await.0, 202);
     let order = next_order(session).await;
-    session.log(order.number, 0, "output").await;
+    session.send_log(order.number, 0, "output").await;
     session.fail(order.number, "reason-text").await;
-    client.ended(1).await;
+    client.until_ended(1).await;
 }
 
 /// Sends a request without a body. Returns the status and the error's detail, which is empty if the request succeeds.
-async fn refusal(client: &Client, method: &str, path: &str) -> (u16, String) {
+async fn status_and_detail(client: &ApiClient, method: &str, path: &str) -> (u16, String) {
     let (status, response) = client.send(method, path, &[], &Value::Null).await;
     (status, response["detail"].as_str().unwrap_or_default().to_owned())
 }
@@ -84,27 +84,27 @@ async fn refusal(client: &Client, method: &str, path: &str) -> (u16, String) {
 #[tokio::test]
 async fn the_database_has_no_secret_and_a_retry_has_all() {
     let data = tempfile::tempdir().unwrap();
-    let server = start(data.path()).await;
-    let client = Client::login(&server, data.path()).await;
-    let (mut agent, mut session) = host(&client).await;
+    let server = start_server(data.path()).await;
+    let client = ApiClient::log_in_as_admin(&server, data.path()).await;
+    let (mut agent, mut session) = connect_host(&client).await;
     fail_job(&client, &mut session).await;
     server.end().await;
 
-    let server = start(data.path()).await;
-    let client = Client { http: server.http(), ..client };
+    let server = start_server(data.path()).await;
+    let client = ApiClient { http: server.http(), ..client };
     agent.token.server = server.agents().to_owned();
-    let mut session = agent.session(1, &[]).await.unwrap();
+    let mut session = agent.open_session(1, &[]).await.unwrap();
 
-    assert_eq!(submit(&client, &job()).await.1["replayed"], true);
-    assert_eq!(refusal(&client, "POST", "/api/jobs/1/retry").await.0, 202);
+    assert_eq!(submit_with_key(&client, &job_with_secrets()).await.1["replayed"], true);
+    assert_eq!(status_and_detail(&client, "POST", "/api/jobs/1/retry").await.0, 202);
     let first = next_order(&mut session).await;
     session.succeed(first.number, 0).await;
     let second = next_order(&mut session).await;
     session.succeed(second.number, 0).await;
-    client.ended(2).await;
+    client.until_ended(2).await;
 
     let orders = first.action + &second.action;
-    let contents = stolen(data.path(), database::url(data.path()));
+    let contents = database_contents(data.path(), database::url(data.path()));
     for secret in SECRETS {
         assert!(orders.contains(secret) && !contents.contains(secret), "{secret}");
     }
@@ -121,7 +121,7 @@ async fn the_database_has_no_secret_and_a_retry_has_all() {
 #[tokio::test]
 async fn the_migration_leaves_clear_text_only_in_its_copy() {
     let data = tempfile::tempdir().unwrap();
-    let old_database = crate::released::load(data.path(), include_str!("../released/schema-2.sql"));
+    let old_database = crate::released::load_dump(data.path(), include_str!("../released/schema-2.sql"));
 
     // The migration encrypts 200 jobs at a time, so these jobs need several pages. The deleted stages leave their
     // secrets in the free space of the file.
@@ -139,12 +139,12 @@ async fn the_migration_leaves_clear_text_only_in_its_copy() {
     let server = Server::start(sqlite_config(data.path())).await.unwrap();
     // Before it migrates, the server copies the database to a file that is named after the old schema version.
     let copy = String::from_utf8_lossy(&fs::read(data.path().join("hearsay.db.2")).unwrap()).into_owned();
-    let contents = stolen(data.path(), None);
+    let contents = database_contents(data.path(), None);
     for secret in ["file-secret", "hash-secret", r#""script":"exit 3""#] {
         assert!(copy.contains(secret) && !contents.contains(secret), "{secret}");
     }
 
-    let client = Client::login(&server, data.path()).await;
+    let client = ApiClient::log_in_as_admin(&server, data.path()).await;
     assert_eq!(
         client.get("/api/jobs/600").await["stages"][0]["action"],
         json!({ "file": { "to": "/a" } })
@@ -158,26 +158,30 @@ async fn a_missing_key_is_named_and_costs_nothing_once_it_is_back() {
     let data = tempfile::tempdir().unwrap();
     let keys = data.path().join("database-keys");
     let aside = data.path().join("aside");
-    let server = start(data.path()).await;
-    let client = Client::login(&server, data.path()).await;
-    let (_, mut session) = host(&client).await;
+    let server = start_server(data.path()).await;
+    let client = ApiClient::log_in_as_admin(&server, data.path()).await;
+    let (_, mut session) = connect_host(&client).await;
     fail_job(&client, &mut session).await;
-    let plain = client.exec(&["true"]).await;
+    let plain = client.submit_command(&["true"]).await;
     server.end().await;
     let key = fs::read_dir(&keys).unwrap().next().unwrap().unwrap().path();
 
     fs::rename(&key, &aside).unwrap();
-    let server = start(data.path()).await;
-    let client = Client { http: server.http(), ..client };
+    let server = start_server(data.path()).await;
+    let client = ApiClient { http: server.http(), ..client };
 
     for (method, path) in [("GET", "/api/jobs/1"), ("POST", "/api/jobs/1/retry")] {
-        let (status, detail) = refusal(&client, method, path).await;
+        let (status, detail) = status_and_detail(&client, method, path).await;
         assert!(
             status == 409 && detail.contains(key.to_str().unwrap()),
             "{status} {detail}"
         );
     }
-    assert_eq!(submit(&client, &job()).await.0, 409, "it must not run again");
+    assert_eq!(
+        submit_with_key(&client, &job_with_secrets()).await.0,
+        409,
+        "it must not run again"
+    );
     assert_eq!(client.get(&format!("/api/jobs/{plain}")).await["id"], plain);
 
     let folder = data.path().to_owned();
@@ -187,12 +191,12 @@ async fn a_missing_key_is_named_and_costs_nothing_once_it_is_back() {
     let error = backup.await.unwrap().unwrap_err().to_string();
     assert!(error.contains("a backup would be incomplete"));
 
-    let (_, later) = client.send("POST", "/api/jobs", &[], &job()).await;
+    let (_, later) = client.send("POST", "/api/jobs", &[], &job_with_secrets()).await;
     server.end().await;
 
     fs::rename(&aside, &key).unwrap();
-    let server = start(data.path()).await;
-    let client = Client { http: server.http(), ..client };
+    let server = start_server(data.path()).await;
+    let client = ApiClient { http: server.http(), ..client };
 
     for id in [&json!(1), &later["id"]] {
         let shown = client.get(&format!("/api/jobs/{id}")).await;
@@ -211,7 +215,7 @@ async fn a_missing_key_is_named_and_costs_nothing_once_it_is_back() {
     let mut options = Options::default();
     options.erase_unreadable = true;
     let server = Server::start_with(config(data.path()), options).await.unwrap();
-    let client = Client { http: server.http(), ..client };
+    let client = ApiClient { http: server.http(), ..client };
 
     assert_eq!(client.get("/api/jobs").await.as_array().unwrap().len(), 1);
     assert!(
@@ -222,7 +226,7 @@ async fn a_missing_key_is_named_and_costs_nothing_once_it_is_back() {
             .contains("for lack of their key: job 1, 3")
     );
     assert!(!data.path().join("logs/1").exists());
-    assert_eq!(client.exec(&["true"]).await, 4);
+    assert_eq!(client.submit_command(&["true"]).await, 4);
 
     server.end().await;
 }
@@ -230,22 +234,27 @@ async fn a_missing_key_is_named_and_costs_nothing_once_it_is_back() {
 #[tokio::test]
 async fn a_removed_job_leaves_its_number_its_key_and_who_ran_it() {
     let data = tempfile::tempdir().unwrap();
-    let server = start(data.path()).await;
-    let client = Client::login(&server, data.path()).await;
-    let (_, mut session) = host(&client).await;
+    let server = start_server(data.path()).await;
+    let client = ApiClient::log_in_as_admin(&server, data.path()).await;
+    let (_, mut session) = connect_host(&client).await;
     fail_job(&client, &mut session).await;
 
     let viewer = json!({ "name": "viewer", "password": "a-password-1", "roles": { "*": "viewer" } });
     assert_eq!(client.send("POST", "/api/accounts", &[], &viewer).await.0, 201);
     let viewer = client.log_in("viewer", "a-password-1").await;
-    assert_eq!(refusal(&viewer, "DELETE", "/api/jobs/1").await.0, 403);
+    assert_eq!(status_and_detail(&viewer, "DELETE", "/api/jobs/1").await.0, 403);
     assert!(data.path().join("logs/1").exists());
 
-    assert_eq!(refusal(&client, "DELETE", "/api/jobs/1").await.0, 204);
+    assert_eq!(status_and_detail(&client, "DELETE", "/api/jobs/1").await.0, 204);
     assert!(!data.path().join("logs/1").exists());
 
     for (method, path) in [("DELETE", ""), ("GET", ""), ("GET", "/log"), ("POST", "/retry")] {
-        assert_eq!(refusal(&client, method, &format!("/api/jobs/1{path}")).await.0, 404);
+        assert_eq!(
+            status_and_detail(&client, method, &format!("/api/jobs/1{path}"))
+                .await
+                .0,
+            404
+        );
     }
     assert_eq!(client.get("/api/jobs").await, json!([]));
 
@@ -258,14 +267,14 @@ async fn a_removed_job_leaves_its_number_its_key_and_who_ran_it() {
         ["server job.ended FAILED", "admin job.removed "]
     );
 
-    let contents = stolen(data.path(), database::url(data.path()));
+    let contents = database_contents(data.path(), database::url(data.path()));
     assert!(!contents.contains("deploy-name") && !contents.contains("reason-text"));
     server.end().await;
 
-    let server = start(data.path()).await;
-    let client = Client { http: server.http(), ..client };
+    let server = start_server(data.path()).await;
+    let client = ApiClient { http: server.http(), ..client };
 
-    let (status, repeated) = submit(&client, &job()).await;
+    let (status, repeated) = submit_with_key(&client, &job_with_secrets()).await;
     assert!(
         status == 409
             && repeated["detail"]
@@ -275,8 +284,8 @@ async fn a_removed_job_leaves_its_number_its_key_and_who_ran_it() {
         "{repeated}"
     );
 
-    assert_eq!(client.exec(&["true"]).await, 2);
-    let (status, detail) = refusal(&client, "DELETE", "/api/jobs/2").await;
+    assert_eq!(client.submit_command(&["true"]).await, 2);
+    let (status, detail) = status_and_detail(&client, "DELETE", "/api/jobs/2").await;
     assert!(status == 409 && detail.contains("still open"), "{detail}");
 
     server.end().await;

@@ -4,14 +4,14 @@
 use control::session::{FromHost, ToHost};
 use serde_json::{Value, json};
 
-use crate::support::{Agent, Client, Session, start};
+use crate::support::{AgentSession, ApiClient, MockAgent, start_server};
 
 /// The API path of the service `cache` in the cluster `web`.
-const PATH: &str = "/api/services/web/cache";
+const SERVICE_PATH: &str = "/api/services/web/cache";
 
 /// Starts an operation on a service with this request, and reports success for each of its stages. Asserts that the
 /// operation succeeds.
-async fn operate(client: &Client, session: &mut Session, method: &str, path: &str, body: Value) {
+async fn run_operation(client: &ApiClient, session: &mut AgentSession, method: &str, path: &str, body: Value) {
     let (status, operation) = client.send(method, path, &[], &body).await;
     assert_eq!(status, 202, "{operation}");
     let id = operation["id"].as_u64().unwrap();
@@ -26,7 +26,7 @@ async fn operate(client: &Client, session: &mut Session, method: &str, path: &st
         session.succeed(order.number, 0).await;
     }
 
-    client.ended(id).await;
+    client.until_ended(id).await;
     assert_eq!(
         client.get(&format!("/api/service-operations/{id}")).await["state"],
         "SUCCESSFUL"
@@ -36,11 +36,11 @@ async fn operate(client: &Client, session: &mut Session, method: &str, path: &st
 #[tokio::test]
 async fn a_service_outlasts_the_server_and_keeps_its_artifacts() {
     let data = tempfile::tempdir().unwrap();
-    let server = start(data.path()).await;
-    let client = Client::login(&server, data.path()).await;
-    let agent = Agent::new(client.join_token(json!({ "cluster": "web" })).await, "h1");
+    let server = start_server(data.path()).await;
+    let client = ApiClient::log_in_as_admin(&server, data.path()).await;
+    let agent = MockAgent::new(client.join_token(json!({ "cluster": "web" })).await, "h1");
     agent.enrol().await.unwrap();
-    let mut session = agent.session(0, &[]).await.unwrap();
+    let mut session = agent.open_session(0, &[]).await.unwrap();
 
     let new_service = json!({ "name": "cache", "stack": "redis", "on": "h1", "settings": { "port": 7000 } });
     let (status, problem) = client.send("POST", "/api/services", &[], &new_service).await;
@@ -55,19 +55,22 @@ async fn a_service_outlasts_the_server_and_keeps_its_artifacts() {
     session.send(FromHost::Facts(json!({ "stacks": 1 }).to_string())).await;
     while client.get("/api/hosts/h1").await["facts"]["stacks"] != 1 {}
 
-    operate(&client, &mut session, "POST", "/api/services", new_service).await;
-    let settings_path = format!("{PATH}/settings");
+    run_operation(&client, &mut session, "POST", "/api/services", new_service).await;
+    let settings_path = format!("{SERVICE_PATH}/settings");
     let (status, problem) = client
         .send("PUT", &settings_path, &[], &json!({ "settings": { "port": true } }))
         .await;
     assert_eq!((status, &problem["field"]), (400, &json!("settings")));
     let reset_port = json!({ "settings": { "port": null } });
-    operate(&client, &mut session, "PUT", &settings_path, reset_port).await;
+    run_operation(&client, &mut session, "PUT", &settings_path, reset_port).await;
     assert_eq!(
         client.get(&format!("{settings_path}?version=1")).await["settings"]["port"],
         7000
     );
-    assert_eq!(client.get(&format!("{PATH}/history?after=2")).await[0]["kind"], "add");
+    assert_eq!(
+        client.get(&format!("{SERVICE_PATH}/history?after=2")).await[0]["kind"],
+        "add"
+    );
 
     let stacks = client.get("/api/stacks").await;
     let stacks = stacks.as_array().unwrap();
@@ -75,7 +78,7 @@ async fn a_service_outlasts_the_server_and_keeps_its_artifacts() {
     let artifact = format!("/api/artifacts/{}", redis["artifact"].as_str().unwrap());
     assert_eq!(client.send("DELETE", &artifact, &[], &Value::Null).await.0, 409);
 
-    let (_, metrics) = client.text("GET", "/metrics", &[], &Value::Null).await;
+    let (_, metrics) = client.send_for_text("GET", "/metrics", &[], &Value::Null).await;
     assert!(metrics.contains(r#"_member_healthy{cluster="web",service="cache",role="primary",host="h1"} 0"#));
     assert!(
         !client.get("/api/events").await.to_string().contains("service.ended"),
@@ -84,13 +87,18 @@ async fn a_service_outlasts_the_server_and_keeps_its_artifacts() {
 
     server.end().await;
 
-    let server = start(data.path()).await;
-    let client = Client::login(&server, data.path()).await;
+    let server = start_server(data.path()).await;
+    let client = ApiClient::log_in_as_admin(&server, data.path()).await;
     // The null value has reset the port to the stack's default.
     assert_eq!(client.get(&settings_path).await["settings"]["port"], 6379);
 
     let (status, removal) = client
-        .send("POST", &format!("{PATH}/remove"), &[], &json!({ "skip_absent": true }))
+        .send(
+            "POST",
+            &format!("{SERVICE_PATH}/remove"),
+            &[],
+            &json!({ "skip_absent": true }),
+        )
         .await;
     assert_eq!(
         (status, &removal["state"], &removal["skipped"]),

@@ -46,7 +46,7 @@ pub(crate) fn sqlite_config(data: &Path) -> Config {
     }
 }
 
-pub(crate) async fn start(data: &Path) -> Server {
+pub(crate) async fn start_server(data: &Path) -> Server {
     Server::start(config(data)).await.unwrap()
 }
 
@@ -58,7 +58,7 @@ pub(crate) fn block_writes(data: &Path) -> Box<dyn Any> {
         return Box::new(database);
     };
 
-    let mut psql = Psql(
+    let mut psql = PsqlProcess(
         Command::new("psql")
             .arg(url)
             .stdin(Stdio::piped())
@@ -77,9 +77,9 @@ pub(crate) fn block_writes(data: &Path) -> Box<dyn Any> {
 }
 
 /// A `psql` process, whose database session and locks end when this value is dropped.
-struct Psql(Child);
+struct PsqlProcess(Child);
 
-impl Drop for Psql {
+impl Drop for PsqlProcess {
     fn drop(&mut self) {
         // `wait` first closes the standard input of `psql`, which makes it exit.
         let _ = self.0.wait();
@@ -88,14 +88,14 @@ impl Drop for Psql {
 
 /// A client of the API.
 #[derive(Clone)]
-pub(crate) struct Client {
+pub(crate) struct ApiClient {
     pub(crate) http: SocketAddr,
     pub(crate) token: String,
 }
 
-impl Client {
+impl ApiClient {
     /// Logs in as `admin`, with the password that the server has written to its data folder at its first start.
-    pub(crate) async fn login(server: &Server, data: &Path) -> Self {
+    pub(crate) async fn log_in_as_admin(server: &Server, data: &Path) -> Self {
         let password = std::fs::read_to_string(data.join("first-password")).unwrap();
         Self { http: server.http(), token: String::new() }
             .log_in("admin", password.trim())
@@ -123,7 +123,7 @@ impl Client {
     }
 
     /// Sends a request with a body of any bytes.
-    pub(crate) async fn call(&self, method: &str, path: &str, body: &[u8]) -> Response {
+    pub(crate) async fn send_bytes(&self, method: &str, path: &str, body: &[u8]) -> Response {
         self.request(method, path)
             .body(body)
             .send_async(self.connect().await)
@@ -140,7 +140,13 @@ impl Client {
 
     /// Sends a request with a JSON body, or with none if `body` is null. Returns the status and the text of the
     /// response.
-    pub(crate) async fn text(&self, method: &str, path: &str, headers: &[&str], body: &Value) -> (u16, String) {
+    pub(crate) async fn send_for_text(
+        &self,
+        method: &str,
+        path: &str,
+        headers: &[&str],
+        body: &Value,
+    ) -> (u16, String) {
         let body = if body.is_null() {
             String::new()
         } else {
@@ -158,7 +164,7 @@ impl Client {
     /// Sends a request as `text` does, and parses the response as JSON. A response that is not JSON becomes a JSON
     /// string.
     pub(crate) async fn send(&self, method: &str, path: &str, headers: &[&str], body: &Value) -> (u16, Value) {
-        let (status, text) = self.text(method, path, headers, body).await;
+        let (status, text) = self.send_for_text(method, path, headers, body).await;
         (status, serde_json::from_str(&text).unwrap_or(Value::String(text)))
     }
 
@@ -170,7 +176,7 @@ impl Client {
     }
 
     /// Submits a job for all hosts, and returns its number.
-    pub(crate) async fn exec(&self, command: &[&str]) -> u64 {
+    pub(crate) async fn submit_command(&self, command: &[&str]) -> u64 {
         let job = json!({ "stage": [{ "on": "all", "exec": { "command": command } }] });
         let (status, answer) = self.send("POST", "/api/jobs", &[], &job).await;
         assert_eq!(status, 202, "{answer}");
@@ -185,7 +191,7 @@ impl Client {
     }
 
     /// Waits until a job has ended, and returns it.
-    pub(crate) async fn ended(&self, job: u64) -> Value {
+    pub(crate) async fn until_ended(&self, job: u64) -> Value {
         let path = format!("/api/jobs/{job}");
         until_seen_async(
             "the end of the job",
@@ -198,7 +204,7 @@ impl Client {
 
 /// The agent of a host, whose messages the test supplies. It runs no commands.
 #[derive(Clone)]
-pub(crate) struct Agent {
+pub(crate) struct MockAgent {
     pub(crate) token: JoinToken,
     pub(crate) name: String,
     /// The secret with which the agent authenticates after its enrolment.
@@ -207,14 +213,14 @@ pub(crate) struct Agent {
 
 /// An open session between an agent and the server, in which the agent receives its tasks as numbered orders.
 #[derive(Debug)]
-pub(crate) struct Session {
+pub(crate) struct AgentSession {
     outgoing: mpsc::Sender<proto::FromHost>,
     incoming: Streaming<proto::ToHost>,
     /// The server's first message in this session.
     pub(crate) welcome: Welcome,
 }
 
-impl Agent {
+impl MockAgent {
     pub(crate) fn new(token: JoinToken, name: &str) -> Self {
         Self {
             token,
@@ -261,7 +267,7 @@ impl Agent {
 
     /// Opens a session. The agent reports the highest order that it has ever accepted, and the orders that it still
     /// has.
-    pub(crate) async fn session(&self, last_order: u64, open_orders: &[u64]) -> Result<Session, Status> {
+    pub(crate) async fn open_session(&self, last_order: u64, open_orders: &[u64]) -> Result<AgentSession, Status> {
         let (outgoing, mut messages) = mpsc::channel::<proto::FromHost>(16);
         let hello = Hello {
             version: VERSION,
@@ -279,7 +285,7 @@ impl Agent {
             ToHost::Welcome(welcome) => welcome,
             other => panic!("{other:?} came before Welcome"),
         };
-        Ok(Session { outgoing, incoming, welcome })
+        Ok(AgentSession { outgoing, incoming, welcome })
     }
 }
 
@@ -290,13 +296,13 @@ async fn receive(incoming: &mut Streaming<proto::ToHost>) -> Result<ToHost, Stat
     Ok(message.try_into().unwrap())
 }
 
-impl Session {
+impl AgentSession {
     pub(crate) async fn receive(&mut self) -> Result<ToHost, Status> {
         receive(&mut self.incoming).await
     }
 
     /// Waits for the next message, which must be an order.
-    pub(crate) async fn order(&mut self) -> Order {
+    pub(crate) async fn expect_order(&mut self) -> Order {
         match self.receive().await.unwrap() {
             ToHost::Order(order) => order,
             other => panic!("{other:?} is not an order"),
@@ -308,7 +314,7 @@ impl Session {
     }
 
     /// Sends a piece of an order's log, which begins at the byte `offset`.
-    pub(crate) async fn log(&self, order: u64, offset: u64, text: &str) {
+    pub(crate) async fn send_log(&self, order: u64, offset: u64, text: &str) {
         self.send(FromHost::Log(Log { order, offset, data: text.as_bytes().to_vec() }))
             .await;
     }

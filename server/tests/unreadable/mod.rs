@@ -9,19 +9,19 @@ use rusqlite::Connection;
 use server::{Config, Server};
 use tempfile::TempDir;
 
-use crate::support::{Client, sqlite_config};
+use crate::support::{ApiClient, sqlite_config};
 
 const GARBAGE: &[u8] = &[0xfe; 5000];
 
 /// Asserts that a server starts in `data` and accepts its first password, and then stops it.
 async fn start_and_log_in(data: &Path) {
     let server = Server::start(sqlite_config(data)).await.unwrap();
-    Client::login(&server, data).await;
+    ApiClient::log_in_as_admin(&server, data).await;
     server.end().await;
 }
 
 /// Returns a copy of the data folder of a server that has run once. The copied database has no write-ahead log.
-async fn used_folder() -> TempDir {
+async fn used_data_folder() -> TempDir {
     let data = TempDir::new().unwrap();
     let backup = TempDir::new().unwrap();
     start_and_log_in(data.path()).await;
@@ -29,7 +29,7 @@ async fn used_folder() -> TempDir {
     for name in ["first-password", "identity.pem", "keyring"] {
         fs::copy(data.path().join(name), backup.path().join(name)).unwrap();
     }
-    execute(
+    execute_sql(
         data.path(),
         &format!("VACUUM INTO '{}'", backup.path().join("hearsay.db").display()),
     );
@@ -37,7 +37,7 @@ async fn used_folder() -> TempDir {
 }
 
 /// Runs SQL on the SQLite database in `data`, which is created if it is missing.
-fn execute(data: &Path, sql: &str) {
+fn execute_sql(data: &Path, sql: &str) {
     Connection::open(data.join("hearsay.db"))
         .unwrap()
         .execute_batch(sql)
@@ -67,7 +67,7 @@ async fn assert_refused(data: &Path, name: &str, problem: &str) {
 
 #[tokio::test]
 async fn a_damaged_database_stays() {
-    let data = used_folder().await;
+    let data = used_data_folder().await;
     let file = data.path().join("hearsay.db");
     let sound = fs::read(&file).unwrap();
     // This replaces the last page of the database. A page has 4096 bytes.
@@ -84,18 +84,18 @@ async fn a_damaged_database_stays() {
 
 #[tokio::test]
 async fn a_newer_or_foreign_database_stays() {
-    let data = used_folder().await;
+    let data = used_data_folder().await;
     for (sql, problem) in [
         ("UPDATE meta SET value = '1000'", "a newer version"),
         ("UPDATE meta SET value = 'one'", "is not a number"),
         ("DROP TABLE meta", "no schema version"),
     ] {
-        execute(data.path(), sql);
+        execute_sql(data.path(), sql);
         assert_refused(data.path(), "hearsay.db", problem).await;
     }
 
     let foreign = TempDir::new().unwrap();
-    execute(foreign.path(), "CREATE TABLE recipe (name TEXT)");
+    execute_sql(foreign.path(), "CREATE TABLE recipe (name TEXT)");
     assert_refused(foreign.path(), "hearsay.db", "another program").await;
 }
 
@@ -121,7 +121,7 @@ async fn a_write_ahead_log_is_never_discarded() {
     // write-ahead log.
     copy("hearsay.db-wal");
     let recovered = Server::start(sqlite_config(data.path())).await.unwrap();
-    Client::login(&recovered, running.path()).await;
+    ApiClient::log_in_as_admin(&recovered, running.path()).await;
     recovered.end().await;
     server.end().await;
 }
@@ -138,14 +138,14 @@ async fn an_interrupted_first_start_is_completed() {
         fs::write(data.path().join("identity.new"), "-----BEGIN").unwrap();
         fs::write(data.path().join("hearsay.db"), "").unwrap();
 
-        execute(data.path(), sql);
+        execute_sql(data.path(), sql);
         start_and_log_in(data.path()).await;
     }
 }
 
 #[tokio::test]
 async fn a_damaged_identity_or_keyring_stays() {
-    let data = used_folder().await;
+    let data = used_data_folder().await;
     let pem = fs::read_to_string(data.path().join("identity.pem")).unwrap();
     let (key, certificate) = pem.split_at(pem.find("-----BEGIN CERTIFICATE").unwrap());
 

@@ -17,21 +17,21 @@ use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-use crate::support::{Agent, Client, start};
+use crate::support::{ApiClient, MockAgent, start_server};
 
 /// The path, the headers and the body of a received request.
-type Received = (String, BTreeMap<String, String>, String);
+type ReceivedRequest = (String, BTreeMap<String, String>, String);
 
 /// An HTTP server that records the requests of a webhook.
-struct Receiver {
+struct MockReceiver {
     /// The URL for the webhook. Its password and its path contain `url-secret`, which the server must never show.
     url: String,
     /// The HTTP status with which the receiver responds.
     status: Arc<AtomicU16>,
-    requests: mpsc::UnboundedReceiver<Received>,
+    requests: mpsc::UnboundedReceiver<ReceivedRequest>,
 }
 
-impl Receiver {
+impl MockReceiver {
     async fn start(status: u16) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!(
@@ -59,7 +59,7 @@ impl Receiver {
     }
 
     /// Returns the next request, and skips repeated deliveries of the message whose `webhook-id` is `last_id`.
-    async fn next(&mut self, last_id: &str) -> Received {
+    async fn next_request(&mut self, last_id: &str) -> ReceivedRequest {
         loop {
             let request = timeout(TIMEOUT, self.requests.recv()).await.unwrap().unwrap();
             assert_eq!(request.0, "/hook/url-secret/?a=b", "no redirect is followed");
@@ -71,7 +71,7 @@ impl Receiver {
 }
 
 /// Verifies a request's signature with the webhook's `secret`, and returns the request's JSON body.
-fn verify(secret: &Value, (_, headers, body): &Received) -> Value {
+fn verify_signature(secret: &Value, (_, headers, body): &ReceivedRequest) -> Value {
     let key = STANDARD
         .decode(secret.as_str().unwrap().strip_prefix("whsec_").unwrap())
         .unwrap();
@@ -85,37 +85,37 @@ fn verify(secret: &Value, (_, headers, body): &Received) -> Value {
 
 /// Runs a job with this name, which fails because its host is not connected. Its command and environment contain
 /// secrets.
-async fn fail(client: &Client, name: &str) {
+async fn run_failing_job(client: &ApiClient, name: &str) {
     let exec = json!({ "command": ["mysql", "-pcommand-secret"], "env": { "A": "env-secret" } });
     let job = json!({ "name": name, "stage": [{ "on": "h1", "wait": "0s", "exec": exec }] });
 
     let (_, job) = client.send("POST", "/api/jobs", &[], &job).await;
-    assert_eq!(client.ended(job["id"].as_u64().unwrap()).await["state"], "FAILED");
+    assert_eq!(client.until_ended(job["id"].as_u64().unwrap()).await["state"], "FAILED");
 }
 
 #[tokio::test]
 async fn events_wait_for_their_receiver_across_a_restart_and_a_new_url() {
     let data = tempfile::tempdir().unwrap();
-    let server = start(data.path()).await;
-    let client = Client::login(&server, data.path()).await;
-    Agent::new(client.join_token(json!({})).await, "h1")
+    let server = start_server(data.path()).await;
+    let client = ApiClient::log_in_as_admin(&server, data.path()).await;
+    MockAgent::new(client.join_token(json!({})).await, "h1")
         .enrol()
         .await
         .unwrap();
     // This job fails before the webhook exists, so it is never delivered.
-    fail(&client, "before").await;
+    run_failing_job(&client, "before").await;
 
-    let mut moved = Receiver::start(307).await;
+    let mut moved = MockReceiver::start(307).await;
     let new = json!({ "name": "chat", "url": moved.url, "events": ["job.failed"] });
     let (status, added) = client.send("POST", "/api/webhooks", &[], &new).await;
     assert_eq!(status, 201, "{added}");
     assert_eq!(client.send("POST", "/api/webhooks", &[], &new).await.0, 409);
 
     // The first job is named after its command, so the message must omit the name. The second name needs escaping.
-    fail(&client, "mysql -pcommand-secret").await;
-    fail(&client, "nightly <!here>").await;
+    run_failing_job(&client, "mysql -pcommand-secret").await;
+    run_failing_job(&client, "nightly <!here>").await;
 
-    let first = moved.next("").await;
+    let first = moved.next_request("").await;
     let list = async || client.get("/api/webhooks").await;
     let failing = until_seen_async("the failure", list, |list| list[0]["state"] == "failing").await;
     assert!(
@@ -135,27 +135,27 @@ async fn events_wait_for_their_receiver_across_a_restart_and_a_new_url() {
     );
     server.end().await;
 
-    let server = start(data.path()).await;
-    let client = Client { http: server.http(), ..client };
-    let mut receiver = Receiver::start(204).await;
+    let server = start_server(data.path()).await;
+    let client = ApiClient { http: server.http(), ..client };
+    let mut receiver = MockReceiver::start(204).await;
     let new_url = json!({ "url": receiver.url });
     assert_eq!(client.send("PATCH", "/api/webhooks/chat", &[], &new_url).await.0, 200);
 
-    let again = receiver.next("").await;
+    let again = receiver.next_request("").await;
     assert_eq!((&again.1["webhook-id"], &again.2), (&first.1["webhook-id"], &first.2));
     assert_eq!(
         again.1["authorization"],
         format!("Basic {}", STANDARD.encode("user:url-secret"))
     );
-    let body = verify(&added["secret"], &again);
+    let body = verify_signature(&added["secret"], &again);
     assert_eq!(
         (&body["type"], &body["text"]),
         (&json!("job.failed"), &json!("Job 2 of admin failed on h1"))
     );
     assert!(!again.2.contains("secret"), "{}", again.2);
 
-    let second = receiver.next(&first.1["webhook-id"]).await;
-    let body = verify(&added["secret"], &second);
+    let second = receiver.next_request(&first.1["webhook-id"]).await;
+    let body = verify_signature(&added["secret"], &second);
     assert_eq!(body["text"], "Job 3 (nightly &lt;!here&gt;) of admin failed on h1");
     assert_eq!(
         (&body["data"]["name"], &body["data"]["hosts"]),
@@ -168,8 +168,11 @@ async fn events_wait_for_their_receiver_across_a_restart_and_a_new_url() {
     receiver.status.store(500, Ordering::SeqCst);
     let (_, outcome) = client.send("POST", "/api/webhooks/chat/test", &[], &Value::Null).await;
     assert_eq!(outcome["delivered"], false);
-    let test_message = receiver.next(&second.1["webhook-id"]).await;
-    assert_eq!(verify(&added["secret"], &test_message)["type"], "webhook.test");
+    let test_message = receiver.next_request(&second.1["webhook-id"]).await;
+    assert_eq!(
+        verify_signature(&added["secret"], &test_message)["type"],
+        "webhook.test"
+    );
 
     for expected in [204, 404] {
         assert_eq!(
@@ -184,8 +187,8 @@ async fn events_wait_for_their_receiver_across_a_restart_and_a_new_url() {
 #[tokio::test]
 async fn only_an_admin_of_all_clusters_has_webhooks_and_wrong_settings_are_named() {
     let data = tempfile::tempdir().unwrap();
-    let server = start(data.path()).await;
-    let client = Client::login(&server, data.path()).await;
+    let server = start_server(data.path()).await;
+    let client = ApiClient::log_in_as_admin(&server, data.path()).await;
 
     let url = "http://127.0.0.1:1/url-secret";
     for (mut settings, expected) in [
@@ -200,7 +203,7 @@ async fn only_an_admin_of_all_clusters_has_webhooks_and_wrong_settings_are_named
         (json!({}), "needs `name` and `url`"),
     ] {
         settings["name"] = "a".into();
-        let (status, text) = client.text("POST", "/api/webhooks", &[], &settings).await;
+        let (status, text) = client.send_for_text("POST", "/api/webhooks", &[], &settings).await;
         assert!(
             status == 400 && text.contains(expected) && !text.contains("url-secret"),
             "{settings}: {text}"
@@ -234,9 +237,9 @@ async fn only_an_admin_of_all_clusters_has_webhooks_and_wrong_settings_are_named
 #[tokio::test]
 async fn the_audit_has_wrong_passwords_and_labels() {
     let data = tempfile::tempdir().unwrap();
-    let server = start(data.path()).await;
-    let client = Client::login(&server, data.path()).await;
-    Agent::new(client.join_token(json!({})).await, "h1")
+    let server = start_server(data.path()).await;
+    let client = ApiClient::log_in_as_admin(&server, data.path()).await;
+    MockAgent::new(client.join_token(json!({})).await, "h1")
         .enrol()
         .await
         .unwrap();
@@ -255,8 +258,8 @@ async fn the_audit_has_wrong_passwords_and_labels() {
     }
     server.end().await;
 
-    let server = start(data.path()).await;
-    let client = Client { http: server.http(), ..client };
+    let server = start_server(data.path()).await;
+    let client = ApiClient { http: server.http(), ..client };
 
     let events = client.get("/api/events?kinds=all").await;
     let lines = |what: &str| -> Vec<String> {
@@ -295,14 +298,14 @@ async fn the_audit_has_wrong_passwords_and_labels() {
 #[tokio::test]
 async fn the_alert_about_a_scheduled_job_names_it_and_its_schedule() {
     let data = tempfile::tempdir().unwrap();
-    let server = start(data.path()).await;
-    let client = Client::login(&server, data.path()).await;
-    Agent::new(client.join_token(json!({})).await, "h1")
+    let server = start_server(data.path()).await;
+    let client = ApiClient::log_in_as_admin(&server, data.path()).await;
+    MockAgent::new(client.join_token(json!({})).await, "h1")
         .enrol()
         .await
         .unwrap();
 
-    let mut receiver = Receiver::start(204).await;
+    let mut receiver = MockReceiver::start(204).await;
     let webhook = json!({ "name": "chat", "url": receiver.url, "events": ["job.failed"] });
     let (_, added) = client.send("POST", "/api/webhooks", &[], &webhook).await;
 
@@ -317,7 +320,7 @@ async fn the_alert_about_a_scheduled_job_names_it_and_its_schedule() {
         202
     );
 
-    let body = verify(&added["secret"], &receiver.next("").await);
+    let body = verify_signature(&added["secret"], &receiver.next_request("").await);
     assert_eq!(
         body["text"],
         "Job 1 (backup) of admin in the schedule nightly failed on h1"

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use serde::Deserialize;
 
-use super::{Change, Fleet, Run};
+use super::{BatchRun, Change, Fleet};
 use crate::model::batch::{BatchId, Item};
 use crate::model::job::{self, State};
 use crate::model::time::Now;
@@ -14,46 +14,49 @@ use crate::model::time::Now;
 const SLOTS_MAX: u32 = 1024;
 
 /// The maximum number of items that run at once. The rest of the engine's limit on open tasks is left for other jobs.
-const RUNNING_MAX: usize = 50_000;
+const RUNNING_ITEMS_MAX: usize = 50_000;
 
 /// A batch starts no new item while this many of its items wait for another attempt.
-const AGAIN_MAX: usize = 1000;
+const RETRY_QUEUE_MAX: usize = 1000;
 
 /// The item that a batch offers to a host.
 #[derive(Clone, Copy)]
-enum Choice {
-    /// The item at this index of `Run::again`, which waits for another attempt.
-    Again(usize),
+enum ItemChoice {
+    /// The item at this index of `BatchRun::retry_queue`, which waits for another attempt.
+    Retry(usize),
     /// The next item that has not had its turn.
     Next,
 }
 
 /// The part of a host's facts that gives its default number of slots.
 #[derive(Deserialize)]
-struct Facts {
+struct ProcessorFacts {
     processors: u32,
 }
 
 impl Fleet {
     /// Fills free slots, always on the host that runs the fewest items.
-    pub(super) fn dispatch(&mut self, now: Now) {
-        let mut hosts = std::mem::take(&mut self.batches.freed);
-        if std::mem::take(&mut self.batches.is_stirred) {
+    pub(super) fn dispatch_items(&mut self, now: Now) {
+        let mut hosts = std::mem::take(&mut self.batches.freed_hosts);
+        if std::mem::take(&mut self.batches.must_check_all_hosts) {
             let waiting = self.batches.open.values().filter(|run| run.progress.pending > 0);
             hosts.extend(waiting.flat_map(|run| run.row.hosts.keys().cloned()));
         }
 
-        let mut queue: BTreeSet<(usize, String)> = hosts.into_iter().map(|host| (self.items_on(&host), host)).collect();
+        let mut queue: BTreeSet<(usize, String)> = hosts
+            .into_iter()
+            .map(|host| (self.running_item_count(&host), host))
+            .collect();
         while let Some((load, host)) = queue.pop_first() {
-            if self.batches.open.is_empty() || load >= self.slots(&host) as usize {
+            if self.batches.open.is_empty() || load >= self.slot_count(&host) as usize {
                 continue;
             }
-            let Some((id, choice)) = self.choose(now, &host) else {
+            let Some((id, choice)) = self.choose_item(now, &host) else {
                 continue;
             };
 
-            if self.batches.running.len() >= RUNNING_MAX || self.engine.check_room(1).is_err() {
-                self.batches.is_full = true;
+            if self.batches.running.len() >= RUNNING_ITEMS_MAX || self.engine.check_task_limit(1).is_err() {
+                self.batches.hit_task_limit = true;
                 return;
             }
 
@@ -68,15 +71,15 @@ impl Fleet {
                 queue.extend(
                     hosts
                         .filter(|other| **other != host)
-                        .map(|other| (self.items_on(other), other.clone())),
+                        .map(|other| (self.running_item_count(other), other.clone())),
                 );
             }
             queue.insert((load + 1, host));
         }
     }
 
-    fn items_on(&self, host: &str) -> usize {
-        self.batches.busy.get(host).map_or(0, BTreeSet::len)
+    fn running_item_count(&self, host: &str) -> usize {
+        self.batches.jobs_by_host.get(host).map_or(0, BTreeSet::len)
     }
 
     /// Returns the value of the host's label `slots`, if it has one that is a number.
@@ -85,7 +88,7 @@ impl Fleet {
     }
 
     /// Returns the number of items that a host may run at once: its label `slots`, or else its number of processors.
-    fn slots(&mut self, host: &str) -> u32 {
+    fn slot_count(&mut self, host: &str) -> u32 {
         let slots = self
             .labelled_slots(host)
             .or_else(|| self.batches.processors.get(host).copied());
@@ -94,7 +97,7 @@ impl Fleet {
                 .engine
                 .host_row(host)
                 .and_then(|row| serde_json::from_str(&row.facts).ok());
-            let processors = facts.map_or(1, |facts: Facts| facts.processors.max(1));
+            let processors = facts.map_or(1, |facts: ProcessorFacts| facts.processors.max(1));
             self.batches.processors.insert(host.to_owned(), processors);
             processors
         });
@@ -102,33 +105,33 @@ impl Fleet {
     }
 
     /// Returns whether a host belongs to a batch. A host with the same name in another cluster does not.
-    pub(super) fn belongs(&self, run: &Run, host: &str) -> bool {
+    pub(super) fn is_batch_host(&self, run: &BatchRun, host: &str) -> bool {
         self.engine
             .host_row(host)
             .is_some_and(|row| run.row.hosts.get(host) == Some(&row.cluster))
     }
 
     /// Returns whether a host would take an item of a batch if it had a free slot.
-    fn serves(&self, now: Now, run: &Run, host: &str) -> bool {
-        self.belongs(run, host)
+    fn accepts_items(&self, now: Now, run: &BatchRun, host: &str) -> bool {
+        self.is_batch_host(run, host)
             && self.engine.absent_since(host).is_none()
             && !self.engine.has_exclusive_job(host)
             && self.labelled_slots(host) != Some(0)
             && run
-                .records
+                .host_results
                 .get(host)
-                .is_none_or(|record| record.rests_until <= now.steady)
+                .is_none_or(|record| record.paused_until <= now.steady)
     }
 
     /// Chooses the next item for a host. Of the batches that offer one, it takes the batch with the fewest running
     /// items.
-    fn choose(&self, now: Now, host: &str) -> Option<(BatchId, Choice)> {
+    fn choose_item(&self, now: Now, host: &str) -> Option<(BatchId, ItemChoice)> {
         let runs = self
             .batches
             .open
             .values()
-            .filter(|run| run.progress.pending > 0 && self.serves(now, run, host));
-        let offers = runs.filter_map(|run| Some((run, self.offer(now, run, host)?)));
+            .filter(|run| run.progress.pending > 0 && self.accepts_items(now, run, host));
+        let offers = runs.filter_map(|run| Some((run, self.offered_item(now, run, host)?)));
         offers
             .min_by_key(|(run, _)| run.progress.running)
             .map(|(run, choice)| (run.row.id, choice))
@@ -137,7 +140,7 @@ impl Fleet {
     /// Returns the item that a batch would run on a host, preferring items that wait for another attempt.
     ///
     /// An item returns to a host on which it has failed only if it has failed on all hosts that serve the batch.
-    fn offer(&self, now: Now, run: &Run, host: &str) -> Option<Choice> {
+    fn offered_item(&self, now: Now, run: &BatchRun, host: &str) -> Option<ItemChoice> {
         let has_tried =
             |item: &Item, host: &str| item.host == host || item.earlier_hosts.iter().any(|earlier| earlier == host);
         let mut serving = None;
@@ -146,7 +149,7 @@ impl Fleet {
                 run.row
                     .hosts
                     .keys()
-                    .filter(|other| self.serves(now, run, other))
+                    .filter(|other| self.accepts_items(now, run, other))
                     .collect::<Vec<_>>()
             };
             !has_tried(item, host)
@@ -156,22 +159,26 @@ impl Fleet {
                     .all(|other| has_tried(item, other))
         };
 
-        let has_next = !run.ahead.is_empty() || run.is_dry() && run.counts();
-        let next = (has_next && run.again.len() < AGAIN_MAX).then_some(Choice::Next);
-        run.again.iter().position(may_run_here).map(Choice::Again).or(next)
+        let has_next = !run.prefetched.is_empty() || run.needs_items() && run.can_generate_items();
+        let next = (has_next && run.retry_queue.len() < RETRY_QUEUE_MAX).then_some(ItemChoice::Next);
+        run.retry_queue
+            .iter()
+            .position(may_run_here)
+            .map(ItemChoice::Retry)
+            .or(next)
     }
 
-    /// Starts the chosen item on a host. Returns true if this takes the batch below `AGAIN_MAX`, so that it may start
-    /// new items again.
-    fn start_item(&mut self, now: Now, id: BatchId, choice: Choice, host: &str) -> bool {
-        let Some(run) = self.batches.change(id) else {
+    /// Starts the chosen item on a host. Returns true if this takes the batch below `RETRY_QUEUE_MAX`, so that it may
+    /// start new items again.
+    fn start_item(&mut self, now: Now, id: BatchId, choice: ItemChoice, host: &str) -> bool {
+        let Some(run) = self.batches.modify(id) else {
             return false;
         };
-        let was_blocked = run.again.len() == AGAIN_MAX;
+        let was_blocked = run.retry_queue.len() == RETRY_QUEUE_MAX;
 
-        let (number, item, earlier_hosts) = run.take(choice);
+        let (number, item, earlier_hosts) = run.take_item(choice);
         let slot = run.row.template().has_slot().then(|| run.free_slot());
-        let (action, options) = run.row.work(&item, number, slot.unwrap_or(0));
+        let (action, options) = run.row.item_action(&item, number, slot.unwrap_or(0));
 
         let progress = &mut run.progress;
         let row = &run.row;
@@ -210,25 +217,25 @@ impl Fleet {
     }
 }
 
-impl Run {
+impl BatchRun {
     /// Returns the lowest slot number from 1 that no running item uses. It replaces `{%}` in the item's command.
     fn free_slot(&self) -> u32 {
-        let count = self.slots.len() as u32;
-        let has_gap = self.slots.last().is_some_and(|&last| last > count);
+        let count = self.used_slots.len() as u32;
+        let has_gap = self.used_slots.last().is_some_and(|&last| last > count);
         if !has_gap {
             return count + 1;
         }
 
         (1..)
-            .zip(&self.slots)
+            .zip(&self.used_slots)
             .find(|(free, taken)| free != *taken)
             .map_or(count + 1, |(free, _)| free)
     }
 
     /// Takes the chosen item. Returns its number, its text, and the hosts of its attempts so far.
-    fn take(&mut self, choice: Choice) -> (u32, String, Vec<String>) {
-        if let Choice::Again(index) = choice
-            && let Some(Item { number, item, host, mut earlier_hosts, .. }) = self.again.remove(index)
+    fn take_item(&mut self, choice: ItemChoice) -> (u32, String, Vec<String>) {
+        if let ItemChoice::Retry(index) = choice
+            && let Some(Item { number, item, host, mut earlier_hosts, .. }) = self.retry_queue.remove(index)
         {
             earlier_hosts.push(host);
             return (number, item, earlier_hosts);
@@ -236,11 +243,11 @@ impl Run {
 
         // In a batch without a list, the text of an item is its number.
         let (number, item) = self
-            .ahead
+            .prefetched
             .pop_front()
-            .unwrap_or_else(|| (self.read, self.read.to_string()));
+            .unwrap_or_else(|| (self.read_from, self.read_from.to_string()));
         let next = number + 1;
-        self.read = self.read.max(next);
+        self.read_from = self.read_from.max(next);
         self.progress.next = next;
         self.progress.fresh = self.progress.fresh.max(next);
         (number, item, Vec::new())

@@ -9,10 +9,10 @@ use crate::model::text;
 use crate::model::time::Now;
 
 /// The maximum number of batches that may be open at once.
-const OPEN_MAX: usize = 100;
+const OPEN_BATCHES_MAX: usize = 100;
 
 /// The maximum length in bytes of a request's idempotency key, and of the command as the history shows it.
-const TEXT_MAX: usize = 256;
+const TEXT_BYTES_MAX: usize = 256;
 
 impl Fleet {
     pub(in crate::fleet) fn on_batch_request(&mut self, now: Now, id: u64, request: Request) {
@@ -20,13 +20,13 @@ impl Fleet {
             Request::Start(start) => self.start_batch(now, *start),
             Request::Cancel { who, batch } => self.cancel_batch(now, &who, batch, &format!("cancelled by {who}")),
             Request::Retry { who, batch } => self.retry_batch(now, &who, *batch),
-            Request::Remove { who, batch } => self.check_ended(batch).map(|()| {
+            Request::Remove { who, batch } => self.check_batch_ended(batch).map(|()| {
                 self.save_batch(Change::Remove(batch));
                 self.record_batch(now, &who, "batch.removed", batch, None, "");
                 batch
             }),
         };
-        self.engine.answer(id, batch.map(Answer::Job));
+        self.engine.queue_answer(id, batch.map(Answer::Job));
     }
 
     fn start_batch(&mut self, now: Now, start: Start) -> Result<BatchId, Refusal> {
@@ -34,7 +34,7 @@ impl Fleet {
         let invalid = |detail| refuse(Problem::Invalid, detail);
 
         if let Some((key, hash)) = &key {
-            text::check("the key of the request", key, TEXT_MAX).map_err(invalid)?;
+            text::check("the key of the request", key, TEXT_BYTES_MAX).map_err(invalid)?;
             if let Some((id, known_hash)) = former {
                 let detail = format!("the key {key:?} belongs to batch {id}, which is another one: use a new key");
                 return if known_hash == *hash {
@@ -57,13 +57,13 @@ impl Fleet {
         let rows = chosen.iter().filter_map(|host| self.engine.host_row(host));
         let hosts = rows.map(|row| (row.name.clone(), row.cluster.clone())).collect();
         self.engine.check_agents(&chosen, &new.action(), &new.options)?;
-        self.check_batch_room()?;
+        self.check_batch_limit()?;
 
-        self.batches.last += 1;
-        let id = self.batches.last;
+        self.batches.last_id += 1;
+        let id = self.batches.last_id;
         let timeout = new.timeout();
         let retries = new.retries;
-        let detail = format!("{count} × {}", text::clean(&new.command.join(" "), TEXT_MAX));
+        let detail = format!("{count} × {}", text::clean(&new.command.join(" "), TEXT_BYTES_MAX));
         self.record_batch(now, &author, "batch.started", id, None, &detail);
 
         let NewBatch {
@@ -92,23 +92,24 @@ impl Fleet {
             max_failures,
         };
 
-        let progress = round(count, 0, 0);
+        let progress = initial_progress(count, 0, 0);
         let saved = SavedBatch::new(row.clone(), progress.clone());
         self.save_batch(Change::Add(Box::new(saved), key));
         self.batches.add(row, progress);
         Ok(id)
     }
 
-    fn check_batch_room(&self) -> Result<(), Refusal> {
-        let detail = || format!("{OPEN_MAX} batches are open already: wait, or cancel one of `hearsay batch ls`");
-        if self.batches.open.len() < OPEN_MAX {
+    fn check_batch_limit(&self) -> Result<(), Refusal> {
+        let detail =
+            || format!("{OPEN_BATCHES_MAX} batches are open already: wait, or cancel one of `hearsay batch ls`");
+        if self.batches.open.len() < OPEN_BATCHES_MAX {
             Ok(())
         } else {
             Err(refuse(Problem::Full, detail()))
         }
     }
 
-    fn check_ended(&self, id: BatchId) -> Result<(), Refusal> {
+    fn check_batch_ended(&self, id: BatchId) -> Result<(), Refusal> {
         let detail = || format!("batch {id} is still open: wait for its end, or cancel it");
         if self.batches.open.contains_key(&id) {
             Err(refuse(Problem::Conflict, detail()))
@@ -120,14 +121,14 @@ impl Fleet {
     fn cancel_batch(&mut self, now: Now, who: &str, id: BatchId, reason: &str) -> Result<BatchId, Refusal> {
         let run = self
             .batches
-            .change(id)
+            .modify(id)
             .ok_or_else(|| refuse(Problem::Conflict, format!("batch {id} has ended")))?;
         if run.progress.cancelled_at.is_some() {
             return Ok(id);
         }
 
         run.progress.cancelled_at = Some(now.wall);
-        self.drop_pending(id, reason);
+        self.cancel_pending_items(id, reason);
         self.record_batch(now, who, "batch.cancelled", id, None, "");
 
         let running = self.batches.running.iter().filter(|(_, (batch, _))| *batch == id);
@@ -151,7 +152,7 @@ impl Fleet {
         let id = row.id;
         let remaining = row.count - old.successful;
 
-        self.check_ended(id)?;
+        self.check_batch_ended(id)?;
         if remaining == 0 {
             return Err(refuse(
                 Problem::Conflict,
@@ -171,11 +172,12 @@ impl Fleet {
                 format!("all hosts of batch {id} were removed: start a new one"),
             ));
         }
-        self.check_batch_room()?;
+        self.check_batch_limit()?;
 
         let detail = format!("{remaining} of {} items", row.count);
         self.record_batch(now, who, "batch.retried", id, None, &detail);
-        self.batches.add(row, round(remaining, old.successful, old.fresh));
+        self.batches
+            .add(row, initial_progress(remaining, old.successful, old.fresh));
         self.batches.unsaved.insert(id);
         Ok(id)
     }
@@ -183,7 +185,7 @@ impl Fleet {
 
 /// Returns the progress of a batch that starts, or starts again, at its first item. Items from the number `fresh` on
 /// have never started.
-fn round(pending: u32, successful: u32, fresh: u32) -> Progress {
+fn initial_progress(pending: u32, successful: u32, fresh: u32) -> Progress {
     Progress {
         state: State::Pending,
         reason: None,

@@ -4,13 +4,13 @@ use crate::model::release::Release;
 
 /// A shell check that fails if the agent belongs to the unit `hearsay-host` and that unit is not active. The package
 /// restarts the unit, but ignores a failure to do so.
-const AGENT_RUNS: &str = "if grep -qs '/hearsay-host.service$' /proc/self/cgroup && \
+const AGENT_RUNNING_CHECK: &str = "if grep -qs '/hearsay-host.service$' /proc/self/cgroup && \
                           ! systemctl --quiet is-active hearsay-host; then echo the agent does not run; exit 1; fi";
 
 /// Returns the release as it is sent to the hosts. For an update of Hearsay itself, this adds a check that the agent is
 /// running. Agents of later releases also check that by themselves.
-pub(in crate::fleet) fn for_hosts(release: &Release) -> Release {
-    let check = format!("{AGENT_RUNS}; {}", release.check.as_deref().unwrap_or("true"));
+pub(in crate::fleet) fn with_agent_check(release: &Release) -> Release {
+    let check = format!("{AGENT_RUNNING_CHECK}; {}", release.check.as_deref().unwrap_or("true"));
     let checked = Release { check: Some(check), ..release.clone() };
 
     if release.is_hearsay() && release.newer_fields().is_empty() && checked.check().is_ok() {
@@ -28,7 +28,7 @@ mod tests {
     #[test]
     fn only_an_update_of_hearsay_checks_the_agent() {
         let check = |name| {
-            for_hosts(&Release {
+            with_agent_check(&Release {
                 check: Some("mine".into()),
                 ..Release::new(name, "2", Kind::Apt)
             })
@@ -36,7 +36,7 @@ mod tests {
         };
         assert_eq!(
             [check("hearsay"), check("web")],
-            [Some(format!("{AGENT_RUNS}; mine")), Some("mine".into())]
+            [Some(format!("{AGENT_RUNNING_CHECK}; mine")), Some("mine".into())]
         );
     }
 }

@@ -47,7 +47,7 @@ impl Fleet {
     /// transaction. `last` is the highest number of a batch that ever existed.
     pub fn load_batches(&mut self, now: Now, batches: Vec<SavedBatch>, last: BatchId) {
         self.add_batches(batches, last);
-        self.settle(now);
+        self.advance_all(now);
     }
 
     /// Processes [`Input::Engine`].
@@ -83,7 +83,7 @@ impl Fleet {
     /// Returns the batch items that the fleet needs from the database. It asks for the same items until it gets them.
     #[must_use]
     pub fn poll_wanted(&self) -> Option<Wanted> {
-        self.batches.wanted()
+        self.batches.wanted_items()
     }
 
     /// Like [`Engine::poll_effect`].

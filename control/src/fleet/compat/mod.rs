@@ -4,4 +4,4 @@
 mod agents;
 mod methods;
 
-pub(super) use agents::for_hosts;
+pub(super) use agents::with_agent_check;

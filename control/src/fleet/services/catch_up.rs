@@ -5,8 +5,8 @@
 //! it has left the service but may still run. When its host connects again, the server starts a job that redirects or
 //! removes the member.
 
-use super::stages::{Cast, work};
-use super::{Fleet, Key, Services, requests};
+use super::stages::{Participants, verb_stage};
+use super::{Fleet, ServiceKey, Services, requests};
 use crate::engine::StageHosts;
 use crate::model::step::service::{ServiceStep, Verb};
 use crate::model::time::Now;
@@ -32,12 +32,12 @@ impl Services {
 impl Fleet {
     /// Starts a job for each connected host that has to catch up, at most once for each of the host's sessions. Does
     /// nothing while the service has an open operation.
-    pub(super) fn catch_up(&mut self, now: Now, key: &Key) {
+    pub(super) fn start_catch_up_jobs(&mut self, now: Now, key: &ServiceKey) {
         let Some(service) = self
             .services
             .rows
             .get(key)
-            .filter(|service| !self.services.open.contains_key(&service.operation))
+            .filter(|service| !self.services.open_operations.contains_key(&service.operation))
         else {
             return;
         };
@@ -52,7 +52,7 @@ impl Fleet {
             let service = &self.services.rows[key];
             let also_start = service.wanted == Wanted::Running;
             let stages = self.catch_up_stages(service, |member, _| member.host == host, also_start);
-            if !stages.is_empty() && self.services.caught_up.insert((host, key.clone())) {
+            if !stages.is_empty() && self.services.catch_ups_started.insert((host, key.clone())) {
                 self.engine
                     .submit_steps(now, "server", format!("service catch up {}", key.1), None, true, stages);
             }
@@ -61,7 +61,7 @@ impl Fleet {
 
     /// Returns the catch-up stages that must precede an operation's own stages, in case an earlier catch-up job has
     /// failed.
-    pub(super) fn catch_up_before(&self, draft: &Draft, row: &Operation) -> Vec<StageHosts> {
+    pub(super) fn preceding_catch_up_stages(&self, draft: &Draft, row: &Operation) -> Vec<StageHosts> {
         let Some(service) = draft.based_on.as_ref().filter(|_| row.kind != Kind::Stop) else {
             return Vec::new();
         };
@@ -69,8 +69,8 @@ impl Fleet {
         let is_selected = |member: &Member, has_departed: bool| match row.kind {
             Kind::Remove => has_departed,
             // A promotion that moves a role redirects the members itself, and must not wait for them to catch up.
-            Kind::Promote => super::plan::deposed(draft).is_none() && !has_departed,
-            _ => super::plan::chosen(draft).any(|chosen_member| chosen_member.host == member.host),
+            Kind::Promote => super::plan::demoted_member(draft).is_none() && !has_departed,
+            _ => super::plan::chosen_members(draft).any(|chosen_member| chosen_member.host == member.host),
         };
 
         let also_start = service.wanted == Wanted::Running && row.kind.is_rolling();
@@ -89,7 +89,7 @@ impl Fleet {
         also_start: bool,
     ) -> Vec<StageHosts> {
         let is_ready = |member: &&Member| {
-            let host = self.host_in(&service.cluster, &member.host);
+            let host = self.host_in_cluster(&service.cluster, &member.host);
             self.engine.absent_since(&member.host).is_none() && host.is_some_and(|host| Facts::of(host).membership)
         };
         let behind = service
@@ -105,18 +105,18 @@ impl Fleet {
             .collect();
 
         // This operation is never saved. It only supplies the fields of the steps.
-        let mut row = requests::operation(Kind::Promote, service.deployment.clone(), service.operation.into());
+        let mut row = requests::new_operation(Kind::Promote, service.deployment.clone(), service.operation.into());
         row.service.clone_from(&service.name);
-        row.folders = requests::folders(members.iter().chain(&departed).copied());
+        row.folders = requests::folder_names(members.iter().chain(&departed).copied());
 
-        let dismiss = |member: &&Member| work(&row, Verb::Dismiss, &member.role, [&member.host].into_iter());
+        let dismiss = |member: &&Member| verb_stage(&row, Verb::Dismiss, &member.role, [&member.host].into_iter());
         let mut stages: Vec<StageHosts> = departed.iter().map(dismiss).collect();
 
-        let participants = Cast { operation: &row, members, others: Vec::new() };
-        stages.push(participants.prepare());
-        stages.extend(participants.each(Verb::Follow, &participants.members));
+        let participants = Participants { operation: &row, members, informed: Vec::new() };
+        stages.push(participants.prepare_stage());
+        stages.extend(participants.stages_by_role(Verb::Follow, &participants.members));
         if also_start {
-            stages.extend(participants.each(Verb::Start, &participants.members));
+            stages.extend(participants.stages_by_role(Verb::Start, &participants.members));
         }
 
         stages.retain(|(_, hosts)| !hosts.is_empty());

@@ -5,7 +5,7 @@
 //! more.
 
 use super::Fleet;
-use super::stages::{script, stage_of, work};
+use super::stages::{script_stage, service_stage, verb_stage};
 use crate::engine::StageHosts;
 use crate::model::step::service::Verb;
 use crate::services::draft::Draft;
@@ -14,7 +14,7 @@ use crate::services::{Facts, Kind, Member, Operation};
 impl Fleet {
     /// Inserts the comparison after the first of an operation's `stages`, which prepares the hosts. `members` are the
     /// members that the operation starts or changes. Does nothing for services other than Redis.
-    pub(super) fn add_comparison(
+    pub(super) fn insert_comparison_stages(
         &self,
         stages: &mut Vec<StageHosts>,
         draft: &Draft,
@@ -32,7 +32,7 @@ impl Fleet {
             return;
         }
 
-        let host_row = |member: &Member| self.host_in(&draft.cluster, &member.host);
+        let host_row = |member: &Member| self.host_in_cluster(&draft.cluster, &member.host);
         let is_present = |member: &Member| self.engine.absent_since(&member.host).is_none();
         let can_compare =
             |member: &Member| is_present(member) && host_row(member).is_some_and(|host| Facts::of(host).compares);
@@ -60,7 +60,7 @@ impl Fleet {
 
         let primary_host = || primary.into_iter().map(|member| &member.host);
         let replica_hosts = replicas.filter(|member| can_compare(member)).map(|member| &member.host);
-        let compare = work(row, Verb::Compare, "replica", replica_hosts);
+        let compare = verb_stage(row, Verb::Compare, "replica", replica_hosts);
 
         // Agents of release 0.1.2 cannot compare data, so they run a script with simpler checks instead. If the primary
         // has such an agent, all replicas run the script.
@@ -71,7 +71,7 @@ impl Fleet {
             let old = members
                 .iter()
                 .filter(|member| member.role == role && (is_primary_old || !can_compare(member)));
-            script(
+            script_stage(
                 row,
                 include_str!("compat.sh"),
                 role,
@@ -84,7 +84,7 @@ impl Fleet {
             1..1,
             [
                 old_primary,
-                stage_of(row, survey, primary_host()),
+                service_stage(row, survey, primary_host()),
                 compare,
                 old_replicas,
             ],
@@ -92,7 +92,7 @@ impl Fleet {
         if matches!(row.kind, Kind::Add | Kind::Start | Kind::Grow | Kind::Replace) {
             // The primary begins a new replication stream when its first replica connects. This last check records the
             // stream before the primary can crash.
-            stages.push(work(row, Verb::Verify, "primary", primary_host()));
+            stages.push(verb_stage(row, Verb::Verify, "primary", primary_host()));
         }
         stages.retain(|(_, hosts)| !hosts.is_empty());
     }

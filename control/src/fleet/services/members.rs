@@ -3,19 +3,19 @@
 //! A member is one role of a service on one host. An operation is a command, such as `grow` or `promote`, that runs as
 //! one job.
 
-use super::{Services, key};
+use super::{Services, service_key};
 use crate::model::job::{self, JobId, Task};
 use crate::model::step::service::Verb;
 use crate::services::{Kind, Member, Operation, Service};
 
 /// The maximum number of former members that a service remembers, in order to stop them when their hosts connect again.
-const DEPARTED_MAX: usize = 1000;
+const DEPARTED_MEMBERS_MAX: usize = 1000;
 
 impl Services {
     /// Updates the `initialised` or `joining` flag of a member after its task has changed. The task belongs to an
     /// operation's own job, not to a rollback job.
     pub(super) fn note_progress(&mut self, task: &Task, verb: Verb, role: &str) {
-        let row = &self.open[&task.job].row;
+        let row = &self.open_operations[&task.job].row;
         let is_done = task.state == job::State::Successful;
         let change: fn(&mut Member) = match verb {
             Verb::Init if is_done => |member| member.initialised = true,
@@ -27,7 +27,7 @@ impl Services {
         };
 
         self.change_member(
-            &key(row),
+            &service_key(row),
             |member| member.host == task.host && member.role == role,
             change,
         );
@@ -37,7 +37,7 @@ impl Services {
     /// difference.
     pub(super) fn change_member(
         &mut self,
-        key: &super::Key,
+        key: &super::ServiceKey,
         predicate: impl Fn(&Member) -> bool,
         change: fn(&mut Member),
     ) {
@@ -55,12 +55,12 @@ impl Services {
 
     /// Carries out an operation's pending switch: the service takes on the operation's members, roles and files.
     /// Nothing is rolled back after this point.
-    pub(super) fn switch(&mut self, id: JobId) {
-        let row = self.open[&id].row.clone();
+    pub(super) fn apply_switch(&mut self, id: JobId) {
+        let row = self.open_operations[&id].row.clone();
         let Some(switch) = &row.switch else { return };
 
         let mut notes = Vec::new();
-        self.change_service(&key(&row), |service| {
+        self.change_service(&service_key(&row), |service| {
             // The highest id is remembered before any member leaves, so that ids are never reused.
             service.last_member = service.last_member.max(service.members.last().map(|member| member.id));
 
@@ -76,7 +76,7 @@ impl Services {
             }
             service
                 .departed
-                .drain(..service.departed.len().saturating_sub(DEPARTED_MAX));
+                .drain(..service.departed.len().saturating_sub(DEPARTED_MEMBERS_MAX));
 
             let manifest = &row.target.version.recipe.stack.manifest;
             // After a promotion, all members in the successor role, such as Redis replicas, have yet to learn of it.
@@ -110,7 +110,7 @@ impl Services {
 /// hinder later operations.
 ///
 /// Returns true if the operation is a `grow` and at least one of its new members remains.
-pub(super) fn drop_unused(service: &mut Service, row: &Operation) -> bool {
+pub(super) fn drop_unused_members(service: &mut Service, row: &Operation) -> bool {
     if !matches!(row.kind, Kind::Grow | Kind::Replace) {
         return false;
     }

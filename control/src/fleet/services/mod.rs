@@ -61,35 +61,35 @@ pub enum ServiceChange {
     /// Writes a service.
     Service(Box<Service>),
     /// Writes a settings version of the service with this cluster and name.
-    Version(Key, Box<Version>),
+    Version(ServiceKey, Box<Version>),
     /// Writes an operation.
     Operation(Box<Operation>),
     /// Deletes a service with its versions.
-    Remove(Key),
+    Remove(ServiceKey),
 }
 
 /// Cluster and name of a service.
-type Key = (String, String);
+type ServiceKey = (String, String);
 
 /// The part of the fleet that concerns services.
 #[derive(Debug, Default)]
 pub(super) struct Services {
-    rows: BTreeMap<Key, Service>,
+    rows: BTreeMap<ServiceKey, Service>,
     /// The open operations, by the number of their job.
-    open: BTreeMap<JobId, Open>,
+    open_operations: BTreeMap<JobId, OpenOperation>,
     /// The operations that the current input has affected.
-    touched: BTreeSet<JobId>,
+    to_advance: BTreeSet<JobId>,
     /// The state that the history last recorded for each member, by host, service and role.
-    told: BTreeMap<(String, String, String), services::State>,
+    recorded_states: BTreeMap<(String, String, String), services::State>,
     /// The pairs of host and service for which a catch-up job was started in the host's current session. Such a job
     /// applies a promotion or removal that the host missed while it was absent.
-    caught_up: BTreeSet<(String, Key)>,
+    catch_ups_started: BTreeSet<(String, ServiceKey)>,
     changes: VecDeque<ServiceChange>,
 }
 
 /// An open operation.
 #[derive(Debug)]
-struct Open {
+struct OpenOperation {
     /// The operation's database row. Its `reason` is set from the first failure on.
     row: Operation,
     /// The operation's own job or its latest rollback job. It is `None` once the fleet has seen that job end.
@@ -97,7 +97,7 @@ struct Open {
     /// Earliest time of the next rollback job.
     retry_at: Duration,
     /// The number of rollback jobs after which some members still owed a restore.
-    attempts: u32,
+    rollback_attempts: u32,
     /// The time at which the operation must be advanced again, even without an input.
     wake_at: Option<Duration>,
 }
@@ -108,12 +108,12 @@ impl Services {
     }
 
     pub(super) fn poll_timeout(&self) -> Option<Duration> {
-        self.open.values().filter_map(|open| open.wake_at).min()
+        self.open_operations.values().filter_map(|open| open.wake_at).min()
     }
 
     /// Returns the operation to which an open job belongs.
-    fn owner(&self, job: JobId) -> Option<JobId> {
-        self.open
+    fn operation_of_job(&self, job: JobId) -> Option<JobId> {
+        self.open_operations
             .iter()
             .find(|(_, open)| open.job == Some(job))
             .map(|(&id, _)| id)
@@ -121,7 +121,9 @@ impl Services {
 
     /// Changes the row of an open operation, and saves it if it differs.
     fn change_operation(&mut self, id: JobId, change: impl FnOnce(&mut Operation)) {
-        let Some(open) = self.open.get_mut(&id) else { return };
+        let Some(open) = self.open_operations.get_mut(&id) else {
+            return;
+        };
         let before = open.row.clone();
         change(&mut open.row);
 
@@ -135,27 +137,27 @@ impl Services {
         }
     }
 
-    fn change_service(&mut self, key: &Key, change: impl FnOnce(&mut Service)) {
+    fn change_service(&mut self, key: &ServiceKey, change: impl FnOnce(&mut Service)) {
         let Some(row) = self.rows.get_mut(key) else { return };
         change(row);
         self.changes.push_back(ServiceChange::Service(Box::new(row.clone())));
     }
 
     /// Notes a failure of an operation. Only the first failure becomes the operation's reason.
-    fn fail(&mut self, id: JobId, reason: String) {
+    fn fail_operation(&mut self, id: JobId, reason: String) {
         self.change_operation(id, |row| row.reason = row.reason.take().or(Some(reason)));
-        self.touched.insert(id);
+        self.to_advance.insert(id);
     }
 
     /// Reacts to a change of the job of operation `id`, or of one of its rollback jobs.
     fn on_job(&mut self, id: JobId, job: &Job) {
         if job.id == id && (job.cancelled_at.is_some() || matches!(job.state, job::State::Failed)) {
-            self.fail(id, job.reason.clone().unwrap_or_default());
+            self.fail_operation(id, job.reason.clone().unwrap_or_default());
         }
 
-        if let Some(open) = self.open.get_mut(&id).filter(|_| !job.state.is_open()) {
+        if let Some(open) = self.open_operations.get_mut(&id).filter(|_| !job.state.is_open()) {
             open.job = None;
-            self.touched.insert(id);
+            self.to_advance.insert(id);
         }
     }
 
@@ -165,7 +167,7 @@ impl Services {
         let host = &task.host;
 
         let has_no_debt = |row: &Operation| !row.debts.iter().any(|debt| debt.host == *host && debt.role == role);
-        let row = &self.open[&id].row;
+        let row = &self.open_operations[&id].row;
         let needs_undo = match verb {
             Verb::Repair | Verb::Change | Verb::Rotate => row.kind.is_rolling(),
             _ => matches!(verb, Verb::Hold | Verb::Promote) && row.switch.is_some(),
@@ -185,7 +187,7 @@ impl Services {
             let note = task.reason.clone().filter(|note| !note.is_empty());
             self.change_operation(id, |row| row.notes = note.into_iter().collect());
             // The switch happens at once, because a cancellation must not take back a promotion that has happened.
-            self.switch(id);
+            self.apply_switch(id);
         }
 
         if task.state == job::State::Failed {
@@ -196,12 +198,12 @@ impl Services {
             } else {
                 format!("{host}: {reason}")
             };
-            self.fail(id, reason);
+            self.fail_operation(id, reason);
         }
     }
 }
 
-fn key(operation: &Operation) -> Key {
+fn service_key(operation: &Operation) -> ServiceKey {
     (operation.cluster.clone(), operation.service.clone())
 }
 
@@ -217,7 +219,7 @@ impl Fleet {
         for host in self.engine.host_rows() {
             let reports = Facts::of(host).services.into_iter();
             self.services
-                .told
+                .recorded_states
                 .extend(reports.map(|report| ((host.name.clone(), report.service, report.role), report.state)));
         }
 
@@ -225,15 +227,15 @@ impl Fleet {
             // The end of a job is saved together with its consequences, so a running operation has yet to see its job
             // end.
             let latest = row.rollbacks.last().copied().unwrap_or(row.id);
-            let job = (row.state == State::Running || self.engine.is_open(latest)).then_some(latest);
-            self.services.touched.insert(row.id);
-            self.services.open.insert(
+            let job = (row.state == State::Running || self.engine.is_job_open(latest)).then_some(latest);
+            self.services.to_advance.insert(row.id);
+            self.services.open_operations.insert(
                 row.id,
-                Open {
+                OpenOperation {
                     row,
                     job,
                     retry_at: Duration::ZERO,
-                    attempts: 0,
+                    rollback_attempts: 0,
                     wake_at: None,
                 },
             );
@@ -241,27 +243,29 @@ impl Fleet {
     }
 
     /// Reacts to the engine's queued effect at `index`, if it saves a row that concerns services.
-    pub(super) fn read_for_services(&mut self, now: Now, index: usize) {
-        let Some(engine::Effect::Save(change)) = self.engine.effect(index) else {
+    pub(super) fn read_service_effect(&mut self, now: Now, index: usize) {
+        let Some(engine::Effect::Save(change)) = self.engine.peek_effect(index) else {
             return;
         };
         match change {
             engine::Change::Job(job) => {
-                let Some(id) = self.services.owner(job.id) else { return };
+                let Some(id) = self.services.operation_of_job(job.id) else {
+                    return;
+                };
                 self.services.on_job(id, job);
                 if job.id != id && !job.state.is_open() {
-                    self.services.postpone(now, id);
+                    self.services.schedule_next_rollback(now, id);
                 }
             }
 
             engine::Change::Stage(stage) if stage.state == job::State::Successful => {
                 let switch = self
                     .services
-                    .open
+                    .open_operations
                     .get(&stage.job)
                     .and_then(|open| open.row.switch.as_ref());
                 if switch.is_some_and(|switch| switch.stage == stage.number) {
-                    self.services.switch(stage.job);
+                    self.services.apply_switch(stage.job);
                 }
             }
 
@@ -277,7 +281,7 @@ impl Fleet {
                     self.services.on_caught_up(&host.cluster, &host.name, step);
                 }
 
-                let Some(id) = self.services.owner(task.job) else {
+                let Some(id) = self.services.operation_of_job(task.job) else {
                     return;
                 };
                 if task.job == id {
@@ -294,26 +298,26 @@ impl Fleet {
 
     /// Advances one operation that an input has affected or whose timer is due. Returns false if there is none.
     pub(super) fn advance_services(&mut self, now: Now) -> bool {
-        let is_due = |open: &Open| open.wake_at.is_some_and(|at| at <= now.steady);
+        let is_due = |open: &OpenOperation| open.wake_at.is_some_and(|at| at <= now.steady);
         let due = self
             .services
-            .open
+            .open_operations
             .iter()
             .find(|(_, open)| is_due(open))
             .map(|(&id, _)| id);
-        let Some(id) = self.services.touched.pop_first().or(due) else {
+        let Some(id) = self.services.to_advance.pop_first().or(due) else {
             return false;
         };
-        let Some(open) = self.services.open.get_mut(&id) else {
+        let Some(open) = self.services.open_operations.get_mut(&id) else {
             return true;
         };
 
         open.wake_at = None;
         match (open.row.reason.clone(), open.job) {
-            (Some(reason), Some(job)) if job == id => self.engine.halt(now, id, &reason),
+            (Some(reason), Some(job)) if job == id => self.engine.halt_job(now, id, &reason),
             (_, Some(_)) => {}
             (None, None) => self.end_operation(now, id, State::Successful),
-            (Some(reason), None) => self.roll_service_back(now, id, reason),
+            (Some(reason), None) => self.advance_service_rollback(now, id, reason),
         }
         true
     }
@@ -328,7 +332,7 @@ impl Fleet {
                 row.debts.clear();
             }
         });
-        let Some(Open { row, .. }) = self.services.open.remove(&id) else {
+        let Some(OpenOperation { row, .. }) = self.services.open_operations.remove(&id) else {
             return;
         };
 
@@ -338,9 +342,9 @@ impl Fleet {
             .map(|reason| format!(": {reason}"))
             .unwrap_or_default();
         let detail = format!("{} {} {}{reason}", row.kind.name(), row.service, state.name());
-        self.record(now, "server", "service.ended", Some(id), None, detail);
+        self.record_event(now, "server", "service.ended", Some(id), None, detail);
 
-        let key = key(&row);
+        let key = service_key(&row);
         let is_done = state == State::Successful;
         if row.kind == Kind::Remove && is_done {
             self.services.rows.remove(&key);
@@ -348,7 +352,7 @@ impl Fleet {
         }
 
         self.services.change_service(&key, |service| {
-            let has_grown = members::drop_unused(service, &row);
+            let has_grown = members::drop_unused_members(service, &row);
             if (is_done || has_grown) && service.deployment != row.target {
                 service.deployment = row.target;
                 service.revision = id;
@@ -356,18 +360,18 @@ impl Fleet {
             service.established |= is_done && matches!(row.kind, Kind::Add | Kind::Start) && row.skipped.is_empty();
         });
 
-        self.catch_up(now, &key);
+        self.start_catch_up_jobs(now, &key);
     }
 
     /// Returns the row of a host, unless the host is no longer in this cluster.
-    fn host_in(&self, cluster: &str, name: &str) -> Option<&Host> {
+    fn host_in_cluster(&self, cluster: &str, name: &str) -> Option<&Host> {
         self.engine.host_row(name).filter(|host| host.cluster == cluster)
     }
 
     fn member_report(&self, service: &Service, member: &Member) -> Report {
         let is_connected = self.engine.absent_since(&member.host).is_none();
         Report::of(
-            self.host_in(&service.cluster, &member.host),
+            self.host_in_cluster(&service.cluster, &member.host),
             is_connected,
             &service.name,
             member.folder(),
@@ -407,15 +411,20 @@ impl Fleet {
                 .manifest
                 .role(&member.role)
                 .is_ok_and(Role::has_admission);
-            if state == services::State::Healthy && !has_admission && !self.services.open.contains_key(&known.operation)
+            if state == services::State::Healthy
+                && !has_admission
+                && !self.services.open_operations.contains_key(&known.operation)
             {
                 self.services
                     .change_member(&key, is_reported, |member| member.joining = false);
             }
 
-            let previous_state = self.services.told.insert((host.to_owned(), service, role), state);
+            let previous_state = self
+                .services
+                .recorded_states
+                .insert((host.to_owned(), service, role), state);
             if previous_state.unwrap_or(services::State::Stopped) != state {
-                self.record(
+                self.record_event(
                     now,
                     host,
                     &format!("service.{}", state.name()),
@@ -430,7 +439,7 @@ impl Fleet {
             let behind = service.members.iter().filter(|member| member.behind);
             behind.chain(&service.departed).any(|member| member.host == host)
         };
-        let lagging: Vec<Key> = self
+        let lagging: Vec<ServiceKey> = self
             .services
             .rows
             .iter()
@@ -438,7 +447,7 @@ impl Fleet {
             .map(|(key, _)| key.clone())
             .collect();
         for key in &lagging {
-            self.catch_up(now, key);
+            self.start_catch_up_jobs(now, key);
         }
     }
 }

@@ -1,11 +1,11 @@
 //! Plans the job of an operation on a service: which members take part, and which stages run in which order.
 //!
 //! A member is one role of a service on one host, and a `Draft` describes the service as it should be after the
-//! operation. The operations `grow`, `shrink`, `replace` and `promote` have a *switch*, the point between two stages at
-//! which the new members and roles take effect.
+//! operation. The operations `grow`, `shrink`, `replace` and `promotion_stages` have a *switch*, the point between two
+//! stages at which the new members and roles take effect.
 
 use super::Fleet;
-use super::stages::{Cast, stage_of};
+use super::stages::{Participants, service_stage};
 use crate::engine::StageHosts;
 use crate::model::step::service::{ServiceStep, Subject, Verb};
 use crate::services::draft::Draft;
@@ -13,37 +13,40 @@ use crate::services::stack::Role;
 use crate::services::{Kind, Member, Operation, Script, State, Switch, Wanted};
 
 /// Returns the members that an operation starts, changes or stops.
-pub(super) fn chosen(draft: &Draft) -> impl Iterator<Item = &Member> {
+pub(super) fn chosen_members(draft: &Draft) -> impl Iterator<Item = &Member> {
     draft.members.iter().filter(|member| match draft.kind {
         Kind::Stop | Kind::Remove => true,
-        Kind::Grow | Kind::Replace | Kind::Shrink => draft.named.contains(&member.id),
-        Kind::Restart if !draft.named.is_empty() => draft.named.contains(&member.id) && is_in(draft, member),
-        _ => is_in(draft, member),
+        Kind::Grow | Kind::Replace | Kind::Shrink => draft.named_ids.contains(&member.id),
+        Kind::Restart if !draft.named_ids.is_empty() => {
+            draft.named_ids.contains(&member.id) && is_full_member(draft, member)
+        }
+        _ => is_full_member(draft, member),
     })
 }
 
 /// Returns the other members that an operation informs by running one of their scripts, provided that their hosts are
 /// connected.
-pub(super) fn informed(draft: &Draft) -> impl Iterator<Item = &Member> {
+pub(super) fn informed_members(draft: &Draft) -> impl Iterator<Item = &Member> {
     let manifest = &draft.version.recipe.stack.manifest;
     let has_script = move |member: &Member| {
         let scripts = match draft.kind {
-            Kind::Restart if !draft.named.is_empty() => &[Script::Rotate][..],
-            kind if kind.resizes() => &[Script::Rotate, Script::Reload, Script::Leave],
+            Kind::Restart if !draft.named_ids.is_empty() => &[Script::Rotate][..],
+            kind if kind.changes_member_set() => &[Script::Rotate, Script::Reload, Script::Leave],
             _ => &[],
         };
-        scripts.iter().any(|script| manifest.has(&member.role, *script))
+        scripts
+            .iter()
+            .any(|script| manifest.role_has_script(&member.role, *script))
     };
 
-    draft
-        .members
-        .iter()
-        .filter(move |member| !draft.named.contains(&member.id) && is_in(draft, member) && has_script(member))
+    draft.members.iter().filter(move |member| {
+        !draft.named_ids.contains(&member.id) && is_full_member(draft, member) && has_script(member)
+    })
 }
 
 /// Returns whether a member is a full part of the service. Returns false for a member that a failed `grow` has left
 /// behind, if only a repeated `grow` can start it.
-fn is_in(draft: &Draft, member: &Member) -> bool {
+fn is_full_member(draft: &Draft, member: &Member) -> bool {
     let role = draft.version.recipe.stack.manifest.role(&member.role);
     let has_files = draft
         .kept
@@ -54,12 +57,12 @@ fn is_in(draft: &Draft, member: &Member) -> bool {
 
 /// Returns the member that loses its role in a promotion. Returns `None` for other operations, and for a repeated
 /// promotion whose roles have already been exchanged.
-pub(super) fn deposed(draft: &Draft) -> Option<&Member> {
-    moved(draft).find(|member| !draft.named.contains(&member.id))
+pub(super) fn demoted_member(draft: &Draft) -> Option<&Member> {
+    moved_members(draft).find(|member| !draft.named_ids.contains(&member.id))
 }
 
 /// Returns the members whose role a promotion changes, with their new roles.
-fn moved(draft: &Draft) -> impl Iterator<Item = &Member> {
+fn moved_members(draft: &Draft) -> impl Iterator<Item = &Member> {
     let before = draft
         .based_on
         .iter()
@@ -75,7 +78,7 @@ fn moved(draft: &Draft) -> impl Iterator<Item = &Member> {
 
 /// Returns a stage that runs a step on one member. `subject` is another member that the step concerns, such as the
 /// member that leaves.
-fn single(row: &Operation, verb: Verb, member: &Member, subject: Option<&Member>) -> StageHosts {
+fn single_member_stage(row: &Operation, verb: Verb, member: &Member, subject: Option<&Member>) -> StageHosts {
     let subject = subject.map(|Member { host, id, address, offset, .. }| Subject {
         host: host.clone(),
         id: *id,
@@ -84,18 +87,22 @@ fn single(row: &Operation, verb: Verb, member: &Member, subject: Option<&Member>
         is_present: !row.skipped.contains(host),
     });
     let step = ServiceStep { subject, ..row.step(verb, &member.role) };
-    stage_of(row, step, [&member.host].into_iter())
+    service_stage(row, step, [&member.host].into_iter())
 }
 
 impl Fleet {
     /// Returns the stages of an operation's own job, and its switch if the operation changes members or roles.
-    pub(super) fn plan(&self, draft: &Draft, row: &Operation) -> Result<(Vec<StageHosts>, Option<Switch>), String> {
+    pub(super) fn plan_operation(
+        &self,
+        draft: &Draft,
+        row: &Operation,
+    ) -> Result<(Vec<StageHosts>, Option<Switch>), String> {
         let is_present = |member: &&Member| !row.skipped.contains(&member.host);
-        let others = informed(draft).filter(is_present).collect();
-        let participants = Cast {
+        let others = informed_members(draft).filter(is_present).collect();
+        let participants = Participants {
             operation: row,
-            members: chosen(draft).filter(is_present).collect(),
-            others,
+            members: chosen_members(draft).filter(is_present).collect(),
+            informed: others,
         };
         let is_stopped = draft
             .based_on
@@ -103,60 +110,60 @@ impl Fleet {
             .is_some_and(|service| service.wanted == Wanted::Stopped);
 
         // `stages` run before the switch, and `after_switch` after it.
-        let mut stages = vec![participants.prepare()];
+        let mut stages = vec![participants.prepare_stage()];
         let mut after_switch = Vec::new();
         stages.retain(|(_, hosts)| !hosts.is_empty());
 
         match row.kind {
             Kind::Stop => {
-                stages = participants.each(Verb::Stop, &participants.members);
+                stages = participants.stages_by_role(Verb::Stop, &participants.members);
                 stages.reverse();
             }
             Kind::Remove => {
-                stages = participants.each(Verb::Remove, &participants.members);
+                stages = participants.stages_by_role(Verb::Remove, &participants.members);
                 stages.reverse();
             }
             Kind::Add | Kind::Start => {
                 if !is_stopped && row.kind != Kind::Add {
-                    stages.extend(participants.rotate());
+                    stages.extend(participants.rotate_stages());
                 }
                 if draft.has_moved {
-                    stages.extend(participants.reload());
+                    stages.extend(participants.reload_stages());
                 }
-                stages.extend(participants.start(&participants.members));
+                stages.extend(participants.start_stages(&participants.members));
             }
             Kind::Grow | Kind::Shrink | Kind::Replace => {
-                stages.extend(self.resize(draft, &participants)?);
+                stages.extend(self.resize_stages(draft, &participants)?);
                 if !is_stopped {
-                    after_switch = participants.reload();
+                    after_switch = participants.reload_stages();
                 }
             }
             Kind::Promote => {
-                let [before, after] = promote(draft, &participants);
+                let [before, after] = promotion_stages(draft, &participants);
                 stages.extend(before);
                 after_switch = after;
             }
             _ if is_stopped => {}
-            _ => stages.extend(participants.roll()),
+            _ => stages.extend(participants.rolling_stages()),
         }
 
         // The next two calls insert their stages after the preparation, so they must come before the catch-up stages
         // are put in front.
-        self.add_comparison(&mut stages, draft, row, &participants.members);
-        self.add_voters(&mut stages, draft, row);
-        stages.splice(..0, self.catch_up_before(draft, row));
+        self.insert_comparison_stages(&mut stages, draft, row, &participants.members);
+        self.insert_voter_backup_stage(&mut stages, draft, row);
+        stages.splice(..0, self.preceding_catch_up_stages(draft, row));
 
         let switch = Switch {
             stage: u32::try_from(stages.len()).unwrap_or(u32::MAX),
             leaving: draft.leaving.iter().map(|member| member.id).collect(),
-            moved: moved(draft).cloned().collect(),
+            moved: moved_members(draft).cloned().collect(),
         };
         stages.extend(after_switch);
-        let has_switch = row.kind.resizes() || row.kind == Kind::Promote;
+        let has_switch = row.kind.changes_member_set() || row.kind == Kind::Promote;
         Ok((stages, has_switch.then_some(switch)))
     }
 
-    fn is_healthy(&self, draft: &Draft, member: &Member) -> bool {
+    fn is_member_healthy(&self, draft: &Draft, member: &Member) -> bool {
         draft
             .based_on
             .as_ref()
@@ -167,37 +174,36 @@ impl Fleet {
     ///
     /// Unhealthy members whose role has `leave.sh` leave first, because they burden a quorum. The others leave after
     /// the new members have joined.
-    fn resize(&self, draft: &Draft, participants: &Cast<'_>) -> Result<Vec<StageHosts>, String> {
+    fn resize_stages(&self, draft: &Draft, participants: &Participants<'_>) -> Result<Vec<StageHosts>, String> {
         let row = participants.operation;
         let manifest = &draft.version.recipe.stack.manifest;
         let has_admission =
             |member: &&Member| member.joining && manifest.role(&member.role).is_ok_and(Role::has_admission);
         let (admitted, plain): (Vec<&Member>, Vec<&Member>) =
             participants.members.iter().copied().partition(has_admission);
-        let (leaving_last, leaving_first): (Vec<&Member>, Vec<&Member>) = draft
-            .leaving
-            .iter()
-            .partition(|member| self.is_healthy(draft, member) || !manifest.has(&member.role, Script::Leave));
+        let (leaving_last, leaving_first): (Vec<&Member>, Vec<&Member>) = draft.leaving.iter().partition(|member| {
+            self.is_member_healthy(draft, member) || !manifest.role_has_script(&member.role, Script::Leave)
+        });
 
         let mut stages = if participants.members.is_empty() {
             Vec::new()
         } else {
-            participants.rotate()
+            participants.rotate_stages()
         };
         for member in leaving_first {
-            stages.extend(self.take_out(draft, row, member, &participants.others)?);
+            stages.extend(self.leave_stages(draft, row, member, &participants.informed)?);
         }
 
         // Members that must be made known to the others join one at a time. The remaining new members start together.
         for member in admitted {
             let verbs = [Verb::Join, Verb::Replace, Verb::Admit, Verb::Await];
-            stages.extend(verbs.map(|verb| single(row, verb, member, None)));
+            stages.extend(verbs.map(|verb| single_member_stage(row, verb, member, None)));
         }
-        stages.extend(participants.start(&plain));
+        stages.extend(participants.start_stages(&plain));
 
         for member in leaving_last {
-            let staying = [&participants.others[..], &participants.members].concat();
-            stages.extend(self.take_out(draft, row, member, &staying)?);
+            let staying = [&participants.informed[..], &participants.members].concat();
+            stages.extend(self.leave_stages(draft, row, member, &staying)?);
         }
 
         Ok(stages)
@@ -205,7 +211,7 @@ impl Fleet {
 
     /// Returns the stages in which a member leaves. If its role has `leave.sh`, one of the `staying` members of that
     /// role runs the script, preferably a healthy one.
-    fn take_out(
+    fn leave_stages(
         &self,
         draft: &Draft,
         row: &Operation,
@@ -213,14 +219,14 @@ impl Fleet {
         staying: &[&Member],
     ) -> Result<Vec<StageHosts>, String> {
         let Member { host, role, .. } = member;
-        let on_member = |verb| (!row.skipped.contains(host)).then(|| single(row, verb, member, None));
+        let on_member = |verb| (!row.skipped.contains(host)).then(|| single_member_stage(row, verb, member, None));
         let mut stages = Vec::from_iter(on_member(Verb::Spare).filter(|_| !member.joining));
 
-        if draft.version.recipe.stack.manifest.has(role, Script::Leave) {
+        if draft.version.recipe.stack.manifest.role_has_script(role, Script::Leave) {
             let peers = staying.iter().filter(|peer| peer.role == *role);
-            let peer = peers.min_by_key(|peer| !self.is_healthy(draft, peer));
+            let peer = peers.min_by_key(|peer| !self.is_member_healthy(draft, peer));
             let peer = peer.ok_or_else(|| format!("no other {role} is connected that could take {host} out"))?;
-            stages.push(single(row, Verb::Leave, peer, Some(member)));
+            stages.push(single_member_stage(row, Verb::Leave, peer, Some(member)));
         }
 
         stages.extend(on_member(Verb::Dismiss));
@@ -229,12 +235,12 @@ impl Fleet {
 }
 
 /// Returns the stages of a promotion as two lists: those up to the change of roles, and those after it.
-fn promote(draft: &Draft, participants: &Cast<'_>) -> [Vec<StageHosts>; 2] {
+fn promotion_stages(draft: &Draft, participants: &Participants<'_>) -> [Vec<StageHosts>; 2] {
     let row = participants.operation;
     let Some(promoted) = participants
         .members
         .iter()
-        .find(|member| draft.named.contains(&member.id))
+        .find(|member| draft.named_ids.contains(&member.id))
     else {
         return Default::default();
     };
@@ -253,18 +259,18 @@ fn promote(draft: &Draft, participants: &Cast<'_>) -> [Vec<StageHosts>; 2] {
 
     let mut before = Vec::new();
     let mut after = Vec::new();
-    if let Some(demoted) = deposed(draft) {
+    if let Some(demoted) = demoted_member(draft) {
         if !row.skipped.contains(&demoted.host) {
-            before.push(single(row, Verb::Hold, demoted, None));
+            before.push(single_member_stage(row, Verb::Hold, demoted, None));
         }
-        before.push(single(row, Verb::Promote, promoted, Some(demoted)));
-        after = participants.each(Verb::Follow, &followers);
+        before.push(single_member_stage(row, Verb::Promote, promoted, Some(demoted)));
+        after = participants.stages_by_role(Verb::Follow, &followers);
     }
 
-    after.extend(participants.rotate());
-    after.extend(participants.each(Verb::Start, &followers));
-    after.extend(participants.reload());
-    after.extend(participants.each(Verb::Await, &followers));
-    after.extend(participants.each(Verb::Await, &[promoted]));
+    after.extend(participants.rotate_stages());
+    after.extend(participants.stages_by_role(Verb::Start, &followers));
+    after.extend(participants.reload_stages());
+    after.extend(participants.stages_by_role(Verb::Await, &followers));
+    after.extend(participants.stages_by_role(Verb::Await, &[promoted]));
     [before, after]
 }

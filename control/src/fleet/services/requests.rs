@@ -6,8 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use super::plan::{chosen, deposed, informed};
-use super::{Begin, Fleet, Key, Open, ServiceChange, key};
+use super::plan::{chosen_members, demoted_member, informed_members};
+use super::{Begin, Fleet, OpenOperation, ServiceChange, ServiceKey, service_key};
 use crate::engine::{Answer, Problem, Refusal, list_hosts, refuse};
 use crate::model::job::JobId;
 use crate::model::step::Ticket;
@@ -27,13 +27,13 @@ fn conflict(detail: &str) -> Refusal {
 impl Fleet {
     /// Begins the requested operation, and answers request `id` with the number of its job or with a refusal.
     pub(in crate::fleet) fn on_service_request(&mut self, now: Now, id: u64, begin: Begin) {
-        let operation = self.begin(now, begin);
-        self.engine.answer(id, operation.map(Answer::Job));
+        let operation = self.start_operation(now, begin);
+        self.engine.queue_answer(id, operation.map(Answer::Job));
     }
 
     /// Checks a request, starts its job and returns the job's number. A request that repeats an idempotency key returns
     /// the earlier job instead.
-    fn begin(&mut self, now: Now, begin: Begin) -> Result<JobId, Refusal> {
+    fn start_operation(&mut self, now: Now, begin: Begin) -> Result<JobId, Refusal> {
         let Begin {
             draft,
             deployment,
@@ -41,11 +41,14 @@ impl Fleet {
             key: request_key,
             former,
         } = begin;
-        if let Some(id) = self.engine.replay(&draft.author, request_key.as_ref(), former)? {
+        if let Some(id) = self
+            .engine
+            .find_duplicate(&draft.author, request_key.as_ref(), former)?
+        {
             return Ok(id);
         }
 
-        let (superseded, skipped) = self.admit(&draft)?;
+        let (superseded, skipped) = self.check_operation(&draft)?;
         let all_members = || draft.members.iter().chain(&draft.leaving);
         let hosts: BTreeSet<&String> = all_members().map(|member| &member.host).collect();
         let is_outdated = |host: &&String| {
@@ -61,16 +64,16 @@ impl Fleet {
             changes: draft.changes(),
             skipped,
             created_at: now.wall,
-            folders: folders(all_members()),
+            folders: folder_names(all_members()),
             outdated: hosts.into_iter().filter(is_outdated).cloned().collect(),
-            ..operation(draft.kind, deployment, ticket)
+            ..new_operation(draft.kind, deployment, ticket)
         };
 
         check_agents(&draft, &row)?;
-        let (stages, switch) = self.plan(&draft, &row).map_err(|detail| conflict(&detail))?;
+        let (stages, switch) = self.plan_operation(&draft, &row).map_err(|detail| conflict(&detail))?;
         row.switch = switch;
         self.engine
-            .check_room(stages.iter().map(|(_, hosts)| hosts.len()).sum())?;
+            .check_task_limit(stages.iter().map(|(_, hosts)| hosts.len()).sum())?;
 
         // All checks have passed, so a waiting rollback that this operation replaces can now be abandoned.
         if let Some(id) = superseded {
@@ -81,7 +84,7 @@ impl Fleet {
         row.id = self
             .engine
             .submit_steps(now, &draft.author, name.clone(), request_key, true, stages);
-        self.record(now, &draft.author, "service.started", Some(row.id), None, name);
+        self.record_event(now, &draft.author, "service.started", Some(row.id), None, name);
         self.save_service(draft, &row);
 
         // A switch, which changes the service's members, takes effect at once if no stage precedes it.
@@ -90,18 +93,18 @@ impl Fleet {
         self.services
             .changes
             .push_back(ServiceChange::Operation(Box::new(row.clone())));
-        self.services.open.insert(
+        self.services.open_operations.insert(
             id,
-            Open {
+            OpenOperation {
                 row,
                 job: Some(id),
                 retry_at: Duration::ZERO,
-                attempts: 0,
+                rollback_attempts: 0,
                 wake_at: None,
             },
         );
         if has_switched {
-            self.services.switch(id);
+            self.services.apply_switch(id);
         }
         Ok(id)
     }
@@ -131,7 +134,7 @@ impl Fleet {
             }
         }
 
-        let key = key(operation);
+        let key = service_key(operation);
         let new = Service {
             cluster,
             name,
@@ -177,11 +180,15 @@ impl Fleet {
 
     /// Checks that the operation of a draft may begin. Returns the number of the operation whose waiting rollback it
     /// replaces, if any, and the hosts that it leaves out.
-    fn admit(&self, draft: &Draft) -> Result<(Option<JobId>, Vec<String>), Refusal> {
-        let draft_key: Key = (draft.cluster.clone(), draft.name.clone());
+    fn check_operation(&self, draft: &Draft) -> Result<(Option<JobId>, Vec<String>), Refusal> {
+        let draft_key: ServiceKey = (draft.cluster.clone(), draft.name.clone());
         let name = &draft.name;
-        let open = self.services.open.values().find(|open| key(&open.row) == draft_key);
-        if let Some(Open { row: Operation { id, kind, state, .. }, job, .. }) = open {
+        let open = self
+            .services
+            .open_operations
+            .values()
+            .find(|open| service_key(&open.row) == draft_key);
+        if let Some(OpenOperation { row: Operation { id, kind, state, .. }, job, .. }) = open {
             let kind = kind.name();
             let may_replace = matches!(draft.kind, Kind::Stop | Kind::Remove);
             let remedy = match job {
@@ -215,7 +222,7 @@ impl Fleet {
             .values()
             .filter(|service| service.cluster == draft.cluster);
         let mut users = in_cluster.filter(|service| service.uses.values().any(|used| used == name));
-        let is_busy = |service: &Service| self.services.open.contains_key(&service.operation);
+        let is_busy = |service: &Service| self.services.open_operations.contains_key(&service.operation);
         let (user, verb) = match draft.kind {
             Kind::Stop => (
                 users.find(|user| user.wanted == Wanted::Running || is_busy(user)),
@@ -244,7 +251,7 @@ impl Fleet {
             let present = service
                 .members
                 .iter()
-                .filter(|member| self.host_in(&draft.cluster, &member.host).is_some());
+                .filter(|member| self.host_in_cluster(&draft.cluster, &member.host).is_some());
             let unhealthy = present.filter(|member| self.member_report(service, member).state != State::Healthy);
             if let Some(hosts) = list_hosts(unhealthy.map(|member| &member.host)).filter(|_| !draft.manner.force) {
                 let remedy = format!("see `hearsay service status {other}`, or use --force");
@@ -261,14 +268,16 @@ impl Fleet {
     /// hosts that the operation leaves out.
     fn check_member_hosts(&self, draft: &Draft) -> Result<Vec<String>, Refusal> {
         // A promotion does not need the host of the former primary, which may be dead.
-        let is_demoted = |member: &&Member| deposed(draft).is_some_and(|old| old.id == member.id);
-        let needed: BTreeSet<&String> = chosen(draft)
+        let is_demoted = |member: &&Member| demoted_member(draft).is_some_and(|old| old.id == member.id);
+        let needed: BTreeSet<&String> = chosen_members(draft)
             .filter(|member| !is_demoted(member))
             .map(|member| &member.host)
             .collect();
-        let involved = chosen(draft).chain(informed(draft)).chain(&draft.leaving);
+        let involved = chosen_members(draft)
+            .chain(informed_members(draft))
+            .chain(&draft.leaving);
         let hosts: BTreeSet<&String> = involved.map(|member| &member.host).collect();
-        let is_removed = |host: &String| self.host_in(&draft.cluster, host).is_none();
+        let is_removed = |host: &String| self.host_in_cluster(&draft.cluster, host).is_none();
         let is_unavailable = |host: &&String| is_removed(host) || self.engine.absent_since(host).is_some();
         let (skipped, present): (Vec<&String>, Vec<&String>) = hosts.into_iter().partition(is_unavailable);
 
@@ -282,7 +291,7 @@ impl Fleet {
         let named = draft
             .members
             .iter()
-            .filter(|member| draft.kind == Kind::Add || draft.named.contains(&member.id));
+            .filter(|member| draft.kind == Kind::Add || draft.named_ids.contains(&member.id));
         let named: BTreeSet<&String> = named.map(|member| &member.host).collect();
         let absent = || skipped.iter().copied().filter(|host| needed.contains(host));
         refuse_any(
@@ -347,14 +356,15 @@ impl Fleet {
 fn check_agents(draft: &Draft, row: &Operation) -> Result<(), Refusal> {
     let manifest = &draft.version.recipe.stack.manifest;
     let needs_new_agent = |member: &&Member| {
-        let is_admitted = row.kind.resizes() && manifest.role(&member.role).is_ok_and(Role::has_admission);
+        let is_admitted = row.kind.changes_member_set() && manifest.role(&member.role).is_ok_and(Role::has_admission);
         is_admitted || row.kind == Kind::Promote || member.folder() != member.role
     };
-    let runs_leave = |member: &&Member| !draft.leaving.is_empty() && manifest.has(&member.role, Script::Leave);
+    let runs_leave =
+        |member: &&Member| !draft.leaving.is_empty() && manifest.role_has_script(&member.role, Script::Leave);
 
-    let needed = chosen(draft)
+    let needed = chosen_members(draft)
         .filter(needs_new_agent)
-        .chain(informed(draft).filter(runs_leave))
+        .chain(informed_members(draft).filter(runs_leave))
         .chain(&draft.leaving);
     let old_hosts = needed
         .map(|member| &member.host)
@@ -364,7 +374,7 @@ fn check_agents(draft: &Draft, row: &Operation) -> Result<(), Refusal> {
 }
 
 /// Returns an operation that has not begun. Its number, cluster, service and author are left for the caller to fill in.
-pub(super) fn operation(kind: Kind, target: Deployment, ticket: Ticket) -> Operation {
+pub(super) fn new_operation(kind: Kind, target: Deployment, ticket: Ticket) -> Operation {
     Operation {
         id: 0,
         cluster: String::new(),
@@ -392,7 +402,9 @@ pub(super) fn operation(kind: Kind, target: Deployment, ticket: Ticket) -> Opera
 
 /// Returns, by role and host, the names of the members' folders that differ from their role. Such folders exist because
 /// a promotion changes a member's role without renaming its folder.
-pub(super) fn folders<'a>(members: impl Iterator<Item = &'a Member>) -> BTreeMap<String, BTreeMap<String, String>> {
+pub(super) fn folder_names<'a>(
+    members: impl Iterator<Item = &'a Member>,
+) -> BTreeMap<String, BTreeMap<String, String>> {
     let mut folders = BTreeMap::<_, BTreeMap<_, _>>::new();
     for member in members.filter(|member| member.folder() != member.role) {
         folders

@@ -13,18 +13,18 @@ use crate::model::time::Now;
 use crate::model::update::State;
 use crate::services::Debt;
 
-/// The initial delay before a rollback job is repeated. The delay doubles each time, up to `RETRY_MAX`.
-const RETRY: Duration = Duration::from_secs(5);
-const RETRY_MAX: Duration = Duration::from_secs(300);
+/// The initial delay before a rollback job is repeated. The delay doubles each time, up to `RETRY_DELAY_MAX`.
+const RETRY_DELAY: Duration = Duration::from_secs(5);
+const RETRY_DELAY_MAX: Duration = Duration::from_secs(300);
 
 /// The number of failed restores after which the server gives up on a member.
-const FAILURES_MAX: u32 = 3;
+const FAILED_RESTORES_MAX: u32 = 3;
 
 /// A rollback is marked as deferred once all hosts that owe a restore have been disconnected for this long.
-const ABSENCE: Duration = Duration::from_secs(15);
+const ABSENCE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The maximum number of rollback jobs that an operation lists. Older jobs are dropped from the list.
-const JOBS_MAX: usize = 10;
+const LISTED_JOBS_MAX: usize = 10;
 
 impl Services {
     /// Records the outcome of a member's restore in operation `id`. A success clears the member's debt.
@@ -45,7 +45,7 @@ impl Services {
                 debt.reason = Some("not safe to stop yet".to_owned());
                 row.deferred = true;
             } else {
-                // Only a failure that the host itself has reported counts towards `FAILURES_MAX`.
+                // Only a failure that the host itself has reported counts towards `FAILED_RESTORES_MAX`.
                 debt.failures += u32::from(task.state == job::State::Failed && task.reported_at.is_some());
                 debt.reason.clone_from(&task.reason);
             }
@@ -53,10 +53,12 @@ impl Services {
     }
 
     /// Sets the earliest time of the next rollback job of operation `id`, after its previous one has ended.
-    pub(super) fn postpone(&mut self, now: Now, id: JobId) {
-        let Some(open) = self.open.get_mut(&id) else { return };
-        open.retry_at = now.steady + RETRY_MAX.min(RETRY * (1 << open.attempts.min(8)));
-        open.attempts = open.attempts.saturating_add(1);
+    pub(super) fn schedule_next_rollback(&mut self, now: Now, id: JobId) {
+        let Some(open) = self.open_operations.get_mut(&id) else {
+            return;
+        };
+        open.retry_at = now.steady + RETRY_DELAY_MAX.min(RETRY_DELAY * (1 << open.rollback_attempts.min(8)));
+        open.rollback_attempts = open.rollback_attempts.saturating_add(1);
     }
 
     /// Re-examines waiting rollbacks when a member's host connects, disconnects or is removed. A rollback may be
@@ -64,7 +66,8 @@ impl Services {
     pub(super) fn on_event(&mut self, event: &Event) {
         // A new session entitles the host to another catch-up job.
         if event.what == What::HostConnected {
-            self.caught_up.retain(|(host, _)| Some(host) != event.host.as_ref());
+            self.catch_ups_started
+                .retain(|(host, _)| Some(host) != event.host.as_ref());
         }
 
         if !matches!(
@@ -75,19 +78,19 @@ impl Services {
         }
 
         for (&id, open) in self
-            .open
+            .open_operations
             .iter_mut()
             .filter(|(_, open)| open.row.state == State::RollingBack)
         {
             let members = self
                 .rows
-                .get(&super::key(&open.row))
+                .get(&super::service_key(&open.row))
                 .map_or(&[][..], |service| &service.members);
             if members.iter().any(|member| Some(&member.host) == event.host.as_ref()) {
                 if event.what == What::HostConnected {
                     open.retry_at = Duration::ZERO;
                 }
-                self.touched.insert(id);
+                self.to_advance.insert(id);
             }
         }
     }
@@ -95,25 +98,25 @@ impl Services {
 
 impl Fleet {
     /// Advances a failed operation that has no open job: starts the next rollback job, waits, or ends the operation.
-    pub(super) fn roll_service_back(&mut self, now: Now, id: JobId, reason: String) {
-        let row = &self.services.open[&id].row;
+    pub(super) fn advance_service_rollback(&mut self, now: Now, id: JobId, reason: String) {
+        let row = &self.services.open_operations[&id].row;
         if row.state == State::Running && row.debts.is_empty() {
             return self.end_operation(now, id, State::Failed);
         }
 
         // The debts of hosts that have left the cluster are dropped.
-        let is_present = |debt: &&Debt| self.host_in(&row.cluster, &debt.host).is_some();
+        let is_present = |debt: &&Debt| self.host_in_cluster(&row.cluster, &debt.host).is_some();
         let debts: Vec<Debt> = row.debts.iter().filter(is_present).cloned().collect();
         if row.state == State::Running {
-            self.record(now, "server", "service.rolling_back", Some(id), None, reason);
+            self.record_event(now, "server", "service.rolling_back", Some(id), None, reason);
         }
         self.services.change_operation(id, |row| {
             row.state = State::RollingBack;
             row.debts = debts;
         });
 
-        let open = &self.services.open[&id];
-        let owing = open.row.debts.iter().filter(|debt| debt.failures < FAILURES_MAX);
+        let open = &self.services.open_operations[&id];
+        let owing = open.row.debts.iter().filter(|debt| debt.failures < FAILED_RESTORES_MAX);
         let connected: Vec<&Debt> = owing
             .clone()
             .filter(|debt| self.engine.absent_since(&debt.host).is_none())
@@ -123,24 +126,28 @@ impl Fleet {
         let wake_at = match last_disconnection {
             _ if !connected.is_empty() && open.retry_at <= now.steady => {
                 let author = open.row.author.clone();
-                let stages = stages::backward(&open.row, &connected);
+                let stages = stages::rollback_stages(&open.row, &connected);
                 let name = format!("roll back service {} (job {id})", open.row.service);
                 // The job is not exclusive, so it does not wait behind other jobs.
                 let job = self.engine.submit_steps(now, &author, name, None, false, stages);
 
-                self.services.open.entry(id).and_modify(|open| open.job = Some(job));
+                self.services
+                    .open_operations
+                    .entry(id)
+                    .and_modify(|open| open.job = Some(job));
                 return self.services.change_operation(id, |row| {
-                    row.rollbacks.drain(..row.rollbacks.len().saturating_sub(JOBS_MAX - 1));
+                    row.rollbacks
+                        .drain(..row.rollbacks.len().saturating_sub(LISTED_JOBS_MAX - 1));
                     row.rollbacks.push(job);
                 });
             }
 
             _ if !connected.is_empty() => open.retry_at,
-            Some(since) if since + ABSENCE > now.steady => since + ABSENCE,
+            Some(since) if since + ABSENCE_TIMEOUT > now.steady => since + ABSENCE_TIMEOUT,
 
             Some(_) => {
                 return self.services.change_operation(id, |row| {
-                    for debt in row.debts.iter_mut().filter(|debt| debt.failures < FAILURES_MAX) {
+                    for debt in row.debts.iter_mut().filter(|debt| debt.failures < FAILED_RESTORES_MAX) {
                         debt.reason = Some("not connected".to_owned());
                     }
                     row.deferred = true;
@@ -152,7 +159,7 @@ impl Fleet {
         };
 
         self.services
-            .open
+            .open_operations
             .entry(id)
             .and_modify(|open| open.wake_at = Some(wake_at));
     }

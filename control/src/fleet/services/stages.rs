@@ -7,89 +7,95 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::engine::StageHosts;
-use crate::fleet::requests::stage;
+use crate::fleet::requests::step_stage;
 use crate::model::action::{Action, Exec};
 use crate::model::step::Step;
 use crate::model::step::service::{Pass, ServiceStep, Verb};
 use crate::services::{Debt, Kind, Manner, Member, Operation, Script};
 
 /// The maximum number of hosts that prepare at once. It is limited because they all download from the server.
-const PREPARING_MAX: u32 = 32;
+const PARALLEL_PREPARES_MAX: u32 = 32;
 
 /// The time that a step gets in addition to its operation's time limits. It allows for stopping a member twice, for
 /// single health checks, and for the disk.
-const MARGIN: Duration = Duration::from_secs(600);
+const TIMEOUT_MARGIN: Duration = Duration::from_secs(600);
 
 /// The maximum number of health checks that a step runs outside its other time limits.
-const LATE_CHECKS: u32 = 12;
+const EXTRA_CHECKS_MAX: u32 = 12;
 
 /// The members that take part in an operation. Their hosts are connected.
-pub(super) struct Cast<'a> {
+pub(super) struct Participants<'a> {
     pub(super) operation: &'a Operation,
     /// The members that the operation starts, changes or stops.
     pub(super) members: Vec<&'a Member>,
     /// The members that are only informed of the operation, by running one of their scripts.
-    pub(super) others: Vec<&'a Member>,
+    pub(super) informed: Vec<&'a Member>,
 }
 
-impl<'a> Cast<'a> {
-    fn all(&self) -> Vec<&'a Member> {
-        [&self.members[..], &self.others].concat()
+impl<'a> Participants<'a> {
+    fn all_members(&self) -> Vec<&'a Member> {
+        [&self.members[..], &self.informed].concat()
     }
 
     /// Returns the stage in which all hosts store the new files and install the software.
-    pub(super) fn prepare(&self) -> StageHosts {
-        work(
+    pub(super) fn prepare_stage(&self) -> StageHosts {
+        verb_stage(
             self.operation,
             Verb::Prepare,
             "",
-            self.all().into_iter().map(|member| &member.host),
+            self.all_members().into_iter().map(|member| &member.host),
         )
     }
 
     /// Returns one stage for each role that occurs among `members`, in the order of the stack's roles.
-    pub(super) fn each(&self, verb: Verb, members: &[&Member]) -> Vec<StageHosts> {
-        self.in_pass(verb, Pass::All, members)
+    pub(super) fn stages_by_role(&self, verb: Verb, members: &[&Member]) -> Vec<StageHosts> {
+        self.stages_in_pass(verb, Pass::All, members)
     }
 
-    /// Like `each`, but `pass` restricts the step to some of the members, such as the slow ones.
-    fn in_pass(&self, verb: Verb, pass: Pass, members: &[&Member]) -> Vec<StageHosts> {
+    /// Like `stages_by_role`, but `pass` restricts the step to some of the members, such as the slow ones.
+    fn stages_in_pass(&self, verb: Verb, pass: Pass, members: &[&Member]) -> Vec<StageHosts> {
         let role_stage = |role| {
             let hosts = members
                 .iter()
                 .filter(|member| member.role == role)
                 .map(|member| &member.host);
             let step = ServiceStep { pass, ..self.operation.step(verb, role) };
-            stage_of(self.operation, step, hosts)
+            service_stage(self.operation, step, hosts)
         };
-        roles(self.operation)
+        role_names(self.operation)
             .map(role_stage)
             .filter(|(_, hosts)| !hosts.is_empty())
             .collect()
     }
 
     /// Returns the members that can run a script.
-    fn with(&self, script: Script, members: &[&'a Member]) -> Vec<&'a Member> {
+    fn members_with_script(&self, script: Script, members: &[&'a Member]) -> Vec<&'a Member> {
         members
             .iter()
             .copied()
-            .filter(|member| runs(self.operation, script, &member.host, &member.role))
+            .filter(|member| can_run_script(self.operation, script, &member.host, &member.role))
             .collect()
     }
 
     /// Returns the stages in which running members accept the secrets that the hosts have now.
-    pub(super) fn rotate(&self) -> Vec<StageHosts> {
-        self.each(Verb::Rotate, &self.with(Script::Rotate, &self.all()))
+    pub(super) fn rotate_stages(&self) -> Vec<StageHosts> {
+        self.stages_by_role(
+            Verb::Rotate,
+            &self.members_with_script(Script::Rotate, &self.all_members()),
+        )
     }
 
     /// Returns the stages in which members load the new list of members, without a restart.
-    pub(super) fn reload(&self) -> Vec<StageHosts> {
-        self.each(Verb::Reload, &self.with(Script::Reload, &self.all()))
+    pub(super) fn reload_stages(&self) -> Vec<StageHosts> {
+        self.stages_by_role(
+            Verb::Reload,
+            &self.members_with_script(Script::Reload, &self.all_members()),
+        )
     }
 
     /// Returns the stages that initialise and start members, role by role. All members of a role start before any of
     /// them is checked, because a quorum can only form that way.
-    pub(super) fn start(&self, members: &[&Member]) -> Vec<StageHosts> {
+    pub(super) fn start_stages(&self, members: &[&Member]) -> Vec<StageHosts> {
         let Operation { kind, manner, .. } = self.operation;
         let role_stages = |role| {
             let in_role: Vec<&Member> = members.iter().copied().filter(|member| member.role == role).collect();
@@ -97,23 +103,23 @@ impl<'a> Cast<'a> {
             let to_initialise: Vec<&Member> = in_role.iter().copied().filter(is_new).collect();
             let start = if *kind == Kind::Add { Verb::Replace } else { Verb::Start };
             [
-                self.each(Verb::Init, &to_initialise),
-                self.each(start, &in_role),
-                self.each(Verb::Await, &in_role),
+                self.stages_by_role(Verb::Init, &to_initialise),
+                self.stages_by_role(start, &in_role),
+                self.stages_by_role(Verb::Await, &in_role),
             ]
             .concat()
         };
 
-        roles(self.operation).flat_map(role_stages).collect()
+        role_names(self.operation).flat_map(role_stages).collect()
     }
 
     /// Returns the stages of a rolling change, which restarts the members in turn.
     ///
     /// Unhealthy members change first, then members whose checks time out, then the rest role by role. Leaders change
     /// last.
-    pub(super) fn roll(&self) -> Vec<StageHosts> {
+    pub(super) fn rolling_stages(&self) -> Vec<StageHosts> {
         let members = &self.members;
-        let leaders = self.with(Script::Leader, &self.members);
+        let leaders = self.members_with_script(Script::Leader, &self.members);
         let (may_lead, rest): (Vec<&Member>, Vec<&Member>) = members
             .iter()
             .partition(|member| leaders.iter().any(|leader| leader.id == member.id));
@@ -124,22 +130,22 @@ impl<'a> Cast<'a> {
             .filter(|member| is_up_to_date(member) && members.len() > 1)
             .collect();
 
-        let mut stages = self.rotate();
-        stages.extend(self.each(Verb::Repair, members));
-        stages.extend(self.in_pass(Verb::Repair, Pass::Slow, &up_to_date));
+        let mut stages = self.rotate_stages();
+        stages.extend(self.stages_by_role(Verb::Repair, members));
+        stages.extend(self.stages_in_pass(Verb::Repair, Pass::Slow, &up_to_date));
 
-        for role in roles(self.operation) {
+        for role in role_names(self.operation) {
             for (pass, members) in [(Pass::All, &rest), (Pass::Followers, &may_lead)] {
                 let in_role: Vec<&Member> = members.iter().copied().filter(|member| member.role == role).collect();
-                stages.extend(self.in_pass(Verb::Change, pass, &in_role));
+                stages.extend(self.stages_in_pass(Verb::Change, pass, &in_role));
             }
         }
 
-        stages.extend(self.each(Verb::Change, &may_lead));
-        stages.extend(self.each(Verb::Verify, members));
+        stages.extend(self.stages_by_role(Verb::Change, &may_lead));
+        stages.extend(self.stages_by_role(Verb::Verify, members));
         // The old secrets must stay valid if some members were left out of the restart.
-        if self.others.is_empty() {
-            stages.extend(self.each(Verb::Settle, &self.with(Script::Rotate, members)));
+        if self.informed.is_empty() {
+            stages.extend(self.stages_by_role(Verb::Settle, &self.members_with_script(Script::Rotate, members)));
         }
         stages
     }
@@ -147,22 +153,30 @@ impl<'a> Cast<'a> {
 
 /// Returns whether a member can run an optional script: its role has the script, and its agent is new enough to support
 /// it.
-fn runs(operation: &Operation, script: Script, host: &String, role: &str) -> bool {
-    operation.target.version.recipe.stack.manifest.has(role, script) && !operation.outdated.contains(host)
+fn can_run_script(operation: &Operation, script: Script, host: &String, role: &str) -> bool {
+    operation
+        .target
+        .version
+        .recipe
+        .stack
+        .manifest
+        .role_has_script(role, script)
+        && !operation.outdated.contains(host)
 }
 
 /// Returns the stages of a rollback job for the members in `debts`. A failure on one member does not keep the others
 /// from being restored.
-pub(super) fn backward(operation: &Operation, debts: &[&Debt]) -> Vec<StageHosts> {
+pub(super) fn rollback_stages(operation: &Operation, debts: &[&Debt]) -> Vec<StageHosts> {
     let role_stage = |verb: Verb, role: &str| {
-        let rotates = |debt: &Debt| operation.kind.is_rolling() && runs(operation, Script::Rotate, &debt.host, role);
+        let rotates =
+            |debt: &Debt| operation.kind.is_rolling() && can_run_script(operation, Script::Rotate, &debt.host, role);
         let is_needed = |debt: &Debt| matches!(verb, Verb::UndoFailed | Verb::Undo) || rotates(debt);
         let hosts = debts
             .iter()
             .filter(|debt| debt.role == role && is_needed(debt))
             .map(|debt| &debt.host);
 
-        let (mut stage, hosts) = work(operation, verb, role, hosts);
+        let (mut stage, hosts) = verb_stage(operation, verb, role, hosts);
         stage.tolerate = u32::try_from(hosts.len()).unwrap_or(u32::MAX);
         (stage, hosts)
     };
@@ -170,12 +184,12 @@ pub(super) fn backward(operation: &Operation, debts: &[&Debt]) -> Vec<StageHosts
     let verbs = [Verb::Rotate, Verb::UndoFailed, Verb::Undo, Verb::Settle];
     let stages = verbs
         .into_iter()
-        .flat_map(|verb| roles(operation).map(move |role| role_stage(verb, role)));
+        .flat_map(|verb| role_names(operation).map(move |role| role_stage(verb, role)));
     stages.filter(|(_, hosts)| !hosts.is_empty()).collect()
 }
 
 /// Returns the names of the stack's roles, in the order of its manifest.
-fn roles(operation: &Operation) -> impl Iterator<Item = &str> {
+fn role_names(operation: &Operation) -> impl Iterator<Item = &str> {
     operation
         .target
         .version
@@ -188,18 +202,18 @@ fn roles(operation: &Operation) -> impl Iterator<Item = &str> {
 }
 
 /// Returns a stage that runs the step `verb` for one role on `hosts`.
-pub(super) fn work<'a>(
+pub(super) fn verb_stage<'a>(
     operation: &Operation,
     verb: Verb,
     role: &str,
     hosts: impl Iterator<Item = &'a String>,
 ) -> StageHosts {
-    stage_of(operation, operation.step(verb, role), hosts)
+    service_stage(operation, operation.step(verb, role), hosts)
 }
 
 /// Returns a stage that runs a Bash script instead of a step, so that agents of any version can run it. The script's
 /// arguments are the service, the role, and then `arguments`.
-pub(super) fn script<'a>(
+pub(super) fn script_stage<'a>(
     operation: &Operation,
     script: &str,
     role: &str,
@@ -210,13 +224,13 @@ pub(super) fn script<'a>(
     let command = words.into_iter().chain(arguments.iter().copied().cloned()).collect();
 
     // The stage takes only its limits from `Verb::Init`, since its action is replaced.
-    let (mut stage, hosts) = work(operation, Verb::Init, role, hosts);
+    let (mut stage, hosts) = verb_stage(operation, Verb::Init, role, hosts);
     stage.action = Action::Exec(Exec { command, env_file: None });
     (stage, hosts)
 }
 
 /// Returns a stage that runs `step` on `hosts`, with the parallelism and the time limit that suit its verb.
-pub(super) fn stage_of<'a>(
+pub(super) fn service_stage<'a>(
     operation: &Operation,
     step: ServiceStep,
     hosts: impl Iterator<Item = &'a String>,
@@ -224,7 +238,7 @@ pub(super) fn stage_of<'a>(
     let Manner { ready, soak, timeout, .. } = step.manner;
     // A parallelism of 0 lets all hosts run at once.
     let (parallel, time_limit) = match step.verb {
-        Verb::Prepare => (PREPARING_MAX, timeout * 2),
+        Verb::Prepare => (PARALLEL_PREPARES_MAX, timeout * 2),
         Verb::Init => (0, timeout),
         Verb::Join | Verb::Admit | Verb::Leave | Verb::Promote | Verb::Follow => (0, timeout * 3 + ready),
         Verb::Reload => (1, timeout),
@@ -233,14 +247,14 @@ pub(super) fn stage_of<'a>(
     };
 
     let role = operation.target.version.recipe.stack.manifest.role(&step.role);
-    let check_time = role.ok().and_then(|role| role.check_timeout).unwrap_or_default() * LATE_CHECKS;
+    let check_time = role.ok().and_then(|role| role.check_timeout).unwrap_or_default() * EXTRA_CHECKS_MAX;
 
     let step = Step::Service(Box::new(step));
     let unique_hosts: BTreeSet<String> = hosts.cloned().collect();
-    stage(
+    step_stage(
         &step,
         parallel,
-        time_limit + check_time + MARGIN,
+        time_limit + check_time + TIMEOUT_MARGIN,
         unique_hosts.into_iter().collect(),
     )
 }

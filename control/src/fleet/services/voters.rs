@@ -4,7 +4,7 @@
 //! an empty voter, a stage copies the existing data aside.
 
 use super::Fleet;
-use super::stages::script;
+use super::stages::script_stage;
 use crate::engine::StageHosts;
 use crate::services::draft::Draft;
 use crate::services::{Kind, Operation};
@@ -12,7 +12,7 @@ use crate::services::{Kind, Operation};
 impl Fleet {
     /// Inserts the stage that saves the voters' data, if the operation may initialise storage. The stage follows the
     /// first of `stages`, which prepares the hosts.
-    pub(super) fn add_voters(&self, stages: &mut Vec<StageHosts>, draft: &Draft, row: &Operation) {
+    pub(super) fn insert_voter_backup_stage(&self, stages: &mut Vec<StageHosts>, draft: &Draft, row: &Operation) {
         let role = match &*draft.version.recipe.stack.manifest.name {
             "zookeeper" => "server",
             "kafka" => "controller",
@@ -22,14 +22,14 @@ impl Fleet {
         let voters = draft
             .members
             .iter()
-            .filter(|member| member.role == role && self.host_in(&row.cluster, &member.host).is_some());
+            .filter(|member| member.role == role && self.host_in_cluster(&row.cluster, &member.host).is_some());
         let initialises = row.manner.force || voters.clone().any(|voter| !voter.initialised);
         let (absent, present): (Vec<_>, Vec<_>) = voters
             .map(|voter| &voter.host)
             .partition(|host| row.skipped.contains(host));
 
         if matches!(row.kind, Kind::Add | Kind::Start) && initialises && !present.is_empty() {
-            let backup = script(row, include_str!("voters.sh"), role, &absent, present.into_iter());
+            let backup = script_stage(row, include_str!("voters.sh"), role, &absent, present.into_iter());
             stages.insert(1, backup);
         }
     }

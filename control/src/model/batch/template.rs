@@ -18,7 +18,7 @@ pub struct Template<'a> {
 
 /// The meaning of a replacement string.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Field {
+pub(super) enum Replacement {
     /// `{}`: the whole item.
     Item,
     /// `{.}`: the item without its extension.
@@ -38,14 +38,14 @@ pub(super) enum Field {
 }
 
 /// The endings of replacement strings. Each follows `{` and an optional column number.
-const ENDS: [(&str, Field); 7] = [
-    ("}", Field::Item),
-    (".}", Field::WithoutExtension),
-    ("/}", Field::Name),
-    ("//}", Field::Folder),
-    ("/.}", Field::NameWithoutExtension),
-    ("#}", Field::Sequence),
-    ("%}", Field::Slot),
+const REPLACEMENT_ENDINGS: [(&str, Replacement); 7] = [
+    ("}", Replacement::Item),
+    (".}", Replacement::WithoutExtension),
+    ("/}", Replacement::Name),
+    ("//}", Replacement::Folder),
+    ("/.}", Replacement::NameWithoutExtension),
+    ("#}", Replacement::Sequence),
+    ("%}", Replacement::Slot),
 ];
 
 impl<'a> Template<'a> {
@@ -57,56 +57,56 @@ impl<'a> Template<'a> {
         let name = item.rsplit('/').next().unwrap_or(item);
 
         let value = |(text, field)| match field {
-            None | Some(Field::Unsupported) => text,
-            Some(Field::Item) => item,
-            Some(Field::WithoutExtension) => without_extension(item),
-            Some(Field::Name) => name,
-            Some(Field::Folder) => folder(item),
-            Some(Field::NameWithoutExtension) => without_extension(name),
-            Some(Field::Sequence) => &sequence,
-            Some(Field::Slot) => &slot,
+            None | Some(Replacement::Unsupported) => text,
+            Some(Replacement::Item) => item,
+            Some(Replacement::WithoutExtension) => without_extension(item),
+            Some(Replacement::Name) => name,
+            Some(Replacement::Folder) => folder(item),
+            Some(Replacement::NameWithoutExtension) => without_extension(name),
+            Some(Replacement::Sequence) => &sequence,
+            Some(Replacement::Slot) => &slot,
         };
 
         self.command
             .iter()
-            .map(|word| self.pieces(word).into_iter().map(value).collect())
+            .map(|word| self.split_word(word).into_iter().map(value).collect())
             .collect()
     }
 
     /// Returns whether some part of the item is put into the command.
     #[must_use]
     pub fn has_item(&self) -> bool {
-        self.all_fields().any(|(_, field)| field.is_of_item())
+        self.all_replacements().any(|(_, field)| field.has_item_text())
     }
 
     /// Returns the strings in the command that GNU parallel would replace but this template does not, each only once.
     #[must_use]
     pub fn unexpanded(&self) -> Vec<&'a str> {
         let expanding = Self { expand: true, ..*self };
-        let texts = expanding.all_fields().map(|(text, _)| text);
+        let texts = expanding.all_replacements().map(|(text, _)| text);
         let mut seen = std::collections::BTreeSet::from([self.placeholder]);
         texts.filter(|text| !self.expand && seen.insert(text)).collect()
     }
 
     /// Returns whether the command has a `{%}` that is replaced.
     pub(crate) fn has_slot(&self) -> bool {
-        self.expand && self.all_fields().any(|(_, field)| field == Field::Slot)
+        self.expand && self.all_replacements().any(|(_, field)| field == Replacement::Slot)
     }
 
     /// Returns the replacement strings in all words of the command, each with its meaning.
-    pub(super) fn all_fields(self) -> impl Iterator<Item = (&'a str, Field)> {
-        self.command.iter().flat_map(move |word| self.fields(word))
+    pub(super) fn all_replacements(self) -> impl Iterator<Item = (&'a str, Replacement)> {
+        self.command.iter().flat_map(move |word| self.replacements_in(word))
     }
 
     /// Returns the replacement strings in one word, each with its meaning.
-    pub(super) fn fields(self, word: &'a str) -> impl Iterator<Item = (&'a str, Field)> {
-        self.pieces(word)
+    pub(super) fn replacements_in(self, word: &'a str) -> impl Iterator<Item = (&'a str, Replacement)> {
+        self.split_word(word)
             .into_iter()
             .filter_map(|(text, field)| Some((text, field?)))
     }
 
     /// Splits a word into pieces. A piece that is replaced comes with its meaning, and plain text with `None`.
-    fn pieces(self, word: &'a str) -> Vec<(&'a str, Option<Field>)> {
+    fn split_word(self, word: &'a str) -> Vec<(&'a str, Option<Replacement>)> {
         let mut pieces = Vec::new();
         let mut consumed = 0;
         let code_end = word.rfind("=}");
@@ -115,10 +115,10 @@ impl<'a> Template<'a> {
             let rest = &word[at..];
             let found = match rest {
                 _ if at < consumed => None,
-                _ if rest.starts_with(self.placeholder) => Some((self.placeholder.len(), Field::Item)),
+                _ if rest.starts_with(self.placeholder) => Some((self.placeholder.len(), Replacement::Item)),
                 // With a custom placeholder, `{}` and `{1}` stay plain text.
-                _ if self.expand => replacement(rest, code_end > Some(at))
-                    .filter(|&(_, field)| field != Field::Item || self.placeholder == PLACEHOLDER),
+                _ if self.expand => parse_replacement(rest, code_end > Some(at))
+                    .filter(|&(_, field)| field != Replacement::Item || self.placeholder == PLACEHOLDER),
                 _ => None,
             };
             if let Some((length, field)) = found {
@@ -132,16 +132,16 @@ impl<'a> Template<'a> {
     }
 }
 
-impl Field {
+impl Replacement {
     /// Returns whether the replacement contains text from the item, and not just a number.
-    pub(super) fn is_of_item(self) -> bool {
+    pub(super) fn has_item_text(self) -> bool {
         !matches!(self, Self::Sequence | Self::Slot)
     }
 }
 
 /// Returns the length and the meaning of the replacement string at the start of `text`, if there is one.
 /// `may_have_code` is false if no `=}` follows, which would end Perl code.
-fn replacement(text: &str, may_have_code: bool) -> Option<(usize, Field)> {
+fn parse_replacement(text: &str, may_have_code: bool) -> Option<(usize, Replacement)> {
     let inside = text.strip_prefix('{')?;
     let digits = inside.strip_prefix('-').unwrap_or(inside);
     let after_column = digits.trim_start_matches(|character: char| character.is_ascii_digit());
@@ -156,16 +156,16 @@ fn replacement(text: &str, may_have_code: bool) -> Option<(usize, Field)> {
     if let Some(code) = rest.strip_prefix('=').filter(|_| may_have_code) {
         return code
             .find("=}")
-            .map(|length| (start + length + "==}".len(), Field::Unsupported));
+            .map(|length| (start + length + "==}".len(), Replacement::Unsupported));
     }
 
-    let (end, field) = ENDS.into_iter().find(|(end, _)| rest.starts_with(end))?;
+    let (end, field) = REPLACEMENT_ENDINGS.into_iter().find(|(end, _)| rest.starts_with(end))?;
     // An item has only one column, to which the numbers 0, 1 and -1 all refer.
-    let is_item = |column: &str| matches!(column.trim_start_matches('0'), "" | "1") && field.is_of_item();
+    let is_item = |column: &str| matches!(column.trim_start_matches('0'), "" | "1") && field.has_item_text();
     let meaning = if column.is_none_or(is_item) {
         field
     } else {
-        Field::Unsupported
+        Replacement::Unsupported
     };
     Some((start + end.len(), meaning))
 }
@@ -243,7 +243,7 @@ mod tests {
             let word: String = (0..6).map(|place| alphabet[(code >> (3 * place)) & 7]).collect();
             assert_eq!(
                 template
-                    .pieces(&word)
+                    .split_word(&word)
                     .into_iter()
                     .map(|(text, _)| text)
                     .collect::<String>(),

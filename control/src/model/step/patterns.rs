@@ -39,7 +39,7 @@ pub struct Selection<'a> {
 pub struct Level(Pattern);
 
 /// Compiles a pattern in the syntax of a shell. `what` names the pattern in errors.
-fn pattern(what: &str, text: &str) -> Result<Pattern, String> {
+fn compile_pattern(what: &str, text: &str) -> Result<Pattern, String> {
     // The `glob` crate would read backslashes and named classes as plain characters, and so would not match what rsync
     // and a shell match.
     if text.contains('\\') || text.split_once("[:").is_some_and(|(_, rest)| rest.contains(":]")) {
@@ -100,7 +100,7 @@ impl Exclusions {
 
             let depth_prefix = if text.starts_with('/') { "" } else { "**/" };
             Ok(Exclusion {
-                pattern: pattern(&what, &format!("{depth_prefix}{path}"))?,
+                pattern: compile_pattern(&what, &format!("{depth_prefix}{path}"))?,
                 is_for_folders: text.ends_with('/'),
             })
         };
@@ -135,7 +135,7 @@ impl<'a> Selection<'a> {
                 "`path` has `{name}` at its end or after a wildcard: write the folder's name"
             )),
             "**" if is_pattern => Err("`path` has `**`: write `*` for each level, or get the whole folder".to_owned()),
-            _ if is_pattern => pattern("`path`", name).map(Level),
+            _ if is_pattern => compile_pattern("`path`", name).map(Level),
             _ => Pattern::new(&Pattern::escape(name))
                 .map(Level)
                 .map_err(|error| error.to_string()),

@@ -15,7 +15,7 @@ use crate::model::digest::Digest;
 use crate::model::{duration, text};
 
 /// The upper limit for each of `ready`, `soak` and `timeout`.
-const TIME_MAX: Duration = Duration::from_secs(86_400);
+const DURATION_MAX: Duration = Duration::from_secs(86_400);
 
 /// The kind of work that a step does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -140,7 +140,7 @@ impl Default for Manner {
 impl Manner {
     pub(crate) fn check(&self) -> Result<(), String> {
         for (field, time) in [("ready", self.ready), ("soak", self.soak), ("timeout", self.timeout)] {
-            if time > TIME_MAX {
+            if time > DURATION_MAX {
                 return Err(format!("`{field}` is {}, and may be 1d", duration::format(time)));
             }
         }

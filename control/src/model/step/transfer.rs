@@ -180,7 +180,7 @@ impl fmt::Display for Put {
             ("delete", *delete),
             ("dry run", file.dry_run),
         ];
-        write!(f, "put {}{slash}{}", file.to, describe(&flags, exclude))
+        write!(f, "put {}{slash}{}", file.to, describe_options(&flags, exclude))
     }
 }
 
@@ -190,13 +190,13 @@ impl fmt::Display for Get {
             f,
             "get {}{}",
             self.path,
-            describe(&[("recursive", self.recursive), ("glob", self.glob)], &self.exclude)
+            describe_options(&[("recursive", self.recursive), ("glob", self.glob)], &self.exclude)
         )
     }
 }
 
 /// Returns the options that are set, in parentheses after a space.
-fn describe(flags: &[(&str, bool)], exclude: &[String]) -> String {
+fn describe_options(flags: &[(&str, bool)], exclude: &[String]) -> String {
     let flags = flags
         .iter()
         .filter(|(_, is_set)| *is_set)

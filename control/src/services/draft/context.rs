@@ -16,10 +16,10 @@ impl Draft {
         let used = self.uses.iter().map(|(stack, service)| {
             (
                 stack,
-                describe(&service.name, &service.version().recipe, &service.members),
+                service_variables(&service.name, &service.version().recipe, &service.members),
             )
         });
-        let mut variables = describe(&self.name, &self.version.recipe, &self.members);
+        let mut variables = service_variables(&self.name, &self.version.recipe, &self.members);
         variables["service"]["cluster"] = json!(self.cluster);
 
         variables["uses"] = json!(used.collect::<BTreeMap<_, _>>());
@@ -28,12 +28,12 @@ impl Draft {
 
     /// Returns each member, together with the value of the template variable `host` in that member's files.
     pub fn member_variables(&self) -> impl Iterator<Item = (&Member, Value)> {
-        with_offsets(&self.members)
+        member_entries(&self.members)
     }
 }
 
 /// Describes a service for the templates, as an object with the keys `service`, `settings`, `conf` and `roles`.
-fn describe(name: &str, recipe: &Recipe, members: &[Member]) -> Value {
+fn service_variables(name: &str, recipe: &Recipe, members: &[Member]) -> Value {
     let mut roles: BTreeMap<&str, Vec<Value>> = recipe
         .stack
         .manifest
@@ -41,7 +41,7 @@ fn describe(name: &str, recipe: &Recipe, members: &[Member]) -> Value {
         .iter()
         .map(|role| (role.name.as_str(), Vec::new()))
         .collect();
-    for (member, entry) in with_offsets(members) {
+    for (member, entry) in member_entries(members) {
         roles.entry(&member.role).or_default().push(entry);
     }
 
@@ -56,7 +56,7 @@ fn describe(name: &str, recipe: &Recipe, members: &[Member]) -> Value {
 
 /// Pairs each member with its description for the templates. The description includes the member's offset, which
 /// templates add to its ports.
-fn with_offsets(members: &[Member]) -> impl Iterator<Item = (&Member, Value)> {
+fn member_entries(members: &[Member]) -> impl Iterator<Item = (&Member, Value)> {
     members.iter().map(|member| {
         let offset = member.offset_among(members);
         let Member { host, role, id, address, .. } = member;

@@ -28,8 +28,8 @@ pub struct Placement {
 
 impl Placement {
     /// Returns the cluster and the members of a new service.
-    pub(super) fn first(&self, manifest: &Manifest, hosts: &[Host]) -> Result<(String, Vec<Member>), String> {
-        let mut chosen = self.by_role(manifest, hosts)?;
+    pub(super) fn initial_members(&self, manifest: &Manifest, hosts: &[Host]) -> Result<(String, Vec<Member>), String> {
+        let mut chosen = self.hosts_by_role(manifest, hosts)?;
         if let Some(on) = &self.on {
             let mut free_hosts = on.choose(hosts.iter()).map_err(|detail| format!("`on`: {detail}"))?;
             let unfilled_roles: Vec<&Role> = manifest
@@ -66,7 +66,7 @@ impl Placement {
         }
 
         let mut roster = Roster::default();
-        roster.extend(manifest, &chosen, hosts)?;
+        roster.add_chosen(manifest, &chosen, hosts)?;
         let members = roster.members;
         check_roles(manifest, &members)?;
 
@@ -88,7 +88,7 @@ impl Placement {
 
     /// Resolves the choice of each role in `roles` to host names. Fails if the stack has no such role, or if a choice
     /// is not valid for `hosts`.
-    pub(super) fn by_role(&self, manifest: &Manifest, hosts: &[Host]) -> Result<Chosen, String> {
+    pub(super) fn hosts_by_role(&self, manifest: &Manifest, hosts: &[Host]) -> Result<HostsByRole, String> {
         let choose = |(role, on): (&String, &Select)| {
             manifest.role(role).map_err(|detail| format!("`roles`: {detail}"))?;
             let names = on
@@ -101,7 +101,7 @@ impl Placement {
 }
 
 /// The names of the chosen hosts, by role.
-pub(super) type Chosen = BTreeMap<String, Vec<String>>;
+pub(super) type HostsByRole = BTreeMap<String, Vec<String>>;
 
 /// A working list of a service's members, which assigns ids, addresses and offsets.
 #[derive(Default)]
@@ -116,7 +116,7 @@ pub(super) struct Roster {
 impl Roster {
     /// Returns the roster of an existing service. It stores each member's present offset, so that the offset stays the
     /// same when other members come or go.
-    pub(super) fn of(service: &Service) -> Self {
+    pub(super) fn from_service(service: &Service) -> Self {
         let with_fixed_offset = |member: &Member| Member {
             offset: Some(service.offset(member)),
             ..member.clone()
@@ -131,7 +131,12 @@ impl Roster {
     }
 
     /// Adds each chosen member that does not exist yet. Returns the ids of all chosen members, both existing and new.
-    pub(super) fn extend(&mut self, manifest: &Manifest, chosen: &Chosen, hosts: &[Host]) -> Result<Vec<u32>, String> {
+    pub(super) fn add_chosen(
+        &mut self,
+        manifest: &Manifest,
+        chosen: &HostsByRole,
+        hosts: &[Host],
+    ) -> Result<Vec<u32>, String> {
         let mut chosen_ids = Vec::new();
         for Role { name: role, .. } in &manifest.roles {
             let Some(names) = chosen.get(role) else { continue };
@@ -154,7 +159,7 @@ impl Roster {
                     return Err(format!("`roles`: a service may have {MEMBERS_MAX} members: split it"));
                 }
 
-                let address = address(host)?;
+                let address = member_address(host)?;
                 self.last_id += 1;
                 chosen_ids.push(self.last_id);
                 self.members.push(Member {
@@ -177,7 +182,7 @@ impl Roster {
 
     /// Gives each member for which `may_move` is true the present address of its host, and returns whether any address
     /// has changed. A member whose host has no usable address keeps its old address.
-    pub(super) fn refresh(&mut self, hosts: &[Host], may_move: impl Fn(&Member, &Host) -> bool) -> bool {
+    pub(super) fn refresh_addresses(&mut self, hosts: &[Host], may_move: impl Fn(&Member, &Host) -> bool) -> bool {
         let mut has_moved = false;
         for index in 0..self.members.len() {
             let member = &self.members[index];
@@ -186,7 +191,7 @@ impl Roster {
                 .find(|host| host.name == member.host)
                 .filter(|host| may_move(member, host));
             let new_address = host
-                .and_then(|host| address(host).ok())
+                .and_then(|host| member_address(host).ok())
                 .filter(|new| *new != member.address);
 
             if let Some(new_address) = new_address {
@@ -236,7 +241,7 @@ pub(super) fn check_roles(manifest: &Manifest, members: &[Member]) -> Result<(),
 }
 
 /// Returns the address of a host's members: the host's label `address`, or else the IP address with which it gossips.
-fn address(host: &Host) -> Result<String, String> {
+fn member_address(host: &Host) -> Result<String, String> {
     let name = &host.name;
     let remedy = format!("give it an IP address or DNS name with `hearsay host label {name} address=ADDRESS`");
 

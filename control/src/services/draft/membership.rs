@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use super::Request;
-use super::members::{Chosen, Roster};
+use super::members::{HostsByRole, Roster};
 use crate::model::host::Host;
 use crate::model::text;
 use crate::model::time::Time;
@@ -15,7 +15,7 @@ use crate::services::stack::Manifest;
 use crate::services::{Kind, Member, Report, Script, Service, State, Wanted};
 
 /// A change to a service's list of members, while it is being worked out from a request.
-pub(super) struct Edit<'a> {
+pub(super) struct MembershipEdit<'a> {
     pub(super) service: &'a Service,
     pub(super) request: &'a Request,
     /// The hosts of the service's cluster.
@@ -23,21 +23,21 @@ pub(super) struct Edit<'a> {
     /// The members as they will be after the operation.
     pub(super) roster: Roster,
     /// The ids of the members that are added, promoted or restarted.
-    pub(super) named: Vec<u32>,
+    pub(super) named_ids: Vec<u32>,
     /// The members that the request takes out of the service.
     pub(super) leaving: Vec<Member>,
 }
 
-impl<'a> Edit<'a> {
+impl<'a> MembershipEdit<'a> {
     /// Applies the request as an operation of the given kind. Does nothing for a kind that names no members.
     pub(super) fn apply(&mut self, kind: Kind) -> Result<(), String> {
         match kind {
-            Kind::Grow => self.grow(&self.request.placement.by_role(self.manifest(), self.hosts)?),
-            Kind::Shrink => self.shrink(&self.choose()?),
+            Kind::Grow => self.grow(&self.request.placement.hosts_by_role(self.manifest(), self.hosts)?),
+            Kind::Shrink => self.shrink(&self.choose_member_ids()?),
             Kind::Replace => self.replace(),
             Kind::Promote => self.promote(),
             Kind::Restart if self.request.placement.on.is_some() => {
-                self.named = self.choose()?;
+                self.named_ids = self.choose_member_ids()?;
                 Ok(())
             }
             _ => Ok(()),
@@ -50,7 +50,7 @@ impl<'a> Edit<'a> {
 
     /// Returns the error message for a request that this version of the stack does not support. For a stack older than
     /// format 2, the message suggests a later version.
-    fn cannot(&self, field: &str, what: &str) -> String {
+    fn unsupported_error(&self, field: &str, what: &str) -> String {
         let Manifest { name, version, format, .. } = self.manifest();
         let service = &self.service.name;
         let upgrade_hint =
@@ -62,7 +62,7 @@ impl<'a> Edit<'a> {
     }
 
     /// Adds the chosen members, and marks the new ones as joining. Fails if one of their roles cannot grow.
-    fn grow(&mut self, chosen: &Chosen) -> Result<(), String> {
+    fn grow(&mut self, chosen: &HostsByRole) -> Result<(), String> {
         let manifest = self.manifest();
         if chosen.is_empty() {
             return Err("`roles` is missing: name the new members with --role ROLE=HOSTS".to_owned());
@@ -72,11 +72,11 @@ impl<'a> Edit<'a> {
             .iter()
             .find(|role| chosen.contains_key(&role.name) && !role.grow)
         {
-            return Err(self.cannot("roles", &format!("the role {} cannot grow", role.name)));
+            return Err(self.unsupported_error("roles", &format!("the role {} cannot grow", role.name)));
         }
 
         let former_count = self.roster.members.len();
-        self.named = self.roster.extend(manifest, chosen, self.hosts)?;
+        self.named_ids = self.roster.add_chosen(manifest, chosen, self.hosts)?;
         for member in &mut self.roster.members[former_count..] {
             member.joining = true;
         }
@@ -85,7 +85,7 @@ impl<'a> Edit<'a> {
 
     /// Returns the ids of the members that the request's placement names. It also finds members whose hosts have been
     /// removed from the server.
-    fn choose(&self) -> Result<Vec<u32>, String> {
+    fn choose_member_ids(&self) -> Result<Vec<u32>, String> {
         let placement = &self.request.placement;
         let members = &self.roster.members;
         if placement.on.is_none() && placement.roles.is_empty() {
@@ -108,7 +108,7 @@ impl<'a> Edit<'a> {
                     .filter(|member| role.is_none_or(|role| member.role == *role))
             };
             let names: BTreeSet<&str> = candidates().map(|member| member.host.as_str()).collect();
-            let rows: Vec<Host> = names.iter().map(|name| self.host_or_stand_in(name)).collect();
+            let rows: Vec<Host> = names.iter().map(|name| self.host_or_placeholder(name)).collect();
             let hosts = on.choose(rows.iter()).map_err(|_| {
                 let on = text::clean(&on.to_string(), 200);
                 let name = &self.service.name;
@@ -127,7 +127,7 @@ impl<'a> Edit<'a> {
 
     /// Returns the host of this name. For a host that is no longer in the cluster, it returns a placeholder without
     /// labels, so that the member can still be chosen by name.
-    fn host_or_stand_in(&self, name: &str) -> Host {
+    fn host_or_placeholder(&self, name: &str) -> Host {
         self.hosts
             .iter()
             .find(|host| host.name == name)
@@ -169,12 +169,12 @@ impl<'a> Edit<'a> {
             // A member whose `grow` has failed may leave even a role that cannot shrink.
             let is_unused = member.joining && Report::of(row, true, name, member.folder()).state != State::Healthy;
             if !role.shrink && !is_unused {
-                return Err(self.cannot("on", &format!("the role {} cannot shrink safely", role.name)));
+                return Err(self.unsupported_error("on", &format!("the role {} cannot shrink safely", role.name)));
             }
 
             let in_role = || self.roster.members.iter().filter(|other| other.role == role.name);
             let staying = in_role().filter(|other| !other.joining).count();
-            let arriving = in_role().filter(|other| self.named.contains(&other.id)).count();
+            let arriving = in_role().filter(|other| self.named_ids.contains(&other.id)).count();
             if staying + arriving < role.min || self.roster.members.is_empty() {
                 let least = role.min.max(1);
                 return Err(format!(
@@ -195,7 +195,7 @@ impl<'a> Edit<'a> {
 
     /// Returns the members on `host`, which is the value of the request's field `field`. Fails if the field is missing,
     /// or if the host has no member.
-    fn on_host(&self, field: &str, host: Option<&String>) -> Result<Vec<Member>, String> {
+    fn members_on_host(&self, field: &str, host: Option<&String>) -> Result<Vec<Member>, String> {
         let host = host.ok_or_else(|| format!("`{field}` is missing"))?;
         let name = &self.service.name;
         let members: Vec<Member> = self
@@ -216,7 +216,7 @@ impl<'a> Edit<'a> {
 
     /// Adds members on the request's new host in the roles of its old host, and takes out the old host's members.
     fn replace(&mut self) -> Result<(), String> {
-        let old_members = self.on_host("old", self.request.old.as_ref())?;
+        let old_members = self.members_on_host("old", self.request.old.as_ref())?;
         let name = &self.service.name;
         let new_host = self.request.host.as_ref().ok_or("`new` is missing")?;
         if !self.hosts.iter().any(|host| host.name == *new_host) {
@@ -237,7 +237,7 @@ impl<'a> Edit<'a> {
                 .role(&member.role)
                 .is_ok_and(|role| role.successor.is_some())
         };
-        let growing: Chosen = old_members
+        let growing: HostsByRole = old_members
             .iter()
             .filter(|member| !is_primary(member))
             .map(|member| (member.role.clone(), vec![new_host.clone()]))
@@ -249,7 +249,7 @@ impl<'a> Edit<'a> {
         }
 
         // The new host must not have the role already, because the service would then only shrink.
-        let is_known = |member: &&Member| self.named.contains(&member.id) && !member.joining && !member.replacing;
+        let is_known = |member: &&Member| self.named_ids.contains(&member.id) && !member.joining && !member.replacing;
         if let Some(Member { role, .. }) = self.roster.members.iter().find(is_known) {
             return Err(format!(
                 "`new`: {new_host} is a {role} of {name} already: choose another host, or use shrink"
@@ -257,7 +257,7 @@ impl<'a> Edit<'a> {
         }
 
         for member in &mut self.roster.members {
-            if self.named.contains(&member.id) {
+            if self.named_ids.contains(&member.id) {
                 member.replacing = true;
             }
         }
@@ -269,7 +269,7 @@ impl<'a> Edit<'a> {
     /// Swaps the roles of the member on the request's host and the primary, which is the member whose role names a
     /// `successor`.
     fn promote(&mut self) -> Result<(), String> {
-        let host_members = self.on_host("host", self.request.host.as_ref())?;
+        let host_members = self.members_on_host("host", self.request.host.as_ref())?;
         let name = &self.service.name;
 
         // Each pair is the name of a primary's role and the name of its successor role.
@@ -284,12 +284,12 @@ impl<'a> Edit<'a> {
                 .any(|member| member.role == **primary || member.role == **successor)
         });
         let Some((primary, successor)) = found else {
-            return Err(self.cannot("host", &format!("a {} cannot be promoted", host_members[0].role)));
+            return Err(self.unsupported_error("host", &format!("a {} cannot be promoted", host_members[0].role)));
         };
 
         // If the host is the primary already, the request repeats an earlier promotion, and only completes it.
         if let Some(member) = host_members.iter().find(|member| member.role == *primary) {
-            self.named = vec![member.id];
+            self.named_ids = vec![member.id];
             return Ok(());
         }
 
@@ -320,7 +320,7 @@ impl<'a> Edit<'a> {
 
         members[old].set_role(successor);
         members[new].set_role(primary);
-        self.named = vec![id];
+        self.named_ids = vec![id];
         Ok(())
     }
 }

@@ -21,10 +21,10 @@ use crate::model::host::Host;
 use crate::model::text;
 use crate::model::time::Time;
 use members::Roster;
-use membership::Edit;
+use membership::MembershipEdit;
 
 /// The maximum length of the path of a file with secrets, in bytes.
-const PATH_MAX: usize = 4096;
+const PATH_BYTES_MAX: usize = 4096;
 
 /// A user's request for an operation. Each kind of operation reads only the fields that concern it.
 #[derive(Debug, Clone, Default)]
@@ -75,7 +75,7 @@ pub struct Draft {
     /// All members that the service has after the operation. A member is one role on one host.
     pub members: Vec<Member>,
     /// The ids of the members that the request names in order to add, promote or restart them.
-    pub(crate) named: Vec<u32>,
+    pub(crate) named_ids: Vec<u32>,
     /// The members that the operation takes out of the service.
     pub(crate) leaving: Vec<Member>,
     /// True if a member has another address than before.
@@ -88,7 +88,7 @@ pub struct Draft {
     pub kept: Option<Deployment>,
 }
 
-fn invalid(detail: String) -> Refusal {
+fn invalid_request(detail: String) -> Refusal {
     refuse(Problem::Invalid, detail)
 }
 
@@ -101,12 +101,15 @@ impl Draft {
     pub fn add(name: &str, request: &Request, hosts: &[Host], services: &[Service]) -> Result<Self, Refusal> {
         text::check_name("the service", name)
             .and_then(|()| request.manner.check())
-            .map_err(invalid)?;
+            .map_err(invalid_request)?;
         let stack = request
             .stack
             .clone()
-            .ok_or_else(|| invalid("`stack` is missing".to_owned()))?;
-        let (cluster, mut members) = request.placement.first(&stack.manifest, hosts).map_err(invalid)?;
+            .ok_or_else(|| invalid_request("`stack` is missing".to_owned()))?;
+        let (cluster, mut members) = request
+            .placement
+            .initial_members(&stack.manifest, hosts)
+            .map_err(invalid_request)?;
 
         let former = services
             .iter()
@@ -138,14 +141,14 @@ impl Draft {
             }
         }
 
-        let uses = find_uses(&stack, &request.uses, &cluster, services).map_err(invalid)?;
+        let uses = find_uses(&stack, &request.uses, &cluster, services).map_err(invalid_request)?;
         let blank_recipe = Recipe {
             stack,
             package: None,
             env_file: None,
             chosen: Settings::new(),
         };
-        let recipe = edit(blank_recipe, request)?;
+        let recipe = edit_recipe(blank_recipe, request)?;
 
         Ok(Self {
             kind: Kind::Add,
@@ -155,11 +158,11 @@ impl Draft {
             name: name.to_owned(),
             based_on: former.cloned(),
             members,
-            named: Vec::new(),
+            named_ids: Vec::new(),
             leaving: Vec::new(),
             has_moved: false,
             uses,
-            version: number(recipe, former, request),
+            version: version_for_recipe(recipe, former, request),
             kept: None,
         })
     }
@@ -175,7 +178,7 @@ impl Draft {
         hosts: &[Host],
         services: &[Service],
     ) -> Result<Self, Refusal> {
-        request.manner.check().map_err(invalid)?;
+        request.manner.check().map_err(invalid_request)?;
         check_state(kind, service)?;
 
         let hosts: Vec<Host> = hosts
@@ -185,14 +188,14 @@ impl Draft {
             .collect();
         let current = &service.version().recipe;
         let recipe = match kind {
-            Kind::Set | Kind::Revert => edit(request.earlier.as_ref().unwrap_or(current).clone(), request)?,
+            Kind::Set | Kind::Revert => edit_recipe(request.earlier.as_ref().unwrap_or(current).clone(), request)?,
             _ => current.clone(),
         };
 
-        let mut roster = Roster::of(service);
+        let mut roster = Roster::from_service(service);
         let manifest = &recipe.stack.manifest;
         let is_resumed = kind == Kind::Start && service.wanted == Wanted::Running;
-        let has_moved = roster.refresh(&hosts, |member, host| match kind {
+        let has_moved = roster.refresh_addresses(&hosts, |member, host| match kind {
             Kind::Stop | Kind::Remove | Kind::Shrink | Kind::Replace | Kind::Promote => false,
             Kind::Grow => manifest.format < Some(2) || member.joining,
             // A member that keeps running keeps its address.
@@ -203,20 +206,25 @@ impl Draft {
         // member again does not leave the running members with outdated files.
         let keeps_deployment = matches!(kind, Kind::Stop | Kind::Remove) || is_resumed && !has_moved;
 
-        let mut change = Edit {
+        let mut change = MembershipEdit {
             service,
             request,
             hosts: &hosts,
             roster,
-            named: Vec::new(),
+            named_ids: Vec::new(),
             leaving: Vec::new(),
         };
-        change.apply(kind).map_err(invalid)?;
-        let Edit { roster: Roster { members, .. }, named, leaving, .. } = change;
-        members::check_roles(manifest, &members).map_err(invalid)?;
+        change.apply(kind).map_err(invalid_request)?;
+        let MembershipEdit {
+            roster: Roster { members, .. },
+            named_ids: named,
+            leaving,
+            ..
+        } = change;
+        members::check_roles(manifest, &members).map_err(invalid_request)?;
 
         let used: Vec<String> = service.uses.values().cloned().collect();
-        let uses = find_uses(&recipe.stack, &used, &service.cluster, services).map_err(invalid)?;
+        let uses = find_uses(&recipe.stack, &used, &service.cluster, services).map_err(invalid_request)?;
 
         Ok(Self {
             kind,
@@ -226,11 +234,11 @@ impl Draft {
             name: service.name.clone(),
             based_on: Some(service.clone()),
             members,
-            named,
+            named_ids: named,
             leaving,
             has_moved,
             uses,
-            version: number(recipe, Some(service), request),
+            version: version_for_recipe(recipe, Some(service), request),
             kept: keeps_deployment.then(|| service.deployment.clone()),
         })
     }
@@ -299,12 +307,12 @@ fn check_state(kind: Kind, service: &Service) -> Result<(), Refusal> {
 }
 
 /// Applies a request to a recipe, which holds a service's stack, package, file with secrets and settings.
-fn edit(mut recipe: Recipe, request: &Request) -> Result<Recipe, Refusal> {
+fn edit_recipe(mut recipe: Recipe, request: &Request) -> Result<Recipe, Refusal> {
     if let Some(stack) = &request.stack {
         let old = &recipe.stack.manifest.name;
         let new = &stack.manifest.name;
         if old != new {
-            return Err(invalid(format!(
+            return Err(invalid_request(format!(
                 "`stack`: a service of {old} cannot become one of {new}: add a new service"
             )));
         }
@@ -314,7 +322,7 @@ fn edit(mut recipe: Recipe, request: &Request) -> Result<Recipe, Refusal> {
     let manifest = &recipe.stack.manifest;
     recipe.package = request.package.clone().or(recipe.package);
     if manifest.package && recipe.package.is_none() {
-        return Err(invalid(format!(
+        return Err(invalid_request(format!(
             "`package`: {} needs the software's archive: use --package FILE",
             manifest.name
         )));
@@ -326,16 +334,16 @@ fn edit(mut recipe: Recipe, request: &Request) -> Result<Recipe, Refusal> {
         .or(recipe.env_file)
         .filter(|path| !path.is_empty());
     if let Some(path) = &recipe.env_file {
-        text::check("`env_file`", path, PATH_MAX).map_err(invalid)?;
+        text::check("`env_file`", path, PATH_BYTES_MAX).map_err(invalid_request)?;
         if !path.starts_with('/') {
-            return Err(invalid(
+            return Err(invalid_request(
                 "`env_file` is a file on each host: write its absolute path".to_owned(),
             ));
         }
     }
 
     for (name, value) in &request.settings {
-        let settings_error = |detail| invalid(format!("`settings`: {detail}"));
+        let settings_error = |detail| invalid_request(format!("`settings`: {detail}"));
         if !value.is_null() {
             let converted = manifest.setting(name, value).map_err(settings_error)?;
             recipe.chosen.insert(name.clone(), converted);
@@ -346,14 +354,15 @@ fn edit(mut recipe: Recipe, request: &Request) -> Result<Recipe, Refusal> {
     }
 
     if recipe.chosen.keys().filter(|name| name.starts_with(CONF)).count() > SETTINGS_MAX {
-        return Err(invalid(format!(
+        return Err(invalid_request(format!(
             "`settings`: a service may have {SETTINGS_MAX} of {CONF}NAME: unset some"
         )));
     }
 
     // Settings that were chosen earlier must also be valid for the stack's new version.
     for (name, value) in &mut recipe.chosen {
-        let old_value_error = |detail| invalid(format!("`settings`: {detail}. Drop the old value with --unset {name}"));
+        let old_value_error =
+            |detail| invalid_request(format!("`settings`: {detail}. Drop the old value with --unset {name}"));
         *value = manifest.setting(name, value).map_err(old_value_error)?;
     }
 
@@ -362,7 +371,7 @@ fn edit(mut recipe: Recipe, request: &Request) -> Result<Recipe, Refusal> {
 
 /// Returns the service's current settings version if it has this recipe, and otherwise a new version with the next
 /// number.
-fn number(recipe: Recipe, service: Option<&Service>, request: &Request) -> Version {
+fn version_for_recipe(recipe: Recipe, service: Option<&Service>, request: &Request) -> Version {
     match service {
         Some(service) if service.version().recipe == recipe => service.version().clone(),
         _ => Version {

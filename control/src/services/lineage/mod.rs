@@ -24,9 +24,9 @@ const STREAMS_MAX: usize = 12;
 /// The largest number of write hashes in an `Extent`, which is limited for the same reason.
 pub const WRITES_MAX: usize = 4;
 
-/// The length in bytes of the `PING` that Redis adds to a stream every ten seconds. Every write is longer, so a gap of
-/// this size between two offsets holds no data.
-const PING: u64 = 14;
+/// The length in bytes of the `PING_BYTES` that Redis adds to a stream every ten seconds. Every write is longer, so a
+/// gap of this size between two offsets holds no data.
+const PING_BYTES: u64 = 14;
 
 /// A place in a replication stream: the first 8 hexadecimal digits of the stream's id, and an offset.
 pub type Position = (u32, u64);
@@ -138,7 +138,7 @@ pub struct Mark {
 impl Note {
     /// Returns whether the note still describes the observed files. The log may have grown since the note was saved,
     /// unless the server has stayed stopped.
-    fn is_about(&self, look: &Look) -> bool {
+    fn describes(&self, look: &Look) -> bool {
         let has_stayed_stopped = self.since == Since::Stopped && !look.is_running;
         if has_stayed_stopped {
             look.files.log == self.log
@@ -150,7 +150,7 @@ impl Note {
     /// Returns whether the primary has a snapshot that its log does not cover. Redis would ignore and overwrite it.
     #[must_use]
     pub fn has_foreign_snapshot(&self, look: &Look) -> bool {
-        let is_ignored = look.is_primary && look.files.log.is_some() && self.is_about(look);
+        let is_ignored = look.is_primary && look.files.log.is_some() && self.describes(look);
         let Some(found) = look.files.snapshot else { return false };
         if !is_ignored || Some(found) == self.snapshot {
             return false;
@@ -168,7 +168,7 @@ impl Note {
         let mut note = Self { format: FORMAT, log: files.log, ..self.clone() };
 
         // The files have been replaced or restored, so the recorded history does not apply to them.
-        if !self.is_about(look) {
+        if !self.describes(look) {
             note.history = Vec::new();
             note.since = Since::Unknown;
             note.snapshot = files.snapshot.filter(|_| files.log.is_some());
@@ -260,7 +260,7 @@ impl Extent {
         let has_reached = |(stream, offset): &Position| {
             self.history
                 .iter()
-                .any(|(id, reached)| id == stream && reached.saturating_add(PING) >= *offset)
+                .any(|(id, reached)| id == stream && reached.saturating_add(PING_BYTES) >= *offset)
         };
 
         // After a crash an offset is only an estimate, so it is also enough that both logs end with the same commands.

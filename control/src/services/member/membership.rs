@@ -6,15 +6,15 @@
 use std::time::Duration;
 
 use super::record::Hold;
-use super::rolling::Health;
-use super::{INTERVAL, Member, Release, Site};
+use super::rolling::MemberHealth;
+use super::{ActiveMember, CHECK_INTERVAL, Release, Site};
 use crate::services::Script;
 
-impl<S: Site> Member<'_, S> {
+impl<S: Site> ActiveMember<'_, S> {
     /// Runs an optional script, and returns its last line. Returns an empty string if the release lacks the script.
-    fn script(&mut self, script: Script, release: &Release) -> Result<String, String> {
+    fn run_optional_script(&mut self, script: Script, release: &Release) -> Result<String, String> {
         let limit = self.step.manner.timeout;
-        if release.has(script) {
+        if release.has_script(script) {
             self.site.script(script, release, limit)
         } else {
             Ok(String::new())
@@ -22,8 +22,8 @@ impl<S: Site> Member<'_, S> {
     }
 
     /// Returns the prepared release, but with the secrets of the member's current release, if there is one.
-    fn prepared_in_place(&self) -> Result<Release, String> {
-        let release = self.prepared()?;
+    fn prepared_with_current_secrets(&self) -> Result<Release, String> {
+        let release = self.prepared_release()?;
         let secrets = self.record.current.as_ref().unwrap_or(&release).secrets.clone();
         Ok(Release { secrets, ..release })
     }
@@ -42,7 +42,7 @@ impl<S: Site> Member<'_, S> {
     /// Makes a release the current one without a restart.
     fn adopt(&mut self, release: Release) -> Result<(), String> {
         self.site.adopt(&release)?;
-        self.save(|record| {
+        self.update_record(|record| {
             let former = record.current.replace(release);
             record.launched = record.launched.take().or(former);
             record.hold = None;
@@ -51,22 +51,22 @@ impl<S: Site> Member<'_, S> {
 
     /// Stops the member, sets its data aside, and prepares its storage as for a new member, with `join.sh` and
     /// `init.sh`.
-    fn renew(&mut self, release: &Release) -> Result<(), String> {
+    fn reinitialise(&mut self, release: &Release) -> Result<(), String> {
         self.site.stop()?;
-        self.save(|record| {
+        self.update_record(|record| {
             record.is_started = false;
             record.has_data = false;
             record.is_initialised = false;
         })?;
         self.site.set_aside()?;
 
-        self.script(Script::Join, release)?;
+        self.run_optional_script(Script::Join, release)?;
         let (has_init_script, _) = self.site.storage(release)?;
         if has_init_script {
             self.site.init(release, self.step.manner.timeout)?;
         }
 
-        self.save(|record| {
+        self.update_record(|record| {
             record.is_initialising = false;
             record.is_initialised = true;
         })
@@ -74,34 +74,34 @@ impl<S: Site> Member<'_, S> {
 
     /// Prepares a new member for its first start. Does nothing if it has already joined under the same id.
     pub(super) fn join(&mut self) -> Result<(), String> {
-        let release = self.prepared()?;
+        let release = self.prepared_release()?;
         if self.record.joined.is_some() && self.record.joined == release.id {
             return Ok(());
         }
 
-        self.renew(&release)?;
-        self.save(|record| record.joined = release.id)
+        self.reinitialise(&release)?;
+        self.update_record(|record| record.joined = release.id)
     }
 
     /// Repeats `admit.sh` until it succeeds. Fails if the member exits, or if the operation's `ready` time runs out.
     pub(super) fn admit(&mut self) -> Result<(), String> {
-        let release = self.prepared_in_place()?;
+        let release = self.prepared_with_current_secrets()?;
         let deadline = self.site.now() + self.step.manner.ready;
-        while let Err(reason) = self.script(Script::Admit, &release) {
+        while let Err(reason) = self.run_optional_script(Script::Admit, &release) {
             self.site
                 .process()
-                .inspect_err(|reason| self.conclude(&Err(reason.clone())))?;
+                .inspect_err(|reason| self.save_verdict(&Err(reason.clone())))?;
             if self.site.now() >= deadline {
                 return Err(format!("not admitted: {reason}"));
             }
-            self.pause(INTERVAL)?;
+            self.cancellable_sleep(CHECK_INTERVAL)?;
         }
         Ok(())
     }
 
     /// Waits until the service can spare this member. Returns at once with `--force`, or if the member is unhealthy.
-    pub(super) fn spare(&mut self) -> Result<(), String> {
-        if self.step.manner.force || self.health() == Health::Unhealthy {
+    pub(super) fn await_spareable(&mut self) -> Result<(), String> {
+        if self.step.manner.force || self.assess_health() == MemberHealth::Unhealthy {
             Ok(())
         } else {
             self.await_safety(None)
@@ -110,20 +110,21 @@ impl<S: Site> Member<'_, S> {
 
     /// Runs `leave.sh` on this member, which stays, to take another member out of the service.
     pub(super) fn leave(&mut self) -> Result<(), String> {
-        self.pause(Duration::ZERO)?;
-        self.script(Script::Leave, &self.prepared_in_place()?).map(drop)
+        self.cancellable_sleep(Duration::ZERO)?;
+        self.run_optional_script(Script::Leave, &self.prepared_with_current_secrets()?)
+            .map(drop)
     }
 
     /// Gives the member the prepared files without a restart. Does nothing if the files are unchanged, if the role has
     /// no `reload.sh`, or if the change needs a restart.
     pub(super) fn reload(&mut self) -> Result<(), String> {
-        let release = self.prepared_in_place()?;
-        if self.has_files(&release) || !release.has(Script::Reload) || !self.can_adopt(&release) {
+        let release = self.prepared_with_current_secrets()?;
+        if self.has_files(&release) || !release.has_script(Script::Reload) || !self.can_adopt(&release) {
             return Ok(());
         }
 
         if self.is_running() {
-            self.script(Script::Reload, &release)?;
+            self.run_optional_script(Script::Reload, &release)?;
         }
 
         self.site.say("has the new members");
@@ -135,55 +136,55 @@ impl<S: Site> Member<'_, S> {
         self.check_not_undone()?;
         let hold = Hold {
             ticket: self.step.ticket.clone(),
-            was_healthy: self.check().is_ok(),
+            was_healthy: self.check_health().is_ok(),
         };
-        self.save(|record| record.hold = Some(hold))
+        self.update_record(|record| record.hold = Some(hold))
     }
 
     /// Makes this running member take over the primary's role with `promote.sh`.
     pub(super) fn promote(&mut self) -> Result<(), String> {
-        let release = self.prepared_in_place()?;
-        self.pause(Duration::ZERO)?;
+        let release = self.prepared_with_current_secrets()?;
+        self.cancellable_sleep(Duration::ZERO)?;
         self.site
             .process()
             .map_err(|reason| format!("only a running member can be promoted: {reason}"))?;
 
         self.hold()?;
-        self.script(Script::Promote, &release)?;
-        self.take(release)
+        self.run_optional_script(Script::Promote, &release)?;
+        self.adopt_or_restart(release)
     }
 
     /// Gives a running member a release. The member restarts only if the release differs in more than the other members
     /// and its own role.
-    fn take(&mut self, release: Release) -> Result<(), String> {
+    fn adopt_or_restart(&mut self, release: Release) -> Result<(), String> {
         if self.can_adopt(&release) {
             self.adopt(release)
         } else {
-            self.switch(&self.prepared()?)
+            self.restart_with(&self.prepared_release()?)
         }
     }
 
     /// Makes the member follow a newly promoted primary with `reload.sh`. If that is not possible, the member stops and
     /// sets its data aside, so that its next start is that of a new member.
     pub(super) fn follow(&mut self) -> Result<(), String> {
-        let release = self.prepared_in_place()?;
+        let release = self.prepared_with_current_secrets()?;
         let is_running = self.is_running();
         if self.has_files(&release) && self.record.hold.is_none() && self.record.is_initialised {
             return Ok(());
         }
 
-        if is_running && release.has(Script::Reload) {
-            match self.script(Script::Reload, &release) {
+        if is_running && release.has_script(Script::Reload) {
+            match self.run_optional_script(Script::Reload, &release) {
                 Ok(_) => {
                     self.site.say("follows the promoted member");
-                    return self.take(release);
+                    return self.adopt_or_restart(release);
                 }
                 Err(reason) => self.site.say(&format!("joins anew: {reason}")),
             }
         }
 
-        self.renew(&release)?;
-        self.save(|record| {
+        self.reinitialise(&release)?;
+        self.update_record(|record| {
             record.current = Some(release);
             record.launched = None;
             record.hold = None;
@@ -195,15 +196,15 @@ impl<S: Site> Member<'_, S> {
     pub(super) fn release_hold(&mut self) -> Result<(), String> {
         let hold = self.record.hold.clone().filter(|hold| hold.ticket == self.step.ticket);
         let has_changed = match &hold {
-            Some(hold) => hold.was_healthy && self.is_running() && self.health() == Health::Unhealthy,
-            None => self.prepared().is_ok_and(|release| self.has_files(&release)),
+            Some(hold) => hold.was_healthy && self.is_running() && self.assess_health() == MemberHealth::Unhealthy,
+            None => self.prepared_release().is_ok_and(|release| self.has_files(&release)),
         };
         if has_changed {
             return Err("its role has changed already: repeat the promotion".to_owned());
         }
 
         if hold.is_some() {
-            self.save(|record| record.hold = None)
+            self.update_record(|record| record.hold = None)
         } else {
             Ok(())
         }

@@ -24,10 +24,11 @@ use crate::model::step::service::{ServiceStep, Verb};
 use crate::services::Script;
 
 /// The time between two health checks within a step.
-const INTERVAL: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The first interval between the checks of a starting member. The interval then doubles until it reaches `INTERVAL`.
-const FIRST_INTERVAL: Duration = Duration::from_millis(50);
+/// The first interval between the checks of a starting member. The interval then doubles until it reaches
+/// `CHECK_INTERVAL`.
+const FIRST_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The time limit for `guard.sh`.
 const GUARD_TIMEOUT: Duration = Duration::from_secs(30);
@@ -40,7 +41,7 @@ const GUARD_TIMEOUT: Duration = Duration::from_secs(30);
 /// # Errors
 /// The step failed, or it is a rollback that must wait because the service cannot spare the member now.
 pub fn run(site: &mut impl Site, record: Record, step: &ServiceStep) -> Result<(), Failure> {
-    let mut member = Member { site, record, step };
+    let mut member = ActiveMember { site, record, step };
     match step.verb {
         Verb::Prepare | Verb::Survey | Verb::Compare => Ok(()),
         Verb::Init => Ok(member.init()?),
@@ -54,7 +55,7 @@ pub fn run(site: &mut impl Site, record: Record, step: &ServiceStep) -> Result<(
         Verb::Settle => Ok(member.settle()?),
         Verb::Join => Ok(member.join()?),
         Verb::Admit => Ok(member.admit()?),
-        Verb::Spare => Ok(member.spare()?),
+        Verb::Spare => Ok(member.await_spareable()?),
         Verb::Leave => Ok(member.leave()?),
         Verb::Dismiss => Ok(member.stop().and_then(|()| member.site.set_aside())?),
         Verb::Reload => Ok(member.reload()?),
@@ -77,7 +78,7 @@ pub fn guard(site: &mut impl Site, record: &Record, release: &Release, service: 
     if record.has_data {
         let (_, is_empty) = site.storage(release)?;
         if is_empty {
-            return Err(lost(service));
+            return Err(lost_storage_error(service));
         }
     }
 
@@ -91,14 +92,14 @@ pub fn guard_restart(site: &mut impl Site, record: &Record, service: &str, is_as
     let Some(release) = &record.current else { return Ok(()) };
     guard(site, record, release, service)?;
 
-    if is_asked || !release.has(Script::Guard) {
+    if is_asked || !release.has_script(Script::Guard) {
         return Ok(());
     }
     site.script(Script::Guard, release, GUARD_TIMEOUT).map(drop)
 }
 
 /// Returns the error message for a member whose storage is unexpectedly empty.
-fn lost(service: &str) -> String {
+fn lost_storage_error(service: &str) -> String {
     let remedy = format!("restore or mount it, or start empty with `hearsay service start {service} --force`");
     format!("the storage of this member is lost: {remedy}")
 }
@@ -112,22 +113,22 @@ pub fn track(site: &mut impl Site, record: &Record, verdict: &Verdict) -> Verdic
 }
 
 /// A member while one step runs on it.
-struct Member<'a, S> {
+struct ActiveMember<'a, S> {
     site: &'a mut S,
     record: Record,
     step: &'a ServiceStep,
 }
 
-impl<S: Site> Member<'_, S> {
+impl<S: Site> ActiveMember<'_, S> {
     /// Applies `change` to the record, and writes the record to disk.
-    fn save(&mut self, change: impl FnOnce(&mut Record)) -> Result<(), String> {
+    fn update_record(&mut self, change: impl FnOnce(&mut Record)) -> Result<(), String> {
         change(&mut self.record);
         self.site.write(&self.record)
     }
 
     /// Returns the release that was prepared for this step's operation. Fails if the operation's files are not on this
     /// host.
-    fn prepared(&self) -> Result<Release, String> {
+    fn prepared_release(&self) -> Result<Release, String> {
         let prepared = self
             .record
             .prepared
@@ -147,7 +148,7 @@ impl<S: Site> Member<'_, S> {
     }
 
     /// Returns whether the member's current release has the same files, software and secrets as `release`.
-    fn has(&self, release: &Release) -> bool {
+    fn has_release(&self, release: &Release) -> bool {
         self.has_files(release)
             && self
                 .record
@@ -171,44 +172,44 @@ impl<S: Site> Member<'_, S> {
     /// Marks the storage as initialised. If it is empty and the member is not running, the role's `init.sh` runs first.
     /// Existing data is kept.
     fn init(&mut self) -> Result<(), String> {
-        let release = self.prepared()?;
+        let release = self.prepared_release()?;
         let (has_script, is_empty) = self.site.storage(&release)?;
 
         if !is_empty {
             self.check_storage(&release)?;
             self.site.say("the storage has data, which stays");
         } else if has_script && !self.is_running() {
-            self.save(|record| record.is_initialising = true)?;
+            self.update_record(|record| record.is_initialising = true)?;
             let result = self.site.init(&release, self.step.manner.timeout);
             // A script that failed before it wrote anything may simply run again.
             if result.is_err() && self.site.storage(&release)?.1 {
-                self.save(|record| record.is_initialising = false)?;
+                self.update_record(|record| record.is_initialising = false)?;
             }
             result?;
         }
 
-        self.save(|record| {
+        self.update_record(|record| {
             record.is_initialising = false;
             record.is_initialised = true;
         })?;
-        self.note_data(&release)
+        self.record_has_data(&release)
     }
 
     /// Records whether the storage has data, so that a later loss of the data is noticed.
-    fn note_data(&mut self, release: &Release) -> Result<(), String> {
+    fn record_has_data(&mut self, release: &Release) -> Result<(), String> {
         let (_, is_empty) = self.site.storage(release)?;
         let has_data = !is_empty;
         if has_data == self.record.has_data {
             Ok(())
         } else {
-            self.save(|record| record.has_data = has_data)
+            self.update_record(|record| record.has_data = has_data)
         }
     }
 
-    /// Like `note_data`, but only if no data was recorded so far, so that a loss is never forgotten.
-    fn note_new_data(&mut self) -> Result<(), String> {
+    /// Like `record_has_data`, but only if no data was recorded so far, so that a loss is never forgotten.
+    fn record_new_data(&mut self) -> Result<(), String> {
         let release = self.record.current.clone().filter(|_| !self.record.has_data);
-        release.map_or(Ok(()), |release| self.note_data(&release))
+        release.map_or(Ok(()), |release| self.record_has_data(&release))
     }
 
     /// Fails if the storage is half formatted or lost. A member must not start on such storage, because empty members
@@ -224,7 +225,7 @@ impl<S: Site> Member<'_, S> {
             ));
         }
         if is_empty && (self.record.has_data || !self.record.is_initialised) {
-            return Err(lost(service));
+            return Err(lost_storage_error(service));
         }
 
         Ok(())
@@ -233,29 +234,29 @@ impl<S: Site> Member<'_, S> {
     /// Starts the member with the prepared release. A running member is left alone, except that `Verb::Replace`
     /// restarts a member that runs another release.
     fn start(&mut self) -> Result<(), String> {
-        let release = self.prepared()?;
-        if (self.step.verb == Verb::Start || self.has(&release)) && self.is_running() {
+        let release = self.prepared_release()?;
+        if (self.step.verb == Verb::Start || self.has_release(&release)) && self.is_running() {
             self.site.say("running already");
             return Ok(());
         }
 
         self.check_storage(&release)?;
-        self.switch(&release)
+        self.restart_with(&release)
     }
 
     fn stop(&mut self) -> Result<(), String> {
         self.site.stop()?;
-        self.save(|record| record.is_started = false)?;
-        self.note_new_data()?;
+        self.update_record(|record| record.is_started = false)?;
+        self.record_new_data()?;
         self.site.say("stopped");
         Ok(())
     }
 
     /// Stops the member, records `release` as its current release, and starts it with that release.
-    fn switch(&mut self, release: &Release) -> Result<(), String> {
+    fn restart_with(&mut self, release: &Release) -> Result<(), String> {
         self.site.stop()?;
 
-        self.save(|record| {
+        self.update_record(|record| {
             record.current = Some(release.clone());
             record.is_started = true;
             record.launched = None;
@@ -267,16 +268,16 @@ impl<S: Site> Member<'_, S> {
             .say(&format!("starting with settings version {}", release.settings_version));
         self.site
             .start(release)
-            .inspect_err(|reason| self.conclude(&Err(reason.clone())))
+            .inspect_err(|reason| self.save_verdict(&Err(reason.clone())))
     }
 
     /// Saves the result of a check as the member's verdict, without waiting for a second check to confirm it.
-    fn conclude(&mut self, health: &Result<String, String>) {
+    fn save_verdict(&mut self, health: &Result<String, String>) {
         self.site.conclude(&Verdict::certain(&self.record, health));
     }
 
     /// Checks once that the member is running and healthy. Returns the first line that `check.sh` printed.
-    fn check(&mut self) -> Result<String, String> {
+    fn check_health(&mut self) -> Result<String, String> {
         let release = self
             .record
             .current
@@ -289,32 +290,32 @@ impl<S: Site> Member<'_, S> {
     /// Waits until a health check passes, for up to the operation's `ready` time. Fails at once if `run.sh` exits.
     fn await_health(&mut self) -> Result<(), String> {
         let deadline = self.site.now() + self.step.manner.ready;
-        let mut interval = FIRST_INTERVAL;
+        let mut interval = FIRST_CHECK_INTERVAL;
         let health = loop {
-            let health = self.check();
+            let health = self.check_health();
             if health.is_ok() || self.site.now() >= deadline {
                 break health;
             }
             if !self.is_running() {
                 // Check once more, so that the reason describes the exit rather than the earlier failure.
-                break self.check();
+                break self.check_health();
             }
 
-            self.pause(interval)?;
-            interval = INTERVAL.min(interval * 2);
+            self.cancellable_sleep(interval)?;
+            interval = CHECK_INTERVAL.min(interval * 2);
         };
 
-        self.conclude(&health);
+        self.save_verdict(&health);
         let detail = health.map_err(|reason| format!("not healthy: {reason}"))?;
 
-        self.note_new_data()?;
+        self.record_new_data()?;
         self.site.say(format!("healthy: {detail}").trim_end_matches([':', ' ']));
         Ok(())
     }
 
     /// Sleeps for `time`, or fails at once if the step has been cancelled. With a time of zero, it only checks for a
     /// cancellation.
-    fn pause(&mut self, time: Duration) -> Result<(), String> {
+    fn cancellable_sleep(&mut self, time: Duration) -> Result<(), String> {
         if self.site.is_cancelled() {
             return Err("cancelled".to_owned());
         }
@@ -326,9 +327,9 @@ impl<S: Site> Member<'_, S> {
     fn soak(&mut self) -> Result<(), String> {
         let end = self.site.now() + self.step.manner.soak;
         while self.site.now() < end {
-            self.pause(INTERVAL)?;
-            let health = self.check();
-            self.conclude(&health);
+            self.cancellable_sleep(CHECK_INTERVAL)?;
+            let health = self.check_health();
+            self.save_verdict(&health);
             health.map_err(|reason| format!("did not stay healthy: {reason}"))?;
         }
         Ok(())

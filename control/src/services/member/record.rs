@@ -10,24 +10,24 @@ use serde::{Deserialize, Serialize};
 use crate::model::digest::Digest;
 use crate::model::step::Ticket;
 use crate::model::{duration, text};
-use crate::services::report::DETAIL_MAX;
+use crate::services::report::DETAIL_BYTES_MAX;
 use crate::services::{Member, Report, Script, State, Version};
 
 /// Format version of a [`Record`] and of a [`Bundle`].
 pub const FORMAT: u32 = 1;
 
 /// Number of consecutive failed checks after which a running member is unhealthy.
-const FAILURES: u32 = 2;
+const UNHEALTHY_FAILURES: u32 = 2;
 
 /// The number of consecutive failed checks after which a member is unhealthy, if it has passed no check since its
 /// start.
-const FAILURES_AT_START: u32 = 12;
+const UNHEALTHY_FAILURES_AT_START: u32 = 12;
 
 /// The shortest time between two regular health checks.
-const PAUSE_MIN: Duration = Duration::from_secs(5);
+const CHECK_INTERVAL_MIN: Duration = Duration::from_secs(5);
 
 /// The longest time between two regular health checks.
-const PAUSE_MAX: Duration = Duration::from_secs(60);
+const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(60);
 
 /// Everything that a member runs with: its rendered files, its software and its secrets.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -246,7 +246,7 @@ impl Rendered {
 }
 
 impl Release {
-    pub(super) fn has(&self, script: Script) -> bool {
+    pub(super) fn has_script(&self, script: Script) -> bool {
         self.scripts.contains(&script)
     }
 }
@@ -281,7 +281,7 @@ impl Record {
             _ if self.is_initialising => (State::Inconsistent, "init.sh did not finish"),
             _ if !self.is_started => (State::Stopped, ""),
             Verdict { start, is_starting, .. } if *start != self.starts || *is_starting => (State::Unknown, "starting"),
-            Verdict { failures: FAILURES.., detail, .. } => (State::Unhealthy, detail.as_str()),
+            Verdict { failures: UNHEALTHY_FAILURES.., detail, .. } => (State::Unhealthy, detail.as_str()),
             Verdict { detail, .. } => (State::Healthy, detail.as_str()),
         };
 
@@ -306,24 +306,25 @@ impl Verdict {
         Self {
             start: record.starts,
             is_starting: false,
-            failures: if health.is_ok() { 0 } else { FAILURES },
-            detail: text::clean(detail, DETAIL_MAX),
+            failures: if health.is_ok() { 0 } else { UNHEALTHY_FAILURES },
+            detail: text::clean(detail, DETAIL_BYTES_MAX),
         }
     }
 
     /// Returns the time until the next check, given that the last one took `check`. While checks pass, the pause is ten
-    /// times as long as a check, between `PAUSE_MIN` and `PAUSE_MAX`. After a failure it is `PAUSE_MIN`.
+    /// times as long as a check, between `CHECK_INTERVAL_MIN` and `CHECK_INTERVAL_MAX`. After a failure it is
+    /// `CHECK_INTERVAL_MIN`.
     #[must_use]
     pub fn pause_after(&self, check: Duration) -> Duration {
         if self.failures > 0 {
-            PAUSE_MIN
+            CHECK_INTERVAL_MIN
         } else {
-            (check * 10).clamp(PAUSE_MIN, PAUSE_MAX)
+            (check * 10).clamp(CHECK_INTERVAL_MIN, CHECK_INTERVAL_MAX)
         }
     }
 
-    /// Returns the verdict after one more check. A member becomes unhealthy only after `FAILURES` failed checks in a
-    /// row, or `FAILURES_AT_START` while it is starting.
+    /// Returns the verdict after one more check. A member becomes unhealthy only after `UNHEALTHY_FAILURES` failed
+    /// checks in a row, or `UNHEALTHY_FAILURES_AT_START` while it is starting.
     #[must_use]
     pub fn after(&self, record: &Record, health: &Result<String, String>) -> Self {
         let just_started = Self {
@@ -338,9 +339,9 @@ impl Verdict {
         };
 
         let threshold = if previous.is_starting {
-            FAILURES_AT_START
+            UNHEALTHY_FAILURES_AT_START
         } else {
-            FAILURES
+            UNHEALTHY_FAILURES
         };
         if health.is_err() && previous.failures + 1 < threshold {
             return Self {
@@ -385,7 +386,7 @@ mod tests {
         let slow = Duration::from_secs(10);
         assert_eq!(
             [&verdict, &Verdict::default()].map(|it| it.pause_after(slow)),
-            [PAUSE_MIN, PAUSE_MAX]
+            [CHECK_INTERVAL_MIN, CHECK_INTERVAL_MAX]
         );
     }
 }

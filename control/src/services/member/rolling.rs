@@ -7,81 +7,88 @@
 
 use std::time::Duration;
 
-use super::{Change, INTERVAL, Member, Release, Site, guard};
+use super::{ActiveMember, CHECK_INTERVAL, Change, Release, Site, guard};
 use crate::installer::Failure;
 use crate::model::step::service::{Pass, Verb};
 use crate::services::{Kind, Script};
 
 /// The number of failed checks in a row after which a running member counts as unhealthy, and may stop without
 /// `safe.sh`. It is this high because a few checks fail during an election.
-const DOUBTS: u32 = 5;
+const FAILED_CHECKS_MAX: u32 = 5;
 
 /// The number of timed-out checks after which a member counts as slow without further checks.
-const TIMEOUTS: u32 = 2;
+const TIMED_OUT_CHECKS_MAX: u32 = 2;
 
 /// The time limit for `leader.sh`.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A member's health, as a step judges it before stopping the member.
 #[derive(Clone, Copy, PartialEq)]
-pub(super) enum Health {
+pub(super) enum MemberHealth {
     Healthy,
     /// A check has timed out, so the service may still depend on the member.
     Slow,
     Unhealthy,
 }
 
-impl<S: Site> Member<'_, S> {
-    /// Judges the member's health with up to `DOUBTS` checks. One check that passes is enough to count as healthy.
-    pub(super) fn health(&mut self) -> Health {
+impl<S: Site> ActiveMember<'_, S> {
+    /// Judges the member's health with up to `FAILED_CHECKS_MAX` checks. One check that passes is enough to count as
+    /// healthy.
+    pub(super) fn assess_health(&mut self) -> MemberHealth {
         let mut timeouts = 0;
-        for attempt in 0..DOUBTS {
+        for attempt in 0..FAILED_CHECKS_MAX {
             if attempt > 0 {
-                self.site.sleep(INTERVAL);
+                self.site.sleep(CHECK_INTERVAL);
             }
 
             if !self.is_running() {
-                return Health::Unhealthy;
+                return MemberHealth::Unhealthy;
             }
-            if self.check().is_ok() {
-                return Health::Healthy;
+            if self.check_health().is_ok() {
+                return MemberHealth::Healthy;
             }
 
             timeouts += u32::from(self.site.has_timed_out());
-            if timeouts == TIMEOUTS {
+            if timeouts == TIMED_OUT_CHECKS_MAX {
                 break;
             }
         }
 
-        if timeouts > 0 { Health::Slow } else { Health::Unhealthy }
+        if timeouts > 0 {
+            MemberHealth::Slow
+        } else {
+            MemberHealth::Unhealthy
+        }
     }
 
     /// Returns whether the member is running and `leader.sh` says that it leads. The script comes from the current
     /// release, or from `next` if the current release lacks it.
-    fn leads(&mut self, next: &Release) -> bool {
+    fn is_leader(&mut self, next: &Release) -> bool {
         let Some(current) = self.record.current.clone().filter(|_| self.is_running()) else {
             return false;
         };
         let next = Release { secrets: current.secrets.clone(), ..next.clone() };
-        let release = [current, next].into_iter().find(|release| release.has(Script::Leader));
+        let release = [current, next]
+            .into_iter()
+            .find(|release| release.has_script(Script::Leader));
         release.is_some_and(|release| self.site.script(Script::Leader, &release, LEADER_TIMEOUT).is_ok())
     }
 
     /// Makes the member accept both its old secrets and the operation's new secrets, if they differ and the role has
     /// `rotate.sh`.
     pub(super) fn rotate(&mut self) -> Result<(), String> {
-        let (Ok(new), Some(current)) = (self.prepared(), self.record.current.clone()) else {
+        let (Ok(new), Some(current)) = (self.prepared_release(), self.record.current.clone()) else {
             return Ok(());
         };
         let old = self
             .own_change()
             .and_then(|change| change.from)
             .unwrap_or_else(|| current.clone());
-        if old.secrets == new.secrets || !new.has(Script::Rotate) {
+        if old.secrets == new.secrets || !new.has_script(Script::Rotate) {
             return Ok(());
         }
 
-        self.save(|record| record.is_rotating = true)?;
+        self.update_record(|record| record.is_rotating = true)?;
         self.site
             .rotate(&Release { secrets: current.secrets, ..new.clone() }, Some([&old, &new]))?;
         self.site
@@ -92,18 +99,18 @@ impl<S: Site> Member<'_, S> {
     /// Ends a rotation of secrets, so that the member accepts only its own. Does nothing while the member has yet to be
     /// rolled back.
     pub(super) fn settle(&mut self) -> Result<(), String> {
-        let (Ok(new), Some(current)) = (self.prepared(), self.record.current.clone()) else {
+        let (Ok(new), Some(current)) = (self.prepared_release(), self.record.current.clone()) else {
             return Ok(());
         };
         let from = self.own_change().and_then(|change| change.from);
-        let awaits_rollback = self.is_undone() && from.is_some_and(|from| !self.has(&from));
-        if !self.record.is_rotating || awaits_rollback || !new.has(Script::Rotate) {
+        let awaits_rollback = self.is_undone() && from.is_some_and(|from| !self.has_release(&from));
+        if !self.record.is_rotating || awaits_rollback || !new.has_script(Script::Rotate) {
             return Ok(());
         }
 
         self.site.rotate(&Release { secrets: current.secrets, ..new }, None)?;
         self.site.say("accepts only its own secrets");
-        self.save(|record| record.is_rotating = false)
+        self.update_record(|record| record.is_rotating = false)
     }
 
     /// Waits until `safe.sh` passes, for up to the operation's `ready` time. `next` is the release that the member is
@@ -125,7 +132,7 @@ impl<S: Site> Member<'_, S> {
                 is_first = false;
                 self.site.say(&format!("waiting until it is safe to stop: {reason}"));
             }
-            self.pause(INTERVAL)?;
+            self.cancellable_sleep(CHECK_INTERVAL)?;
         }
 
         Ok(())
@@ -149,18 +156,18 @@ impl<S: Site> Member<'_, S> {
     ///
     /// An operation changes members in several passes: first the unhealthy members, then the slow ones, then those that
     /// do not lead, and then the rest.
-    fn turn(&mut self, release: &Release) -> Result<Option<Health>, String> {
+    fn health_if_due(&mut self, release: &Release) -> Result<Option<MemberHealth>, String> {
         let ticket = Some(self.step.ticket.clone());
         Ok(match (self.step.verb, self.step.pass) {
-            (_, Pass::Slow) => (self.record.slow == ticket).then_some(Health::Slow),
-            (_, Pass::Followers) if self.leads(release) => None,
-            (Verb::Repair, _) => match self.health() {
-                Health::Healthy => None,
+            (_, Pass::Slow) => (self.record.slow == ticket).then_some(MemberHealth::Slow),
+            (_, Pass::Followers) if self.is_leader(release) => None,
+            (Verb::Repair, _) => match self.assess_health() {
+                MemberHealth::Healthy => None,
                 // Remember that the member is slow, so that it changes in the pass for slow members.
-                Health::Slow => self.save(|record| record.slow = ticket).map(|()| None)?,
-                Health::Unhealthy => Some(Health::Unhealthy),
+                MemberHealth::Slow => self.update_record(|record| record.slow = ticket).map(|()| None)?,
+                MemberHealth::Unhealthy => Some(MemberHealth::Unhealthy),
             },
-            _ => Some(self.health()),
+            _ => Some(self.assess_health()),
         })
     }
 
@@ -168,44 +175,44 @@ impl<S: Site> Member<'_, S> {
     /// fails, the member rolls itself back.
     pub(super) fn change(&mut self) -> Result<(), String> {
         self.check_not_undone()?;
-        let release = self.prepared()?;
+        let release = self.prepared_release()?;
         let is_repair = self.step.verb == Verb::Repair;
 
         // An earlier pass of this operation has already changed the member.
         if self.own_change().is_some() {
             return Ok(());
         }
-        if self.has(&release) && !self.step.restart {
+        if self.has_release(&release) && !self.step.restart {
             if !is_repair && self.step.pass == Pass::All {
                 self.site.say("unchanged");
             }
             return Ok(());
         }
 
-        let Some(health) = self.turn(&release)? else {
+        let Some(health) = self.health_if_due(&release)? else {
             return Ok(());
         };
         self.check_storage(&release)?;
-        if health != Health::Unhealthy {
+        if health != MemberHealth::Unhealthy {
             self.await_safety(Some(&release))?;
         }
 
         // This is the last check for a cancellation before the member stops.
-        self.pause(Duration::ZERO)?;
+        self.cancellable_sleep(Duration::ZERO)?;
         let change = Change {
             ticket: self.step.ticket.clone(),
             from: self.record.current.clone(),
-            was_healthy: health == Health::Healthy,
+            was_healthy: health == MemberHealth::Healthy,
             has_passed: false,
         };
-        self.save(|record| record.change = Some(change.clone()))?;
+        self.update_record(|record| record.change = Some(change.clone()))?;
 
         let result = self
-            .switch(&release)
+            .restart_with(&release)
             .and_then(|()| self.await_health())
             .and_then(|()| self.soak());
         let passed = Some(Change { has_passed: true, ..change });
-        let result = result.and_then(|()| self.save(|record| record.change = passed));
+        let result = result.and_then(|()| self.update_record(|record| record.change = passed));
 
         result.inspect_err(|reason| {
             // Roll back at once. The server will order a rollback too, but it may be down.
@@ -227,8 +234,8 @@ impl<S: Site> Member<'_, S> {
 
         // This operation did not change the member, so a failed check is not its failure. The detail of a passing check
         // may have changed, however.
-        if let health @ Ok(_) = self.check() {
-            self.conclude(&health);
+        if let health @ Ok(_) = self.check_health() {
+            self.save_verdict(&health);
         }
         Ok(())
     }
@@ -240,7 +247,7 @@ impl<S: Site> Member<'_, S> {
     /// its checks. That pass also waits for the restored member to become healthy, if it was healthy before the change.
     pub(super) fn undo(&mut self) -> Result<(), Failure> {
         let ticket = self.step.ticket.clone();
-        self.save(|record| record.undone = Some(ticket))?;
+        self.update_record(|record| record.undone = Some(ticket))?;
 
         let is_last_pass = self.step.verb == Verb::Undo;
         if self.step.operation == Kind::Promote.name() {
@@ -258,10 +265,10 @@ impl<S: Site> Member<'_, S> {
         };
 
         // Nothing needs to restart if the member is already running its former release.
-        let is_restored = from.as_ref().is_some_and(|from| self.has(from)) && self.is_running();
+        let is_restored = from.as_ref().is_some_and(|from| self.has_release(from)) && self.is_running();
         if !is_restored {
-            let health = self.health();
-            if health == Health::Healthy || health == Health::Slow && has_passed {
+            let health = self.assess_health();
+            if health == MemberHealth::Healthy || health == MemberHealth::Slow && has_passed {
                 if !is_last_pass {
                     return Ok(());
                 }
@@ -276,7 +283,7 @@ impl<S: Site> Member<'_, S> {
             }
             self.site.say("rolling back");
             match &from {
-                Some(from) => self.switch(from)?,
+                Some(from) => self.restart_with(from)?,
                 None => self.stop()?,
             }
         }

@@ -5,10 +5,10 @@
 
 use std::collections::HashSet;
 
-use super::{EnvFile, NO_ASSIGNMENT, Note, decode, is_name, parse_as_sh};
+use super::{Diagnostic, EnvFile, NO_ASSIGNMENT, decode, is_variable_name, parse_as_sh};
 
 /// The warning for a line whose value differs between the two readings.
-const DIFFERS: &str = "this value is read as sh would, but release 0.1.1 took it literally: to choose, add the line \
+const READINGS_DIFFER: &str = "this value is read as sh would, but release 0.1.1 took it literally: to choose, add the line \
                        `# hearsay: sh` or `# hearsay: literal`";
 /// The warning for a file that can only be read literally.
 const ONLY_LITERAL: &str = "sh could not read this line, so the whole file is read literally, as in release 0.1.1: \
@@ -19,7 +19,7 @@ type Assignment = (usize, (String, String));
 
 /// Parses a file in the way that its line `# hearsay: sh` or `# hearsay: literal` asks for. Without such a line, the
 /// file is read as sh would if that is possible, and otherwise literally.
-pub(crate) fn parse(bytes: &[u8]) -> Result<EnvFile, Note> {
+pub(crate) fn parse(bytes: &[u8]) -> Result<EnvFile, Diagnostic> {
     // Valid UTF-8 bypasses `decode`, which would turn a carriage return within a literal value into a line break.
     let text = str::from_utf8(bytes).map_or_else(|_| decode(bytes), |text| Ok(text.to_owned()))?;
     let text = base::text::strip_mark(&text);
@@ -40,13 +40,15 @@ pub(crate) fn parse(bytes: &[u8]) -> Result<EnvFile, Note> {
 
     match (parse_as_sh(bytes), read_literally(text)) {
         (as_sh, Err(_)) => as_sh,
-        (Err(Note { line, .. }), Ok(literal)) => Ok(literal_file(literal, vec![Note { line, text: ONLY_LITERAL }])),
+        (Err(Diagnostic { line, .. }), Ok(literal)) => {
+            Ok(literal_file(literal, vec![Diagnostic { line, text: ONLY_LITERAL }]))
+        }
         (Ok(mut as_sh), Ok(literal)) => {
             let sh_variables: HashSet<_> = as_sh.variables.iter().collect();
             let changed = literal.iter().filter(|(_, variable)| !sh_variables.contains(variable));
             as_sh
                 .warnings
-                .extend(changed.map(|&(line, _)| Note { line, text: DIFFERS }));
+                .extend(changed.map(|&(line, _)| Diagnostic { line, text: READINGS_DIFFER }));
             as_sh.warnings.sort_by_key(|note| note.line);
             Ok(as_sh)
         }
@@ -54,12 +56,12 @@ pub(crate) fn parse(bytes: &[u8]) -> Result<EnvFile, Note> {
 }
 
 /// Reads one assignment per line. The only change to a value is that a pair of matching quotes around it is removed.
-fn read_literally(text: &str) -> Result<Vec<Assignment>, Note> {
+fn read_literally(text: &str) -> Result<Vec<Assignment>, Diagnostic> {
     let read = |(line, text): (usize, &str)| {
         let assignment = text
             .split_once('=')
-            .filter(|(name, value)| is_name(name) && !value.contains('\0'));
-        let (name, value) = assignment.ok_or(Note { line, text: NO_ASSIGNMENT })?;
+            .filter(|(name, value)| is_variable_name(name) && !value.contains('\0'));
+        let (name, value) = assignment.ok_or(Diagnostic { line, text: NO_ASSIGNMENT })?;
         let unquoted = ['"', '\'']
             .iter()
             .find_map(|&quote| value.strip_prefix(quote)?.strip_suffix(quote));
@@ -79,7 +81,7 @@ mod tests {
     use super::*;
 
     /// Returns the values joined with `|` and the first warning, or `None` if the file is refused.
-    fn read(bytes: impl AsRef<[u8]>) -> Option<(String, Option<Note>)> {
+    fn read(bytes: impl AsRef<[u8]>) -> Option<(String, Option<Diagnostic>)> {
         let EnvFile { variables, warnings } = parse(bytes.as_ref()).ok()?;
         let values: Vec<String> = variables.into_iter().map(|(_, value)| value).collect();
         Some((values.join("|"), warnings.first().copied()))
@@ -98,9 +100,9 @@ mod tests {
             (r#"A="Ops" <ops@example.org>"#, r#""Ops" <ops@example.org>"#, None),
             ("A=\"", "\"", None),
         ] {
-            let warning = Note {
+            let warning = Diagnostic {
                 line: 2,
-                text: if as_sh.is_some() { DIFFERS } else { ONLY_LITERAL },
+                text: if as_sh.is_some() { READINGS_DIFFER } else { ONLY_LITERAL },
             };
             assert_eq!(
                 read(format!("# secrets\n{text}\n")),

@@ -3,7 +3,7 @@
 
 use std::process::Command;
 
-use base::text::{BAD_UTF_16, NOT_UTF_8, NUL};
+use base::text::{BAD_UTF_16, HAS_NUL, NOT_UTF_8};
 
 use super::{parse_as_sh as parse, *};
 
@@ -43,9 +43,9 @@ pub(super) fn encodings(text: &str) -> [Vec<u8>; 5] {
 }
 
 /// A seeded source of random choices. The field is the state of a linear congruential generator.
-struct Draw(u64);
+struct SeededRandom(u64);
 
-impl Draw {
+impl SeededRandom {
     /// Returns a number from 0 to `bound - 1`.
     fn below(&mut self, bound: usize) -> usize {
         // These are the constants of Knuth's MMIX generator.
@@ -91,7 +91,10 @@ fn unquoted_values_are_literal() {
     let text = "A='1\n2'\nB=x # rotated\n";
     assert_eq!(
         (values(text), warnings(text)),
-        (vec!["1\n2".to_owned(), "x # rotated".to_owned()], vec![(3, HASH)])
+        (
+            vec!["1\n2".to_owned(), "x # rotated".to_owned()],
+            vec![(3, HASH_IN_VALUE)]
+        )
     );
 }
 
@@ -114,7 +117,7 @@ fn enclosed_values_of_5318529_still_open() {
             (value, vec![(1, INNER_QUOTES)])
         );
     }
-    assert_eq!(warnings("A='it's'\nB='it's'"), [(1, SPANS)]);
+    assert_eq!(warnings("A='it's'\nB='it's'"), [(1, SPANS_LINES)]);
 }
 
 #[test]
@@ -123,21 +126,21 @@ fn an_error_names_its_line_and_its_cause() {
         (&b"# comment\n\nA=1\n  B = x\n"[..], 4, NO_ASSIGNMENT),
         (b"A=1\rexport B\r", 2, NO_ASSIGNMENT),
         (b"export # nothing", 1, NO_ASSIGNMENT),
-        (b"A='1\n2'\nB=\"x\nC=y\n", 3, UNCLOSED),
-        (b"A=\"", 1, UNCLOSED),
-        (b"A='x' y", 1, TRAILING),
-        (b"A='x';id", 1, TRAILING),
+        (b"A='1\n2'\nB=\"x\nC=y\n", 3, UNCLOSED_QUOTE),
+        (b"A=\"", 1, UNCLOSED_QUOTE),
+        (b"A='x' y", 1, TEXT_AFTER_QUOTE),
+        (b"A='x';id", 1, TEXT_AFTER_QUOTE),
         (b"A=1\r\nB=\xe9", 2, NOT_UTF_8),
-        (b"A\0=\0\xe9\0", 1, NUL),
+        (b"A\0=\0\xe9\0", 1, HAS_NUL),
         (b"\xff\xfeA\0=", 1, BAD_UTF_16),
     ] {
-        assert_eq!(parse(bytes), Err(Note { line, text }), "{}", bytes.escape_ascii());
+        assert_eq!(parse(bytes), Err(Diagnostic { line, text }), "{}", bytes.escape_ascii());
     }
 }
 
 #[test]
 fn quoted_values_are_those_of_the_real_sh() {
-    let mut random = Draw(1);
+    let mut random = SeededRandom(1);
     let mut text = String::new();
     let mut print_command = "printf '%s\\0'".to_owned();
 
@@ -170,7 +173,7 @@ fn quoted_values_are_those_of_the_real_sh() {
 
 #[test]
 fn any_text_means_the_same_in_every_encoding() {
-    let mut random = Draw(2);
+    let mut random = SeededRandom(2);
     let parts = [
         "\nA=", "\nA=", "export ", "\"", "'", "\\", "\n", " ", "#", "é", "😀", "\u{a0}", "=", "A", ";",
     ];
@@ -191,7 +194,7 @@ fn any_text_means_the_same_in_every_encoding() {
 
 #[test]
 fn any_bytes_give_valid_variables_or_a_line_of_the_file() {
-    let mut random = Draw(3);
+    let mut random = SeededRandom(3);
     let alphabet = b"AA==\"'\\\n\r #\0\xff\xfe\xc3\xa9";
 
     for _ in 0..50_000 {
@@ -199,7 +202,7 @@ fn any_bytes_give_valid_variables_or_a_line_of_the_file() {
             .map(|_| alphabet[random.below(alphabet.len())])
             .collect();
         let lines = 1 + bytes.iter().filter(|byte| b"\r\n".contains(byte)).count();
-        let is_valid = |(name, value): &(String, String)| is_name(name) && !value.contains(['\0', '\r']);
+        let is_valid = |(name, value): &(String, String)| is_variable_name(name) && !value.contains(['\0', '\r']);
 
         // The reading with the fallback must accept every file that the reading as sh accepts.
         assert!(

@@ -10,19 +10,19 @@ use rustix::io::Errno;
 
 /// The largest size of an attribute's value, and of a file's list of attribute names, in bytes. Both are limits of
 /// Linux.
-const BYTES_MAX: usize = 64 << 10;
+const XATTR_BYTES_MAX: usize = 64 << 10;
 
-const ACL: &[u8] = b"system.posix_acl_access";
+const ACCESS_ACL: &[u8] = b"system.posix_acl_access";
 const DEFAULT_ACL: &str = "system.posix_acl_default";
 
 /// The attributes that vouch for the old content, and so are not copied. The kernel computes them anew.
 const NOT_COPIED: [&[u8]; 2] = [b"security.ima", b"security.evm"];
 
 /// This and the next three constants are the tags of ACL entries (`include/uapi/linux/posix_acl.h`).
-const OWNER: u8 = 0x01;
-const GROUP: u8 = 0x04;
-const MASK: u8 = 0x10;
-const OTHER: u8 = 0x20;
+const TAG_OWNER: u8 = 0x01;
+const TAG_GROUP: u8 = 0x04;
+const TAG_MASK: u8 = 0x10;
+const TAG_OTHER: u8 = 0x20;
 
 /// Gives a new file the attributes of the old one, and removes any ACL that it has inherited from its folder. The
 /// copied ACL is adjusted to `mode`.
@@ -35,23 +35,23 @@ pub(super) fn copy(old: &File, new: &File, mode: u32) -> io::Result<()> {
         ))
     };
 
-    let mut names = list(old)?;
+    let mut names = list_names(old)?;
     names.retain(|name| !NOT_COPIED.contains(&name.as_slice()));
     // The ACL is set last, because it may take away the write permission that setting the other attributes needs.
     names.sort_by_key(|name| name.starts_with(b"system."));
 
-    if list(new)?.iter().any(|name| name == ACL) {
-        fremovexattr(new, ACL).map_err(|error| failed(ACL, error))?;
+    if list_names(new)?.iter().any(|name| name == ACCESS_ACL) {
+        fremovexattr(new, ACCESS_ACL).map_err(|error| failed(ACCESS_ACL, error))?;
     }
 
     for name in &names {
-        let mut value = read(old, name).map_err(|error| failed(name, error))?;
-        if name == ACL {
+        let mut value = read_value(old, name).map_err(|error| failed(name, error))?;
+        if name == ACCESS_ACL {
             apply_mode(&mut value, mode);
         }
 
         // An equal value is not set again, because a security policy may forbid setting even the label that a file has.
-        if read(new, name).as_ref() != Ok(&value) {
+        if read_value(new, name).as_ref() != Ok(&value) {
             fsetxattr(new, name.as_slice(), &value, XattrFlags::empty()).map_err(|error| failed(name, error))?;
         }
     }
@@ -60,8 +60,8 @@ pub(super) fn copy(old: &File, new: &File, mode: u32) -> io::Result<()> {
 
 /// Returns the permission bits that a folder's default ACL allows a new file, or all bits if the folder has no default
 /// ACL (acl(5)).
-pub(super) fn allowed_in(folder: &Path) -> u32 {
-    let mut acl = vec![0; BYTES_MAX];
+pub(super) fn default_acl_mode(folder: &Path) -> u32 {
+    let mut acl = vec![0; XATTR_BYTES_MAX];
     let length = getxattr(folder, DEFAULT_ACL, &mut acl[..]).unwrap_or(0);
 
     // `apply_mode` describes the layout of an ACL.
@@ -72,15 +72,15 @@ pub(super) fn allowed_in(folder: &Path) -> u32 {
             .find(|entry| entry[0] == tag)
             .map(|entry| u32::from(entry[2] & 7))
     };
-    let owner = bits(OWNER).unwrap_or(7);
-    let group = bits(MASK).or(bits(GROUP)).unwrap_or(7);
-    let other = bits(OTHER).unwrap_or(7);
+    let owner = bits(TAG_OWNER).unwrap_or(7);
+    let group = bits(TAG_MASK).or(bits(TAG_GROUP)).unwrap_or(7);
+    let other = bits(TAG_OTHER).unwrap_or(7);
     owner << 6 | group << 3 | other
 }
 
 /// Returns the names of a file's extended attributes. The list is empty if the file system does not support them.
-fn list(file: &File) -> io::Result<Vec<Vec<u8>>> {
-    let mut names = vec![0; BYTES_MAX];
+fn list_names(file: &File) -> io::Result<Vec<Vec<u8>>> {
+    let mut names = vec![0; XATTR_BYTES_MAX];
     let length = match flistxattr(file, &mut names[..]) {
         Err(Errno::NOTSUP) => 0,
         length => length?,
@@ -92,8 +92,8 @@ fn list(file: &File) -> io::Result<Vec<Vec<u8>>> {
         .collect())
 }
 
-fn read(file: &File, name: &[u8]) -> Result<Vec<u8>, Errno> {
-    let mut value = vec![0; BYTES_MAX];
+fn read_value(file: &File, name: &[u8]) -> Result<Vec<u8>, Errno> {
+    let mut value = vec![0; XATTR_BYTES_MAX];
     let length = fgetxattr(file, name, &mut value[..])?;
     value.truncate(length);
     Ok(value)
@@ -106,12 +106,12 @@ fn read(file: &File, name: &[u8]) -> Result<Vec<u8>, Errno> {
 /// all little-endian.
 fn apply_mode(acl: &mut [u8], mode: u32) {
     let (entries, _) = acl.get_mut(4..).unwrap_or_default().as_chunks_mut::<8>();
-    let group_tag = if entries.iter().any(|entry| entry[0] == MASK) {
-        MASK
+    let group_tag = if entries.iter().any(|entry| entry[0] == TAG_MASK) {
+        TAG_MASK
     } else {
-        GROUP
+        TAG_GROUP
     };
-    for (tag, shift) in [(OWNER, 6), (group_tag, 3), (OTHER, 0)] {
+    for (tag, shift) in [(TAG_OWNER, 6), (group_tag, 3), (TAG_OTHER, 0)] {
         for entry in entries.iter_mut().filter(|entry| entry[0] == tag) {
             entry[2] = (mode >> shift & 7) as u8;
         }

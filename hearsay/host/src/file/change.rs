@@ -21,16 +21,16 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
 use super::attributes;
-use super::lock::Lock;
-use super::target::{Old, Target, Wanted, remove};
+use super::lock::TargetLock;
+use super::target::{OldFile, TargetPath, WantedFile, remove_if_exists};
 use crate::account::{group_name, user_name};
 use crate::names;
 
 /// A replacement of one file that is in progress, and holds the file's lock.
 #[derive(Debug)]
-pub(super) struct Change<'a> {
-    target: &'a Target,
-    lock: Lock,
+pub(super) struct FileChange<'a> {
+    target: &'a TargetPath,
+    lock: TargetLock,
     /// Set once the journal has been written to the lock file.
     journal: Option<Journal>,
     /// True once the new file is in its place.
@@ -42,7 +42,7 @@ pub(super) struct Change<'a> {
 pub(super) struct Journal {
     /// The random part of the names of the temporary files.
     pub(super) id: String,
-    pub(super) way_back: WayBack,
+    pub(super) way_back: UndoMethod,
     /// The SHA-256 of the new content.
     pub(super) content: [u8; 32],
 }
@@ -50,7 +50,7 @@ pub(super) struct Journal {
 /// The way in which a change is undone.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(super) enum WayBack {
+pub(super) enum UndoMethod {
     /// There is no check, so the new file is final.
     None,
     /// The old file is kept under a temporary name, and is renamed back.
@@ -59,8 +59,8 @@ pub(super) enum WayBack {
     Remove,
 }
 
-impl<'a> Change<'a> {
-    pub(super) fn new(target: &'a Target, lock: Lock) -> Self {
+impl<'a> FileChange<'a> {
+    pub(super) fn new(target: &'a TargetPath, lock: TargetLock) -> Self {
         Self { target, lock, journal: None, is_installed: false }
     }
 
@@ -68,15 +68,15 @@ impl<'a> Change<'a> {
     /// undone only if `has_check` is true.
     pub(super) fn install(
         &mut self,
-        old: Option<&Old>,
-        wanted: &Wanted<'_>,
+        old: Option<&OldFile>,
+        wanted: &WantedFile<'_>,
         has_check: bool,
         fill: impl FnOnce(&mut File) -> io::Result<()>,
     ) -> io::Result<u32> {
         let way_back = match (has_check, old) {
-            (false, _) => WayBack::None,
-            (true, Some(_)) => WayBack::Restore,
-            (true, None) => WayBack::Remove,
+            (false, _) => UndoMethod::None,
+            (true, Some(_)) => UndoMethod::Restore,
+            (true, None) => UndoMethod::Remove,
         };
 
         let journal = Journal {
@@ -84,18 +84,18 @@ impl<'a> Change<'a> {
             way_back,
             content: wanted.content.digest(),
         };
-        self.lock.write(&serde_json::to_vec(&journal)?)?;
+        self.lock.write_journal(&serde_json::to_vec(&journal)?)?;
         let journal = self.journal.insert(journal);
 
-        if let (WayBack::Restore, Some(old)) = (way_back, old) {
-            journal.keep(self.target, old, wanted)?;
+        if let (UndoMethod::Restore, Some(old)) = (way_back, old) {
+            journal.back_up(self.target, old, wanted)?;
         }
-        let [new, _] = journal.paths(self.target);
-        let mode = create(&new, fill, old, wanted)?;
+        let [new, _] = journal.temporary_paths(self.target);
+        let mode = create_file(&new, fill, old, wanted)?;
 
         // The lock file and the backup must be durable before the old file is replaced.
         if has_check {
-            self.target.sync()?;
+            self.target.sync_folder()?;
         }
         put_in_place(&new, &self.target.path)?;
         self.is_installed = true;
@@ -105,10 +105,10 @@ impl<'a> Change<'a> {
     /// Makes the new file final: removes the backup and releases the lock.
     pub(super) fn commit(self) -> io::Result<()> {
         if let Some(journal) = &self.journal {
-            journal.discard(self.target)?;
+            journal.remove_temporary_files(self.target)?;
         }
         self.lock.release()?;
-        self.target.sync()
+        self.target.sync_folder()
     }
 
     /// Restores the state before `install`. If somebody has written to the file since, that content is saved, and its
@@ -121,17 +121,17 @@ impl<'a> Change<'a> {
         let undo = || {
             let mut foreign_write = None;
             if is_installed {
-                foreign_write = journal.keep_written(target)?;
+                foreign_write = journal.save_foreign_write(target)?;
                 journal.restore(target)?;
             }
 
-            journal.discard(target)?;
+            journal.remove_temporary_files(target)?;
             lock.release()?;
-            target.sync().map(|()| foreign_write)
+            target.sync_folder().map(|()| foreign_write)
         };
 
         undo().map_err(|error| {
-            let [_, backup] = journal.paths(target);
+            let [_, backup] = journal.temporary_paths(target);
             let from = if backup.exists() {
                 format!(" from {}", backup.display())
             } else {
@@ -144,7 +144,7 @@ impl<'a> Change<'a> {
 
 /// Undoes the change of a process that has died, given the content of its lock file. If somebody has written to the
 /// file since, the file stays as it is, and a warning is returned.
-pub(super) fn undo_abandoned(target: &Target, journal: &[u8]) -> io::Result<Option<String>> {
+pub(super) fn undo_abandoned(target: &TargetPath, journal: &[u8]) -> io::Result<Option<String>> {
     // An empty or zero-filled journal was never synced, and nothing is changed before that.
     if journal.iter().all(|&byte| byte == 0) {
         return Ok(None);
@@ -152,7 +152,7 @@ pub(super) fn undo_abandoned(target: &Target, journal: &[u8]) -> io::Result<Opti
 
     let journal = serde_json::from_slice(journal)
         .ok()
-        .filter(|journal: &Journal| names::is_part(&journal.id));
+        .filter(|journal: &Journal| names::is_valid_part(&journal.id));
     let journal = journal.ok_or_else(|| io::Error::other("it has an unknown content"))?;
     journal.undo_unless_written(target)
 }
@@ -160,19 +160,19 @@ pub(super) fn undo_abandoned(target: &Target, journal: &[u8]) -> io::Result<Opti
 impl Journal {
     /// Undoes a change that may have stopped at any step. If somebody has written to the file since, the file stays as
     /// it is, and a warning is returned.
-    pub(super) fn undo_unless_written(&self, target: &Target) -> io::Result<Option<String>> {
-        let [new, backup] = self.paths(target);
-        let present = digest(&target.path)?;
+    pub(super) fn undo_unless_written(&self, target: &TargetPath) -> io::Result<Option<String>> {
+        let [new, backup] = self.temporary_paths(target);
+        let present = file_digest(&target.path)?;
         let may_need_undo = match self.way_back {
-            WayBack::None => false,
-            WayBack::Restore => !stored::is_missing(&backup),
-            WayBack::Remove => present.is_some(),
+            UndoMethod::None => false,
+            UndoMethod::Restore => !stored::is_missing(&backup),
+            UndoMethod::Remove => present.is_some(),
         };
 
         let mut warning = None;
         if may_need_undo && present.is_none_or(|present| present == self.content) {
             self.restore(target)?;
-        } else if may_need_undo && present != digest(&backup)? {
+        } else if may_need_undo && present != file_digest(&backup)? {
             let backup_hint = if backup.exists() {
                 format!(": the former file is {}", backup.display())
             } else {
@@ -186,72 +186,74 @@ impl Journal {
 
         // After a warning the backup stays, because the warning refers the user to it.
         if warning.is_some() {
-            remove(&new)?;
+            remove_if_exists(&new)?;
         } else {
-            self.discard(target)?;
+            self.remove_temporary_files(target)?;
         }
         Ok(warning)
     }
 
     /// Keeps a backup of the old file under its temporary name, as a hard link if possible.
-    pub(super) fn keep(&self, target: &Target, old: &Old, wanted: &Wanted<'_>) -> io::Result<()> {
-        let [new, backup] = self.paths(target);
+    pub(super) fn back_up(&self, target: &TargetPath, old: &OldFile, wanted: &WantedFile<'_>) -> io::Result<()> {
+        let [new, backup] = self.temporary_paths(target);
         if fs::hard_link(&target.path, &backup).is_ok() {
             return Ok(());
         }
 
         // Some file systems have no hard links, so the backup is a copy.
         let copy = |file: &mut File| io::copy(&mut &old.file, file).map(drop);
-        let like_old = Wanted { mode: None, owner: Default::default(), ..*wanted };
-        create(&new, copy, Some(old), &like_old)?;
+        let like_old = WantedFile { mode: None, owner: Default::default(), ..*wanted };
+        create_file(&new, copy, Some(old), &like_old)?;
         fs::rename(&new, &backup)
     }
 
     /// Returns the temporary paths of the new and the old file.
-    pub(super) fn paths(&self, target: &Target) -> [PathBuf; 2] {
-        ["new", "old"].map(|suffix| target.beside(&format!("{}.{suffix}", self.id)))
+    pub(super) fn temporary_paths(&self, target: &TargetPath) -> [PathBuf; 2] {
+        ["new", "old"].map(|suffix| target.hidden_sibling(&format!("{}.{suffix}", self.id)))
     }
 
     /// Saves the target as a `.bak` file if it has neither the new nor the old content, because somebody else has
     /// written to it. Returns the path of that file.
-    fn keep_written(&self, target: &Target) -> io::Result<Option<PathBuf>> {
-        let [_, backup] = self.paths(target);
-        let present = digest(&target.path).ok().flatten();
-        if present.is_none_or(|present| present == self.content) || present == digest(&backup).ok().flatten() {
+    fn save_foreign_write(&self, target: &TargetPath) -> io::Result<Option<PathBuf>> {
+        let [_, backup] = self.temporary_paths(target);
+        let present = file_digest(&target.path).ok().flatten();
+        if present.is_none_or(|present| present == self.content) || present == file_digest(&backup).ok().flatten() {
             return Ok(None);
         }
 
-        let saved = target.beside(&format!("{}.bak", self.id));
+        let saved = target.hidden_sibling(&format!("{}.bak", self.id));
         fs::hard_link(&target.path, &saved).or_else(|_| fs::rename(&target.path, &saved))?;
         Ok(Some(saved))
     }
 
     /// Moves the old file back into place, or removes the new file if there was no old one.
-    fn restore(&self, target: &Target) -> io::Result<()> {
-        let [_, backup] = self.paths(target);
+    fn restore(&self, target: &TargetPath) -> io::Result<()> {
+        let [_, backup] = self.temporary_paths(target);
         match self.way_back {
-            WayBack::None => return Err(io::Error::other("the old file is gone")),
-            WayBack::Restore => fs::rename(backup, &target.path)?,
-            WayBack::Remove => remove(&target.path)?,
+            UndoMethod::None => return Err(io::Error::other("the old file is gone")),
+            UndoMethod::Restore => fs::rename(backup, &target.path)?,
+            UndoMethod::Remove => remove_if_exists(&target.path)?,
         }
 
         // The restored state must be durable before the journal is removed.
-        target.sync()
+        target.sync_folder()
     }
 
     /// Removes the temporary files.
-    pub(super) fn discard(&self, target: &Target) -> io::Result<()> {
-        self.paths(target).iter().try_for_each(|path| remove(path))
+    pub(super) fn remove_temporary_files(&self, target: &TargetPath) -> io::Result<()> {
+        self.temporary_paths(target)
+            .iter()
+            .try_for_each(|path| remove_if_exists(path))
     }
 }
 
 /// Creates a file with its content, owner, attributes and mode, syncs it, and returns the mode. At no time can more
 /// users open the file than in the end.
-pub(super) fn create(
+pub(super) fn create_file(
     path: &Path,
     fill: impl FnOnce(&mut File) -> io::Result<()>,
-    old: Option<&Old>,
-    wanted: &Wanted<'_>,
+    old: Option<&OldFile>,
+    wanted: &WantedFile<'_>,
 ) -> io::Result<u32> {
     let mut file = File::options().write(true).create_new(true).mode(0o600).open(path)?;
     fill(&mut file)?;
@@ -306,7 +308,7 @@ pub(super) fn put_in_place(new: &Path, path: &Path) -> io::Result<()> {
 
 /// Returns the SHA-256 of a file, or `None` if it is missing. For a symbolic link it hashes the link's target path, so
 /// that different links have different digests.
-pub(super) fn digest(path: &Path) -> io::Result<Option<[u8; 32]>> {
+pub(super) fn file_digest(path: &Path) -> io::Result<Option<[u8; 32]>> {
     if stored::is_missing(path) {
         return Ok(None);
     }
@@ -316,5 +318,5 @@ pub(super) fn digest(path: &Path) -> io::Result<Option<[u8; 32]>> {
     }
 
     let irregular = || io::Error::other(format!("{} is no regular file", path.display()));
-    Old::open(path)?.ok_or_else(irregular)?.digest().map(Some)
+    OldFile::open(path)?.ok_or_else(irregular)?.digest().map(Some)
 }

@@ -5,44 +5,44 @@ use std::time::Duration;
 use control::model::digest::Digest;
 use similar::TextDiff;
 
-use super::target::{Old, Wanted};
+use super::target::{OldFile, WantedFile};
 use crate::account::{Owner, group_name, user_name};
-use crate::task::{Stop, Task};
+use crate::task::{Task, TaskStop};
 use crate::transfer;
 
 /// The largest content for which a diff is shown, in bytes.
-const OLD_MAX: u64 = 1 << 20;
+const DIFF_BYTES_MAX: u64 = 1 << 20;
 
 /// The time limit of the search for the shortest diff. After it, a longer diff is accepted.
-const PATIENCE: Duration = Duration::from_secs(5);
+const DIFF_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Returns a unified diff between the old file, if there is one, and a text.
-pub(super) fn with_text(path: &str, old: Option<&Old>, text: &str) -> Result<String, String> {
+pub(super) fn with_text(path: &str, old: Option<&OldFile>, text: &str) -> Result<String, String> {
     let Some(old) = old else {
-        return Ok(difference("/dev/null", "", path, text));
+        return Ok(unified_diff("/dev/null", "", path, text));
     };
-    if old.metadata.len() > OLD_MAX {
+    if old.metadata.len() > DIFF_BYTES_MAX {
         return Err(format!(
-            "{path} has {} bytes, and is compared up to {OLD_MAX}",
+            "{path} has {} bytes, and is compared up to {DIFF_BYTES_MAX}",
             old.metadata.len()
         ));
     }
 
     let content = old.read().map_err(|error| format!("cannot read {path}: {error}"))?;
-    Ok(difference(path, &String::from_utf8_lossy(&content), path, text))
+    Ok(unified_diff(path, &String::from_utf8_lossy(&content), path, text))
 }
 
 /// Describes how an artifact (a file that is stored at the server) differs from the old file. The result is a diff if
 /// both are small and the artifact is text, and otherwise gives only their sizes.
 pub(super) fn with_artifact(
     path: &str,
-    old: Option<&Old>,
+    old: Option<&OldFile>,
     artifact: &Digest,
     task: &mut Task<'_>,
-) -> Result<String, Stop> {
+) -> Result<String, TaskStop> {
     let old_size = old.map(|old| old.metadata.len());
-    let is_old_too_large = old_size.is_some_and(|size| size > OLD_MAX);
-    let (size, content) = transfer::peek(task, artifact, if is_old_too_large { 0 } else { OLD_MAX })?;
+    let is_old_too_large = old_size.is_some_and(|size| size > DIFF_BYTES_MAX);
+    let (size, content) = transfer::fetch_if_small(task, artifact, if is_old_too_large { 0 } else { DIFF_BYTES_MAX })?;
     let text = content
         .and_then(|bytes| String::from_utf8(bytes).ok())
         .filter(|text| !text.contains('\0') && !is_old_too_large);
@@ -55,7 +55,7 @@ pub(super) fn with_artifact(
 }
 
 /// Completes `text`, which describes the change of content, with the changes of mode and owner.
-pub(super) fn describe(mut text: String, old: Option<&Old>, wanted: &Wanted<'_>) -> String {
+pub(super) fn describe(mut text: String, old: Option<&OldFile>, wanted: &WantedFile<'_>) -> String {
     let mode = wanted.mode_after(old);
     let Some(old) = old else {
         if text.is_empty() {
@@ -92,9 +92,9 @@ pub(super) fn describe(mut text: String, old: Option<&Old>, wanted: &Wanted<'_>)
     }
 }
 
-fn difference(old_path: &str, old: &str, new_path: &str, new: &str) -> String {
+fn unified_diff(old_path: &str, old: &str, new_path: &str, new: &str) -> String {
     TextDiff::configure()
-        .timeout(PATIENCE)
+        .timeout(DIFF_TIMEOUT)
         .diff_lines(old, new)
         .unified_diff()
         .header(old_path, new_path)

@@ -14,19 +14,19 @@ use std::fs::{self, File};
 use std::io;
 use std::path::Path;
 
-use super::target::{Target, remove};
+use super::target::{TargetPath, remove_if_exists};
 
 /// The file in an order's folder that shows that its runner is newer than release 0.1.1.
-const MARK: &str = "journalled";
+const MARKER_FILE: &str = "journalled";
 
 /// Marks the folder of an order, so that `undo` skips it. Any files with this order's number beside the target then
 /// belong to an older host that shares the target's folder.
-pub(super) fn mark(order: &Path) {
-    let _ = File::create(order.join(MARK));
+pub(super) fn mark_journalled(order: &Path) {
+    let _ = File::create(order.join(MARKER_FILE));
 }
 
 /// Restores the state before an unmarked order. Does nothing if the order has left none of the files above.
-pub(super) fn undo(target: &Target, order_folder: &Path) -> Result<(), String> {
+pub(super) fn undo(target: &TargetPath, order_folder: &Path) -> Result<(), String> {
     let [new, old] = [".new", ".old"].map(|suffix| {
         let file = target.path.file_name().unwrap_or_default();
         let number = order_folder.file_name().unwrap_or_default();
@@ -36,21 +36,21 @@ pub(super) fn undo(target: &Target, order_folder: &Path) -> Result<(), String> {
         target.path.with_file_name(name)
     });
     let absent = order_folder.join("absent");
-    if order_folder.join(MARK).exists() || ![&new, &old, &absent].iter().any(|path| path.exists()) {
+    if order_folder.join(MARKER_FILE).exists() || ![&new, &old, &absent].iter().any(|path| path.exists()) {
         return Ok(());
     }
 
     let undo = || {
-        remove(&new)?;
+        remove_if_exists(&new)?;
         if old.try_exists()? {
             fs::rename(&old, &target.path)?;
             // `rename` does nothing if both names are hard links to the same file, so the backup may still exist.
-            remove(&old)?;
+            remove_if_exists(&old)?;
         } else if absent.try_exists()? {
-            remove(&target.path)?;
-            remove(&absent)?;
+            remove_if_exists(&target.path)?;
+            remove_if_exists(&absent)?;
         }
-        target.sync()
+        target.sync_folder()
     };
 
     undo().map_err(|error: io::Error| {

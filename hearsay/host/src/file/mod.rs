@@ -30,23 +30,23 @@ use control::model::digest::Digest;
 use control::model::step::transfer::Put;
 
 use super::account::Owner;
-use super::command::Launch;
-use super::task::{Stop, Task};
+use super::command::CommandSpec;
+use super::task::{Task, TaskStop};
 use super::transfer;
-use change::Change;
-use lock::Lock;
-use target::{Content, Old, Target, Wanted};
+use change::FileChange;
+use lock::TargetLock;
+use target::{FileContent, OldFile, TargetPath, WantedFile};
 
-/// The first interval between two attempts to take a lock. It doubles each time, up to `RETRY_LONGEST`.
-const RETRY_FIRST: Duration = Duration::from_millis(2);
-const RETRY_LONGEST: Duration = Duration::from_millis(50);
+/// The first interval between two attempts to take a lock. It doubles each time, up to `LOCK_RETRY_DELAY_MAX`.
+const LOCK_RETRY_DELAY_MIN: Duration = Duration::from_millis(2);
+const LOCK_RETRY_DELAY_MAX: Duration = Duration::from_millis(50);
 
 /// Writes an artifact as a file or folder.
-pub(super) fn put(put: &Put, task: &mut Task<'_>) -> Result<(), Stop> {
+pub(super) fn put(put: &Put, task: &mut Task<'_>) -> Result<(), TaskStop> {
     match (put.folder, put.parents) {
         (false, _) => run(&put.file, Some(&put.artifact), put.owner.as_deref(), put.parents, task),
         (true, false) => folder::run(put, task),
-        (true, true) => parents::around(&put.file.to, put.file.dry_run, task, |task| folder::run(put, task)),
+        (true, true) => parents::create_and_run(&put.file.to, put.file.dry_run, task, |task| folder::run(put, task)),
     }
 }
 
@@ -67,44 +67,46 @@ pub(super) fn run(
     owner: Option<&str>,
     with_parents: bool,
     task: &mut Task<'_>,
-) -> Result<(), Stop> {
-    let work = |task: &mut Task<'_>| write(file, artifact, owner, with_parents, task);
+) -> Result<(), TaskStop> {
+    let work = |task: &mut Task<'_>| write_file(file, artifact, owner, with_parents, task);
     if with_parents {
-        parents::around(&file.to, file.dry_run, task, work)
+        parents::create_and_run(&file.to, file.dry_run, task, work)
     } else {
         work(task)
     }
 }
 
 /// Does the work of `run` once the parent folders have been dealt with.
-fn write(
+fn write_file(
     file: &File,
     artifact: Option<&Digest>,
     owner: Option<&str>,
     with_parents: bool,
     task: &mut Task<'_>,
-) -> Result<(), Stop> {
-    compat::mark(task.folder.path());
+) -> Result<(), TaskStop> {
+    compat::mark_journalled(task.folder.path());
 
-    let target = Target::find(&file.to)?;
+    let target = TargetPath::resolve(&file.to)?;
     let text = file.content.as_deref().unwrap_or_default();
-    let wanted = Wanted {
-        content: artifact.map_or(Content::Text(text), |artifact| Content::Hashed(artifact.to_bytes())),
+    let wanted = WantedFile {
+        content: artifact.map_or(FileContent::Text(text), |artifact| {
+            FileContent::Hashed(artifact.to_bytes())
+        }),
         mode: file.mode_bits()?,
-        allowed: attributes::allowed_in(target.folder()),
-        owner: owner.map_or(Ok(Owner::default()), Owner::find)?,
+        allowed_mode: attributes::default_acl_mode(target.folder()),
+        owner: owner.map_or(Ok(Owner::default()), Owner::resolve)?,
     };
 
     // In a dry run, the missing parent folders have not been created.
     let old = if with_parents && !target.folder().exists() {
         None
     } else {
-        target.open()?
+        target.open_old()?
     };
     if file.dry_run {
         let difference = match artifact {
             None => compare::with_text(&file.to, old.as_ref(), text)?,
-            Some(_) if old.as_ref().is_some_and(|old| old.has(wanted.content)) => String::new(),
+            Some(_) if old.as_ref().is_some_and(|old| old.has_content(wanted.content)) => String::new(),
             Some(artifact) => compare::with_artifact(&file.to, old.as_ref(), artifact, task)?,
         };
         task.write(compare::describe(difference, old.as_ref(), &wanted).as_bytes());
@@ -114,12 +116,12 @@ fn write(
     // If the file is already as wanted and there is no check, nothing needs to be written, not even the lock.
     let already_as_wanted = || {
         old.as_ref()
-            .filter(|old| old.is(&wanted) && Lock::is_absent(&target) && target.still_is(old))
+            .filter(|old| old.matches(&wanted) && TargetLock::is_absent(&target) && target.still_leads_to(old))
     };
     if file.check.is_none()
         && let Some(old) = already_as_wanted()
     {
-        return keep(file, old, task);
+        return check_unchanged(file, old, task);
     }
 
     let lock = match wait_for_lock(&target, task, |journal| change::undo_abandoned(&target, journal))? {
@@ -127,28 +129,35 @@ fn write(
         // The folder may be read-only. That is no error if the file is already as wanted.
         Err(error) => {
             let old = already_as_wanted().ok_or_else(|| format!("cannot write {}: {error}", file.to))?;
-            return keep(file, old, task);
+            return check_unchanged(file, old, task);
         }
     };
 
     // The file is opened again, because another task may have changed it before the lock was taken.
-    match target.open()? {
-        Some(old) if old.is(&wanted) => keep(file, &old, task),
-        old => replace(file, artifact, Change::new(&target, lock), old.as_ref(), &wanted, task),
+    match target.open_old()? {
+        Some(old) if old.matches(&wanted) => check_unchanged(file, &old, task),
+        old => replace_file(
+            file,
+            artifact,
+            FileChange::new(&target, lock),
+            old.as_ref(),
+            &wanted,
+            task,
+        ),
     }
 }
 
 /// Cleans up after a runner that has died: the old file is restored, unless the check had succeeded. `order_folder`
 /// is the folder of that runner's order.
 pub(super) fn recover(file: &File, order_folder: &Path) -> Result<(), String> {
-    let target = Target::find(&file.to)?;
+    let target = TargetPath::resolve(&file.to)?;
     compat::undo(&target, order_folder)?;
-    if Lock::is_absent(&target) {
+    if TargetLock::is_absent(&target) {
         return Ok(());
     }
 
     // If another host holds the lock by now, that host has undone the change before taking it.
-    match Lock::clear_abandoned(&target, |journal| change::undo_abandoned(&target, journal)) {
+    match TargetLock::clear_abandoned(&target, |journal| change::undo_abandoned(&target, journal)) {
         Ok(warning) => warning.flatten().map_or(Ok(()), Err),
         Err(error) => Err(format!("cannot bring back {}: {error}", file.to)),
     }
@@ -159,28 +168,28 @@ pub(super) fn recover(file: &File, order_folder: &Path) -> Result<(), String> {
 ///
 /// The outer error is a cancellation or a timeout. The inner error means that the lock cannot be created or cleared.
 fn wait_for_lock(
-    target: &Target,
+    target: &TargetPath,
     task: &mut Task<'_>,
     mut undo: impl FnMut(&[u8]) -> io::Result<Option<String>>,
-) -> Result<io::Result<Lock>, Stop> {
-    let mut retry_delay = RETRY_FIRST;
+) -> Result<io::Result<TargetLock>, TaskStop> {
+    let mut retry_delay = LOCK_RETRY_DELAY_MIN;
     loop {
-        if let Some(lock) = Lock::try_take(target).transpose() {
+        if let Some(lock) = TargetLock::try_take(target).transpose() {
             return Ok(lock);
         }
 
-        match Lock::clear_abandoned(target, &mut undo) {
+        match TargetLock::clear_abandoned(target, &mut undo) {
             Ok(Some(warning)) => warning.iter().for_each(|warning| task.warn(warning)),
             Ok(None) => {
                 task.wait(retry_delay.min(task.time_left()), []);
-                retry_delay = RETRY_LONGEST.min(retry_delay * 2);
+                retry_delay = LOCK_RETRY_DELAY_MAX.min(retry_delay * 2);
             }
             Err(error) => return Ok(Err(error)),
         }
 
         task.check_cancel("cancelled before it started")?;
         if task.time_left().is_zero() {
-            let lock = Lock::path(target);
+            let lock = TargetLock::path(target);
             let seconds = task.order.timeout_seconds;
             let reason = format!(
                 "another task still holds {} after {seconds} s: try again later",
@@ -192,24 +201,24 @@ fn wait_for_lock(
 }
 
 /// Handles a file that is already as wanted: runs the check, and reports the file as unchanged.
-fn keep(file: &File, old: &Old, task: &mut Task<'_>) -> Result<(), Stop> {
-    check(file, task).map_err(|stop| Stop {
+fn check_unchanged(file: &File, old: &OldFile, task: &mut Task<'_>) -> Result<(), TaskStop> {
+    run_check(file, task).map_err(|stop| TaskStop {
         reason: format!("{}: {} is as before", stop.reason, file.to),
         ..stop
     })?;
-    task.say(&format!("unchanged (mode {:03o})", old.mode()));
+    task.log_line(&format!("unchanged (mode {:03o})", old.mode()));
     Ok(())
 }
 
 /// Installs the new file and runs the check. Commits the change if both succeed, and undoes it otherwise.
-fn replace(
+fn replace_file(
     file: &File,
     artifact: Option<&Digest>,
-    mut change: Change<'_>,
-    old: Option<&Old>,
-    wanted: &Wanted<'_>,
+    mut change: FileChange<'_>,
+    old: Option<&OldFile>,
+    wanted: &WantedFile<'_>,
     task: &mut Task<'_>,
-) -> Result<(), Stop> {
+) -> Result<(), TaskStop> {
     // `fill` can only return an I/O error, so the real reason for a failed download is kept here.
     let mut download_error = None;
     // An artifact is downloaded straight into the new file, so the disk needs room for only one copy.
@@ -225,7 +234,7 @@ fn replace(
     let installed = installed
         .map_err(|error| download_error.unwrap_or_else(|| format!("cannot write {}: {error}", file.to).into()));
 
-    let mode = match installed.and_then(|mode| check(file, task).map(|()| mode)) {
+    let mode = match installed.and_then(|mode| run_check(file, task).map(|()| mode)) {
         Ok(mode) => mode,
         Err(stop) => {
             let outcome = match change.undo() {
@@ -236,7 +245,7 @@ fn replace(
                 }
                 Err(error) => error,
             };
-            return Err(Stop {
+            return Err(TaskStop {
                 reason: format!("{}: {outcome}", stop.reason),
                 ..stop
             });
@@ -246,20 +255,20 @@ fn replace(
     change
         .commit()
         .map_err(|error| format!("{} has the new content, but may lose it again: {error}", file.to))?;
-    if old.is_some_and(Old::has_other_names) {
+    if old.is_some_and(OldFile::has_hard_links) {
         task.warn(&format!("the other hard links of {} keep the old file", file.to));
     }
     let new_file = if old.is_some() { "" } else { "new file, " };
-    task.say(&format!("changed ({new_file}mode {mode:03o})"));
+    task.log_line(&format!("changed ({new_file}mode {mode:03o})"));
     Ok(())
 }
 
 /// Runs the user's check command, if there is one, and fails unless it exits with 0.
-fn check(file: &File, task: &mut Task<'_>) -> Result<(), Stop> {
+fn run_check(file: &File, task: &mut Task<'_>) -> Result<(), TaskStop> {
     let Some(command) = file.check.as_deref() else {
         return Ok(());
     };
-    match Launch::new(&["sh", "-c", command]).run(task)? {
+    match CommandSpec::new(&["sh", "-c", command]).run(task)? {
         0 => Ok(()),
         code => Err(format!("the check ended with exit code {code}").into()),
     }

@@ -8,19 +8,19 @@ use base::stored;
 
 use super::folder::create_folder;
 use crate::account::Owner;
-use crate::task::{Stop, Task};
+use crate::task::{Task, TaskStop};
 
 /// The mode of a parent folder that is created.
-const MODE: u32 = 0o755;
+const PARENT_MODE: u32 = 0o755;
 
 /// Creates the missing folders above `to`, and then calls `work`. After a failure the new folders are removed again,
 /// unless they are no longer empty. A dry run only lists them.
-pub(super) fn around(
+pub(super) fn create_and_run(
     to: &str,
     is_dry_run: bool,
     task: &mut Task<'_>,
-    work: impl FnOnce(&mut Task<'_>) -> Result<(), Stop>,
-) -> Result<(), Stop> {
+    work: impl FnOnce(&mut Task<'_>) -> Result<(), TaskStop>,
+) -> Result<(), TaskStop> {
     let missing: Vec<&Path> = Path::new(to)
         .ancestors()
         .skip(1)
@@ -30,11 +30,11 @@ pub(super) fn around(
 
     let parents_created = missing.into_iter().rev().try_for_each(|path| {
         if is_dry_run {
-            task.say(&format!("create  {}/", path.display()));
+            task.log_line(&format!("create  {}/", path.display()));
             return Ok(());
         }
 
-        let made = create_folder(path, MODE, Owner::default()).inspect(|()| created.push(path));
+        let made = create_folder(path, PARENT_MODE, Owner::default()).inspect(|()| created.push(path));
         match made.and_then(|()| base::atomic::sync_folder(path.parent().unwrap_or(path))) {
             // Another host that shares the file system may have just created the folder.
             Err(error) if error.kind() != ErrorKind::AlreadyExists => {

@@ -1,5 +1,5 @@
-//! Describes the file that `hearsay put` writes on a managed host: its path (`Target`), the existing file (`Old`), and
-//! the file that the task asks for (`Wanted`).
+//! Describes the file that `hearsay put` writes on a managed host: its path (`TargetPath`), the existing file
+//! (`OldFile`), and the file that the task asks for (`WantedFile`).
 
 use std::fs::{self, File, Metadata};
 use std::io::{self, ErrorKind};
@@ -13,44 +13,44 @@ use crate::account::Owner;
 use crate::names;
 
 /// The default mode of a new file.
-const MODE: u32 = 0o644;
+const DEFAULT_MODE: u32 = 0o644;
 
 /// The longest file name, in bytes, that is reused in the names of its temporary files. A longer name is replaced by a
 /// hash, so that those names fit any file system's limit.
-const STEM_MAX: usize = 80;
+const STEM_BYTES_MAX: usize = 80;
 
 /// The path of a file to write. The file need not exist.
 #[derive(Debug)]
-pub(super) struct Target {
+pub(super) struct TargetPath {
     pub(super) path: PathBuf,
 }
 
 /// The existing file at a target, opened for reading.
 #[derive(Debug)]
-pub(super) struct Old {
+pub(super) struct OldFile {
     pub(super) file: File,
     pub(super) metadata: Metadata,
 }
 
 /// The content, mode and owner that a task asks for.
 #[derive(Debug)]
-pub(super) struct Wanted<'a> {
-    pub(super) content: Content<'a>,
+pub(super) struct WantedFile<'a> {
+    pub(super) content: FileContent<'a>,
     pub(super) mode: Option<u32>,
     /// The permission bits that a new file may have if `mode` is `None`.
-    pub(super) allowed: u32,
+    pub(super) allowed_mode: u32,
     pub(super) owner: Owner,
 }
 
 /// The content of a file.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Content<'a> {
+pub(super) enum FileContent<'a> {
     Text(&'a str),
     /// The SHA-256 of content that is not in memory.
     Hashed([u8; 32]),
 }
 
-impl Content<'_> {
+impl FileContent<'_> {
     pub(super) fn digest(self) -> [u8; 32] {
         match self {
             Self::Text(text) => Sha256::digest(text).into(),
@@ -59,9 +59,9 @@ impl Content<'_> {
     }
 }
 
-impl Target {
+impl TargetPath {
     /// Resolves a path. If it is a symbolic link, the file behind the link is the target.
-    pub(super) fn find(path: &str) -> Result<Self, String> {
+    pub(super) fn resolve(path: &str) -> Result<Self, String> {
         match fs::canonicalize(path) {
             Ok(path) => Ok(Self { path }),
             Err(error) if error.kind() != ErrorKind::NotFound => Err(format!("cannot find {path}: {error}")),
@@ -77,25 +77,25 @@ impl Target {
     }
 
     /// Syncs the target's folder, so that created, renamed and removed entries are durable.
-    pub(super) fn sync(&self) -> io::Result<()> {
+    pub(super) fn sync_folder(&self) -> io::Result<()> {
         base::atomic::sync_folder(self.folder())
     }
 
     /// Returns the path of the hidden file `.NAME.hearsay-SUFFIX` beside the target.
-    pub(super) fn beside(&self, suffix: &str) -> PathBuf {
+    pub(super) fn hidden_sibling(&self, suffix: &str) -> PathBuf {
         let name = self.path.file_name().unwrap_or_default();
-        let stem = name.to_str().filter(|name| name.len() <= STEM_MAX);
+        let stem = name.to_str().filter(|name| name.len() <= STEM_BYTES_MAX);
         let stem = stem.map_or_else(|| names::digest(name.as_encoded_bytes()), str::to_owned);
         self.path.with_file_name(format!(".{stem}.hearsay-{suffix}"))
     }
 
     /// Opens the old file, if there is one.
-    pub(super) fn open(&self) -> Result<Option<Old>, String> {
+    pub(super) fn open_old(&self) -> Result<Option<OldFile>, String> {
         let path = self.path.display();
         let opened = fs::metadata(&self.path).and_then(|found| {
             // The type is checked first, because merely opening a device may have side effects.
             if found.is_file() {
-                Old::open(&self.path)
+                OldFile::open(&self.path)
             } else {
                 Ok(None)
             }
@@ -116,15 +116,15 @@ impl Target {
     }
 
     /// Returns whether the target's path still leads to the file that was opened as `old`.
-    pub(super) fn still_is(&self, old: &Old) -> bool {
-        fs::symlink_metadata(&self.path).is_ok_and(|now| is_same(&now, &old.metadata))
+    pub(super) fn still_leads_to(&self, old: &OldFile) -> bool {
+        fs::symlink_metadata(&self.path).is_ok_and(|now| is_same_inode(&now, &old.metadata))
     }
 }
 
-impl Old {
+impl OldFile {
     /// Opens a regular file. Returns `None` for any other type of file.
     pub(super) fn open(path: &Path) -> io::Result<Option<Self>> {
-        let file = open_plainly(path, OFlags::RDONLY)?;
+        let file = open_no_follow(path, OFlags::RDONLY)?;
         let metadata = file.metadata()?;
         Ok(metadata.is_file().then_some(Self { file, metadata }))
     }
@@ -138,7 +138,7 @@ impl Old {
     }
 
     /// Returns whether the file has further hard links.
-    pub(super) fn has_other_names(&self) -> bool {
+    pub(super) fn has_hard_links(&self) -> bool {
         self.metadata.nlink() > 1
     }
 
@@ -150,18 +150,18 @@ impl Old {
     }
 
     /// Returns whether the file already has the wanted content, mode and owner.
-    pub(super) fn is(&self, wanted: &Wanted<'_>) -> bool {
+    pub(super) fn matches(&self, wanted: &WantedFile<'_>) -> bool {
         (self.mode(), self.owner()) == (wanted.mode_after(Some(self)), wanted.owner_after(self))
-            && self.has(wanted.content)
+            && self.has_content(wanted.content)
     }
 
     /// Returns whether the file has this content. A read error counts as a difference.
-    pub(super) fn has(&self, content: Content<'_>) -> bool {
+    pub(super) fn has_content(&self, content: FileContent<'_>) -> bool {
         match content {
-            Content::Text(text) => {
+            FileContent::Text(text) => {
                 self.metadata.len() == text.len() as u64 && self.read().is_ok_and(|actual| actual == text.as_bytes())
             }
-            Content::Hashed(digest) => self.digest().is_ok_and(|actual| actual == digest),
+            FileContent::Hashed(digest) => self.digest().is_ok_and(|actual| actual == digest),
         }
     }
 
@@ -178,40 +178,42 @@ impl Old {
     }
 }
 
-impl Wanted<'_> {
+impl WantedFile<'_> {
     /// Returns the mode that the file gets: the requested mode, or else the old file's, or else the default. The old
     /// set-user-ID or set-group-ID bit is dropped if the user or group changes.
-    pub(super) fn mode_after(&self, old: Option<&Old>) -> u32 {
-        let inherited_mode = |old: &Old| {
+    pub(super) fn mode_after(&self, old: Option<&OldFile>) -> u32 {
+        let inherited_mode = |old: &OldFile| {
             let (uid, gid) = old.owner();
             let (new_uid, new_gid) = self.owner_after(old);
             let lost_setuid = if uid == new_uid { 0 } else { 0o4000 };
             let lost_setgid = if gid == new_gid { 0 } else { 0o2000 };
             old.mode() & !(lost_setuid | lost_setgid)
         };
-        self.mode.or(old.map(inherited_mode)).unwrap_or(MODE & self.allowed)
+        self.mode
+            .or(old.map(inherited_mode))
+            .unwrap_or(DEFAULT_MODE & self.allowed_mode)
     }
 
     /// Returns the user and the group that an existing file gets.
-    pub(super) fn owner_after(&self, old: &Old) -> (u32, u32) {
+    pub(super) fn owner_after(&self, old: &OldFile) -> (u32, u32) {
         let (uid, gid) = old.owner();
         (self.owner.uid.unwrap_or(uid), self.owner.gid.unwrap_or(gid))
     }
 }
 
 /// Opens a file without following a symbolic link, and without blocking on a named pipe.
-pub(super) fn open_plainly(path: &Path, access: OFlags) -> io::Result<File> {
+pub(super) fn open_no_follow(path: &Path, access: OFlags) -> io::Result<File> {
     let flags = access | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::NOCTTY | OFlags::CLOEXEC;
     Ok(rustix::fs::open(path, flags, Mode::empty())?.into())
 }
 
 /// Returns whether both values describe the same inode.
-pub(super) fn is_same(one: &Metadata, other: &Metadata) -> bool {
+pub(super) fn is_same_inode(one: &Metadata, other: &Metadata) -> bool {
     (one.dev(), one.ino()) == (other.dev(), other.ino())
 }
 
 /// Removes a file, if it is there.
-pub(super) fn remove(path: &Path) -> io::Result<()> {
+pub(super) fn remove_if_exists(path: &Path) -> io::Result<()> {
     match fs::remove_file(path) {
         Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
         _ => Ok(()),

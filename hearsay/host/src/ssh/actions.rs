@@ -12,44 +12,50 @@ use control::model::digest::Digest;
 use control::model::options::{HostOptions, Work};
 use control::model::step::Step;
 
-use super::Remote;
-use super::probe::Probe;
+use super::RemoteMachine;
+use super::probe::MachineProbe;
 use super::shell::{assign, quote};
-use super::sudo::Need;
-use super::wrapper::{CAPTURED_MAX, End, Script};
-use crate::task::{Stop, Task};
+use super::sudo::PrivilegedOperation;
+use super::wrapper::{CAPTURED_BYTES_MAX, RemoteScript, ScriptEnd};
+use crate::task::{Task, TaskStop};
 use crate::{exec, reboot, script, transfer};
 
 /// The interval between two attempts to reach a machine that is rebooting.
-const RESTART_PAUSE: Duration = Duration::from_secs(2);
+const REBOOT_PROBE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Performs a task's action on the remote machine, and returns its exit code. `data` is the agent's data folder.
 /// Actions and options that need an agent on the machine itself are refused.
-pub(crate) fn run(data: &Path, work: &Work, task: &mut Task<'_>) -> Result<i32, Stop> {
+pub(crate) fn run(data: &Path, work: &Work, task: &mut Task<'_>) -> Result<i32, TaskStop> {
     match work.action.view() {
         ActionView::Command(_) if work.options.stdout_only => Err(
             "`stdout_only` needs an agent on the host itself, and this one is reached by SSH"
                 .to_owned()
                 .into(),
         ),
-        ActionView::Command(exec) => run_command(&Remote::read(data)?, exec, &work.options, task),
+        ActionView::Command(exec) => run_command(&RemoteMachine::read(data)?, exec, &work.options, task),
         ActionView::File(_) if work.options.parents => Err(
             "`parents` needs an agent on the host itself, and this one is reached by SSH"
                 .to_owned()
                 .into(),
         ),
-        ActionView::File(file) => put(&Remote::read(data)?, file, None, work.options.owner.as_deref(), task),
+        ActionView::File(file) => put_file(
+            &RemoteMachine::read(data)?,
+            file,
+            None,
+            work.options.owner.as_deref(),
+            task,
+        ),
         ActionView::Step(step @ Step::Put(_), _) if !work.options.names().is_empty() => {
             Err(format!("`{step}` takes no options of `exec`: remove them").into())
         }
-        ActionView::Step(Step::Put(step), _) if !step.folder && !step.parents => put(
-            &Remote::read(data)?,
+        ActionView::Step(Step::Put(step), _) if !step.folder && !step.parents => put_file(
+            &RemoteMachine::read(data)?,
             &step.file,
             Some(&step.artifact),
             step.owner.as_deref(),
             task,
         ),
-        ActionView::Reboot => restart(&Remote::read(data)?, task),
+        ActionView::Reboot => reboot_machine(&RemoteMachine::read(data)?, task),
         ActionView::Step(step, _) => {
             Err(format!("`{step}` needs an agent on the host itself, and this one is reached by SSH").into())
         }
@@ -57,7 +63,12 @@ pub(crate) fn run(data: &Path, work: &Work, task: &mut Task<'_>) -> Result<i32, 
 }
 
 /// Runs a command or a script through `exec.sh`, and returns its exit code.
-fn run_command(remote: &Remote, exec: &Exec, options: &HostOptions, task: &mut Task<'_>) -> Result<i32, Stop> {
+fn run_command(
+    remote: &RemoteMachine,
+    exec: &Exec,
+    options: &HostOptions,
+    task: &mut Task<'_>,
+) -> Result<i32, TaskStop> {
     let mut variables = exec
         .env_file
         .as_ref()
@@ -98,47 +109,47 @@ fn run_command(remote: &Remote, exec: &Exec, options: &HostOptions, task: &mut T
         include_str!("exec.sh").to_owned(),
     ];
 
-    let mut script = Script {
+    let mut script = RemoteScript {
         text: text.concat(),
         files,
-        need: options.user.as_deref().map(Need::User),
-        ..Script::default()
+        privileged_operation: options.user.as_deref().map(PrivilegedOperation::RunAs),
+        ..RemoteScript::default()
     };
-    script.run(remote, task, None)?.code()
+    script.run(remote, task, None)?.exit_code()
 }
 
 /// Reads an env file on the remote machine, and returns its variables. They pass through this process, but are never
 /// saved on this machine.
-fn read_secrets(remote: &Remote, path: &str, task: &mut Task<'_>) -> Result<Vec<(String, String)>, Stop> {
+fn read_secrets(remote: &RemoteMachine, path: &str, task: &mut Task<'_>) -> Result<Vec<(String, String)>, TaskStop> {
     let text = format!("{}[ -f \"$path\" ] && exec cat \"$path\"\n", assign("path", path));
     let mut bytes = Vec::new();
-    let mut script = Script {
+    let mut script = RemoteScript {
         text,
-        need: Some(Need::Read(path)),
-        ..Script::default()
+        privileged_operation: Some(PrivilegedOperation::Read(path)),
+        ..RemoteScript::default()
     };
 
     match script.run(remote, task, Some(&mut bytes))? {
-        End::Code(0) if bytes.len() <= CAPTURED_MAX => Ok(exec::parse_secrets(path, &bytes, task)?),
-        End::Code(_) => {
-            let rule = format!("it must be a file of at most {CAPTURED_MAX} bytes");
-            Err(script.explain(&format!("cannot read the secrets in {path}: {rule}")))
+        ScriptEnd::Exited(0) if bytes.len() <= CAPTURED_BYTES_MAX => Ok(exec::parse_secrets(path, &bytes, task)?),
+        ScriptEnd::Exited(_) => {
+            let rule = format!("it must be a file of at most {CAPTURED_BYTES_MAX} bytes");
+            Err(script.error_with_refusal(&format!("cannot read the secrets in {path}: {rule}")))
         }
-        End::Lost(reason) => Err(format!("cannot read the secrets in {path}: {reason}").into()),
+        ScriptEnd::ConnectionLost(reason) => Err(format!("cannot read the secrets in {path}: {reason}").into()),
     }
 }
 
 /// Writes a remote file through `file.sh`. The content is the artifact (a file that is stored at the server) if there
 /// is one, and otherwise the text in `file`.
-fn put(
-    remote: &Remote,
+fn put_file(
+    remote: &RemoteMachine,
     file: &File,
     artifact: Option<&Digest>,
     owner: Option<&str>,
     task: &mut Task<'_>,
-) -> Result<i32, Stop> {
+) -> Result<i32, TaskStop> {
     let owner = owner.unwrap_or_default();
-    let content = artifact.map(|artifact| fetch(artifact, task)).transpose()?;
+    let content = artifact.map(|artifact| fetch_artifact(artifact, task)).transpose()?;
 
     let mode = file.mode_bits()?.map(|mode| format!("{mode:o}")).unwrap_or_default();
     let size = content.as_ref().map(|(_, size)| size.to_string()).unwrap_or_default();
@@ -152,26 +163,26 @@ fn put(
         include_str!("file.sh").to_owned(),
     ];
 
-    let mut script = Script {
+    let mut script = RemoteScript {
         text: text.concat(),
         files: vec![("content", file.content.as_deref().unwrap_or_default().as_bytes())],
-        content,
-        need: Some(Need::Write { to: &file.to, owner }),
-        refusal: None,
+        large_file: content,
+        privileged_operation: Some(PrivilegedOperation::Write { to: &file.to, owner }),
+        sudo_refusal: None,
     };
-    let code = script.run(remote, task, None)?.code()?;
+    let code = script.run(remote, task, None)?.exit_code()?;
 
     // The script's error message may begin in the middle of a line, if the output of the user's check lacks a final
     // newline.
     match task.last_line().split_once("hearsay: ").filter(|_| code == 1) {
-        Some((_, reason)) => Err(script.explain(reason)),
+        Some((_, reason)) => Err(script.error_with_refusal(reason)),
         None => Ok(code),
     }
 }
 
 /// Downloads an artifact to this machine, and returns the open file and its size. The file is unlinked at once, so it
 /// disappears when this process exits.
-fn fetch(artifact: &Digest, task: &mut Task<'_>) -> Result<(Arc<std::fs::File>, u64), Stop> {
+fn fetch_artifact(artifact: &Digest, task: &mut Task<'_>) -> Result<(Arc<std::fs::File>, u64), TaskStop> {
     let path = task.folder.path().join("content");
     let cannot_write = |error| format!("cannot write {} on the agent's machine: {error}", path.display());
     let file = std::fs::File::create_new(&path).map_err(cannot_write)?;
@@ -183,19 +194,19 @@ fn fetch(artifact: &Digest, task: &mut Task<'_>) -> Result<(Arc<std::fs::File>, 
 }
 
 /// Reboots the remote machine, and succeeds when it answers again with another boot id.
-fn restart(remote: &Remote, task: &mut Task<'_>) -> Result<i32, Stop> {
-    let before = Probe::run(remote, Some(task))?;
-    reboot::check_machine(task.folder, before.machine())?;
+fn reboot_machine(remote: &RemoteMachine, task: &mut Task<'_>) -> Result<i32, TaskStop> {
+    let before = MachineProbe::run(remote, Some(task))?;
+    reboot::refuse_shared_machine(task.folder, before.machine_id())?;
 
     // The shutdown may close the connection or kill the command with a signal. So only an exit code from 1 to 127
     // counts as a failure.
-    let mut script = Script {
+    let mut script = RemoteScript {
         text: "exec reboot\n".to_owned(),
-        need: Some(Need::Reboot),
-        ..Script::default()
+        privileged_operation: Some(PrivilegedOperation::Reboot),
+        ..RemoteScript::default()
     };
-    if let End::Code(code @ 1..128) = script.run(remote, task, None)? {
-        if let Some(refusal) = &script.refusal {
+    if let ScriptEnd::Exited(code @ 1..128) = script.run(remote, task, None)? {
+        if let Some(refusal) = &script.sudo_refusal {
             task.warn(refusal);
         }
         return Ok(code);
@@ -204,14 +215,16 @@ fn restart(remote: &Remote, task: &mut Task<'_>) -> Result<i32, Stop> {
     let mut state = "still runs".to_owned();
     while !task.time_left().is_zero() {
         task.check_cancel("cancelled after `reboot`")?;
-        match Probe::run(remote, Some(task)) {
-            Ok(now) if now.start() != before.start() && !now.start().is_empty() => return Ok(0),
+        match MachineProbe::run(remote, Some(task)) {
+            Ok(now) if now.boot_identity() != before.boot_identity() && !now.boot_identity().is_empty() => {
+                return Ok(0);
+            }
             Ok(_) => "still runs".clone_into(&mut state),
             Err(stop) if task.check_stop().is_ok() => state = format!("is not back ({})", stop.reason),
             // A probe that fails after a cancellation or the timeout says nothing about the machine.
             Err(_) => {}
         }
-        task.wait(RESTART_PAUSE.min(task.time_left()), []);
+        task.wait(REBOOT_PROBE_INTERVAL.min(task.time_left()), []);
     }
     Err(format!("{} s after `reboot` the machine {state}", task.order.timeout_seconds).into())
 }

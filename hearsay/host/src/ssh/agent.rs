@@ -13,26 +13,26 @@ use gossip_node::Config;
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
-use super::Remote;
-use super::probe::Probe;
+use super::RemoteMachine;
+use super::probe::MachineProbe;
 use crate::Error;
-use crate::{Identity, Input, Proxy, SSH_FILE, Tasks, session};
+use crate::{EnrolledHost, HostIdentity, SSH_FILE, SessionEvent, SshProxyState, session};
 
 /// The interval between two probes of a machine that answers.
-const PAUSE: Duration = Duration::from_secs(15);
+const PROBE_INTERVAL: Duration = Duration::from_secs(15);
 /// The interval between two probes of a machine that does not answer.
-const PAUSE_ABSENT: Duration = Duration::from_secs(5);
+const PROBE_RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// The longest time for which the session stays open after a failed probe. Running tasks notice the lost connection
 /// within this time and report it. The server would otherwise wait for them until their timeout.
-const LINGER: Duration = Duration::from_secs(15);
-/// The interval at which the agent checks, during `LINGER`, whether tasks are still running.
-const LOOK: Duration = Duration::from_millis(200);
+const LINGER_TIMEOUT: Duration = Duration::from_secs(15);
+/// The interval at which the agent checks, during `LINGER_TIMEOUT`, whether tasks are still running.
+const LINGER_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Enrols the machine at `destination` with this join token, and runs its tasks. `config_file` is the configuration
 /// file for `ssh`. Returns only after an error.
 pub async fn run(token: &str, destination: &str, config_file: Option<&Path>, config: &Config) -> Result<(), Error> {
-    let remote = Remote::new(destination.to_owned(), config_file.map(find_config).transpose()?);
+    let remote = RemoteMachine::new(destination.to_owned(), config_file.map(find_config).transpose()?);
     if let Some(data) = &config.data
         && stored::is_missing(&data.join(SSH_FILE))
         && !stored::is_missing(&data.join("server"))
@@ -52,26 +52,26 @@ pub async fn run(token: &str, destination: &str, config_file: Option<&Path>, con
     // the data folder as one for a remote machine.
     let machine_id = async |data: &Path| {
         save(data)?;
-        Ok(reach(&remote).await.machine().to_owned())
+        Ok(probe_until_reachable(&remote).await.machine_id().to_owned())
     };
-    let identity = Identity::enrol(token, config, machine_id).await?;
+    let identity = HostIdentity::enrol(token, config, machine_id).await?;
     save(identity.data())?;
 
-    let proxy = Arc::new(Proxy::default());
-    let (identity, order_thread) = Tasks::open(identity, config)?.work(Some(Arc::clone(&proxy)));
+    let proxy = Arc::new(SshProxyState::default());
+    let (identity, order_thread) = EnrolledHost::open(identity, config)?.spawn_order_thread(Some(Arc::clone(&proxy)));
 
     loop {
-        let probe = reach(&remote).await;
+        let probe = probe_until_reachable(&remote).await;
         *proxy.facts() = probe.facts(destination).to_string();
         info!(destination, "reachable");
 
         tokio::select! {
             // The gossip address is empty, since this agent does not gossip.
             () = session::run(&identity, String::new(), &order_thread) => {}
-            () = watch(&remote, &proxy) => {}
+            () = probe_until_lost(&remote, &proxy) => {}
         }
         order_thread
-            .send(Input::Disconnected)
+            .send(SessionEvent::Disconnected)
             .await
             .map_err(|_| Error::failed("the thread of the orders has ended"))?;
     }
@@ -85,17 +85,17 @@ fn find_config(file: &Path) -> Result<PathBuf, Error> {
 }
 
 /// Probes the machine once, on a thread that may block.
-async fn probe(remote: &Remote) -> Result<Probe, String> {
+async fn probe_once(remote: &RemoteMachine) -> Result<MachineProbe, String> {
     let remote = remote.clone();
-    let probed = tokio::task::spawn_blocking(move || Probe::run(&remote, None).map_err(|stop| stop.reason));
+    let probed = tokio::task::spawn_blocking(move || MachineProbe::run(&remote, None).map_err(|stop| stop.reason));
     probed.await.map_err(|error| error.to_string())?
 }
 
 /// Probes the machine until it answers. A repeated error is logged only once.
-async fn reach(remote: &Remote) -> Probe {
+async fn probe_until_reachable(remote: &RemoteMachine) -> MachineProbe {
     let mut last_error = String::new();
     loop {
-        match probe(remote).await {
+        match probe_once(remote).await {
             Ok(probe) => return probe,
             Err(reason) if reason != last_error => {
                 warn!("{}", base::terminal::escape(&reason));
@@ -103,16 +103,16 @@ async fn reach(remote: &Remote) -> Probe {
             }
             Err(_) => {}
         }
-        sleep(PAUSE_ABSENT).await;
+        sleep(PROBE_RETRY_DELAY).await;
     }
 }
 
 /// Probes the machine regularly, and updates the facts that are reported about it. Returns after a failed probe, when
 /// the session has to end.
-async fn watch(remote: &Remote, proxy: &Proxy) {
+async fn probe_until_lost(remote: &RemoteMachine, proxy: &SshProxyState) {
     loop {
-        sleep(PAUSE).await;
-        match probe(remote).await {
+        sleep(PROBE_INTERVAL).await;
+        match probe_once(remote).await {
             Ok(probe) => *proxy.facts() = probe.facts(&remote.destination).to_string(),
             Err(reason) => {
                 warn!("ending the session: {}", base::terminal::escape(&reason));
@@ -121,11 +121,11 @@ async fn watch(remote: &Remote, proxy: &Proxy) {
         }
     }
 
-    let deadline = Instant::now() + LINGER;
+    let deadline = Instant::now() + LINGER_TIMEOUT;
     while proxy.is_busy.load(Ordering::Relaxed) && Instant::now() < deadline {
-        sleep(LOOK).await;
+        sleep(LINGER_POLL_INTERVAL).await;
     }
 
     // Give the last results time to reach the server.
-    sleep(LOOK).await;
+    sleep(LINGER_POLL_INTERVAL).await;
 }

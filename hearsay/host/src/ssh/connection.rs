@@ -16,52 +16,52 @@ use std::time::{Duration, Instant};
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
-use super::Remote;
+use super::RemoteMachine;
 use crate::names;
-use crate::processes::MARK;
-use crate::task::{Stop, Task};
+use crate::processes::TASK_MARK;
+use crate::task::{Task, TaskStop};
 
 /// The time within which a new shell must report. `ConnectTimeout` covers neither the login nor the login scripts.
-const LOGIN: Duration = Duration::from_secs(30);
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The time that `ssh` has to print its error message after its standard output has closed.
-const FAREWELL: Duration = Duration::from_secs(1);
+const LAST_ERROR_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The most bytes that are read at once.
-const READ_MAX: usize = 64 << 10;
+const READ_BYTES_MAX: usize = 64 << 10;
 /// The most bytes that are kept of the messages of `ssh`, and of the output before an awaited report.
-const SAID_MAX: usize = 4096;
+const TAIL_BYTES_MAX: usize = 4096;
 
 /// A connection to a remote shell. Dropping it kills `ssh`.
-pub(super) struct Connection {
+pub(super) struct SshConnection {
     ssh: Child,
     /// The queue for standard input. A thread does the writing, because the remote side may not be reading. Dropping
     /// the sender closes standard input.
-    input: Option<Sender<Part>>,
+    input: Option<Sender<InputPart>>,
     /// Tells the writing thread to stop in the middle of a file.
     is_aborted: Arc<AtomicBool>,
-    output: Option<ChildStdout>,
-    errors: Option<ChildStderr>,
+    stdout: Option<ChildStdout>,
+    stderr: Option<ChildStderr>,
     /// The end of what `ssh` has written to standard error.
-    said: Vec<u8>,
+    stderr_tail: Vec<u8>,
     /// A random word that identifies this connection. A report consists of U+0001, this word, a space and one line of
     /// text.
     pub(super) token: String,
     /// Output that is held back, because it may be the beginning of a report.
-    held: Vec<u8>,
+    held_output: Vec<u8>,
 }
 
 /// A piece of the remote shell's standard input.
-enum Part {
+enum InputPart {
     Script(String),
     File(Arc<File>),
 }
 
-impl Connection {
+impl SshConnection {
     /// Logs in, and waits until the remote shell is ready. After an error, nothing has run on the machine.
-    pub(super) fn open(remote: &Remote, task: Option<&mut Task<'_>>) -> Result<Self, Stop> {
+    pub(super) fn open(remote: &RemoteMachine, task: Option<&mut Task<'_>>) -> Result<Self, TaskStop> {
         let mut command = remote.command();
-        command.envs(task.as_ref().map(|task| (MARK, task.folder.path())));
+        command.envs(task.as_ref().map(|task| (TASK_MARK, task.folder.path())));
         let token = names::random().map_err(|error| format!("cannot draw a name: {error}"))?;
         let ssh = command
             .stdin(Stdio::piped())
@@ -76,47 +76,52 @@ impl Connection {
         let mut connection = Self {
             input: Some(input),
             is_aborted: Arc::clone(&is_aborted),
-            output: ssh.stdout.take(),
-            errors: ssh.stderr.take(),
+            stdout: ssh.stdout.take(),
+            stderr: ssh.stderr.take(),
             ssh,
-            said: Vec::new(),
+            stderr_tail: Vec::new(),
             token,
-            held: Vec::new(),
+            held_output: Vec::new(),
         };
 
-        let write_input =
-            move || stdin.map(|mut stdin| parts.iter().try_for_each(|part| write(part, &mut stdin, &is_aborted)));
+        let write_input = move || {
+            stdin.map(|mut stdin| {
+                parts
+                    .iter()
+                    .try_for_each(|part| write_part(part, &mut stdin, &is_aborted))
+            })
+        };
         std::thread::Builder::new()
             .spawn(write_input)
             .map_err(|error| format!("cannot start a thread: {error}"))?;
 
-        connection.greet(&format!("cannot log in to {}", remote.destination), task)?;
+        connection.set_up_shell(&format!("cannot log in to {}", remote.destination), task)?;
         Ok(connection)
     }
 
     /// Defines the function `report` in a new remote shell, and waits for its first report. An error message begins
     /// with `failure`.
-    pub(super) fn greet(&mut self, failure: &str, task: Option<&mut Task<'_>>) -> Result<(), Stop> {
-        self.send(format!(
+    pub(super) fn set_up_shell(&mut self, failure: &str, task: Option<&mut Task<'_>>) -> Result<(), TaskStop> {
+        self.send_script(format!(
             "report() {{ printf '\\001%s %s\\n' {} \"$1\"; }}; report ready\n",
             self.token
         ));
         self.await_report(failure, task).map(drop)
     }
 
-    /// Waits up to `LOGIN` for a report, at a stage when no command is running yet. Returns the end of the output
-    /// before the report, and the report's text. An error message begins with `failure`.
+    /// Waits up to `LOGIN_TIMEOUT` for a report, at a stage when no command is running yet. Returns the end of the
+    /// output before the report, and the report's text. An error message begins with `failure`.
     pub(super) fn await_report(
         &mut self,
         failure: &str,
         mut task: Option<&mut Task<'_>>,
-    ) -> Result<(String, String), Stop> {
-        let deadline = Instant::now() + LOGIN;
+    ) -> Result<(String, String), TaskStop> {
+        let deadline = Instant::now() + LOGIN_TIMEOUT;
         let mut output_tail = Vec::new();
         loop {
             let (output, report) = self.read(deadline, task.as_deref_mut());
             output_tail.extend(output);
-            output_tail.drain(..output_tail.len().saturating_sub(SAID_MAX));
+            output_tail.drain(..output_tail.len().saturating_sub(TAIL_BYTES_MAX));
             if let Some(report) = report {
                 return Ok((String::from_utf8_lossy(&output_tail).into_owned(), report));
             }
@@ -125,23 +130,23 @@ impl Connection {
                 task.check_stop()?;
             }
             if self.is_closed() {
-                return Err(format!("{failure}: {}", self.trouble()).into());
+                return Err(format!("{failure}: {}", self.close_reason()).into());
             } else if Instant::now() >= deadline {
-                return Err(format!("{failure}: no shell within {} s", LOGIN.as_secs()).into());
+                return Err(format!("{failure}: no shell within {} s", LOGIN_TIMEOUT.as_secs()).into());
             }
         }
     }
 
     /// Queues a script for the remote shell.
-    pub(super) fn send(&self, script: String) {
+    pub(super) fn send_script(&self, script: String) {
         // An error is ignored, because the end of the output shows that `ssh` has exited.
-        let _ = self.input.as_ref().map(|input| input.send(Part::Script(script)));
+        let _ = self.input.as_ref().map(|input| input.send(InputPart::Script(script)));
     }
 
     /// Queues the raw content of a file. A remote command must be reading standard input, or the shell would run the
     /// content.
     pub(super) fn send_file(&self, file: Arc<File>) {
-        let _ = self.input.as_ref().map(|input| input.send(Part::File(file)));
+        let _ = self.input.as_ref().map(|input| input.send(InputPart::File(file)));
     }
 
     /// Closes standard input, even in the middle of a file.
@@ -151,7 +156,7 @@ impl Connection {
     }
 
     pub(super) fn is_closed(&self) -> bool {
-        self.output.is_none()
+        self.stdout.is_none()
     }
 
     /// Waits for output until `deadline`, but may return earlier. Returns the output, and the text of the report that
@@ -159,30 +164,32 @@ impl Connection {
     pub(super) fn read(&mut self, deadline: Instant, task: Option<&mut Task<'_>>) -> (Vec<u8>, Option<String>) {
         let timeout = deadline.saturating_duration_since(Instant::now());
         let sources = [
-            self.output.as_ref().map(AsFd::as_fd),
-            self.errors.as_ref().map(AsFd::as_fd),
+            self.stdout.as_ref().map(AsFd::as_fd),
+            self.stderr.as_ref().map(AsFd::as_fd),
         ];
-        let [has_output, has_errors] = task.map_or_else(|| wait(timeout, sources), |task| task.wait(timeout, sources));
+        let [has_output, has_errors] =
+            task.map_or_else(|| poll_readable(timeout, sources), |task| task.wait(timeout, sources));
 
         if has_output {
-            append(&mut self.output, &mut self.held);
+            read_available(&mut self.stdout, &mut self.held_output);
         }
         if has_errors {
-            append(&mut self.errors, &mut self.said);
-            self.said.drain(..self.said.len().saturating_sub(SAID_MAX));
+            read_available(&mut self.stderr, &mut self.stderr_tail);
+            self.stderr_tail
+                .drain(..self.stderr_tail.len().saturating_sub(TAIL_BYTES_MAX));
         }
 
-        split(&mut self.held, format!("\u{1}{} ", self.token).as_bytes())
+        split_off_report(&mut self.held_output, format!("\u{1}{} ", self.token).as_bytes())
     }
 
     /// Returns the reason why the connection has ended: the last two lines that `ssh` has written to standard error.
-    pub(super) fn trouble(&mut self) -> String {
-        let deadline = Instant::now() + FAREWELL;
-        while self.errors.is_some() && Instant::now() < deadline {
+    pub(super) fn close_reason(&mut self) -> String {
+        let deadline = Instant::now() + LAST_ERROR_TIMEOUT;
+        while self.stderr.is_some() && Instant::now() < deadline {
             self.read(deadline, None);
         }
 
-        let stderr = String::from_utf8_lossy(&self.said);
+        let stderr = String::from_utf8_lossy(&self.stderr_tail);
         let lines: Vec<&str> = stderr.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
         if lines.is_empty() {
             "the connection has ended".to_owned()
@@ -192,7 +199,7 @@ impl Connection {
     }
 }
 
-impl Drop for Connection {
+impl Drop for SshConnection {
     fn drop(&mut self) {
         let _ = self.ssh.kill();
         let _ = self.ssh.wait();
@@ -200,13 +207,13 @@ impl Drop for Connection {
 }
 
 /// Writes one piece of standard input. Writing a file stops early if `is_aborted` is set.
-fn write(part: Part, to: &mut impl Write, is_aborted: &AtomicBool) -> io::Result<()> {
+fn write_part(part: InputPart, to: &mut impl Write, is_aborted: &AtomicBool) -> io::Result<()> {
     let file = match part {
-        Part::Script(text) => return to.write_all(text.as_bytes()),
-        Part::File(file) => file,
+        InputPart::Script(text) => return to.write_all(text.as_bytes()),
+        InputPart::File(file) => file,
     };
 
-    let mut bytes = vec![0; READ_MAX];
+    let mut bytes = vec![0; READ_BYTES_MAX];
     let mut offset = 0;
     while !is_aborted.load(Ordering::Relaxed)
         && let length @ 1.. = file.read_at(&mut bytes, offset)?
@@ -218,7 +225,7 @@ fn write(part: Part, to: &mut impl Write, is_aborted: &AtomicBool) -> io::Result
 }
 
 /// Like [`Task::wait`], for callers that have no task. Returns for each source whether it is readable.
-fn wait(timeout: Duration, sources: [Option<BorrowedFd<'_>>; 2]) -> [bool; 2] {
+fn poll_readable(timeout: Duration, sources: [Option<BorrowedFd<'_>>; 2]) -> [bool; 2] {
     let timeout = Timespec {
         tv_sec: timeout.as_secs().cast_signed(),
         tv_nsec: timeout.subsec_nanos().into(),
@@ -235,8 +242,8 @@ fn wait(timeout: Duration, sources: [Option<BorrowedFd<'_>>; 2]) -> [bool; 2] {
 }
 
 /// Appends the bytes that a pipe has ready to `to`. Closes the pipe at end of file or after an error.
-fn append(pipe: &mut Option<impl Read>, to: &mut Vec<u8>) {
-    let mut bytes = vec![0; READ_MAX];
+fn read_available(pipe: &mut Option<impl Read>, to: &mut Vec<u8>) {
+    let mut bytes = vec![0; READ_BYTES_MAX];
     match pipe.as_mut().map_or(Ok(0), |pipe| pipe.read(&mut bytes)) {
         Ok(0) | Err(_) => *pipe = None,
         Ok(length) => to.extend(&bytes[..length]),
@@ -245,7 +252,7 @@ fn append(pipe: &mut Option<impl Read>, to: &mut Vec<u8>) {
 
 /// Removes and returns the output before a report, and the report's text if its line is complete. Bytes that may still
 /// become a report stay in `bytes`.
-fn split(bytes: &mut Vec<u8>, marker: &[u8]) -> (Vec<u8>, Option<String>) {
+fn split_off_report(bytes: &mut Vec<u8>, marker: &[u8]) -> (Vec<u8>, Option<String>) {
     let may_begin = |&at: &usize| bytes[at..].iter().zip(marker).all(|(byte, wanted)| byte == wanted);
     let start = (0..bytes.len()).find(may_begin).unwrap_or(bytes.len());
     let output = bytes.drain(..start).collect();
@@ -257,7 +264,7 @@ fn split(bytes: &mut Vec<u8>, marker: &[u8]) -> (Vec<u8>, Option<String>) {
 
 #[cfg(test)]
 mod tests {
-    use super::split;
+    use super::split_off_report;
 
     #[test]
     fn a_report_is_found_wherever_the_stream_is_cut() {
@@ -267,7 +274,7 @@ mod tests {
             let mut output = Vec::new();
             let report = stream.chunks(size).find_map(|chunk| {
                 held.extend(chunk);
-                let (bytes, report) = split(&mut held, b"\x01token ");
+                let (bytes, report) = split_off_report(&mut held, b"\x01token ");
                 output.extend(bytes);
                 report
             });

@@ -28,13 +28,13 @@ use serde::{Deserialize, Serialize};
 
 use super::SSH_FILE;
 
-/// The agent's environment variables that `ssh` gets. They are saved in `Remote`, because a runner does not inherit the
-/// agent's environment.
-const VARIABLES: [&str; 4] = ["PATH", "HOME", "SSH_AUTH_SOCK", "KRB5CCNAME"];
+/// The agent's environment variables that `ssh` gets. They are saved in `RemoteMachine`, because a runner does not
+/// inherit the agent's environment.
+const FORWARDED_VARIABLES: [&str; 4] = ["PATH", "HOME", "SSH_AUTH_SOCK", "KRB5CCNAME"];
 
 /// The options for `ssh`. They override its configuration files, because the first value of an option counts
 /// (ssh_config(5)).
-const OPTIONS: [&str; 10] = [
+const SSH_OPTIONS: [&str; 10] = [
     "BatchMode=yes",
     "StrictHostKeyChecking=yes",
     "ConnectTimeout=10",
@@ -51,16 +51,16 @@ const OPTIONS: [&str; 10] = [
 
 /// The settings for reaching the remote machine. The agent saves them in its data folder, where the runners read them.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-struct Remote {
+struct RemoteMachine {
     destination: String,
     /// The configuration file for `ssh -F`.
     config: Option<PathBuf>,
     variables: BTreeMap<String, String>,
 }
 
-impl Remote {
+impl RemoteMachine {
     fn new(destination: String, config: Option<PathBuf>) -> Self {
-        let variables = VARIABLES
+        let variables = FORWARDED_VARIABLES
             .iter()
             .filter_map(|&name| Some((name.to_owned(), std::env::var(name).ok()?)));
         Self {
@@ -89,7 +89,7 @@ impl Remote {
         if let Some(config) = &self.config {
             command.arg("-F").arg(config);
         }
-        command.args(OPTIONS.iter().flat_map(|option| ["-o", option]));
+        command.args(SSH_OPTIONS.iter().flat_map(|option| ["-o", option]));
         // These flags turn off the terminal, and the forwarding of the SSH agent and of X11.
         command.args(["-T", "-a", "-x", "--", &self.destination, "sh"]);
         command

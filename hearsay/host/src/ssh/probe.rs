@@ -6,29 +6,29 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use super::Remote;
-use super::connection::Connection;
-use crate::task::{Stop, Task};
+use super::RemoteMachine;
+use super::connection::SshConnection;
+use crate::task::{Task, TaskStop};
 
 /// The timeout for the output of `probe.sh`, counted from the login.
-const PATIENCE: Duration = Duration::from_secs(15);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The most bytes of output that are accepted from `probe.sh`.
-const ANSWER_MAX: usize = 16 << 10;
+const OUTPUT_BYTES_MAX: usize = 16 << 10;
 
 /// The values of the lines `NAME=VALUE` that `probe.sh` has printed, by name.
-pub(super) struct Probe(BTreeMap<String, String>);
+pub(super) struct MachineProbe(BTreeMap<String, String>);
 
-impl Probe {
+impl MachineProbe {
     /// Logs in and runs `probe.sh`. Fails if the machine does not answer, or lacks a tool.
-    pub(super) fn run(remote: &Remote, mut task: Option<&mut Task<'_>>) -> Result<Self, Stop> {
-        let mut connection = Connection::open(remote, task.as_deref_mut())?;
-        connection.send(format!(
+    pub(super) fn run(remote: &RemoteMachine, mut task: Option<&mut Task<'_>>) -> Result<Self, TaskStop> {
+        let mut connection = SshConnection::open(remote, task.as_deref_mut())?;
+        connection.send_script(format!(
             "{}probe 2>/dev/null </dev/null; report done; exit\n",
             include_str!("probe.sh")
         ));
 
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + PROBE_TIMEOUT;
         let mut answer = Vec::new();
         let destination = &remote.destination;
         loop {
@@ -37,14 +37,18 @@ impl Probe {
             if report.is_some() {
                 break;
             } else if connection.is_closed() {
-                return Err(format!("{destination} does not answer: {}", connection.trouble()).into());
-            } else if Instant::now() >= deadline || answer.len() > ANSWER_MAX {
-                return Err(format!("{destination} does not tell its facts within {} s", PATIENCE.as_secs()).into());
+                return Err(format!("{destination} does not answer: {}", connection.close_reason()).into());
+            } else if Instant::now() >= deadline || answer.len() > OUTPUT_BYTES_MAX {
+                return Err(format!(
+                    "{destination} does not tell its facts within {} s",
+                    PROBE_TIMEOUT.as_secs()
+                )
+                .into());
             }
         }
 
         let probe = Self::parse(&String::from_utf8_lossy(&answer));
-        match probe.text("missing") {
+        match probe.value("missing") {
             "" => Ok(probe),
             tool => Err(format!("{destination} has no `{tool}`: install coreutils, grep and util-linux there").into()),
         }
@@ -59,18 +63,18 @@ impl Probe {
         )
     }
 
-    fn text(&self, name: &str) -> &str {
+    fn value(&self, name: &str) -> &str {
         self.0.get(name).map_or("", String::as_str)
     }
 
     /// Returns the content of the machine's `/etc/machine-id`, which may be empty.
-    pub(super) fn machine(&self) -> &str {
-        self.text("machine")
+    pub(super) fn machine_id(&self) -> &str {
+        self.value("machine")
     }
 
     /// Returns a text that changes when the machine restarts.
-    pub(super) fn start(&self) -> &str {
-        self.text("start")
+    pub(super) fn boot_identity(&self) -> &str {
+        self.value("start")
     }
 
     /// Returns the facts that an agent on the machine itself would report.
@@ -78,15 +82,15 @@ impl Probe {
     /// The key `steps` is left out, so the server sends no steps (work that needs Hearsay's program on the host). The
     /// exception is the `put` of one file, which the key `ssh_put` announces.
     pub(super) fn facts(&self, destination: &str) -> Value {
-        let word = |name, index| self.text(name).split_whitespace().nth(index).unwrap_or_default();
+        let word = |name, index| self.value(name).split_whitespace().nth(index).unwrap_or_default();
         let integer = |name, index| word(name, index).split('.').next()?.parse::<u64>().ok();
         let kib_in_bytes = |name, index| integer(name, index)?.checked_mul(1024);
-        let system = Some(self.text("PRETTY_NAME").trim_matches(['"', '\''])).filter(|name| !name.is_empty());
+        let system = Some(self.value("PRETTY_NAME").trim_matches(['"', '\''])).filter(|name| !name.is_empty());
 
         json!({
             "system": system.unwrap_or("Linux"),
-            "kernel": self.text("kernel"),
-            "architecture": self.text("architecture"),
+            "kernel": self.value("kernel"),
+            "architecture": self.value("architecture"),
             "agent": env!("CARGO_PKG_VERSION"),
             "options": control::model::options::LEVEL,
             "ssh": destination,

@@ -14,7 +14,7 @@ pub(super) fn assign(name: &str, value: &str) -> String {
 
 /// Returns a command that prints these bytes, whatever they are. `printf` is built into the shell, so the bytes appear
 /// in no process list.
-pub(super) fn print(bytes: &[u8]) -> String {
+pub(super) fn printf_command(bytes: &[u8]) -> String {
     let mut format = String::new();
     for (i, &byte) in bytes.iter().enumerate() {
         // `%`, `\` and `'` are special in the quoted format, and a leading `-` would be taken for an option.
@@ -43,7 +43,7 @@ mod tests {
     #[test]
     fn a_shell_reads_what_was_meant() {
         let bytes: Vec<u8> = b"-v\x001".iter().copied().chain(0..=255).collect();
-        assert_eq!(run(&print(&bytes)), bytes);
+        assert_eq!(run(&printf_command(&bytes)), bytes);
 
         let text: String = ('\u{1}'..'\u{200}').chain("'\\''$(id)`id`".chars()).collect();
         assert_eq!(run(&format!("{}printf %s \"$a\"", assign("a", &text))), text.as_bytes());

@@ -3,19 +3,19 @@
 
 use control::model::text;
 
-use super::Remote;
-use super::connection::Connection;
+use super::RemoteMachine;
+use super::connection::SshConnection;
 use super::shell::assign;
-use crate::task::{Stop, Task};
+use crate::task::{Task, TaskStop};
 
 /// The most bytes of sudo's message that are quoted in an error.
-const QUOTE_MAX: usize = 200;
+const SUDO_MESSAGE_BYTES_MAX: usize = 200;
 
 /// An operation of a script that may need root's rights.
 #[derive(Clone, Copy)]
-pub(super) enum Need<'a> {
+pub(super) enum PrivilegedOperation<'a> {
     /// Running a command as this user.
-    User(&'a str),
+    RunAs(&'a str),
     /// Reading this file.
     Read(&'a str),
     /// Replacing the file `to`. `owner` may be empty.
@@ -26,20 +26,20 @@ pub(super) enum Need<'a> {
     Reboot,
 }
 
-impl Need<'_> {
+impl PrivilegedOperation<'_> {
     /// Replaces the connection's shell with a root shell, if the operation needs one.
     ///
     /// If sudo refuses, the reason is returned as `Some`, because the SSH user may still succeed, for example if the
     /// file is correct already. A refusal is an error only for running a command as another user.
-    pub(super) fn meet(
+    pub(super) fn elevate_if_needed(
         self,
-        connection: &mut Connection,
-        remote: &Remote,
+        connection: &mut SshConnection,
+        remote: &RemoteMachine,
         task: &mut Task<'_>,
-    ) -> Result<Option<String>, Stop> {
+    ) -> Result<Option<String>, TaskStop> {
         // Each condition is a command for `sudo.sh` that succeeds if root is needed.
         let (variables, condition) = match self {
-            Self::User(user) => (assign("user", user), "other_user"),
+            Self::RunAs(user) => (assign("user", user), "other_user"),
             Self::Read(path) => (assign("path", path), "unreadable"),
             Self::Write { to, owner } => (assign("to", to) + &assign("owner", owner), "unwritable"),
             Self::Reboot => (String::new(), "true"),
@@ -49,7 +49,7 @@ impl Need<'_> {
         let destination = &remote.destination;
         // Nothing else may be sent before the report, because the old shell reads ahead and would take the root shell's
         // input.
-        connection.send(format!(
+        connection.send_script(format!(
             "token={token}\n{variables}{}become_root {condition}\n",
             include_str!("sudo.sh")
         ));
@@ -57,12 +57,12 @@ impl Need<'_> {
         let (output, report) = connection.await_report(&failure, Some(task))?;
 
         match report.as_str() {
-            "root" => connection.greet(&failure, Some(task)).map(|()| None),
+            "root" => connection.set_up_shell(&failure, Some(task)).map(|()| None),
             "refused" => {
                 let last_line = output.trim().lines().next_back().unwrap_or("sudo fails");
-                let message = text::clean(last_line, QUOTE_MAX);
+                let message = text::clean(last_line, SUDO_MESSAGE_BYTES_MAX);
                 let reason = format!("{failure} ({message}): let that login run `sudo sh` without a password");
-                if matches!(self, Self::User(_)) {
+                if matches!(self, Self::RunAs(_)) {
                     Err(reason.into())
                 } else {
                     Ok(Some(reason))

@@ -1,101 +1,105 @@
 //! Runs a script on a host that is reached by SSH, within the time limit of its task.
 //!
 //! `wrapper.sh` is the part that runs on the remote machine. It stops the script's processes when standard input
-//! closes, and answers with *reports*: an exit code, `send` (ready for a large file), `full` (no room), `short` (the
-//! file is incomplete) or `left` (processes have survived).
+//! closes, and answers with *reports*: an exit code, `send_script` (ready for a large file), `full` (no room), `short`
+//! (the file is incomplete) or `left` (processes have survived).
 
 use std::fs::File;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use super::connection::Connection;
-use super::sudo::Need;
-use super::{Remote, shell};
-use crate::task::{Stop, Task};
+use super::connection::SshConnection;
+use super::sudo::PrivilegedOperation;
+use super::{RemoteMachine, shell};
+use crate::task::{Task, TaskStop};
 
 /// The most logins that an agent's tasks may have in progress at once. By default, sshd starts to drop connections when
 /// ten have not yet logged in (`MaxStartups` in sshd_config(5)).
 const LOGINS_MAX: usize = 6;
 /// The interval at which a task checks whether it may log in.
-const LOGIN_PAUSE: Duration = Duration::from_millis(20);
+const LOGIN_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The time after the task's timeout at which the remote machine stops the command by itself, in case the connection is
 /// lost by then.
-const MARGIN: Duration = Duration::from_secs(5);
+const REMOTE_TIMEOUT_MARGIN: Duration = Duration::from_secs(5);
 
 /// The time that the remote machine has to confirm that the processes of a stopped task have exited.
-const CONFIRMATION: Duration = Duration::from_secs(20);
+const STOP_CONFIRM_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The most bytes of output that a caller may capture. One more byte is kept, so that the caller can detect an excess.
-pub(super) const CAPTURED_MAX: usize = 1 << 20;
+pub(super) const CAPTURED_BYTES_MAX: usize = 1 << 20;
 
 /// A script for the remote `sh`. Its variable `$dir` names a private folder that contains its files.
 #[derive(Default)]
-pub(super) struct Script<'a> {
+pub(super) struct RemoteScript<'a> {
     pub(super) text: String,
     /// The names and contents of the small files to create in `$dir`.
     pub(super) files: Vec<(&'static str, &'a [u8])>,
     /// A file that is too large for the shell's memory, with its size. It is streamed to `$dir/content`.
-    pub(super) content: Option<(Arc<File>, u64)>,
+    pub(super) large_file: Option<(Arc<File>, u64)>,
     /// The operation for which the script may need root's rights.
-    pub(super) need: Option<Need<'a>>,
+    pub(super) privileged_operation: Option<PrivilegedOperation<'a>>,
     /// Set by `run` to sudo's reason, if the script needed root's rights and ran without them.
-    pub(super) refusal: Option<String>,
+    pub(super) sudo_refusal: Option<String>,
 }
 
 /// The way in which a started script has ended.
-pub(super) enum End {
+pub(super) enum ScriptEnd {
     /// The script has exited with this code.
-    Code(i32),
+    Exited(i32),
     /// The connection ended before the script did, for this reason.
-    Lost(String),
+    ConnectionLost(String),
 }
 
-impl End {
+impl ScriptEnd {
     /// Returns the exit code, or an error if the outcome is unknown. The code 255 counts as unknown, because `ssh` uses
     /// it for its own errors.
-    pub(super) fn code(self) -> Result<i32, Stop> {
+    pub(super) fn exit_code(self) -> Result<i32, TaskStop> {
         match self {
-            Self::Code(255) => Err("outcome unknown: exit code 255, which is also that of a failed ssh"
+            Self::Exited(255) => Err("outcome unknown: exit code 255, which is also that of a failed ssh"
                 .to_owned()
                 .into()),
-            Self::Code(code) => Ok(code),
-            Self::Lost(reason) => Err(format!("outcome unknown: {reason}").into()),
+            Self::Exited(code) => Ok(code),
+            Self::ConnectionLost(reason) => Err(format!("outcome unknown: {reason}").into()),
         }
     }
 }
 
-impl Script<'_> {
+impl RemoteScript<'_> {
     /// Logs in and runs the script once. Its output goes to `captured` if that is given, and otherwise to the task's
     /// log.
     pub(super) fn run(
         &mut self,
-        remote: &Remote,
+        remote: &RemoteMachine,
         task: &mut Task<'_>,
         mut captured: Option<&mut Vec<u8>>,
-    ) -> Result<End, Stop> {
+    ) -> Result<ScriptEnd, TaskStop> {
         let mut connection = {
-            let _turn = wait_for_turn(task)?;
-            Connection::open(remote, Some(task))?
+            let _turn = wait_for_login_turn(task)?;
+            SshConnection::open(remote, Some(task))?
         };
-        if let Some(operation) = self.need {
-            self.refusal = operation.meet(&mut connection, remote, task)?;
+        if let Some(operation) = self.privileged_operation {
+            self.sudo_refusal = operation.elevate_if_needed(&mut connection, remote, task)?;
         }
 
         task.check_cancel("cancelled before it started")?;
-        connection.send(self.wrapped(&connection.token, task));
+        connection.send_script(self.wrapped_text(&connection.token, task));
 
         let mut deadline = Instant::now() + task.time_left();
-        let mut stop: Option<Stop> = None;
+        let mut stop: Option<TaskStop> = None;
         let report = loop {
             let (output, report) = connection.read(deadline, Some(task));
             match &mut captured {
-                Some(buffer) => buffer.extend(output.iter().take((CAPTURED_MAX + 1).saturating_sub(buffer.len()))),
+                Some(buffer) => buffer.extend(
+                    output
+                        .iter()
+                        .take((CAPTURED_BYTES_MAX + 1).saturating_sub(buffer.len())),
+                ),
                 None => task.write(&output),
             }
 
-            if let (Some("send"), Some((file, _))) = (report.as_deref(), &self.content) {
+            if let (Some("send"), Some((file, _))) = (report.as_deref(), &self.large_file) {
                 connection.send_file(Arc::clone(file));
             } else if report.is_some() || connection.is_closed() || (stop.is_some() && Instant::now() >= deadline) {
                 break report;
@@ -106,7 +110,7 @@ impl Script<'_> {
                 && let Err(reason) = task.check_stop()
             {
                 connection.close_input();
-                deadline = Instant::now() + CONFIRMATION;
+                deadline = Instant::now() + STOP_CONFIRM_TIMEOUT;
                 stop = Some(reason);
             }
         };
@@ -114,7 +118,7 @@ impl Script<'_> {
         let destination = &remote.destination;
         match (report.as_deref(), stop) {
             (Some("full"), _) => {
-                let place = match self.content {
+                let place = match self.large_file {
                     Some((_, size)) => format!("{size} bytes to /var/tmp"),
                     None => "to /dev/shm or /tmp".to_owned(),
                 };
@@ -123,20 +127,21 @@ impl Script<'_> {
             (Some("short"), None) => {
                 Err(format!("only a part of the file has reached {destination}: try again").into())
             }
-            (Some("left") | None, Some(Stop { outcome, reason })) => Err(Stop {
+            (Some("left") | None, Some(TaskStop { outcome, reason })) => Err(TaskStop {
                 outcome,
                 reason: format!("{reason}, but its processes on {destination} may still run"),
             }),
             (_, Some(stop)) => Err(stop),
-            (code, None) => Ok(code
-                .and_then(|code| code.parse().ok())
-                .map_or_else(|| End::Lost(connection.trouble()), End::Code)),
+            (code, None) => Ok(code.and_then(|code| code.parse().ok()).map_or_else(
+                || ScriptEnd::ConnectionLost(connection.close_reason()),
+                ScriptEnd::Exited,
+            )),
         }
     }
 
     /// Returns an error with this reason, to which sudo's reason is added if sudo has refused.
-    pub(super) fn explain(&self, reason: &str) -> Stop {
-        self.refusal
+    pub(super) fn error_with_refusal(&self, reason: &str) -> TaskStop {
+        self.sudo_refusal
             .as_ref()
             .map_or_else(|| reason.to_owned(), |refusal| format!("{reason}; {refusal}"))
             .into()
@@ -144,7 +149,7 @@ impl Script<'_> {
 
     /// Returns the whole text for the remote shell. Nothing runs before its last line, so a truncated text has no
     /// effect.
-    fn wrapped(&self, token: &str, task: &Task<'_>) -> String {
+    fn wrapped_text(&self, token: &str, task: &Task<'_>) -> String {
         let exclusive = if task.order.exclusive { "1" } else { "" };
         // For an exclusive task, `wrapper.sh` opens the SSH user's folder as descriptor 4, which serves as the lock.
         let lock = if task.order.exclusive { "flock 4 || exit\n" } else { "" };
@@ -152,14 +157,14 @@ impl Script<'_> {
 
         let files = self.files.iter().copied().chain([("body", body.as_bytes())]);
         let files: Vec<String> = files
-            .map(|(name, bytes)| format!("{} >{name}", shell::print(bytes)))
+            .map(|(name, bytes)| format!("{} >{name}", shell::printf_command(bytes)))
             .collect();
         let files = files.join(" &&\n");
-        let seconds = (task.time_left() + MARGIN).as_secs();
+        let seconds = (task.time_left() + REMOTE_TIMEOUT_MARGIN).as_secs();
 
         let wrapper = include_str!("wrapper.sh");
         let bytes = self
-            .content
+            .large_file
             .as_ref()
             .map(|(_, size)| size.to_string())
             .unwrap_or_default();
@@ -169,7 +174,7 @@ impl Script<'_> {
 }
 
 /// Waits until this task may log in, and returns a locked file that reserves its turn until it is dropped.
-fn wait_for_turn(task: &mut Task<'_>) -> Result<Option<File>, Stop> {
+fn wait_for_login_turn(task: &mut Task<'_>) -> Result<Option<File>, TaskStop> {
     let data = task
         .folder
         .path()
@@ -191,7 +196,7 @@ fn wait_for_turn(task: &mut Task<'_>) -> Result<Option<File>, Stop> {
         if let Some(index) = files.iter().position(|file| !is_taken(file)) {
             return Ok(Some(files.swap_remove(index)));
         }
-        task.wait(LOGIN_PAUSE, []);
+        task.wait(LOGIN_POLL_INTERVAL, []);
         task.check_stop()?;
     }
     Ok(None)

@@ -39,22 +39,22 @@ use super::{cannot, lock, reserved};
 
 /// The folder of one component. It need not exist yet.
 #[derive(Debug, Clone)]
-pub(super) struct Component {
+pub(super) struct ComponentFolder {
     path: PathBuf,
 }
 
-impl Component {
+impl ComponentFolder {
     pub(super) fn new(data: &Path, name: &str) -> Self {
-        Self::at(data.join("components").join(name))
+        Self::from_path(data.join("components").join(name))
     }
 
-    pub(super) fn at(path: PathBuf) -> Self {
+    pub(super) fn from_path(path: PathBuf) -> Self {
         Self { path }
     }
 
     /// Returns the components in the agent's folder, sorted by name.
     pub(super) fn all(data: &Path) -> io::Result<Vec<Self>> {
-        let names = list(&data.join("components"))?;
+        let names = list_names(&data.join("components"))?;
         Ok(names
             .iter()
             .filter(|name| check_folder_name(name).is_ok())
@@ -83,8 +83,8 @@ impl Component {
         self.path.join("releases")
     }
 
-    /// Returns the path of a file in the private folder `state`.
-    pub(super) fn state(&self, name: &str) -> PathBuf {
+    /// Returns the path of a file in the private folder `state_file`.
+    pub(super) fn state_file(&self, name: &str) -> PathBuf {
         self.path.join("state").join(name)
     }
 
@@ -100,7 +100,7 @@ impl Component {
 
     /// Returns the path of the lock that a step holds if it found this component consistent.
     pub(super) fn change_lock(&self) -> PathBuf {
-        self.state("changing")
+        self.state_file("changing")
     }
 
     /// Creates the component's folders, lock files and health file in advance, so that later steps need no disk space
@@ -119,7 +119,7 @@ impl Component {
         for file in [self.agent_lock(), self.recovery_lock(), self.change_lock()] {
             lock::open(&file)?;
         }
-        if self.state("health").exists() {
+        if self.state_file("health").exists() {
             Ok(())
         } else {
             self.write_verdict(&Verdict::default())
@@ -128,42 +128,45 @@ impl Component {
 
     pub(super) fn records(&self) -> Result<Vec<Record>, String> {
         let folder = self.path.join("state");
-        let names = list(&folder).map_err(cannot("read", &folder))?;
+        let names = list_names(&folder).map_err(cannot("read", &folder))?;
         let files = names.iter().filter(|name| name.ends_with(".json"));
         files
             .filter_map(|name| read_record(&folder.join(name)).transpose())
             .collect()
     }
 
-    pub(super) fn write(&self, record: &Record) -> Result<(), String> {
-        let path = self.record(record);
+    pub(super) fn write_record(&self, record: &Record) -> Result<(), String> {
+        let path = self.record_file(record);
         reserved::write(&path, record).map_err(cannot("write", &path))
     }
 
     /// Deletes the record of an update, and its list of neighbours.
-    pub(super) fn remove(&self, record: &Record) -> Result<(), String> {
-        let path = self.record(record);
-        let _ = reserved::remove(&self.neighbours(record));
+    pub(super) fn remove_record(&self, record: &Record) -> Result<(), String> {
+        let path = self.record_file(record);
+        let _ = reserved::remove(&self.neighbours_file(record));
         reserved::remove(&path).map_err(cannot("delete", &path))
     }
 
     /// Returns the path of the file that lists the neighbours before an update.
-    pub(super) fn neighbours(&self, record: &Record) -> PathBuf {
-        self.state(&format!("{}.units", record.ticket))
+    pub(super) fn neighbours_file(&self, record: &Record) -> PathBuf {
+        self.state_file(&format!("{}.units", record.ticket))
     }
 
-    fn record(&self, record: &Record) -> PathBuf {
-        self.state(&format!("{}.json", record.ticket))
+    fn record_file(&self, record: &Record) -> PathBuf {
+        self.state_file(&format!("{}.json", record.ticket))
     }
 
     /// Returns the result of the last health checks, or the default if its file is unreadable. The next check replaces
     /// such a file.
     pub(super) fn verdict(&self) -> Verdict {
-        reserved::read(&self.state("health")).ok().flatten().unwrap_or_default()
+        reserved::read(&self.state_file("health"))
+            .ok()
+            .flatten()
+            .unwrap_or_default()
     }
 
     pub(super) fn write_verdict(&self, verdict: &Verdict) -> Result<(), String> {
-        let path = self.state("health");
+        let path = self.state_file("health");
         reserved::write(&path, verdict).map_err(cannot("write", &path))
     }
 }
@@ -186,7 +189,7 @@ fn read_record(path: &Path) -> Result<Option<Record>, String> {
 }
 
 /// Returns the sorted names in a folder. The list is empty if the folder is missing.
-pub(super) fn list(folder: &Path) -> io::Result<Vec<String>> {
+pub(super) fn list_names(folder: &Path) -> io::Result<Vec<String>> {
     let entries = match fs::read_dir(folder) {
         Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => return Ok(Vec::new()),
         entries => entries?,

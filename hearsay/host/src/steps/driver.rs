@@ -9,7 +9,7 @@ use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use base::atomic::Draft;
+use base::atomic::AtomicFile;
 use control::installer::{Findings, Phase, Record, Side};
 use control::model::release::Release;
 use control::model::step::Ticket;
@@ -18,31 +18,31 @@ use tokio::runtime::Builder;
 use tokio::time::timeout;
 
 use super::cannot;
-use super::component::{create_folder, delete, list};
-use super::kind::{Bench, Kind, changed, details, findings};
-use super::module::{self, Identity, canonical, field};
-use super::shell::tool;
-use super::stale::kernel;
+use super::component::{create_folder, delete, list_names};
+use super::kind::{StepContext, UpdateKind, build_findings, changed_error, read_details};
+use super::module::{self, ModuleIdentity, canonical_name, modinfo_field};
+use super::shell::tool_command;
+use super::stale::running_kernel;
 use crate::transfer;
 
 /// The timeout for connecting to the control server in a health check.
-const REACH_TIME: Duration = Duration::from_secs(10);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The kind of update that replaces a kernel module.
 pub(super) struct Driver;
 
 /// The data that `prepare` saves in the update's record for the later steps.
 #[derive(Serialize, Deserialize)]
-struct Details {
+struct DriverDetails {
     /// The release of the kernel that was running, as `uname -r` prints it.
     kernel: String,
     /// The version of the module that was loaded before the update, if one was.
-    old: Option<Identity>,
-    new: Identity,
+    old: Option<ModuleIdentity>,
+    new: ModuleIdentity,
 }
 
 /// The name of an update's module, and the paths of its files.
-struct Files {
+struct ModuleFiles {
     name: String,
     /// The stored file of the new module.
     new: PathBuf,
@@ -54,9 +54,9 @@ struct Files {
     preview: PathBuf,
 }
 
-impl Files {
-    fn new(context: &Bench, ticket: &Ticket, release: &Release, kernel: &str) -> Self {
-        let name = name(release);
+impl ModuleFiles {
+    fn new(context: &StepContext, ticket: &Ticket, release: &Release, kernel: &str) -> Self {
+        let name = module_name(release);
         let store = context.component.releases().join(ticket.as_str());
         let target = PathBuf::from(format!("/lib/modules/{kernel}/updates/{name}.ko"));
         Self {
@@ -70,9 +70,9 @@ impl Files {
 
     /// Renames the file at `target` if it is neither the old nor the new module, because somebody else has put it there
     /// since the update was prepared.
-    fn keep_foreign(&self, log: &mut dyn FnMut(&str)) -> Result<(), String> {
+    fn set_aside_foreign(&self, log: &mut dyn FnMut(&str)) -> Result<(), String> {
         let Self { new, old, target, .. } = self;
-        if !target.exists() || is_same(new, target) || is_same(old, target) {
+        if !target.exists() || has_same_content(new, target) || has_same_content(old, target) {
             return Ok(());
         }
 
@@ -87,8 +87,8 @@ impl Files {
         Ok(())
     }
 
-    fn of(context: &Bench, record: &Record) -> Result<(Self, Details), String> {
-        let details: Details = details(record)?;
+    fn from_record(context: &StepContext, record: &Record) -> Result<(Self, DriverDetails), String> {
+        let details: DriverDetails = read_details(record)?;
         Ok((
             Self::new(context, &record.ticket, &record.release, &details.kernel),
             details,
@@ -96,33 +96,34 @@ impl Files {
     }
 }
 
-impl Kind for Driver {
+impl UpdateKind for Driver {
     fn prepare(
         &self,
-        context: &mut Bench,
+        context: &mut StepContext,
         ticket: &Ticket,
         new: &Release,
         current: Option<&Record>,
     ) -> Result<Findings, String> {
-        let kernel = kernel();
-        let files = Files::new(context, ticket, new, &kernel);
+        let kernel = running_kernel();
+        let files = ModuleFiles::new(context, ticket, new, &kernel);
         let old = module::prepare(new, &files.name)?;
 
         let download = context.download(new.artifact.as_ref().ok_or("the release has no module")?)?;
         create_folder(&context.component.releases().join(ticket.as_str()), 0o700)?;
         fs::rename(&download, &files.new).map_err(cannot("move", &download))?;
-        check_file(context, &files, &kernel)?;
+        validate_module_file(context, &files, &kernel)?;
 
-        let identity = Identity::of_file(&mut context.shell, files.new.as_ref())?;
+        let identity = ModuleIdentity::from_file(&mut context.shell, files.new.as_ref())?;
         // Given a name instead of a path, this examines the file that modprobe would load.
-        let on_disk = Identity::of_file(&mut context.shell, files.name.as_ref()).ok();
-        let is_loaded = |file: &Identity| old.as_ref().is_some_and(|old| old.matches(file));
+        let on_disk = ModuleIdentity::from_file(&mut context.shell, files.name.as_ref()).ok();
+        let is_loaded = |file: &ModuleIdentity| old.as_ref().is_some_and(|old| old.matches(file));
         // The record of the last update counts only if its module is still the loaded one.
-        let last_update = current.filter(|record| details::<Details>(record).is_ok_and(|saved| is_loaded(&saved.new)));
-        let is_identical = !new.force && is_loaded(&identity) && is_same(&files.new, &files.target);
+        let last_update =
+            current.filter(|record| read_details::<DriverDetails>(record).is_ok_and(|saved| is_loaded(&saved.new)));
+        let is_identical = !new.force && is_loaded(&identity) && has_same_content(&files.new, &files.target);
 
         if !is_identical {
-            module::refuse_used(&files.name, &new.services)?;
+            module::ensure_unused(&files.name, &new.services)?;
         }
         if old.is_some() && !on_disk.is_some_and(|file| is_loaded(&file)) && !new.no_rollback {
             let name = &files.name;
@@ -140,7 +141,7 @@ impl Kind for Driver {
         }
 
         // Most modules that come with the kernel have no version of their own.
-        let version = |old: &Identity| {
+        let version = |old: &ModuleIdentity| {
             if old.version.is_empty() {
                 kernel.clone()
             } else {
@@ -150,46 +151,55 @@ impl Kind for Driver {
         let previous = last_update
             .map(|record| record.release.version.clone())
             .or_else(|| old.as_ref().map(version));
-        Ok(findings(
+        Ok(build_findings(
             previous,
             is_identical,
-            &Details { kernel, old, new: identity },
+            &DriverDetails { kernel, old, new: identity },
         ))
     }
 
-    fn confirm(&self, context: &mut Bench, record: &Record) -> Result<(), String> {
-        let (files, details) = Files::of(context, record)?;
-        let is_unchanged = details.kernel == kernel() && details.old == Identity::of_loaded(&files.name);
-        if is_unchanged { Ok(()) } else { Err(changed(record)) }
+    fn confirm_unchanged(&self, context: &mut StepContext, record: &Record) -> Result<(), String> {
+        let (files, details) = ModuleFiles::from_record(context, record)?;
+        let is_unchanged =
+            details.kernel == running_kernel() && details.old == ModuleIdentity::from_loaded(&files.name);
+        if is_unchanged {
+            Ok(())
+        } else {
+            Err(changed_error(record))
+        }
     }
 
-    fn install(&self, context: &mut Bench, record: &Record) -> Result<(), String> {
-        let (files, details) = Files::of(context, record)?;
+    fn install(&self, context: &mut StepContext, record: &Record) -> Result<(), String> {
+        let (files, details) = ModuleFiles::from_record(context, record)?;
         // The preview is missing if an agent of release 0.1.2 has prepared the update.
         if !files.preview.exists() {
             build_preview(context, &files, &details.kernel)?;
         }
 
         module::unload(&mut context.shell, &files.name)?;
-        context.shell.say(&format!("loading {}", files.name));
+        context.shell.log(&format!("loading {}", files.name));
         // Unlike an argument, the variable also reaches the modprobe that an `install` rule of `modprobe.d` runs.
         let options = format!("--dirname \"{}\"", files.preview.display());
-        let mut command = tool("modprobe", &["--", &files.name]);
+        let mut command = tool_command("modprobe", &["--", &files.name]);
         command.env("MODPROBE_OPTIONS", options);
         context.shell.run("modprobe", &mut command).map(drop)
     }
 
-    fn commit(&self, context: &mut Bench, record: &Record) -> Result<(), String> {
-        let (files, details) = Files::of(context, record)?;
-        files.keep_foreign(&mut |line| context.shell.say(line))?;
+    fn commit(&self, context: &mut StepContext, record: &Record) -> Result<(), String> {
+        let (files, details) = ModuleFiles::from_record(context, record)?;
+        files.set_aside_foreign(&mut |line| context.shell.log(line))?;
 
-        let Files { name, new, target, .. } = files;
-        context.shell.say(&format!("writing {}", target.display()));
-        place(&new, &target)?;
-        context.shell.run("depmod", &mut tool("depmod", &[&details.kernel]))?;
+        let ModuleFiles { name, new, target, .. } = files;
+        context.shell.log(&format!("writing {}", target.display()));
+        copy_atomically(&new, &target)?;
+        context
+            .shell
+            .run("depmod", &mut tool_command("depmod", &[&details.kernel]))?;
 
-        let found = context.shell.ask("modinfo", &mut tool("modinfo", &["-n", &name]))?;
-        if is_same(Path::new(found.trim()), &target) {
+        let found = context
+            .shell
+            .capture("modinfo", &mut tool_command("modinfo", &["-n", &name]))?;
+        if has_same_content(Path::new(found.trim()), &target) {
             return Ok(());
         }
         Err(format!(
@@ -198,65 +208,69 @@ impl Kind for Driver {
         ))
     }
 
-    fn restore(&self, context: &mut Bench, record: &Record) -> Result<(), String> {
-        let (files, details) = Files::of(context, record)?;
-        files.keep_foreign(&mut |line| context.shell.say(line))?;
-        let Files { name, old, target, .. } = files;
+    fn restore(&self, context: &mut StepContext, record: &Record) -> Result<(), String> {
+        let (files, details) = ModuleFiles::from_record(context, record)?;
+        files.set_aside_foreign(&mut |line| context.shell.log(line))?;
+        let ModuleFiles { name, old, target, .. } = files;
 
         if !old.exists() {
             delete(&target)?;
-        } else if !is_same(&old, &target) {
-            place(&old, &target)?;
+        } else if !has_same_content(&old, &target) {
+            copy_atomically(&old, &target)?;
         }
 
         // An earlier restore may have stopped just before depmod, so the index is checked even if no file has changed
         // now. Without an old file, it is rebuilt only if it does not lead to an existing module.
-        let found = context
-            .shell
-            .ask("modinfo", &mut tool("modinfo", &["-k", &details.kernel, "-n", &name]));
+        let found = context.shell.capture(
+            "modinfo",
+            &mut tool_command("modinfo", &["-k", &details.kernel, "-n", &name]),
+        );
         let is_indexed = !old.exists() && found.is_ok_and(|file| Path::new(file.trim()).exists());
         if !is_indexed && Path::new("/lib/modules").join(&details.kernel).exists() {
-            context.shell.run("depmod", &mut tool("depmod", &[&details.kernel]))?;
+            context
+                .shell
+                .run("depmod", &mut tool_command("depmod", &[&details.kernel]))?;
         }
 
         // If another kernel is running by now, it has never loaded the new module.
-        if details.kernel == kernel() {
+        if details.kernel == running_kernel() {
             module::restore(&mut context.shell, &name, details.old.as_ref())
         } else {
             Ok(())
         }
     }
 
-    fn check(&self, context: &mut Bench, record: &Record, side: Side) -> Result<(), String> {
-        let Details { old, new, .. } = details(record)?;
+    fn check_health(&self, context: &mut StepContext, record: &Record, side: Side) -> Result<(), String> {
+        let DriverDetails { old, new, .. } = read_details(record)?;
         let expected = if side == Side::New {
             new
         } else {
             old.unwrap_or_default()
         };
-        module::check(&name(&record.release), &expected)?;
+        module::ensure_loaded(&module_name(&record.release), &expected)?;
 
         // A new network driver may cut the host off from the server, so the host itself must decide to restore the old
         // one.
         if side == Side::New && record.phase == Phase::Installing {
-            reach(context.component.data()).map_err(|error| format!("the server is not reachable: {error}"))?;
+            check_server_reachable(context.component.data())
+                .map_err(|error| format!("the server is not reachable: {error}"))?;
         }
         Ok(())
     }
 }
 
 /// Returns the name of a release's module, as the kernel spells it.
-fn name(release: &Release) -> String {
-    canonical(release.module.as_ref().unwrap_or(&release.name))
+fn module_name(release: &Release) -> String {
+    canonical_name(release.module.as_ref().unwrap_or(&release.name))
 }
 
 /// Fails unless a connection to the control server can be opened. `data` is the agent's data folder.
-pub(super) fn reach(data: &Path) -> Result<(), String> {
+pub(super) fn check_server_reachable(data: &Path) -> Result<(), String> {
     let runtime = Builder::new_current_thread()
         .enable_all()
         .build()
         .map_err(|error| error.to_string())?;
-    let connected = runtime.block_on(async { timeout(REACH_TIME, transfer::connect(data)).await });
+    let connected = runtime.block_on(async { timeout(CONNECT_TIMEOUT, transfer::connect(data)).await });
     // Do not wait for blocking tasks, because a DNS lookup that hangs must not delay the restore.
     runtime.shutdown_background();
     connected
@@ -266,7 +280,11 @@ pub(super) fn reach(data: &Path) -> Result<(), String> {
 }
 
 /// Fails unless the new file is a kernel module with the expected name, and fits the running kernel.
-fn check_file(context: &mut Bench, Files { name, new, .. }: &Files, kernel: &str) -> Result<(), String> {
+fn validate_module_file(
+    context: &mut StepContext,
+    ModuleFiles { name, new, .. }: &ModuleFiles,
+    kernel: &str,
+) -> Result<(), String> {
     let mut magic = [0; 4];
     let read = File::open(new).and_then(|mut file| file.read_exact(&mut magic));
     if read.is_err() || magic != *b"\x7fELF" {
@@ -275,11 +293,11 @@ fn check_file(context: &mut Bench, Files { name, new, .. }: &Files, kernel: &str
         );
     }
 
-    let vermagic = field(&mut context.shell, new.as_ref(), "vermagic")?;
+    let vermagic = modinfo_field(&mut context.shell, new.as_ref(), "vermagic")?;
     let built_for = vermagic.split(' ').next().unwrap_or_default();
     if built_for != kernel {
         let difference = format!("the module's vermagic is for Linux {built_for:?}, and this host runs {kernel}");
-        if !has_fitting_symbols(context, name, new, &vermagic) {
+        if !has_compatible_symbols(context, name, new, &vermagic) {
             return Err(format!("{difference}: rebuild it"));
         }
         context.warn(&format!(
@@ -288,7 +306,7 @@ fn check_file(context: &mut Bench, Files { name, new, .. }: &Files, kernel: &str
     }
 
     // Modules for old kernels have no field `name`, so an empty name is accepted.
-    match canonical(&field(&mut context.shell, new.as_ref(), "name")?) {
+    match canonical_name(&modinfo_field(&mut context.shell, new.as_ref(), "name")?) {
         found if found.is_empty() || found == *name => Ok(()),
         found => Err(format!(
             "the file has the module {found}, not {name}: add --module {found}"
@@ -298,23 +316,31 @@ fn check_file(context: &mut Bench, Files { name, new, .. }: &Files, kernel: &str
 
 /// Returns whether the kernel would load a module although its vermagic names another kernel release. That requires the
 /// same features and matching symbol versions, which are compared with one of the kernel's own modules.
-fn has_fitting_symbols(context: &mut Bench, name: &str, new: &Path, vermagic: &str) -> bool {
+fn has_compatible_symbols(context: &mut StepContext, name: &str, new: &Path, vermagic: &str) -> bool {
     let loaded = fs::read_to_string("/proc/modules").unwrap_or_default();
     let mut names = [name]
         .into_iter()
         .chain(loaded.lines().filter_map(|line| line.split(' ').next()));
-    let find = |name| context.shell.ask("modinfo", &mut tool("modinfo", &["-n", name])).ok();
+    let find = |name| {
+        context
+            .shell
+            .capture("modinfo", &mut tool_command("modinfo", &["-n", name]))
+            .ok()
+    };
     let Some(reference) = names.find_map(find).map(|file| PathBuf::from(file.trim())) else {
         return false;
     };
 
     let features = |vermagic: &str| vermagic.split_once(' ').map(|(_, rest)| rest.trim().to_owned());
-    let has_same_features = field(&mut context.shell, reference.as_ref(), "vermagic")
+    let has_same_features = modinfo_field(&mut context.shell, reference.as_ref(), "vermagic")
         .is_ok_and(|reference_magic| features(&reference_magic) == features(vermagic));
     let [ours, theirs] = [new, &reference].map(|file| {
         context
             .shell
-            .ask("modprobe", tool("modprobe", &["--dump-modversions", "--"]).arg(file))
+            .capture(
+                "modprobe",
+                tool_command("modprobe", &["--dump-modversions", "--"]).arg(file),
+            )
             .unwrap_or_default()
     });
 
@@ -334,7 +360,11 @@ fn symbols_agree(ours: &str, theirs: &str) -> bool {
 
 /// Builds the folder `preview`: links the kernel's modules and the new module into it, and lets depmod index them.
 /// Fails if modprobe would then not choose the new module.
-fn build_preview(context: &mut Bench, Files { name, new, preview, .. }: &Files, kernel: &str) -> Result<(), String> {
+fn build_preview(
+    context: &mut StepContext,
+    ModuleFiles { name, new, preview, .. }: &ModuleFiles,
+    kernel: &str,
+) -> Result<(), String> {
     let modules = Path::new("/lib/modules").join(kernel);
     let partial = preview.with_extension("partial");
     let mirror = partial.join("lib/modules").join(kernel);
@@ -349,13 +379,13 @@ fn build_preview(context: &mut Bench, Files { name, new, preview, .. }: &Files, 
         let is_index = |entry: &str| {
             entry.starts_with("modules.") && !matches!(&entry[8..], "order" | "builtin" | "builtin.modinfo")
         };
-        for entry in list(&modules)?
+        for entry in list_names(&modules)?
             .iter()
             .filter(|entry| *entry != "updates" && !is_index(entry))
         {
             symlink(modules.join(entry), mirror.join(entry))?;
         }
-        for entry in list(&modules.join("updates"))?
+        for entry in list_names(&modules.join("updates"))?
             .iter()
             .filter(|entry| **entry != format!("{name}.ko"))
         {
@@ -365,13 +395,15 @@ fn build_preview(context: &mut Bench, Files { name, new, preview, .. }: &Files, 
     };
     link_modules().map_err(cannot("create", &mirror))?;
 
-    context
-        .shell
-        .run("depmod", tool("depmod", &["--basedir"]).arg(&partial).arg(kernel))?;
-    let found = context
-        .shell
-        .ask("modinfo", tool("modinfo", &["-n", name, "--basedir"]).arg(&partial))?;
-    if !is_same(Path::new(found.trim()), new) {
+    context.shell.run(
+        "depmod",
+        tool_command("depmod", &["--basedir"]).arg(&partial).arg(kernel),
+    )?;
+    let found = context.shell.capture(
+        "modinfo",
+        tool_command("modinfo", &["-n", name, "--basedir"]).arg(&partial),
+    )?;
+    if !has_same_content(Path::new(found.trim()), new) {
         let other = found.trim().replacen(&*partial.to_string_lossy(), "", 1);
         return Err(format!(
             "modprobe would prefer {other}: remove it, or update its package"
@@ -382,15 +414,15 @@ fn build_preview(context: &mut Bench, Files { name, new, preview, .. }: &Files, 
 }
 
 /// Returns whether both files can be read and have the same content.
-fn is_same(one: &Path, other: &Path) -> bool {
+fn has_same_content(one: &Path, other: &Path) -> bool {
     fs::read(one).is_ok_and(|one| fs::read(other).is_ok_and(|other| one == other))
 }
 
 /// Copies a module atomically and durably.
-fn place(source: &Path, target: &Path) -> Result<(), String> {
+fn copy_atomically(source: &Path, target: &Path) -> Result<(), String> {
     create_folder(target.parent().unwrap_or(target), 0o755)?;
     let copy = || {
-        let draft = Draft::named(target.with_extension("hearsay-new"), target)?;
+        let draft = AtomicFile::with_temporary_path(target.with_extension("hearsay-new"), target)?;
         io::copy(&mut File::open(source)?, &mut draft.file())?;
         draft.file().set_permissions(Permissions::from_mode(0o644))?;
         draft.commit()
@@ -406,7 +438,7 @@ mod tests {
     fn only_a_module_of_somebody_else_is_set_aside() {
         let folder = tempfile::tempdir().unwrap();
         let [new, old, target] = ["new.ko", "old.ko", "a.ko"].map(|name| folder.path().join(name));
-        let files = Files {
+        let files = ModuleFiles {
             name: "a".to_owned(),
             new,
             old,
@@ -417,7 +449,7 @@ mod tests {
 
         for content in ["new", "one", "two"] {
             fs::write(&files.target, content).unwrap();
-            files.keep_foreign(&mut |_| {}).unwrap();
+            files.set_aside_foreign(&mut |_| {}).unwrap();
         }
 
         let kept = [1, 2].map(|number| fs::read_to_string(folder.path().join(format!("a.set-aside-{number}"))));

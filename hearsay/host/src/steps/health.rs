@@ -12,18 +12,18 @@ use control::model::release::Kind;
 use serde::Deserialize;
 
 use super::cannot;
-use super::component::Component;
-use super::kind::{self, Bench, details};
+use super::component::ComponentFolder;
+use super::kind::{self, StepContext, read_details};
 use super::neighbours::Neighbours;
-use super::services::{self, Restarts};
+use super::services::{self, RestartCounters};
 use crate::tool_settings;
 
 /// The time limit for each part of a health check.
-pub(super) const CHECK_TIME: Duration = Duration::from_secs(10);
+pub(super) const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The fields that an update's record has in its `details`, whatever the kind of the update.
+/// The fields that an update's record has in its `read_details`, whatever the kind of the update.
 #[derive(Deserialize)]
-pub(super) struct Common {
+pub(super) struct CommonDetails {
     /// The systemd units of the new and the old release that were running when the update was prepared.
     pub(super) running: Vec<String>,
     /// For a patch, the names of the components that were healthy when it was prepared.
@@ -34,24 +34,28 @@ pub(super) struct Common {
 /// Checks the health of the old or the new version of an update, as `side` selects.
 ///
 /// `is_routine` is true for the regular checks between updates, which ignore units that merely depend on the component.
-pub(super) fn check(context: &mut Bench, record: &Record, side: Side, is_routine: bool) -> Result<(), String> {
+pub(super) fn check(context: &mut StepContext, record: &Record, side: Side, is_routine: bool) -> Result<(), String> {
     let release = record.release_of(side);
-    let Common { running, healthy } = details(record)?;
+    let CommonDetails { running, healthy } = read_details(record)?;
 
     // An old version that Hearsay did not install may lack the new version's units, so only the units that were running
     // before the update are required.
     let is_foreign = side == Side::Old && record.old_release.is_none();
     let units = if is_foreign { &running } else { &release.services };
-    context.shell.allow(CHECK_TIME);
-    services::check(&mut context.shell, units, &Restarts::of(&context.component))?;
+    context.shell.set_time_limit(CHECK_TIMEOUT);
+    services::check(
+        &mut context.shell,
+        units,
+        &RestartCounters::for_component(&context.component),
+    )?;
 
     Neighbours::load(context, record).check(context, units, side, is_routine)?;
 
-    context.shell.allow(CHECK_TIME);
-    kind::of(release)?.check(context, record, side)?;
+    context.shell.set_time_limit(CHECK_TIMEOUT);
+    kind::for_release(release)?.check_health(context, record, side)?;
 
     for name in healthy {
-        check_other(context, Component::new(context.component.data(), &name))
+        check_other_component(context, ComponentFolder::new(context.component.data(), &name))
             .map_err(|reason| format!("{name}: {reason}"))?;
     }
 
@@ -70,16 +74,16 @@ pub(super) fn check(context: &mut Bench, record: &Record, side: Side, is_routine
         .env("HEARSAY_ROOT", context.component.root());
     if release.kind == Kind::Container {
         // A check with `docker exec` must reach the engine that has the container.
-        command.envs(tool_settings::of_program("docker"));
+        command.envs(tool_settings::for_program("docker"));
     }
 
-    context.shell.allow(CHECK_TIME);
+    context.shell.set_time_limit(CHECK_TIMEOUT);
     context.shell.probe("the check", &mut command)
 }
 
 /// Checks another component in the same way as the agent's regular checks do. A component passes if no update has
 /// installed a version of it, or if an installation or restore of it is unfinished.
-fn check_other(context: &mut Bench, other: Component) -> Result<(), String> {
+fn check_other_component(context: &mut StepContext, other: ComponentFolder) -> Result<(), String> {
     let records = other.records()?;
     let Some(record) = current(&records).filter(|_| unfinished(&records).is_none()) else {
         return Ok(());
@@ -92,15 +96,15 @@ fn check_other(context: &mut Bench, other: Component) -> Result<(), String> {
 }
 
 /// Returns the names of the other components that are healthy now, and warns about the rest.
-pub(super) fn healthy_components(context: &mut Bench) -> Result<Vec<String>, String> {
+pub(super) fn healthy_components(context: &mut StepContext) -> Result<Vec<String>, String> {
     let data = context.component.data().to_owned();
     let own_name = context.component.name();
 
     let mut healthy = Vec::new();
-    let components = Component::all(&data).map_err(cannot("read", &data))?;
+    let components = ComponentFolder::all(&data).map_err(cannot("read", &data))?;
     for other in components.into_iter().filter(|component| component.name() != own_name) {
         let name = other.name();
-        match check_other(context, other) {
+        match check_other_component(context, other) {
             Ok(()) => healthy.push(name),
             Err(reason) => context.warn(&format!(
                 "{name} is unhealthy before the patch, and is not checked: {reason}"
@@ -112,11 +116,11 @@ pub(super) fn healthy_components(context: &mut Bench) -> Result<Vec<String>, Str
 }
 
 /// Waits for the neighbours of a restored component to run. Fails if they do not run within the release's `ready` time.
-pub(super) fn await_neighbours(context: &mut Bench, record: &Record) -> Result<(), String> {
+pub(super) fn await_neighbours(context: &mut StepContext, record: &Record) -> Result<(), String> {
     let neighbours = Neighbours::load(context, record);
     let deadline = Instant::now() + record.release.ready;
     loop {
-        context.shell.allow(CHECK_TIME);
+        context.shell.set_time_limit(CHECK_TIMEOUT);
         let health = neighbours.check(context, &[], Side::Old, false);
         if health.is_ok() || Instant::now() >= deadline {
             return health;

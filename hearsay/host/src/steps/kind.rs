@@ -16,25 +16,25 @@ use rustix::process::geteuid;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::component::{Component, create_folder, delete};
-use super::notes::Notes;
-use super::output::Output;
-use super::shell::{Shell, has};
-use super::usage::merged;
+use super::component::{ComponentFolder, create_folder, delete};
+use super::notes::ReportWriter;
+use super::output::StepOutput;
+use super::shell::{Shell, is_on_path};
+use super::usage::without_usr_prefix;
 use super::{archive, container, driver, packages};
 use crate::transfer;
 
-/// A way to install a component. The caller stops and starts the services, runs the release's `check` command and syncs
-/// the file systems, so an implementation does none of that.
+/// A way to install a component. The caller stops and starts the services, runs the release's `check_health` command
+/// and syncs the file systems, so an implementation does none of that.
 ///
 /// An implementation stores versions in the component's folder `releases`, named after the update's ticket (its random
-/// identifier) or an artifact's [`short`] name. They are deleted when no record needs them.
-pub(super) trait Kind {
+/// identifier) or an artifact's [`short_digest`] name. They are deleted when no record needs them.
+pub(super) trait UpdateKind {
     /// Checks that the release can be installed and undone, and stores both versions. `current` is the record of the
     /// update that installed the present version, if there is one. The result is built with [`findings`].
     fn prepare(
         &self,
-        context: &mut Bench,
+        context: &mut StepContext,
         ticket: &Ticket,
         new: &Release,
         current: Option<&Record>,
@@ -42,68 +42,70 @@ pub(super) trait Kind {
 
     /// Waits until installing or restoring may begin, for example for the package manager's lock. It is called before
     /// any service stops.
-    fn acquire(&self, _context: &mut Bench) -> Result<(), String> {
+    fn acquire_lock(&self, _context: &mut StepContext) -> Result<(), String> {
         Ok(())
     }
 
     /// Fails if the component has changed since the record was prepared.
-    fn confirm(&self, context: &mut Bench, record: &Record) -> Result<(), String>;
+    fn confirm_unchanged(&self, context: &mut StepContext, record: &Record) -> Result<(), String>;
 
     /// Returns the installed files that the update or its restore replaces.
-    fn footprint(&self, _context: &mut Bench, _record: &Record) -> Result<Footprint, String> {
+    fn footprint(&self, _context: &mut StepContext, _record: &Record) -> Result<Footprint, String> {
         Ok(Footprint::default())
     }
 
     /// Installs the new version from the files that `prepare` has stored.
-    fn install(&self, context: &mut Bench, record: &Record) -> Result<(), String>;
+    fn install(&self, context: &mut StepContext, record: &Record) -> Result<(), String>;
 
     /// Takes over a version that was already installed. It is called instead of `install`.
-    fn keep(&self, _context: &mut Bench, _record: &Record) -> Result<(), String> {
+    fn adopt_installed(&self, _context: &mut StepContext, _record: &Record) -> Result<(), String> {
         Ok(())
     }
 
     /// Completes an installation whose health check has passed.
-    fn commit(&self, _context: &mut Bench, _record: &Record) -> Result<(), String> {
+    fn commit(&self, _context: &mut StepContext, _record: &Record) -> Result<(), String> {
         Ok(())
     }
 
     /// Fails if something that a restore needs is missing. The new version then keeps running.
-    fn confirm_way_back(&self, _context: &mut Bench, _record: &Record) -> Result<(), String> {
+    fn confirm_restorable(&self, _context: &mut StepContext, _record: &Record) -> Result<(), String> {
         Ok(())
     }
 
     /// Fails if a restore would break other software.
-    fn confirm_harmless(&self, _context: &mut Bench, _record: &Record) -> Result<(), String> {
+    fn confirm_restore_harmless(&self, _context: &mut StepContext, _record: &Record) -> Result<(), String> {
         Ok(())
     }
 
     /// Returns true if a finished restore has left changes in place that a second restore could now undo.
-    fn has_leftovers(&self, _context: &mut Bench, _record: &Record) -> Result<bool, String> {
+    fn has_leftovers(&self, _context: &mut StepContext, _record: &Record) -> Result<bool, String> {
         Ok(false)
     }
 
     /// Brings back the old version, or removes the component if there was none. It must cope with a partial
     /// installation and with a partial earlier restore.
-    fn restore(&self, context: &mut Bench, record: &Record) -> Result<(), String>;
+    fn restore(&self, context: &mut StepContext, record: &Record) -> Result<(), String>;
 
     /// Checks the health of one version, once.
-    fn check(&self, context: &mut Bench, record: &Record, side: Side) -> Result<(), String>;
+    fn check_health(&self, context: &mut StepContext, record: &Record, side: Side) -> Result<(), String>;
 
     /// Deletes what this kind stores outside the folder `releases`, unless one of the kept records needs it.
-    fn prune(&self, _context: &mut Bench, _kept: &[&Record]) -> Result<(), String> {
+    fn prune(&self, _context: &mut StepContext, _kept: &[&Record]) -> Result<(), String> {
         Ok(())
     }
 }
 
 /// Returns the implementation of a release's kind.
-pub(super) fn of(release: &Release) -> Result<&'static dyn Kind, String> {
+pub(super) fn for_release(release: &Release) -> Result<&'static dyn UpdateKind, String> {
     match release.kind {
-        release::Kind::Archive if release.into.is_some() => Ok(&archive::Plain),
-        release::Kind::Archive => Ok(&archive::Archive),
-        release::Kind::Patch => Ok(packages::of(release.patch.as_ref().and_then(|choice| choice.manager))?),
+        release::Kind::Archive if release.into.is_some() => Ok(&archive::PlainArchive),
+        release::Kind::Archive => Ok(&archive::HookedArchive),
+        release::Kind::Patch => Ok(packages::for_manager(
+            release.patch.as_ref().and_then(|choice| choice.manager),
+        )?),
         release::Kind::Apt => Ok(&packages::APT),
         release::Kind::Dnf => Ok(&packages::DNF),
-        release::Kind::Container => Ok(&container::Containers),
+        release::Kind::Container => Ok(&container::ContainerKind),
         release::Kind::Driver => Ok(&driver::Driver),
         other => Err(format!(
             "this agent cannot install the kind {}: upgrade it",
@@ -115,7 +117,7 @@ pub(super) fn of(release: &Release) -> Result<&'static dyn Kind, String> {
 /// The installed files that an update or its restore replaces.
 #[derive(Debug, Default)]
 pub(super) struct Footprint {
-    /// The paths of single files, without a leading `/usr`, as [`merged`] returns them.
+    /// The paths of single files, without a leading `/usr`, as [`without_usr_prefix`] returns them.
     pub(super) files: BTreeSet<String>,
     /// Folders whose whole content belongs to the footprint.
     pub(super) folders: Vec<PathBuf>,
@@ -123,38 +125,42 @@ pub(super) struct Footprint {
 
 impl Footprint {
     pub(super) fn contains(&self, path: &str) -> bool {
-        self.files.contains(merged(path)) || self.folders.iter().any(|folder| Path::new(path).starts_with(folder))
+        self.files.contains(without_usr_prefix(path))
+            || self.folders.iter().any(|folder| Path::new(path).starts_with(folder))
     }
 }
 
 /// The context in which a step works: the component's folder, a shell for commands, and the notes for the user.
-pub(super) struct Bench {
-    pub(super) component: Component,
+pub(super) struct StepContext {
+    pub(super) component: ComponentFolder,
     pub(super) shell: Shell,
     /// The package manager's lock, which is held while packages change.
-    pub(super) guard: Option<File>,
-    pub(super) notes: Notes,
+    pub(super) package_lock: Option<File>,
+    pub(super) notes: ReportWriter,
 }
 
-impl Bench {
+impl StepContext {
     /// Creates the context of a step. `has_task` is true if standard output is the log of a task. `ticket` identifies
     /// the update that the notes are for, and without it no notes are saved.
-    pub(super) fn new(component: Component, has_task: bool, ticket: Option<&Ticket>) -> Result<Self, String> {
-        let shell = Shell::new(component.path(), Output::new(component.state("output.log"), has_task))?;
+    pub(super) fn new(component: ComponentFolder, has_task: bool, ticket: Option<&Ticket>) -> Result<Self, String> {
+        let shell = Shell::new(
+            component.path(),
+            StepOutput::new(component.state_file("output.log"), has_task),
+        )?;
         Ok(Self {
-            notes: Notes::new(component.data(), ticket),
+            notes: ReportWriter::new(component.data(), ticket),
             component,
             shell,
-            guard: None,
+            package_lock: None,
         })
     }
 
     /// Warns the person who started the update of an effect that they may not expect, in the log and in the notes.
     pub(super) fn warn(&mut self, warning: &str) {
-        self.shell.say(&format!("warning: {warning}"));
+        self.shell.log(&format!("warning: {warning}"));
 
         // The warning is in the log too, so a failure to save the notes on a full disk must not fail the step.
-        let _ = self.notes.change(|report| {
+        let _ = self.notes.update(|report| {
             if report.notes.warnings.iter().all(|known| known != warning) {
                 report.notes.warnings.push(warning.to_owned());
             }
@@ -164,21 +170,21 @@ impl Bench {
     /// Downloads and verifies an artifact, and returns the path of its file. Unless the caller moves the file away, the
     /// next download or the end of the prepare step deletes it.
     pub(super) fn download(&mut self, artifact: &Digest) -> Result<PathBuf, String> {
-        let folder = self.component.state("downloads");
+        let folder = self.component.state_file("downloads");
         delete(&folder)?;
         create_folder(&folder, 0o700)?;
 
         let file = folder.join(artifact.as_str());
-        self.shell.say(&format!("downloading {}", &artifact.as_str()[..12]));
-        transfer::fetch(self.component.data(), artifact, &file, &mut |line| self.shell.say(line))?;
+        self.shell.log(&format!("downloading {}", &artifact.as_str()[..12]));
+        transfer::fetch(self.component.data(), artifact, &file, &mut |line| self.shell.log(line))?;
         Ok(file)
     }
 }
 
 /// Fails unless these programs are installed and the agent runs as root.
-pub(super) fn require(release: &Release, programs: &[&str]) -> Result<(), String> {
+pub(super) fn require_programs_and_root(release: &Release, programs: &[&str]) -> Result<(), String> {
     let kind = release.kind.name();
-    match programs.iter().find(|program| !has(program)) {
+    match programs.iter().find(|program| !is_on_path(program)) {
         Some(program) => Err(format!(
             "this host has no {program}, which the kind {kind} needs: install it"
         )),
@@ -189,15 +195,16 @@ pub(super) fn require(release: &Release, programs: &[&str]) -> Result<(), String
 
 /// Returns the name under which an artifact is stored: the first 32 characters of its digest. A symbolic link to such a
 /// name fits into an inode, so creating the link needs no free disk block.
-pub(super) fn short(artifact: &Digest) -> &str {
+pub(super) fn short_digest(artifact: &Digest) -> &str {
     &artifact.as_str()[..32]
 }
 
 /// Builds the result of the prepare step. `previous` is the installed version, and `is_identical` is true if exactly
 /// this release is installed already.
 ///
-/// `details` must serialise as a struct without the fields of `health::Common`, because the caller adds those fields.
-pub(super) fn findings(previous: Option<String>, is_identical: bool, details: &impl Serialize) -> Findings {
+/// `details` must serialise as a struct without the fields of `health::CommonDetails`, because the caller adds those
+/// fields.
+pub(super) fn build_findings(previous: Option<String>, is_identical: bool, details: &impl Serialize) -> Findings {
     let mut findings = Findings::default();
     findings.previous = previous;
     findings.is_identical = is_identical;
@@ -206,12 +213,13 @@ pub(super) fn findings(previous: Option<String>, is_identical: bool, details: &i
 }
 
 /// Reads back from a record the details that were given to [`findings`].
-pub(super) fn details<T: DeserializeOwned>(record: &Record) -> Result<T, String> {
+pub(super) fn read_details<T: DeserializeOwned>(record: &Record) -> Result<T, String> {
     T::deserialize(&record.findings.details).map_err(|error| format!("the record of the update is damaged: {error}"))
 }
 
-/// Returns the error with which `confirm` reports that the component has changed since the update was prepared.
-pub(super) fn changed(record: &Record) -> String {
+/// Returns the error with which `confirm_unchanged` reports that the component has changed since the update was
+/// prepared.
+pub(super) fn changed_error(record: &Record) -> String {
     let what = if record.release.is_patch() {
         "a package"
     } else {

@@ -27,7 +27,7 @@ pub(super) fn open(path: &Path) -> Result<File, String> {
 
 /// Takes a lock without waiting, and holds it until the returned file is dropped. Returns `None` if another process
 /// holds the lock.
-pub(super) fn take(path: &Path) -> Result<Option<File>, String> {
+pub(super) fn try_take(path: &Path) -> Result<Option<File>, String> {
     let file = open(path)?;
     match fcntl_lock(&file, FlockOperation::NonBlockingLockExclusive) {
         Ok(()) => Ok(Some(file)),
@@ -38,15 +38,15 @@ pub(super) fn take(path: &Path) -> Result<Option<File>, String> {
 
 /// Returns whether another process holds the lock on a file.
 pub(super) fn is_held(path: &Path) -> bool {
-    find(path).is_some()
+    conflicting_lock(path).is_some()
 }
 
 /// Returns the id of the other process that holds the lock on a file, if there is one.
 pub(super) fn holder(path: &Path) -> Option<i32> {
-    Some(find(path)?.pid?.as_raw_pid())
+    Some(conflicting_lock(path)?.pid?.as_raw_pid())
 }
 
 /// Returns the lock that another process holds on a file. A file that cannot be opened counts as unlocked.
-fn find(path: &Path) -> Option<Flock> {
+fn conflicting_lock(path: &Path) -> Option<Flock> {
     fcntl_getlk(File::open(path).ok()?, &Flock::from(FlockType::WriteLock)).ok()?
 }

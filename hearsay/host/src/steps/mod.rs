@@ -51,19 +51,19 @@ use control::installer::{self, Failure};
 use control::model::step::{LATER, Step};
 use control::model::text;
 
-use super::processes::MARK;
+use super::processes::TASK_MARK;
 use crate::Error;
-use component::Component;
-use site::Site;
+use component::ComponentFolder;
+use site::ComponentSite;
 
 /// The longest reason for a failure, in bytes.
-const REASON_MAX: usize = 2048;
+const REASON_BYTES_MAX: usize = 2048;
 
 /// This and the next two verbs start processes that belong to no task from the server. Their argument is not JSON, but
-/// a component's folder or, for `DRAIN`, its log file.
-const CHECK: &str = "check-health";
-const RECOVER: &str = "recover";
-const DRAIN: &str = "keep-output";
+/// a component's folder or, for `DRAIN_VERB`, its log file.
+const CHECK_VERB: &str = "check-health";
+const RECOVER_VERB: &str = "recover";
+const DRAIN_VERB: &str = "keep-output";
 
 /// Runs `hearsay step VERB JSON`, or returns `None` for any other command line. It needs neither the argument parser
 /// nor an async runtime.
@@ -80,25 +80,28 @@ pub fn from_agent() -> Option<Result<ExitCode, Error>> {
     };
 
     let outcome = match &*verb.to_string_lossy() {
-        CHECK => tracker::check(&Component::at(argument.into())),
-        RECOVER => tracker::recover(&Component::at(argument.into())),
-        members::CHECK => members::check(Path::new(&argument)),
-        members::GUARD => members::guard(Path::new(&argument)),
-        members::SUPERVISE => members::supervise(Path::new(&argument)),
-        DRAIN => {
+        CHECK_VERB => tracker::check_health(&ComponentFolder::from_path(argument.into())),
+        RECOVER_VERB => tracker::recover(&ComponentFolder::from_path(argument.into())),
+        members::CHECK_VERB => members::check_health(Path::new(&argument)),
+        members::GUARD_VERB => members::guard_start(Path::new(&argument)),
+        members::SUPERVISE_VERB => members::supervise(Path::new(&argument)),
+        DRAIN_VERB => {
             output::drain(io::stdin(), Path::new(&argument));
             Ok(())
         }
-        verb => match (Step::parse(verb, &argument.to_string_lossy()), std::env::var_os(MARK)) {
+        verb => match (
+            Step::parse(verb, &argument.to_string_lossy()),
+            std::env::var_os(TASK_MARK),
+        ) {
             (Ok(step), Some(order)) => run(&step, &PathBuf::from(order)),
-            (Ok(_), None) => return Some(Err(usage(&format!("{MARK} is not set")))),
+            (Ok(_), None) => return Some(Err(usage(&format!("{TASK_MARK} is not set")))),
             (Err(error), _) => return Some(Err(usage(&format!("this version cannot read the step: {error}")))),
         },
     };
 
     Some(match outcome {
         Ok(()) => Ok(ExitCode::SUCCESS),
-        Err(Failure::Failed(reason)) => Err(Error::Failed(text::clean(&output::one_line(&reason), REASON_MAX))),
+        Err(Failure::Failed(reason)) => Err(Error::Failed(text::clean(&output::one_line(&reason), REASON_BYTES_MAX))),
         Err(_) => {
             let _ = io::stderr().write_all(b"hearsay: this step cannot run now, and has to be repeated\n");
             Ok(LATER.into())
@@ -111,29 +114,29 @@ fn run(step: &Step, order: &Path) -> Result<(), Failure> {
     let data = order
         .ancestors()
         .nth(2)
-        .ok_or_else(|| format!("{MARK} is not the folder of an order"))?;
-    let site = |name: &str, ticket| Site::new(Component::new(data, name), Some((order, ticket)));
+        .ok_or_else(|| format!("{TASK_MARK} is not the folder of an order"))?;
+    let site = |name: &str, ticket| ComponentSite::new(ComponentFolder::new(data, name), Some((order, ticket)));
 
     match step {
         Step::Prepare(ticket, release) => {
             let cgroups = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-            let mut release = own::complete(release, &cgroups);
+            let mut release = own::with_agent_unit(release, &cgroups);
             // The package manager is chosen now and saved in the update's record, so that installing another one later
             // changes nothing.
             if let Some(choice) = release.patch.as_mut().filter(|choice| choice.manager.is_none()) {
-                choice.manager = Some(packages::of_system()?);
+                choice.manager = Some(packages::system_manager()?);
             }
-            finish(installer::prepare(&mut site(&release.name, ticket)?, ticket, &release))
+            run_to_completion(installer::prepare(&mut site(&release.name, ticket)?, ticket, &release))
         }
-        Step::Install(target) => finish(installer::install(
+        Step::Install(target) => run_to_completion(installer::install(
             &mut site(&target.name, &target.ticket)?,
             &target.ticket,
         )),
-        Step::Verify(target) => finish(installer::verify(
+        Step::Verify(target) => run_to_completion(installer::verify(
             &mut site(&target.name, &target.ticket)?,
             &target.ticket,
         )),
-        Step::Restore(target) => finish(installer::restore(
+        Step::Restore(target) => run_to_completion(installer::restore(
             &mut site(&target.name, &target.ticket)?,
             &target.ticket,
         )),
@@ -143,8 +146,8 @@ fn run(step: &Step, order: &Path) -> Result<(), Failure> {
     }
 }
 
-/// Runs a future of the installer to its end. One poll is enough, because a [`Site`] blocks and never yields.
-fn finish<T>(work: impl Future<Output = T>) -> T {
+/// Runs a future of the installer to its end. One poll is enough, because a [`ComponentSite`] blocks and never yields.
+fn run_to_completion<T>(work: impl Future<Output = T>) -> T {
     match pin!(work).poll(&mut Context::from_waker(Waker::noop())) {
         Poll::Ready(output) => output,
         Poll::Pending => unreachable!("a site never yields"),

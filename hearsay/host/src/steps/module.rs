@@ -8,13 +8,13 @@ use std::path::{Path, PathBuf};
 use control::model::release::Release;
 use serde::{Deserialize, Serialize};
 
-use super::component::list;
-use super::kind::require;
-use super::shell::{Shell, tool};
+use super::component::list_names;
+use super::kind::require_programs_and_root;
+use super::shell::{Shell, tool_command};
 
 /// The fields that tell builds of a module apart. Any of them may be empty.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Identity {
+pub(super) struct ModuleIdentity {
     pub(super) version: String,
     /// The checksum of the module's source (`srcversion`).
     source: String,
@@ -22,23 +22,23 @@ pub(super) struct Identity {
     build: String,
 }
 
-impl Identity {
+impl ModuleIdentity {
     /// Returns the identity of the loaded module with this name, or `None` if it is not loaded.
-    pub(super) fn of_loaded(name: &str) -> Option<Self> {
-        let build = fs::read(folder(name).join("notes/.note.gnu.build-id")).unwrap_or_default();
+    pub(super) fn from_loaded(name: &str) -> Option<Self> {
+        let build = fs::read(sysfs_folder(name).join("notes/.note.gnu.build-id")).unwrap_or_default();
         let build = build.iter().map(|byte| format!("{byte:02x}")).collect();
         let identity = Self {
-            version: attribute(name, "version"),
-            source: attribute(name, "srcversion"),
+            version: read_attribute(name, "version"),
+            source: read_attribute(name, "srcversion"),
             build,
         };
-        (attribute(name, "initstate") == "live").then_some(identity)
+        (read_attribute(name, "initstate") == "live").then_some(identity)
     }
 
     /// Returns the identity of a module's file. `module` is either a path, or a name whose file modprobe would load.
-    pub(super) fn of_file(shell: &mut Shell, module: &OsStr) -> Result<Self, String> {
-        let version = field(shell, module, "version")?;
-        let source = field(shell, module, "srcversion")?;
+    pub(super) fn from_file(shell: &mut Shell, module: &OsStr) -> Result<Self, String> {
+        let version = modinfo_field(shell, module, "version")?;
+        let source = modinfo_field(shell, module, "srcversion")?;
         Ok(Self { version, source, build: String::new() })
     }
 
@@ -49,44 +49,44 @@ impl Identity {
 }
 
 /// Returns a module's name as the kernel writes it, with underscores for hyphens.
-pub(super) fn canonical(name: &str) -> String {
+pub(super) fn canonical_name(name: &str) -> String {
     name.replace('-', "_")
 }
 
-fn folder(name: &str) -> PathBuf {
-    Path::new("/sys/module").join(canonical(name))
+fn sysfs_folder(name: &str) -> PathBuf {
+    Path::new("/sys/module").join(canonical_name(name))
 }
 
 /// Reads one of a loaded module's files in `/sys/module`. Returns an empty string if the file is missing.
-fn attribute(name: &str, file: &str) -> String {
-    fs::read_to_string(folder(name).join(file))
+fn read_attribute(name: &str, file: &str) -> String {
+    fs::read_to_string(sysfs_folder(name).join(file))
         .unwrap_or_default()
         .trim()
         .to_owned()
 }
 
 /// Returns a field of a module's file, as `modinfo` prints it.
-pub(super) fn field(shell: &mut Shell, module: &OsStr, name: &str) -> Result<String, String> {
+pub(super) fn modinfo_field(shell: &mut Shell, module: &OsStr, name: &str) -> Result<String, String> {
     Ok(shell
-        .ask("modinfo", tool("modinfo", &["-F", name]).arg(module))?
+        .capture("modinfo", tool_command("modinfo", &["-F", name]).arg(module))?
         .trim()
         .to_owned())
 }
 
 /// Fails if this host cannot replace the module. Returns the identity of the loaded module, if it is loaded.
-pub(super) fn prepare(release: &Release, name: &str) -> Result<Option<Identity>, String> {
-    require(release, &["modinfo", "modprobe", "insmod", "rmmod", "depmod"])?;
-    if folder(name).exists() && !folder(name).join("initstate").exists() {
+pub(super) fn prepare(release: &Release, name: &str) -> Result<Option<ModuleIdentity>, String> {
+    require_programs_and_root(release, &["modinfo", "modprobe", "insmod", "rmmod", "depmod"])?;
+    if sysfs_folder(name).exists() && !sysfs_folder(name).join("initstate").exists() {
         return Err(format!("{name} is built into the kernel, so it cannot be replaced"));
     }
-    Ok(Identity::of_loaded(name))
+    Ok(ModuleIdentity::from_loaded(name))
 }
 
 /// Fails if a module is in use. Use by processes is accepted if the release names services, because stopping them may
 /// free the module. Use by other modules is never accepted.
-pub(super) fn refuse_used(name: &str, services: &[String]) -> Result<(), String> {
-    let holders = list(&folder(name).join("holders")).unwrap_or_default();
-    let is_used = attribute(name, "refcnt").parse().is_ok_and(|users: u64| users > 0);
+pub(super) fn ensure_unused(name: &str, services: &[String]) -> Result<(), String> {
+    let holders = list_names(&sysfs_folder(name).join("holders")).unwrap_or_default();
+    let is_used = read_attribute(name, "refcnt").parse().is_ok_and(|users: u64| users > 0);
     if holders.is_empty() && !(is_used && services.is_empty()) {
         return Ok(());
     }
@@ -103,37 +103,41 @@ pub(super) fn refuse_used(name: &str, services: &[String]) -> Result<(), String>
 }
 
 pub(super) fn unload(shell: &mut Shell, name: &str) -> Result<(), String> {
-    if !folder(name).exists() {
+    if !sysfs_folder(name).exists() {
         return Ok(());
     }
 
-    refuse_used(name, &[])?;
-    shell.say(&format!("unloading {name}"));
-    shell.run("rmmod", &mut tool("rmmod", &[name])).map(drop)
+    ensure_unused(name, &[])?;
+    shell.log(&format!("unloading {name}"));
+    shell.run("rmmod", &mut tool_command("rmmod", &[name])).map(drop)
 }
 
 /// Replaces the loaded module by the installed one.
 pub(super) fn reload(shell: &mut Shell, name: &str) -> Result<(), String> {
     unload(shell, name)?;
-    shell.say(&format!("loading {name}"));
-    shell.run("modprobe", &mut tool("modprobe", &[name])).map(drop)
+    shell.log(&format!("loading {name}"));
+    shell.run("modprobe", &mut tool_command("modprobe", &[name])).map(drop)
 }
 
 /// Reloads the module that was loaded before the update, or unloads it if `old` is `None`. The old module's file must
 /// be installed.
-pub(super) fn restore(shell: &mut Shell, name: &str, old: Option<&Identity>) -> Result<(), String> {
+pub(super) fn restore(shell: &mut Shell, name: &str, old: Option<&ModuleIdentity>) -> Result<(), String> {
     match old {
         None => unload(shell, name),
-        Some(old) if *old != Identity::default() && Identity::of_loaded(name).as_ref() == Some(old) => Ok(()),
+        Some(old) if *old != ModuleIdentity::default() && ModuleIdentity::from_loaded(name).as_ref() == Some(old) => {
+            Ok(())
+        }
         Some(_) => reload(shell, name),
     }
 }
 
 /// Fails unless the wanted build of a module is loaded.
-pub(super) fn check(name: &str, wanted: &Identity) -> Result<(), String> {
-    match Identity::of_loaded(name) {
+pub(super) fn ensure_loaded(name: &str, wanted: &ModuleIdentity) -> Result<(), String> {
+    match ModuleIdentity::from_loaded(name) {
         None => Err(format!("the module {name} is not loaded")),
         Some(loaded) if loaded.matches(wanted) => Ok(()),
-        Some(Identity { version, source, .. }) => Err(format!("another build of {name} is loaded: {version} {source}")),
+        Some(ModuleIdentity { version, source, .. }) => {
+            Err(format!("another build of {name} is loaded: {version} {source}"))
+        }
     }
 }

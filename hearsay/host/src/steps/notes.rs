@@ -9,13 +9,13 @@ use control::model::step::Ticket;
 use super::{cannot, reserved};
 
 /// The report that the current step writes.
-pub(super) struct Notes {
+pub(super) struct ReportWriter {
     path: PathBuf,
     /// It is `None` for the checks and recoveries that the agent starts by itself, which report nothing.
     report: Option<Report>,
 }
 
-impl Notes {
+impl ReportWriter {
     /// Continues the report that an earlier step of the update with this ticket has begun, or begins a new one.
     pub(super) fn new(data: &Path, ticket: Option<&Ticket>) -> Self {
         let resume = |ticket: &Ticket| {
@@ -23,11 +23,14 @@ impl Notes {
                 .filter(|saved| saved.ticket == *ticket)
                 .unwrap_or(Report::new(ticket.clone()))
         };
-        Self { path: path(data), report: ticket.map(resume) }
+        Self {
+            path: report_path(data),
+            report: ticket.map(resume),
+        }
     }
 
     /// Changes the report, and saves it if it differs.
-    pub(super) fn change(&mut self, change: impl FnOnce(&mut Report)) -> Result<(), String> {
+    pub(super) fn update(&mut self, change: impl FnOnce(&mut Report)) -> Result<(), String> {
         let Some(report) = &mut self.report else { return Ok(()) };
 
         let before = report.clone();
@@ -44,9 +47,9 @@ impl Notes {
 
 /// Reads the newest report from the agent's data folder. Returns `None` if it is missing or unreadable.
 pub(super) fn read(data: &Path) -> Option<Report> {
-    reserved::read(&path(data)).ok()?
+    reserved::read(&report_path(data)).ok()?
 }
 
-fn path(data: &Path) -> PathBuf {
+fn report_path(data: &Path) -> PathBuf {
     data.join("components/.report")
 }

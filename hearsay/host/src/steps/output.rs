@@ -12,58 +12,58 @@ use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use super::DRAIN;
+use super::DRAIN_VERB;
 
 /// The size in bytes at which `output.log` is renamed to `output.log.1`.
-const LOG_MAX: u64 = 1 << 20;
+const LOG_BYTES_MAX: u64 = 1 << 20;
 
 /// The most lines of the daemons' output that are copied to the task's log after a failure.
-const REPEATED_LINES: usize = 5;
+const DAEMON_TAIL_LINES_MAX: usize = 5;
 /// The most bytes of the daemons' output that are copied to the task's log after a failure.
-const REPEATED_BYTES: usize = 2048;
+const DAEMON_TAIL_BYTES_MAX: usize = 2048;
 
 /// The log of a step.
-pub(super) struct Output {
+pub(super) struct StepOutput {
     /// The path of the component's log file.
     file: PathBuf,
     /// True if standard output is the log of a task.
     has_task: bool,
     is_at_line_start: bool,
     /// The length of the component's log file when the step began.
-    known: u64,
+    initial_length: u64,
 }
 
-impl Output {
+impl StepOutput {
     pub(super) fn new(file: PathBuf, has_task: bool) -> Self {
         let initial_length = fs::metadata(&file).map_or(0, |log| log.len());
         Self {
             file,
             has_task,
             is_at_line_start: true,
-            known: initial_length,
+            initial_length,
         }
     }
 
     /// Copies the last lines that daemons wrote during this step to the task's log, because they often say why a daemon
     /// has exited.
-    pub(super) fn repeat_daemons(&mut self) {
+    pub(super) fn log_daemon_tail(&mut self) {
         if !self.has_task {
             return;
         }
         let Ok(log) = fs::read(&self.file) else { return };
 
         // If the log is shorter than when the step began, it was rotated, and all of it is new.
-        let appended = usize::try_from(self.known)
+        let appended = usize::try_from(self.initial_length)
             .ok()
             .and_then(|start| log.get(start..))
             .unwrap_or(&log);
-        let text = String::from_utf8_lossy(&appended[appended.len().saturating_sub(REPEATED_BYTES)..]);
+        let text = String::from_utf8_lossy(&appended[appended.len().saturating_sub(DAEMON_TAIL_BYTES_MAX)..]);
         let lines: Vec<&str> = text.lines().collect();
 
         if !lines.is_empty() {
-            self.say(&format!("last output of daemons, from {}:", self.file.display()));
-            for line in &lines[lines.len().saturating_sub(REPEATED_LINES)..] {
-                self.say(&format!("  {line}"));
+            self.log(&format!("last output of daemons, from {}:", self.file.display()));
+            for line in &lines[lines.len().saturating_sub(DAEMON_TAIL_LINES_MAX)..] {
+                self.log(&format!("  {line}"));
             }
         }
     }
@@ -76,7 +76,7 @@ impl Output {
         if self.has_task {
             print(bytes);
         } else {
-            let _ = append(&self.file, bytes);
+            let _ = append_rotating(&self.file, bytes);
         }
     }
 
@@ -88,15 +88,15 @@ impl Output {
     }
 
     /// Writes a message on a line of its own.
-    pub(super) fn say(&mut self, line: &str) {
+    pub(super) fn log(&mut self, line: &str) {
         self.end_line();
         self.write(format!("{line}\n").as_bytes());
     }
 
     /// Returns the command of the helper process that takes over a daemon's pipe, and copies it to the log file.
-    pub(super) fn keeper(&self, pipe: PipeReader) -> Command {
+    pub(super) fn drain_command(&self, pipe: PipeReader) -> Command {
         let mut command = Command::new("/proc/self/exe");
-        command.arg0("hearsay").args(["step", DRAIN]).arg(&self.file);
+        command.arg0("hearsay").args(["step", DRAIN_VERB]).arg(&self.file);
         command
             .env_clear()
             .current_dir("/")
@@ -115,15 +115,15 @@ pub(super) fn drain(mut pipe: impl Read, file: &Path) {
         match pipe.read(&mut buffer) {
             Err(error) if error.kind() == ErrorKind::Interrupted => {}
             Ok(0) | Err(_) => return,
-            Ok(length) => drop(append(file, &buffer[..length])),
+            Ok(length) => drop(append_rotating(file, &buffer[..length])),
         }
     }
 }
 
 /// Appends to a log file, and rotates it first if it is full. The file is opened for each write, because several
 /// processes write and rotate it.
-fn append(file: &Path, bytes: &[u8]) -> io::Result<()> {
-    if fs::metadata(file).is_ok_and(|log| log.len() >= LOG_MAX) {
+fn append_rotating(file: &Path, bytes: &[u8]) -> io::Result<()> {
+    if fs::metadata(file).is_ok_and(|log| log.len() >= LOG_BYTES_MAX) {
         fs::rename(file, file.with_added_extension("1"))?;
     }
     File::options().append(true).create(true).open(file)?.write_all(bytes)

@@ -7,11 +7,11 @@ use std::time::{Duration, Instant};
 
 use control::model::release::Release;
 
-use super::driver::reach;
+use super::driver::check_server_reachable;
 use crate::identity;
 
 /// The systemd unit in which the agent runs.
-pub(super) const UNIT: &str = "hearsay-host.service";
+pub(super) const AGENT_UNIT: &str = "hearsay-host.service";
 
 /// The time that a connection must last before it counts. A connection that the server refuses ends sooner.
 const CONNECTION_AGE_MIN: Duration = Duration::from_secs(2);
@@ -20,28 +20,28 @@ const CONNECTION_AGE_MIN: Duration = Duration::from_secs(2);
 const CONNECT_TIMEOUT_MIN: Duration = Duration::from_secs(15);
 
 /// The code for an established connection in the state column of `/proc/net/tcp`.
-const ESTABLISHED: &str = "01";
+const TCP_ESTABLISHED: &str = "01";
 
 /// Returns whether a name is that of the agent's unit, with or without `.service`.
-pub(super) fn is_unit(name: &str) -> bool {
-    name == UNIT || UNIT.strip_suffix(".service") == Some(name)
+pub(super) fn is_agent_unit(name: &str) -> bool {
+    name == AGENT_UNIT || AGENT_UNIT.strip_suffix(".service") == Some(name)
 }
 
 /// Returns whether this process runs in the control group of the agent's unit.
-pub(super) fn is_in_unit() -> bool {
-    has_unit(&fs::read_to_string("/proc/self/cgroup").unwrap_or_default())
+pub(super) fn runs_in_agent_unit() -> bool {
+    lists_agent_unit(&fs::read_to_string("/proc/self/cgroup").unwrap_or_default())
 }
 
-fn has_unit(cgroups: &str) -> bool {
-    cgroups.lines().any(|line| line.rsplit('/').next() == Some(UNIT))
+fn lists_agent_unit(cgroups: &str) -> bool {
+    cgroups.lines().any(|line| line.rsplit('/').next() == Some(AGENT_UNIT))
 }
 
 /// Returns a copy of the release. If the release updates Hearsay itself and the agent runs in its unit, that unit is
 /// added to the release's services. `cgroups` is the content of `/proc/self/cgroup`.
-pub(super) fn complete(release: &Release, cgroups: &str) -> Release {
+pub(super) fn with_agent_unit(release: &Release, cgroups: &str) -> Release {
     let mut release = release.clone();
-    if release.is_hearsay() && has_unit(cgroups) && !release.services.iter().any(|name| is_unit(name)) {
-        release.services.push(UNIT.to_owned());
+    if release.is_hearsay() && lists_agent_unit(cgroups) && !release.services.iter().any(|name| is_agent_unit(name)) {
+        release.services.push(AGENT_UNIT.to_owned());
     }
     release
 }
@@ -57,13 +57,13 @@ pub(super) fn await_connection(data: &Path, ready: Duration) -> Result<(), Strin
         .and_then(|port| port.parse().ok())
         .unwrap_or_default();
     // The agent's lock file contains its process id.
-    let agent_sockets = || connections(fs::read_to_string(data.join("lock")).unwrap_or_default().trim(), port);
+    let agent_sockets = || connected_sockets(fs::read_to_string(data.join("lock")).unwrap_or_default().trim(), port);
 
     let deadline = Instant::now() + ready.max(CONNECT_TIMEOUT_MIN);
     loop {
         let before = agent_sockets();
         std::thread::sleep(CONNECTION_AGE_MIN);
-        let connected = match reach(data) {
+        let connected = match check_server_reachable(data) {
             Ok(()) if agent_sockets().iter().any(|socket| before.contains(socket)) => Ok(()),
             Ok(()) => Err("the new agent does not connect to the server".to_owned()),
             Err(error) => Err(format!("the server is not reachable: {error}")),
@@ -77,13 +77,13 @@ pub(super) fn await_connection(data: &Path, ready: Duration) -> Result<(), Strin
 
 /// Returns the sockets with which a process is connected to a remote port, as `socket:[INODE]`. It asks the kernel
 /// instead of the agent, so that it works with any version of the agent.
-fn connections(pid: &str, port: u16) -> Vec<String> {
+fn connected_sockets(pid: &str, port: u16) -> Vec<String> {
     let files = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten();
     let open_files: Vec<_> = files.filter_map(|file| fs::read_link(file.ok()?.path()).ok()).collect();
 
     let tables = ["tcp", "tcp6"].map(|name| fs::read_to_string(format!("/proc/{pid}/net/{name}")).unwrap_or_default());
     let socket = |line: &str| match line.split_whitespace().collect::<Vec<_>>()[..] {
-        [_, _, peer, ESTABLISHED, _, _, _, _, _, inode, ..] if peer.ends_with(&format!(":{port:04X}")) => {
+        [_, _, peer, TCP_ESTABLISHED, _, _, _, _, _, inode, ..] if peer.ends_with(&format!(":{port:04X}")) => {
             Some(format!("socket:[{inode}]"))
         }
         _ => None,
@@ -108,10 +108,13 @@ mod tests {
     fn an_update_of_hearsay_checks_the_agents_unit() {
         let own = Release::new("hearsay", "2", Kind::Apt);
         let groups = "0::/system.slice/hearsay-host.service\n";
-        assert_eq!(complete(&complete(&own, groups), groups).services, [UNIT]);
-        assert_eq!(complete(&own, "0::/system.slice/other.service\n"), own);
+        assert_eq!(
+            with_agent_unit(&with_agent_unit(&own, groups), groups).services,
+            [AGENT_UNIT]
+        );
+        assert_eq!(with_agent_unit(&own, "0::/system.slice/other.service\n"), own);
         assert!(
-            complete(&Release::new("web", "2", Kind::Apt), groups)
+            with_agent_unit(&Release::new("web", "2", Kind::Apt), groups)
                 .services
                 .is_empty()
         );
@@ -121,10 +124,10 @@ mod tests {
     fn only_a_connection_to_the_port_counts() {
         let server = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = server.local_addr().unwrap();
-        assert!(connections("self", address.port()).is_empty());
+        assert!(connected_sockets("self", address.port()).is_empty());
 
         let _agent = TcpStream::connect(address).unwrap();
         // The kernel may skip an entry while other sockets come and go.
-        assert!((0..10).any(|_| !connections("self", address.port()).is_empty()));
+        assert!((0..10).any(|_| !connected_sockets("self", address.port()).is_empty()));
     }
 }

@@ -8,27 +8,27 @@ use control::installer::{Record, describe};
 use control::model::component::{self, COMPONENTS_MAX, Facts, Health};
 use control::model::{release, step, text};
 
-use super::component::Component;
+use super::component::ComponentFolder;
 use super::{lock, notes, packages};
 
 /// The longest reason for a component's state that is reported, in bytes.
-const REASON_MAX: usize = 200;
+const REASON_BYTES_MAX: usize = 200;
 
 /// Reads the facts about updates from the agent's data folder.
-pub(crate) fn read(data: &Path) -> Facts {
+pub(crate) fn read_facts(data: &Path) -> Facts {
     let mut facts = Facts::default();
     facts.steps = step::LEVEL;
     facts.updates = release::LEVEL;
     facts.report = notes::read(data);
-    facts.pending = packages::pending(data);
+    facts.pending = packages::read_pending(data);
 
-    let Ok(all_components) = Component::all(data) else {
+    let Ok(all_components) = ComponentFolder::all(data) else {
         return facts;
     };
     let mut components = Vec::new();
     let mut previous = Vec::new();
     for component in all_components {
-        let (records, described) = look(&component);
+        let (records, described) = read_component(&component);
         components.extend(described);
 
         let newest = records.into_iter().max_by_key(|record| record.number);
@@ -49,7 +49,7 @@ pub(crate) fn read(data: &Path) -> Facts {
 
 /// Returns the records of a component's updates, and its entry in the facts if it has one. A component whose records
 /// are unreadable is reported as inconsistent.
-pub(super) fn look(component: &Component) -> (Vec<Record>, Option<component::Component>) {
+pub(super) fn read_component(component: &ComponentFolder) -> (Vec<Record>, Option<component::Component>) {
     // The lock is tested both before and after reading the records, because a step may begin or end in between.
     let was_changing = lock::is_held(&component.change_lock());
     let (records, mut described) = match component.records() {
@@ -66,7 +66,7 @@ pub(super) fn look(component: &Component) -> (Vec<Record>, Option<component::Com
     };
 
     if let Some(reason) = described.as_mut().and_then(|described| described.reason.as_mut()) {
-        *reason = text::clean(reason, REASON_MAX);
+        *reason = text::clean(reason, REASON_BYTES_MAX);
     }
     (records, described)
 }

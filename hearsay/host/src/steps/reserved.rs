@@ -17,7 +17,7 @@ use serde::de::DeserializeOwned;
 
 /// The least padding of a new or enlarged file, in bytes. The content can grow by this much without needing more disk
 /// space.
-const GROWTH: usize = 2048;
+const PADDING_BYTES_MIN: usize = 2048;
 
 /// Returns the content, or `None` if the file is missing.
 pub(super) fn read<T: DeserializeOwned>(path: &Path) -> io::Result<Option<T>> {
@@ -32,7 +32,7 @@ pub(super) fn read<T: DeserializeOwned>(path: &Path) -> io::Result<Option<T>> {
 
 /// Creates or replaces a file, atomically and durably.
 pub(super) fn write(path: &Path, value: &impl Serialize) -> io::Result<()> {
-    let spare = spare(path);
+    let spare = spare_path(path);
     let folder = path.parent().unwrap_or(path);
     let mut content = serde_json::to_vec(value)?;
 
@@ -41,7 +41,7 @@ pub(super) fn write(path: &Path, value: &impl Serialize) -> io::Result<()> {
         .and_then(|file| usize::try_from(file.len()).ok());
     let padded_length = match old_length {
         Some(length) if length >= content.len() => length,
-        _ => (content.len() + GROWTH).next_multiple_of(4096),
+        _ => (content.len() + PADDING_BYTES_MIN).next_multiple_of(4096),
     };
     content.resize(padded_length, b' ');
 
@@ -66,12 +66,12 @@ pub(super) fn write(path: &Path, value: &impl Serialize) -> io::Result<()> {
 
 /// Deletes a file and its spare.
 pub(super) fn remove(path: &Path) -> io::Result<()> {
-    let _ = fs::remove_file(spare(path));
+    let _ = fs::remove_file(spare_path(path));
     fs::remove_file(path)
 }
 
 /// Returns the path of a file's spare.
-fn spare(path: &Path) -> PathBuf {
+fn spare_path(path: &Path) -> PathBuf {
     // An update's record (`TICKET.json`) and its list of neighbouring units (`TICKET.units`) differ only in their
     // extensions, so only `.json` is replaced. Otherwise both would have the same spare.
     if path.extension() == Some("json".as_ref()) {

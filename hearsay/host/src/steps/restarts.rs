@@ -6,11 +6,11 @@ use std::time::{Duration, Instant};
 use control::installer::Record;
 use control::model::release::Kind;
 
-use super::kind::Bench;
+use super::kind::StepContext;
 use super::neighbours::Neighbours;
 use super::packages::has_other_root;
 use super::services::{self, Unit};
-use super::stale::Stale;
+use super::stale::StaleProcesses;
 
 /// The longest time that a restarted unit gets to replace its processes.
 const SETTLING_TIMEOUT: Duration = Duration::from_secs(3);
@@ -22,41 +22,45 @@ const SETTLING_INTERVAL: Duration = Duration::from_millis(100);
 ///
 /// The restarted units are added to the saved `neighbours`, the units that must run after the change. A failed restart
 /// is therefore only logged here, and the health check reports a unit that does not come back.
-pub(super) fn carry_out(context: &mut Bench, record: &Record, mut neighbours: Neighbours) -> Result<(), String> {
+pub(super) fn restart_and_report(
+    context: &mut StepContext,
+    record: &Record,
+    mut neighbours: Neighbours,
+) -> Result<(), String> {
     let release = &record.release;
     let is_identical = record.findings.is_identical;
     if has_other_root() || !release.is_patch() && (is_identical || !matches!(release.kind, Kind::Apt | Kind::Dnf)) {
         return Ok(());
     }
 
-    let mut stale = Stale::find();
-    let units = chosen(context, record, &stale)?;
+    let mut stale = StaleProcesses::find();
+    let units = units_to_restart(context, record, &stale)?;
     neighbours.require(&units);
     neighbours
         .save(context, record)
-        .unwrap_or_else(|error| context.shell.say(&format!("warning: {error}")));
+        .unwrap_or_else(|error| context.shell.log(&format!("warning: {error}")));
 
     let restarted: Vec<String> = units.into_iter().map(|unit| unit.name).collect();
     if !restarted.is_empty() {
-        services::restart(&mut context.shell, &restarted).unwrap_or_else(|error| context.shell.say(&error));
-        neighbours.revive(context);
+        services::restart(&mut context.shell, &restarted).unwrap_or_else(|error| context.shell.log(&error));
+        neighbours.start_stopped(context);
         stale = stale_after_restart(&restarted);
     }
 
-    let staleness = stale.describe();
+    let staleness = stale.staleness();
     if !staleness.stale.is_empty() {
         context
             .shell
-            .say(&format!("replaced files are in use by {}", staleness.stale.join(", ")));
+            .log(&format!("replaced files are in use by {}", staleness.stale.join(", ")));
     }
     if let Some(reason) = &staleness.reboot {
-        context.shell.say(&format!("a reboot is needed: {reason}"));
+        context.shell.log(&format!("a reboot is needed: {reason}"));
     }
-    if stale.hidden > 0 && rustix::process::geteuid().is_root() {
+    if stale.hidden_count > 0 && rustix::process::geteuid().is_root() {
         context.warn("the agent may not examine some processes, so further ones may use replaced files");
     }
 
-    let _ = context.notes.change(|report| {
+    let _ = context.notes.update(|report| {
         report.notes.staleness = staleness;
         report.notes.restarted = restarted;
     });
@@ -65,11 +69,11 @@ pub(super) fn carry_out(context: &mut Bench, record: &Record, mut neighbours: Ne
 
 /// Returns the stale processes once the restarted units have settled. Until a unit's new process has executed its
 /// program, it is a copy of systemd, with the replaced libraries that systemd still uses.
-fn stale_after_restart(restarted: &[String]) -> Stale {
+fn stale_after_restart(restarted: &[String]) -> StaleProcesses {
     let deadline = Instant::now() + SETTLING_TIMEOUT;
     loop {
-        let stale = Stale::find();
-        if Instant::now() >= deadline || !restarted.iter().any(|unit| stale.has(unit)) {
+        let stale = StaleProcesses::find();
+        if Instant::now() >= deadline || !restarted.iter().any(|unit| stale.includes_unit(unit)) {
             return stale;
         }
         std::thread::sleep(SETTLING_INTERVAL);
@@ -78,8 +82,8 @@ fn stale_after_restart(restarted: &[String]) -> Stale {
 
 /// Returns the running units that a patch restarts: those that it names, and with `restart_stale` the stale ones that
 /// are safe to restart. If the patch changes no package, a named unit is restarted only if it is stale.
-fn chosen(context: &mut Bench, record: &Record, stale: &Stale) -> Result<Vec<Unit>, String> {
-    let Some(choice) = record.release.patch.as_ref().filter(|_| services::is_booted()) else {
+fn units_to_restart(context: &mut StepContext, record: &Record, stale: &StaleProcesses) -> Result<Vec<Unit>, String> {
+    let Some(choice) = record.release.patch.as_ref().filter(|_| services::has_systemd()) else {
         return Ok(Vec::new());
     };
 
@@ -88,8 +92,8 @@ fn chosen(context: &mut Bench, record: &Record, stale: &Stale) -> Result<Vec<Uni
         context.warn(&format!("{} does not run here, so it is not restarted", unit.name));
     }
 
-    let stale_units = stale.units();
-    let is_due = |unit: &Unit| !record.findings.is_identical || stale.has(&unit.name);
+    let stale_units = stale.restartable_units();
+    let is_due = |unit: &Unit| !record.findings.is_identical || stale.includes_unit(&unit.name);
     let mut units: Vec<Unit> = named
         .into_iter()
         .filter(|unit| unit.is_active() && is_due(unit))
@@ -102,7 +106,7 @@ fn chosen(context: &mut Bench, record: &Record, stale: &Stale) -> Result<Vec<Uni
     units.extend(
         further
             .into_iter()
-            .filter(|unit| unit.is_active() && !unit.is_job() && !unit.is("Type", "oneshot")),
+            .filter(|unit| unit.is_active() && !unit.is_job() && !unit.has_value("Type", "oneshot")),
     );
     Ok(units)
 }

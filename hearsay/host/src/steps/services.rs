@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use super::component::Component;
-use super::shell::{Shell, has, tool};
+use super::component::ComponentFolder;
+use super::shell::{Shell, is_on_path, tool_command};
 
 /// The properties that are read of each unit. systemd leaves out those that it does not know: `NRestarts` before
 /// version 235, and `PropagatesStopTo` before version 249.
-const PROPERTIES: &str = "--property=Id,Names,LoadState,ActiveState,SubState,NRestarts,InvocationID,Type,Transient,\
+const PROPERTIES_OPTION: &str = "--property=Id,Names,LoadState,ActiveState,SubState,NRestarts,InvocationID,Type,Transient,\
                           RemainAfterExit,TriggeredBy,WantedBy,PartOf,RequiredBy,RequisiteOf,BoundBy,ConsistsOf,\
                           PropagatesStopTo";
 
@@ -40,7 +40,7 @@ impl Unit {
     }
 
     /// Returns the words of a property.
-    pub(super) fn list(&self, property: &str) -> impl Iterator<Item = &str> + use<'_> {
+    pub(super) fn property_values(&self, property: &str) -> impl Iterator<Item = &str> + use<'_> {
         let value = self
             .properties
             .lines()
@@ -49,22 +49,22 @@ impl Unit {
     }
 
     /// Returns whether `value` is one of the words of a property.
-    pub(super) fn is(&self, property: &str, value: &str) -> bool {
-        self.list(property).any(|word| word == value)
+    pub(super) fn has_value(&self, property: &str, value: &str) -> bool {
+        self.property_values(property).any(|word| word == value)
     }
 
     pub(super) fn names(&self) -> impl Iterator<Item = &str> {
-        self.list("Names").chain([&*self.name])
+        self.property_values("Names").chain([&*self.name])
     }
 
     /// Returns whether `name` is the unit's name or one of its aliases, with or without `.service`.
-    pub(super) fn is_called(&self, name: &str) -> bool {
+    pub(super) fn has_name(&self, name: &str) -> bool {
         self.names()
             .any(|alias| alias == name || alias.strip_suffix(".service") == Some(name))
     }
 
     pub(super) fn exists(&self) -> bool {
-        !self.is("LoadState", "not-found")
+        !self.has_value("LoadState", "not-found")
     }
 
     pub(super) fn is_active(&self) -> bool {
@@ -72,25 +72,25 @@ impl Unit {
     }
 
     /// Returns whether the unit is active or starting.
-    pub(super) fn is_wanted(&self) -> bool {
+    pub(super) fn is_active_or_starting(&self) -> bool {
         self.is_active() || self.state == "activating"
     }
 
     /// Returns whether the unit has failed, or is waiting for an automatic restart.
     pub(super) fn has_crashed(&self) -> bool {
-        self.state == "failed" || self.is("SubState", "auto-restart")
+        self.state == "failed" || self.has_value("SubState", "auto-restart")
     }
 
     /// Returns whether the unit has processes, and would stay active without them. The units of init scripts are like
     /// that.
     pub(super) fn has_unwatched_daemon(&self) -> bool {
-        self.is("RemainAfterExit", "yes") && self.is("SubState", "running")
+        self.has_value("RemainAfterExit", "yes") && self.has_value("SubState", "running")
     }
 
     /// Returns whether the unit is still active although its daemon has exited. A `oneshot` unit, which only groups
     /// units or sets something up, does not count.
-    pub(super) fn has_exited(&self) -> bool {
-        self.is("SubState", "exited") && !self.is("Type", "oneshot")
+    pub(super) fn has_exited_daemon(&self) -> bool {
+        self.has_value("SubState", "exited") && !self.has_value("Type", "oneshot")
     }
 
     /// Returns whether the unit runs for one occasion, such as a timer, a connection or a login. Starting such a unit
@@ -98,17 +98,18 @@ impl Unit {
     pub(super) fn is_job(&self) -> bool {
         let is_occasion = |trigger: &str| !trigger.ends_with(".socket") || self.name.contains('@');
         let is_session = self.name.starts_with("user@") || self.name.contains("getty");
-        self.is("Transient", "yes") || self.list("TriggeredBy").any(is_occasion) || is_session
+        self.has_value("Transient", "yes") || self.property_values("TriggeredBy").any(is_occasion) || is_session
     }
 
     /// Returns whether the unit is started on demand, for example by a socket or D-Bus, so that it may exit when it is
     /// idle.
     pub(super) fn is_on_demand(&self) -> bool {
-        (self.is("Type", "dbus") || self.list("TriggeredBy").count() > 0) && self.list("WantedBy").count() == 0
+        (self.has_value("Type", "dbus") || self.property_values("TriggeredBy").count() > 0)
+            && self.property_values("WantedBy").count() == 0
     }
 
     /// Fails if the unit is not active, or if `has_restarted` says that systemd has restarted it since the last check.
-    pub(super) fn judge(&self, has_restarted: bool) -> Result<(), String> {
+    pub(super) fn check_health(&self, has_restarted: bool) -> Result<(), String> {
         let Self { name, state, .. } = self;
         if !self.is_active() {
             return Err(if self.exists() {
@@ -125,26 +126,26 @@ impl Unit {
 }
 
 /// Returns whether systemd manages this host.
-pub(super) fn is_booted() -> bool {
-    Path::new("/run/systemd/system").exists() && has("systemctl")
+pub(super) fn has_systemd() -> bool {
+    Path::new("/run/systemd/system").exists() && is_on_path("systemctl")
 }
 
 /// Sorts the named units into two lists: those that are running or starting, and those that exist but are stopped.
 /// Units that do not exist are only logged.
-pub(super) fn running(shell: &mut Shell, names: &[String]) -> Result<[Vec<String>; 2], String> {
-    if !names.is_empty() && !has("systemctl") {
+pub(super) fn partition_running(shell: &mut Shell, names: &[String]) -> Result<[Vec<String>; 2], String> {
+    if !names.is_empty() && !is_on_path("systemctl") {
         return Err("this host has no systemd: leave out --service".to_owned());
     }
 
     let mut running = Vec::new();
     let mut stopped = Vec::new();
     for (name, unit) in names.iter().zip(show(shell, names)?) {
-        if unit.is_wanted() {
+        if unit.is_active_or_starting() {
             running.push(name.clone());
         } else if unit.exists() {
             stopped.push(name.clone());
         } else {
-            shell.say(&format!("there is no unit {name} yet: the new version must bring it"));
+            shell.log(&format!("there is no unit {name} yet: the new version must bring it"));
         }
     }
     Ok([running, stopped])
@@ -157,7 +158,7 @@ pub(super) fn stop(shell: &mut Shell, names: &[String]) -> Result<(), String> {
         .filter(|unit| !matches!(&*unit.state, "inactive" | "failed"))
         .map(|unit| unit.name)
         .collect();
-    change(shell, "stop", "stopping", &to_stop)
+    run_verb(shell, "stop", "stopping", &to_stop)
 }
 
 /// Starts units, after reloading systemd's configuration, because their files may have changed.
@@ -165,28 +166,31 @@ pub(super) fn start(shell: &mut Shell, names: &[String]) -> Result<(), String> {
     if !names.is_empty() {
         shell.run(
             "systemctl daemon-reload",
-            &mut tool("systemctl", &["--no-ask-password", "daemon-reload"]),
+            &mut tool_command("systemctl", &["--no-ask-password", "daemon-reload"]),
         )?;
         // A version that crashed may have used up the unit's limit of starts, which `reset-failed` clears. The error is
         // ignored, because the command fails for a unit that never ran.
-        let _ = shell.ask(
+        let _ = shell.capture(
             "systemctl",
-            tool("systemctl", &["--no-ask-password", "reset-failed", "--"]).args(names),
+            tool_command("systemctl", &["--no-ask-password", "reset-failed", "--"]).args(names),
         );
     }
-    change(shell, "start", "starting", names)
+    run_verb(shell, "start", "starting", names)
 }
 
 /// Runs `systemctl VERB` for the units. `doing` is the word for it in the log, such as "stopping".
-fn change(shell: &mut Shell, verb: &str, doing: &str, names: &[String]) -> Result<(), String> {
+fn run_verb(shell: &mut Shell, verb: &str, doing: &str, names: &[String]) -> Result<(), String> {
     if names.is_empty() {
         return Ok(());
     }
 
-    shell.say(&format!("{doing} {}", names.join(", ")));
+    shell.log(&format!("{doing} {}", names.join(", ")));
     let name = format!("systemctl {verb} {}", names.join(" "));
     shell
-        .run(&name, tool("systemctl", &["--no-ask-password", verb, "--"]).args(names))
+        .run(
+            &name,
+            tool_command("systemctl", &["--no-ask-password", verb, "--"]).args(names),
+        )
         .map(drop)
 }
 
@@ -194,41 +198,44 @@ fn change(shell: &mut Shell, verb: &str, doing: &str, names: &[String]) -> Resul
 pub(super) fn start_stopped(shell: &mut Shell, names: &[String]) -> Result<(), String> {
     let stopped = show(shell, names)?
         .into_iter()
-        .filter(|unit| unit.exists() && !unit.is_wanted());
+        .filter(|unit| unit.exists() && !unit.is_active_or_starting());
     start(shell, &stopped.map(|unit| unit.name).collect::<Vec<_>>())
 }
 
 pub(super) fn restart(shell: &mut Shell, names: &[String]) -> Result<(), String> {
-    change(shell, "restart", "restarting", names)
+    run_verb(shell, "restart", "restarting", names)
 }
 
 /// Fails unless all units are active, and systemd has restarted none of them since the last check.
-pub(super) fn check(shell: &mut Shell, names: &[String], restarts: &Restarts) -> Result<(), String> {
+pub(super) fn check(shell: &mut Shell, names: &[String], restarts: &RestartCounters) -> Result<(), String> {
     // All verdicts are collected first, so that the counter of every unit is saved even if an earlier unit fails.
     let verdicts: Vec<_> = show(shell, names)?
         .iter()
-        .map(|unit| unit.judge(restarts.note(unit)))
+        .map(|unit| unit.check_health(restarts.observe_unit(unit)))
         .collect();
     verdicts.into_iter().collect()
 }
 
 /// The file that stores the restart counters of a component's units as they were at its last check.
-pub(super) struct Restarts(PathBuf);
+pub(super) struct RestartCounters(PathBuf);
 
-impl Restarts {
-    pub(super) fn of(component: &Component) -> Self {
-        Self(component.state("restarts"))
+impl RestartCounters {
+    pub(super) fn for_component(component: &ComponentFolder) -> Self {
+        Self(component.state_file("restarts"))
     }
 
     /// Saves the restart counter of a unit. Returns whether the unit has been restarted since the counter was last
     /// saved.
-    pub(super) fn note(&self, unit: &Unit) -> bool {
-        let count: u64 = unit.list("NRestarts").find_map(|count| count.parse().ok()).unwrap_or(0);
-        self.count(&unit.name, count)
+    pub(super) fn observe_unit(&self, unit: &Unit) -> bool {
+        let count: u64 = unit
+            .property_values("NRestarts")
+            .find_map(|count| count.parse().ok())
+            .unwrap_or(0);
+        self.observe_count(&unit.name, count)
     }
 
-    /// Works like [`note`](Self::note) for anything with a name and a counter of automatic restarts.
-    pub(super) fn count(&self, name: &str, count: u64) -> bool {
+    /// Works like [`observe_unit`](Self::note) for anything with a name and a counter of automatic restarts.
+    pub(super) fn observe_count(&self, name: &str, count: u64) -> bool {
         let read = || serde_json::from_slice(&fs::read(&self.0).ok()?).ok();
         let mut counters: BTreeMap<String, u64> = read().unwrap_or_default();
 
@@ -250,25 +257,25 @@ pub(super) fn show(shell: &mut Shell, names: &[String]) -> Result<Vec<Unit>, Str
         return Ok(Vec::new());
     }
 
-    let text = shell.ask(
+    let text = shell.capture(
         "systemctl show",
-        tool("systemctl", &["show", PROPERTIES, "--"]).args(names),
+        tool_command("systemctl", &["show", PROPERTIES_OPTION, "--"]).args(names),
     )?;
-    parse(names, &text)
+    parse_units(names, &text)
 }
 
 /// Returns all loaded units of the types to which systemd can pass on a stop.
 pub(super) fn show_all(shell: &mut Shell) -> Result<Vec<Unit>, String> {
     let types = ["*.service", "*.socket", "*.target", "*.timer", "*.path", "*.mount"];
-    let text = shell.ask(
+    let text = shell.capture(
         "systemctl show",
-        tool("systemctl", &["show", PROPERTIES, "--"]).args(types),
+        tool_command("systemctl", &["show", PROPERTIES_OPTION, "--"]).args(types),
     )?;
     Ok(text.split("\n\n").filter_map(Unit::parse).collect())
 }
 
 /// Parses the output of `systemctl show`, which has one paragraph for each of the names.
-fn parse(names: &[String], text: &str) -> Result<Vec<Unit>, String> {
+fn parse_units(names: &[String], text: &str) -> Result<Vec<Unit>, String> {
     let mut paragraphs = text.split("\n\n");
     let missing_error = |name| format!("systemd says nothing about {name}: is it running?");
     names
@@ -292,26 +299,29 @@ mod tests {
                     Id=b\nLoadState=not-found\nActiveState=inactive\n\n\
                     NRestarts=0\nId=c\nLoadState=loaded\nActiveState=failed\n";
         let names = ["a", "b", "c", "d"].map(str::to_owned);
-        let units = parse(&names[..3], text).unwrap();
+        let units = parse_units(&names[..3], text).unwrap();
         let folder = tempfile::tempdir().unwrap();
-        let restarts = Restarts(folder.path().join("restarts"));
+        let restarts = RestartCounters(folder.path().join("restarts"));
 
-        assert_eq!(units[0].judge(restarts.note(&units[0])), Ok(()));
+        assert_eq!(units[0].check_health(restarts.observe_unit(&units[0])), Ok(()));
         assert_eq!(
-            [2, 3, 3, 0, 1].map(|count| restarts.count("a", count)),
+            [2, 3, 3, 0, 1].map(|count| restarts.observe_count("a", count)),
             [false, true, false, false, true]
         );
-        assert_eq!(units[0].judge(true).unwrap_err(), "a ended, and systemd restarted it");
-        assert_eq!(units[1].judge(false).unwrap_err(), "there is no unit b");
-        assert_eq!(units[2].judge(false).unwrap_err(), "c is failed");
-        assert!(parse(&names, text).unwrap_err().contains("nothing about d"));
+        assert_eq!(
+            units[0].check_health(true).unwrap_err(),
+            "a ended, and systemd restarted it"
+        );
+        assert_eq!(units[1].check_health(false).unwrap_err(), "there is no unit b");
+        assert_eq!(units[2].check_health(false).unwrap_err(), "c is failed");
+        assert!(parse_units(&names, text).unwrap_err().contains("nothing about d"));
     }
 
     #[test]
     fn the_daemon_of_an_init_script_is_told_from_its_unit() {
         let judge = |properties: &str| {
             let unit = Unit::parse(&format!("Id=a ActiveState=active {properties}").replace(' ', "\n")).unwrap();
-            (unit.has_unwatched_daemon(), unit.has_exited())
+            (unit.has_unwatched_daemon(), unit.has_exited_daemon())
         };
 
         assert_eq!(

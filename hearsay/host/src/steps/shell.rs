@@ -18,32 +18,32 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::ioctl_fionread;
 use rustix::process::{Pid, Signal, WaitOptions, getpid, kill_process_group, set_child_subreaper, wait};
 
-use super::output::{Output, one_line};
+use super::output::{StepOutput, one_line};
 use crate::processes::{self, Process, STEP_MARK};
 use crate::tool_settings;
 
 /// The interval at which exited child processes are reaped. It is short, because a hook (a script of an update) may be
 /// waiting for one of them to disappear.
-const LOOK: Duration = Duration::from_millis(20);
+const REAP_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The time that killed processes have to disappear, after which killing counts as failed.
-const KILL_PATIENCE: Duration = Duration::from_secs(30);
+const KILL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The most bytes of a command's output that are kept in memory. Beyond that, the older half is dropped.
-const KEPT_MAX: usize = 8 << 20;
+const CAPTURED_BYTES_MAX: usize = 8 << 20;
 
 /// The longest quotation from a command's output in an error message, in bytes.
-const QUOTE_MAX: usize = 300;
+const QUOTE_BYTES_MAX: usize = 300;
 
 /// Runs the commands of one step, one at a time, and logs their output.
 pub(super) struct Shell {
-    pub(super) output: Output,
+    pub(super) output: StepOutput,
     /// The prefix of the marks of all commands of this step.
     mark: String,
     /// The number of commands so far, which makes the mark of each command unique.
-    count: u64,
-    /// The time limit that `allow` set last, for error messages.
-    limit: Duration,
+    command_count: u64,
+    /// The time limit that `set_time_limit` set last, for error messages.
+    time_limit: Duration,
     deadline: Instant,
     /// Standard input of the next command.
     input: Option<PipeReader>,
@@ -51,33 +51,33 @@ pub(super) struct Shell {
 
 /// What happens to a command's output.
 #[derive(Clone, Copy, PartialEq)]
-pub(super) enum Mode {
+pub(super) enum OutputMode {
     /// The output is written to the log as well as returned. The command may leave daemons running.
-    Shown,
+    Logged,
     /// The output is only returned, with standard error separate from standard output.
-    Asked,
+    Captured,
     /// The output is only returned, with both streams merged. Processes that keep the output open after the command has
     /// exited are killed.
     Quiet,
 }
 
 /// A command that has exited.
-pub(super) struct Ended {
+pub(super) struct CommandOutput {
     pub(super) status: ExitStatus,
-    pub(super) out: String,
-    /// It is empty unless the mode is `Asked`, since the other modes merge it into standard output.
-    pub(super) error: String,
+    pub(super) stdout: String,
+    /// It is empty unless the mode is `Captured`, since the other modes merge it into standard output.
+    pub(super) stderr: String,
 }
 
 /// An output pipe of a command, with the bytes that were read from it.
-struct Stream {
+struct OutputStream {
     pipe: Option<PipeReader>,
     bytes: Vec<u8>,
 }
 
 impl Shell {
-    /// Creates a shell whose mark begins with the path of this folder. Call `allow` before running a command.
-    pub(super) fn new(folder: &Path, output: Output) -> Result<Self, String> {
+    /// Creates a shell whose mark begins with the path of this folder. Call `set_time_limit` before running a command.
+    pub(super) fn new(folder: &Path, output: StepOutput) -> Result<Self, String> {
         // As a subreaper, this process becomes the parent of its commands' orphans, so it can find and kill them.
         set_child_subreaper(Some(getpid())).map_err(|error| format!("cannot watch over processes: {error}"))?;
 
@@ -88,8 +88,8 @@ impl Shell {
         Ok(Self {
             output,
             mark,
-            count: 0,
-            limit: Duration::ZERO,
+            command_count: 0,
+            time_limit: Duration::ZERO,
             deadline: Instant::now(),
             input: None,
         })
@@ -99,18 +99,18 @@ impl Shell {
         &self.mark
     }
 
-    pub(super) fn say(&mut self, line: &str) {
-        self.output.say(line);
+    pub(super) fn log(&mut self, line: &str) {
+        self.output.log(line);
     }
 
     /// Sets the total time that all commands from now on may take together.
-    pub(super) fn allow(&mut self, limit: Duration) {
-        self.limit = limit;
+    pub(super) fn set_time_limit(&mut self, limit: Duration) {
+        self.time_limit = limit;
         self.deadline = Instant::now() + limit;
     }
 
     /// Gives the next command a standard input.
-    pub(super) fn feed(&mut self, input: PipeReader) {
+    pub(super) fn set_next_input(&mut self, input: PipeReader) {
         self.input = Some(input);
     }
 
@@ -136,32 +136,39 @@ impl Shell {
 
             if !has_logged {
                 has_logged = true;
-                self.say(&format!("waiting for the lock of {program}"));
+                self.log(&format!("waiting for the lock of {program}"));
             }
-            std::thread::sleep(LOOK * 10);
+            std::thread::sleep(REAP_INTERVAL * 10);
         }
     }
 
     /// Runs a command that must succeed, writes its output to the log, and returns that output.
     pub(super) fn run(&mut self, name: &str, command: &mut Command) -> Result<String, String> {
-        self.execute(name, command, Mode::Shown)?.success(name)
+        self.execute(name, command, OutputMode::Logged)?.into_result(name)
     }
 
     /// Runs a command that must succeed, and returns its standard output.
-    pub(super) fn ask(&mut self, name: &str, command: &mut Command) -> Result<String, String> {
-        self.execute(name, command, Mode::Asked)?.success(name)
+    pub(super) fn capture(&mut self, name: &str, command: &mut Command) -> Result<String, String> {
+        self.execute(name, command, OutputMode::Captured)?.into_result(name)
     }
 
     /// Runs a health check that must succeed. Its output is not logged.
     pub(super) fn probe(&mut self, name: &str, command: &mut Command) -> Result<(), String> {
-        self.execute(name, command, Mode::Quiet)?.success(name).map(drop)
+        self.execute(name, command, OutputMode::Quiet)?
+            .into_result(name)
+            .map(drop)
     }
 
     /// Runs a command until it exits, whatever its exit code. At the time limit, the command and all that it started
     /// are killed, and the result is an error. `name` stands for the command in messages.
-    pub(super) fn execute(&mut self, name: &str, command: &mut Command, mode: Mode) -> Result<Ended, String> {
-        self.count += 1;
-        let mark = format!("{}{}/", self.mark, self.count);
+    pub(super) fn execute(
+        &mut self,
+        name: &str,
+        command: &mut Command,
+        mode: OutputMode,
+    ) -> Result<CommandOutput, String> {
+        self.command_count += 1;
+        let mark = format!("{}{}/", self.mark, self.command_count);
 
         // Reap first, because a daemon that has become a zombie must not look alive to a health check.
         reap(None);
@@ -173,23 +180,23 @@ impl Shell {
         let (pid, mut streams) =
             spawn(command.env(STEP_MARK, &mark), mode).map_err(|error| format!("cannot run {name}: {error}"))?;
 
-        let status = self.watch(pid, &mut streams, mode);
+        let status = self.read_until_exit(pid, &mut streams, mode);
         let open_pipes = streams.each_mut().map(|stream| stream.finish(self, mode));
         self.output.end_line();
 
         // After a timeout, or if a quiet command has left processes that hold its output, all its processes are killed.
         // Otherwise a helper process takes over each pipe that a daemon still has open.
-        if status.is_none() || mode == Mode::Quiet && open_pipes[0].is_some() {
-            let descendants = processes::below(pid)
+        if status.is_none() || mode == OutputMode::Quiet && open_pipes[0].is_some() {
+            let descendants = processes::descendants(pid)
                 .ok()
                 .filter(|_| status.is_none())
                 .unwrap_or_default();
-            let marked = processes::of_step(&mark).unwrap_or_default();
+            let marked = processes::with_step_mark(&mark).unwrap_or_default();
             let _ = kill_process_group(pid, Signal::KILL);
-            kill([descendants, marked].concat(), || processes::of_step(&mark))?;
+            kill([descendants, marked].concat(), || processes::with_step_mark(&mark))?;
         } else {
             for pipe in open_pipes.into_iter().flatten() {
-                let drainer = self.output.keeper(pipe).env(STEP_MARK, &mark).spawn();
+                let drainer = self.output.drain_command(pipe).env(STEP_MARK, &mark).spawn();
                 drainer.map_err(|error| format!("cannot keep the output of the daemons of {name}: {error}"))?;
             }
         }
@@ -198,19 +205,19 @@ impl Shell {
         let timeout_error = || {
             format!(
                 "{name} did not end within {}{}",
-                duration::format(self.limit),
-                quote(&out)
+                duration::format(self.time_limit),
+                quote_last_line(&out)
             )
         };
-        Ok(Ended {
+        Ok(CommandOutput {
             status: status.ok_or_else(timeout_error)?,
-            out,
-            error,
+            stdout: out,
+            stderr: error,
         })
     }
 
     /// Reads a command's output until it exits. Returns `None` at the time limit.
-    fn watch(&mut self, pid: Pid, streams: &mut [Stream; 2], mode: Mode) -> Option<ExitStatus> {
+    fn read_until_exit(&mut self, pid: Pid, streams: &mut [OutputStream; 2], mode: OutputMode) -> Option<ExitStatus> {
         let exit = processes::watch_exit(pid).ok();
         loop {
             let pipes = streams
@@ -220,7 +227,7 @@ impl Shell {
             let mut sources: Vec<_> = sources
                 .map(|source| PollFd::from_borrowed_fd(source, PollFlags::IN))
                 .collect();
-            let _ = poll(&mut sources, Timespec::try_from(LOOK).ok().as_ref());
+            let _ = poll(&mut sources, Timespec::try_from(REAP_INTERVAL).ok().as_ref());
 
             streams.iter_mut().for_each(|stream| stream.read(self, mode));
             let status = reap(Some(pid));
@@ -233,9 +240,13 @@ impl Shell {
 
 /// Starts a command in a process group of its own, so that `kill 0` in a script spares the step. Returns its process
 /// id, and the streams of its standard output and standard error.
-fn spawn(command: &mut Command, mode: Mode) -> io::Result<(Pid, [Stream; 2])> {
+fn spawn(command: &mut Command, mode: OutputMode) -> io::Result<(Pid, [OutputStream; 2])> {
     let (out, writer) = io::pipe()?;
-    let error = if mode == Mode::Asked { Some(io::pipe()?) } else { None };
+    let error = if mode == OutputMode::Captured {
+        Some(io::pipe()?)
+    } else {
+        None
+    };
     let (error, error_writer) = error.unzip();
     command
         .stderr(error_writer.map_or_else(|| writer.try_clone(), Ok)?)
@@ -245,13 +256,13 @@ fn spawn(command: &mut Command, mode: Mode) -> io::Result<(Pid, [Stream; 2])> {
     // The command still owns the writing ends of the pipes, and replacing them closes them in this process.
     command.stdout(Stdio::null()).stderr(Stdio::null());
     let pid = Pid::from_child(&child?);
-    let streams = [Some(out), error].map(|pipe| Stream { pipe, bytes: Vec::new() });
+    let streams = [Some(out), error].map(|pipe| OutputStream { pipe, bytes: Vec::new() });
     Ok((pid, streams))
 }
 
-impl Stream {
+impl OutputStream {
     /// Reads the bytes that the pipe has now, without blocking. Closes the pipe at its end.
-    fn read(&mut self, shell: &mut Shell, mode: Mode) {
+    fn read(&mut self, shell: &mut Shell, mode: OutputMode) {
         let Some(pipe) = &mut self.pipe else { return };
         if poll(&mut [PollFd::new(pipe, PollFlags::IN)], Some(&Timespec::default())) != Ok(1) {
             return;
@@ -263,17 +274,17 @@ impl Stream {
             return;
         };
 
-        if mode == Mode::Shown {
+        if mode == OutputMode::Logged {
             shell.output.write(&bytes[..length]);
         }
-        if self.bytes.len() > KEPT_MAX {
-            self.bytes.drain(..KEPT_MAX / 2);
+        if self.bytes.len() > CAPTURED_BYTES_MAX {
+            self.bytes.drain(..CAPTURED_BYTES_MAX / 2);
         }
         self.bytes.extend(&bytes[..length]);
     }
 
     /// Reads the remaining output of a command that has exited. Returns the pipe if another process still has it open.
-    fn finish(&mut self, shell: &mut Shell, mode: Mode) -> Option<PipeReader> {
+    fn finish(&mut self, shell: &mut Shell, mode: OutputMode) -> Option<PipeReader> {
         // The first read takes the remaining bytes, and the second finds the end of the pipe.
         self.read(shell, mode);
         self.read(shell, mode);
@@ -281,16 +292,16 @@ impl Stream {
     }
 }
 
-impl Ended {
+impl CommandOutput {
     /// Returns the output if the command succeeded. Otherwise it returns an error that quotes the command's last line.
-    pub(super) fn success(self, name: &str) -> Result<String, String> {
-        let last_line = quote(if self.error.trim().is_empty() {
-            &self.out
+    pub(super) fn into_result(self, name: &str) -> Result<String, String> {
+        let last_line = quote_last_line(if self.stderr.trim().is_empty() {
+            &self.stdout
         } else {
-            &self.error
+            &self.stderr
         });
         match (self.status.code(), self.status.signal()) {
-            (Some(0), _) => Ok(self.out),
+            (Some(0), _) => Ok(self.stdout),
             (Some(code), _) => Err(format!("{name} exited with code {code}{last_line}")),
             (_, signal) => Err(format!(
                 "{name} was ended by signal {}{last_line}",
@@ -301,9 +312,9 @@ impl Ended {
 }
 
 /// Returns `": "` followed by the last non-empty line of the output, or an empty string if there is no such line.
-fn quote(output: &str) -> String {
+fn quote_last_line(output: &str) -> String {
     let line = output.lines().rev().map(one_line).find(|line| !line.is_empty());
-    line.map(|line| format!(": {}", text::clean(&line, QUOTE_MAX)))
+    line.map(|line| format!(": {}", text::clean(&line, QUOTE_BYTES_MAX)))
         .unwrap_or_default()
 }
 
@@ -319,7 +330,7 @@ fn reap(command: Option<Pid>) -> Option<ExitStatus> {
 /// Kills the processes in `survivors` and all that `find` returns, and repeats that until they are gone. Fails if one
 /// lives for too long.
 pub(super) fn kill(mut survivors: Vec<Process>, find: impl Fn() -> io::Result<Vec<Process>>) -> Result<(), String> {
-    let deadline = Instant::now() + KILL_PATIENCE;
+    let deadline = Instant::now() + KILL_TIMEOUT;
     loop {
         survivors.extend(find().map_err(|error| format!("cannot list the processes: {error}"))?);
         survivors.sort();
@@ -333,23 +344,23 @@ pub(super) fn kill(mut survivors: Vec<Process>, find: impl Fn() -> io::Result<Ve
         }
 
         survivors.iter().for_each(|process| process.signal(Signal::KILL));
-        std::thread::sleep(LOOK);
+        std::thread::sleep(REAP_INTERVAL);
     }
 }
 
 /// Returns the command for a system tool. It runs in the C locale so that its messages are not translated, and gets the
 /// agent's proxy or Docker settings if the tool needs them.
-pub(super) fn tool(program: &str, arguments: &[&str]) -> Command {
+pub(super) fn tool_command(program: &str, arguments: &[&str]) -> Command {
     let mut command = Command::new(program);
     command
         .args(arguments)
         .env("LC_ALL", "C")
-        .envs(tool_settings::of_program(program))
+        .envs(tool_settings::for_program(program))
         .current_dir("/");
     command
 }
 
 /// Returns whether a program is on `PATH`.
-pub(super) fn has(program: &str) -> bool {
+pub(super) fn is_on_path(program: &str) -> bool {
     std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default()).any(|folder| folder.join(program).is_file())
 }

@@ -10,12 +10,12 @@ use control::model::report::Staleness;
 use control::model::select::fits;
 use rustix::system::uname;
 
-use super::component::list;
-use super::usage::{self, User};
+use super::component::list_names;
+use super::usage::{self, ProcessUsage};
 
 /// Patterns of the units that are never restarted unless a patch names them. Their restart would end sessions or
 /// containers, cut off the network, or repeat work of the boot.
-const DELICATE: [&str; 19] = [
+const CRITICAL_UNITS: [&str; 19] = [
     "dbus.service",
     "dbus-broker.service",
     "systemd-logind.service",
@@ -38,37 +38,39 @@ const DELICATE: [&str; 19] = [
 ];
 
 /// The stale processes at one moment.
-pub(super) struct Stale {
-    users: Vec<User>,
+pub(super) struct StaleProcesses {
+    processes: Vec<ProcessUsage>,
     /// The number of processes that could not be examined, for lack of permission.
-    pub(super) hidden: usize,
+    pub(super) hidden_count: usize,
 }
 
-impl Stale {
+impl StaleProcesses {
     pub(super) fn find() -> Self {
-        let mut processes = usage::all(false);
+        let mut processes = usage::list_processes(false);
         let hidden_count = processes.iter().filter(|process| process.is_hidden).count();
         processes.retain(|process| process.is_stale);
-        Self { users: processes, hidden: hidden_count }
+        Self { processes, hidden_count }
     }
 
     /// Returns the stale units that may be restarted even if a patch does not name them.
-    pub(super) fn units(&self) -> BTreeSet<&str> {
-        self.users
+    pub(super) fn restartable_units(&self) -> BTreeSet<&str> {
+        self.processes
             .iter()
             .filter_map(|process| process.unit.as_deref())
-            .filter(|unit| !is_delicate(unit))
+            .filter(|unit| !is_critical(unit))
             .collect()
     }
 
     /// Returns whether a unit has a stale process.
-    pub(super) fn has(&self, unit: &str) -> bool {
-        self.users.iter().any(|process| process.unit.as_deref() == Some(unit))
+    pub(super) fn includes_unit(&self, unit: &str) -> bool {
+        self.processes
+            .iter()
+            .any(|process| process.unit.as_deref() == Some(unit))
     }
 
     /// Returns the names of the stale units and processes, and the reason for a reboot if one is needed.
-    pub(super) fn describe(&self) -> Staleness {
-        let name = |process: &User| {
+    pub(super) fn staleness(&self) -> Staleness {
+        let name = |process: &ProcessUsage| {
             process
                 .unit
                 .clone()
@@ -76,37 +78,37 @@ impl Stale {
         };
         // Process 1 and the critical units are not restarted automatically, so they are a reason for a reboot.
         let critical = self
-            .users
+            .processes
             .iter()
-            .filter(|process| process.pid == 1 || process.unit.as_deref().is_some_and(is_delicate));
+            .filter(|process| process.pid == 1 || process.unit.as_deref().is_some_and(is_critical));
         let critical = Vec::from_iter(critical.map(name).collect::<BTreeSet<_>>());
 
         let mut staleness = Staleness::default();
         staleness.stale = self
-            .users
+            .processes
             .iter()
             .map(name)
             .collect::<BTreeSet<_>>()
             .into_iter()
             .collect();
-        staleness.reboot = new_kernel().or_else(requested_reboot).or_else(|| {
+        staleness.reboot = new_kernel_reason().or_else(requested_reboot_reason).or_else(|| {
             (!critical.is_empty()).then(|| format!("replaced files are in use by {}", critical.join(", ")))
         });
         staleness
     }
 }
 
-fn is_delicate(unit: &str) -> bool {
-    DELICATE.iter().any(|pattern| fits(pattern, unit))
+fn is_critical(unit: &str) -> bool {
+    CRITICAL_UNITS.iter().any(|pattern| fits(pattern, unit))
 }
 
 /// Returns the release of the running kernel.
-pub(super) fn kernel() -> String {
+pub(super) fn running_kernel() -> String {
     uname().release().to_string_lossy().into_owned()
 }
 
 /// Returns a reason for a reboot if a kernel was installed since the boot.
-fn new_kernel() -> Option<String> {
+fn new_kernel_reason() -> Option<String> {
     let statistics = fs::read_to_string("/proc/stat").ok()?;
     let boot_time: i64 = statistics
         .lines()
@@ -116,16 +118,19 @@ fn new_kernel() -> Option<String> {
 
     let is_new =
         |name: &String| fs::symlink_metadata(Path::new("/boot").join(name)).is_ok_and(|file| file.ctime() > boot_time);
-    let name = list(Path::new("/boot"))
+    let name = list_names(Path::new("/boot"))
         .ok()?
         .into_iter()
         .filter(|name| name.starts_with("vmlinuz-"))
         .rfind(is_new)?;
-    Some(format!("{name} was installed after the boot of Linux {}", kernel()))
+    Some(format!(
+        "{name} was installed after the boot of Linux {}",
+        running_kernel()
+    ))
 }
 
 /// Returns a reason for a reboot if the scripts of Debian packages have requested one in `/run/reboot-required`.
-fn requested_reboot() -> Option<String> {
+fn requested_reboot_reason() -> Option<String> {
     let packages = fs::read_to_string("/run/reboot-required.pkgs").unwrap_or_default();
     let packages = Vec::from_iter(packages.lines().collect::<BTreeSet<_>>()).join(", ");
     let by = if packages.is_empty() { "a package" } else { &packages };

@@ -19,43 +19,43 @@ use rustix::process::setsid;
 use tokio::process::{Child, Command};
 use tracing::{info, warn};
 
-use super::component::Component;
-use super::members::tracker::Members;
+use super::component::ComponentFolder;
+use super::members::tracker::MemberTracker;
 use super::output::one_line;
-use super::site::Site;
-use super::{CHECK, RECOVER, finish, lock, report};
-use crate::command::{environment, step_settings};
+use super::site::ComponentSite;
+use super::{CHECK_VERB, RECOVER_VERB, lock, report, run_to_completion};
+use crate::command::{base_environment, step_environment};
 
 /// The interval at which the lock for installing is polled while a process that this agent did not start holds it.
-const LOOK: Duration = Duration::from_secs(1);
+const LOCK_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The components on this host, with their running checks and recoveries.
 #[derive(Debug)]
-pub(crate) struct Components {
+pub(crate) struct ComponentTracker {
     data: PathBuf,
     host: String,
-    tracker: Tracker,
+    schedule: Tracker,
     /// The running check or recovery of each component, by the component's name.
     children: BTreeMap<String, (Duty, Child)>,
     /// The state of each component as it was last read for the facts, which the agent reports to the server.
-    known: BTreeMap<String, component::Component>,
+    reported: BTreeMap<String, component::Component>,
     /// The time at which all components were last read from the disk.
     read_at: Option<Duration>,
     /// True while a step that an earlier run of the agent began holds the lock for installing.
     is_blocked: bool,
     /// The members of services, whose health checks also pause while a step runs.
-    members: Members,
+    members: MemberTracker,
 }
 
-impl Components {
+impl ComponentTracker {
     pub(crate) fn new(data: &Path, host: String) -> Self {
-        let members = Members::new(data, host.clone());
+        let members = MemberTracker::new(data, host.clone());
         Self {
             data: data.to_owned(),
             host,
-            tracker: Tracker::default(),
+            schedule: Tracker::default(),
             children: BTreeMap::new(),
-            known: BTreeMap::new(),
+            reported: BTreeMap::new(),
             read_at: None,
             is_blocked: false,
             members,
@@ -63,16 +63,16 @@ impl Components {
     }
 
     /// Makes the next call of [`work`](Self::work) read all components again.
-    pub(crate) fn forget(&mut self) {
+    pub(crate) fn invalidate(&mut self) {
         self.read_at = None;
-        self.members.forget();
+        self.members.invalidate();
     }
 
     /// Collects the child processes that have ended, and starts those that are due. Returns whether the facts have
     /// changed.
-    pub(crate) fn work(&mut self, now: Duration) -> bool {
+    pub(crate) fn tick(&mut self, now: Duration) -> bool {
         let mut has_changed = self.reap(now);
-        has_changed |= self.members.work(now);
+        has_changed |= self.members.tick(now);
 
         if self.is_blocked && !self.is_locked() {
             self.is_blocked = false;
@@ -81,23 +81,23 @@ impl Components {
 
         if self.read_at.is_none_or(|at| now >= at + FACTS) {
             self.read_at = Some(now);
-            let present = Component::all(&self.data).unwrap_or_default();
+            let present = ComponentFolder::all(&self.data).unwrap_or_default();
             let names: Vec<_> = present
                 .iter()
-                .map(Component::name)
-                .chain(self.known.keys().cloned())
+                .map(ComponentFolder::name)
+                .chain(self.reported.keys().cloned())
                 .collect();
             for name in names {
-                has_changed |= self.read(&name, now);
+                has_changed |= self.reload_component(&name, now);
             }
         }
 
-        if self.tracker.due().is_some_and(|due| due <= now) {
+        if self.schedule.due().is_some_and(|due| due <= now) {
             self.is_blocked = self.is_locked();
             while !self.is_blocked
-                && let Some((name, duty)) = self.tracker.next(now)
+                && let Some((name, duty)) = self.schedule.next(now)
             {
-                self.start(name, duty, now);
+                self.start_duty(name, duty, now);
             }
         }
 
@@ -106,14 +106,14 @@ impl Components {
 
     /// Returns the longest time that the caller may wait before it calls [`work`](Self::work) again, or `None` if
     /// nothing is scheduled.
-    pub(crate) fn patience(&self, now: Duration) -> Option<Duration> {
+    pub(crate) fn time_until_due(&self, now: Duration) -> Option<Duration> {
         let due = if self.is_blocked {
-            Some(now + LOOK)
+            Some(now + LOCK_POLL_INTERVAL)
         } else {
-            self.tracker.due()
+            self.schedule.due()
         };
         due.into_iter()
-            .chain(self.members.due())
+            .chain(self.members.next_check_at())
             .min()
             .map(|due| due.saturating_sub(now))
     }
@@ -134,7 +134,7 @@ impl Components {
     /// Returns whether a step holds the lock for installing. All components share that lock, so the name does not
     /// matter.
     fn is_locked(&self) -> bool {
-        lock::is_held(&Component::new(&self.data, "any").agent_lock())
+        lock::is_held(&ComponentFolder::new(&self.data, "any").agent_lock())
     }
 
     /// Collects the child processes that have ended, and reads their components again. Returns whether the facts have
@@ -146,24 +146,24 @@ impl Components {
         let mut has_changed = false;
         for (name, (duty, mut child)) in ended.collect::<Vec<_>>() {
             let code = child.try_wait().ok().flatten().and_then(|status| status.code());
-            let log = Component::new(&self.data, &name).state("output.log");
+            let log = ComponentFolder::new(&self.data, &name).state_file("output.log");
             match (duty, code) {
                 (Duty::Recover, Some(0)) => info!(component = name, "recovered"),
                 (_, Some(code)) if code == 0 || code == i32::from(LATER) => {}
                 _ => warn!(component = name, ?duty, "failed: see {}", log.display()),
             }
 
-            self.tracker.end(&name, now);
-            has_changed |= self.read(&name, now);
+            self.schedule.end(&name, now);
+            has_changed |= self.reload_component(&name, now);
         }
         has_changed
     }
 
     /// Reads a component from the disk, and updates its schedule. Returns whether its entry in the facts has changed.
-    fn read(&mut self, name: &str, now: Duration) -> bool {
-        let (records, described) = report::look(&Component::new(&self.data, name));
-        self.tracker.observe(name, &records, now);
-        if self.known.get(name) == described.as_ref() {
+    fn reload_component(&mut self, name: &str, now: Duration) -> bool {
+        let (records, described) = report::read_component(&ComponentFolder::new(&self.data, name));
+        self.schedule.observe(name, &records, now);
+        if self.reported.get(name) == described.as_ref() {
             return false;
         }
 
@@ -176,20 +176,24 @@ impl Components {
                     "{}",
                     described.state.name()
                 );
-                self.known.insert(name.to_owned(), described)
+                self.reported.insert(name.to_owned(), described)
             }
-            None => self.known.remove(name),
+            None => self.reported.remove(name),
         };
         true
     }
 
-    fn start(&mut self, name: String, duty: Duty, now: Duration) {
-        let verb = if duty == Duty::Recover { RECOVER } else { CHECK };
-        match spawn(verb, Component::new(&self.data, &name).path(), &self.host) {
+    fn start_duty(&mut self, name: String, duty: Duty, now: Duration) {
+        let verb = if duty == Duty::Recover {
+            RECOVER_VERB
+        } else {
+            CHECK_VERB
+        };
+        match spawn_step(verb, ComponentFolder::new(&self.data, &name).path(), &self.host) {
             Ok(child) => drop(self.children.insert(name, (duty, child))),
             Err(error) => {
                 warn!(component = name, ?duty, "cannot start a process: {error}");
-                self.tracker.end(&name, now);
+                self.schedule.end(&name, now);
             }
         }
     }
@@ -197,7 +201,7 @@ impl Components {
 
 /// Starts `hearsay step VERB` for the component or member in a folder, on the agent's own initiative and without an
 /// order from the server.
-pub(super) fn spawn(verb: &str, folder: &Path, host: &str) -> std::io::Result<Child> {
+pub(super) fn spawn_step(verb: &str, folder: &Path, host: &str) -> std::io::Result<Child> {
     let mut command = Command::new("/proc/self/exe");
     command
         .arg0("hearsay")
@@ -206,8 +210,8 @@ pub(super) fn spawn(verb: &str, folder: &Path, host: &str) -> std::io::Result<Ch
         .current_dir("/");
     command
         .env_clear()
-        .envs(environment())
-        .envs(step_settings())
+        .envs(base_environment())
+        .envs(step_environment())
         .env("HEARSAY_HOST", host);
     command
         .stdin(Stdio::null())
@@ -217,13 +221,13 @@ pub(super) fn spawn(verb: &str, folder: &Path, host: &str) -> std::io::Result<Ch
 }
 
 /// Checks the health of a component, and saves the verdict. It takes no lock, so that it never delays a step.
-pub(super) fn check(component: &Component) -> Result<(), Failure> {
-    alone(component, |site, component| {
+pub(super) fn check_health(component: &ComponentFolder) -> Result<(), Failure> {
+    run_in_own_session(component, |site, component| {
         let records = component.records()?;
         let Some(record) = current(&records).filter(|_| unfinished(&records).is_none()) else {
             return Ok(());
         };
-        let result = finish(site.check(record, Side::New)).map_err(|reason| one_line(&reason));
+        let result = run_to_completion(site.check(record, Side::New)).map_err(|reason| one_line(&reason));
 
         // The result is discarded if a step began during the check, because that step may have caused the failure.
         if lock::is_held(&component.agent_lock()) || component.records()? != records {
@@ -240,10 +244,10 @@ pub(super) fn check(component: &Component) -> Result<(), Failure> {
 }
 
 /// Restores the old version of a component after an interrupted step.
-pub(super) fn recover(component: &Component) -> Result<(), Failure> {
-    alone(component, |site, component| {
-        let _recovery = lock::take(&component.recovery_lock())?.ok_or(Failure::Later)?;
-        let ended = finish(installer::recover(site));
+pub(super) fn recover(component: &ComponentFolder) -> Result<(), Failure> {
+    run_in_own_session(component, |site, component| {
+        let _recovery = lock::try_take(&component.recovery_lock())?.ok_or(Failure::Later)?;
+        let ended = run_to_completion(installer::recover(site));
         site.unlock();
         ended
     })
@@ -251,14 +255,14 @@ pub(super) fn recover(component: &Component) -> Result<(), Failure> {
 
 /// Runs `work` after moving this process into a Unix session of its own, so that it can outlive the agent. Errors go to
 /// the component's log.
-fn alone(
-    component: &Component,
-    work: impl FnOnce(&mut Site, &Component) -> Result<(), Failure>,
+fn run_in_own_session(
+    component: &ComponentFolder,
+    work: impl FnOnce(&mut ComponentSite, &ComponentFolder) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
     // In a session of its own, this process does not get the Ctrl-C that a terminal sends to the agent.
     let _ = setsid();
 
-    let mut site = Site::new(component.clone(), None)?;
+    let mut site = ComponentSite::new(component.clone(), None)?;
     let ended = work(&mut site, component);
     if let Err(Failure::Failed(reason)) = &ended {
         site.say(reason);

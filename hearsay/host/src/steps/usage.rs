@@ -9,11 +9,11 @@ use super::own;
 
 /// The path prefixes of installed programs and libraries. A deleted file that a process has mapped from anywhere else
 /// does not make the process stale.
-const INSTALLED: [&str; 5] = ["/usr/", "/lib", "/bin/", "/sbin/", "/opt/"];
+const INSTALL_PREFIXES: [&str; 5] = ["/usr/", "/lib", "/bin/", "/sbin/", "/opt/"];
 
 /// A process, as a user of files.
 #[derive(Debug, Default)]
-pub(super) struct User {
+pub(super) struct ProcessUsage {
     pub(super) pid: u32,
     pub(super) name: String,
     /// The systemd system service to which the process belongs.
@@ -28,19 +28,19 @@ pub(super) struct User {
 
 /// Returns all processes, or with `only_services` those of system services. Kernel threads, processes in containers,
 /// and Hearsay's own runner and step processes are left out.
-pub(super) fn all(only_services: bool) -> Vec<User> {
+pub(super) fn list_processes(only_services: bool) -> Vec<ProcessUsage> {
     let pids = fs::read_dir("/proc")
         .into_iter()
         .flatten()
         .filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok());
-    pids.filter_map(|pid| read(pid, only_services)).collect()
+    pids.filter_map(|pid| read_process(pid, only_services)).collect()
 }
 
-/// Reads one process. Returns `None` if it has exited, or if [`all`] leaves it out.
-fn read(pid: u32, only_services: bool) -> Option<User> {
+/// Reads one process. Returns `None` if it has exited, or if [`list_processes`] leaves it out.
+fn read_process(pid: u32, only_services: bool) -> Option<ProcessUsage> {
     let file =
         |name: &str| fs::read(format!("/proc/{pid}/{name}")).map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
-    let unit = unit_of(&file("cgroup").ok()?);
+    let unit = unit_from_cgroups(&file("cgroup").ok()?);
     if only_services && unit.is_none() {
         return None;
     }
@@ -64,18 +64,18 @@ fn read(pid: u32, only_services: bool) -> Option<User> {
 
     // Only the agent itself counts as part of its unit, because a restart of the agent does not stop what its commands
     // have started.
-    let unit = unit.filter(|unit| !own::is_unit(unit) || words.get(1) == Some(&"agent"));
+    let unit = unit.filter(|unit| !own::is_agent_unit(unit) || words.get(1) == Some(&"agent"));
 
     let maps = file("maps");
     let is_hidden = maps
         .as_ref()
         .is_err_and(|error| error.kind() == ErrorKind::PermissionDenied);
-    let mut process = User {
+    let mut process = ProcessUsage {
         pid,
         name: field("Name:").to_owned(),
         unit,
         is_hidden,
-        ..User::default()
+        ..ProcessUsage::default()
     };
     process.add_maps(&maps.unwrap_or_default());
     process.files.extend(
@@ -87,7 +87,7 @@ fn read(pid: u32, only_services: bool) -> Option<User> {
     Some(process)
 }
 
-impl User {
+impl ProcessUsage {
     /// Adds the executable files from the content of `/proc/PID/maps`, and notes whether one of them was replaced.
     fn add_maps(&mut self, maps: &str) {
         let executable = maps
@@ -95,14 +95,14 @@ impl User {
             .filter(|line| line.split(' ').nth(1).is_some_and(|mode| mode.contains('x')));
         for path in executable.filter_map(|line| Some(&line[line.find('/')?..])) {
             let deleted = path.strip_suffix(" (deleted)");
-            self.is_stale |= deleted.is_some() && INSTALLED.iter().any(|folder| path.starts_with(folder));
+            self.is_stale |= deleted.is_some() && INSTALL_PREFIXES.iter().any(|folder| path.starts_with(folder));
             self.files.insert(deleted.unwrap_or(path).to_owned());
         }
     }
 }
 
 /// Returns the system service that the content of `/proc/PID/cgroup` names, if any.
-fn unit_of(cgroups: &str) -> Option<String> {
+fn unit_from_cgroups(cgroups: &str) -> Option<String> {
     let mut slice_paths = cgroups
         .lines()
         .filter_map(|line| Some(line.split_once("/system.slice/")?.1));
@@ -113,7 +113,7 @@ fn unit_of(cgroups: &str) -> Option<String> {
 
 /// Returns a path without a leading `/usr`, so that paths can be compared. Packages list `/lib/x` for a file that
 /// processes know as `/usr/lib/x`.
-pub(super) fn merged(path: &str) -> &str {
+pub(super) fn without_usr_prefix(path: &str) -> &str {
     path.strip_prefix("/usr")
         .filter(|rest| rest.starts_with('/'))
         .unwrap_or(path)
@@ -126,7 +126,7 @@ mod tests {
     #[test]
     fn only_deleted_code_of_installed_software_is_stale() {
         let is_stale = |line: &str| {
-            let mut user = User::default();
+            let mut user = ProcessUsage::default();
             user.add_maps(&format!("7f00-7f01 {line}\n"));
             user.is_stale
         };
@@ -146,13 +146,13 @@ mod tests {
     #[test]
     fn a_process_belongs_to_its_system_service() {
         let groups = "1:cpu:/\n0::/system.slice/system-postgresql.slice/postgresql@15-main.service/workers\n";
-        assert_eq!(unit_of(groups).unwrap(), "postgresql@15-main.service");
+        assert_eq!(unit_from_cgroups(groups).unwrap(), "postgresql@15-main.service");
         assert_eq!(
-            unit_of("0::/user.slice/user-0.slice/user@0.service/app.slice/a.service\n"),
+            unit_from_cgroups("0::/user.slice/user-0.slice/user@0.service/app.slice/a.service\n"),
             None
         );
         assert!(
-            all(false)
+            list_processes(false)
                 .iter()
                 .any(|user| user.pid == std::process::id() && !user.files.is_empty())
         );

@@ -9,11 +9,11 @@ use control::model::digest::Digest;
 use control::session::grpc::transfer::{FetchReply, FetchRequest};
 use sha2::{Digest as _, Sha256};
 
-use super::{Attempts, Trouble, connect};
+use super::{RetryState, TransferError, connect};
 
 /// The number of bytes that must stay free after a download, for logs and results. A smaller file only has to leave as
 /// many bytes as it has itself.
-const RESERVE: u64 = 8 << 20;
+const RESERVED_BYTES: u64 = 8 << 20;
 
 /// The decision about an artifact whose size has become known.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -27,12 +27,12 @@ pub(super) enum Admission {
 /// The progress of a download, which is kept across attempts.
 struct Download<'a, W, A> {
     artifact: &'a Digest,
-    into: W,
+    writer: W,
     /// The check of the artifact's size. It is taken and called once, when the size becomes known.
     admit: Option<A>,
     received: u64,
     hash: Sha256,
-    attempts: Attempts,
+    retry: RetryState,
 }
 
 /// Downloads an artifact into a writer, and verifies its digest. `admit` gets the size before the first byte is
@@ -47,11 +47,11 @@ pub(super) async fn download(
 ) -> Result<(), String> {
     let mut download = Download {
         artifact,
-        into: writer,
+        writer,
         admit: Some(admit),
         received: 0,
         hash: Sha256::new(),
-        attempts: Attempts::new(),
+        retry: RetryState::new(),
     };
     let failed = |reason| format!("cannot fetch the artifact {}: {reason}", &artifact.as_str()[..12]);
 
@@ -59,7 +59,7 @@ pub(super) async fn download(
         match download.attempt(data, log).await {
             Ok(Admission::Accepted) => break,
             Ok(Admission::Declined) => return Ok(()),
-            Err(error) => download.attempts.pause(error, log).await.map_err(failed)?,
+            Err(error) => download.retry.pause_or_give_up(error, log).await.map_err(failed)?,
         }
     }
 
@@ -71,7 +71,7 @@ pub(super) async fn download(
 }
 
 /// Fails unless the file system of `file` has room for `bytes` more bytes. `path` is only for the message.
-pub(super) fn check_room(file: &File, bytes: u64, path: &Path) -> Result<(), String> {
+pub(super) fn check_disk_space(file: &File, bytes: u64, path: &Path) -> Result<(), String> {
     // Some file systems report no sizes. There, a full disk is only noticed when writing fails.
     let Some(disk) = rustix::fs::fstatvfs(file).ok().filter(|disk| disk.f_blocks > 0) else {
         return Ok(());
@@ -83,7 +83,7 @@ pub(super) fn check_room(file: &File, bytes: u64, path: &Path) -> Result<(), Str
         disk.f_bavail
     };
     let free = blocks.saturating_mul(disk.f_frsize);
-    let needed = bytes.saturating_add(RESERVE.min(bytes));
+    let needed = bytes.saturating_add(RESERVED_BYTES.min(bytes));
 
     if free < needed {
         let path = path.display();
@@ -99,35 +99,35 @@ pub(super) fn check_room(file: &File, bytes: u64, path: &Path) -> Result<(), Str
 impl<W: Write, A: FnOnce(u64) -> Result<Admission, String>> Download<'_, W, A> {
     /// Downloads the rest of the artifact over one connection. The server sends one section for each call, so the call
     /// is repeated.
-    async fn attempt(&mut self, data: &Path, log: &mut dyn FnMut(&str)) -> Result<Admission, Trouble> {
-        let mut client = self.attempts.wait(connect(data)).await?;
+    async fn attempt(&mut self, data: &Path, log: &mut dyn FnMut(&str)) -> Result<Admission, TransferError> {
+        let mut client = self.retry.with_timeout(connect(data)).await?;
         loop {
             let offset = self.received;
             let request = FetchRequest { sha256: self.artifact.to_string(), offset };
-            let mut replies = self.attempts.wait(client.fetch(request)).await?.into_inner();
-            while let Some(FetchReply { size, data }) = self.attempts.wait(replies.message()).await? {
-                if self.attempts.is_told {
+            let mut replies = self.retry.with_timeout(client.fetch(request)).await?.into_inner();
+            while let Some(FetchReply { size, data }) = self.retry.with_timeout(replies.message()).await? {
+                if self.retry.has_logged_interruption {
                     log(&format!("resuming at byte {} of {size}", self.received));
                 }
 
                 // Any reply counts as progress, because a reply without data says that the server is busy with other
                 // hosts.
-                self.attempts = Attempts::new();
+                self.retry = RetryState::new();
 
                 if let Some(admit) = self.admit.take()
-                    && admit(size).map_err(Trouble::Final)? == Admission::Declined
+                    && admit(size).map_err(TransferError::Permanent)? == Admission::Declined
                 {
                     return Ok(Admission::Declined);
                 }
 
-                self.take(&data).map_err(Trouble::Final)?;
+                self.write_chunk(&data).map_err(TransferError::Permanent)?;
                 if self.received >= size {
                     return Ok(Admission::Accepted);
                 }
             }
 
             if self.received == offset {
-                return Err(Trouble::Final(
+                return Err(TransferError::Permanent(
                     "the server ends it early: see the server's log".to_owned(),
                 ));
             }
@@ -135,8 +135,8 @@ impl<W: Write, A: FnOnce(u64) -> Result<Admission, String>> Download<'_, W, A> {
     }
 
     /// Writes and hashes a received piece.
-    fn take(&mut self, data: &[u8]) -> Result<(), String> {
-        self.into
+    fn write_chunk(&mut self, data: &[u8]) -> Result<(), String> {
+        self.writer
             .write_all(data)
             .map_err(|error| format!("cannot write it: {error}"))?;
         self.hash.update(data);

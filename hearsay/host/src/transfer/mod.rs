@@ -13,7 +13,7 @@ use std::path::Path;
 use std::pin::pin;
 use std::time::{Duration, Instant};
 
-use base::atomic::Draft;
+use base::atomic::AtomicFile;
 use control::model::digest::Digest;
 use control::session::grpc::KEY;
 use control::session::grpc::transfer::transfer_client::TransferClient;
@@ -23,28 +23,28 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
 
-use super::task::{Stop, Task};
+use super::task::{Task, TaskStop};
 use super::{identity, session};
-use download::{Admission, check_room, download};
+use download::{Admission, check_disk_space, download};
 pub(super) use upload::get;
 
 /// The longest time without progress, after which a transfer fails.
-const PATIENCE: Duration = Duration::from_secs(120);
+const STALL_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The pause between two attempts.
-const PAUSE: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// The interval at which a running transfer checks whether its task has been cancelled.
-const LOOK: Duration = Duration::from_millis(200);
+const CANCEL_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// A client of the server's gRPC service for transfers. Each of its calls carries the host's key.
-pub(super) type Client = TransferClient<InterceptedService<Channel, Key>>;
+pub(super) type Client = TransferClient<InterceptedService<Channel, HostKeyInterceptor>>;
 
 /// An interceptor that adds the host's key to each request.
 #[derive(Clone)]
-pub(super) struct Key(AsciiMetadataValue);
+pub(super) struct HostKeyInterceptor(AsciiMetadataValue);
 
-impl Interceptor for Key {
+impl Interceptor for HostKeyInterceptor {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
         request.metadata_mut().insert(KEY, self.0.clone());
         Ok(request)
@@ -58,8 +58,8 @@ pub(super) async fn connect(data: &Path) -> Result<Client, Status> {
         .parse()
         .map_err(|_| Status::failed_precondition("the agent's key is damaged"))?;
     let unreachable = |status: Status| Status::new(status.code(), format!("{}: {}", token.server, status.message()));
-    let channel = session::channel(&token).await.map_err(unreachable)?;
-    Ok(TransferClient::with_interceptor(channel, Key(key)))
+    let channel = session::open_channel(&token).await.map_err(unreachable)?;
+    Ok(TransferClient::with_interceptor(channel, HostKeyInterceptor(key)))
 }
 
 /// Downloads an artifact that a running task of this host uses. The file `to` appears only once its content is verified
@@ -68,25 +68,29 @@ pub(super) async fn connect(data: &Path) -> Result<Client, Status> {
 /// This function blocks, and must not be called on an async runtime.
 pub(super) fn fetch(data: &Path, artifact: &Digest, to: &Path, log: &mut dyn FnMut(&str)) -> Result<(), String> {
     let cannot_write = |error: io::Error| format!("cannot write {}: {error}", to.display());
-    let draft = Draft::named(to.with_added_extension("part"), to).map_err(cannot_write)?;
+    let draft = AtomicFile::with_temporary_path(to.with_added_extension("part"), to).map_err(cannot_write)?;
 
-    let admit = |size| check_room(draft.file(), size, to).map(|()| Admission::Accepted);
-    runtime()?.block_on(download(data, artifact, draft.file(), admit, log))?;
+    let admit = |size| check_disk_space(draft.file(), size, to).map(|()| Admission::Accepted);
+    new_runtime()?.block_on(download(data, artifact, draft.file(), admit, log))?;
     draft.commit().map_err(cannot_write)
 }
 
 /// Downloads an artifact into an open file, and stops if the task is cancelled or times out. `path` is only for
 /// messages. After an error, the file's content is invalid.
-pub(super) fn fetch_into(task: &mut Task<'_>, artifact: &Digest, file: &File, path: &Path) -> Result<(), Stop> {
-    supervise(task, async |data, log| {
-        let admit = |size| check_room(file, size, path).map(|()| Admission::Accepted);
+pub(super) fn fetch_into(task: &mut Task<'_>, artifact: &Digest, file: &File, path: &Path) -> Result<(), TaskStop> {
+    run_cancellable(task, async |data, log| {
+        let admit = |size| check_disk_space(file, size, path).map(|()| Admission::Accepted);
         download(data, artifact, file, admit, log).await
     })
 }
 
 /// Returns the size of an artifact, and its content if it has at most `max` bytes.
-pub(super) fn peek(task: &mut Task<'_>, artifact: &Digest, max: u64) -> Result<(u64, Option<Vec<u8>>), Stop> {
-    supervise(task, async |data, log| {
+pub(super) fn fetch_if_small(
+    task: &mut Task<'_>,
+    artifact: &Digest,
+    max: u64,
+) -> Result<(u64, Option<Vec<u8>>), TaskStop> {
+    run_cancellable(task, async |data, log| {
         let mut content = Vec::new();
         let mut size = 0;
         let admit = |artifact_size| {
@@ -105,10 +109,10 @@ pub(super) fn peek(task: &mut Task<'_>, artifact: &Digest, max: u64) -> Result<(
 
 /// Runs a transfer until it ends, or the task is cancelled or times out. `work` gets the agent's data folder, and a
 /// function that writes a line to the task's log.
-fn supervise<T>(
+fn run_cancellable<T>(
     task: &mut Task<'_>,
     work: impl AsyncFnOnce(&Path, &mut dyn FnMut(&str)) -> Result<T, String>,
-) -> Result<T, Stop> {
+) -> Result<T, TaskStop> {
     let data = task
         .folder
         .path()
@@ -118,11 +122,11 @@ fn supervise<T>(
     let (sender, lines) = std::sync::mpsc::channel();
     let mut log = |line: &str| drop(sender.send(line.to_owned()));
 
-    runtime()?.block_on(async {
+    new_runtime()?.block_on(async {
         let mut work = pin!(work(data, &mut log));
         loop {
-            let result = tokio::time::timeout(LOOK, &mut work).await;
-            lines.try_iter().for_each(|line| task.say(&line));
+            let result = tokio::time::timeout(CANCEL_POLL_INTERVAL, &mut work).await;
+            lines.try_iter().for_each(|line| task.log_line(&line));
             match result {
                 Ok(result) => return Ok(result?),
                 Err(_) => task.check_stop()?,
@@ -134,78 +138,81 @@ fn supervise<T>(
     })
 }
 
-fn runtime() -> Result<tokio::runtime::Runtime, String> {
+fn new_runtime() -> Result<tokio::runtime::Runtime, String> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.map_err(|error| format!("cannot start a runtime: {error}"))
 }
 
 /// The reason why an attempt has failed.
-enum Trouble {
+enum TransferError {
     /// A temporary failure, from which the server or the network may recover.
-    Passing(String),
+    Transient(String),
     /// A failure that another attempt would not mend.
-    Final(String),
+    Permanent(String),
 }
 
-impl From<Status> for Trouble {
+impl From<Status> for TransferError {
     fn from(status: Status) -> Self {
         match status.code() {
-            Code::Unimplemented => Self::Final("the server is too old to transfer files: upgrade it".to_owned()),
+            Code::Unimplemented => Self::Permanent("the server is too old to transfer files: upgrade it".to_owned()),
             Code::InvalidArgument
             | Code::NotFound
             | Code::PermissionDenied
             | Code::Unauthenticated
             | Code::FailedPrecondition
             | Code::OutOfRange
-            | Code::DataLoss => Self::Final(status.message().to_owned()),
-            _ => Self::Passing(status.message().to_owned()),
+            | Code::DataLoss => Self::Permanent(status.message().to_owned()),
+            _ => Self::Transient(status.message().to_owned()),
         }
     }
 }
 
 /// Decides whether a transfer is tried again.
-struct Attempts {
+struct RetryState {
     /// The time at which the transfer last made progress.
-    progressed: Instant,
+    last_progress: Instant,
     /// True once the present interruption has been reported in the log.
-    is_told: bool,
+    has_logged_interruption: bool,
 }
 
-impl Attempts {
+impl RetryState {
     fn new() -> Self {
-        Self { progressed: Instant::now(), is_told: false }
+        Self {
+            last_progress: Instant::now(),
+            has_logged_interruption: false,
+        }
     }
 
     fn time_left(&self) -> Duration {
-        PATIENCE.saturating_sub(self.progressed.elapsed())
+        STALL_TIMEOUT.saturating_sub(self.last_progress.elapsed())
     }
 
     /// Awaits one operation of a transfer, for at most the remaining time that is allowed without progress.
-    async fn wait<T>(&self, operation: impl Future<Output = Result<T, Status>>) -> Result<T, Trouble> {
-        let timed_out = |_| Trouble::Passing("the server does not answer".to_owned());
+    async fn with_timeout<T>(&self, operation: impl Future<Output = Result<T, Status>>) -> Result<T, TransferError> {
+        let timed_out = |_| TransferError::Transient("the server does not answer".to_owned());
         Ok(tokio::time::timeout(self.time_left(), operation)
             .await
             .map_err(timed_out)??)
     }
 
     /// Pauses before the next attempt, or returns the reason for giving up as an error.
-    async fn pause(&mut self, error: Trouble, log: &mut dyn FnMut(&str)) -> Result<(), String> {
-        let seconds = PATIENCE.as_secs();
+    async fn pause_or_give_up(&mut self, error: TransferError, log: &mut dyn FnMut(&str)) -> Result<(), String> {
+        let seconds = STALL_TIMEOUT.as_secs();
         match error {
-            Trouble::Final(reason) => return Err(reason),
-            Trouble::Passing(reason) if self.time_left() <= PAUSE * 2 => {
+            TransferError::Permanent(reason) => return Err(reason),
+            TransferError::Transient(reason) if self.time_left() <= RETRY_DELAY * 2 => {
                 return Err(format!("no progress for {seconds} s: {reason}"));
             }
-            Trouble::Passing(_) if self.is_told => {}
-            Trouble::Passing(reason) => {
+            TransferError::Transient(_) if self.has_logged_interruption => {}
+            TransferError::Transient(reason) => {
                 log(&format!(
                     "the transfer is interrupted, and retried for {seconds} s: {reason}"
                 ));
             }
         }
 
-        self.is_told = true;
-        tokio::time::sleep(PAUSE).await;
+        self.has_logged_interruption = true;
+        tokio::time::sleep(RETRY_DELAY).await;
         Ok(())
     }
 }

@@ -14,20 +14,20 @@ use control::model::step::transfer::{ENTRIES_MAX, FOLDER_BYTES_MAX, Get};
 use rustix::fs::{Mode, OFlags};
 use tar::{Builder, EntryType, Header};
 
-use super::download::check_room;
-use crate::task::{Stop, Task};
+use super::download::check_disk_space;
+use crate::task::{Task, TaskStop};
 
 /// The size up to which a file is read into memory before its tar header is written. That is needed for the files of
 /// `/proc` and `/sys`, which do not report their true length.
-const SMALL_MAX: u64 = 1 << 20;
+const SMALL_FILE_BYTES_MAX: u64 = 1 << 20;
 
-const BUFFER: usize = 128 << 10;
+const BUFFER_BYTES: usize = 128 << 10;
 
 /// The most skipped entries that the log names.
-const NAMED_MAX: usize = 10;
+const NAMED_SKIPS_MAX: usize = 10;
 
 /// A file, folder or link that goes into the archive.
-struct Entry {
+struct ArchiveEntry {
     /// The path relative to the base folder of the selection, which is also its path in the archive.
     path: PathBuf,
     metadata: Metadata,
@@ -36,7 +36,7 @@ struct Entry {
 }
 
 struct Packer<'a> {
-    get: &'a Get,
+    request: &'a Get,
     selection: Selection<'a>,
     exclusions: Exclusions,
     /// The entries that are left out although they were asked for, each with the reason.
@@ -45,22 +45,29 @@ struct Packer<'a> {
 
 /// Packs the selected files, and returns the open archive. Its file is already unlinked, so it disappears when this
 /// process exits.
-pub(super) fn pack(get: &Get, task: &mut Task<'_>) -> Result<File, Stop> {
+pub(super) fn pack(get: &Get, task: &mut Task<'_>) -> Result<File, TaskStop> {
     let selection = get.selection()?;
     let exclusions = Exclusions::new(&get.exclude)?;
-    let mut packer = Packer { get, selection, exclusions, skipped: Vec::new() };
-    let packed = packer.list(task).and_then(|entries| packer.write(&entries, task));
+    let mut packer = Packer {
+        request: get,
+        selection,
+        exclusions,
+        skipped: Vec::new(),
+    };
+    let packed = packer
+        .list_entries(task)
+        .and_then(|entries| packer.write_archive(&entries, task));
 
-    for what in packer.skipped.iter().take(NAMED_MAX) {
+    for what in packer.skipped.iter().take(NAMED_SKIPS_MAX) {
         task.warn(&format!("skipped {what}"));
     }
-    if packer.skipped.len() > NAMED_MAX {
-        task.warn(&format!("skipped {} more", packer.skipped.len() - NAMED_MAX));
+    if packer.skipped.len() > NAMED_SKIPS_MAX {
+        task.warn(&format!("skipped {} more", packer.skipped.len() - NAMED_SKIPS_MAX));
     }
     packed
 }
 
-fn unreadable(path: &Path, error: &io::Error) -> Stop {
+fn read_error(path: &Path, error: &io::Error) -> TaskStop {
     format!("cannot read {}: {error}", path.display()).into()
 }
 
@@ -79,12 +86,12 @@ impl Packer<'_> {
     fn is_excluded(&self, path: &Path, is_folder: bool) -> bool {
         // When a single folder is fetched, the exclusion patterns are relative to that folder, as those of `put` are.
         // So its own name is dropped from the path.
-        let path: PathBuf = path.iter().skip(usize::from(!self.get.glob)).collect();
+        let path: PathBuf = path.iter().skip(usize::from(!self.request.glob)).collect();
         !path.as_os_str().is_empty() && self.exclusions.has(&path, is_folder)
     }
 
     /// Returns the paths of a folder's entries. The list is empty if the path is missing or is not a folder.
-    fn children(&self, folder: &Path, task: &Task<'_>) -> Result<Vec<PathBuf>, Stop> {
+    fn children(&self, folder: &Path, task: &Task<'_>) -> Result<Vec<PathBuf>, TaskStop> {
         task.check_stop()?;
         let full_path = self.selection.base.join(folder);
         let entries = fs::read_dir(&full_path)
@@ -93,24 +100,24 @@ impl Packer<'_> {
             if is_gone(&error) {
                 Ok(Vec::new())
             } else {
-                Err(unreadable(&full_path, &error))
+                Err(read_error(&full_path, &error))
             }
         })
     }
 
-    fn check_count(&self, count: usize) -> Result<(), Stop> {
+    fn check_entry_count(&self, count: usize) -> Result<(), TaskStop> {
         if count > ENTRIES_MAX {
-            let path = &self.get.path;
+            let path = &self.request.path;
             return Err(format!("{path} has more than {ENTRIES_MAX} entries: get a part, or exclude some").into());
         }
         Ok(())
     }
 
     /// Returns the paths that the request itself names: its single path, or all matches of its pattern.
-    fn matches(&self, task: &Task<'_>) -> Result<Vec<PathBuf>, Stop> {
-        if !self.get.glob {
-            let path = Path::new(&self.get.path);
-            fs::metadata(path).map_err(|error| unreadable(path, &error))?;
+    fn requested_paths(&self, task: &Task<'_>) -> Result<Vec<PathBuf>, TaskStop> {
+        if !self.request.glob {
+            let path = Path::new(&self.request.path);
+            fs::metadata(path).map_err(|error| read_error(path, &error))?;
             return Ok(path.file_name().map(PathBuf::from).into_iter().collect());
         }
 
@@ -120,15 +127,19 @@ impl Packer<'_> {
                 let matching = self.children(&folder, task)?.into_iter();
                 let matching = matching.filter(|path| path.file_name().is_some_and(|name| level.matches(name)));
                 paths.extend(matching.filter(|path| !self.is_excluded(path, self.selection.base.join(path).is_dir())));
-                self.check_count(paths.len())?;
+                self.check_entry_count(paths.len())?;
             }
         }
         Ok(paths)
     }
 
     /// Returns all entries to pack, sorted so that each folder comes before its content.
-    fn list(&mut self, task: &Task<'_>) -> Result<Vec<Entry>, Stop> {
-        let mut pending: Vec<(PathBuf, bool)> = self.matches(task)?.into_iter().map(|path| (path, true)).collect();
+    fn list_entries(&mut self, task: &Task<'_>) -> Result<Vec<ArchiveEntry>, TaskStop> {
+        let mut pending: Vec<(PathBuf, bool)> = self
+            .requested_paths(task)?
+            .into_iter()
+            .map(|path| (path, true))
+            .collect();
         let mut entries = Vec::new();
 
         while let Some((path, is_followed)) = pending.pop() {
@@ -140,27 +151,29 @@ impl Packer<'_> {
             };
             match lookup {
                 Err(error) if is_gone(&error) => self.skip(&path, "it has vanished, or is a link to nothing"),
-                Err(error) => return Err(unreadable(&full_path, &error)),
+                Err(error) => return Err(read_error(&full_path, &error)),
                 Ok(found) if self.is_excluded(&path, found.is_dir()) => {}
-                Ok(found) if found.is_dir() && !self.get.recursive => self.skip(&path, "a folder needs --recursive"),
+                Ok(found) if found.is_dir() && !self.request.recursive => {
+                    self.skip(&path, "a folder needs --recursive")
+                }
                 Ok(metadata) if metadata.is_dir() || metadata.is_file() || metadata.is_symlink() => {
                     if metadata.is_dir() {
                         pending.extend(self.children(&path, task)?.into_iter().map(|child| (child, false)));
                     }
-                    entries.push(Entry { path, metadata, is_followed });
+                    entries.push(ArchiveEntry { path, metadata, is_followed });
                 }
                 Ok(_) => self.skip(&path, "it is a socket, a pipe or a device"),
             }
-            self.check_count(entries.len())?;
+            self.check_entry_count(entries.len())?;
         }
 
         if entries.is_empty() {
-            let remedy = if self.get.recursive {
+            let remedy = if self.request.recursive {
                 ""
             } else {
                 ". Folders need --recursive"
             };
-            return Err(format!("no file matches {}{remedy}", self.get.path).into());
+            return Err(format!("no file matches {}{remedy}", self.request.path).into());
         }
 
         entries.sort_by(|one, other| one.path.cmp(&other.path));
@@ -168,11 +181,11 @@ impl Packer<'_> {
     }
 
     /// Writes the entries into an archive in the task's folder, and returns its open, unlinked file.
-    fn write(&mut self, entries: &[Entry], task: &Task<'_>) -> Result<File, Stop> {
+    fn write_archive(&mut self, entries: &[ArchiveEntry], task: &Task<'_>) -> Result<File, TaskStop> {
         let files = entries.iter().filter(|entry| entry.metadata.is_file());
         let bytes = files.fold(0_u64, |sum, entry| sum.saturating_add(entry.metadata.len()));
         if bytes > FOLDER_BYTES_MAX {
-            let path = &self.get.path;
+            let path = &self.request.path;
             let max = FOLDER_BYTES_MAX >> 30;
             return Err(format!("{path} has more than {max} GiB: get a part, or exclude some").into());
         }
@@ -189,12 +202,12 @@ impl Packer<'_> {
             .and_then(|file| fs::remove_file(&path).map(|()| file))
             .map_err(cannot_write)?;
         // Each entry gets 1024 bytes for its tar header and its padding.
-        check_room(&file, bytes + 1024 * entries.len() as u64, &path)?;
+        check_disk_space(&file, bytes + 1024 * entries.len() as u64, &path)?;
 
-        let mut archive = Builder::new(BufWriter::with_capacity(BUFFER, file));
+        let mut archive = Builder::new(BufWriter::with_capacity(BUFFER_BYTES, file));
         for entry in entries {
             let full_path = self.selection.base.join(&entry.path);
-            let appended = append(&mut archive, entry, &full_path, task);
+            let appended = append_entry(&mut archive, entry, &full_path, task);
             task.check_stop()?;
             match appended {
                 Err(error) if is_gone(&error) => self.skip(&entry.path, "it has vanished"),
@@ -210,7 +223,12 @@ impl Packer<'_> {
 }
 
 /// Appends one entry to the archive. Fails if a file is truncated or rewritten while it is read.
-fn append(archive: &mut Builder<BufWriter<File>>, entry: &Entry, full_path: &Path, task: &Task<'_>) -> io::Result<()> {
+fn append_entry(
+    archive: &mut Builder<BufWriter<File>>,
+    entry: &ArchiveEntry,
+    full_path: &Path,
+    task: &Task<'_>,
+) -> io::Result<()> {
     let mut header = Header::new_gnu();
     header.set_mode(entry.metadata.mode() & 0o777);
     header.set_uid(0);
@@ -241,11 +259,15 @@ fn append(archive: &mut Builder<BufWriter<File>>, entry: &Entry, full_path: &Pat
     }
 
     header.set_entry_type(EntryType::Regular);
-    if before.len() <= SMALL_MAX {
-        let limit = if before.len() == 0 { SMALL_MAX + 1 } else { before.len() };
+    if before.len() <= SMALL_FILE_BYTES_MAX {
+        let limit = if before.len() == 0 {
+            SMALL_FILE_BYTES_MAX + 1
+        } else {
+            before.len()
+        };
         let mut content = Vec::new();
         (&file).take(limit).read_to_end(&mut content)?;
-        if content.len() as u64 > SMALL_MAX {
+        if content.len() as u64 > SMALL_FILE_BYTES_MAX {
             return Err(io::Error::other("it is long and has no length: get it by itself"));
         }
         header.set_size(content.len() as u64);
@@ -253,7 +275,7 @@ fn append(archive: &mut Builder<BufWriter<File>>, entry: &Entry, full_path: &Pat
     } else {
         // Only the length at the time of opening is packed, because a log may grow faster than it is read.
         header.set_size(before.len());
-        let mut content = BufReader::with_capacity(BUFFER, Watched(&file, task)).take(before.len());
+        let mut content = BufReader::with_capacity(BUFFER_BYTES, CancellableReader(&file, task)).take(before.len());
         archive.append_data(&mut header, &entry.path, &mut content)?;
         if content.limit() > 0 {
             return Err(changed());
@@ -267,9 +289,9 @@ fn append(archive: &mut Builder<BufWriter<File>>, entry: &Entry, full_path: &Pat
 }
 
 /// A reader of a file that fails once its task is cancelled or has timed out.
-struct Watched<'a>(&'a File, &'a Task<'a>);
+struct CancellableReader<'a>(&'a File, &'a Task<'a>);
 
-impl Read for Watched<'_> {
+impl Read for CancellableReader<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         self.1.check_stop().map_err(|stop| io::Error::other(stop.reason))?;
         self.0.read(buffer)

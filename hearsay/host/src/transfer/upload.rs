@@ -16,11 +16,11 @@ use sha2::{Digest as _, Sha256};
 use tokio::sync::mpsc::{Sender, channel};
 
 use super::pack::pack;
-use super::{Attempts, Trouble, connect, supervise};
-use crate::task::{Stop, Task};
+use super::{RetryState, TransferError, connect, run_cancellable};
+use crate::task::{Task, TaskStop};
 
 /// The most bytes of the file that one message carries.
-const CHUNK: u64 = 128 << 10;
+const CHUNK_BYTES_MAX: u64 = 128 << 10;
 
 /// The state of an upload across its attempts. The file may change between two attempts, so each attempt starts at its
 /// first byte.
@@ -31,55 +31,57 @@ struct Upload<'a> {
     /// The number of the order, the server's message that started this task.
     order: u64,
     /// The most bytes that any attempt has sent. Only bytes beyond this mark count as progress.
-    furthest: u64,
-    attempts: Attempts,
+    furthest_offset: u64,
+    retry: RetryState,
 }
 
 /// Uploads the file or archive that `get` names, and retries after temporary failures.
-pub(crate) fn get(get: &Get, task: &mut Task<'_>) -> Result<(), Stop> {
+pub(crate) fn get(get: &Get, task: &mut Task<'_>) -> Result<(), TaskStop> {
     let archive = get.is_archive().then(|| pack(get, task)).transpose()?;
     let mut upload = Upload {
         path: &get.path,
         archive,
         order: task.order.number,
-        furthest: 0,
-        attempts: Attempts::new(),
+        furthest_offset: 0,
+        retry: RetryState::new(),
     };
 
-    let size = supervise(task, async |data, log| {
+    let size = run_cancellable(task, async |data, log| {
         loop {
             match upload.attempt(data).await {
                 Ok(size) => return Ok(size),
-                Err(error) => upload.attempts.pause(error, log).await?,
+                Err(error) => upload.retry.pause_or_give_up(error, log).await?,
             }
         }
     })?;
 
-    task.say(&format!("sent {size} bytes"));
+    task.log_line(&format!("sent {size} bytes"));
     Ok(())
 }
 
 impl Upload<'_> {
     /// Makes one attempt to send the whole file, and returns its size. `data` is the agent's data folder.
-    async fn attempt(&mut self, data: &Path) -> Result<u64, Trouble> {
+    async fn attempt(&mut self, data: &Path) -> Result<u64, TransferError> {
         let rewound = |mut archive: &File| archive.rewind().and_then(|()| archive.try_clone());
         let archive = self
             .archive
             .as_ref()
             .map(|archive_file| rewound(archive_file).map_err(|error| format!("cannot read the archive: {error}")));
-        let file = archive.unwrap_or_else(|| open(self.path)).map_err(Trouble::Final)?;
+        let file = archive
+            .unwrap_or_else(|| open_regular_file(self.path))
+            .map_err(TransferError::Permanent)?;
 
-        let mut client = self.attempts.wait(connect(data)).await?;
+        let mut client = self.retry.with_timeout(connect(data)).await?;
         let (sender, mut messages) = channel(2);
         let mut call = std::pin::pin!(client.upload(poll_fn(move |context| messages.poll_recv(context))));
 
         let size = tokio::select! {
             biased;
-            size = self.read(&file, sender) => size?,
-            result = &mut call => return Err(result.err().map_or_else(ended_early, Trouble::from)),
+            size = self.send_chunks(&file, sender) => size?,
+            result = &mut call => return Err(result.err().map_or_else(ended_early, TransferError::from)),
         };
 
-        self.attempts.wait(call).await?;
+        self.retry.with_timeout(call).await?;
         size.ok_or_else(ended_early)
     }
 
@@ -87,9 +89,9 @@ impl Upload<'_> {
     /// carries the file's SHA-256.
     ///
     /// Returns the number of bytes sent, or `None` if the call ended first.
-    async fn read(&mut self, file: &File, sender: Sender<UploadRequest>) -> Result<Option<u64>, Trouble> {
+    async fn send_chunks(&mut self, file: &File, sender: Sender<UploadRequest>) -> Result<Option<u64>, TransferError> {
         let path = self.path;
-        let unreadable = |error: io::Error| Trouble::Final(format!("cannot read {path}: {error}"));
+        let unreadable = |error: io::Error| TransferError::Permanent(format!("cannot read {path}: {error}"));
         let before = file.metadata().map_err(unreadable)?;
         // Stop at the initial length, because a log may grow faster than it is sent. The files of /proc report a length
         // of 0, so such files are read to their end.
@@ -107,7 +109,7 @@ impl Upload<'_> {
             };
             let length = source
                 .by_ref()
-                .take(CHUNK)
+                .take(CHUNK_BYTES_MAX)
                 .read_to_end(&mut message.data)
                 .map_err(unreadable)?;
             hash.update(&message.data);
@@ -115,7 +117,7 @@ impl Upload<'_> {
             if length == 0 {
                 let digest = hash.clone().finalize().into();
                 if size > 0 && is_rewritten(file, &before, digest, &sender).await.map_err(unreadable)? {
-                    return Err(Trouble::Final(format!(
+                    return Err(TransferError::Permanent(format!(
                         "{path} changed while it was read: get a copy of it"
                     )));
                 }
@@ -123,18 +125,18 @@ impl Upload<'_> {
             }
 
             let is_sent = self
-                .attempts
-                .wait(async { Ok(sender.send(message).await.is_ok()) })
+                .retry
+                .with_timeout(async { Ok(sender.send(message).await.is_ok()) })
                 .await?;
             sent += length as u64;
             if !is_sent || length == 0 {
                 return Ok(is_sent.then_some(sent));
             }
 
-            if sent > self.furthest {
+            if sent > self.furthest_offset {
                 // Progress restarts the timeout of the transfer.
-                self.furthest = sent;
-                self.attempts = Attempts::new();
+                self.furthest_offset = sent;
+                self.retry = RetryState::new();
             }
         }
     }
@@ -158,7 +160,7 @@ async fn is_rewritten(
     let mut source = file.take(before.len());
     let mut hash = Sha256::new();
     let mut chunk = Vec::new();
-    while source.by_ref().take(CHUNK).read_to_end(&mut chunk)? > 0 {
+    while source.by_ref().take(CHUNK_BYTES_MAX).read_to_end(&mut chunk)? > 0 {
         hash.update(&chunk);
         chunk.clear();
 
@@ -171,13 +173,13 @@ async fn is_rewritten(
     Ok(<[u8; 32]>::from(hash.finalize()) != digest)
 }
 
-fn ended_early() -> Trouble {
-    Trouble::Passing("the server has ended the call early".to_owned())
+fn ended_early() -> TransferError {
+    TransferError::Transient("the server has ended the call early".to_owned())
 }
 
 /// Opens a regular file for reading. Any other kind of file is refused before it is opened, because opening a device
 /// may have side effects.
-fn open(path: &str) -> Result<File, String> {
+fn open_regular_file(path: &str) -> Result<File, String> {
     let unreadable = |error: io::Error| format!("cannot read {path}: {error}");
     let hint = if has_wildcard(path) {
         ". For a pattern, add --glob"

@@ -18,15 +18,15 @@ use lzma_rust2::XzReader;
 use rustix::fs::{statvfs, syncfs};
 use rustix::io::retry_on_intr;
 
-pub(super) use tree::Links;
-use tree::{BUFFER, BYTES_MAX, ENTRIES_MAX, Room, Tree};
+pub(super) use tree::LinkPolicy;
+use tree::{BUFFER_BYTES, ENTRIES_MAX, Tree, UNPACKED_BYTES_MAX, UnpackBudget};
 
 /// The most memory that the dictionary of xz may use, in KiB. The highest compression level needs a quarter of that.
 /// zstd has its own limit.
-const DICTIONARY_MAX: u32 = 256 << 10;
+const XZ_DICTIONARY_KIB_MAX: u32 = 256 << 10;
 
 /// The magic bytes and descriptions of unsupported formats that users may mistake for supported ones.
-const OTHER_FORMATS: [(&[u8], &str); 4] = [
+const UNSUPPORTED_FORMATS: [(&[u8], &str); 4] = [
     (b"BZh", "compressed with bzip2"),
     (b"7z\xbc\xaf", "a 7z file"),
     (b"!<arch>\n", "a Debian package"),
@@ -34,24 +34,24 @@ const OTHER_FORMATS: [(&[u8], &str); 4] = [
 ];
 
 /// The advice with which errors about an unusable archive end.
-const REMEDY: &str = "pack it with `tar -czf FILE -C FOLDER .`";
+const REPACK_ADVICE: &str = "pack it with `tar -czf FILE -C FOLDER .`";
 
 /// Unpacks an archive into an empty folder, and syncs the result to disk. After an error, the caller must delete the
 /// folder.
 pub(super) fn unpack(archive: &Path, folder: &Path) -> Result<(), String> {
-    unpack_with(archive, folder, Links::Inside).map(drop)
+    unpack_with(archive, folder, LinkPolicy::Inside).map(drop)
 }
 
 /// Unpacks an archive like [`unpack`], but with a choice of where symbolic links may lead. Returns the name of the
 /// first link whose target passes through the archive's top level, if there is one.
-pub(super) fn unpack_with(archive: &Path, folder: &Path, links: Links) -> Result<Option<PathBuf>, String> {
+pub(super) fn unpack_with(archive: &Path, folder: &Path, links: LinkPolicy) -> Result<Option<PathBuf>, String> {
     let disk = retry_on_intr(|| statvfs(folder));
     let disk = disk.map_err(|error| format!("cannot examine {}: {error}", folder.display()))?;
     let file = File::open(archive).map_err(|error| format!("cannot read {}: {error}", archive.display()))?;
 
     // Leave a tenth of the free space, because other programs need the disk as well.
-    let room = Room {
-        bytes: BYTES_MAX,
+    let room = UnpackBudget {
+        bytes: UNPACKED_BYTES_MAX,
         entries: ENTRIES_MAX,
         disk: disk.f_bavail * disk.f_frsize / 10 * 9,
     };
@@ -65,28 +65,30 @@ pub(super) fn unpack_with(archive: &Path, folder: &Path, links: Links) -> Result
 
 /// Detects the archive's format from its first bytes, and extracts it into `tree`.
 fn extract(source: impl Read + Seek, tree: &mut Tree<'_>) -> Result<(), String> {
-    let mut source = BufReader::with_capacity(BUFFER, source);
+    let mut source = BufReader::with_capacity(BUFFER_BYTES, source);
     let head = source
         .fill_buf()
         .map_err(|error| format!("cannot read the archive: {error}"))?;
-    let unsupported = OTHER_FORMATS.iter().find(|(magic, _)| head.starts_with(magic));
+    let unsupported = UNSUPPORTED_FORMATS.iter().find(|(magic, _)| head.starts_with(magic));
 
     match (head, unsupported) {
         _ if head.get(257..262) == Some(b"ustar") => tar::extract(source, tree, false),
-        ([], _) => Err(format!("the archive is an empty file: {REMEDY}")),
+        ([], _) => Err(format!("the archive is an empty file: {REPACK_ADVICE}")),
         (_, Some((_, format))) => Err(format!(
-            "the archive is {format}, and must be a zip file, or a tar with gzip, xz or zstd: {REMEDY}"
+            "the archive is {format}, and must be a zip file, or a tar with gzip, xz or zstd: {REPACK_ADVICE}"
         )),
         // A zip file begins with the header of an entry, or with the end record if it is empty.
         ([b'P', b'K', 3, 4, ..] | [b'P', b'K', 5, 6, ..], _) => zip::extract(source, tree),
         // These are the magic bytes of gzip.
         ([0x1f, 0x8b, ..], _) => tar::extract(MultiGzDecoder::new(source), tree, true),
-        ([0xfd, b'7', b'z', b'X', b'Z', 0, ..], _) => {
-            tar::extract(XzReader::new_mem_limit(source, true, DICTIONARY_MAX), tree, false)
-        }
+        ([0xfd, b'7', b'z', b'X', b'Z', 0, ..], _) => tar::extract(
+            XzReader::new_mem_limit(source, true, XZ_DICTIONARY_KIB_MAX),
+            tree,
+            false,
+        ),
         // This is zstd. A parallel compressor begins with a skippable frame, which has its own magic bytes.
         ([0x28, 0xb5, 0x2f, 0xfd, ..] | [0x50..=0x5f, 0x2a, 0x4d, 0x18, ..], _) => tar::extract(
-            zstd::Decoder::with_buffer(source).map_err(|error| damaged(&error))?,
+            zstd::Decoder::with_buffer(source).map_err(|error| decoder_error_message(&error))?,
             tree,
             false,
         ),
@@ -106,7 +108,7 @@ enum DecoderFault {
 
 impl DecoderFault {
     /// Recognises the cause in the error's text, because the decoders of the formats have no common type for it.
-    fn of(error: &dyn std::fmt::Display) -> Self {
+    fn from_error(error: &dyn std::fmt::Display) -> Self {
         let message = error.to_string();
         if message.contains("memory") {
             Self::MemoryLimit
@@ -119,8 +121,8 @@ impl DecoderFault {
 }
 
 /// Turns a decoder's error into a message for the user.
-fn damaged(error: &dyn std::fmt::Display) -> String {
-    if DecoderFault::of(error) == DecoderFault::MemoryLimit {
+fn decoder_error_message(error: &dyn std::fmt::Display) -> String {
+    if DecoderFault::from_error(error) == DecoderFault::MemoryLimit {
         format!("unpacking needs too much memory ({error}): use a lower level")
     } else {
         format!("the archive is damaged or incomplete ({error}): pack it again")

@@ -13,35 +13,35 @@ use std::path::PathBuf;
 const PARTS_MAX: u64 = 1 << 20;
 
 /// The map of version 1.0 fills whole blocks of this size.
-const BLOCK: usize = 512;
+const MAP_BLOCK_BYTES: usize = 512;
 
 /// The offset and the length of each part.
 type Parts = Vec<(u64, u64)>;
 
 /// The `GNU.sparse.*` fields in the pax header of an entry.
 #[derive(Debug, Default)]
-pub(super) struct Header {
+pub(super) struct SparseHeader {
     /// The file's real name, which replaces the name of the entry.
     name: Option<PathBuf>,
     /// The file's size, including its holes.
     size: u64,
     /// The map, if the header has it: the offset and the length of each part, alternating.
-    numbers: Vec<u64>,
+    map: Vec<u64>,
     has_map_in_content: bool,
 }
 
-fn invalid() -> io::Error {
+fn invalid_map() -> io::Error {
     io::Error::other("the map of this sparse file is damaged or too long: pack it without --sparse")
 }
 
-fn number(digits: &[u8]) -> io::Result<u64> {
+fn parse_number(digits: &[u8]) -> io::Result<u64> {
     str::from_utf8(digits)
         .ok()
         .and_then(|text| text.parse().ok())
-        .ok_or_else(invalid)
+        .ok_or_else(invalid_map)
 }
 
-impl Header {
+impl SparseHeader {
     /// Reads the pax fields of an entry. Returns `None` if it is not sparse.
     pub(super) fn read<'a>(fields: impl Iterator<Item = (&'a [u8], &'a [u8])>) -> io::Result<Option<Self>> {
         let mut found: Option<Self> = None;
@@ -49,12 +49,12 @@ impl Header {
             let header = found.get_or_insert_default();
             match key {
                 b"name" => header.name = Some(OsStr::from_bytes(value).into()),
-                b"size" | b"realsize" => header.size = number(value)?,
-                b"major" if number(value)? > 1 => return Err(invalid()),
-                b"major" => header.has_map_in_content = number(value)? == 1,
+                b"size" | b"realsize" => header.size = parse_number(value)?,
+                b"major" if parse_number(value)? > 1 => return Err(invalid_map()),
+                b"major" => header.has_map_in_content = parse_number(value)? == 1,
                 b"offset" | b"numbytes" | b"map" => {
                     for digits in value.split(|&byte| byte == b',').filter(|digits| !digits.is_empty()) {
-                        header.numbers.push(number(digits)?);
+                        header.map.push(parse_number(digits)?);
                     }
                 }
                 _ => {}
@@ -68,7 +68,7 @@ impl Header {
     ///
     /// `name` is the entry's name, and `stored` is the length of its `content`. A map at the start of `content` is
     /// consumed, so that `content` is then positioned at the first part.
-    pub(super) fn complete(
+    pub(super) fn into_layout(
         self,
         name: PathBuf,
         content: &mut impl Read,
@@ -77,10 +77,10 @@ impl Header {
         let (numbers, map_bytes) = if self.has_map_in_content {
             read_map(content)?
         } else {
-            (self.numbers, 0)
+            (self.map, 0)
         };
         let (pairs, []) = numbers.as_chunks::<2>() else {
-            return Err(invalid());
+            return Err(invalid_map());
         };
 
         // The parts must be in order, must not overlap, and must lie within the file. Together with the map, they must
@@ -91,11 +91,11 @@ impl Header {
             let part_end = offset
                 .checked_add(length)
                 .filter(|&part_end| offset >= previous_end && part_end <= self.size);
-            previous_end = part_end.ok_or_else(invalid)?;
+            previous_end = part_end.ok_or_else(invalid_map)?;
             total_bytes = total_bytes.saturating_add(length);
         }
         if total_bytes != stored {
-            return Err(invalid());
+            return Err(invalid_map());
         }
 
         let parts = pairs.iter().map(|&[offset, length]| (offset, length)).collect();
@@ -110,20 +110,20 @@ fn read_map(content: &mut impl Read) -> io::Result<(Vec<u64>, u64)> {
     let mut digits = Vec::new();
     let mut bytes = 0;
     loop {
-        let mut block = [0; BLOCK];
-        content.read_exact(&mut block).map_err(|_| invalid())?;
-        bytes += BLOCK as u64;
+        let mut block = [0; MAP_BLOCK_BYTES];
+        content.read_exact(&mut block).map_err(|_| invalid_map())?;
+        bytes += MAP_BLOCK_BYTES as u64;
 
         for byte in block {
             match byte {
-                b'\n' => numbers.push(number(&std::mem::take(&mut digits))?),
+                b'\n' => numbers.push(parse_number(&std::mem::take(&mut digits))?),
                 // A `u64` has at most 20 digits.
                 _ if digits.len() < 20 => digits.push(byte),
-                _ => return Err(invalid()),
+                _ => return Err(invalid_map()),
             }
 
             match numbers.first() {
-                Some(&count) if count > PARTS_MAX => return Err(invalid()),
+                Some(&count) if count > PARTS_MAX => return Err(invalid_map()),
                 Some(&count) if numbers.len() as u64 > 2 * count => return Ok((numbers.split_off(1), bytes)),
                 _ => {}
             }

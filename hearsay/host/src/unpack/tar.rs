@@ -6,14 +6,14 @@ use std::io::{self, BufReader, ErrorKind, Read};
 
 use tar::{Archive, Entry, EntryType};
 
-use super::tree::{BUFFER, Content, Tree, failure, special};
-use super::{DecoderFault, REMEDY, damaged, sparse};
+use super::tree::{BUFFER_BYTES, FileLayout, Tree, entry_error_message, special_file_error};
+use super::{DecoderFault, REPACK_ADVICE, decoder_error_message, sparse};
 
 /// The most bytes of headers between the contents of two entries, because headers are held in memory.
-const HEADERS_MAX: u64 = 1 << 20;
+const HEADER_BYTES_MAX: u64 = 1 << 20;
 
 /// A reader that fails when its allowance is used up.
-struct Metered<'a> {
+struct LimitedReader<'a> {
     reader: Box<dyn Read + 'a>,
     /// The number of bytes that may still be read.
     allowance: &'a Cell<u64>,
@@ -23,7 +23,7 @@ struct Metered<'a> {
     has_failed: bool,
 }
 
-impl Read for Metered<'_> {
+impl Read for LimitedReader<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let length = self.reader.read(buffer).inspect_err(|_| self.has_failed = true)?;
         self.has_ended |= length == 0 && !buffer.is_empty();
@@ -39,9 +39,9 @@ impl Read for Metered<'_> {
 /// `is_padded` says that the compressed data may be followed by padding, which its decoder reports as an error. That
 /// error is then ignored.
 pub(super) fn extract(source: impl Read, tree: &mut Tree<'_>, is_padded: bool) -> Result<(), String> {
-    let allowance = Cell::new(HEADERS_MAX);
-    let reader = Box::new(BufReader::with_capacity(BUFFER, source));
-    let mut archive = Archive::new(Metered {
+    let allowance = Cell::new(HEADER_BYTES_MAX);
+    let reader = Box::new(BufReader::with_capacity(BUFFER_BYTES, source));
+    let mut archive = Archive::new(LimitedReader {
         reader,
         allowance: &allowance,
         has_ended: false,
@@ -50,7 +50,7 @@ pub(super) fn extract(source: impl Read, tree: &mut Tree<'_>, is_padded: bool) -
 
     let mut is_first = true;
     let mut read_error = None;
-    for entry in archive.entries().map_err(|error| damaged(&error))? {
+    for entry in archive.entries().map_err(|error| decoder_error_message(&error))? {
         let mut entry = match entry {
             Ok(entry) => entry,
             Err(error) => {
@@ -61,30 +61,32 @@ pub(super) fn extract(source: impl Read, tree: &mut Tree<'_>, is_padded: bool) -
 
         is_first = false;
         allowance.set(entry.size());
-        create(&mut entry, tree).map_err(|error| failure(&entry.path_bytes(), &error))?;
-        allowance.set(HEADERS_MAX);
+        extract_entry(&mut entry, tree).map_err(|error| entry_error_message(&entry.path_bytes(), &error))?;
+        allowance.set(HEADER_BYTES_MAX);
     }
 
     let mut rest = archive.into_inner();
     match read_error {
-        Some(_) if is_first && !rest.has_failed => return Err(format!("the file is not a tar archive: {REMEDY}")),
-        Some(error) => return Err(damaged(&error)),
-        None if rest.has_ended => return Err(damaged(&"it lacks the blocks that end a tar file")),
+        Some(_) if is_first && !rest.has_failed => {
+            return Err(format!("the file is not a tar archive: {REPACK_ADVICE}"));
+        }
+        Some(error) => return Err(decoder_error_message(&error)),
+        None if rest.has_ended => return Err(decoder_error_message(&"it lacks the blocks that end a tar file")),
         None => {}
     }
 
     // Read to the end, because the checksum of the compressed stream follows the last entry.
     let is_damage = |error: &io::Error| {
-        error.kind() == ErrorKind::UnexpectedEof || DecoderFault::of(error) == DecoderFault::Checksum
+        error.kind() == ErrorKind::UnexpectedEof || DecoderFault::from_error(error) == DecoderFault::Checksum
     };
     match io::copy(&mut rest, &mut io::sink()) {
-        Err(error) if rest.has_failed && (!is_padded || is_damage(&error)) => Err(damaged(&error)),
+        Err(error) if rest.has_failed && (!is_padded || is_damage(&error)) => Err(decoder_error_message(&error)),
         _ => Ok(()),
     }
 }
 
 /// Creates the file, folder or link that an entry describes.
-fn create(entry: &mut Entry<'_, impl Read>, tree: &mut Tree<'_>) -> io::Result<()> {
+fn extract_entry(entry: &mut Entry<'_, impl Read>, tree: &mut Tree<'_>) -> io::Result<()> {
     let kind = entry.header().entry_type();
     let name = entry.path()?.into_owned();
     if kind.is_pax_global_extensions() {
@@ -104,7 +106,7 @@ fn create(entry: &mut Entry<'_, impl Read>, tree: &mut Tree<'_>) -> io::Result<(
             } else {
                 size
             };
-            let whole = Content {
+            let whole = FileLayout {
                 size,
                 parts: vec![(0, size)],
                 stored,
@@ -113,11 +115,11 @@ fn create(entry: &mut Entry<'_, impl Read>, tree: &mut Tree<'_>) -> io::Result<(
             };
 
             let fields = entry.pax_extensions()?.into_iter().flatten().flatten();
-            match sparse::Header::read(fields.map(|field| (field.key_bytes(), field.value_bytes())))? {
+            match sparse::SparseHeader::read(fields.map(|field| (field.key_bytes(), field.value_bytes())))? {
                 Some(header) => {
-                    let (size, name, parts) = header.complete(name, entry, stored)?;
+                    let (size, name, parts) = header.into_layout(name, entry, stored)?;
                     let stored = parts.iter().map(|&(_, length)| length).sum();
-                    tree.add_file(&name, &Content { size, stored, parts, ..whole }, entry)
+                    tree.add_file(&name, &FileLayout { size, stored, parts, ..whole }, entry)
                 }
                 None => tree.add_file(&name, &whole, entry),
             }
@@ -125,6 +127,6 @@ fn create(entry: &mut Entry<'_, impl Read>, tree: &mut Tree<'_>) -> io::Result<(
 
         EntryType::Symlink => tree.add_link(&name, &target),
         EntryType::Link => tree.add_hard_link(&name, &target),
-        _ => Err(special()),
+        _ => Err(special_file_error()),
     }
 }

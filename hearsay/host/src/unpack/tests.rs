@@ -13,18 +13,18 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use tempfile::TempDir;
 
-use super::tree::BLOCK;
+use super::tree::DISK_BLOCK_BYTES;
 use super::*;
 
 /// The full limits on bytes and entries, with unlimited disk space.
-const ROOM: Room = Room {
-    bytes: BYTES_MAX,
+const FULL_BUDGET: UnpackBudget = UnpackBudget {
+    bytes: UNPACKED_BYTES_MAX,
     entries: ENTRIES_MAX,
     disk: u64::MAX,
 };
 
 /// Returns a tar archive. Each entry is given by its type, its name, and its content or link target.
-fn pack(entries: &[(EntryType, &str, &str)]) -> Vec<u8> {
+fn pack_tar(entries: &[(EntryType, &str, &str)]) -> Vec<u8> {
     let mut builder = Builder::new(Vec::new());
     for &(kind, name, text) in entries {
         let mut header = Header::new_gnu();
@@ -53,8 +53,8 @@ fn gzip(bytes: &[u8]) -> Vec<u8> {
     encoder.finish().unwrap()
 }
 
-/// Like [`pack`], but returns a zip archive. A name that ends with `/` is a folder, and a content that begins with `->`
-/// is the target of a link.
+/// Like [`pack_tar`], but returns a zip archive. A name that ends with `/` is a folder, and a content that begins with
+/// `->` is the target of a link.
 fn pack_zip(entries: &[(&str, &str)]) -> Vec<u8> {
     let mut writer = ZipWriter::new(Cursor::new(Vec::new()));
     let options = SimpleFileOptions::default();
@@ -72,7 +72,7 @@ fn pack_zip(entries: &[(&str, &str)]) -> Vec<u8> {
 }
 
 /// Runs a line of shell in a folder, and returns its output, or `None` if the program is not installed.
-fn output(folder: &Path, line: &str) -> Option<Vec<u8>> {
+fn shell_output(folder: &Path, line: &str) -> Option<Vec<u8>> {
     let ended = Command::new("sh")
         .args(["-c", line])
         .current_dir(folder)
@@ -81,24 +81,24 @@ fn output(folder: &Path, line: &str) -> Option<Vec<u8>> {
     (ended.status.code() != Some(127)).then_some(ended.stdout)
 }
 
-fn extract_into(archive: &[u8], folder: &Path, budget: Room, links: Links) -> Result<(), String> {
+fn extract_into(archive: &[u8], folder: &Path, budget: UnpackBudget, links: LinkPolicy) -> Result<(), String> {
     extract(Cursor::new(archive), &mut Tree::new(folder, budget, links))
 }
 
 /// Unpacks an archive that must be refused, and returns the error. Asserts that nothing was written beside the target
 /// folder.
-fn refusal(archive: &[u8], budget: Room) -> String {
+fn unpack_error(archive: &[u8], budget: UnpackBudget) -> String {
     let outer = TempDir::new().unwrap();
     fs::create_dir(outer.path().join("in")).unwrap();
 
-    let error = extract_into(archive, &outer.path().join("in"), budget, Links::Inside).unwrap_err();
+    let error = extract_into(archive, &outer.path().join("in"), budget, LinkPolicy::Inside).unwrap_err();
     assert_eq!(fs::read_dir(outer.path()).unwrap().count(), 1, "{error}");
     error
 }
 
 #[test]
 fn ordinary_archives_are_unpacked_without_dangerous_modes() {
-    let plain = pack(&[
+    let plain = pack_tar(&[
         (EntryType::XGlobalHeader, "pax_global_header", "12 comment=\n"),
         (EntryType::Directory, "./", ""),
         (EntryType::Regular, "./bin/app", "old"),
@@ -124,10 +124,10 @@ fn ordinary_archives_are_unpacked_without_dangerous_modes() {
 
     for archive in [gzip(&plain), halves, zipped, frames, plain]
         .into_iter()
-        .chain(output(source.path(), "xz <plain"))
+        .chain(shell_output(source.path(), "xz <plain"))
     {
         let folder = TempDir::new().unwrap();
-        extract_into(&archive, folder.path(), ROOM, Links::Inside).unwrap();
+        extract_into(&archive, folder.path(), FULL_BUDGET, LinkPolicy::Inside).unwrap();
         for name in ["bin/app", "copy", "lib/app"] {
             assert_eq!(fs::read_to_string(folder.path().join(name)).unwrap(), "new");
             assert_eq!(
@@ -156,7 +156,7 @@ fn nothing_leaves_the_folder() {
         (&[(EntryType::Char, "null", "")], "special file"),
         (&[(EntryType::Fifo, "pipe", "")], "special file"),
     ] {
-        let error = refusal(&pack(entries), ROOM);
+        let error = unpack_error(&pack_tar(entries), FULL_BUDGET);
         assert!(error.contains(expected), "{entries:?}: {error}");
     }
 
@@ -165,7 +165,7 @@ fn nothing_leaves_the_folder() {
         (&[("a", "->/dev/null")], "may lead out"),
         (&[("a", "->."), ("a/b", "")], "is a link or a file"),
     ] {
-        let error = refusal(&pack_zip(entries), ROOM);
+        let error = unpack_error(&pack_zip(entries), FULL_BUDGET);
         assert!(error.contains(expected), "{entries:?}: {error}");
     }
 }
@@ -183,7 +183,12 @@ fn nothing_is_written_through_a_link_that_may_lead_anywhere() {
         (&[(link, "log", target), (EntryType::Regular, "log/file", "x")], false),
         (&[(link, "log", target), (EntryType::Directory, "log/", "")], false),
     ] {
-        let unpacked = extract_into(&pack(entries), TempDir::new().unwrap().path(), ROOM, Links::Anywhere);
+        let unpacked = extract_into(
+            &pack_tar(entries),
+            TempDir::new().unwrap().path(),
+            FULL_BUDGET,
+            LinkPolicy::Anywhere,
+        );
         assert_eq!(
             (unpacked.is_ok(), fs::read_dir(target).unwrap().count()),
             (is_accepted, 0),
@@ -205,7 +210,7 @@ fn sparse_archives(size: u64) -> (TempDir, Vec<Vec<u8>>) {
     let pax = ["0.0", "0.1", "1.0"].map(|version| format!("tar --format=pax --sparse-version={version} -S"));
     let programs = pax.iter().map(String::as_str).chain(["tar --format=gnu -S", "bsdtar"]);
     let archives = programs
-        .filter_map(|program| output(folder.path(), &format!("{program} -cf - holes")))
+        .filter_map(|program| shell_output(folder.path(), &format!("{program} -cf - holes")))
         .collect();
     (folder, archives)
 }
@@ -218,7 +223,7 @@ fn sparse_files_keep_their_content_and_their_holes() {
 
     for archive in archives {
         let folder = TempDir::new().unwrap();
-        extract_into(&archive, folder.path(), ROOM, Links::Inside).unwrap();
+        extract_into(&archive, folder.path(), FULL_BUDGET, LinkPolicy::Inside).unwrap();
         let [original, copy] = [&source, &folder].map(|folder| folder.path().join("holes"));
         assert!(fs::read(&copy).unwrap() == fs::read(&original).unwrap());
         assert!(copy.metadata().unwrap().blocks() <= original.metadata().unwrap().blocks() + 64);
@@ -251,8 +256,8 @@ fn damaged_archives_stay_within_the_folder_and_the_limits() {
         let _ = extract_into(
             &archive,
             &outer.path().join("in"),
-            Room { bytes: 8 << 20, ..ROOM },
-            Links::Inside,
+            UnpackBudget { bytes: 8 << 20, ..FULL_BUDGET },
+            LinkPolicy::Inside,
         );
 
         let sizes = fs::read_dir(outer.path().join("in"))
@@ -264,7 +269,7 @@ fn damaged_archives_stay_within_the_folder_and_the_limits() {
 
 #[test]
 fn other_formats_and_damage_are_named() {
-    let whole = pack(&[(EntryType::Regular, "a", &"x".repeat(2000))]);
+    let whole = pack_tar(&[(EntryType::Regular, "a", &"x".repeat(2000))]);
     let mut flipped = gzip(&whole);
     // A gzip file ends with a checksum and a length of 4 bytes each.
     let checksum = flipped.len() - 8;
@@ -282,39 +287,45 @@ fn other_formats_and_damage_are_named() {
         (&whole[..1500], "ends within this file"),
         (&flipped, "damaged"),
     ] {
-        let error = refusal(archive, ROOM);
+        let error = unpack_error(archive, FULL_BUDGET);
         assert!(error.contains(expected), "{error}");
     }
 }
 
 #[test]
 fn limits_are_checked_before_an_entry_is_written() {
-    let two = pack(&[(EntryType::Regular, "a", "12345"), (EntryType::Regular, "b", "12345")]);
+    let two = pack_tar(&[(EntryType::Regular, "a", "12345"), (EntryType::Regular, "b", "12345")]);
     // The messages name the real limits, even though the test lowers them.
-    assert!(refusal(&two, Room { entries: 1, ..ROOM }).contains("500000 entries"));
-    assert!(refusal(&two, Room { bytes: 9, ..ROOM }).contains("32 GiB"));
-    assert!(refusal(&two, Room { disk: BLOCK, ..ROOM }).contains("free disk"));
+    assert!(unpack_error(&two, UnpackBudget { entries: 1, ..FULL_BUDGET }).contains("500000 entries"));
+    assert!(unpack_error(&two, UnpackBudget { bytes: 9, ..FULL_BUDGET }).contains("32 GiB"));
+    assert!(unpack_error(&two, UnpackBudget { disk: DISK_BLOCK_BYTES, ..FULL_BUDGET }).contains("free disk"));
 
     let name = "x".repeat(2 << 20);
-    let long = pack(&[
+    let long = pack_tar(&[
         (EntryType::Regular, "a", ""),
         (EntryType::GNULongName, "b", &name),
         (EntryType::Regular, "c", ""),
     ]);
-    assert!(refusal(&long, ROOM).contains("more than 1 MiB"));
+    assert!(unpack_error(&long, FULL_BUDGET).contains("more than 1 MiB"));
 
     let zipped = pack_zip(&[("a", "12345"), ("b", "12345")]);
-    assert!(refusal(&zipped, Room { entries: 1, ..ROOM }).contains("500000 entries"));
-    assert!(refusal(&zipped, Room { bytes: 9, ..ROOM }).contains("32 GiB"));
-    assert!(refusal(&pack_zip(&[("a/b/c/d", "")]), Room { entries: 3, ..ROOM }).contains("500000 entries"));
-    for sparse in sparse_archives(BYTES_MAX + 1).1 {
-        assert!(refusal(&sparse, ROOM).contains("32 GiB"));
+    assert!(unpack_error(&zipped, UnpackBudget { entries: 1, ..FULL_BUDGET }).contains("500000 entries"));
+    assert!(unpack_error(&zipped, UnpackBudget { bytes: 9, ..FULL_BUDGET }).contains("32 GiB"));
+    assert!(
+        unpack_error(
+            &pack_zip(&[("a/b/c/d", "")]),
+            UnpackBudget { entries: 3, ..FULL_BUDGET }
+        )
+        .contains("500000 entries")
+    );
+    for sparse in sparse_archives(UNPACKED_BYTES_MAX + 1).1 {
+        assert!(unpack_error(&sparse, FULL_BUDGET).contains("32 GiB"));
     }
 }
 
 #[test]
 fn an_archive_that_is_cut_between_entries_or_in_its_checksum_is_refused() {
-    let plain = pack(&[(EntryType::Regular, "a", "1"), (EntryType::Regular, "b", "2")]);
+    let plain = pack_tar(&[(EntryType::Regular, "a", "1"), (EntryType::Regular, "b", "2")]);
     let packed = gzip(&plain);
     let framed = zstd::encode_all(&plain[..], 3).unwrap();
     let zipped = pack_zip(&[("a", "1")]);
@@ -325,6 +336,6 @@ fn an_archive_that_is_cut_between_entries_or_in_its_checksum_is_refused() {
         &framed[..framed.len() - 1],
         &zipped[..zipped.len() - 30],
     ] {
-        assert!(refusal(cut, ROOM).contains("damaged or incomplete"));
+        assert!(unpack_error(cut, FULL_BUDGET).contains("damaged or incomplete"));
     }
 }

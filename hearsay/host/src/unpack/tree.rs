@@ -7,33 +7,33 @@ use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _, symlink};
 use std::path::{Component, Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
-use super::REMEDY;
+use super::REPACK_ADVICE;
 
 /// The most bytes that all files of an archive may have together, including the holes of sparse files.
-pub(super) const BYTES_MAX: u64 = 32 << 30;
+pub(super) const UNPACKED_BYTES_MAX: u64 = 32 << 30;
 
 /// The most files, folders and links that an archive may have.
 pub(super) const ENTRIES_MAX: u64 = 500_000;
 
 /// The unit in which a disk is assumed to allocate space.
-pub(super) const BLOCK: u64 = 4096;
+pub(super) const DISK_BLOCK_BYTES: u64 = 4096;
 
 /// The size of the buffers for reading and writing, in bytes.
-pub(super) const BUFFER: usize = 128 << 10;
+pub(super) const BUFFER_BYTES: usize = 128 << 10;
 
 /// The places to which symbolic links may lead.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub(crate) enum Links {
+pub(crate) enum LinkPolicy {
     /// Links must stay inside the archive.
     Inside,
     /// Links must stay inside the archive, and the error tells the user that `--outside-links` would allow others.
-    Optional,
+    InsideWithHint,
     Anywhere,
 }
 
 /// The amounts that are left before each limit is reached.
 #[derive(Clone, Copy)]
-pub(super) struct Room {
+pub(super) struct UnpackBudget {
     /// The remaining size of files, including their holes.
     pub(super) bytes: u64,
     pub(super) entries: u64,
@@ -41,10 +41,10 @@ pub(super) struct Room {
     pub(super) disk: u64,
 }
 
-impl Room {
+impl UnpackBudget {
     /// Accounts for one entry of `size` bytes, of which `stored` bytes occupy the disk and the others are holes. Fails
     /// if that exceeds a limit.
-    fn take(&mut self, size: u64, stored: u64) -> io::Result<()> {
+    fn charge_entry(&mut self, size: u64, stored: u64) -> io::Result<()> {
         let exceeded = |limit: String| io::Error::other(format!("the archive unpacks to more than {limit}"));
         self.entries = self
             .entries
@@ -53,15 +53,17 @@ impl Room {
         self.bytes = self
             .bytes
             .checked_sub(size)
-            .ok_or_else(|| exceeded(format!("{} GiB: split it", BYTES_MAX >> 30)))?;
-        let disk = self.disk.checked_sub(stored.min(size).next_multiple_of(BLOCK));
+            .ok_or_else(|| exceeded(format!("{} GiB: split it", UNPACKED_BYTES_MAX >> 30)))?;
+        let disk = self
+            .disk
+            .checked_sub(stored.min(size).next_multiple_of(DISK_BLOCK_BYTES));
         self.disk = disk.ok_or_else(|| exceeded("nine tenths of the free disk: make room".to_owned()))?;
         Ok(())
     }
 }
 
 /// The description of a regular file.
-pub(super) struct Content {
+pub(super) struct FileLayout {
     pub(super) size: u64,
     /// The offset and the length of each part of the file that the archive contains, in order. The gaps are holes.
     pub(super) parts: Vec<(u64, u64)>,
@@ -75,28 +77,28 @@ pub(super) struct Content {
 /// The folder into which an archive is being unpacked, with the state of its limits.
 pub(super) struct Tree<'a> {
     folder: &'a Path,
-    room: Room,
-    links: Links,
+    budget: UnpackBudget,
+    link_policy: LinkPolicy,
     /// The first link that would lead outside if the archive's top folder were stripped from all paths.
     pub(super) link_to_top: Option<PathBuf>,
     buffer: Vec<u8>,
 }
 
 impl<'a> Tree<'a> {
-    pub(super) fn new(folder: &'a Path, budget: Room, links: Links) -> Self {
+    pub(super) fn new(folder: &'a Path, budget: UnpackBudget, links: LinkPolicy) -> Self {
         Self {
             folder,
-            room: budget,
-            links,
+            budget,
+            link_policy: links,
             link_to_top: None,
-            buffer: vec![0; BUFFER],
+            buffer: vec![0; BUFFER_BYTES],
         }
     }
 
     pub(super) fn add_folder(&mut self, name: &Path, mode: u32) -> io::Result<()> {
-        let name = relative(name)?;
-        self.room.take(0, 0)?;
-        let path = self.enter(&name, true)?;
+        let name = relative_path(name)?;
+        self.budget.charge_entry(0, 0)?;
+        let path = self.create_folders(&name, true)?;
 
         // An empty name is the destination folder itself, which keeps the mode that the caller gave it.
         if name.as_os_str().is_empty() {
@@ -107,15 +109,19 @@ impl<'a> Tree<'a> {
     }
 
     /// Creates a regular file, and reads its parts from `source`.
-    pub(super) fn add_file(&mut self, name: &Path, layout: &Content, source: &mut impl Read) -> io::Result<()> {
-        self.room.take(layout.size, layout.stored)?;
-        let path = self.place(name)?;
-        let mut file = replacing(&path, || {
+    pub(super) fn add_file(&mut self, name: &Path, layout: &FileLayout, source: &mut impl Read) -> io::Result<()> {
+        self.budget.charge_entry(layout.size, layout.stored)?;
+        let path = self.prepare_path(name)?;
+        let mut file = create_or_replace(&path, || {
             File::options().write(true).create_new(true).mode(0o600).open(&path)
         })?;
 
         let is_sparse = layout.stored < layout.size;
-        let piece_max = if is_sparse { BLOCK } else { BUFFER as u64 };
+        let piece_max = if is_sparse {
+            DISK_BLOCK_BYTES
+        } else {
+            BUFFER_BYTES as u64
+        };
         for &(offset, mut length) in &layout.parts {
             if offset > 0 {
                 file.seek(SeekFrom::Start(offset))?;
@@ -124,12 +130,12 @@ impl<'a> Tree<'a> {
                 let piece = &mut self.buffer[..length.min(piece_max) as usize];
                 source.read_exact(piece).map_err(|error| match error.kind() {
                     ErrorKind::UnexpectedEof => io::Error::other("the archive ends within this file: pack it again"),
-                    _ => io::Error::other(super::damaged(&error)),
+                    _ => io::Error::other(super::decoder_error_message(&error)),
                 })?;
 
                 length -= piece.len() as u64;
-                if is_sparse && *piece == [0; BLOCK as usize] {
-                    file.seek_relative(BLOCK.cast_signed())?;
+                if is_sparse && *piece == [0; DISK_BLOCK_BYTES as usize] {
+                    file.seek_relative(DISK_BLOCK_BYTES.cast_signed())?;
                 } else {
                     file.write_all(piece)?;
                 }
@@ -154,15 +160,15 @@ impl<'a> Tree<'a> {
     /// A target counts as inside the archive only if all its `..` are at the start. After a name, which may be another
     /// link, `..` could lead anywhere.
     pub(super) fn add_link(&mut self, name: &Path, target: &Path) -> io::Result<()> {
-        self.room.take(0, 0)?;
-        let path = self.place(name)?;
-        let depth = relative(name)?.components().count() - 1;
+        self.budget.charge_entry(0, 0)?;
+        let path = self.prepare_path(name)?;
+        let depth = relative_path(name)?.components().count() - 1;
 
         let parts = || target.components().filter(|&part| part != Component::CurDir);
         let levels_up = parts().take_while(|&part| part == Component::ParentDir).count();
         let is_inside = levels_up <= depth && parts().skip(levels_up).all(|part| matches!(part, Component::Normal(_)));
-        if !is_inside && self.links != Links::Anywhere {
-            let option = if self.links == Links::Optional {
+        if !is_inside && self.link_policy != LinkPolicy::Anywhere {
+            let option = if self.link_policy == LinkPolicy::InsideWithHint {
                 "allow that with --outside-links, "
             } else {
                 ""
@@ -176,13 +182,13 @@ impl<'a> Tree<'a> {
         if is_inside && levels_up == depth {
             self.link_to_top.get_or_insert_with(|| name.to_owned());
         }
-        replacing(&path, || symlink(target, &path))
+        create_or_replace(&path, || symlink(target, &path))
     }
 
     pub(super) fn add_hard_link(&mut self, name: &Path, target: &Path) -> io::Result<()> {
-        self.room.take(0, 0)?;
-        let path = self.place(name)?;
-        let target = self.place(target)?;
+        self.budget.charge_entry(0, 0)?;
+        let path = self.prepare_path(name)?;
+        let target = self.prepare_path(target)?;
         if !fs::symlink_metadata(&target)?.is_file() {
             return Err(io::Error::other("it is a hard link to something other than a file"));
         }
@@ -191,22 +197,22 @@ impl<'a> Tree<'a> {
         if target == path {
             Ok(())
         } else {
-            replacing(&path, || fs::hard_link(&target, &path))
+            create_or_replace(&path, || fs::hard_link(&target, &path))
         }
     }
 
     /// Returns the path on disk for an entry, and creates its parent folders.
-    fn place(&mut self, name: &Path) -> io::Result<PathBuf> {
-        let name = relative(name)?;
+    fn prepare_path(&mut self, name: &Path) -> io::Result<PathBuf> {
+        let name = relative_path(name)?;
         let parent = name.parent().ok_or_else(|| io::Error::other("it has no name"))?;
-        self.enter(parent, false)?;
+        self.create_folders(parent, false)?;
         Ok(self.folder.join(name))
     }
 
     /// Creates the missing folders of a path, and returns the full path. Fails if a component is a link or a file.
     ///
     /// Each new folder counts against the limit on entries. `is_counted` says that the caller has already counted one.
-    fn enter(&mut self, name: &Path, mut is_counted: bool) -> io::Result<PathBuf> {
+    fn create_folders(&mut self, name: &Path, mut is_counted: bool) -> io::Result<PathBuf> {
         let mut path = self.folder.to_owned();
         for part in name {
             path.push(part);
@@ -215,7 +221,7 @@ impl<'a> Tree<'a> {
                 Ok(_) => return Err(io::Error::other(format!("{part:?} in its path is a link or a file"))),
                 Err(_) => {
                     if !std::mem::take(&mut is_counted) {
-                        self.room.take(0, 0)?;
+                        self.budget.charge_entry(0, 0)?;
                     }
                     fs::create_dir(&path)?;
                     set_mode(&path, 0o755)?;
@@ -232,7 +238,7 @@ fn set_mode(path: &Path, mode: u32) -> io::Result<()> {
 }
 
 /// Returns the message for an error in one entry, with the entry's name shortened to 200 characters.
-pub(super) fn failure(name: &[u8], error: &io::Error) -> String {
+pub(super) fn entry_error_message(name: &[u8], error: &io::Error) -> String {
     format!(
         "cannot unpack {:?}: {error}",
         String::from_utf8_lossy(name).chars().take(200).collect::<String>()
@@ -240,12 +246,12 @@ pub(super) fn failure(name: &[u8], error: &io::Error) -> String {
 }
 
 /// Returns the error for a special file, which is never unpacked.
-pub(super) fn special() -> io::Error {
+pub(super) fn special_file_error() -> io::Error {
     io::Error::other("it is a device, a pipe or another special file: leave it out")
 }
 
 /// Calls `create`, and replaces an earlier entry with the same name, unless that entry is a folder.
-fn replacing<T>(path: &Path, create: impl Fn() -> io::Result<T>) -> io::Result<T> {
+fn create_or_replace<T>(path: &Path, create: impl Fn() -> io::Result<T>) -> io::Result<T> {
     match create() {
         Err(error) if error.kind() == ErrorKind::AlreadyExists => fs::remove_file(path).and_then(|()| create()),
         created => created,
@@ -253,10 +259,12 @@ fn replacing<T>(path: &Path, create: impl Fn() -> io::Result<T>) -> io::Result<T
 }
 
 /// Returns an entry's path without `.` components. Fails if the path is absolute or contains `..`.
-fn relative(path: &Path) -> io::Result<PathBuf> {
+fn relative_path(path: &Path) -> io::Result<PathBuf> {
     let part = |part| match part {
         Component::Normal(name) => Ok(name),
-        _ => Err(io::Error::other(format!("the path leads out of the archive: {REMEDY}"))),
+        _ => Err(io::Error::other(format!(
+            "the path leads out of the archive: {REPACK_ADVICE}"
+        ))),
     };
     path.components()
         .filter(|&part| part != Component::CurDir)

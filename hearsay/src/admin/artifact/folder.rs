@@ -13,7 +13,7 @@ use control::model::step::transfer::{ENTRIES_MAX, FOLDER_BYTES_MAX};
 use serde::Deserialize;
 use tar::{Builder, EntryType, Header};
 
-use super::source::{Source, Spool, changed, is_unchanged, unreadable};
+use super::source::{Spool, UploadSource, changed_error, is_unchanged, read_error};
 use crate::error::Error;
 
 /// Flags of `put`, and keys beside `from`, that only a folder has.
@@ -34,12 +34,12 @@ pub(in crate::admin) struct FolderOptions {
 
 /// Packs a folder into a temporary file. `options` is `None` for a command that lacks these flags, so that no error
 /// message suggests them.
-pub(in crate::admin) fn pack(root: &Path, options: Option<&FolderOptions>) -> Result<Source, Error> {
-    let entries = list(root, options)?;
+pub(in crate::admin) fn pack(root: &Path, options: Option<&FolderOptions>) -> Result<UploadSource, Error> {
+    let entries = list_entries(root, options)?;
     let spool = Spool::new(root.display().to_string())?;
     let mut archive = Builder::new(BufWriter::with_capacity(64 << 10, spool));
     for (path, metadata) in &entries {
-        append(&mut archive, &root.join(path), path, metadata)?;
+        append_entry(&mut archive, &root.join(path), path, metadata)?;
     }
 
     let spool = archive
@@ -50,9 +50,9 @@ pub(in crate::admin) fn pack(root: &Path, options: Option<&FolderOptions>) -> Re
 
 /// Returns the relative path and the metadata of the folder itself and of everything in it, each folder before its
 /// entries. Fails if there is a special file or a forbidden link, or if the folder is too large.
-fn list(root: &Path, options: Option<&FolderOptions>) -> Result<Vec<(PathBuf, Metadata)>, Error> {
+fn list_entries(root: &Path, options: Option<&FolderOptions>) -> Result<Vec<(PathBuf, Metadata)>, Error> {
     let exclusions = Exclusions::new(options.map_or(&[], |options| &options.exclude)).map_err(Error::Usage)?;
-    let cannot_read = |path: &Path, error| unreadable(&path.display().to_string(), &error);
+    let cannot_read = |path: &Path, error| read_error(&path.display().to_string(), &error);
 
     let root_metadata = fs::metadata(root).map_err(|error| cannot_read(root, error))?;
     let mut entries = vec![(PathBuf::new(), root_metadata)];
@@ -128,7 +128,7 @@ fn check_link(link: &Path, target: &Path, depth: usize, has_flag: bool) -> Resul
 
 /// Appends the file, folder or link at `local_path` to the archive, under the name `path`. Fails if a file changes
 /// while it is read.
-fn append(
+fn append_entry(
     archive: &mut Builder<BufWriter<Spool>>,
     local_path: &Path,
     path: &Path,
@@ -157,13 +157,13 @@ fn append(
 
     if metadata.is_symlink() {
         header.set_entry_type(EntryType::Symlink);
-        let target = fs::read_link(local_path).map_err(|error| unreadable(&name, &error))?;
+        let target = fs::read_link(local_path).map_err(|error| read_error(&name, &error))?;
         return archive.append_link(&mut header, path, target).map_err(cannot_pack);
     }
 
     header.set_entry_type(EntryType::Regular);
     let mut content = File::open(local_path)
-        .map_err(|error| unreadable(&name, &error))?
+        .map_err(|error| read_error(&name, &error))?
         .take(metadata.len());
     archive
         .append_data(&mut header, path, &mut content)
@@ -174,5 +174,5 @@ fn append(
             .get_ref()
             .metadata()
             .is_ok_and(|now| is_unchanged(metadata, &now));
-    if is_whole { Ok(()) } else { Err(changed(&name)) }
+    if is_whole { Ok(()) } else { Err(changed_error(&name)) }
 }

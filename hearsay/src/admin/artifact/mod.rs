@@ -20,13 +20,13 @@ use crate::client::{Client, parse};
 use crate::error::Error;
 use crate::output;
 pub(super) use send::{Outage, send};
-use source::{Opened, Source};
+use source::{OpenedInput, UploadSource};
 
 /// The largest number of artifacts that one request lists.
-const PAGE: usize = 1000;
+const PAGE_SIZE: usize = 1000;
 
 #[derive(Debug, Subcommand)]
-pub(crate) enum Command {
+pub(crate) enum ArtifactCommand {
     /// Upload a file, and print its SHA-256. An interrupted upload goes on where it stopped.
     Add {
         /// The file, or - for standard input.
@@ -51,7 +51,7 @@ struct Artifact {
     release: Option<String>,
 }
 
-impl Command {
+impl ArtifactCommand {
     pub(crate) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
         match self {
             Self::Add { file } => {
@@ -62,7 +62,7 @@ impl Command {
                     output::print(sha256)
                 }
             }
-            Self::Ls => list(client, json).await,
+            Self::Ls => print_artifacts(client, json).await,
             Self::Rm { sha256 } => {
                 for sha256 in sha256 {
                     client.send("DELETE", &format!("/api/artifacts/{sha256}"), "").await?;
@@ -76,8 +76,8 @@ impl Command {
 /// Uploads a file as an artifact of this account, unless the account has it already, and returns its SHA-256. The path
 /// `-` means standard input.
 pub(super) async fn upload(client: &Client, file: &Path) -> Result<Digest, Error> {
-    let opened = Opened::new(file)?;
-    let source = Source::prepare(move || Source::of_file(opened)).await?;
+    let opened = OpenedInput::new(file)?;
+    let source = UploadSource::prepare(move || UploadSource::from_input(opened)).await?;
     send(client, &source).await
 }
 
@@ -90,17 +90,19 @@ pub(super) async fn upload_all(client: &Client, files: &[PathBuf]) -> Result<Vec
 }
 
 /// Prints all artifacts that the account may use, the latest upload first.
-async fn list(client: &Client, json: bool) -> Result<(), Error> {
+async fn print_artifacts(client: &Client, json: bool) -> Result<(), Error> {
     let mut artifacts = Vec::new();
     let mut after = String::new();
     loop {
-        let page: Vec<Box<RawValue>> = client.read(&format!("/api/artifacts?limit={PAGE}{after}")).await?;
+        let page: Vec<Box<RawValue>> = client
+            .get_json(&format!("/api/artifacts?limit={PAGE_SIZE}{after}"))
+            .await?;
         for text in &page {
             let artifact: Artifact = parse(text.get())?;
             after = format!("&after={}", artifact.sha256);
             artifacts.push((artifact, text.clone()));
         }
-        if page.len() < PAGE {
+        if page.len() < PAGE_SIZE {
             break;
         }
     }

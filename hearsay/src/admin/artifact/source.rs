@@ -19,21 +19,21 @@ use crate::error::Error;
 use crate::output;
 
 /// The size of the read buffer, in bytes.
-const CHUNK: usize = 256 << 10;
+const READ_BUFFER_BYTES: usize = 256 << 10;
 
 /// An open file, pipe or folder that has not been hashed yet.
-pub(in crate::admin) struct Opened {
+pub(in crate::admin) struct OpenedInput {
     pub(in crate::admin) name: String,
     pub(in crate::admin) metadata: Metadata,
     file: File,
     /// The position in the file when it was opened. Standard input may be a file that is already partly read.
-    start: u64,
+    start_offset: u64,
     /// The bytes that `peek` has already read.
-    head: Vec<u8>,
+    peeked: Vec<u8>,
 }
 
 /// Content with a known size and checksum, which can be read at any offset.
-pub(in crate::admin) struct Source {
+pub(in crate::admin) struct UploadSource {
     pub(super) name: String,
     pub(super) sha256: Digest,
     pub(super) size: u64,
@@ -50,13 +50,13 @@ pub(super) struct Spool {
     bar: ProgressBar,
 }
 
-impl Opened {
+impl OpenedInput {
     /// Opens a path, or standard input for `-`. If a file named `-` exists, it takes precedence, for compatibility with
     /// release 0.1.1.
     pub(in crate::admin) fn new(path: &Path) -> Result<Self, Error> {
         let is_dash = path == Path::new("-");
         if is_dash && path.exists() {
-            crate::output::complain("warning: reading the file named `-`. For standard input, write /dev/stdin");
+            crate::output::warn("warning: reading the file named `-`. For standard input, write /dev/stdin");
         }
 
         let (name, file) = if is_dash && !path.exists() {
@@ -67,26 +67,26 @@ impl Opened {
         };
 
         let opened = file.and_then(|file| Ok((file.metadata()?, file)));
-        let (metadata, mut file) = opened.map_err(|error| unreadable(&name, &error))?;
+        let (metadata, mut file) = opened.map_err(|error| read_error(&name, &error))?;
         Ok(Self {
             name,
             metadata,
-            start: file.stream_position().unwrap_or(0),
+            start_offset: file.stream_position().unwrap_or(0),
             file,
-            head: Vec::new(),
+            peeked: Vec::new(),
         })
     }
 
     /// Returns the whole content if it has at most `max` bytes, and otherwise `None`. The bytes that it reads are kept
     /// for the upload.
     pub(in crate::admin) fn peek(&mut self, max: usize) -> Result<Option<&[u8]>, Error> {
-        let read = (&self.file).take(max as u64 + 1).read_to_end(&mut self.head);
-        read.map_err(|error| unreadable(&self.name, &error))?;
-        Ok((self.head.len() <= max).then_some(self.head.as_slice()))
+        let read = (&self.file).take(max as u64 + 1).read_to_end(&mut self.peeked);
+        read.map_err(|error| read_error(&self.name, &error))?;
+        Ok((self.peeked.len() <= max).then_some(self.peeked.as_slice()))
     }
 }
 
-impl Source {
+impl UploadSource {
     /// Runs `work`, which creates a source, on a blocking thread, so that the command still notices signals meanwhile.
     pub(in crate::admin) async fn prepare(
         work: impl FnOnce() -> Result<Self, Error> + Send + 'static,
@@ -96,14 +96,8 @@ impl Source {
 
     /// Hashes an open file or pipe. Anything that cannot be read again from its beginning is copied to a temporary
     /// file.
-    pub(in crate::admin) fn of_file(opened: Opened) -> Result<Self, Error> {
-        let Opened {
-            name,
-            metadata,
-            mut file,
-            start: start_offset,
-            head: peeked,
-        } = opened;
+    pub(in crate::admin) fn from_input(opened: OpenedInput) -> Result<Self, Error> {
+        let OpenedInput { name, metadata, mut file, start_offset, peeked } = opened;
         if metadata.is_dir() {
             return Err(Error::Usage(format!(
                 "{name} is a folder: pack it with tar, or copy it with `hearsay put`"
@@ -123,18 +117,18 @@ impl Source {
             })?;
             let source = spool.finish()?;
             if source.size == 0 && !metadata.is_file() {
-                output::complain(format_args!("warning: {name} gave no content"));
+                output::warn(format_args!("warning: {name} gave no content"));
             }
             return Ok(source);
         }
 
         if metadata.len() > SIZE_MAX {
-            return Err(Error::Usage(too_large(&name)));
+            return Err(Error::Usage(too_large_message(&name)));
         }
 
         let mut hash = Sha256::new();
         let bar = bar::new("hashing", Some(metadata.len()));
-        file.rewind().map_err(|error| unreadable(&name, &error))?;
+        file.rewind().map_err(|error| read_error(&name, &error))?;
         for_each_chunk((&file).take(metadata.len()), &name, |chunk| {
             hash.update(chunk);
             bar.inc(chunk.len() as u64);
@@ -143,7 +137,7 @@ impl Source {
 
         let source = Self {
             name,
-            sha256: digest(hash),
+            sha256: finalize_digest(hash),
             size: bar.position(),
             file,
             metadata,
@@ -153,27 +147,27 @@ impl Source {
     }
 
     /// Reads `length` bytes at an offset. Fails if the file has changed since it was hashed.
-    pub(super) fn read(&self, offset: u64, length: usize) -> Result<Vec<u8>, Error> {
+    pub(super) fn read_at(&self, offset: u64, length: usize) -> Result<Vec<u8>, Error> {
         let mut bytes = vec![0; length];
         let read = self.file.read_exact_at(&mut bytes, offset);
         // This check comes first, because a file that has shrunk also makes the read fail.
         self.check_unchanged()?;
-        read.map(|()| bytes).map_err(|error| unreadable(&self.name, &error))
+        read.map(|()| bytes).map_err(|error| read_error(&self.name, &error))
     }
 
     fn check_unchanged(&self) -> Result<(), Error> {
-        let now = self.file.metadata().map_err(|error| unreadable(&self.name, &error))?;
+        let now = self.file.metadata().map_err(|error| read_error(&self.name, &error))?;
         if is_unchanged(&self.metadata, &now) {
             Ok(())
         } else {
-            Err(changed(&self.name))
+            Err(changed_error(&self.name))
         }
     }
 }
 
 impl Spool {
     pub(super) fn new(name: String) -> Result<Self, Error> {
-        let file = tempfile::tempfile().map_err(|error| Error::failed(no_room(&name, &error)))?;
+        let file = tempfile::tempfile().map_err(|error| Error::failed(spool_error(&name, &error)))?;
         Ok(Self {
             name,
             file,
@@ -182,12 +176,14 @@ impl Spool {
         })
     }
 
-    pub(super) fn finish(self) -> Result<Source, Error> {
+    pub(super) fn finish(self) -> Result<UploadSource, Error> {
         let Self { name, file, hash, .. } = self;
-        let metadata = file.metadata().map_err(|error| Error::failed(no_room(&name, &error)))?;
-        Ok(Source {
+        let metadata = file
+            .metadata()
+            .map_err(|error| Error::failed(spool_error(&name, &error)))?;
+        Ok(UploadSource {
             name,
-            sha256: digest(hash),
+            sha256: finalize_digest(hash),
             size: metadata.len(),
             file,
             metadata,
@@ -199,12 +195,12 @@ impl io::Write for Spool {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.bar.inc(bytes.len() as u64);
         if self.bar.position() > SIZE_MAX {
-            return Err(io::Error::other(too_large(&self.name)));
+            return Err(io::Error::other(too_large_message(&self.name)));
         }
 
         self.file
             .write_all(bytes)
-            .map_err(|error| no_room(&self.name, &error))?;
+            .map_err(|error| spool_error(&self.name, &error))?;
         self.hash.update(bytes);
         Ok(bytes.len())
     }
@@ -219,14 +215,14 @@ fn for_each_chunk(
     name: &str,
     mut consume: impl FnMut(&[u8]) -> Result<(), Error>,
 ) -> Result<(), Error> {
-    let mut buffer = vec![0; CHUNK];
-    while let length @ 1.. = reader.read(&mut buffer).map_err(|error| unreadable(name, &error))? {
+    let mut buffer = vec![0; READ_BUFFER_BYTES];
+    while let length @ 1.. = reader.read(&mut buffer).map_err(|error| read_error(name, &error))? {
         consume(&buffer[..length])?;
     }
     Ok(())
 }
 
-fn digest(hash: Sha256) -> Digest {
+fn finalize_digest(hash: Sha256) -> Digest {
     <[u8; 32]>::from(hash.finalize()).into()
 }
 
@@ -236,22 +232,22 @@ pub(super) fn is_unchanged(before: &Metadata, now: &Metadata) -> bool {
 }
 
 /// Returns the error for a file that changed while it was read.
-pub(super) fn changed(name: &str) -> Error {
+pub(super) fn changed_error(name: &str) -> Error {
     Error::Failed(format!(
         "{name} changed while it was read: wait until it is complete, and try again"
     ))
 }
 
-pub(super) fn unreadable(name: &str, error: &io::Error) -> Error {
+pub(super) fn read_error(name: &str, error: &io::Error) -> Error {
     Error::Usage(format!("cannot read {name}: {error}"))
 }
 
-fn too_large(name: &str) -> String {
+fn too_large_message(name: &str) -> String {
     format!("{name} has more than {} GiB: split it", SIZE_MAX >> 30)
 }
 
 /// Returns the error for a failure of the temporary file.
-fn no_room(name: &str, error: &io::Error) -> io::Error {
+fn spool_error(name: &str, error: &io::Error) -> io::Error {
     let folder = std::env::temp_dir();
     io::Error::other(format!(
         "cannot copy {name} to {}: {error}. Set TMPDIR to another folder",

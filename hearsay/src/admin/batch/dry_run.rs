@@ -13,22 +13,22 @@ use serde_json::json;
 
 use super::show;
 use crate::admin::submit;
-use crate::admin::view::quote;
+use crate::admin::view::shell_quote;
 use crate::client::{Client, parse};
 use crate::error::Error;
 use crate::output;
 
 /// The server's response to a dry run of a job.
 #[derive(Deserialize)]
-struct Plan {
+struct JobPlan {
     /// The chosen hosts of each stage.
     hosts: Vec<Vec<String>>,
 }
 
 /// Prints the command of each item. `list` is the text of the file of items, or `None` if the items are numbers.
 pub(super) async fn print(client: &Client, batch: &NewBatch, list: Option<&str>, json: bool) -> Result<(), Error> {
-    let response = submit::ask_for_plan(client, &as_job(batch)).await?;
-    let Plan { hosts } = parse(&response)?;
+    let response = submit::fetch_plan(client, &equivalent_job(batch)).await?;
+    let JobPlan { hosts } = parse(&response)?;
 
     let listed = list
         .unwrap_or_default()
@@ -46,22 +46,26 @@ pub(super) async fn print(client: &Client, batch: &NewBatch, list: Option<&str>,
         if json {
             output::print(json!({ "number": count, "item": item, "command": command }))?;
         } else {
-            let line = command.iter().map(|word| quote(word)).collect::<Vec<_>>().join(" ");
+            let line = command
+                .iter()
+                .map(|word| shell_quote(word))
+                .collect::<Vec<_>>()
+                .join(" ");
             output::print(if is_terminal { output::escape(&line) } else { line })?;
         }
         count += 1;
     }
 
-    output::ask(format_args!(
+    output::prompt(format_args!(
         "dry run: {count} items on {}\n",
-        show::name_hosts(&hosts.concat())
+        show::describe_hosts(&hosts.concat())
     ));
     Ok(())
 }
 
 /// Returns a job that needs the same hosts, rights and options as the batch. The dry run asks the server about this
 /// job, because an older server would mistake a dry run of a batch for a real one and start it.
-fn as_job(batch: &NewBatch) -> JobSpec {
+fn equivalent_job(batch: &NewBatch) -> JobSpec {
     let exec = Exec {
         command: batch.command.clone(),
         env_file: batch.env_file.clone(),

@@ -12,23 +12,23 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use tokio::time::sleep;
 
-use super::print::{Printer, failure};
+use super::print::{BatchPrinter, failure_message};
 use super::show::{self, Batch};
-use crate::admin::follow::{Identity, Interrupts, persist};
+use crate::admin::follow::{IdReuseGuard, Interrupts, send_with_retry};
 use crate::client::{Client, parse};
 use crate::error::Error;
 use crate::output;
 
 /// The shortest and the longest interval between two polls. Within these limits, the interval is a fiftieth of the time
 /// waited so far.
-const INTERVAL_MIN: Duration = Duration::from_millis(25);
-const INTERVAL_MAX: Duration = Duration::from_millis(500);
+const POLL_INTERVAL_MIN: Duration = Duration::from_millis(25);
+const POLL_INTERVAL_MAX: Duration = Duration::from_millis(500);
 
 /// The largest number of failed items that are listed when the output is not printed.
-const NAMED_MAX: usize = 10;
+const LISTED_FAILURES_MAX: usize = 10;
 
 /// The behaviour of a command after it has started or retried a batch.
-pub(super) struct Follow {
+pub(super) struct BatchFollower {
     /// The caught signals, or `None` if the command detaches instead of waiting.
     interrupts: Option<Interrupts>,
     prints_output: bool,
@@ -37,22 +37,22 @@ pub(super) struct Follow {
 
 /// One response with output of a batch.
 #[derive(Deserialize)]
-struct Page {
+struct OutputPage {
     batch: Batch,
     /// Pieces of the items' output, as unparsed JSON.
     parts: Vec<Box<RawValue>>,
     /// The position at which the next page begins, or `None` after the last item.
-    next: Option<Position>,
+    next: Option<OutputPosition>,
 }
 
 /// A place in a batch's output: the number of an item, and a byte offset in that item's output.
 #[derive(Default, Deserialize)]
-struct Position {
+struct OutputPosition {
     number: u32,
     offset: u64,
 }
 
-impl Follow {
+impl BatchFollower {
     /// Starts to catch signals, unless `detach` is true. Call this before the request that starts the batch, so that no
     /// signal can kill the process and leave the batch running unnoticed.
     pub(super) fn new(detach: bool, prints_output: bool, json: bool) -> Result<Self, Error> {
@@ -69,7 +69,7 @@ impl Follow {
     pub(super) async fn run(self, client: &Client, text: &str) -> Result<(), Error> {
         let Batch { id, replayed, created_at, .. } = parse(text)?;
         if replayed {
-            output::complain(format_args!(
+            output::warn(format_args!(
                 "the key belongs to batch {id} of {created_at}: nothing new starts"
             ));
         }
@@ -82,19 +82,19 @@ impl Follow {
             };
         };
 
-        let mut printer = Printer::new(false);
+        let mut printer = BatchPrinter::new(false);
         let work = async {
             if self.prints_output {
-                match print(client, id, true, &mut printer).await {
+                match print_items(client, id, true, &mut printer).await {
                     Err(Error::Closed) => {
-                        printer.complain(&format!(
+                        printer.warn(&format!(
                             "standard output was closed: waiting for batch {id}, which continues"
                         ));
                     }
                     printed => drop(printed?),
                 }
             }
-            wait(client, id, &mut printer).await
+            wait_for_end(client, id, &mut printer).await
         };
 
         let ended = tokio::select! {
@@ -106,13 +106,13 @@ impl Follow {
         // Dropping the printer erases its progress bar before the summary is printed.
         drop(printer);
         let (batch, text) = ended.inspect_err(|_| {
-            output::complain(format_args!("batch {id} may still be open: hearsay batch show {id}"));
+            output::warn(format_args!("batch {id} may still be open: hearsay batch show {id}"));
         })?;
 
         if !self.prints_output && !self.json && batch.failed > 0 {
-            let failed_items = show::items(client, id, State::Failed, NAMED_MAX).await;
+            let failed_items = show::fetch_items(client, id, State::Failed, LISTED_FAILURES_MAX).await;
             for item in failed_items.unwrap_or_default() {
-                output::complain(failure(
+                output::warn(failure_message(
                     item.number,
                     &item.item,
                     &item.host,
@@ -124,7 +124,7 @@ impl Follow {
 
         let printed = if self.prints_output {
             // The summary goes to standard error, because standard output is reserved for the output of the items.
-            output::ask(format_args!("{}\n", batch.summary()));
+            output::prompt(format_args!("{}\n", batch.summary()));
             Ok(())
         } else {
             output::print(if self.json { text } else { batch.summary() })
@@ -141,14 +141,14 @@ impl Follow {
 /// Cancels a batch at the first signal, and returns at the second.
 async fn cancel_on_signal(client: &Client, id: BatchId, interrupts: &mut Interrupts) {
     interrupts.next().await;
-    output::complain(format_args!(
+    output::warn(format_args!(
         "cancelling batch {id}. Ctrl-C again stops waiting for its items"
     ));
 
     let mut second_signal = pin!(interrupts.next());
     let path = format!("/api/batches/{id}/cancel");
     tokio::select! {
-        cancelled = persist(client, "POST", &path) => drop(cancelled.map_err(output::complain)),
+        cancelled = send_with_retry(client, "POST", &path) => drop(cancelled.map_err(output::warn)),
         () = &mut second_signal => return,
     }
     second_signal.await;
@@ -159,8 +159,8 @@ pub(super) async fn output(client: &Client, id: BatchId, follows: bool, json: bo
     // Unlike the requests that follow, this one is not retried, so the command fails at once if no server answers.
     client.get(&format!("/api/batches/{id}")).await?;
 
-    let mut printer = Printer::new(json);
-    let (batch, stopped_at) = print(client, id, follows, &mut printer).await?;
+    let mut printer = BatchPrinter::new(json);
+    let (batch, stopped_at) = print_items(client, id, follows, &mut printer).await?;
     let is_whole = batch.state == State::Successful && !printer.has_gaps;
     drop(printer);
 
@@ -178,7 +178,7 @@ pub(super) async fn output(client: &Client, id: BatchId, follows: bool, json: bo
 /// Runs `hearsay batch cancel`, and waits until the batch has ended.
 pub(super) async fn cancel(client: &Client, id: BatchId, json: bool) -> Result<(), Error> {
     client.send("POST", &format!("/api/batches/{id}/cancel"), "").await?;
-    let (batch, text) = wait(client, id, &mut Printer::new(false)).await?;
+    let (batch, text) = wait_for_end(client, id, &mut BatchPrinter::new(false)).await?;
     output::print(if json { text } else { batch.summary() })
 }
 
@@ -186,23 +186,23 @@ pub(super) async fn cancel(client: &Client, id: BatchId, json: bool) -> Result<(
 /// ended.
 ///
 /// Returns the batch's latest state, and the number of the item at which it stopped, or `None` if it printed all items.
-async fn print(
+async fn print_items(
     client: &Client,
     id: BatchId,
     follows: bool,
-    printer: &mut Printer,
+    printer: &mut BatchPrinter,
 ) -> Result<(Batch, Option<u32>), Error> {
     let started_at = Instant::now();
-    let mut position = Position::default();
-    let mut reuse_guard = Identity::default();
+    let mut position = OutputPosition::default();
+    let mut reuse_guard = IdReuseGuard::default();
     loop {
         let path = format!(
             "/api/batches/{id}/output?number={}&offset={}",
             position.number, position.offset
         );
-        let Page { batch, parts, next } = parse(&persist(client, "GET", &path).await?)?;
-        reuse_guard.confirm(batch.created_at, format_args!("batch {id}"))?;
-        printer.parts(&batch, &parts)?;
+        let OutputPage { batch, parts, next } = parse(&send_with_retry(client, "GET", &path).await?)?;
+        reuse_guard.check(batch.created_at, format_args!("batch {id}"))?;
+        printer.print_parts(&batch, &parts)?;
         let Some(next) = next else { return Ok((batch, None)) };
 
         let ended_items = batch.count - batch.pending - batch.running;
@@ -216,9 +216,9 @@ async fn print(
         }
 
         if waits_for_more {
-            printer.progress(&batch);
+            printer.update_progress(&batch);
             if !is_behind {
-                pause(started_at).await;
+                sleep_until_poll(started_at).await;
             }
         }
         position = next;
@@ -226,23 +226,23 @@ async fn print(
 }
 
 /// Polls a batch until it has ended. Returns the batch, both parsed and as the server's JSON.
-async fn wait(client: &Client, id: BatchId, printer: &mut Printer) -> Result<(Batch, String), Error> {
+async fn wait_for_end(client: &Client, id: BatchId, printer: &mut BatchPrinter) -> Result<(Batch, String), Error> {
     let started_at = Instant::now();
-    let mut reuse_guard = Identity::default();
+    let mut reuse_guard = IdReuseGuard::default();
     loop {
-        let text = persist(client, "GET", &format!("/api/batches/{id}")).await?;
+        let text = send_with_retry(client, "GET", &format!("/api/batches/{id}")).await?;
         let batch: Batch = parse(&text)?;
-        reuse_guard.confirm(batch.created_at, format_args!("batch {id}"))?;
+        reuse_guard.check(batch.created_at, format_args!("batch {id}"))?;
 
         if !batch.state.is_open() {
             return Ok((batch, text));
         }
-        printer.progress(&batch);
-        pause(started_at).await;
+        printer.update_progress(&batch);
+        sleep_until_poll(started_at).await;
     }
 }
 
 /// Sleeps until the next poll. `started_at` is the time at which the waiting began.
-async fn pause(started_at: Instant) {
-    sleep((started_at.elapsed() / 50).clamp(INTERVAL_MIN, INTERVAL_MAX)).await;
+async fn sleep_until_poll(started_at: Instant) {
+    sleep((started_at.elapsed() / 50).clamp(POLL_INTERVAL_MIN, POLL_INTERVAL_MAX)).await;
 }

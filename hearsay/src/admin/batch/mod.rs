@@ -12,16 +12,16 @@ use control::model::batch::BatchId;
 use super::pages;
 use crate::client::Client;
 use crate::error::Error;
-use follow::Follow;
+use follow::BatchFollower;
 
 #[derive(Debug, clap::Subcommand)]
-pub(crate) enum Command {
+pub(crate) enum BatchCommand {
     /// Run a command once for each item, and print the output in their order. Ctrl-C cancels it.
-    Run(Box<start::Arguments>),
+    Run(Box<start::BatchRunArguments>),
     /// List the batches, the newest first.
     Ls {
         /// Most batches. 0: all.
-        #[arg(long, default_value_t = pages::LIMIT, value_name = "NUMBER")]
+        #[arg(long, default_value_t = pages::DEFAULT_LIMIT, value_name = "NUMBER")]
         limit: usize,
     },
     /// Print a batch with its running and failed items.
@@ -60,16 +60,16 @@ pub(crate) enum Command {
     },
 }
 
-impl Command {
+impl BatchCommand {
     pub(crate) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
         match self {
             Self::Run(arguments) => arguments.run(client, json).await,
             Self::Ls { limit } => show::list(client, limit, json).await,
-            Self::Show { id, limit } => show::one(client, id, limit, json).await,
+            Self::Show { id, limit } => show::details(client, id, limit, json).await,
             Self::Output { id, follow } => follow::output(client, id, follow, json).await,
             Self::Cancel { id } => follow::cancel(client, id, json).await,
             Self::Retry { id, detach } => {
-                let follower = Follow::new(detach, false, json)?;
+                let follower = BatchFollower::new(detach, false, json)?;
                 let response = client.send("POST", &format!("/api/batches/{id}/retry"), "").await?;
                 follower.run(client, &response).await
             }

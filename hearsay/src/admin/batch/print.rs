@@ -16,12 +16,12 @@ use crate::error::Error;
 use crate::output::{self, escape};
 
 /// The limits, in bytes and in lines, on the end of a failed item's output that is shown with `--stdout-only`.
-const END_BYTES_MAX: usize = 1024;
-const END_LINES_MAX: usize = 5;
+const TAIL_BYTES_MAX: usize = 1024;
+const TAIL_LINES_MAX: usize = 5;
 
 /// Consecutive bytes of an item's output.
 #[derive(Deserialize)]
-struct Part {
+struct OutputPart {
     number: u32,
     item: String,
     state: State,
@@ -37,22 +37,22 @@ struct Part {
     last: bool,
 }
 
-pub(super) struct Printer {
+pub(super) struct BatchPrinter {
     /// The progress bar, which appears only on a terminal and is erased when the printer is dropped.
     bar: ProgressBar,
     is_json: bool,
     is_terminal: bool,
     /// True if the output on the terminal ends in the middle of a line. The progress bar would overwrite that line.
-    is_in_line: bool,
+    is_mid_line: bool,
     /// True if some output could not be printed because the server does not have it.
     pub(super) has_gaps: bool,
     /// The reason last reported for why items are waiting, so that it is not printed again.
-    obstacle: Option<String>,
+    wait_reason: Option<String>,
     /// The last bytes of the current item's output, if that output is kept off standard output.
-    withheld: Vec<u8>,
+    withheld_tail: Vec<u8>,
 }
 
-impl Printer {
+impl BatchPrinter {
     pub(super) fn new(is_json: bool) -> Self {
         let style = ProgressStyle::with_template("{prefix} [{wide_bar}] {pos}/{len}  {msg}  {eta:>3}");
         let style = style.expect("the template is valid").progress_chars("=> ");
@@ -62,15 +62,15 @@ impl Printer {
             bar,
             is_json,
             is_terminal: io::stdout().is_terminal(),
-            is_in_line: false,
+            is_mid_line: false,
             has_gaps: false,
-            obstacle: None,
-            withheld: Vec::new(),
+            wait_reason: None,
+            withheld_tail: Vec::new(),
         }
     }
 
     /// Updates the progress bar, and prints the reason why items are waiting whenever it changes.
-    pub(super) fn progress(&mut self, batch: &Batch) {
+    pub(super) fn update_progress(&mut self, batch: &Batch) {
         let Batch { id, count, pending, running, failed, .. } = *batch;
         let done = u64::from(count - pending - running);
         let is_first = self.bar.length().is_none();
@@ -86,32 +86,32 @@ impl Printer {
 
         let wait_reason = batch.reason.clone().filter(|_| pending > 0);
         if let Some(reason) = &wait_reason
-            && wait_reason != self.obstacle
+            && wait_reason != self.wait_reason
         {
-            self.complain(&format!("batch {id} {}", escape(reason)));
+            self.warn(&format!("batch {id} {}", escape(reason)));
         }
-        self.obstacle = wait_reason;
+        self.wait_reason = wait_reason;
     }
 
     /// Prints a message to standard error without disturbing the progress bar.
-    pub(super) fn complain(&self, text: &str) {
-        self.bar.suspend(|| output::complain(text));
+    pub(super) fn warn(&self, text: &str) {
+        self.bar.suspend(|| output::warn(text));
     }
 
     /// Writes parts of the output to standard output, and reports failed items on standard error.
-    pub(super) fn parts(&mut self, batch: &Batch, parts: &[Box<RawValue>]) -> Result<(), Error> {
+    pub(super) fn print_parts(&mut self, batch: &Batch, parts: &[Box<RawValue>]) -> Result<(), Error> {
         if parts.is_empty() {
             return Ok(());
         }
         self.bar.clone().suspend(|| {
             parts
                 .iter()
-                .try_for_each(|json| self.part(json.get(), batch.options.stdout_only))
+                .try_for_each(|json| self.print_part(json.get(), batch.options.stdout_only))
         })
     }
 
-    fn part(&mut self, json: &str, stdout_only: bool) -> Result<(), Error> {
-        let Part {
+    fn print_part(&mut self, json: &str, stdout_only: bool) -> Result<(), Error> {
+        let OutputPart {
             number,
             item,
             state,
@@ -129,9 +129,9 @@ impl Printer {
         }
 
         if lost > 0 {
-            output::complain(format_args!(
+            output::warn(format_args!(
                 "{}: {lost} bytes of its output are lost",
-                name(number, &item)
+                item_label(number, &item)
             ));
         }
 
@@ -142,32 +142,33 @@ impl Printer {
         if stdout_only && state != State::Successful {
             // The host appends standard error to the output of an item that did not succeed, so this output must not
             // reach standard output.
-            self.withheld.extend(bytes);
-            self.withheld.drain(..self.withheld.len().saturating_sub(END_BYTES_MAX));
+            self.withheld_tail.extend(bytes);
+            self.withheld_tail
+                .drain(..self.withheld_tail.len().saturating_sub(TAIL_BYTES_MAX));
         } else if self.is_terminal {
-            self.show(&bytes, last)?;
+            self.write_to_terminal(&bytes, last)?;
         } else {
             output::write(&bytes)?;
         }
 
         if last && state == State::Failed {
-            output::complain(failure(number, &item, &host, job, reason.as_deref()));
+            output::warn(failure_message(number, &item, &host, job, reason.as_deref()));
 
-            let tail = String::from_utf8_lossy(&self.withheld);
-            let last_lines: Vec<&str> = tail.lines().rev().take(END_LINES_MAX).collect();
+            let tail = String::from_utf8_lossy(&self.withheld_tail);
+            let last_lines: Vec<&str> = tail.lines().rev().take(TAIL_LINES_MAX).collect();
             for line in last_lines.into_iter().rev() {
-                output::ask(format_args!("  {}\n", escape(line)));
+                output::prompt(format_args!("  {}\n", escape(line)));
             }
         }
         if last {
-            self.withheld.clear();
+            self.withheld_tail.clear();
         }
         Ok(())
     }
 
     /// Writes output to a terminal, with control characters escaped. After an item's last part it completes the line,
     /// so that the next item starts on a new one.
-    fn show(&mut self, bytes: &[u8], is_last: bool) -> Result<(), Error> {
+    fn write_to_terminal(&mut self, bytes: &[u8], is_last: bool) -> Result<(), Error> {
         let escape_char = |c: char| {
             if "\n\t".contains(c) {
                 c.to_string()
@@ -182,27 +183,27 @@ impl Printer {
             .collect();
 
         if !text.is_empty() {
-            self.is_in_line = !text.ends_with('\n');
+            self.is_mid_line = !text.ends_with('\n');
         }
-        if is_last && self.is_in_line {
+        if is_last && self.is_mid_line {
             text.push('\n');
-            self.is_in_line = false;
+            self.is_mid_line = false;
         }
         output::write(text.as_bytes())
     }
 }
 
 /// Returns the message that says where and why an item failed.
-pub(super) fn failure(number: u32, item: &str, host: &str, job: JobId, reason: Option<&str>) -> String {
+pub(super) fn failure_message(number: u32, item: &str, host: &str, job: JobId, reason: Option<&str>) -> String {
     format!(
         "{} failed on {host} (job {job}): {}",
-        name(number, item),
+        item_label(number, item),
         escape(reason.unwrap_or_default())
     )
 }
 
 /// Returns how messages refer to an item: by its number, and also by its text if that differs.
-fn name(number: u32, item: &str) -> String {
+fn item_label(number: u32, item: &str) -> String {
     if item == number.to_string() {
         format!("item {number}")
     } else {

@@ -6,17 +6,17 @@ use control::model::job::State;
 use control::model::time::Time;
 use serde::Deserialize;
 
-use crate::admin::view::{length_of_time, quote};
+use crate::admin::view::{format_duration, shell_quote};
 use crate::client::{Client, parse};
 use crate::error::Error;
 use crate::output::{self, escape};
 
 /// The largest numbers of batches and of items in one response of the server.
-const BATCHES_MAX: usize = 100;
-const ITEMS_MAX: usize = 1000;
+const BATCHES_PER_PAGE: usize = 100;
+const ITEMS_PER_PAGE: usize = 1000;
 
 /// The largest number of characters of a command or an item that a list shows.
-const SHOWN_MAX: usize = 50;
+const SHOWN_CHARS_MAX: usize = 50;
 
 /// A batch as the API shows it.
 #[derive(Debug, Deserialize)]
@@ -41,7 +41,7 @@ pub(super) struct Batch {
     #[serde(default)]
     pub(super) replayed: bool,
     #[serde(default)]
-    pub(super) options: Options,
+    pub(super) options: BatchOptions,
     env_file: Option<String>,
     placeholder: Option<String>,
     #[serde(default)]
@@ -52,7 +52,7 @@ pub(super) struct Batch {
 /// The options with which the hosts run the command, as the API shows them.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default)]
-pub(super) struct Options {
+pub(super) struct BatchOptions {
     user: Option<String>,
     cwd: Option<String>,
     env_names: Vec<String>,
@@ -63,15 +63,15 @@ pub(super) struct Options {
 
 impl Batch {
     /// Returns the command as one quoted line that is safe on a terminal.
-    fn command(&self) -> String {
-        let quote_word = |word: &String| if word == "{}" { word.clone() } else { quote(word) };
+    fn command_line(&self) -> String {
+        let quote_word = |word: &String| if word == "{}" { word.clone() } else { shell_quote(word) };
         let words: Vec<String> = self.command.iter().map(quote_word).collect();
         escape(&words.join(" "))
     }
 
     /// Returns a line break and a line with the options that are set, or an empty string if none is.
-    fn settings(&self) -> String {
-        let Options {
+    fn settings_line(&self) -> String {
+        let BatchOptions {
             user,
             cwd,
             env_names,
@@ -100,8 +100,8 @@ impl Batch {
     }
 
     /// Returns how long the batch took, or `None` if it has not ended.
-    fn took(&self) -> Option<String> {
-        Some(length_of_time(self.ended_at?.since(self.created_at)))
+    fn duration_text(&self) -> Option<String> {
+        Some(format_duration(self.ended_at?.since(self.created_at)))
     }
 
     /// Returns a line with the batch's state and counts, such as `batch 3 FAILED: 998 successful, 2 failed in 4.1s`.
@@ -119,7 +119,10 @@ impl Batch {
             .iter()
             .filter(|(count, _)| *count > 0)
             .map(|(count, name)| format!(", {count} {name}"));
-        let took = self.took().map(|took| format!(" in {took}")).unwrap_or_default();
+        let took = self
+            .duration_text()
+            .map(|took| format!(" in {took}"))
+            .unwrap_or_default();
 
         // The usual reason, that some items did not succeed, is left out because the counts already say so.
         let reason = self
@@ -139,7 +142,7 @@ impl Batch {
 }
 
 /// Returns the names of the hosts, or only their number if there are more than ten.
-pub(super) fn name_hosts(hosts: &[String]) -> String {
+pub(super) fn describe_hosts(hosts: &[String]) -> String {
     if hosts.len() > 10 {
         format!("{} hosts", hosts.len())
     } else {
@@ -147,14 +150,14 @@ pub(super) fn name_hosts(hosts: &[String]) -> String {
     }
 }
 
-/// Truncates a text to `SHOWN_MAX` characters, and escapes it for a terminal.
+/// Truncates a text to `SHOWN_CHARS_MAX` characters, and escapes it for a terminal.
 pub(super) fn shorten(text: &str) -> String {
-    let ellipsis = if text.chars().nth(SHOWN_MAX).is_some() {
+    let ellipsis = if text.chars().nth(SHOWN_CHARS_MAX).is_some() {
         "..."
     } else {
         ""
     };
-    escape(&text.chars().take(SHOWN_MAX).collect::<String>()) + ellipsis
+    escape(&text.chars().take(SHOWN_CHARS_MAX).collect::<String>()) + ellipsis
 }
 
 /// Runs `hearsay batch ls`. A limit of 0 lists all batches.
@@ -163,13 +166,13 @@ pub(super) async fn list(client: &Client, limit: usize, json: bool) -> Result<()
     let mut batches = Vec::new();
     let mut after = String::new();
     while batches.len() <= limit {
-        let page: Vec<Box<serde_json::value::RawValue>> = client.read(&format!("/api/batches{after}")).await?;
+        let page: Vec<Box<serde_json::value::RawValue>> = client.get_json(&format!("/api/batches{after}")).await?;
         for text in &page {
             let batch: Batch = parse(text.get())?;
             after = format!("?after={}", batch.id);
             batches.push((batch, text.clone()));
         }
-        if page.len() < BATCHES_MAX {
+        if page.len() < BATCHES_PER_PAGE {
             break;
         }
     }
@@ -188,19 +191,19 @@ pub(super) async fn list(client: &Client, limit: usize, json: bool) -> Result<()
             "TOOK",
             "COMMAND",
         ];
-        let rows = std::iter::once(head.map(str::to_owned)).chain(shown.map(|(batch, _)| row(batch)));
+        let rows = std::iter::once(head.map(str::to_owned)).chain(shown.map(|(batch, _)| batch_row(batch)));
         output::print(output::table(&rows.collect::<Vec<_>>()))?;
     }
 
     if batches.len() > limit {
-        output::complain(format_args!(
+        output::warn(format_args!(
             "these are the newest {limit} batches: --limit 0 lists all"
         ));
     }
     Ok(())
 }
 
-fn row(batch: &Batch) -> [String; 8] {
+fn batch_row(batch: &Batch) -> [String; 8] {
     [
         batch.id.to_string(),
         batch.state.name().to_owned(),
@@ -208,14 +211,14 @@ fn row(batch: &Batch) -> [String; 8] {
         batch.failed.to_string(),
         batch.author.clone(),
         batch.created_at.to_string().replace(" UTC", ""),
-        batch.took().unwrap_or_else(|| "-".to_owned()),
-        shorten(&batch.command()),
+        batch.duration_text().unwrap_or_else(|| "-".to_owned()),
+        shorten(&batch.command_line()),
     ]
 }
 
 /// Runs `hearsay batch show`: prints a batch with up to `limit` running items and as many failed ones. A limit of 0
 /// prints all of them.
-pub(super) async fn one(client: &Client, id: BatchId, limit: usize, json: bool) -> Result<(), Error> {
+pub(super) async fn details(client: &Client, id: BatchId, limit: usize, json: bool) -> Result<(), Error> {
     let text = client.get(&format!("/api/batches/{id}")).await?;
     if json {
         return output::print_json(&text);
@@ -225,25 +228,25 @@ pub(super) async fn one(client: &Client, id: BatchId, limit: usize, json: bool) 
     let Batch {
         count, author, created_at, retries, timeout, hosts, ..
     } = &batch;
-    let hosts = name_hosts(hosts);
+    let hosts = describe_hosts(hosts);
     output::print(format_args!(
         "{}\n{}\n{count} items on {hosts} · retries {retries} · timeout {timeout} · by {author} at {created_at}{}",
         batch.summary(),
-        batch.command(),
-        batch.settings()
+        batch.command_line(),
+        batch.settings_line()
     ))?;
 
     let limit = if limit == 0 { usize::MAX } else { limit };
     let mut rows = vec![["NUMBER", "STATE", "HOST", "JOB", "ATTEMPTS", "ITEM", "REASON"].map(str::to_owned)];
     for state in [State::Running, State::Failed] {
-        rows.extend(items(client, id, state, limit).await?.into_iter().map(item_row));
+        rows.extend(fetch_items(client, id, state, limit).await?.into_iter().map(item_row));
     }
     if rows.len() > 1 {
         output::print(format_args!("\n{}", output::table(&rows)))?;
     }
 
     if batch.running.max(batch.failed) as usize > limit {
-        output::complain(format_args!(
+        output::warn(format_args!(
             "these are the first {limit} items of each state: --limit 0 lists all"
         ));
     }
@@ -251,17 +254,17 @@ pub(super) async fn one(client: &Client, id: BatchId, limit: usize, json: bool) 
 }
 
 /// Returns the first `limit` items of a batch that are in the given state.
-pub(super) async fn items(client: &Client, id: BatchId, state: State, limit: usize) -> Result<Vec<Item>, Error> {
+pub(super) async fn fetch_items(client: &Client, id: BatchId, state: State, limit: usize) -> Result<Vec<Item>, Error> {
     let mut items: Vec<Item> = Vec::new();
     loop {
         let from = items.last().map_or(0, |item| item.number + 1);
-        let wanted = ITEMS_MAX.min(limit - items.len());
+        let wanted = ITEMS_PER_PAGE.min(limit - items.len());
         let path = format!(
             "/api/batches/{id}/items?state={}&from={from}&limit={wanted}",
             state.name()
         );
-        let page: Vec<Item> = client.read(&path).await?;
-        let is_last = page.len() < ITEMS_MAX;
+        let page: Vec<Item> = client.get_json(&path).await?;
+        let is_last = page.len() < ITEMS_PER_PAGE;
         items.extend(page);
         if is_last || items.len() >= limit {
             return Ok(items);

@@ -12,9 +12,9 @@ use control::model::duration;
 use control::model::select::Select;
 
 use super::dry_run;
-use super::follow::Follow;
+use super::follow::BatchFollower;
 use super::show::shorten;
-use crate::admin::exec::{Launch, is_standard_input};
+use crate::admin::exec::{LaunchFlags, is_standard_input};
 use crate::admin::{artifact, input, submit, target};
 use crate::client::Client;
 use crate::error::Error;
@@ -22,7 +22,7 @@ use crate::output;
 
 /// The size in bytes up to which the list of items is sent within the request. A longer list is uploaded as a file.
 /// JSON's escapes may make the list six times as long.
-const INLINE_MAX: usize = 64 << 10;
+const INLINE_LIST_BYTES_MAX: usize = 64 << 10;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -33,7 +33,7 @@ Examples:
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES, group(clap::ArgGroup::new("items").required(true)))]
-pub(crate) struct Arguments {
+pub(crate) struct BatchRunArguments {
     /// Program and its arguments, in which {} stands for the item. It is also in the variable HEARSAY_ITEM.
     #[arg(last = true, required_unless_present_any = ["shell", "script"])]
     command: Vec<String>,
@@ -79,10 +79,10 @@ pub(crate) struct Arguments {
     #[arg(long, short, conflicts_with = "detach")]
     quiet: bool,
     #[command(flatten, next_help_heading = "Command")]
-    launch: Launch,
+    launch: LaunchFlags,
 }
 
-impl Arguments {
+impl BatchRunArguments {
     pub(super) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
         let Self {
             command,
@@ -102,8 +102,8 @@ impl Arguments {
             )));
         }
 
-        let (_, exec, options) = launch.read(command)?;
-        let on = Select::try_from(target::read_lists(&on, Path::new(""))?).map_err(Error::Usage)?;
+        let (_, exec, options) = launch.into_exec(command)?;
+        let on = Select::try_from(target::expand_host_files(&on, Path::new(""))?).map_err(Error::Usage)?;
         let mut batch = NewBatch::new(on, exec.command);
         batch.count = count;
         batch.retries = self.retries;
@@ -127,30 +127,30 @@ impl Arguments {
             .any(|text| text.contains("HEARSAY_ITEM"));
         if each.is_some() && !uses_item_variable && !batch.template().has_item() {
             let placeholder = batch.placeholder.as_deref().unwrap_or(batch::PLACEHOLDER);
-            output::complain(format_args!(
+            output::warn(format_args!(
                 "warning: the command has no {placeholder}, so it gets the item only in HEARSAY_ITEM"
             ));
         }
 
-        let list = each.as_deref().map(read_list).transpose()?;
+        let list = each.as_deref().map(read_item_list).transpose()?;
         if self.dry_run {
             return dry_run::print(client, &batch, list.as_deref(), json).await;
         }
 
         if let Some(text) = list {
             let items = text.lines().filter_map(batch::item_of_line);
-            if text.len() <= INLINE_MAX {
+            if text.len() <= INLINE_LIST_BYTES_MAX {
                 batch.items = Some(items.map(str::to_owned).collect());
                 batch.artifact = None;
             } else {
                 batch.items = None;
-                batch.artifact = Some(upload(client, items).await?);
+                batch.artifact = Some(upload_items(client, items).await?);
             }
         }
 
-        let follower = Follow::new(detach, !quiet, json)?;
+        let follower = BatchFollower::new(detach, !quiet, json)?;
         let body = serde_json::to_string(&batch).map_err(Error::failed)?;
-        let response = submit::send(client, "/api/batches", &body, key).await?;
+        let response = submit::post_idempotent(client, "/api/batches", &body, key).await?;
         follower.run(client, &response).await
     }
 }
@@ -165,7 +165,7 @@ fn warn_of_unexpanded(batch: &NewBatch) {
         .map(|pattern| format!("`{}`", shorten(pattern)))
         .collect();
     if !quoted.is_empty() && batch.placeholder.is_none() {
-        output::complain(format_args!(
+        output::warn(format_args!(
             "warning: the command gets {} unchanged. Add --expand to replace as GNU parallel does, or -I '{{}}' to \
              mute this",
             quoted.join(", ")
@@ -174,13 +174,13 @@ fn warn_of_unexpanded(batch: &NewBatch) {
 }
 
 /// Reads the file of items, checks each item and their number, and returns the file's text.
-fn read_list(path: &Path) -> Result<String, Error> {
+fn read_item_list(path: &Path) -> Result<String, Error> {
     let name = if path == "-" { Path::new("standard input") } else { path };
     let remedy = "split the batch";
     let bytes = if path == "-" {
-        input::read(Ok(io::stdin()), name, LIST_BYTES_MAX, remedy)?
+        input::read_limited(Ok(io::stdin()), name, LIST_BYTES_MAX, remedy)?
     } else {
-        input::read(File::open(path), name, LIST_BYTES_MAX, remedy)?
+        input::read_limited(File::open(path), name, LIST_BYTES_MAX, remedy)?
     };
 
     // UTF-16 text contains NUL bytes too, but is recognised by its byte order mark.
@@ -205,7 +205,7 @@ fn read_list(path: &Path) -> Result<String, Error> {
 
     if let Some(line) = first_padded_line {
         let name = name.display();
-        output::complain(format_args!(
+        output::warn(format_args!(
             "warning: {name}:{line}: the spaces around the item are part of it"
         ));
     }
@@ -215,7 +215,7 @@ fn read_list(path: &Path) -> Result<String, Error> {
 }
 
 /// Uploads the items to the server as a file with one item on each line, and returns the file's SHA-256.
-async fn upload(client: &Client, mut items: impl Iterator<Item = &str>) -> Result<Digest, Error> {
+async fn upload_items(client: &Client, mut items: impl Iterator<Item = &str>) -> Result<Digest, Error> {
     let mut write = || {
         let mut file = BufWriter::new(tempfile::tempfile()?);
         items.try_for_each(|item| writeln!(file, "{item}"))?;

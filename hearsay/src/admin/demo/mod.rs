@@ -29,19 +29,19 @@ use crate::output;
 use crate::tls::Trust;
 
 /// The timeout for the demo's processes to come up or to exit.
-const PATIENCE: Duration = Duration::from_secs(30);
+const PROCESS_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The interval between two polls.
-const LOOK: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The timeout for the server to become ready. It may have to migrate its database first.
 const SERVER_START_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The maximum number of times that a new demo chooses other random ports because another program has taken its ports.
-const REDRAWS_MAX: u32 = 5;
+const PORT_RETRIES_MAX: u32 = 5;
 
 #[derive(Debug, Subcommand)]
-pub(crate) enum Command {
+pub(crate) enum DemoCommand {
     /// Start a server and hosts on this machine, and log in to it. Starts again what has died.
     Up {
         /// Number of hosts: h1, h2 and so on.
@@ -56,20 +56,23 @@ pub(crate) enum Command {
 }
 
 #[derive(Debug, Deserialize)]
-struct Host {
+struct HostStatus {
     name: String,
     connected: bool,
 }
 
 #[derive(Debug, Deserialize)]
-struct Token {
+struct JoinToken {
     token: String,
 }
 
-impl Command {
+impl DemoCommand {
     pub(crate) async fn run(self) -> Result<(), Error> {
-        let login = login::file()?;
-        let demo = Demo { folder: login.with_file_name("demo"), login };
+        let login = login::file_path()?;
+        let demo = Demo {
+            folder: login.with_file_name("demo"),
+            login_path: login,
+        };
         match self {
             Self::Up { hosts, flags } => demo.up(hosts, flags).await,
             Self::Down => demo.down().await,
@@ -79,29 +82,29 @@ impl Command {
 
 struct Demo {
     /// The path of the login file.
-    login: PathBuf,
+    login_path: PathBuf,
     folder: PathBuf,
 }
 
 impl Demo {
     /// Starts the server and the hosts that are not running yet, and waits until all hosts are connected.
     async fn up(&self, hosts: u32, flags: Vec<String>) -> Result<(), Error> {
-        if login::exists(&self.login)? && !self.owns_login()? {
-            let login = self.login.display();
+        if login::exists(&self.login_path)? && !self.owns_login()? {
+            let login = self.login_path.display();
             return Err(Error::Failed(format!(
                 "{login} is a login to another server, which the demo would replace: set HEARSAY_LOGIN to a new file first"
             )));
         }
 
-        let running = self.running().map_err(Error::failed)?;
+        let running = self.running_processes().map_err(Error::failed)?;
         let is_running = |name: &str| {
             running
                 .iter()
-                .any(|(_, arguments)| arguments.contains(&self.argument(name)))
+                .any(|(_, arguments)| arguments.contains(&self.data_argument(name)))
         };
 
-        fs::create_dir_all(&self.folder).map_err(|error| self.cannot_write(&error))?;
-        let ServerPorts { http, .. } = self.start_server(flags).await?;
+        fs::create_dir_all(&self.folder).map_err(|error| self.folder_error(&error))?;
+        let ServerPorts { http, .. } = self.ensure_server(flags).await?;
         let client = self.log_in(http).await?;
 
         for number in 1..=hosts {
@@ -113,17 +116,17 @@ impl Demo {
             let folder = self.folder.join(&name);
             // Each host gets its own machine ID, because the server would refuse a second host of the same machine.
             let written = fs::create_dir_all(&folder).and_then(|()| fs::write(folder.join("machine"), &name));
-            written.map_err(|error| self.cannot_write(&error))?;
+            written.map_err(|error| self.folder_error(&error))?;
 
-            let token = self.token(&client, &name).await?;
+            let token = self.join_token(&client, &name).await?;
             let api = folder.join("agent.sock").display().to_string();
             let flags = ["--name", &name, "--bind", "127.0.0.1:0", "--api", &api].map(str::to_owned);
-            self.start(&name, "agent", &flags, ("HEARSAY_SERVER", token.as_ref()))?;
+            self.spawn_process(&name, "agent", &flags, ("HEARSAY_SERVER", token.as_ref()))?;
         }
 
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + PROCESS_TIMEOUT;
         loop {
-            let enrolled: Vec<Host> = client.read("/api/hosts").await?;
+            let enrolled: Vec<HostStatus> = client.get_json("/api/hosts").await?;
             let count = enrolled.len();
             let disconnected = enrolled.iter().find(|host| !host.connected);
             if disconnected.is_none() && count >= hosts as usize {
@@ -144,16 +147,16 @@ impl Demo {
                 };
                 return Err(Error::Failed(message));
             }
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
     /// Ensures that the server runs with `given_flags`, restarting it if they have changed. If none are given, the
     /// flags of its last start apply.
-    async fn start_server(&self, given_flags: Vec<String>) -> Result<ServerPorts, Error> {
+    async fn ensure_server(&self, given_flags: Vec<String>) -> Result<ServerPorts, Error> {
         let saved_ports = ServerPorts::read(&self.folder).map_err(Error::failed)?;
         let mut ports = saved_ports
-            .map_or_else(|| ServerPorts::draw(&self.folder), Ok)
+            .map_or_else(|| ServerPorts::choose_and_save(&self.folder), Ok)
             .map_err(Error::failed)?;
 
         let flags_file = self.folder.join("server-flags");
@@ -168,8 +171,8 @@ impl Demo {
             .unwrap_or_default();
         let is_changed = !given_flags.is_empty() && given_flags != saved_flags;
 
-        let deadline = Instant::now() + PATIENCE;
-        while let Some(pid) = self.server()? {
+        let deadline = Instant::now() + PROCESS_TIMEOUT;
+        while let Some(pid) = self.server_pid()? {
             if !is_changed {
                 return Ok(ports);
             }
@@ -177,24 +180,24 @@ impl Demo {
                 return Err(Error::Failed(format!("the server does not end: pid {pid}")));
             }
             let _ = kill_process(pid, Signal::TERM);
-            sleep(LOOK * 4).await;
+            sleep(POLL_INTERVAL * 4).await;
         }
 
         // Another program can take a port between its choice and the server's start. Once the server has run, the login
         // and the hosts know its ports, so only a new demo can choose others.
         let flags = if is_changed { given_flags } else { saved_flags };
-        let mut retries_left = if saved_ports.is_none() { REDRAWS_MAX } else { 0 };
+        let mut retries_left = if saved_ports.is_none() { PORT_RETRIES_MAX } else { 0 };
         while !self.launch_server(ports, &flags).await? {
             if retries_left == 0 || ports.are_free() {
-                return Err(self.explain_server_exit());
+                return Err(self.server_exit_error());
             }
             retries_left -= 1;
-            ports = ServerPorts::draw(&self.folder).map_err(Error::failed)?;
+            ports = ServerPorts::choose_and_save(&self.folder).map_err(Error::failed)?;
         }
 
         if is_changed {
             base::atomic::write(&flags_file, json!(flags).to_string().as_bytes())
-                .map_err(|error| self.cannot_write(&error))?;
+                .map_err(|error| self.folder_error(&error))?;
         }
         Ok(ports)
     }
@@ -206,7 +209,7 @@ impl Demo {
     async fn launch_server(&self, ports: ServerPorts, flags: &[String]) -> Result<bool, Error> {
         let socket_path = self.folder.join("ready.sock");
         let _ = fs::remove_file(&socket_path);
-        let socket = UnixDatagram::bind(&socket_path).map_err(|error| self.cannot_write(&error))?;
+        let socket = UnixDatagram::bind(&socket_path).map_err(|error| self.folder_error(&error))?;
 
         let mut arguments = vec![
             "--http".to_owned(),
@@ -215,12 +218,12 @@ impl Demo {
             format!("127.0.0.1:{}", ports.listen),
         ];
         arguments.extend_from_slice(flags);
-        let mut server = self.start("server", "server", &arguments, ("NOTIFY_SOCKET", socket_path.as_ref()))?;
+        let mut server = self.spawn_process("server", "server", &arguments, ("NOTIFY_SOCKET", socket_path.as_ref()))?;
 
         let deadline = Instant::now() + SERVER_START_TIMEOUT;
         let mut message = [0; 64];
         let is_ready = loop {
-            if let Ok(Ok(length)) = timeout(LOOK, socket.recv(&mut message)).await
+            if let Ok(Ok(length)) = timeout(POLL_INTERVAL, socket.recv(&mut message)).await
                 && message[..length].starts_with(b"READY=1")
             {
                 break Ok(true);
@@ -242,7 +245,7 @@ impl Demo {
     }
 
     /// Returns the error about a server that has exited, with the reason from its log.
-    fn explain_server_exit(&self) -> Error {
+    fn server_exit_error(&self) -> Error {
         let log = self.folder.join("server.log");
         let text = fs::read_to_string(&log).unwrap_or_default();
 
@@ -258,10 +261,10 @@ impl Demo {
     }
 
     /// Returns the process ID of the demo's server, or `None` if it is not running.
-    fn server(&self) -> Result<Option<Pid>, Error> {
-        let mut running = self.running().map_err(Error::failed)?.into_iter();
+    fn server_pid(&self) -> Result<Option<Pid>, Error> {
+        let mut running = self.running_processes().map_err(Error::failed)?.into_iter();
         Ok(running
-            .find(|(_, arguments)| arguments.contains(&self.argument("server")))
+            .find(|(_, arguments)| arguments.contains(&self.data_argument("server")))
             .map(|(pid, _)| pid))
     }
 
@@ -271,10 +274,10 @@ impl Demo {
             return Err(Error::Failed("there is no demo: hearsay demo up 3".to_owned()));
         }
 
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + PROCESS_TIMEOUT;
         loop {
-            let running = self.running().map_err(Error::failed)?;
-            let steps = self.of_steps().map_err(Error::failed)?;
+            let running = self.running_processes().map_err(Error::failed)?;
+            let steps = self.step_processes().map_err(Error::failed)?;
             if running.is_empty() && steps.is_empty() {
                 break;
             }
@@ -304,8 +307,8 @@ impl Demo {
 
             // Most processes exit at once. A slow one gets some time before its next signal.
             for _ in 0..10 {
-                sleep(LOOK).await;
-                if self.running().map_err(Error::failed)?.is_empty() {
+                sleep(POLL_INTERVAL).await;
+                if self.running_processes().map_err(Error::failed)?.is_empty() {
                     break;
                 }
             }
@@ -313,9 +316,9 @@ impl Demo {
 
         // Only delete what is recognisably a demo and its login.
         let has_login = self.owns_login()?;
-        fs::remove_dir_all(&self.folder).map_err(|error| self.cannot_write(&error))?;
+        fs::remove_dir_all(&self.folder).map_err(|error| self.folder_error(&error))?;
         if has_login {
-            fs::remove_file(&self.login).map_err(|error| self.cannot_write(&error))?;
+            fs::remove_file(&self.login_path).map_err(|error| self.folder_error(&error))?;
         }
         Ok(())
     }
@@ -327,12 +330,12 @@ impl Demo {
         } else {
             None
         };
-        ports.map_or(Ok(false), |ports| login::is_at_port(&self.login, ports.http))
+        ports.map_or(Ok(false), |ports| login::is_at_port(&self.login_path, ports.http))
     }
 
     /// Returns the join token with which a host enrols. A host that has run before keeps its saved token, because
     /// enrolling with a new one would stop its running commands.
-    async fn token(&self, client: &Client, host: &str) -> Result<String, Error> {
+    async fn join_token(&self, client: &Client, host: &str) -> Result<String, Error> {
         let file = self.folder.join(host).join("server");
         let unreadable = |error: io::Error| {
             Error::Failed(format!(
@@ -341,18 +344,24 @@ impl Demo {
             ))
         };
         if let Some(saved) = stored::read(&file).map_err(unreadable)? {
-            let Token { token } = serde_json::from_str(&saved).map_err(|error| unreadable(error.into()))?;
+            let JoinToken { token } = serde_json::from_str(&saved).map_err(|error| unreadable(error.into()))?;
             return Ok(token);
         }
 
         let body = json!({ "host": host, "cluster": "demo" }).to_string();
-        let Token { token } = parse(&client.send("POST", "/api/join-tokens", &body).await?)?;
+        let JoinToken { token } = parse(&client.send("POST", "/api/join-tokens", &body).await?)?;
         Ok(token)
     }
 
     /// Starts `hearsay COMMAND` as a process that outlives this one, with its log and its data folder named after
     /// `name`. `variable` is added to its environment.
-    fn start(&self, name: &str, command: &str, flags: &[String], variable: (&str, &OsStr)) -> Result<Child, Error> {
+    fn spawn_process(
+        &self,
+        name: &str,
+        command: &str,
+        flags: &[String],
+        variable: (&str, &OsStr),
+    ) -> Result<Child, Error> {
         let start = || {
             let log = File::options()
                 .create(true)
@@ -361,7 +370,7 @@ impl Demo {
             let mut process = Process::new(std::env::current_exe()?);
             process
                 .arg(command)
-                .arg(self.argument(name))
+                .arg(self.data_argument(name))
                 .args(flags)
                 .process_group(0);
 
@@ -390,7 +399,7 @@ impl Demo {
         let url: Url = format!("127.0.0.1:{port}").parse().map_err(Error::failed)?;
         let client = Client::server(url.clone(), Trust::System, String::new());
         let password = self.folder.join("server/first-password");
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + PROCESS_TIMEOUT;
 
         loop {
             match client.get("/healthz").await {
@@ -399,24 +408,24 @@ impl Demo {
                     let log = self.folder.join("server.log");
                     return Err(Error::Failed(format!("{error}. Its log is {}", log.display())));
                 }
-                Err(_) => sleep(LOOK).await,
+                Err(_) => sleep(POLL_INTERVAL).await,
             }
         }
 
-        if !login::exists(&self.login)? {
-            let password = fs::read_to_string(&password).map_err(|error| self.cannot_write(&error))?;
-            login::log_in_here(&self.login, url, "admin", password.trim()).await?;
+        if !login::exists(&self.login_path)? {
+            let password = fs::read_to_string(&password).map_err(|error| self.folder_error(&error))?;
+            login::log_in_locally(&self.login_path, url, "admin", password.trim()).await?;
         }
         login::client()
     }
 
     /// Returns the `--data` argument of the server or host with this name, by which its process is also recognised.
-    fn argument(&self, name: &str) -> String {
+    fn data_argument(&self, name: &str) -> String {
         format!("--data={}", self.folder.join(name).display())
     }
 
     /// Returns the processes of the demo, with their arguments.
-    fn running(&self) -> io::Result<Vec<(Pid, Vec<String>)>> {
+    fn running_processes(&self) -> io::Result<Vec<(Pid, Vec<String>)>> {
         let folder = format!("{}/", self.folder.display());
         let read = |entry: fs::DirEntry| {
             let pid = Pid::from_raw(entry.file_name().to_str()?.parse().ok()?)?;
@@ -435,7 +444,7 @@ impl Demo {
 
     /// Returns the processes that updates have started on the demo's hosts: their steps, the hook scripts that the
     /// steps run, and the daemons that the hooks have started. Cancelling a task would not stop them.
-    fn of_steps(&self) -> io::Result<Vec<Pid>> {
+    fn step_processes(&self) -> io::Result<Vec<Pid>> {
         let folder = format!("{}/", fs::canonicalize(&self.folder)?.display());
         let task_variable = format!("HEARSAY_TASK={folder}");
         let step_variable = format!("HEARSAY_STEP={folder}");
@@ -455,7 +464,7 @@ impl Demo {
         Ok(fs::read_dir("/proc")?.filter_map(|entry| read(entry.ok()?)).collect())
     }
 
-    fn cannot_write(&self, error: &io::Error) -> Error {
+    fn folder_error(&self, error: &io::Error) -> Error {
         Error::Failed(format!("cannot use {}: {error}", self.folder.display()))
     }
 }

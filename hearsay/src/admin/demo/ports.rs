@@ -16,9 +16,9 @@ use rand::rngs::SysRng;
 
 /// The range from which ports are drawn. It is below Linux's ephemeral range, so no other socket gets one of these
 /// ports by chance before the server starts or while it is down.
-const CANDIDATES: Range<u16> = 20_000..32_768;
+const PORT_RANGE: Range<u16> = 20_000..32_768;
 
-const FILE: &str = "ports";
+const PORTS_FILE: &str = "ports";
 
 #[derive(Debug, Clone, Copy)]
 pub(super) struct ServerPorts {
@@ -31,7 +31,7 @@ impl ServerPorts {
     /// Reads the saved ports, or returns `None` for a new demo. A demo writes this file first, so a folder that has
     /// only other files is not a demo, which is an error.
     pub(super) fn read(folder: &Path) -> io::Result<Option<Self>> {
-        let file = folder.join(FILE);
+        let file = folder.join(PORTS_FILE);
         let unreadable = |problem: &str| {
             io::Error::other(format!(
                 "cannot read {}: {problem}. Move {} away, or set HEARSAY_LOGIN to a file in another folder",
@@ -50,12 +50,12 @@ impl ServerPorts {
     }
 
     /// Chooses two free ports at random, and saves them in the demo's folder.
-    pub(super) fn draw(folder: &Path) -> io::Result<Self> {
-        let first = SysRng.try_next_u32().map_err(io::Error::other)? as usize % CANDIDATES.len();
-        let candidates = CANDIDATES.cycle().skip(first).take(CANDIDATES.len());
+    pub(super) fn choose_and_save(folder: &Path) -> io::Result<Self> {
+        let first = SysRng.try_next_u32().map_err(io::Error::other)? as usize % PORT_RANGE.len();
+        let candidates = PORT_RANGE.cycle().skip(first).take(PORT_RANGE.len());
 
-        let ports = Self::choose(candidates, &ports_of_running_demos()?)?;
-        fs::write(folder.join(FILE), format!("{} {}", ports.http, ports.listen))?;
+        let ports = Self::first_free(candidates, &ports_of_running_demos()?)?;
+        fs::write(folder.join(PORTS_FILE), format!("{} {}", ports.http, ports.listen))?;
         Ok(ports)
     }
 
@@ -72,15 +72,15 @@ impl ServerPorts {
     }
 
     /// Returns the first two candidates that are free and not reserved.
-    fn choose(candidates: impl Iterator<Item = u16>, reserved: &BTreeSet<u16>) -> io::Result<Self> {
+    fn first_free(candidates: impl Iterator<Item = u16>, reserved: &BTreeSet<u16>) -> io::Result<Self> {
         let mut free = candidates.filter(|port| !reserved.contains(port) && is_free(*port));
 
         match (free.next(), free.next()) {
             (Some(http), Some(listen)) => Ok(Self { http, listen }),
             _ => Err(io::Error::other(format!(
                 "cannot listen at 127.0.0.1 on ports {} to {}: is loopback up?",
-                CANDIDATES.start,
-                CANDIDATES.end - 1
+                PORT_RANGE.start,
+                PORT_RANGE.end - 1
             ))),
         }
     }
@@ -100,7 +100,7 @@ fn ports_of_running_demos() -> io::Result<BTreeSet<u16>> {
 
     let ports = folders
         .iter()
-        .filter_map(|folder| ServerPorts::parse(&fs::read_to_string(folder.join(FILE)).ok()?));
+        .filter_map(|folder| ServerPorts::parse(&fs::read_to_string(folder.join(PORTS_FILE)).ok()?));
     Ok(ports.flat_map(|ports| [ports.http, ports.listen]).collect())
 }
 
@@ -126,14 +126,14 @@ mod tests {
         let udp = UdpSocket::bind("127.0.0.1:0").unwrap();
         let taken = [tcp.local_addr().unwrap().port(), udp.local_addr().unwrap().port()];
 
-        let ports = ServerPorts::choose(taken.into_iter().chain(CANDIDATES), &BTreeSet::new()).unwrap();
+        let ports = ServerPorts::first_free(taken.into_iter().chain(PORT_RANGE), &BTreeSet::new()).unwrap();
         assert_ne!(ports.http, ports.listen);
         assert!(
-            CANDIDATES.contains(&ports.http) && CANDIDATES.contains(&ports.listen),
+            PORT_RANGE.contains(&ports.http) && PORT_RANGE.contains(&ports.listen),
             "{ports:?}"
         );
 
-        let error = ServerPorts::choose(taken.into_iter(), &BTreeSet::new()).unwrap_err();
+        let error = ServerPorts::first_free(taken.into_iter(), &BTreeSet::new()).unwrap_err();
         assert!(error.to_string().contains("cannot listen at 127.0.0.1"));
     }
 
@@ -142,7 +142,7 @@ mod tests {
         let place = tempfile::tempdir().unwrap();
         let folder = place.path().join("demo");
         fs::create_dir(&folder).unwrap();
-        let theirs = ServerPorts::draw(&folder).unwrap();
+        let theirs = ServerPorts::choose_and_save(&folder).unwrap();
 
         // A shell poses as an agent of that demo: it has the same arguments, and runs until its input is closed.
         let data = format!("--data={}/h1", folder.display());
@@ -162,6 +162,6 @@ mod tests {
         );
         agent.wait().unwrap();
 
-        assert!(ServerPorts::choose([theirs.http, theirs.listen].into_iter(), &reserved).is_err());
+        assert!(ServerPorts::first_free([theirs.http, theirs.listen].into_iter(), &reserved).is_err());
     }
 }

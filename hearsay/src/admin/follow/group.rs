@@ -5,24 +5,24 @@ use std::collections::HashMap;
 
 use control::model::job::State;
 
-use super::collect::Outcome;
-use super::lines::Lines;
-use super::live::heading;
+use super::collect::TaskOutcome;
+use super::lines::LineSplitter;
+use super::live::stage_heading;
 use crate::admin::view::Stage;
 use crate::error::Error;
 use crate::output;
 
 /// The largest number of hosts that are listed one by one. Longer lists use ranges, such as `h[1-20]`.
-const NAMED_MAX: usize = 10;
+const LISTED_HOSTS_MAX: usize = 10;
 
 /// Prints the groups of each stage, the largest first. `stage_count` is the number of stages of the job.
-pub(in crate::admin) fn print(stages: &[(Stage, Vec<Outcome>)], stage_count: usize) -> Result<(), Error> {
+pub(in crate::admin) fn print(stages: &[(Stage, Vec<TaskOutcome>)], stage_count: usize) -> Result<(), Error> {
     for (stage, outcomes) in stages.iter().filter(|(_, outcomes)| !outcomes.is_empty()) {
-        let mut out = heading(stage, stage_count);
-        for group in groups(outcomes) {
+        let mut out = stage_heading(stage, stage_count);
+        for group in group_outcomes(outcomes) {
             let hosts: Vec<&str> = group.iter().map(|outcome| outcome.task.host.as_str()).collect();
             let unit = if hosts.len() == 1 { "host" } else { "hosts" };
-            let state = state(group[0])
+            let state = state_label(group[0])
                 .map(|state| format!("  {}", output::escape(&state)))
                 .unwrap_or_default();
             let no_output_note = if group[0].output.is_empty() && state.is_empty() {
@@ -32,11 +32,11 @@ pub(in crate::admin) fn print(stages: &[(Stage, Vec<Outcome>)], stage_count: usi
             };
             out += &format!(
                 "=== {} ({} {unit}){state}{no_output_note}\n",
-                list_hosts(&hosts),
+                format_host_list(&hosts),
                 hosts.len()
             );
 
-            let mut lines = Lines::default();
+            let mut lines = LineSplitter::default();
             lines.push(&group[0].output, "", &mut out);
             lines.finish("", &mut out);
             output::write(std::mem::take(&mut out).as_bytes())?;
@@ -46,21 +46,21 @@ pub(in crate::admin) fn print(stages: &[(Stage, Vec<Outcome>)], stage_count: usi
 }
 
 /// Returns a task's failure or state as text, or `None` if the task succeeded.
-fn state(outcome: &Outcome) -> Option<String> {
+fn state_label(outcome: &TaskOutcome) -> Option<String> {
     let task = &outcome.task;
-    task.failure()
+    task.failure_text()
         .or_else(|| (task.state != State::Successful).then(|| task.state.name().to_owned()))
 }
 
 /// Groups the outcomes that have the same output and state, the largest group first.
-fn groups(outcomes: &[Outcome]) -> Vec<Vec<&Outcome>> {
-    let mut groups: HashMap<_, Vec<&Outcome>> = HashMap::new();
+fn group_outcomes(outcomes: &[TaskOutcome]) -> Vec<Vec<&TaskOutcome>> {
+    let mut groups: HashMap<_, Vec<&TaskOutcome>> = HashMap::new();
     for outcome in outcomes {
         // Identical outputs share one allocation, so comparing pointers is enough. An output with a gap forms its own
         // group, because it is not known to equal another.
-        let unique = (outcome.missing > 0).then_some(&outcome.task.host);
+        let unique = (outcome.missing_bytes > 0).then_some(&outcome.task.host);
         groups
-            .entry((outcome.output.as_ptr(), state(outcome), unique))
+            .entry((outcome.output.as_ptr(), state_label(outcome), unique))
             .or_default()
             .push(outcome);
     }
@@ -71,18 +71,18 @@ fn groups(outcomes: &[Outcome]) -> Vec<Vec<&Outcome>> {
 }
 
 /// Returns a list of hosts in a form that `--on` accepts.
-pub(in crate::admin) fn list_hosts(hosts: &[&str]) -> String {
-    let mut names: Vec<Numbered<'_>> = hosts.iter().map(|host| Numbered::new(host)).collect();
+pub(in crate::admin) fn format_host_list(hosts: &[&str]) -> String {
+    let mut names: Vec<NumberedName<'_>> = hosts.iter().map(|host| NumberedName::new(host)).collect();
     names.sort();
 
-    let is_long = hosts.len() > NAMED_MAX;
+    let is_long = hosts.len() > LISTED_HOSTS_MAX;
     let families = names.chunk_by(|a, b| is_long && a.has_stem_of(b)).map(|family| {
-        let ranges = family.chunk_by(Numbered::is_followed_by).map(|run| match run {
+        let ranges = family.chunk_by(NumberedName::is_followed_by).map(|run| match run {
             [first, .., last] => format!("{}-{}", first.digits, last.digits),
             _ => run[0].digits.to_owned(),
         });
         let ranges = ranges.collect::<Vec<_>>().join(",");
-        let Numbered { before: prefix, after: suffix, .. } = &family[0];
+        let NumberedName { prefix, suffix, .. } = &family[0];
         if family.len() > 1 {
             format!("{prefix}[{ranges}]{suffix}")
         } else {
@@ -94,23 +94,23 @@ pub(in crate::admin) fn list_hosts(hosts: &[&str]) -> String {
 
 /// A host name, split at its last number. The order of the fields sorts names with the same stem by that number.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct Numbered<'a> {
-    before: &'a str,
-    after: &'a str,
+struct NumberedName<'a> {
+    prefix: &'a str,
+    suffix: &'a str,
     number: Option<u32>,
     /// The number as the name spells it, with any leading zeros.
     digits: &'a str,
 }
 
-impl<'a> Numbered<'a> {
+impl<'a> NumberedName<'a> {
     fn new(name: &'a str) -> Self {
         let stem = name.trim_end_matches(|character: char| !character.is_ascii_digit());
         let suffix = &name[stem.len()..];
         let prefix = stem.trim_end_matches(|character: char| character.is_ascii_digit());
         let digits = &stem[prefix.len()..];
         Self {
-            before: prefix,
-            after: suffix,
+            prefix,
+            suffix,
             number: digits.parse().ok(),
             digits,
         }
@@ -118,7 +118,7 @@ impl<'a> Numbered<'a> {
 
     /// Returns whether both names have a number, and differ in nothing else.
     fn has_stem_of(&self, other: &Self) -> bool {
-        (self.before, self.after) == (other.before, other.after) && self.number.is_some() && other.number.is_some()
+        (self.prefix, self.suffix) == (other.prefix, other.suffix) && self.number.is_some() && other.number.is_some()
     }
 
     /// Returns whether `other` has the next number, with the same zero padding, so that a range can include both.
@@ -135,14 +135,14 @@ impl<'a> Numbered<'a> {
 
 #[cfg(test)]
 mod tests {
-    use super::list_hosts;
+    use super::format_host_list;
 
     #[test]
     fn many_hosts_are_written_with_ranges() {
-        assert_eq!(list_hosts(&["h10", "h2", "db"]), "db,h2,h10");
+        assert_eq!(format_host_list(&["h10", "h2", "db"]), "db,h2,h10");
         let hosts = [
             "h1", "h10", "h11", "h8", "h9", "w09.eu", "w10.eu", "w011.eu", "db", "x1", "h3",
         ];
-        assert_eq!(list_hosts(&hosts), "db,h[1,3,8-11],w[09-10,011].eu,x1");
+        assert_eq!(format_host_list(&hosts), "db,h[1,3,8-11],w[09-10,011].eu,x1");
     }
 }

@@ -11,12 +11,12 @@ use crate::error::Error;
 
 /// Identifies the awaited work by the creation time in the server's first response.
 #[derive(Debug, Default)]
-pub(in crate::admin) struct Identity(Option<Time>);
+pub(in crate::admin) struct IdReuseGuard(Option<Time>);
 
-impl Identity {
+impl IdReuseGuard {
     /// Remembers the creation time at the first call, and fails if a later call has a different one. `subject` names
     /// the work in the error, such as `job 7`.
-    pub(in crate::admin) fn confirm(&mut self, created_at: Time, subject: impl Display) -> Result<(), Error> {
+    pub(in crate::admin) fn check(&mut self, created_at: Time, subject: impl Display) -> Result<(), Error> {
         if *self.0.get_or_insert(created_at) == created_at {
             return Ok(());
         }

@@ -3,18 +3,18 @@
 use crate::output;
 
 /// The length in bytes at which a line is broken even without a line end.
-const LINE_MAX: usize = 1 << 20;
+const LINE_BYTES_MAX: usize = 1 << 20;
 
 /// Splits output at LF, and at CR, with which programs redraw their progress.
 #[derive(Debug, Default)]
-pub(super) struct Lines {
+pub(super) struct LineSplitter {
     /// The beginning of a line whose end has not arrived yet.
     pending: Vec<u8>,
     /// True if a CR ended the last line, so that an LF after it does not produce an empty line.
     is_after_return: bool,
 }
 
-impl Lines {
+impl LineSplitter {
     /// Appends each line that `bytes` completes to `out`, with `prefix` before it.
     pub(super) fn push(&mut self, bytes: &[u8], prefix: &str, out: &mut String) {
         for piece in bytes.split_inclusive(|byte| matches!(byte, b'\n' | b'\r')) {
@@ -29,7 +29,7 @@ impl Lines {
 
             if is_empty_line {
                 out.extend([prefix, "\n"]);
-            } else if end.is_some() || self.pending.len() >= LINE_MAX {
+            } else if end.is_some() || self.pending.len() >= LINE_BYTES_MAX {
                 self.finish(prefix, out);
             }
         }
@@ -39,7 +39,7 @@ impl Lines {
     pub(super) fn finish(&mut self, prefix: &str, out: &mut String) {
         if !self.pending.is_empty() {
             out.push_str(prefix);
-            clean(&String::from_utf8_lossy(&self.pending), out);
+            push_sanitized(&String::from_utf8_lossy(&self.pending), out);
             out.push('\n');
             self.pending.clear();
         }
@@ -47,11 +47,11 @@ impl Lines {
 }
 
 /// Appends a line without its escape sequences, such as colours. Tabs stay, and other control characters are escaped.
-fn clean(mut line: &str, out: &mut String) {
+fn push_sanitized(mut line: &str, out: &mut String) {
     while let Some((at, character)) = line.char_indices().find(|&(_, it)| it != '\t' && output::is_unsafe(it)) {
         out.push_str(&line[..at]);
         line = &line[at + character.len_utf8()..];
-        match after_sequence(line).filter(|_| character == '\u{1b}') {
+        match skip_escape_sequence(line).filter(|_| character == '\u{1b}') {
             Some(rest) => line = rest,
             None => out.extend(character.escape_default()),
         }
@@ -61,7 +61,7 @@ fn clean(mut line: &str, out: &mut String) {
 
 /// Skips an ECMA-48 escape sequence whose ESC came just before `text`, and returns the rest. Returns `None` if `text`
 /// does not begin with a complete sequence.
-fn after_sequence(text: &str) -> Option<&str> {
+fn skip_escape_sequence(text: &str) -> Option<&str> {
     // A control sequence (CSI), such as a colour: parameters, then one final character.
     if let Some(control) = text.strip_prefix('[') {
         return control
@@ -84,8 +84,8 @@ fn after_sequence(text: &str) -> Option<&str> {
 mod tests {
     use super::*;
 
-    fn show<'a>(chunks: impl IntoIterator<Item = &'a [u8]>) -> String {
-        let mut lines = Lines::default();
+    fn split_lines<'a>(chunks: impl IntoIterator<Item = &'a [u8]>) -> String {
+        let mut lines = LineSplitter::default();
         let mut out = String::new();
         chunks.into_iter().for_each(|chunk| lines.push(chunk, ">", &mut out));
         lines.finish(">", &mut out);
@@ -106,7 +106,7 @@ mod tests {
         ] {
             for size in 1..=output.len() {
                 assert_eq!(
-                    show(output.as_bytes().chunks(size)),
+                    split_lines(output.as_bytes().chunks(size)),
                     expected,
                     "{output:?} in chunks of {size}"
                 );
@@ -120,7 +120,7 @@ mod tests {
         for code in 0..8_usize.pow(5) {
             let bytes: Vec<u8> = (0..5).map(|place| alphabet[(code >> (3 * place)) & 7]).collect();
             assert!(
-                !show([&bytes[..]]).replace('\n', "").contains(output::is_unsafe),
+                !split_lines([&bytes[..]]).replace('\n', "").contains(output::is_unsafe),
                 "{bytes:?}"
             );
         }

@@ -3,64 +3,64 @@
 use std::collections::BTreeMap;
 use std::io::{self, IsTerminal as _};
 
-use super::lines::Lines;
-use super::stream::Frame;
+use super::lines::LineSplitter;
+use super::stream::JobFrame;
 use crate::admin::view::{Job, Stage};
 use crate::error::Error;
 use crate::output;
 
 /// The largest number of characters of a command in the heading of a stage.
-const HEADING_MAX: usize = 60;
+const HEADING_CHARS_MAX: usize = 60;
 
 /// A printer for the frames of a job's stream.
 #[derive(Debug)]
-pub(in crate::admin) struct Live {
+pub(in crate::admin) struct LivePrinter {
     /// The width of the column of host names, or `None` if only the output is printed.
-    width: Option<usize>,
+    host_width: Option<usize>,
     /// True if the bytes are written unchanged, instead of being split into lines and cleaned.
     is_raw: bool,
     /// The number of stages of the job.
-    stages: usize,
+    stage_count: usize,
     /// The unfinished line of each host.
-    lines: BTreeMap<String, Lines>,
+    lines: BTreeMap<String, LineSplitter>,
 }
 
-impl Live {
+impl LivePrinter {
     /// Returns a printer for all hosts of a job, which puts the host's name before each line.
-    pub(in crate::admin) fn of_job(job: &Job) -> Self {
+    pub(in crate::admin) fn for_job(job: &Job) -> Self {
         Self {
-            width: job.tasks().map(|(_, task)| task.host.len()).max(),
+            host_width: job.tasks().map(|(_, task)| task.host.len()).max(),
             is_raw: false,
-            stages: job.stages.len(),
+            stage_count: job.stages.len(),
             lines: BTreeMap::new(),
         }
     }
 
     /// Returns a printer for the output of one task. It leaves the bytes unchanged, unless standard output is a
     /// terminal.
-    pub(in crate::admin) fn of_task() -> Self {
+    pub(in crate::admin) fn for_task() -> Self {
         Self {
-            width: None,
+            host_width: None,
             is_raw: !io::stdout().is_terminal(),
-            stages: 1,
+            stage_count: 1,
             lines: BTreeMap::new(),
         }
     }
 
-    pub(in crate::admin) fn print(&mut self, frame: &Frame) -> Result<(), Error> {
+    pub(in crate::admin) fn print(&mut self, frame: &JobFrame) -> Result<(), Error> {
         let mut out = String::new();
         match frame {
-            Frame::Job(_) => {}
-            Frame::Stage(stage) => out = self.finish_lines() + &heading(stage, self.stages),
-            Frame::Output { data, .. } if self.is_raw => return output::write(data),
-            Frame::Output { host, data } => {
+            JobFrame::Job(_) => {}
+            JobFrame::Stage(stage) => out = self.finish_lines() + &stage_heading(stage, self.stage_count),
+            JobFrame::Output { data, .. } if self.is_raw => return output::write(data),
+            JobFrame::Output { host, data } => {
                 let prefix = self.prefix(host);
                 self.lines
                     .entry(host.clone())
                     .or_default()
                     .push(data, &prefix, &mut out);
             }
-            Frame::Gap { host, bytes } => {
+            JobFrame::Gap { host, bytes } => {
                 self.finish_line(host, &mut out);
                 let start = if self.is_raw {
                     "\n".to_owned()
@@ -69,10 +69,10 @@ impl Live {
                 };
                 out += &format!("{start}[{bytes} bytes are missing]\n");
             }
-            Frame::Task(task) if task.state.is_open() => {}
-            Frame::Task(task) => {
+            JobFrame::Task(task) if task.state.is_open() => {}
+            JobFrame::Task(task) => {
                 self.finish_line(&task.host, &mut out);
-                if let Some(failure) = task.failure().filter(|_| self.width.is_some()) {
+                if let Some(failure) = task.failure_text().filter(|_| self.host_width.is_some()) {
                     out += &format!("{}{}\n", self.prefix(&task.host), output::escape(&failure));
                 }
             }
@@ -101,21 +101,23 @@ impl Live {
     }
 
     fn prefix(&self, host: &str) -> String {
-        self.width.map(|width| format!("{host:width$}  ")).unwrap_or_default()
+        self.host_width
+            .map(|width| format!("{host:width$}  "))
+            .unwrap_or_default()
     }
 }
 
 /// Returns the heading before the output of a stage, or an empty string if the job has only one stage.
-pub(super) fn heading(stage: &Stage, stage_count: usize) -> String {
+pub(super) fn stage_heading(stage: &Stage, stage_count: usize) -> String {
     if stage_count < 2 {
         return String::new();
     }
 
     let title = stage.name.clone().unwrap_or_else(|| {
-        let command = stage.command().split_whitespace().collect::<Vec<_>>().join(" ");
+        let command = stage.action_text().split_whitespace().collect::<Vec<_>>().join(" ");
         let truncated = command
             .char_indices()
-            .nth(HEADING_MAX)
+            .nth(HEADING_CHARS_MAX)
             .map(|(end, _)| format!("{}…", &command[..end]));
         truncated.unwrap_or(command)
     });

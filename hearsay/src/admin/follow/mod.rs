@@ -23,17 +23,17 @@ use super::view::Job;
 use crate::client::Client;
 use crate::error::Error;
 use crate::output;
-pub(super) use identity::Identity;
-use live::Live;
-use progress::Progress;
-use stream::{Filter, RECONNECT_PAUSE, RECONNECT_TIMEOUT, Stream};
+pub(super) use identity::IdReuseGuard;
+use live::LivePrinter;
+use progress::JobProgress;
+use stream::{JobStream, RECONNECT_DELAY, RECONNECT_TIMEOUT, StreamFilter};
 
 /// After standard output was closed, a job gets this long to end by itself before it may be cancelled.
-const CLOSED_GRACE: Duration = Duration::from_secs(1);
+const CLOSED_STDOUT_GRACE: Duration = Duration::from_secs(1);
 
 /// Flags for the form of a job's output.
 #[derive(Debug, Clone, Copy, clap::Args)]
-pub(crate) struct Style {
+pub(crate) struct OutputStyle {
     /// Print the output when the job has ended, once for all hosts on which it is equal.
     #[arg(long)]
     group: bool,
@@ -45,7 +45,7 @@ pub(crate) struct Style {
     pub(super) cancel_on_close: bool,
 }
 
-impl Style {
+impl OutputStyle {
     /// Returns the style for a job that exists only for its output: the output is printed as it arrives, and the job is
     /// cancelled when standard output is closed.
     pub(super) fn live() -> Self {
@@ -78,11 +78,11 @@ impl Interrupts {
 pub(super) async fn run(
     client: &Client,
     job: &Job,
-    style: Style,
+    style: OutputStyle,
     json: bool,
     interrupts: Option<Interrupts>,
 ) -> Result<(), Error> {
-    let work = report(client, job, style, json, interrupts.is_some());
+    let work = watch_and_report(client, job, style, json, interrupts.is_some());
     let Some(mut interrupts) = interrupts else {
         return work.await;
     };
@@ -109,9 +109,9 @@ pub(super) async fn cancel_on_signal(
         () = interrupts.next() => {}
     }
 
-    output::complain(format_args!("cancelling job {id}. Ctrl-C again stops waiting for it"));
+    output::warn(format_args!("cancelling job {id}. Ctrl-C again stops waiting for it"));
     let cancelled = async {
-        cancel(client, id).await?;
+        cancel_job(client, id).await?;
         work.await
     };
     tokio::select! {
@@ -121,50 +121,56 @@ pub(super) async fn cancel_on_signal(
 }
 
 /// Sends a request without a body, and retries it for a while if the server is unreachable, as during a restart.
-pub(super) async fn persist(client: &Client, method: &str, path: &str) -> Result<String, Error> {
+pub(super) async fn send_with_retry(client: &Client, method: &str, path: &str) -> Result<String, Error> {
     let deadline = Instant::now() + RECONNECT_TIMEOUT;
     loop {
         match client.send(method, path, "").await {
-            Err(Error::Lost(_) | Error::NoServer(..)) if Instant::now() < deadline => sleep(RECONNECT_PAUSE).await,
+            Err(Error::Lost(_) | Error::NoServer(..)) if Instant::now() < deadline => sleep(RECONNECT_DELAY).await,
             result => return result,
         }
     }
 }
 
 /// Cancels a job. A refusal is no error if the job has ended meanwhile.
-async fn cancel(client: &Client, id: JobId) -> Result<(), Error> {
-    let Err(error) = persist(client, "POST", &format!("/api/jobs/{id}/cancel")).await else {
+async fn cancel_job(client: &Client, id: JobId) -> Result<(), Error> {
+    let Err(error) = send_with_retry(client, "POST", &format!("/api/jobs/{id}/cancel")).await else {
         return Ok(());
     };
-    if Job::read(client, id).await.is_ok_and(|job| !job.state.is_open()) {
+    if Job::fetch(client, id).await.is_ok_and(|job| !job.state.is_open()) {
         return Ok(());
     }
 
-    output::complain(format_args!("job {id} was not cancelled: hearsay job cancel {id}"));
+    output::warn(format_args!("job {id} was not cancelled: hearsay job cancel {id}"));
     Err(error)
 }
 
 /// Follows a job, and prints its output and its summary in the chosen style. `is_submitter` is true if this process has
 /// started the job.
-async fn report(client: &Client, job: &Job, style: Style, json: bool, is_submitter: bool) -> Result<(), Error> {
+async fn watch_and_report(
+    client: &Client,
+    job: &Job,
+    style: OutputStyle,
+    json: bool,
+    is_submitter: bool,
+) -> Result<(), Error> {
     let is_live = !json && !style.group && !style.quiet;
-    let live = is_live.then(|| Live::of_job(job));
+    let live = is_live.then(|| LivePrinter::for_job(job));
     let watched = match watch(client, job, style.quiet, live).await {
         Err(Error::Closed) if style.cancel_on_close => {
-            output::complain(format_args!("standard output was closed: cancelling job {}", job.id));
-            cancel(client, job.id).await?;
-            if Job::read(client, job.id).await?.state != State::Failed {
+            output::warn(format_args!("standard output was closed: cancelling job {}", job.id));
+            cancel_job(client, job.id).await?;
+            if Job::fetch(client, job.id).await?.state != State::Failed {
                 return Err(Error::Closed);
             }
             watch(client, job, true, None).await
         }
-        Err(Error::Closed) => finish_unseen(client, job, is_submitter).await,
+        Err(Error::Closed) => finish_after_stdout_closed(client, job, is_submitter).await,
         Err(error @ Error::Outdated(_)) => return Err(error),
         watched => watched,
     };
 
     let mut progress = watched.inspect_err(|_| {
-        output::complain(format_args!(
+        output::warn(format_args!(
             "job {0} may still be running: hearsay job follow {0}",
             job.id
         ));
@@ -175,14 +181,14 @@ async fn report(client: &Client, job: &Job, style: Style, json: bool, is_submitt
     } else if is_live || (style.quiet && !progress.has_failures()) {
         Ok(())
     } else {
-        print_groups(client, job, &Filter::default(), style.quiet, &mut progress).await
+        print_groups(client, job, &StreamFilter::default(), style.quiet, &mut progress).await
     };
 
     // If both the job and the printing have failed, the job's failure is returned, and the printing error is only
     // reported.
-    let summary = progress.verdict().inspect_err(|_| match &printed {
+    let summary = progress.summary().inspect_err(|_| match &printed {
         Ok(()) | Err(Error::Closed) => {}
-        Err(error) => output::complain(error),
+        Err(error) => output::warn(error),
     })?;
     printed?;
     if json || style.quiet {
@@ -195,9 +201,9 @@ async fn report(client: &Client, job: &Job, style: Style, json: bool, is_submitt
 /// Prints a job as JSON, with the output of its tasks. If the output is too large, the job is printed without it, which
 /// is the format of release 0.1.1.
 async fn print_json(client: &Client, id: JobId) -> Result<(), Error> {
-    match collect::json(client, id, &Filter::default()).await {
+    match collect::job_with_output(client, id, &StreamFilter::default()).await {
         Err(Error::Failed(reason)) => {
-            output::complain(format_args!("warning: the tasks have no `output`: {reason}"));
+            output::warn(format_args!("warning: the tasks have no `output`: {reason}"));
             output::print_json(&client.get(&format!("/api/jobs/{id}")).await?)
         }
         job => output::print(job?),
@@ -206,20 +212,25 @@ async fn print_json(client: &Client, id: JobId) -> Result<(), Error> {
 
 /// Reads the job's stream until the job ends, and returns the final progress. The output is requested and printed only
 /// if `live` is given.
-async fn watch(client: &Client, job: &Job, is_quiet: bool, mut live: Option<Live>) -> Result<Progress, Error> {
-    let filter = Filter {
+async fn watch(
+    client: &Client,
+    job: &Job,
+    is_quiet: bool,
+    mut live: Option<LivePrinter>,
+) -> Result<JobProgress, Error> {
+    let filter = StreamFilter {
         follow: true,
         without_output: live.is_none(),
-        ..Filter::default()
+        ..StreamFilter::default()
     };
-    let mut stream = Stream::new(client, job.id, &filter);
-    let mut progress = Progress::new(job, is_quiet);
+    let mut stream = JobStream::new(client, job.id, &filter);
+    let mut progress = JobProgress::new(job, is_quiet);
     stream
-        .identity
-        .confirm(job.created_at, format_args!("job {}", job.id))?;
+        .reuse_guard
+        .check(job.created_at, format_args!("job {}", job.id))?;
 
     while let Some(frame) = stream.next().await? {
-        progress.note(&frame);
+        progress.on_frame(&frame);
         if let Some(live) = &mut live {
             live.print(&frame)?;
         }
@@ -231,18 +242,18 @@ async fn watch(client: &Client, job: &Job, is_quiet: bool, mut live: Option<Live
 ///
 /// If this process has started the job, and the job is a single command on all hosts at once, it is cancelled as it
 /// would be under ssh, because it may be endless. Any other job counts as a rollout, which must not stop halfway.
-async fn finish_unseen(client: &Client, job: &Job, is_submitter: bool) -> Result<Progress, Error> {
+async fn finish_after_stdout_closed(client: &Client, job: &Job, is_submitter: bool) -> Result<JobProgress, Error> {
     let mut job_end = pin!(watch(client, job, true, None));
-    if let Ok(progress) = timeout(CLOSED_GRACE, &mut job_end).await {
+    if let Ok(progress) = timeout(CLOSED_STDOUT_GRACE, &mut job_end).await {
         return progress;
     }
 
     let is_command = matches!(&job.stages[..], [stage] if stage.parallel == 0 && is_plain_command(&stage.action));
     if is_submitter && is_command {
-        output::complain(format_args!("standard output was closed: cancelling job {}", job.id));
-        cancel(client, job.id).await?;
+        output::warn(format_args!("standard output was closed: cancelling job {}", job.id));
+        cancel_job(client, job.id).await?;
     } else {
-        output::complain(format_args!(
+        output::warn(format_args!(
             "standard output was closed: waiting for job {}, which continues",
             job.id
         ));
@@ -260,16 +271,16 @@ fn is_plain_command(action: &Action) -> bool {
 pub(super) async fn print_groups(
     client: &Client,
     job: &Job,
-    filter: &Filter,
+    filter: &StreamFilter,
     only_failures: bool,
-    progress: &mut Progress,
+    progress: &mut JobProgress,
 ) -> Result<(), Error> {
-    let mut stages = collect::read(client, job.id, filter).await?;
+    let mut stages = collect::read_outcomes(client, job.id, filter).await?;
     for (stage, outcomes) in &mut stages {
         progress.has_hidden_output |= stage.output_hidden;
         outcomes.retain(|outcome| !only_failures || outcome.task.state != State::Successful);
-        for outcome in outcomes.iter().filter(|outcome| outcome.missing > 0) {
-            progress.note_gap(&outcome.task.host);
+        for outcome in outcomes.iter().filter(|outcome| outcome.missing_bytes > 0) {
+            progress.warn_of_gap(&outcome.task.host);
         }
     }
     group::print(&stages, job.stages.len())

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use control::model::job::{JobId, State};
 
-use super::stream::Frame;
+use super::stream::JobFrame;
 use crate::admin::view::Job;
 use crate::error::Error;
 use crate::output;
@@ -14,7 +14,7 @@ use crate::output;
 const NOTICES_MAX: usize = 5;
 
 #[derive(Debug)]
-pub(in crate::admin) struct Progress {
+pub(in crate::admin) struct JobProgress {
     id: JobId,
     /// The word by which the summary counts tasks: `hosts` or `tasks`.
     unit: &'static str,
@@ -23,16 +23,16 @@ pub(in crate::admin) struct Progress {
     succeeded: usize,
     ended: usize,
     /// The reason last reported for why the job is pending, such as another job that it waits for.
-    obstacle: Option<String>,
+    wait_reason: Option<String>,
     /// The hosts that have been reported as not connected.
-    absent: BTreeSet<String>,
+    absent_hosts: BTreeSet<String>,
     /// The hosts whose output has been reported as incomplete.
-    truncated: BTreeSet<String>,
+    truncated_hosts: BTreeSet<String>,
     /// True if the account may not see the output of a stage.
     pub(in crate::admin) has_hidden_output: bool,
 }
 
-impl Progress {
+impl JobProgress {
     /// Starts to track a job. With `is_quiet`, nothing is printed about what the job waits for.
     pub(in crate::admin) fn new(job: &Job, is_quiet: bool) -> Self {
         Self {
@@ -42,34 +42,34 @@ impl Progress {
             state: job.state,
             succeeded: 0,
             ended: 0,
-            obstacle: None,
-            absent: BTreeSet::new(),
-            truncated: BTreeSet::new(),
+            wait_reason: None,
+            absent_hosts: BTreeSet::new(),
+            truncated_hosts: BTreeSet::new(),
             has_hidden_output: false,
         }
     }
 
     /// Updates the state from a frame of the job's stream, and prints any new notice.
-    pub(in crate::admin) fn note(&mut self, frame: &Frame) {
+    pub(in crate::admin) fn on_frame(&mut self, frame: &JobFrame) {
         let id = self.id;
         match frame {
-            Frame::Job(job) => {
+            JobFrame::Job(job) => {
                 self.state = job.state;
                 if let Some(reason) = &job.reason
                     && job.state == State::Pending
                     && !self.is_quiet
-                    && self.obstacle.as_ref() != Some(reason)
+                    && self.wait_reason.as_ref() != Some(reason)
                 {
-                    output::complain(format_args!("job {id} {}", output::escape(reason)));
-                    self.obstacle = Some(reason.clone());
+                    output::warn(format_args!("job {id} {}", output::escape(reason)));
+                    self.wait_reason = Some(reason.clone());
                 }
             }
-            Frame::Stage(stage) => self.has_hidden_output |= stage.output_hidden,
-            Frame::Task(task) if !task.state.is_open() => {
+            JobFrame::Stage(stage) => self.has_hidden_output |= stage.output_hidden,
+            JobFrame::Task(task) if !task.state.is_open() => {
                 self.ended += 1;
                 self.succeeded += usize::from(task.state == State::Successful);
             }
-            Frame::Task(task) => {
+            JobFrame::Task(task) => {
                 if let Some(until) = task.start_by
                     && task.state == State::Pending
                     && !self.is_quiet
@@ -78,21 +78,21 @@ impl Progress {
                         "job {id} waits for {}, which is not connected, until {until}",
                         task.host
                     );
-                    notify(&mut self.absent, &task.host, &notice, id);
+                    notify_once(&mut self.absent_hosts, &task.host, &notice, id);
                 }
             }
-            Frame::Gap { host, .. } => self.note_gap(host),
-            Frame::Output { .. } => {}
+            JobFrame::Gap { host, .. } => self.warn_of_gap(host),
+            JobFrame::Output { .. } => {}
         }
     }
 
     /// Warns that part of a host's output is missing.
-    pub(in crate::admin) fn note_gap(&mut self, host: &str) {
+    pub(in crate::admin) fn warn_of_gap(&mut self, host: &str) {
         let notice = format!(
             "warning: part of the output of {host} is missing. A log keeps its first and last 8 MiB, and only while \
              the server's data folder has room and is not replaced"
         );
-        notify(&mut self.truncated, host, &notice, self.id);
+        notify_once(&mut self.truncated_hosts, host, &notice, self.id);
     }
 
     pub(super) fn has_failures(&self) -> bool {
@@ -100,7 +100,7 @@ impl Progress {
     }
 
     /// Returns the summary of a job that has ended: in `Ok` if the job succeeded, and otherwise as the error.
-    pub(super) fn verdict(&self) -> Result<String, Error> {
+    pub(super) fn summary(&self) -> Result<String, Error> {
         let Self { id, succeeded, ended, unit, .. } = self;
         let summary = format!(
             "job {id} {}: {succeeded} of {ended} {unit} succeeded",
@@ -112,7 +112,7 @@ impl Progress {
 
         if self.has_failures() && !self.is_quiet {
             let count = ended - succeeded;
-            output::complain(format_args!(
+            output::warn(format_args!(
                 "warning: job {id} tolerated failures on {count} of {ended} {unit}. With --keep-going it would fail, \
                  and could be retried"
             ));
@@ -123,12 +123,12 @@ impl Progress {
 
 /// Prints a notice about a host, unless `notified` shows that the host already had one. After `NOTICES_MAX` hosts, one
 /// last line stands for all others.
-fn notify(notified: &mut BTreeSet<String>, host: &str, notice: &str, id: JobId) {
+fn notify_once(notified: &mut BTreeSet<String>, host: &str, notice: &str, id: JobId) {
     if notified.len() <= NOTICES_MAX && notified.insert(host.to_owned()) {
         if notified.len() <= NOTICES_MAX {
-            output::complain(notice);
+            output::warn(notice);
         } else {
-            output::complain(format_args!("the same holds for more hosts: hearsay job show {id}"));
+            output::warn(format_args!("the same holds for more hosts: hearsay job show {id}"));
         }
     }
 }

@@ -11,22 +11,22 @@ use control::model::job::JobId;
 use serde::Deserialize;
 use tokio::time::{sleep, timeout};
 
-use super::Identity;
+use super::IdReuseGuard;
 use crate::admin::view::{Job, Stage, Task};
-use crate::client::{Answer, Client, encode, parse};
+use crate::client::{Client, ResponseReader, encode, parse};
 use crate::error::Error;
 use crate::output;
 
 /// How long a client tries to reconnect. A restart of the server takes seconds, and the job continues meanwhile.
 pub(crate) const RECONNECT_TIMEOUT: Duration = Duration::from_secs(60);
-pub(crate) const RECONNECT_PAUSE: Duration = Duration::from_millis(200);
+pub(crate) const RECONNECT_DELAY: Duration = Duration::from_millis(200);
 
 /// The length of silence after which a connection counts as dead. The server sends a heartbeat every 10 s.
 pub(crate) const READ_TIMEOUT: Duration = Duration::from_secs(35);
 
 /// Selects the part of a job that a stream contains.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Filter {
+pub(crate) struct StreamFilter {
     pub(crate) host: Option<String>,
     pub(crate) stage: Option<u32>,
     /// True if the stream stays open until the job has ended.
@@ -36,7 +36,7 @@ pub(crate) struct Filter {
 
 /// One item of the stream: a state, the beginning of a stage, some output, or a gap of missing output.
 #[derive(Debug)]
-pub(in crate::admin) enum Frame {
+pub(in crate::admin) enum JobFrame {
     Job(Job),
     Stage(Box<Stage>),
     Task(Task),
@@ -46,18 +46,18 @@ pub(in crate::admin) enum Frame {
 
 /// One line of the server's response. A kind of line that a later server adds has none of these keys, and is ignored.
 #[derive(Deserialize)]
-struct Line {
+struct StreamLine {
     job: Option<Job>,
     stage: Option<Stage>,
     task: Option<Task>,
-    output: Option<Span>,
-    gap: Option<Span>,
+    output: Option<LogSpan>,
+    gap: Option<LogSpan>,
     end: Option<serde::de::IgnoredAny>,
 }
 
 /// A range of a host's log: either its bytes as `text` or `base64`, or the length of a gap as `bytes`.
 #[derive(Deserialize)]
-struct Span {
+struct LogSpan {
     host: String,
     offset: u64,
     text: Option<String>,
@@ -65,14 +65,14 @@ struct Span {
     bytes: Option<u64>,
 }
 
-pub(in crate::admin) struct Stream<'a> {
+pub(in crate::admin) struct JobStream<'a> {
     client: &'a Client,
     id: JobId,
-    filter: &'a Filter,
-    response: Option<Answer>,
-    position: Position,
+    filter: &'a StreamFilter,
+    response: Option<ResponseReader>,
+    position: StreamPosition,
     /// Detects that the job's number has been reused after the server was restored from a backup.
-    pub(super) identity: Identity,
+    pub(super) reuse_guard: IdReuseGuard,
     /// The time of the first failure since the last progress.
     failing_since: Option<Instant>,
 }
@@ -80,34 +80,34 @@ pub(in crate::admin) struct Stream<'a> {
 /// Records what the caller has already received, because a new connection starts again at the beginning of the current
 /// stage.
 #[derive(Default)]
-struct Position {
+struct StreamPosition {
     stage: u32,
     /// The number of bytes of each host's log that have been received in this stage.
     offsets: HashMap<String, u64>,
     /// The hosts whose task in this stage has ended.
-    ended: HashSet<String>,
+    ended_hosts: HashSet<String>,
 }
 
-impl<'a> Stream<'a> {
-    pub(in crate::admin) fn new(client: &'a Client, id: JobId, filter: &'a Filter) -> Self {
+impl<'a> JobStream<'a> {
+    pub(in crate::admin) fn new(client: &'a Client, id: JobId, filter: &'a StreamFilter) -> Self {
         Self {
             client,
             id,
             filter,
             response: None,
-            position: Position::default(),
-            identity: Identity::default(),
+            position: StreamPosition::default(),
+            reuse_guard: IdReuseGuard::default(),
             failing_since: None,
         }
     }
 
     /// Returns the next frame, or `None` after the last one.
-    pub(in crate::admin) async fn next(&mut self) -> Result<Option<Frame>, Error> {
+    pub(in crate::admin) async fn next(&mut self) -> Result<Option<JobFrame>, Error> {
         loop {
-            let line = match self.line().await {
+            let line = match self.read_line().await {
                 Ok(line) => line,
                 Err(error @ (Error::Lost(_) | Error::NoServer(..))) => {
-                    self.pause(error).await?;
+                    self.wait_before_retry(error).await?;
                     continue;
                 }
                 Err(error) => return Err(error),
@@ -118,9 +118,10 @@ impl<'a> Stream<'a> {
                 continue;
             }
 
-            let line: Line = parse(&String::from_utf8_lossy(&line))?;
+            let line: StreamLine = parse(&String::from_utf8_lossy(&line))?;
             if let Some(job) = &line.job {
-                self.identity.confirm(job.created_at, format_args!("job {}", self.id))?;
+                self.reuse_guard
+                    .check(job.created_at, format_args!("job {}", self.id))?;
             }
             if line.end.is_some() {
                 return Ok(None);
@@ -130,8 +131,8 @@ impl<'a> Stream<'a> {
                 // The states of the job and of unfinished tasks are sent again on each connection, so they do not count
                 // as progress.
                 let is_progress = match &frame {
-                    Frame::Job(_) => false,
-                    Frame::Task(task) => !task.state.is_open(),
+                    JobFrame::Job(_) => false,
+                    JobFrame::Task(task) => !task.state.is_open(),
                     _ => true,
                 };
                 if is_progress {
@@ -144,13 +145,13 @@ impl<'a> Stream<'a> {
 
     /// Reads a whole line, connecting first if necessary. If the connection is silent for too long, it is dropped and
     /// the line is empty.
-    async fn line(&mut self) -> Result<Vec<u8>, Error> {
+    async fn read_line(&mut self) -> Result<Vec<u8>, Error> {
         let mut response = match self.response.take() {
             Some(response) => response,
-            None => self.client.lines(&self.path()).await?,
+            None => self.client.get_reader(&self.path()).await?,
         };
 
-        let Ok(line) = timeout(READ_TIMEOUT, response.bytes()).await else {
+        let Ok(line) = timeout(READ_TIMEOUT, response.read_raw_line()).await else {
             return Ok(Vec::new());
         };
         let line = line.ok().filter(|line| line.ends_with(b"\n"));
@@ -160,11 +161,11 @@ impl<'a> Stream<'a> {
     }
 
     /// Waits before the next attempt to connect, or returns `error` if the attempts have failed for too long.
-    async fn pause(&mut self, error: Error) -> Result<(), Error> {
+    async fn wait_before_retry(&mut self, error: Error) -> Result<(), Error> {
         if self.failing_since.is_none() {
             let id = self.id;
             let seconds = RECONNECT_TIMEOUT.as_secs();
-            output::complain(format_args!(
+            output::warn(format_args!(
                 "lost the connection while reading job {id}: retrying for {seconds} s"
             ));
         }
@@ -172,12 +173,12 @@ impl<'a> Stream<'a> {
         if self.failing_since.get_or_insert_with(Instant::now).elapsed() > RECONNECT_TIMEOUT {
             return Err(error);
         }
-        sleep(RECONNECT_PAUSE).await;
+        sleep(RECONNECT_DELAY).await;
         Ok(())
     }
 
     fn path(&self) -> String {
-        let Filter { host, stage, follow, without_output } = self.filter;
+        let StreamFilter { host, stage, follow, without_output } = self.filter;
         let mut path = format!(
             "/api/jobs/{}/stream?follow={follow}&from_stage={}",
             self.id, self.position.stage
@@ -196,42 +197,42 @@ impl<'a> Stream<'a> {
     }
 }
 
-impl Position {
+impl StreamPosition {
     /// Returns the part of a line that the caller has not received yet, or `None` if nothing in it is new.
-    fn advance(&mut self, line: Line) -> Result<Option<Frame>, Error> {
+    fn advance(&mut self, line: StreamLine) -> Result<Option<JobFrame>, Error> {
         Ok(match line {
-            Line { job: Some(job), .. } => Some(Frame::Job(job)),
-            Line { stage: Some(stage), .. } if stage.number > self.stage => {
+            StreamLine { job: Some(job), .. } => Some(JobFrame::Job(job)),
+            StreamLine { stage: Some(stage), .. } if stage.number > self.stage => {
                 *self = Self { stage: stage.number, ..Self::default() };
-                Some(Frame::Stage(Box::new(stage)))
+                Some(JobFrame::Stage(Box::new(stage)))
             }
-            Line { task: Some(task), .. } if !self.ended.contains(&task.host) => {
+            StreamLine { task: Some(task), .. } if !self.ended_hosts.contains(&task.host) => {
                 if !task.state.is_open() {
-                    self.ended.insert(task.host.clone());
+                    self.ended_hosts.insert(task.host.clone());
                 }
-                Some(Frame::Task(task))
+                Some(JobFrame::Task(task))
             }
-            Line {
-                output: Some(Span { host, offset, text, base64, .. }),
+            StreamLine {
+                output: Some(LogSpan { host, offset, text, base64, .. }),
                 ..
             } => {
                 let decode = || STANDARD.decode(base64.unwrap_or_default()).map_err(Error::failed);
                 let mut data = text.map_or_else(decode, |text| Ok(text.into_bytes()))?;
-                let new_bytes = self.count_new(&host, offset, data.len() as u64) as usize;
+                let new_bytes = self.record_range(&host, offset, data.len() as u64) as usize;
                 data.drain(..data.len() - new_bytes);
-                (new_bytes > 0).then_some(Frame::Output { host, data })
+                (new_bytes > 0).then_some(JobFrame::Output { host, data })
             }
-            Line { gap: Some(Span { host, offset, bytes, .. }), .. } => {
-                let bytes = self.count_new(&host, offset, bytes.unwrap_or(0));
-                (bytes > 0).then_some(Frame::Gap { host, bytes })
+            StreamLine { gap: Some(LogSpan { host, offset, bytes, .. }), .. } => {
+                let bytes = self.record_range(&host, offset, bytes.unwrap_or(0));
+                (bytes > 0).then_some(JobFrame::Gap { host, bytes })
             }
             _ => None,
         })
     }
 
     /// Records a range of a host's log as received, and returns how many bytes at its end are new.
-    fn count_new(&mut self, host: &str, offset: u64, length: u64) -> u64 {
-        if self.ended.contains(host) {
+    fn record_range(&mut self, host: &str, offset: u64, length: u64) -> u64 {
+        if self.ended_hosts.contains(host) {
             return 0;
         }
         let received = self.offsets.entry(host.to_owned()).or_default();
@@ -248,10 +249,10 @@ mod tests {
 
     #[test]
     fn a_second_connection_repeats_nothing() {
-        let mut position = Position::default();
+        let mut position = StreamPosition::default();
         let mut advance = |line| match position.advance(parse(line).unwrap()).unwrap() {
-            Some(Frame::Output { data, .. }) => String::from_utf8(data).unwrap(),
-            Some(Frame::Gap { bytes, .. }) => format!("[{bytes}]"),
+            Some(JobFrame::Output { data, .. }) => String::from_utf8(data).unwrap(),
+            Some(JobFrame::Gap { bytes, .. }) => format!("[{bytes}]"),
             other => other.map(|_| "?".to_owned()).unwrap_or_default(),
         };
         let lines = [

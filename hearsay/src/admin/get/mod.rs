@@ -16,23 +16,23 @@ use indicatif::HumanBytes;
 use serde_json::json;
 
 use super::artifact::bar;
-use super::follow::stream::Filter;
+use super::follow::stream::StreamFilter;
 use super::follow::{self, Interrupts, collect};
 use super::submit;
-use super::target::Target;
+use super::target::TargetFlags;
 use super::view::{Job, Task};
 use crate::client::{Client, parse};
 use crate::error::Error;
 use crate::output::{self, escape};
-use save::{Destination, Saved};
-use unpack::Totals;
+use save::{DownloadFolder, SavedDownload};
+use unpack::ArchiveTotals;
 
 /// The largest number of files that are downloaded at the same time.
-const DOWNLOADS_MAX: usize = 8;
+const PARALLEL_DOWNLOADS_MAX: usize = 8;
 
 #[derive(Debug, clap::Args)]
 #[command(group(clap::ArgGroup::new("several").multiple(true)))]
-pub(crate) struct Arguments {
+pub(crate) struct GetArguments {
     /// The whole path of the file at the hosts, or with the options below a folder or a pattern.
     remote: String,
     /// The local folder. Each host's file becomes FOLDER/HOST/NAME, in place of one that is there.
@@ -50,10 +50,10 @@ pub(crate) struct Arguments {
     #[arg(long, requires = "recursive")]
     outside_links: bool,
     #[command(flatten)]
-    target: Target,
+    target: TargetFlags,
 }
 
-impl Arguments {
+impl GetArguments {
     pub(crate) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
         let Self {
             remote,
@@ -86,7 +86,7 @@ impl Arguments {
         step.exclude = exclude;
         step.check().map_err(Error::Usage)?;
 
-        let mut spec = target.job(
+        let mut spec = target.into_job(
             &format!("get {remote}"),
             Step::Get(step.clone()).to_action(),
             HostOptions::default(),
@@ -99,7 +99,7 @@ impl Arguments {
         if step.is_archive() {
             submit::check_knows_folders(client).await?;
         }
-        submit::check(client, &spec).await?;
+        submit::check_job(client, &spec).await?;
 
         let (noun, archive) = if step.is_archive() {
             ("files", Some((step, outside_links)))
@@ -107,12 +107,12 @@ impl Arguments {
             ("file", None)
         };
         let is_archive = archive.is_some();
-        let destination = Arc::new(Destination::open(&folder, name, archive)?);
+        let destination = Arc::new(DownloadFolder::open(&folder, name, archive)?);
 
         let mut interrupts = Interrupts::catch()?;
         let job: Job = parse(&submit::send_job(client, &spec, None).await?)?;
         follow::wait(client, &job, &mut interrupts).await?;
-        let job = Job::read(client, job.id).await?;
+        let job = Job::fetch(client, job.id).await?;
         if job.state == State::Canceled {
             return Err(Error::Failed(format!("job {} CANCELED: no file was saved", job.id)));
         }
@@ -132,7 +132,7 @@ impl Arguments {
             hosts - failed
         );
         if (1..=tolerated).contains(&failed) {
-            output::complain(format_args!(
+            output::warn(format_args!(
                 "warning: no file was saved for {failed} of {hosts} hosts. Older copies stay"
             ));
         }
@@ -145,18 +145,18 @@ impl Arguments {
 
 /// Prints the hosts' warnings about entries that they have left out of their archives.
 async fn warn_of_skipped(client: &Client, job: &Job) -> Result<(), Error> {
-    let stages = collect::read(client, job.id, &Filter::default()).await?;
+    let stages = collect::read_outcomes(client, job.id, &StreamFilter::default()).await?;
     for outcome in stages.iter().flat_map(|(_, outcomes)| outcomes) {
         let log = String::from_utf8_lossy(&outcome.output);
         for warning in log.lines().filter_map(|line| line.strip_prefix("hearsay: warning: ")) {
-            output::complain(escape(&format!("warning: {}: {warning}", outcome.task.host)));
+            output::warn(escape(&format!("warning: {}: {warning}", outcome.task.host)));
         }
     }
     Ok(())
 }
 
 /// Saves the files of a job that has ended, and prints a line for each host. Returns the number of failures.
-async fn save_all(client: &Client, job: &Job, destination: &Arc<Destination>, json: bool) -> Result<usize, Error> {
+async fn save_all(client: &Client, job: &Job, destination: &Arc<DownloadFolder>, json: bool) -> Result<usize, Error> {
     let bar = bar::new("saving", None);
     let width = job.tasks().map(|(_, task)| task.host.len()).max().unwrap_or(0);
 
@@ -166,7 +166,7 @@ async fn save_all(client: &Client, job: &Job, destination: &Arc<Destination>, js
         let bar = bar.clone();
         let id = job.id;
         let host = task.host.clone();
-        let failure = task.failure();
+        let failure = task.failure_text();
         tokio::spawn(async move {
             let saved = match failure {
                 Some(failure) => Err(failure),
@@ -183,7 +183,7 @@ async fn save_all(client: &Client, job: &Job, destination: &Arc<Destination>, js
     let mut running = VecDeque::new();
     let mut failed = 0;
     loop {
-        let free_slots = DOWNLOADS_MAX - running.len();
+        let free_slots = PARALLEL_DOWNLOADS_MAX - running.len();
         running.extend(tasks.by_ref().take(free_slots).map(|(_, task)| spawn_download(task)));
         let Some(next) = running.pop_front() else {
             return Ok(failed);
@@ -192,21 +192,23 @@ async fn save_all(client: &Client, job: &Job, destination: &Arc<Destination>, js
         failed += usize::from(saved.is_err());
 
         let line = match saved {
-            Ok(Saved::Archive { path, totals: Totals { files, bytes } }) if json => {
+            Ok(SavedDownload::Archive { path, totals: ArchiveTotals { files, bytes } }) if json => {
                 json!({ "host": host, "path": path, "size": bytes, "files": files }).to_string()
             }
-            Ok(Saved::File { path, size, sha256 }) if json => {
+            Ok(SavedDownload::File { path, size, sha256 }) if json => {
                 json!({ "host": host, "path": path, "size": size, "sha256": sha256 }).to_string()
             }
             Err(error) if json => json!({ "host": host, "error": error.replacen("  ", ": ", 1) }).to_string(),
-            Ok(Saved::Archive { path, totals: Totals { files, bytes } }) => {
+            Ok(SavedDownload::Archive { path, totals: ArchiveTotals { files, bytes } }) => {
                 let plural = if files == 1 { "" } else { "s" };
                 escape(&format!(
                     "{host:width$}  {path}  {files} file{plural}, {}",
                     HumanBytes(bytes)
                 ))
             }
-            Ok(Saved::File { path, size, .. }) => escape(&format!("{host:width$}  {path}  {}", HumanBytes(size))),
+            Ok(SavedDownload::File { path, size, .. }) => {
+                escape(&format!("{host:width$}  {path}  {}", HumanBytes(size)))
+            }
             Err(error) => escape(&format!("{host:width$}  {error}")),
         };
 

@@ -18,37 +18,37 @@ use rustix::fs::{Access, AtFlags, Mode, OFlags, access, mkdirat, openat, renamea
 use rustix::io::Errno;
 use sha2::{Digest as _, Sha256};
 
-use super::unpack::{Totals, unpack};
+use super::unpack::{ArchiveTotals, unpack};
 use crate::admin::artifact::Outage;
-use crate::client::{Answer, Client, encode};
+use crate::client::{Client, ResponseReader, encode};
 use crate::error::Error;
 
 /// The local folder in which each host gets a subfolder.
-pub(super) struct Destination {
+pub(super) struct DownloadFolder {
     path: PathBuf,
     folder: File,
     /// The name of the file within each host's subfolder.
-    name: String,
+    file_name: String,
     /// Set if the hosts send archives: the request that they have carried out, and whether links may lead out of the
     /// folder.
     archive: Option<(Get, bool)>,
 }
 
-pub(super) enum Saved {
+pub(super) enum SavedDownload {
     File { path: String, size: u64, sha256: Digest },
-    Archive { path: String, totals: Totals },
+    Archive { path: String, totals: ArchiveTotals },
 }
 
-/// A random name in a folder, for a file that is being written. Dropping this value deletes the file, unless `keep_as`
-/// has renamed it.
-pub(super) struct Temporary {
+/// A random name in a folder, for a file that is being written. Dropping this value deletes the file, unless
+/// `persist_as` has renamed it.
+pub(super) struct TemporaryName {
     pub(super) folder: OwnedFd,
     pub(super) name: String,
 }
 
 /// A file that is being downloaded.
-struct Partial {
-    place: Temporary,
+struct PartialDownload {
+    temporary: TemporaryName,
     file: File,
     hash: Sha256,
     received: u64,
@@ -57,7 +57,7 @@ struct Partial {
     expected_size: u64,
 }
 
-impl Destination {
+impl DownloadFolder {
     /// Opens the local folder, creating it if necessary. Fails if it is not writable.
     pub(super) fn open(path: &Path, name: &str, archive: Option<(Get, bool)>) -> Result<Self, Error> {
         let open = || {
@@ -70,7 +70,7 @@ impl Destination {
         Ok(Self {
             path: path.to_owned(),
             folder,
-            name: name.to_owned(),
+            file_name: name.to_owned(),
             archive,
         })
     }
@@ -83,30 +83,34 @@ impl Destination {
         job: JobId,
         host: &str,
         bar: &ProgressBar,
-    ) -> Result<Saved, Error> {
+    ) -> Result<SavedDownload, Error> {
         text::check_name("the host", host).map_err(Error::Failed)?;
         let route = format!("/api/jobs/{job}/file?host={}", encode(host));
         let is_pattern = self.archive.as_ref().is_some_and(|(get, _)| get.glob);
         let path = self
             .path
             .join(host)
-            .join(if is_pattern { "" } else { &self.name })
+            .join(if is_pattern { "" } else { &self.file_name })
             .display()
             .to_string();
         let cannot_write = |error: io::Error| Error::Failed(format!("cannot write {path}: {error}"));
 
-        let mut partial = None::<Partial>;
+        let mut partial = None::<PartialDownload>;
         let mut outage = Outage::default();
         let partial = loop {
             let attempt = async {
                 let offset = partial.as_ref().map_or(0, |partial| partial.received);
-                let mut answer = client.lines(&format!("{route}&offset={offset}")).await?;
+                let mut answer = client.get_reader(&format!("{route}&offset={offset}")).await?;
                 let partial = match &mut partial {
                     Some(partial) => partial,
-                    none => none.insert(self.create(host, &answer).map_err(cannot_write)?),
+                    none => none.insert(self.create_partial(host, &answer).map_err(cannot_write)?),
                 };
 
-                while let Some(chunk) = answer.chunk().await.map_err(|error| Error::Lost(error.to_string()))? {
+                while let Some(chunk) = answer
+                    .read_chunk()
+                    .await
+                    .map_err(|error| Error::Lost(error.to_string()))?
+                {
                     partial.append(&chunk).map_err(cannot_write)?;
                     bar.inc(chunk.len() as u64);
                     outage.end();
@@ -122,7 +126,9 @@ impl Destination {
             match attempt.await {
                 Ok(()) => break partial.expect("a successful attempt has made it"),
                 Err(error @ (Error::Lost(_) | Error::NoServer(..))) => {
-                    outage.wait(&format!("the download for {host}"), error, bar).await?;
+                    outage
+                        .wait_before_retry(&format!("the download for {host}"), error, bar)
+                        .await?;
                 }
                 Err(error) => return Err(error),
             }
@@ -140,12 +146,12 @@ impl Destination {
         let saved = if let Some((get, outside_links)) = self.archive.clone() {
             let work = move || {
                 // The archive is unlinked first, so that nothing is left of it even if this process is killed.
-                unlinkat(&partial.place.folder, &partial.place.name, AtFlags::empty())?;
+                unlinkat(&partial.temporary.folder, &partial.temporary.name, AtFlags::empty())?;
                 let selection = get.selection().map_err(io::Error::other)?;
-                unpack(&partial.file, &partial.place.folder, &selection, outside_links)
+                unpack(&partial.file, &partial.temporary.folder, &selection, outside_links)
             };
             let totals = tokio::task::spawn_blocking(work).await.map_err(Error::failed)?;
-            Saved::Archive {
+            SavedDownload::Archive {
                 totals: totals.map_err(|error| Error::Failed(format!("cannot save {error}")))?,
                 path,
             }
@@ -153,9 +159,9 @@ impl Destination {
             partial
                 .file
                 .sync_all()
-                .and_then(|()| partial.place.keep_as(self.name.as_ref()))
+                .and_then(|()| partial.temporary.persist_as(self.file_name.as_ref()))
                 .map_err(cannot_write)?;
-            Saved::File { path, size, sha256 }
+            SavedDownload::File { path, size, sha256 }
         };
 
         // A failure is ignored, because the server's clean-up deletes the file a day later.
@@ -165,7 +171,7 @@ impl Destination {
 
     /// Creates the temporary file for a download. As with `scp`, it gets the mode that it has on the host, less the
     /// umask. It is always readable by its owner, and never writable by others.
-    fn create(&self, host: &str, answer: &Answer) -> io::Result<Partial> {
+    fn create_partial(&self, host: &str, answer: &ResponseReader) -> io::Result<PartialDownload> {
         let headers = || {
             let mode = u32::from_str_radix(answer.header("file-mode")?, 8).ok()?;
             let sha256: Digest = answer.header("file-sha256")?.parse().ok()?;
@@ -175,12 +181,12 @@ impl Destination {
         let (mode, expected_sha256, expected_size) =
             headers().ok_or_else(|| io::Error::other("a proxy has removed the headers File-*"))?;
 
-        let temporary = Temporary::new(enter(&self.folder, host.as_ref(), 0o777)?)?;
+        let temporary = TemporaryName::new(open_subfolder(&self.folder, host.as_ref(), 0o777)?)?;
         let flags = OFlags::RDWR | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
         let mode = Mode::from_raw_mode(mode & 0o755 | 0o400);
         let file = File::from(openat(&temporary.folder, &temporary.name, flags, mode)?);
-        Ok(Partial {
-            place: temporary,
+        Ok(PartialDownload {
+            temporary,
             file,
             hash: Sha256::new(),
             received: 0,
@@ -190,7 +196,7 @@ impl Destination {
     }
 }
 
-impl Partial {
+impl PartialDownload {
     fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.hash.update(bytes);
         self.received += bytes.len() as u64;
@@ -199,7 +205,7 @@ impl Partial {
 }
 
 /// Opens a folder within another, and creates it if it is missing. Fails if the name is a symbolic link.
-pub(super) fn enter(parent: impl AsFd, name: &OsStr, mode: u32) -> io::Result<OwnedFd> {
+pub(super) fn open_subfolder(parent: impl AsFd, name: &OsStr, mode: u32) -> io::Result<OwnedFd> {
     match mkdirat(&parent, name, Mode::from_raw_mode(mode)) {
         Ok(()) | Err(Errno::EXIST) => {}
         Err(error) => return Err(error.into()),
@@ -213,7 +219,7 @@ pub(super) fn enter(parent: impl AsFd, name: &OsStr, mode: u32) -> io::Result<Ow
     })
 }
 
-impl Temporary {
+impl TemporaryName {
     pub(super) fn new(folder: OwnedFd) -> io::Result<Self> {
         Ok(Self {
             folder,
@@ -222,12 +228,12 @@ impl Temporary {
     }
 
     /// Renames the file to `name`. An existing link with that name is replaced, not followed.
-    pub(super) fn keep_as(&self, name: &OsStr) -> io::Result<()> {
+    pub(super) fn persist_as(&self, name: &OsStr) -> io::Result<()> {
         Ok(renameat(&self.folder, &self.name, &self.folder, name)?)
     }
 }
 
-impl Drop for Temporary {
+impl Drop for TemporaryName {
     fn drop(&mut self) {
         let _ = unlinkat(&self.folder, &self.name, AtFlags::empty());
     }

@@ -15,36 +15,41 @@ use control::model::step::transfer::ENTRIES_MAX;
 use rustix::fs::{Mode, OFlags, openat, symlinkat, syncfs};
 use tar::{Archive, Entry, EntryType};
 
-use super::save::{Temporary, enter};
+use super::save::{TemporaryName, open_subfolder};
 
 /// The largest length of a path or of a link's target, in bytes.
-const PATH_MAX: u64 = 4096;
+const PATH_BYTES_MAX: u64 = 4096;
 
 /// The number and the total size of the files in an archive.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Totals {
+pub(super) struct ArchiveTotals {
     /// The number of files and links. Folders are not counted.
     pub(super) files: u64,
     pub(super) bytes: u64,
 }
 
 /// Merges an archive into a folder. Nothing is written unless all entries are acceptable.
-pub(super) fn unpack(file: &File, top: &OwnedFd, selection: &Selection<'_>, outside_links: bool) -> io::Result<Totals> {
+pub(super) fn unpack(
+    file: &File,
+    top: &OwnedFd,
+    selection: &Selection<'_>,
+    outside_links: bool,
+) -> io::Result<ArchiveTotals> {
     check_headers(file)?;
 
-    let mut totals = Totals::default();
-    for entry in open(file)?.entries_with_seek()? {
+    let mut totals = ArchiveTotals::default();
+    for entry in open_archive(file)?.entries_with_seek()? {
         let entry = entry?;
         let path = entry.path()?;
-        check(&entry, &path, selection, outside_links).map_err(|error| at(&path, &error))?;
+        check_entry(&entry, &path, selection, outside_links).map_err(|error| error_with_path(&path, &error))?;
         totals.files += u64::from(!entry.header().entry_type().is_dir());
         totals.bytes = totals.bytes.saturating_add(entry.size());
     }
 
-    for entry in open(file)?.entries_with_seek()? {
+    for entry in open_archive(file)?.entries_with_seek()? {
         let mut entry = entry?;
         let path: PathBuf = entry.path()?.into_owned();
-        write(&mut entry, &path, top).map_err(|error| at(&path, &error))?;
+        write_entry(&mut entry, &path, top).map_err(|error| error_with_path(&path, &error))?;
     }
 
     syncfs(top)?;
@@ -52,13 +57,13 @@ pub(super) fn unpack(file: &File, top: &OwnedFd, selection: &Selection<'_>, outs
 }
 
 /// Opens the archive from its beginning, for another pass over its entries.
-fn open(mut file: &File) -> io::Result<Archive<BufReader<&File>>> {
+fn open_archive(mut file: &File) -> io::Result<Archive<BufReader<&File>>> {
     file.rewind()?;
     Ok(Archive::new(BufReader::new(file)))
 }
 
 /// Puts the path of an entry before an error's message.
-fn at(path: &Path, error: &io::Error) -> io::Error {
+fn error_with_path(path: &Path, error: &io::Error) -> io::Error {
     io::Error::other(format!("{}: {error}", path.display()))
 }
 
@@ -66,11 +71,11 @@ fn at(path: &Path, error: &io::Error) -> io::Error {
 /// headers, because the tar reader would load a long name into memory whatever its length.
 fn check_headers(file: &File) -> io::Result<()> {
     let mut count = 0;
-    for entry in open(file)?.entries_with_seek()?.raw(true) {
+    for entry in open_archive(file)?.entries_with_seek()?.raw(true) {
         let entry = entry?;
         match entry.header().entry_type() {
             EntryType::Regular | EntryType::Directory | EntryType::Symlink if count < ENTRIES_MAX => count += 1,
-            EntryType::GNULongName | EntryType::GNULongLink if entry.size() <= PATH_MAX => {}
+            EntryType::GNULongName | EntryType::GNULongLink if entry.size() <= PATH_BYTES_MAX => {}
             _ => {
                 return Err(io::Error::other(
                     "the host has sent too many entries, or one that is no file, folder or link",
@@ -82,7 +87,12 @@ fn check_headers(file: &File) -> io::Result<()> {
 }
 
 /// Refuses an entry that was not asked for, or a link that may lead out of the folder unless `outside_links` is true.
-fn check(entry: &Entry<'_, impl Read>, path: &Path, selection: &Selection<'_>, outside_links: bool) -> io::Result<()> {
+fn check_entry(
+    entry: &Entry<'_, impl Read>,
+    path: &Path,
+    selection: &Selection<'_>,
+    outside_links: bool,
+) -> io::Result<()> {
     let depth = path.components().count();
     let is_requested = depth >= selection.levels.len()
         && path.components().all(|part| matches!(part, Component::Normal(_)))
@@ -110,7 +120,7 @@ fn check(entry: &Entry<'_, impl Read>, path: &Path, selection: &Selection<'_>, o
 }
 
 /// Creates one entry below `top`. A file or link gets a temporary name first, and then replaces any existing one.
-fn write(entry: &mut Entry<'_, impl Read>, path: &Path, top: &OwnedFd) -> io::Result<()> {
+fn write_entry(entry: &mut Entry<'_, impl Read>, path: &Path, top: &OwnedFd) -> io::Result<()> {
     let names: Vec<&OsStr> = path.iter().collect();
     let mode: u32 = entry.header().mode()? & 0o755;
     let Some((name, folders)) = names.split_last() else {
@@ -119,12 +129,12 @@ fn write(entry: &mut Entry<'_, impl Read>, path: &Path, top: &OwnedFd) -> io::Re
 
     let folder = folders
         .iter()
-        .try_fold(top.try_clone()?, |folder, name| enter(&folder, name, 0o777))?;
+        .try_fold(top.try_clone()?, |folder, name| open_subfolder(&folder, name, 0o777))?;
     if entry.header().entry_type().is_dir() {
-        return enter(&folder, name, mode | 0o700).map(drop);
+        return open_subfolder(&folder, name, mode | 0o700).map(drop);
     }
 
-    let temporary = Temporary::new(folder)?;
+    let temporary = TemporaryName::new(folder)?;
     if entry.header().entry_type().is_symlink() {
         let target = entry.link_name()?.unwrap_or_default();
         symlinkat(&*target, &temporary.folder, &temporary.name)?;
@@ -136,7 +146,7 @@ fn write(entry: &mut Entry<'_, impl Read>, path: &Path, top: &OwnedFd) -> io::Re
             return Err(io::Error::other("the archive ends within this file"));
         }
     }
-    temporary.keep_as(name)
+    temporary.persist_as(name)
 }
 
 #[cfg(test)]
@@ -150,7 +160,7 @@ mod tests {
 
     /// Unpacks an archive as the answer to a `get` of `/etc/a`, and returns the error. Each entry has a type, a path
     /// and a link target. Also asserts that nothing was written outside `top/a`.
-    fn refusal(entries: &[(EntryType, &str, &str)], outside_links: bool) -> String {
+    fn unpack_error(entries: &[(EntryType, &str, &str)], outside_links: bool) -> String {
         let root = tempfile::tempdir().unwrap();
         fs::create_dir(root.path().join("top")).unwrap();
         let mut archive = Builder::new(tempfile::tempfile().unwrap());
@@ -191,19 +201,21 @@ mod tests {
         use EntryType::{Fifo, Link, Regular, Symlink};
         for path in ["../x", "a/../../x", "PLACE/x", "other", "."] {
             assert!(
-                refusal(&[(Regular, path, "")], true).contains("not asked for"),
+                unpack_error(&[(Regular, path, "")], true).contains("not asked for"),
                 "{path}"
             );
         }
         for (path, target) in [("a/l", ".."), ("a/l", "/etc"), ("a/b/l", "c/../../.."), ("a", "b")] {
             assert!(
-                refusal(&[(Symlink, path, target)], false).contains("--outside-links"),
+                unpack_error(&[(Symlink, path, target)], false).contains("--outside-links"),
                 "{target}"
             );
         }
-        assert!(refusal(&[(Symlink, "a/l", "../.."), (Regular, "a/l/x", "")], true).contains("l is a link or a file"));
+        assert!(
+            unpack_error(&[(Symlink, "a/l", "../.."), (Regular, "a/l/x", "")], true).contains("l is a link or a file")
+        );
         for kind in [Link, Fifo] {
-            assert!(refusal(&[(kind, "a/x", "../x")], true).contains("no file, folder or link"));
+            assert!(unpack_error(&[(kind, "a/x", "../x")], true).contains("no file, folder or link"));
         }
     }
 }

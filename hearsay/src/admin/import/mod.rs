@@ -15,14 +15,14 @@ use super::{input, label};
 use crate::client::Client;
 use crate::error::Error;
 use crate::output::{self, escape};
-use inventory::{Inventory, Resolved};
-use plan::{Change, Enrolled, Plan, Rules, VALUE};
+use inventory::{Inventory, ResolvedInventory};
+use plan::{EnrolledHost, GROUP_LABEL_VALUE, ImportPlan, ImportRules, LabelChange};
 
 /// The largest size of an inventory file, in bytes.
-const BYTES_MAX: usize = 16 << 20;
+const INVENTORY_BYTES_MAX: usize = 16 << 20;
 
 /// The largest number of names in one warning, and of warnings of one kind.
-const NAMED_MAX: usize = 100;
+const LISTED_MAX: usize = 100;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -31,7 +31,7 @@ Examples:
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
-pub(crate) struct Arguments {
+pub(crate) struct HostImportArguments {
     /// Inventories in INI or YAML, which count as one. - is standard input.
     #[arg(required = true, value_name = "INVENTORY")]
     files: Vec<PathBuf>,
@@ -39,27 +39,27 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "HOSTS")]
     on: Option<String>,
     #[command(flatten)]
-    rules: Rules,
+    rules: ImportRules,
     /// Only print the changes.
     #[arg(long)]
     dry_run: bool,
 }
 
-impl Arguments {
+impl HostImportArguments {
     pub(super) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
         let Self { files, on, rules, dry_run } = self;
-        let inventory = read(&files)?;
-        let enrolled: Vec<Enrolled> = client.read("/api/hosts").await?;
+        let inventory = read_inventory(&files)?;
+        let enrolled: Vec<EnrolledHost> = client.get_json("/api/hosts").await?;
         let chosen: Option<BTreeSet<String>> = match on {
             Some(on) => {
-                let hosts = label::choose(client, &on).await?;
+                let hosts = label::fetch_hosts(client, &on).await?;
                 Some(hosts.into_iter().map(|host| host.name).collect())
             }
             None => None,
         };
 
         let is_chosen = |name: &str| chosen.as_ref().is_none_or(|chosen| chosen.contains(name));
-        let plan = Plan::new(&inventory, &enrolled, is_chosen, &rules);
+        let plan = ImportPlan::new(&inventory, &enrolled, is_chosen, &rules);
         let mut plan = plan.map_err(|detail| Error::Failed(format!("{detail}. Nothing was changed")))?;
 
         // If no host of the inventory matches, nothing is changed. With a wrong file, or with names in another form,
@@ -71,7 +71,10 @@ impl Arguments {
 
         for change in plan.hosts.iter_mut().filter(|change| !dry_run && !change.is_empty()) {
             let removed = change.removed.iter().map(|label| (label.as_str(), None));
-            let added = change.added.iter().map(|label| (label.as_str(), Some(VALUE)));
+            let added = change
+                .added
+                .iter()
+                .map(|label| (label.as_str(), Some(GROUP_LABEL_VALUE)));
             let merge: BTreeMap<_, _> = removed.chain(added).collect();
             change.error = label::merge(client, &change.host, &merge)
                 .await
@@ -79,11 +82,11 @@ impl Arguments {
                 .map(|error| error.to_string());
         }
 
-        warn(&plan);
+        print_warnings(&plan);
         let printed = if json {
             output::print(json!(plan))
         } else {
-            print(&plan, dry_run)
+            print_changes(&plan, dry_run)
         };
         match plan.hosts.iter().filter(|change| change.error.is_some()).count() {
             0 if matches_no_host => Err(Error::Failed(
@@ -100,7 +103,7 @@ impl Arguments {
 }
 
 /// Reads the files as one inventory, and prints warnings about their content.
-fn read(files: &[PathBuf]) -> Result<Resolved, Error> {
+fn read_inventory(files: &[PathBuf]) -> Result<ResolvedInventory, Error> {
     let mut inventory = Inventory::default();
     for path in files {
         if path.is_dir() {
@@ -112,9 +115,9 @@ fn read(files: &[PathBuf]) -> Result<Resolved, Error> {
 
         let name = if path == "-" { Path::new("standard input") } else { path };
         let bytes = if path == "-" {
-            input::read(Ok(io::stdin()), name, BYTES_MAX, "split it")?
+            input::read_limited(Ok(io::stdin()), name, INVENTORY_BYTES_MAX, "split it")?
         } else {
-            input::read(File::open(path), name, BYTES_MAX, "split it")?
+            input::read_limited(File::open(path), name, INVENTORY_BYTES_MAX, "split it")?
         };
 
         let is_yaml = path
@@ -124,14 +127,14 @@ fn read(files: &[PathBuf]) -> Result<Resolved, Error> {
         let warnings = inventory
             .read(&input::decode(&bytes, name)?, is_yaml)
             .map_err(|error| Error::Usage(locate(error)))?;
-        for warning in BTreeSet::from_iter(warnings).into_iter().take(NAMED_MAX) {
-            output::complain(format_args!("warning: {}", locate(warning)));
+        for warning in BTreeSet::from_iter(warnings).into_iter().take(LISTED_MAX) {
+            output::warn(format_args!("warning: {}", locate(warning)));
         }
     }
 
     let resolved = inventory.resolve().map_err(|detail| Error::Usage(escape(&detail)))?;
-    for (empty, other) in resolved.lookalikes().take(NAMED_MAX) {
-        output::complain(escape(&format!(
+    for (empty, other) in resolved.lookalikes().take(LISTED_MAX) {
+        output::warn(escape(&format!(
             "warning: the group `{empty}` has no host, and is not the same as `{other}`"
         )));
     }
@@ -140,12 +143,12 @@ fn read(files: &[PathBuf]) -> Result<Resolved, Error> {
 }
 
 /// Warns about skipped groups, hosts that are not enrolled, and labels that only `--prune` would remove.
-fn warn(plan: &Plan) {
-    for (group, reason) in plan.skipped_groups.iter().take(NAMED_MAX) {
-        output::complain(escape(&format!("warning: the group `{group}` is skipped: {reason}")));
+fn print_warnings(plan: &ImportPlan) {
+    for (group, reason) in plan.skipped_groups.iter().take(LISTED_MAX) {
+        output::warn(escape(&format!("warning: the group `{group}` is skipped: {reason}")));
     }
-    if let Some(names) = list(plan.not_enrolled.keys().cloned().collect()) {
-        output::complain(format_args!(
+    if let Some(names) = join_names(plan.not_enrolled.keys().cloned().collect()) {
+        output::warn(format_args!(
             "warning: not enrolled: {names}. After `hearsay host add`, import again"
         ));
     }
@@ -155,17 +158,17 @@ fn warn(plan: &Plan) {
             .iter()
             .map(move |label| format!("{label} on {}", change.host))
     });
-    if let Some(labels) = list(kept.collect()) {
-        output::complain(format_args!(
+    if let Some(labels) = join_names(kept.collect()) {
+        output::warn(format_args!(
             "these labels are not from the inventory, and stay without --prune: {labels}"
         ));
     }
 }
 
-/// Joins up to `NAMED_MAX` names for a warning, or returns `None` if there are none.
-fn list(mut names: Vec<String>) -> Option<String> {
-    let more = names.len().saturating_sub(NAMED_MAX);
-    names.truncate(NAMED_MAX);
+/// Joins up to `LISTED_MAX` names for a warning, or returns `None` if there are none.
+fn join_names(mut names: Vec<String>) -> Option<String> {
+    let more = names.len().saturating_sub(LISTED_MAX);
+    names.truncate(LISTED_MAX);
     let more = if more > 0 {
         format!(" and {more} more, which --json lists")
     } else {
@@ -175,8 +178,8 @@ fn list(mut names: Vec<String>) -> Option<String> {
 }
 
 /// Prints a line for each host whose labels change, and a summary.
-fn print(plan: &Plan, is_dry_run: bool) -> Result<(), Error> {
-    let row = |change: &Change| {
+fn print_changes(plan: &ImportPlan, is_dry_run: bool) -> Result<(), Error> {
+    let row = |change: &LabelChange| {
         let alias = change
             .alias
             .as_ref()

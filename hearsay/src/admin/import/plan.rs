@@ -8,24 +8,24 @@ use control::model::host::LABELS_MAX;
 use control::model::text;
 use serde::{Deserialize, Serialize};
 
-use super::inventory::{Host, Resolved};
+use super::inventory::{InventoryHost, ResolvedInventory};
 
 /// The value of a group's label.
-pub(super) const VALUE: &str = "true";
+pub(super) const GROUP_LABEL_VALUE: &str = "true";
 
 /// The labels that have a special meaning to the server, and that no group may therefore set.
-const RESERVED: [&str; 3] = ["address", "cluster", "slots"];
+const RESERVED_LABELS: [&str; 3] = ["address", "cluster", "slots"];
 
 /// A host as the server lists it.
 #[derive(Debug, Deserialize)]
-pub(super) struct Enrolled {
+pub(super) struct EnrolledHost {
     pub(super) name: String,
     labels: BTreeMap<String, String>,
     gossip_address: String,
 }
 
 #[derive(Debug, Default, clap::Args)]
-pub(super) struct Rules {
+pub(super) struct ImportRules {
     /// Text before the name of each group, such as ansible. for the label ansible.web=true.
     #[arg(long, default_value = "", hide_default_value = true, value_name = "TEXT")]
     prefix: String,
@@ -39,9 +39,9 @@ pub(super) struct Rules {
 
 /// The changes that an import makes, and the parts of the inventory that it cannot use.
 #[derive(Debug, Default, Serialize)]
-pub(super) struct Plan {
+pub(super) struct ImportPlan {
     /// The chosen hosts that are in the inventory, or that have a label which could come from a group.
-    pub(super) hosts: Vec<Change>,
+    pub(super) hosts: Vec<LabelChange>,
     /// The inventory's hosts that match no enrolled host, each with its groups.
     pub(super) not_enrolled: BTreeMap<String, BTreeSet<String>>,
     /// The groups that cannot become labels, each with the reason.
@@ -50,7 +50,7 @@ pub(super) struct Plan {
 
 /// The changes to the labels of one enrolled host.
 #[derive(Debug, Default, Serialize)]
-pub(super) struct Change {
+pub(super) struct LabelChange {
     pub(super) host: String,
     /// The host's name in the inventory, or `None` if it is not there.
     pub(super) alias: Option<String>,
@@ -63,13 +63,13 @@ pub(super) struct Change {
     pub(super) error: Option<String>,
 }
 
-impl Plan {
+impl ImportPlan {
     /// Plans the import. Only the hosts whose names `is_chosen` accepts are changed.
     pub(super) fn new(
-        inventory: &Resolved,
-        enrolled: &[Enrolled],
+        inventory: &ResolvedInventory,
+        enrolled: &[EnrolledHost],
         is_chosen: impl Fn(&str) -> bool,
-        rules: &Rules,
+        rules: &ImportRules,
     ) -> Result<Self, String> {
         // A letter is appended, because the prefix is only the beginning of a name, and may be empty.
         text::check_name("--prefix", &format!("{}a", rules.prefix))
@@ -78,31 +78,31 @@ impl Plan {
         let mut plan = Self::default();
         let mut labels = BTreeMap::new();
         for group in &inventory.groups {
-            match rules.label(group) {
+            match rules.group_label(group) {
                 Ok(label) => labels.insert(group, label),
                 Err(reason) => plan.skipped_groups.insert(group.clone(), reason),
             };
         }
 
         let group_labels: BTreeSet<&String> = labels.values().collect();
-        let aliases = pair(&inventory.hosts, enrolled, rules.short_names);
+        let aliases = match_hosts(&inventory.hosts, enrolled, rules.short_names);
         for host in enrolled.iter().filter(|host| is_chosen(&host.name)) {
             let alias = aliases.get(host.name.as_str()).copied();
             let groups = alias.into_iter().flat_map(|alias| &inventory.hosts[alias].groups);
             let wanted: BTreeSet<&String> = groups.filter_map(|group| labels.get(group)).collect();
 
             let unwanted = host.labels.iter().filter(|&(label, value)| {
-                value == VALUE && label.starts_with(&rules.prefix) && !wanted.contains(label)
+                value == GROUP_LABEL_VALUE && label.starts_with(&rules.prefix) && !wanted.contains(label)
             });
             // Without `--prune`, a label is removed only if the inventory has both the host and that group.
             let (removed, kept) = unwanted
                 .map(|(label, _)| label.clone())
                 .partition(|label| rules.prune || alias.is_some() && group_labels.contains(label));
 
-            let change = Change {
+            let change = LabelChange {
                 host: host.name.clone(),
                 alias: alias.map(str::to_owned),
-                added: host.lacking(&wanted)?,
+                added: host.missing_labels(&wanted)?,
                 removed,
                 kept,
                 error: None,
@@ -132,28 +132,28 @@ impl Plan {
     }
 }
 
-impl Change {
+impl LabelChange {
     pub(super) fn is_empty(&self) -> bool {
         self.added.is_empty() && self.removed.is_empty()
     }
 }
 
-impl Rules {
+impl ImportRules {
     /// Returns the label for a group, or the reason why the group cannot become one.
-    fn label(&self, group: &str) -> Result<String, String> {
+    fn group_label(&self, group: &str) -> Result<String, String> {
         let label = format!("{}{group}", self.prefix);
-        if RESERVED.contains(&label.as_str()) {
+        if RESERVED_LABELS.contains(&label.as_str()) {
             return Err(format!("the label `{label}` has a meaning of its own: add --prefix"));
         }
         text::check_name("the label", &label).map(|()| label)
     }
 }
 
-impl Enrolled {
+impl EnrolledHost {
     /// Returns the wanted labels that the host does not have yet. Fails if it has one of them with another value.
-    fn lacking(&self, wanted: &BTreeSet<&String>) -> Result<Vec<String>, String> {
+    fn missing_labels(&self, wanted: &BTreeSet<&String>) -> Result<Vec<String>, String> {
         let mut present = wanted.iter().filter_map(|&label| self.labels.get_key_value(label));
-        if let Some((label, value)) = present.find(|(_, value)| *value != VALUE) {
+        if let Some((label, value)) = present.find(|(_, value)| *value != GROUP_LABEL_VALUE) {
             let name = &self.name;
             return Err(format!(
                 "{name} has the label {label}={value}, which its group would replace: add --prefix, or run \
@@ -173,7 +173,7 @@ impl Enrolled {
         self.gossip_address
             .parse()
             .ok()
-            .and_then(|address: SocketAddr| remote(address.ip()))
+            .and_then(|address: SocketAddr| identifying_ip(address.ip()))
     }
 }
 
@@ -183,13 +183,16 @@ impl Enrolled {
 /// These comparisons are tried in order: the exact names, the names in lower case, `ansible_host` with the enrolled
 /// name, the IP addresses, and with `short_names` the names without their domains. A match counts only if exactly one
 /// host on each side has that value.
-fn pair<'a>(
-    hosts: &'a BTreeMap<String, Host>,
-    enrolled: &'a [Enrolled],
+fn match_hosts<'a>(
+    hosts: &'a BTreeMap<String, InventoryHost>,
+    enrolled: &'a [EnrolledHost],
     short_names: bool,
 ) -> BTreeMap<&'a str, &'a str> {
     /// The functions that give the key of an inventory's host and of an enrolled host. Equal keys are a match.
-    type Comparison = (fn(&str, &Host) -> Option<String>, fn(&Enrolled) -> Option<String>);
+    type Comparison = (
+        fn(&str, &InventoryHost) -> Option<String>,
+        fn(&EnrolledHost) -> Option<String>,
+    );
     let comparisons: [Comparison; 5] = [
         (|name, _| Some(name.to_owned()), |host| Some(host.name.clone())),
         (
@@ -201,10 +204,10 @@ fn pair<'a>(
             |host| Some(host.name.to_lowercase()),
         ),
         (
-            |name, host| remote(host.address.as_deref().unwrap_or(name).parse().ok()?),
-            Enrolled::ip,
+            |name, host| identifying_ip(host.address.as_deref().unwrap_or(name).parse().ok()?),
+            EnrolledHost::ip,
         ),
-        (|name, _| short(name), |host| short(&host.name)),
+        (|name, _| short_name(name), |host| short_name(&host.name)),
     ];
 
     // The last comparison is that of the short names.
@@ -242,12 +245,12 @@ fn pair<'a>(
 }
 
 /// Returns an IP address as text, or `None` for a loopback or unspecified address, which every machine has.
-fn remote(address: IpAddr) -> Option<String> {
+fn identifying_ip(address: IpAddr) -> Option<String> {
     (!address.is_loopback() && !address.is_unspecified()).then(|| address.to_string())
 }
 
 /// Returns a host name in lower case without its domain, or `None` for an IP address.
-fn short(name: &str) -> Option<String> {
+fn short_name(name: &str) -> Option<String> {
     name.split('.')
         .next()
         .filter(|_| name.parse::<IpAddr>().is_err())
@@ -260,7 +263,7 @@ mod tests {
     use super::*;
 
     /// Plans the import of an inventory's text. Each enrolled host is given as `NAME ADDRESS LABEL...`.
-    fn plan(text: &str, hosts: &[&str], rules: &Rules) -> Result<Plan, String> {
+    fn plan_import(text: &str, hosts: &[&str], rules: &ImportRules) -> Result<ImportPlan, String> {
         let mut inventory = Inventory::default();
         inventory.read(text, false).unwrap();
 
@@ -270,14 +273,14 @@ mod tests {
             let labels = labels
                 .map(|(label, value)| (label.to_owned(), value.to_owned()))
                 .collect();
-            Enrolled {
+            EnrolledHost {
                 name: words[0].to_owned(),
                 labels,
                 gossip_address: format!("{}:7946", words[1]),
             }
         };
 
-        Plan::new(
+        ImportPlan::new(
             &inventory.resolve().unwrap(),
             &hosts.iter().map(host).collect::<Vec<_>>(),
             |_| true,
@@ -290,7 +293,7 @@ mod tests {
         let text = "A\nb ansible_host=h2\n10.0.0.3\nd.eu\ne.eu\ne.us\nvm ansible_host=127.0.0.1\nf\ng ansible_host=f";
         let hosts = ["a -", "h2 -", "h3 10.0.0.3", "d -", "e -", "local 127.0.0.1", "f -"];
         let pairs = |short_names| {
-            let plan = plan(text, &hosts, &Rules { short_names, ..Rules::default() }).unwrap();
+            let plan = plan_import(text, &hosts, &ImportRules { short_names, ..ImportRules::default() }).unwrap();
             plan.hosts
                 .into_iter()
                 .map(|it| format!("{}={}", it.host, it.alias.unwrap()))
@@ -305,13 +308,13 @@ mod tests {
     #[test]
     fn labels_that_would_be_lost_or_too_many_stop_the_import() {
         assert!(
-            plan("[web]\nh1", &["h1 - web=eu"], &Rules::default())
+            plan_import("[web]\nh1", &["h1 - web=eu"], &ImportRules::default())
                 .unwrap_err()
                 .contains("web=eu")
         );
         let many: String = (0..65).map(|number| format!("[g{number}]\nh1\n")).collect();
         assert!(
-            plan(&many, &["h1 -"], &Rules::default())
+            plan_import(&many, &["h1 -"], &ImportRules::default())
                 .unwrap_err()
                 .contains("65 labels")
         );
@@ -321,11 +324,17 @@ mod tests {
     fn a_prefix_admits_more_groups_and_limits_pruning() {
         let text = "[cluster]\nh1\n[_a]\nh1\n[a+b]\nh1";
         let hosts = ["h1 - gpu=true g.old=true"];
-        assert_eq!(plan(text, &hosts, &Rules::default()).unwrap().skipped_groups.len(), 3);
-        let plan = plan(
+        assert_eq!(
+            plan_import(text, &hosts, &ImportRules::default())
+                .unwrap()
+                .skipped_groups
+                .len(),
+            3
+        );
+        let plan = plan_import(
             text,
             &hosts,
-            &Rules {
+            &ImportRules {
                 prefix: "g.".to_owned(),
                 prune: true,
                 short_names: false,

@@ -13,22 +13,22 @@ use toml::Spanned;
 use toml::de::{DeTable, DeValue, Deserializer};
 
 use super::artifact::folder::FolderOptions;
-use super::content::Contents;
+use super::content::LocalFiles;
 use super::{input, target};
 use crate::error::Error;
 
 /// An error in a job file: the range of bytes where it is, if that is known, and a message.
-struct Mistake(Option<Range<usize>>, String);
+struct JobFileError(Option<Range<usize>>, String);
 
-impl From<toml::de::Error> for Mistake {
+impl From<toml::de::Error> for JobFileError {
     fn from(error: toml::de::Error) -> Self {
         Self(error.span(), error.message().to_owned())
     }
 }
 
-impl Mistake {
+impl JobFileError {
     /// Converts this into a usage error with the file's path and the line number. `text` is the file's content.
-    fn explain(self, path: &Path, text: &str) -> Error {
+    fn into_usage_error(self, path: &Path, text: &str) -> Error {
         let Self(span, message) = self;
         let path = path.display();
         let Some(before) = span.and_then(|span| text.get(..span.start)) else {
@@ -58,12 +58,13 @@ impl Mistake {
 
 /// Reads a job file, and returns the job and the local files that it copies to hosts. `values` sets its parameters,
 /// each as `NAME=VALUE`.
-pub(super) fn read(path: &Path, values: &[String]) -> Result<(JobSpec, Contents), Error> {
-    let text = input::text(path, input::FILE_MAX)?;
+pub(super) fn read(path: &Path, values: &[String]) -> Result<(JobSpec, LocalFiles), Error> {
+    let text = input::read_text(path, input::FILE_BYTES_MAX)?;
     let folder = path.parent().unwrap_or(Path::new(""));
-    let (mut spec, folder_options) = parse(&text, folder, values).map_err(|error| error.explain(path, &text))?;
+    let (mut spec, folder_options) =
+        parse(&text, folder, values).map_err(|error| error.into_usage_error(path, &text))?;
 
-    let mut local_files = Contents::default();
+    let mut local_files = LocalFiles::default();
     let folder_options = folder_options
         .into_iter()
         .chain(std::iter::repeat_with(FolderOptions::default));
@@ -91,23 +92,23 @@ pub(super) fn read(path: &Path, values: &[String]) -> Result<(JobSpec, Contents)
 
 /// Parses a job file, and returns the job and each stage's options for copying a local folder. Paths in the file are
 /// relative to `folder`.
-fn parse(text: &str, folder: &Path, values: &[String]) -> Result<(JobSpec, Vec<FolderOptions>), Mistake> {
+fn parse(text: &str, folder: &Path, values: &[String]) -> Result<(JobSpec, Vec<FolderOptions>), JobFileError> {
     let mut folder_options = Vec::new();
     let mut document = DeTable::parse(text)?;
     let job = document.get_mut();
     parameters::substitute(job, values)?;
 
     // The short form of a job, a single command without stages, has `on` at the top level.
-    read_host_lists(job, folder)?;
+    expand_host_lists(job, folder)?;
     if let Some(DeValue::Array(stages)) = job.get_mut("stage").map(Spanned::get_mut) {
         for stage in stages.iter_mut() {
             let DeValue::Table(stage) = stage.get_mut() else {
                 continue;
             };
-            read_host_lists(stage, folder)?;
+            expand_host_lists(stage, folder)?;
             folder_options.push(take_folder_options(stage)?);
             if let Some(DeValue::Table(exec)) = stage.get_mut("exec").map(Spanned::get_mut) {
-                read_script(exec, folder)?;
+                inline_script_file(exec, folder)?;
             }
         }
     }
@@ -117,7 +118,7 @@ fn parse(text: &str, folder: &Path, values: &[String]) -> Result<(JobSpec, Vec<F
 
 /// Removes the keys for copying a folder from a stage's `file` table, and returns them. They are added to the job again
 /// once the folder's archive has been uploaded.
-fn take_folder_options(stage: &mut DeTable<'_>) -> Result<FolderOptions, Mistake> {
+fn take_folder_options(stage: &mut DeTable<'_>) -> Result<FolderOptions, JobFileError> {
     let mut options = DeTable::new();
     if let Some(DeValue::Table(file)) = stage.get_mut("file").map(Spanned::get_mut)
         && file.contains_key("from")
@@ -134,30 +135,30 @@ fn take_folder_options(stage: &mut DeTable<'_>) -> Result<FolderOptions, Mistake
 }
 
 /// Replaces each `@FILE` in a table's `on` by the hosts that the file lists.
-fn read_host_lists(table: &mut DeTable<'_>, folder: &Path) -> Result<(), Mistake> {
+fn expand_host_lists(table: &mut DeTable<'_>, folder: &Path) -> Result<(), JobFileError> {
     let Some(on) = table.get_mut("on") else { return Ok(()) };
     let terms: Option<Vec<&str>> = match on.get_ref() {
         DeValue::Array(terms) => terms.iter().map(|term| term.get_ref().as_str()).collect(),
         other => other.as_str().map(|text| vec![text]),
     };
     if let Some(terms) = terms {
-        let expanded = target::read_lists(&terms.join(","), folder)
-            .map_err(|error| Mistake(Some(on.span()), error.to_string()))?;
+        let expanded = target::expand_host_files(&terms.join(","), folder)
+            .map_err(|error| JobFileError(Some(on.span()), error.to_string()))?;
         *on.get_mut() = DeValue::String(expanded.into());
     }
     Ok(())
 }
 
 /// Replaces the key `script_file` by `script`, with the content of that local file, and `script_name`.
-fn read_script(exec: &mut DeTable<'_>, folder: &Path) -> Result<(), Mistake> {
+fn inline_script_file(exec: &mut DeTable<'_>, folder: &Path) -> Result<(), JobFileError> {
     let Some(value) = exec.remove("script_file") else {
         return Ok(());
     };
-    let error_at_key = |message: String| Mistake(Some(value.span()), message);
+    let error_at_key = |message: String| JobFileError(Some(value.span()), message);
     let name = value.get_ref().as_str().filter(|_| !exec.contains_key("script"));
     let name =
         name.ok_or_else(|| error_at_key("`script_file` is the path of a local file, in place of `script`".into()))?;
-    let script = input::script(&folder.join(name)).map_err(|error| error_at_key(error.to_string()))?;
+    let script = input::read_script(&folder.join(name)).map_err(|error| error_at_key(error.to_string()))?;
 
     let name = Path::new(name)
         .file_name()

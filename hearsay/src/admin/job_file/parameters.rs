@@ -8,12 +8,12 @@ use std::collections::BTreeMap;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
-use super::Mistake;
-use crate::admin::input::FILE_MAX;
+use super::JobFileError;
+use crate::admin::input::FILE_BYTES_MAX;
 use crate::admin::view::is_plain_word;
 
 /// The value of each parameter, by name.
-type Values = BTreeMap<String, String>;
+type ParameterValues = BTreeMap<String, String>;
 
 /// The keys whose text a shell or an interpreter runs as code.
 const CODE_KEYS: [&str; 3] = ["shell", "script", "check"];
@@ -25,18 +25,21 @@ const INTERPRETERS: [&str; 10] = [
 
 /// Removes the table `parameters` from a job, and replaces the placeholders in its strings. `given` has the values from
 /// the command line, each as `NAME=VALUE`.
-pub(super) fn substitute(job: &mut DeTable<'_>, given: &[String]) -> Result<(), Mistake> {
+pub(super) fn substitute(job: &mut DeTable<'_>, given: &[String]) -> Result<(), JobFileError> {
     let declarations = job.remove("parameters");
-    let values = values(declarations.as_ref(), given)?;
+    let values = resolve_values(declarations.as_ref(), given)?;
     if declarations.is_none() {
         return Ok(());
     }
     job.iter_mut()
-        .try_for_each(|(_, value)| replace_in(value, &values, false))
+        .try_for_each(|(_, value)| substitute_in_value(value, &values, false))
 }
 
 /// Returns the value of each declared parameter: the given value, or otherwise its default.
-fn values(declarations: Option<&Spanned<DeValue<'_>>>, given: &[String]) -> Result<Values, Mistake> {
+fn resolve_values(
+    declarations: Option<&Spanned<DeValue<'_>>>,
+    given: &[String],
+) -> Result<ParameterValues, JobFileError> {
     const FORM: &str = "`parameters` is a table of NAME = \"default\", or NAME = {} for one without a default";
 
     let empty = DeTable::new();
@@ -44,17 +47,17 @@ fn values(declarations: Option<&Spanned<DeValue<'_>>>, given: &[String]) -> Resu
         declared
             .get_ref()
             .as_table()
-            .ok_or_else(|| Mistake(Some(declared.span()), FORM.to_owned()))
+            .ok_or_else(|| JobFileError(Some(declared.span()), FORM.to_owned()))
     });
     let table = table.transpose()?.unwrap_or(&empty);
 
-    let mut values = Values::new();
+    let mut values = ParameterValues::new();
     for pair in given {
         let (name, value) = pair
             .split_once('=')
-            .ok_or_else(|| Mistake(None, format!("write --param {pair}=VALUE")))?;
+            .ok_or_else(|| JobFileError(None, format!("write --param {pair}=VALUE")))?;
         if !table.contains_key(name) {
-            return Err(Mistake(
+            return Err(JobFileError(
                 None,
                 format!("it declares no parameter `{name}`: add it to [parameters]"),
             ));
@@ -64,8 +67,8 @@ fn values(declarations: Option<&Spanned<DeValue<'_>>>, given: &[String]) -> Resu
 
     for (name, declaration) in table {
         let name = name.get_ref();
-        let declaration_error = |message| Mistake(Some(declaration.span()), message);
-        if !is_name(name) {
+        let declaration_error = |message| JobFileError(Some(declaration.span()), message);
+        if !is_parameter_name(name) {
             return Err(declaration_error(format!(
                 "`{name}` is not a name: use letters, digits, `_` and `-`"
             )));
@@ -95,7 +98,7 @@ fn values(declarations: Option<&Spanned<DeValue<'_>>>, given: &[String]) -> Resu
     Ok(values)
 }
 
-fn is_name(text: &str) -> bool {
+fn is_parameter_name(text: &str) -> bool {
     text.starts_with(|first: char| first.is_ascii_alphabetic() || first == '_')
         && text
             .bytes()
@@ -103,17 +106,21 @@ fn is_name(text: &str) -> bool {
 }
 
 /// Replaces the placeholders in all strings within a value. `is_code` is true if the value is run as code.
-fn replace_in(value: &mut Spanned<DeValue<'_>>, values: &Values, is_code: bool) -> Result<(), Mistake> {
+fn substitute_in_value(
+    value: &mut Spanned<DeValue<'_>>,
+    values: &ParameterValues,
+    is_code: bool,
+) -> Result<(), JobFileError> {
     let span = value.span();
     match value.get_mut() {
         DeValue::String(text) => {
-            *text = replace(text, values, is_code)
-                .map_err(|message| Mistake(Some(span), message))?
+            *text = substitute_in_text(text, values, is_code)
+                .map_err(|message| JobFileError(Some(span), message))?
                 .into()
         }
         DeValue::Table(table) => {
             for (key, value) in table.iter_mut() {
-                replace_in(value, values, CODE_KEYS.contains(&key.get_ref().as_ref()))?;
+                substitute_in_value(value, values, CODE_KEYS.contains(&key.get_ref().as_ref()))?;
             }
         }
         DeValue::Array(words) => {
@@ -121,7 +128,7 @@ fn replace_in(value: &mut Spanned<DeValue<'_>>, values: &Values, is_code: bool) 
             let mut is_code = false;
             let mut is_option_name = false;
             for word in words.iter_mut() {
-                replace_in(word, values, is_code)?;
+                substitute_in_value(word, values, is_code)?;
                 let word = word.get_ref().as_str().unwrap_or_default();
 
                 // Find out whether the next word is code. After an interpreter, the code is the first word after `-c`
@@ -147,13 +154,13 @@ fn replace_in(value: &mut Spanned<DeValue<'_>>, values: &Values, is_code: bool) 
 ///
 /// If the text is code (`is_code`), a value with spaces or special characters is refused, because it could inject
 /// commands.
-fn replace(mut text: &str, values: &Values, is_code: bool) -> Result<String, String> {
+fn substitute_in_text(mut text: &str, values: &ParameterValues, is_code: bool) -> Result<String, String> {
     let mut out = String::new();
     while let Some((before, after)) = text.split_once("{{") {
         out.push_str(before);
         let (inside, rest) = after.split_at(after.find(['{', '}']).unwrap_or(after.len()));
         let name = inside.trim();
-        let Some(rest) = rest.strip_prefix("}}").filter(|_| is_name(name)) else {
+        let Some(rest) = rest.strip_prefix("}}").filter(|_| is_parameter_name(name)) else {
             out.push_str("{{");
             text = after.strip_prefix("{{").unwrap_or(after);
             continue;
@@ -170,9 +177,9 @@ fn replace(mut text: &str, values: &Values, is_code: bool) -> Result<String, Str
         }
 
         out.push_str(value);
-        if out.len() > FILE_MAX {
+        if out.len() > FILE_BYTES_MAX {
             return Err(format!(
-                "with its parameters this text has more than {FILE_MAX} bytes: shorten them"
+                "with its parameters this text has more than {FILE_BYTES_MAX} bytes: shorten them"
             ));
         }
         text = rest;

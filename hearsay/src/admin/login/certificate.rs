@@ -6,14 +6,14 @@ use std::path::{Path, PathBuf};
 
 use tokio_rustls::rustls::pki_types::CertificateDer;
 
-use crate::client::{Url, certificates};
+use crate::client::{Url, fetch_certificates};
 use crate::error::Error;
 use crate::output;
-use crate::tls::{Chain, Distrust, Trust};
+use crate::tls::{CertificateChain, CertificateError, Trust};
 
 /// The user's knowledge of the certificate.
 #[derive(Debug, clap::Args)]
-pub(super) struct Proof {
+pub(super) struct TrustFlags {
     /// Accept only certificates of the authorities in this PEM file, in place of the system's.
     #[arg(long, value_name = "FILE", conflicts_with = "fingerprint")]
     ca: Option<PathBuf>,
@@ -22,10 +22,10 @@ pub(super) struct Proof {
     fingerprint: Option<String>,
 }
 
-impl Proof {
+impl TrustFlags {
     /// Checks the server's certificate, and returns the rule of trust to save in the login. `old_trust` is the rule
     /// of the previous login to the same server, if there is one.
-    pub(super) async fn establish(self, url: &Url, old_trust: Option<Trust>) -> Result<Trust, Error> {
+    pub(super) async fn establish_trust(self, url: &Url, old_trust: Option<Trust>) -> Result<Trust, Error> {
         if !url.is_https {
             if self.ca.is_some() || self.fingerprint.is_some() {
                 return Err(Error::Usage(format!(
@@ -36,13 +36,13 @@ impl Proof {
         }
 
         let authorities = self.ca.as_deref().map(read_authorities).transpose()?;
-        let chain = certificates(url).await?;
-        let refused = |reason: Distrust| Error::Failed(format!("cannot use {url}: {reason}"));
-        chain.check_period().map_err(refused)?;
+        let chain = fetch_certificates(url).await?;
+        let refused = |reason: CertificateError| Error::Failed(format!("cannot use {url}: {reason}"));
+        chain.check_validity_period().map_err(refused)?;
 
         let found = chain.fingerprint();
-        let pinned = Trust::Pinned(chain.own.clone());
-        let verify = |trust: Trust| trust.check(&chain, url.name()).map(|()| trust);
+        let pinned = Trust::Pinned(chain.leaf.clone());
+        let verify = |trust: Trust| trust.check(&chain, url.server_name()).map(|()| trust);
         match (self.fingerprint, authorities, old_trust) {
             (Some(given), ..) if given == found => Ok(pinned),
             (Some(given), ..) => Err(Error::Failed(format!(
@@ -51,9 +51,9 @@ impl Proof {
             ))),
             // If the `--ca` file contains the server's own certificate, as with a self-signed one, that certificate is
             // pinned, whatever names it has.
-            (None, Some(authorities), _) if authorities.contains(&chain.own) => Ok(pinned),
+            (None, Some(authorities), _) if authorities.contains(&chain.leaf) => Ok(pinned),
             (None, Some(authorities), _) => verify(Trust::Authorities(authorities)).map_err(|reason| match reason {
-                Distrust::Authority(_) => Error::Failed(format!(
+                CertificateError::UnknownAuthority(_) => Error::Failed(format!(
                     "the certificate of {url} is not from an authority in {}: name its root, and let the server \
                      present all intermediate certificates",
                     self.ca.unwrap_or_default().display()
@@ -68,7 +68,7 @@ impl Proof {
             (None, None, Some(old_trust)) => verify(old_trust).map_err(refused),
             // At a first login, a certificate that no authority confirms is pinned after a warning.
             (None, None, None) => Ok(verify(Trust::System).unwrap_or_else(|reason| {
-                warn(url, &chain, &reason);
+                warn_of_unconfirmed(url, &chain, &reason);
                 pinned
             })),
         }
@@ -77,17 +77,17 @@ impl Proof {
 
 /// Warns that nothing confirms the certificate. This is not an error, because scripts written for earlier releases rely
 /// on the login continuing.
-fn warn(url: &Url, chain: &Chain, reason: &Distrust) {
+fn warn_of_unconfirmed(url: &Url, chain: &CertificateChain, reason: &CertificateError) {
     let address = url.address();
     let fingerprint = chain.fingerprint();
-    output::complain(format_args!(
+    output::warn(format_args!(
         "the fingerprint of {address} is {fingerprint}: compare it with the one in its log"
     ));
-    if let Distrust::Name { .. } = reason {
-        output::complain(format_args!("warning: {reason}"));
+    if let CertificateError::WrongName { .. } = reason {
+        output::warn(format_args!("warning: {reason}"));
     }
 
-    output::complain(if io::stdin().is_terminal() {
+    output::warn(if io::stdin().is_terminal() {
         "warning: no authority confirms this certificate. Enter the password only if the fingerprints are equal"
     } else {
         "warning: the password is sent although nothing confirms this certificate. Add --fingerprint or --ca"

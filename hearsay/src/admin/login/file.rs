@@ -26,7 +26,7 @@ use crate::error::Error;
 use crate::tls::Trust;
 
 /// The newest version of the format.
-const VERSION: i64 = 2;
+const FORMAT_VERSION: i64 = 2;
 
 /// The access to a server: its address, how its certificate is checked, and an account with its token.
 #[derive(Debug, PartialEq)]
@@ -40,7 +40,7 @@ pub(super) struct Login {
 /// A login as its file stores it.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Stored {
+struct StoredLogin {
     version: Option<i64>,
     server: String,
     certificate: Option<String>,
@@ -51,7 +51,7 @@ struct Stored {
 
 impl Login {
     /// Reads a login, or returns `None` if its file is missing or blank.
-    pub(super) fn find(path: &Path) -> Result<Option<Self>, Error> {
+    pub(super) fn read_if_present(path: &Path) -> Result<Option<Self>, Error> {
         let text = stored::read_edited(path).map_err(|error| error.to_string());
         text.and_then(|text| text.as_deref().map(Self::parse).transpose())
             .map_err(|problem| {
@@ -65,18 +65,18 @@ impl Login {
     fn parse(text: &str) -> Result<Self, String> {
         let error_message = |error: toml::de::Error| error.message().to_owned();
         let table: toml::Table = text.parse().map_err(error_message)?;
-        // The version is checked first, because a newer file may have keys that `Stored` would refuse.
+        // The version is checked first, because a newer file may have keys that `StoredLogin` would refuse.
         if let Some(version) = table
             .get("version")
             .and_then(toml::Value::as_integer)
-            .filter(|&version| version > VERSION)
+            .filter(|&version| version > FORMAT_VERSION)
         {
             return Err(format!(
                 "it has version {version}, which needs a newer release of this program"
             ));
         }
 
-        let Stored {
+        let StoredLogin {
             server, certificate, authorities, account, token, ..
         } = table.try_into().map_err(error_message)?;
         let decode = |text: &String| {
@@ -105,7 +105,7 @@ impl Login {
     }
 
     /// Returns the content of the login's file, in the oldest version that can express it.
-    pub(super) fn text(&self) -> Result<String, Error> {
+    pub(super) fn to_toml(&self) -> Result<String, Error> {
         let (certificate, authorities) = match &self.trust {
             Trust::System => (None, None),
             Trust::Pinned(pinned) => (Some(STANDARD.encode(pinned)), None),
@@ -119,9 +119,9 @@ impl Login {
         let (version, server) = if fits_version_1 {
             (None, self.url.address())
         } else {
-            (Some(VERSION), self.url.to_string())
+            (Some(FORMAT_VERSION), self.url.to_string())
         };
-        let stored = Stored {
+        let stored = StoredLogin {
             version,
             server,
             certificate,
@@ -134,7 +134,7 @@ impl Login {
 
     /// Writes the file, which only its owner can read.
     pub(super) fn save(&self, path: &Path) -> Result<(), Error> {
-        let text = self.text()?;
+        let text = self.to_toml()?;
         let folder = path.parent().unwrap_or(Path::new("."));
         let write = || {
             DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
@@ -170,7 +170,7 @@ mod tests {
                 account: "a".to_owned(),
                 token: "t".to_owned(),
             };
-            let text = login.text().unwrap();
+            let text = login.to_toml().unwrap();
             assert_eq!(!text.starts_with("version = 2\n"), is_version_1, "{text}");
 
             assert_eq!(Login::parse(&text).as_ref(), Ok(&login));
@@ -181,7 +181,7 @@ mod tests {
                 windows.into_bytes(),
             ] {
                 std::fs::write(&file, bytes).unwrap();
-                assert_eq!(Login::find(file.path()).unwrap().as_ref(), Some(&login));
+                assert_eq!(Login::read_if_present(file.path()).unwrap().as_ref(), Some(&login));
             }
         }
     }

@@ -14,15 +14,15 @@ use crate::client::{Client, Url, parse};
 use crate::error::Error;
 use crate::output;
 use crate::tls::Trust;
-use certificate::Proof;
+use certificate::TrustFlags;
 use file::Login;
 pub(crate) use password::read_new_password;
 
 /// The environment variable that names the login file.
-const VARIABLE: &str = "HEARSAY_LOGIN";
+const LOGIN_FILE_VARIABLE: &str = "HEARSAY_LOGIN";
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct Arguments {
+pub(crate) struct LoginArguments {
     /// Address of the server, such as http://127.0.0.1:7480, https://10.0.0.1:7480 or https://example.org/hearsay.
     #[allow(rustdoc::bare_urls, reason = "this is the help text")]
     server: String,
@@ -30,15 +30,15 @@ pub(crate) struct Arguments {
     #[arg(long, default_value = "admin")]
     name: String,
     #[command(flatten)]
-    proof: Proof,
+    proof: TrustFlags,
 }
 
 #[derive(Debug, Deserialize)]
-struct Token {
+struct TokenResponse {
     token: String,
 }
 
-impl Arguments {
+impl LoginArguments {
     /// Logs in with a password from standard input.
     pub(crate) async fn run(self) -> Result<(), Error> {
         let Self { server, name, proof } = self;
@@ -48,12 +48,12 @@ impl Arguments {
             ))
         })?;
 
-        let path = file()?;
-        let old = Login::find(&path)?.filter(|old| old.url.is_https && old.url.address() == url.address());
-        let trust = proof.establish(&url, old.map(|old| old.trust)).await?;
+        let path = file_path()?;
+        let old = Login::read_if_present(&path)?.filter(|old| old.url.is_https && old.url.address() == url.address());
+        let trust = proof.establish_trust(&url, old.map(|old| old.trust)).await?;
 
         if !url.is_https && !url.is_loopback() {
-            output::complain(format_args!(
+            output::warn(format_args!(
                 "warning: {url} is not encrypted, so the network can read the password"
             ));
         }
@@ -64,7 +64,7 @@ impl Arguments {
 }
 
 /// Logs in to a server on this machine, and saves the login at `path`.
-pub(crate) async fn log_in_here(path: &Path, url: Url, name: &str, password: &str) -> Result<(), Error> {
+pub(crate) async fn log_in_locally(path: &Path, url: Url, name: &str, password: &str) -> Result<(), Error> {
     let login = Login {
         url,
         trust: Trust::System,
@@ -78,16 +78,16 @@ pub(crate) async fn log_in_here(path: &Path, url: Url, name: &str, password: &st
 async fn log_in(path: &Path, login: Login, password: &str) -> Result<(), Error> {
     let body = json!({ "name": login.account, "password": password }).to_string();
     let client = Client::server(login.url.clone(), login.trust.clone(), String::new());
-    let Token { token } = parse(&client.send("POST", "/api/login", &body).await?)?;
+    let TokenResponse { token } = parse(&client.send("POST", "/api/login", &body).await?)?;
     Login { token, ..login }.save(path)
 }
 
 /// Logs in again with a new password if `name` is the account of the saved login, because changing a password ends the
 /// account's logins.
 pub(crate) async fn renew(name: &str, password: &str) -> Result<(), Error> {
-    let login = read()?;
+    let login = read_saved_login()?;
     if login.account == name {
-        log_in(&file()?, login, password).await
+        log_in(&file_path()?, login, password).await
     } else {
         Ok(())
     }
@@ -95,30 +95,34 @@ pub(crate) async fn renew(name: &str, password: &str) -> Result<(), Error> {
 
 /// Returns the text of a login file for a program. It is a copy of the current login with the token from `answer`, the
 /// server's JSON response, and with another account if one is given.
-pub(crate) fn for_program(account: Option<String>, answer: &str) -> Result<String, Error> {
-    let login = read()?;
-    let Token { token } = parse(answer)?;
+pub(crate) fn text_for_program(account: Option<String>, answer: &str) -> Result<String, Error> {
+    let login = read_saved_login()?;
+    let TokenResponse { token } = parse(answer)?;
     Login {
         account: account.unwrap_or(login.account),
         token,
         ..login
     }
-    .text()
+    .to_toml()
 }
 
 /// Returns the path of the login file: `HEARSAY_LOGIN` if it is set, and otherwise `hearsay/login.toml` in the user's
 /// configuration folder.
-pub(crate) fn file() -> Result<PathBuf, Error> {
+pub(crate) fn file_path() -> Result<PathBuf, Error> {
     let default_path = || {
-        let folder = variable("XDG_CONFIG_HOME").or_else(|| Some(variable("HOME")?.join(".config")))?;
+        let folder = path_from_env("XDG_CONFIG_HOME").or_else(|| Some(path_from_env("HOME")?.join(".config")))?;
         Some(folder.join("hearsay/login.toml"))
     };
-    let file = variable(VARIABLE).or_else(default_path);
-    file.ok_or_else(|| Error::Usage(format!("there is no HOME for the login: name a file with {VARIABLE}")))
+    let file = path_from_env(LOGIN_FILE_VARIABLE).or_else(default_path);
+    file.ok_or_else(|| {
+        Error::Usage(format!(
+            "there is no HOME for the login: name a file with {LOGIN_FILE_VARIABLE}"
+        ))
+    })
 }
 
 /// Returns the path in an environment variable, or `None` if the variable is unset or empty.
-fn variable(name: &str) -> Option<PathBuf> {
+fn path_from_env(name: &str) -> Option<PathBuf> {
     std::env::var_os(name)
         .filter(|value| !value.is_empty())
         .map(PathBuf::from)
@@ -126,29 +130,31 @@ fn variable(name: &str) -> Option<PathBuf> {
 
 /// Returns a client for the server of the saved login.
 pub(crate) fn client() -> Result<Client, Error> {
-    let Login { url, trust, token, .. } = read()?;
+    let Login { url, trust, token, .. } = read_saved_login()?;
     Ok(Client::server(url, trust, token))
 }
 
 /// Returns whether a file holds a login. Fails if it holds anything else.
 pub(crate) fn exists(path: &Path) -> Result<bool, Error> {
-    Ok(Login::find(path)?.is_some())
+    Ok(Login::read_if_present(path)?.is_some())
 }
 
 /// Returns whether a file holds a login to this port on loopback.
 pub(crate) fn is_at_port(path: &Path, port: u16) -> Result<bool, Error> {
-    Ok(Login::find(path)?.is_some_and(|login| login.url.is_loopback() && login.url.port == port))
+    Ok(Login::read_if_present(path)?.is_some_and(|login| login.url.is_loopback() && login.url.port == port))
 }
 
 /// Reads the saved login, and fails with advice if there is none.
-fn read() -> Result<Login, Error> {
-    let path = file()?;
-    Login::find(&path)?.ok_or_else(|| {
+fn read_saved_login() -> Result<Login, Error> {
+    let path = file_path()?;
+    Login::read_if_present(&path)?.ok_or_else(|| {
         let state = if path.exists() { "is empty" } else { "does not exist" };
         let path = path.display();
-        Error::Failed(match variable(VARIABLE) {
+        Error::Failed(match path_from_env(LOGIN_FILE_VARIABLE) {
             Some(_) => {
-                format!("no login yet: {VARIABLE} names {path}, which {state}. Correct it, or: hearsay login URL")
+                format!(
+                    "no login yet: {LOGIN_FILE_VARIABLE} names {path}, which {state}. Correct it, or: hearsay login URL"
+                )
             }
             None => format!("no login yet: {path} {state}. Log in: hearsay login http://HOST:PORT"),
         })

@@ -32,7 +32,7 @@ fn read_secret(prompt: &str) -> io::Result<String> {
         return Ok(line.trim_end_matches(['\r', '\n']).to_owned());
     }
 
-    output::ask(prompt);
+    output::prompt(prompt);
     let original = tcgetattr(&input)?;
     let mut without_echo = original.clone();
     without_echo.local_modes.remove(LocalModes::ECHO);
@@ -41,6 +41,6 @@ fn read_secret(prompt: &str) -> io::Result<String> {
     // An error is returned only after the echo has been restored.
     let read = input.read_line(&mut line);
     tcsetattr(&input, OptionalActions::Flush, &original)?;
-    output::ask("\n");
+    output::prompt("\n");
     read.map(|_| line.trim_end_matches(['\r', '\n']).to_owned())
 }

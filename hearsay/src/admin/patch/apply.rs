@@ -12,13 +12,13 @@ use serde_json::{Value, json};
 
 use super::Sources;
 use crate::admin::artifact;
-use crate::admin::update::Family;
-use crate::admin::update::rollout::{Limits, Rollout};
+use crate::admin::update::UpdateFamily;
+use crate::admin::update::rollout::{RolloutFlags, RolloutLimits};
 use crate::client::Client;
 use crate::error::Error;
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct Arguments {
+pub(crate) struct PatchApplyArguments {
     /// Names, patterns such as 'libssl*', or NAME=VERSION. Default: all. Only installed packages are upgraded.
     #[arg(value_name = "PACKAGE")]
     packages: Vec<String>,
@@ -49,19 +49,19 @@ pub(crate) struct Arguments {
     #[arg(long, value_parser = duration::parse, value_name = "TIME", help_heading = "Health")]
     soak: Option<Duration>,
     #[command(flatten)]
-    pub(in crate::admin) rollout: Rollout,
+    pub(in crate::admin) rollout: RolloutFlags,
     #[command(flatten)]
-    limits: Limits,
+    limits: RolloutLimits,
 }
 
-impl Arguments {
+impl PatchApplyArguments {
     pub(super) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
-        let body = self.body(client).await?.to_string();
-        self.rollout.run(client, Family::Patches, &body, json).await
+        let body = self.prepare_body(client).await?.to_string();
+        self.rollout.run(client, UpdateFamily::Patches, &body, json).await
     }
 
     /// Validates the flags, uploads the files of `--previous`, and returns the JSON body of the request.
-    pub(in crate::admin) async fn body(&self, client: &Client) -> Result<Value, Error> {
+    pub(in crate::admin) async fn prepare_body(&self, client: &Client) -> Result<Value, Error> {
         let Self { rollout, limits, .. } = self;
         let mut body = json!({
             "packages": self.packages,
@@ -74,7 +74,7 @@ impl Arguments {
             "force": limits.force,
         });
         self.sources.add_to(&mut body);
-        rollout.add_to(&mut body)?;
+        rollout.add_to_body(&mut body)?;
         for (field, time) in [("ready", self.ready), ("soak", self.soak), ("timeout", limits.timeout)] {
             if let Some(time) = time {
                 body[field] = duration::format(time).into();

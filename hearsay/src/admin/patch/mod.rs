@@ -10,7 +10,7 @@ use control::model::patch::{Manager, Upgrade};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::update::{self, Family, Operation};
+use super::update::{self, UpdateFamily, UpdateOperation};
 use crate::client::Client;
 use crate::error::Error;
 use crate::output::escape;
@@ -22,11 +22,11 @@ Examples:
   hearsay patch apply openssl 'libssl*' --on role=front --check 'curl -f localhost'";
 
 #[derive(Debug, clap::Subcommand)]
-pub(crate) enum Command {
+pub(crate) enum PatchCommand {
     /// List the updates that hosts have pending. Exits with 1 if a host could not tell.
-    Ls(pending::Arguments),
+    Ls(pending::PatchListArguments),
     /// Upgrade installed packages, and roll all hosts back if one fails.
-    Apply(Box<apply::Arguments>),
+    Apply(Box<apply::PatchApplyArguments>),
     /// List the patches, the newest first.
     History {
         /// Most patches. 0: all.
@@ -53,18 +53,20 @@ pub(crate) enum Command {
     },
 }
 
-impl Command {
+impl PatchCommand {
     pub(crate) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
         let (id, operation) = match self {
             Self::Ls(arguments) => return arguments.run(client, json).await,
             Self::Apply(arguments) => return arguments.run(client, json).await,
-            Self::History { limit } => return update::show::list(client, Family::Patches, None, limit, json).await,
-            Self::Show { id, follow } => (id, Operation::Show { follow }),
-            Self::Cancel { id } => (id, Operation::Cancel),
-            Self::Rollback { id } => (id, Operation::RollBack),
+            Self::History { limit } => {
+                return update::show::print_list(client, UpdateFamily::Patches, None, limit, json).await;
+            }
+            Self::Show { id, follow } => (id, UpdateOperation::Show { follow }),
+            Self::Cancel { id } => (id, UpdateOperation::Cancel),
+            Self::Rollback { id } => (id, UpdateOperation::RollBack),
         };
 
-        operation.run(client, Family::Patches, id, json).await
+        operation.run(client, UpdateFamily::Patches, id, json).await
     }
 }
 
@@ -89,7 +91,7 @@ impl Sources {
 
 /// The upgrade of one package, together with the hosts that have the same upgrade.
 #[derive(Deserialize)]
-pub(super) struct Group {
+pub(super) struct UpgradeGroup {
     #[serde(flatten)]
     upgrade: Upgrade,
     hosts: Vec<String>,
@@ -97,15 +99,15 @@ pub(super) struct Group {
 
 /// The package upgrades in a patch or in the list of pending updates.
 #[derive(Deserialize)]
-pub(super) struct Packages {
+pub(super) struct PackageUpgrades {
     #[serde(default)]
-    pub(super) packages: Vec<Group>,
+    pub(super) packages: Vec<UpgradeGroup>,
 }
 
-impl Packages {
+impl PackageUpgrades {
     /// Formats the upgrades as a table, with the security updates first.
     pub(super) fn table(&self) -> String {
-        let row = |Group { upgrade, hosts }: &Group| {
+        let row = |UpgradeGroup { upgrade, hosts }: &UpgradeGroup| {
             let notes = [
                 upgrade.security.then_some("security"),
                 upgrade.kept_back.then_some("kept back"),
@@ -113,7 +115,7 @@ impl Packages {
             ];
 
             // The architecture is shown only if the same package is also listed for another architecture.
-            let is_other_architecture = |other: &Group| {
+            let is_other_architecture = |other: &UpgradeGroup| {
                 other.upgrade.name == upgrade.name && other.upgrade.architecture != upgrade.architecture
             };
             let architecture = self
@@ -129,7 +131,7 @@ impl Packages {
                 upgrade.old.as_deref().unwrap_or("-"),
                 &upgrade.new,
                 &notes.join(", "),
-                &update::show::some(hosts),
+                &update::show::abbreviate_hosts(hosts),
             ];
             cells.map(escape)
         };

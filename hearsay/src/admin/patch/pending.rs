@@ -11,10 +11,10 @@ use control::model::time::Time;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::{Packages, Sources};
+use super::{PackageUpgrades, Sources};
 use crate::admin::follow::{self, Interrupts};
 use crate::admin::submit;
-use crate::admin::target::read_lists;
+use crate::admin::target::expand_host_files;
 use crate::admin::update::notes;
 use crate::admin::view::Job;
 use crate::client::{Client, encode, parse};
@@ -22,7 +22,7 @@ use crate::error::Error;
 use crate::output;
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct Arguments {
+pub(crate) struct PatchListArguments {
     /// Hosts, as for `hearsay exec`: all, web-*, label=value, @FILE, !NAME.
     #[arg(long, default_value = "all", value_name = "HOSTS")]
     on: String,
@@ -38,7 +38,7 @@ pub(crate) struct Arguments {
 
 /// The outcome of one host's latest search for updates, as the API reports it.
 #[derive(Serialize, Deserialize)]
-struct Host {
+struct HostSearch {
     host: String,
     /// The time of the search, or `None` if the host has not searched yet.
     checked_at: Option<Time>,
@@ -51,36 +51,38 @@ struct Host {
     staleness: Staleness,
 }
 
-impl Arguments {
+impl PatchListArguments {
     pub(super) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
-        let on = read_lists(&self.on, Path::new(""))?;
+        let on = expand_host_files(&self.on, Path::new(""))?;
         let job = if self.cached {
             None
         } else {
             Some(self.search(client, &on).await?)
         };
 
-        let mut found: Value = client.read(&format!("/api/patches/pending?on={}", encode(&on))).await?;
+        let mut found: Value = client
+            .get_json(&format!("/api/patches/pending?on={}", encode(&on)))
+            .await?;
         if let Some(packages) = found["packages"].as_array_mut() {
             packages.retain(|package| !self.security || package["security"] == true);
         }
 
         // If a host's search has just failed, the server still has its earlier result, so the failure is added here.
         let tasks = job.iter().flat_map(Job::tasks);
-        for (_, task) in tasks.filter(|(_, task)| task.failure().is_some()) {
+        for (_, task) in tasks.filter(|(_, task)| task.failure_text().is_some()) {
             let mut rows = found["hosts"].as_array_mut().into_iter().flatten();
             if let Some(row) = rows.find(|row| row["host"] == task.host) {
-                row["problem"] = task.reason.clone().or_else(|| task.failure()).into();
+                row["problem"] = task.reason.clone().or_else(|| task.failure_text()).into();
             }
         }
 
-        let hosts: Vec<Host> = parse(&found["hosts"].to_string())?;
+        let hosts: Vec<HostSearch> = parse(&found["hosts"].to_string())?;
         let printed = if json {
             output::print(&found)
         } else {
             self.print(&parse(&found.to_string())?, &hosts)
         };
-        match hosts.iter().filter(|host| host.doubt().is_some()).count() {
+        match hosts.iter().filter(|host| host.unreliable_reason().is_some()).count() {
             0 => printed,
             count => Err(Error::Failed(format!(
                 "the list may be incomplete for {count} of {} hosts",
@@ -95,24 +97,24 @@ impl Arguments {
         let mut interrupts = Interrupts::catch()?;
         self.sources.add_to(&mut body);
 
-        let job: Job = parse(&submit::send(client, "/api/patches/pending", &body.to_string(), None).await?)?;
+        let job: Job = parse(&submit::post_idempotent(client, "/api/patches/pending", &body.to_string(), None).await?)?;
         follow::wait(client, &job, &mut interrupts).await?;
-        Job::read(client, job.id).await
+        Job::fetch(client, job.id).await
     }
 
     /// Prints the table of pending updates, the notes about hosts, and a summary.
-    fn print(&self, found: &Packages, hosts: &[Host]) -> Result<(), Error> {
+    fn print(&self, found: &PackageUpgrades, hosts: &[HostSearch]) -> Result<(), Error> {
         if !found.packages.is_empty() {
             output::print(found.table())?;
         }
 
         let lines = hosts.iter().flat_map(|host| {
-            notes::of_staleness(&host.staleness)
+            notes::staleness_lines(&host.staleness)
                 .into_iter()
-                .chain(host.doubt())
+                .chain(host.unreliable_reason())
                 .map(|line| (&*host.host, line))
         });
-        notes::grouped(lines).iter().try_for_each(output::print)?;
+        notes::group_by_line(lines).iter().try_for_each(output::print)?;
 
         let count_packages = |only_security: bool| {
             let groups = found
@@ -134,7 +136,7 @@ impl Arguments {
 
         match total {
             // An empty list may be incomplete, so it does not show that nothing is pending.
-            0 if hosts.iter().any(|host| host.doubt().is_some()) => Ok(()),
+            0 if hosts.iter().any(|host| host.unreliable_reason().is_some()) => Ok(()),
             0 => output::print(format_args!("no {kind} are pending")),
             _ => output::print(format_args!(
                 "pending packages: {total}, for security: {security}, on {affected} of {host_count} hosts"
@@ -143,9 +145,9 @@ impl Arguments {
     }
 }
 
-impl Host {
+impl HostSearch {
     /// Returns why the host's list of updates cannot be relied on, or `None` if it can.
-    fn doubt(&self) -> Option<String> {
+    fn unreliable_reason(&self) -> Option<String> {
         match (&self.problem, self.checked_at) {
             (Some(problem), _) => Some(format!("failed: {problem}")),
             (None, None) => Some("not searched yet".to_owned()),

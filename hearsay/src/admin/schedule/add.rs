@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use clap::{Arg, ArgGroup};
 use serde_json::{Value, json};
 
-use super::{PATH, show};
+use super::{SCHEDULES_PATH, show};
 use crate::admin::exposure::PrivateFile;
 use crate::admin::job_file;
 use crate::admin::patch::apply;
@@ -17,7 +17,7 @@ use crate::output;
 #[derive(Debug, clap::Args)]
 #[group(skip)]
 #[command(group = ArgGroup::new("work").required(true).args(["job", "patch", "sync"]), mut_args = adapt_patch_flag)]
-pub(crate) struct Arguments {
+pub(crate) struct ScheduleAddArguments {
     /// Name of the schedule.
     name: String,
     /// Its times: minute, hour, day, month and weekday, or a word such as @daily. Default: only on request.
@@ -42,7 +42,7 @@ pub(crate) struct Arguments {
     #[arg(long, requires = "on")]
     patch: bool,
     #[command(flatten)]
-    apply: apply::Arguments,
+    apply: apply::PatchApplyArguments,
 }
 
 /// Adapts a flag of `patch apply` to this command, so that it is accepted only with the kinds of work that it applies
@@ -60,7 +60,7 @@ fn adapt_patch_flag(flag: Arg) -> Arg {
     }
 }
 
-impl Arguments {
+impl ScheduleAddArguments {
     pub(super) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
         let Self {
             name,
@@ -75,17 +75,17 @@ impl Arguments {
         } = self;
         let mut body = json!({ "name": name, "cron": cron, "zone": zone });
         let dry_run = apply.rollout.dry_run;
-        let path = |dry_run| format!("{PATH}?replace={replace}&dry_run={dry_run}");
+        let path = |dry_run| format!("{SCHEDULES_PATH}?replace={replace}&dry_run={dry_run}");
 
         // The old schedule is read only for the warning below, so a failure to read it is ignored.
         let old = if replace && cron.is_none() {
-            client.get(&format!("{PATH}/{}", encode(&name))).await.ok()
+            client.get(&format!("{SCHEDULES_PATH}/{}", encode(&name))).await.ok()
         } else {
             None
         };
         let old_cron = old.and_then(|old| parse::<Value>(&old).ok()?["cron"].as_str().map(output::escape));
         if let Some(old) = old_cron {
-            output::complain(format_args!(
+            output::warn(format_args!(
                 "warning: {name} is due at `{old}`. Without --cron and --zone its replacement runs only on request"
             ));
         }
@@ -103,12 +103,12 @@ impl Arguments {
             body["job"] = json!(spec);
         } else if let Some(component) = sync {
             body["sync"] = json!({ "component": component });
-            apply.rollout.add_to(&mut body["sync"])?;
+            apply.rollout.add_to_body(&mut body["sync"])?;
         } else {
-            body["patch"] = apply.body(client).await?;
+            body["patch"] = apply.prepare_body(client).await?;
         }
 
         let response = client.send("POST", &path(dry_run), &body.to_string()).await?;
-        show::saved(&response, dry_run, json)
+        show::print_saved(&response, dry_run, json)
     }
 }

@@ -7,9 +7,9 @@ mod show;
 use control::model::job::JobId;
 use serde::Deserialize;
 
-use super::follow::{self, Interrupts, Style};
+use super::follow::{self, Interrupts, OutputStyle};
 use super::submit;
-use super::update::{self, Family};
+use super::update::{self, UpdateFamily};
 use super::view::Job;
 use crate::client::{Client, encode, parse};
 use crate::error::Error;
@@ -24,12 +24,12 @@ Examples:
   hearsay schedule run flush";
 
 /// The API route of the schedules.
-const PATH: &str = "/api/schedules";
+const SCHEDULES_PATH: &str = "/api/schedules";
 
 #[derive(Debug, clap::Subcommand)]
-pub(crate) enum Command {
+pub(crate) enum ScheduleCommand {
     /// Save a job, a patch or an `update sync`. It runs with your rights, on the hosts that fit at each run.
-    Add(Box<add::Arguments>),
+    Add(Box<add::ScheduleAddArguments>),
     /// List the schedules with their next and last runs.
     Ls,
     /// Print a schedule with its work, its next runs and its last events.
@@ -38,7 +38,7 @@ pub(crate) enum Command {
         name: String,
     },
     /// Start a run now, and follow it to its end. Ctrl-C cancels it.
-    Run(Run),
+    Run(ScheduleRunArguments),
     /// Pass over the due times until `resume`. A run that has started continues.
     Pause {
         /// Name of the schedule.
@@ -57,7 +57,7 @@ pub(crate) enum Command {
 }
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct Run {
+pub(crate) struct ScheduleRunArguments {
     /// Name of the schedule.
     name: String,
     /// Key of the request. The same key means the same run, so a repeated command starts nothing twice.
@@ -67,12 +67,12 @@ pub(crate) struct Run {
     #[arg(long, conflicts_with_all = ["group", "quiet"])]
     detach: bool,
     #[command(flatten)]
-    style: Style,
+    style: OutputStyle,
 }
 
 /// The server's response to a request that runs a schedule now.
 #[derive(Deserialize)]
-struct Started {
+struct StartedRun {
     /// The kind of the schedule's work: `patch`, `sync`, or otherwise a job.
     kind: String,
     /// The number of the job, patch or update. It is `None` if a sync found no host that lacks the latest release.
@@ -81,42 +81,48 @@ struct Started {
     replayed: bool,
 }
 
-impl Command {
+impl ScheduleCommand {
     pub(crate) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
         match self {
             Self::Add(arguments) => arguments.run(client, json).await,
-            Self::Ls => show::list(&client.get(PATH).await?, json),
-            Self::Show { name } => show::details(&client.get(&path(&name)?).await?, json),
+            Self::Ls => show::print_list(&client.get(SCHEDULES_PATH).await?, json),
+            Self::Show { name } => show::print_details(&client.get(&schedule_path(&name)?).await?, json),
             Self::Run(arguments) => arguments.run(client, json).await,
-            Self::Pause { name } => show::state(&client.send("POST", &(path(&name)? + "/pause"), "").await?, json),
-            Self::Resume { name } => show::state(&client.send("POST", &(path(&name)? + "/resume"), "").await?, json),
-            Self::Rm { name } => client.send("DELETE", &path(&name)?, "").await.map(drop),
+            Self::Pause { name } => show::print_state(
+                &client.send("POST", &(schedule_path(&name)? + "/pause"), "").await?,
+                json,
+            ),
+            Self::Resume { name } => show::print_state(
+                &client.send("POST", &(schedule_path(&name)? + "/resume"), "").await?,
+                json,
+            ),
+            Self::Rm { name } => client.send("DELETE", &schedule_path(&name)?, "").await.map(drop),
         }
     }
 }
 
 /// Validates the name of a schedule, and returns the schedule's path in the API.
-fn path(name: &str) -> Result<String, Error> {
+fn schedule_path(name: &str) -> Result<String, Error> {
     control::model::text::check_name("the schedule", name).map_err(Error::Usage)?;
-    Ok(format!("{PATH}/{}", encode(name)))
+    Ok(format!("{SCHEDULES_PATH}/{}", encode(name)))
 }
 
-impl Run {
+impl ScheduleRunArguments {
     async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
         let Self { name, key, detach, style } = self;
         let has_key = key.is_some();
         let interrupts = (!detach).then(Interrupts::catch).transpose()?;
 
-        let text = submit::send(client, &(path(&name)? + "/run"), "", key).await?;
-        let Started { kind, job, replayed } = parse(&text)?;
+        let text = submit::post_idempotent(client, &(schedule_path(&name)? + "/run"), "", key).await?;
+        let StartedRun { kind, job, replayed } = parse(&text)?;
 
         let (noun, family) = match kind.as_str() {
-            "patch" => ("patch", Some(Family::Patches)),
-            "sync" => ("update", Some(Family::Updates)),
+            "patch" => ("patch", Some(UpdateFamily::Patches)),
+            "sync" => ("update", Some(UpdateFamily::Updates)),
             _ => ("job", None),
         };
         if let Some(id) = job.filter(|_| has_key && replayed) {
-            output::complain(format_args!("the key belongs to {noun} {id}: nothing new starts"));
+            output::warn(format_args!("the key belongs to {noun} {id}: nothing new starts"));
         }
 
         // `interrupts` is `None` with `--detach`, and `family` is `None` for a plain job.
@@ -128,7 +134,7 @@ impl Run {
                 update::follow_new(client, family, id, json, interrupts).await
             }
             (Some(id), interrupts, None) => {
-                follow::run(client, &Job::read(client, id).await?, style, json, interrupts).await
+                follow::run(client, &Job::fetch(client, id).await?, style, json, interrupts).await
             }
         }
     }

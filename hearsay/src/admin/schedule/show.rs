@@ -13,7 +13,7 @@ use crate::error::Error;
 use crate::output::{self, escape};
 
 /// The number of upcoming due times that are printed. A dry run prints all that the server returns.
-const NEXT: usize = 3;
+const DUE_TIMES_SHOWN: usize = 3;
 
 /// A schedule as the API reports it.
 #[derive(Deserialize)]
@@ -26,9 +26,9 @@ struct Schedule {
     zone: Option<String>,
     paused: bool,
     /// The upcoming due times.
-    next: Vec<Due>,
-    last_run: Option<Run>,
-    last_skip: Option<Skip>,
+    next: Vec<DueTime>,
+    last_run: Option<ScheduleRun>,
+    last_skip: Option<SkippedRun>,
     job: Option<SavedJob>,
     /// The request fields of a patch or of a sync. Both are printed in the same way.
     #[serde(alias = "sync")]
@@ -41,14 +41,14 @@ struct Schedule {
 
 /// A time at which a schedule is due.
 #[derive(Deserialize)]
-struct Due {
+struct DueTime {
     /// The time as text, in the schedule's time zone.
     local: String,
 }
 
 /// One run of a schedule.
 #[derive(Deserialize)]
-struct Run {
+struct ScheduleRun {
     at: Time,
     /// The number of the run's job, or `None` if a sync found no host to update.
     job: Option<JobId>,
@@ -57,7 +57,7 @@ struct Run {
     ended_at: Option<Time>,
 }
 
-impl Run {
+impl ScheduleRun {
     /// Returns the time at which the run ended, or at which it started if it has not ended.
     ///
     /// The end is preferred because a run that has caused later due times to be skipped ends after those skips.
@@ -68,7 +68,7 @@ impl Run {
 
 /// A due time at which no run was started.
 #[derive(Deserialize)]
-struct Skip {
+struct SkippedRun {
     at: Time,
 }
 
@@ -80,7 +80,7 @@ struct SavedJob {
 
 impl Schedule {
     /// Returns the cron expression with its time zone, or "on request".
-    fn when(&self) -> String {
+    fn timing_label(&self) -> String {
         self.cron
             .as_ref()
             .zip(self.zone.as_ref())
@@ -88,10 +88,10 @@ impl Schedule {
     }
 
     /// Describes the latest run or the latest skip, whichever is more recent.
-    fn last(&self) -> String {
+    fn last_run_label(&self) -> String {
         match (&self.last_run, &self.last_skip) {
             (run, Some(skip)) if run.as_ref().is_none_or(|run| run.changed_at() < skip.at) => "skipped".to_owned(),
-            (Some(Run { job: Some(job), state, .. }), _) => {
+            (Some(ScheduleRun { job: Some(job), state, .. }), _) => {
                 format!("job {job} {}", state.as_deref().unwrap_or("deleted"))
             }
             (Some(_), _) => "no host was lagging".to_owned(),
@@ -100,28 +100,28 @@ impl Schedule {
     }
 
     /// Prints the schedule's summary line and at most `due_times_max` upcoming due times.
-    fn print_head(&self, due_times_max: usize) -> Result<(), Error> {
+    fn print_summary(&self, due_times_max: usize) -> Result<(), Error> {
         let Self { name, kind, owner, .. } = self;
         let paused = if self.paused { ", paused" } else { "" };
         output::print(escape(&format!(
             "schedule {name}: {kind} as {owner}, {}{paused}",
-            self.when()
+            self.timing_label()
         )))?;
 
         for (index, due) in self.next.iter().take(due_times_max).enumerate() {
-            field(if index == 0 { "next" } else { "" }, &due.local)?;
+            print_field(if index == 0 { "next" } else { "" }, &due.local)?;
         }
         Ok(())
     }
 }
 
 /// Prints one indented line with a label and its value.
-fn field(label: &str, value: &str) -> Result<(), Error> {
+fn print_field(label: &str, value: &str) -> Result<(), Error> {
     output::print(format_args!("  {label:9} {}", escape(value)))
 }
 
 /// Prints the response to `schedule ls`.
-pub(super) fn list(text: &str, json: bool) -> Result<(), Error> {
+pub(super) fn print_list(text: &str, json: bool) -> Result<(), Error> {
     if json {
         return output::print_json(text);
     }
@@ -135,9 +135,9 @@ pub(super) fn list(text: &str, json: bool) -> Result<(), Error> {
             &schedule.name,
             &schedule.kind,
             &schedule.owner,
-            &schedule.when(),
+            &schedule.timing_label(),
             next,
-            &schedule.last(),
+            &schedule.last_run_label(),
         ]
         .map(escape)
     };
@@ -148,26 +148,26 @@ pub(super) fn list(text: &str, json: bool) -> Result<(), Error> {
 }
 
 /// Prints the response to `schedule pause` or `schedule resume`.
-pub(super) fn state(text: &str, json: bool) -> Result<(), Error> {
+pub(super) fn print_state(text: &str, json: bool) -> Result<(), Error> {
     if json {
         output::print_json(text)
     } else {
-        parse::<Schedule>(text)?.print_head(NEXT)
+        parse::<Schedule>(text)?.print_summary(DUE_TIMES_SHOWN)
     }
 }
 
 /// Prints the response to `schedule add`.
-pub(super) fn saved(text: &str, dry_run: bool, json: bool) -> Result<(), Error> {
+pub(super) fn print_saved(text: &str, dry_run: bool, json: bool) -> Result<(), Error> {
     let schedule: Schedule = parse(text)?;
     if let Some(warning) = &schedule.warning {
-        output::complain(format_args!("warning: a run would be refused now: {}", escape(warning)));
+        output::warn(format_args!("warning: a run would be refused now: {}", escape(warning)));
     }
 
     if json {
         return output::print_json(text);
     }
 
-    schedule.print_head(if dry_run { usize::MAX } else { NEXT })?;
+    schedule.print_summary(if dry_run { usize::MAX } else { DUE_TIMES_SHOWN })?;
     if dry_run {
         output::print("dry run: nothing was saved")
     } else {
@@ -176,22 +176,22 @@ pub(super) fn saved(text: &str, dry_run: bool, json: bool) -> Result<(), Error> 
 }
 
 /// Prints the response to `schedule show`: the schedule, its work and its events.
-pub(super) fn details(text: &str, json: bool) -> Result<(), Error> {
+pub(super) fn print_details(text: &str, json: bool) -> Result<(), Error> {
     if json {
         return output::print_json(text);
     }
 
     let schedule: Schedule = parse(text)?;
-    schedule.print_head(NEXT)?;
-    field("last", &schedule.last())?;
+    schedule.print_summary(DUE_TIMES_SHOWN)?;
+    print_field("last", &schedule.last_run_label())?;
 
     for (key, value) in schedule.patch.iter().flatten() {
         let plain_text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
         match value {
             Value::Null | Value::Bool(false) => {}
             Value::Array(list) if list.is_empty() => {}
-            Value::Array(list) => field(key, &Vec::from_iter(list.iter().map(plain_text)).join(" "))?,
-            value => field(key, &plain_text(value))?,
+            Value::Array(list) => print_field(key, &Vec::from_iter(list.iter().map(plain_text)).join(" "))?,
+            value => print_field(key, &plain_text(value))?,
         }
     }
     if let Some(job) = schedule.job {
@@ -212,7 +212,7 @@ pub(super) fn details(text: &str, json: bool) -> Result<(), Error> {
 
 fn print_job(job: SavedJob) -> Result<(), Error> {
     if job.keep_going {
-        field("failures", "it keeps going")?;
+        print_field("failures", "it keeps going")?;
     }
 
     for mut stage in job.stages {
@@ -221,9 +221,9 @@ fn print_job(job: SavedJob) -> Result<(), Error> {
         print_stage(&parse(&stage.to_string())?)?;
 
         if let Some(percent) = stage["parallel_percent"].as_u64() {
-            field("parallel", &format!("{percent}%"))?;
+            print_field("parallel", &format!("{percent}%"))?;
         }
-        field("on", stage["on"].as_str().unwrap_or_default())?;
+        print_field("on", stage["on"].as_str().unwrap_or_default())?;
     }
     Ok(())
 }

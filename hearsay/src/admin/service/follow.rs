@@ -11,14 +11,14 @@ use control::model::update::State;
 use tokio::time::sleep;
 
 use super::show::Operation;
-use crate::admin::follow::stream::{Filter, Frame, Stream};
-use crate::admin::follow::{Identity, Interrupts, cancel_on_signal, persist};
+use crate::admin::follow::stream::{JobFrame, JobStream, StreamFilter};
+use crate::admin::follow::{IdReuseGuard, Interrupts, cancel_on_signal, send_with_retry};
 use crate::client::{Client, parse};
 use crate::error::Error;
 use crate::output::{self, escape};
 
 /// The interval at which the operation is polled while it has no job whose output is still to be printed.
-const INTERVAL: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Follows an operation, prints its result, and fails unless it has succeeded.
 ///
@@ -26,13 +26,13 @@ const INTERVAL: Duration = Duration::from_millis(250);
 pub(super) async fn run(client: &Client, id: JobId, json: bool, interrupts: Option<Interrupts>) -> Result<(), Error> {
     let work = async {
         let (operation, text) = watch(client, id, json).await.inspect_err(|_| {
-            output::complain(format_args!(
+            output::warn(format_args!(
                 "job {id} continues on the server: see `hearsay service follow`"
             ));
         })?;
 
         if !json {
-            operation.remarks().into_iter().for_each(output::complain);
+            operation.follow_up_lines().into_iter().for_each(output::warn);
         }
         let printed = output::print(if json { text } else { operation.summary() });
         if operation.state == State::Successful {
@@ -52,13 +52,13 @@ pub(super) async fn run(client: &Client, id: JobId, json: bool, interrupts: Opti
 /// or its rollback is deferred. Returns the operation and its JSON text.
 async fn watch(client: &Client, id: JobId, is_quiet: bool) -> Result<(Operation, String), Error> {
     let mut shown_jobs = BTreeSet::new();
-    let mut reuse_guard = Identity::default();
+    let mut reuse_guard = IdReuseGuard::default();
 
     loop {
-        let text = persist(client, "GET", &format!("/api/service-operations/{id}")).await?;
+        let text = send_with_retry(client, "GET", &format!("/api/service-operations/{id}")).await?;
         let operation: Operation = parse(&text)?;
         // A server that was restored from a backup may have given the same number to another operation.
-        reuse_guard.confirm(operation.created_at, format_args!("operation {id}"))?;
+        reuse_guard.check(operation.created_at, format_args!("operation {id}"))?;
 
         let is_settled = !operation.state.is_open() || operation.deferred;
         // A deferred rollback continues with further jobs, but this command does not wait for them.
@@ -75,7 +75,7 @@ async fn watch(client: &Client, id: JobId, is_quiet: bool) -> Result<(Operation,
             Some(job) => {
                 // The jobs after the operation's own job belong to its rollback.
                 if job != id && shown_jobs.len() == 1 {
-                    say(format_args!(
+                    print_ignoring_errors(format_args!(
                         "rolling back: {}",
                         escape(operation.reason.as_deref().unwrap_or_default())
                     ));
@@ -84,37 +84,37 @@ async fn watch(client: &Client, id: JobId, is_quiet: bool) -> Result<(Operation,
                 print_output(client, job).await?;
             }
             None if is_settled => return Ok((operation, text)),
-            None => sleep(INTERVAL).await,
+            None => sleep(POLL_INTERVAL).await,
         }
     }
 }
 
 /// Prints a line and ignores errors. A closed standard output must not stop the command, because its exit code reports
 /// how the operation ended.
-fn say(line: impl std::fmt::Display) {
+fn print_ignoring_errors(line: impl std::fmt::Display) {
     let _ = output::print(line);
 }
 
 /// Prints the output of a job's hosts until the job ends. The name of a stage is printed before the stage's first line.
 async fn print_output(client: &Client, job: JobId) -> Result<(), Error> {
-    let filter = Filter { follow: true, ..Filter::default() };
-    let mut stream = Stream::new(client, job, &filter);
+    let filter = StreamFilter { follow: true, ..StreamFilter::default() };
+    let mut stream = JobStream::new(client, job, &filter);
     let mut heading: Option<String> = None;
     // The output of each host that does not form a complete line yet.
     let mut partial_lines = BTreeMap::<String, Vec<u8>>::new();
 
     while let Some(frame) = stream.next().await? {
         match frame {
-            Frame::Job(job) if job.state == job::State::Pending => {
+            JobFrame::Job(job) if job.state == job::State::Pending => {
                 if let Some(reason) = &job.reason {
-                    say(escape(reason));
+                    print_ignoring_errors(escape(reason));
                 }
             }
 
-            Frame::Stage(stage) => {
+            JobFrame::Stage(stage) => {
                 // Most stages are steps of the agent's own program, which have a short description. The other stages
                 // have a whole script as their command, which is too long for a heading.
-                let command = stage.command();
+                let command = stage.action_text();
                 heading = Some(if command.starts_with("bash -c") {
                     "protect the data".to_owned()
                 } else {
@@ -122,21 +122,21 @@ async fn print_output(client: &Client, job: JobId) -> Result<(), Error> {
                 });
             }
 
-            Frame::Output { host, data } => {
+            JobFrame::Output { host, data } => {
                 let buffer = partial_lines.entry(host.clone()).or_default();
                 buffer.extend(data);
                 let complete_bytes = buffer.iter().rposition(|&byte| byte == b'\n').map_or(0, |end| end + 1);
 
                 for line in String::from_utf8_lossy(buffer.drain(..complete_bytes).as_slice()).lines() {
                     if let Some(heading) = heading.take() {
-                        say(format_args!("--- {}", escape(&heading)));
+                        print_ignoring_errors(format_args!("--- {}", escape(&heading)));
                     }
 
                     // The agent's program reports its own errors with this prefix.
                     let line = line
                         .strip_prefix("hearsay: ")
                         .map_or(line.to_owned(), |message| format!("failed: {message}"));
-                    say(format_args!("{host}  {}", escape(&line.replace('\t', "  "))));
+                    print_ignoring_errors(format_args!("{host}  {}", escape(&line.replace('\t', "  "))));
                 }
             }
 

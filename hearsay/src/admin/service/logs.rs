@@ -3,17 +3,17 @@
 
 use serde_json::json;
 
-use super::Named;
-use super::request::hosts;
-use crate::admin::follow::{self, Interrupts, Style};
+use super::ServiceSelector;
+use super::request::expand_hosts;
+use crate::admin::follow::{self, Interrupts, OutputStyle};
 use crate::admin::submit;
 use crate::client::{Client, parse};
 use crate::error::Error;
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct Logs {
+pub(crate) struct ServiceLogsArguments {
     #[command(flatten)]
-    service: Named,
+    service: ServiceSelector,
     /// Only the members on these hosts.
     #[arg(long, value_name = "HOSTS")]
     on: Option<String>,
@@ -25,13 +25,13 @@ pub(crate) struct Logs {
     follow: bool,
 }
 
-impl Logs {
+impl ServiceLogsArguments {
     pub(super) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
-        let body = json!({ "on": hosts(self.on)?, "lines": self.lines, "follow": self.follow }).to_string();
-        let path = format!("{}/logs", self.service.path(client).await?);
+        let body = json!({ "on": expand_hosts(self.on)?, "lines": self.lines, "follow": self.follow }).to_string();
+        let path = format!("{}/logs", self.service.resolve_path(client).await?);
 
         let interrupts = Interrupts::catch()?;
-        let job = parse(&submit::send(client, &path, &body, None).await?)?;
-        follow::run(client, &job, Style::live(), json, Some(interrupts)).await
+        let job = parse(&submit::post_idempotent(client, &path, &body, None).await?)?;
+        follow::run(client, &job, OutputStyle::live(), json, Some(interrupts)).await
     }
 }

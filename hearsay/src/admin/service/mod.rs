@@ -15,8 +15,8 @@ use serde_json::json;
 
 use crate::client::{Client, encode};
 use crate::error::Error;
-use request::{Content, Manner, hosts, pairs, roles};
-use show::Status;
+use request::{ContentFlags, OperationFlags, expand_hosts, parse_pairs, parse_roles};
+use show::ServiceStatus;
 pub(super) use show::warn_of_members;
 
 pub(super) const EXAMPLES: &str = "\
@@ -30,7 +30,7 @@ Examples:
 
 /// A service that exists.
 #[derive(Debug, clap::Args)]
-pub(crate) struct Named {
+pub(crate) struct ServiceSelector {
     /// Name of the service.
     name: String,
     /// Its cluster, if several have a service of this name.
@@ -40,16 +40,16 @@ pub(crate) struct Named {
 
 // The arguments that every operation on an existing service takes.
 #[derive(Debug, clap::Args)]
-pub(crate) struct Plain {
+pub(crate) struct OperationArguments {
     #[command(flatten)]
-    service: Named,
+    service: ServiceSelector,
     #[command(flatten)]
-    manner: Manner,
+    manner: OperationFlags,
 }
 
 // The arguments of `hearsay service add`.
 #[derive(Debug, clap::Args)]
-pub(crate) struct New {
+pub(crate) struct ServiceAddArguments {
     /// Name of the service.
     name: String,
     /// The stack: NAME, or NAME=VERSION.
@@ -71,15 +71,15 @@ pub(crate) struct New {
     #[arg(long = "use", value_name = "SERVICE")]
     uses: Vec<String>,
     #[command(flatten)]
-    content: Content,
+    content: ContentFlags,
     #[command(flatten)]
-    manner: Manner,
+    manner: OperationFlags,
 }
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct Set {
+pub(crate) struct ServiceSetArguments {
     #[command(flatten)]
-    plain: Plain,
+    plain: OperationArguments,
     /// Settings. The others keep their values. Some stacks pass conf.NAME=VALUE to their software as it is.
     #[arg(value_name = "NAME=VALUE", required_unless_present_any = ["unset", "stack", "package", "env_file"])]
     settings: Vec<String>,
@@ -90,13 +90,13 @@ pub(crate) struct Set {
     #[arg(long)]
     stack: Option<String>,
     #[command(flatten)]
-    content: Content,
+    content: ContentFlags,
 }
 
 #[derive(Debug, Subcommand)]
-pub(crate) enum Command {
+pub(crate) enum ServiceCommand {
     /// Install and start a service. After a failure, the same command continues.
-    Add(New),
+    Add(ServiceAddArguments),
     /// List the services.
     Ls {
         /// Only those of this cluster.
@@ -104,39 +104,39 @@ pub(crate) enum Command {
         cluster: Option<String>,
     },
     /// Print the members of a service. Exits with 1 unless all are healthy, or all are stopped as wanted.
-    Status(Named),
+    Status(ServiceSelector),
     /// Print the settings.
     Settings {
         #[command(flatten)]
-        service: Named,
+        service: ServiceSelector,
         /// A settings version. Default: the current one.
         version: Option<u32>,
     },
     /// Change settings, one member at a time, and roll back if one fails.
-    Set(Set),
+    Set(ServiceSetArguments),
     /// Bring back the content of an earlier settings version, as `set` would.
     Revert {
         #[command(flatten)]
-        plain: Plain,
+        plain: OperationArguments,
         /// The settings version. `hearsay service history` lists them.
         version: u32,
     },
     /// Restart all members, one at a time.
     Restart {
         #[command(flatten)]
-        plain: Plain,
+        plain: OperationArguments,
         /// Only the members on these hosts.
         #[arg(long, value_name = "HOSTS")]
         on: Option<String>,
     },
     /// Start the members that do not run.
-    Start(Plain),
+    Start(OperationArguments),
     /// Stop all members.
-    Stop(Plain),
+    Stop(OperationArguments),
     /// Add members.
     Grow {
         #[command(flatten)]
-        plain: Plain,
+        plain: OperationArguments,
         /// The new hosts of one role.
         #[arg(long, value_name = "ROLE=HOSTS", required = true)]
         role: Vec<String>,
@@ -144,7 +144,7 @@ pub(crate) enum Command {
     /// Take members out, also those of a failed `grow` or of a lost host. Their data is set aside on their hosts.
     Shrink {
         #[command(flatten)]
-        plain: Plain,
+        plain: OperationArguments,
         /// The hosts whose members leave.
         #[arg(long, value_name = "HOSTS", required_unless_present = "role")]
         on: Option<String>,
@@ -155,7 +155,7 @@ pub(crate) enum Command {
     /// Move the members of one host to another. They get their data from the other members.
     Replace {
         #[command(flatten)]
-        plain: Plain,
+        plain: OperationArguments,
         /// The host that leaves. It may be dead.
         old: String,
         /// The host that joins.
@@ -164,24 +164,24 @@ pub(crate) enum Command {
     /// Make a replica the primary, planned or after the primary's death. The former one becomes a replica.
     Promote {
         #[command(flatten)]
-        plain: Plain,
+        plain: OperationArguments,
         /// The host of the replica.
         host: String,
     },
     /// Print the last output of the members.
-    Logs(logs::Logs),
+    Logs(logs::ServiceLogsArguments),
     /// List the operations and settings versions, the newest first.
-    History(Named),
+    History(ServiceSelector),
     /// Wait for the latest operation, and exit with 1 unless it succeeds.
-    Follow(Named),
+    Follow(ServiceSelector),
     /// Stop and remove a service. Its storage stays on the hosts.
-    Rm(Plain),
+    Rm(OperationArguments),
 }
 
-impl Named {
+impl ServiceSelector {
     /// Returns the path of the service in the API. Without `--cluster`, it asks the server which cluster has the
     /// service.
-    async fn path(&self, client: &Client) -> Result<String, Error> {
+    async fn resolve_path(&self, client: &Client) -> Result<String, Error> {
         let path = |cluster: &str| format!("/api/services/{}/{}", encode(cluster), encode(&self.name));
         let Self { name, cluster } = self;
         control::model::text::check_name("the service", name).map_err(Error::Usage)?;
@@ -189,7 +189,7 @@ impl Named {
             return Ok(path(cluster));
         }
 
-        let services: Vec<Status> = client.read("/api/services").await?;
+        let services: Vec<ServiceStatus> = client.get_json("/api/services").await?;
         let clusters: Vec<&str> = services
             .iter()
             .filter(|service| service.name == *name)
@@ -208,54 +208,66 @@ impl Named {
     }
 }
 
-impl Command {
+impl ServiceCommand {
     pub(crate) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
         let (plain, route, body) = match self {
             Self::Add(arguments) => return arguments.run(client, json).await,
-            Self::Ls { cluster } => return show::list(client, cluster.as_deref(), json).await,
-            Self::Status(service) => return show::status(client, &service.path(client).await?, json).await,
-            Self::History(service) => return show::history(client, &service.path(client).await?, json).await,
+            Self::Ls { cluster } => return show::print_list(client, cluster.as_deref(), json).await,
+            Self::Status(service) => {
+                return show::print_status(client, &service.resolve_path(client).await?, json).await;
+            }
+            Self::History(service) => {
+                return show::print_history(client, &service.resolve_path(client).await?, json).await;
+            }
             Self::Settings { service, version } => {
-                return show::settings(client, &service.path(client).await?, version, json).await;
+                return show::print_settings(client, &service.resolve_path(client).await?, version, json).await;
             }
             Self::Follow(service) => {
-                let status: Status = client.read(&service.path(client).await?).await?;
+                let status: ServiceStatus = client.get_json(&service.resolve_path(client).await?).await?;
                 let id = status.operation.map_or(0, |operation| operation.id);
                 return follow::run(client, id, json, None).await;
             }
 
-            Self::Set(Set { plain, settings, unset, stack, content }) => {
-                let mut settings = pairs(&settings, "a setting is NAME=VALUE")?;
+            Self::Set(ServiceSetArguments { plain, settings, unset, stack, content }) => {
+                let mut settings = parse_pairs(&settings, "a setting is NAME=VALUE")?;
                 if let Some(name) = unset.iter().find(|name| settings.contains_key(*name)) {
                     return Err(Error::Usage(format!("{name:?} is both set and unset: choose one")));
                 }
                 settings.extend(unset.into_iter().map(|name| (name, json!(null))));
 
                 // A wrong name must be found before a large package is uploaded.
-                plain.service.path(client).await?;
+                plain.service.resolve_path(client).await?;
                 let body = json!({ "settings": settings, "stack": stack });
                 (plain, "settings", content.add_to(client, body).await?)
             }
 
             Self::Revert { plain, version } => (plain, "revert", json!({ "version": version })),
-            Self::Grow { plain, role } => (plain, "grow", json!({ "roles": roles(&role)? })),
-            Self::Shrink { plain, on, role } => (plain, "shrink", json!({ "on": hosts(on)?, "roles": roles(&role)? })),
+            Self::Grow { plain, role } => (plain, "grow", json!({ "roles": parse_roles(&role)? })),
+            Self::Shrink { plain, on, role } => (
+                plain,
+                "shrink",
+                json!({ "on": expand_hosts(on)?, "roles": parse_roles(&role)? }),
+            ),
             Self::Replace { plain, old, new } => (plain, "replace", json!({ "old": old, "new": new })),
             Self::Promote { plain, host } => (plain, "promote", json!({ "host": host })),
             Self::Logs(logs) => return logs.run(client, json).await,
-            Self::Restart { plain, on } => (plain, "restart", hosts(on)?.map_or(json!({}), |on| json!({ "on": on }))),
+            Self::Restart { plain, on } => (
+                plain,
+                "restart",
+                expand_hosts(on)?.map_or(json!({}), |on| json!({ "on": on })),
+            ),
             Self::Start(plain) => (plain, "start", json!({})),
             Self::Stop(plain) => (plain, "stop", json!({})),
             Self::Rm(plain) => (plain, "remove", json!({})),
         };
 
-        let path = format!("{}/{route}", plain.service.path(client).await?);
+        let path = format!("{}/{route}", plain.service.resolve_path(client).await?);
         let method = if route == "settings" { "PUT" } else { "POST" };
         plain.manner.run(client, (method, &path), body, json).await
     }
 }
 
-impl New {
+impl ServiceAddArguments {
     async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
         let Self {
             name,
@@ -268,10 +280,10 @@ impl New {
             content,
             manner,
         } = self;
-        let on = hosts(on)?;
+        let on = expand_hosts(on)?;
         let body = json!({
-            "name": name, "stack": stack, "on": on, "roles": roles(&role)?, "cluster": cluster, "uses": uses,
-            "settings": pairs(&set, "a setting is NAME=VALUE")?,
+            "name": name, "stack": stack, "on": on, "roles": parse_roles(&role)?, "cluster": cluster, "uses": uses,
+            "settings": parse_pairs(&set, "a setting is NAME=VALUE")?,
         });
 
         let body = content.add_to(client, body).await?;

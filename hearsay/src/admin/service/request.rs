@@ -8,9 +8,9 @@ use control::model::duration;
 use serde_json::{Map, Value, json};
 
 use super::follow;
-use super::show::{Operation, Preview};
+use super::show::{Operation, OperationPreview};
 use crate::admin::follow::Interrupts;
-use crate::admin::target::read_lists;
+use crate::admin::target::expand_host_files;
 use crate::admin::{artifact, submit};
 use crate::client::{Client, parse};
 use crate::error::Error;
@@ -19,7 +19,7 @@ use crate::output;
 // The flags that name a service's software and its secrets.
 #[derive(Debug, clap::Args)]
 #[group(skip)]
-pub(super) struct Content {
+pub(super) struct ContentFlags {
     /// A tar archive with the software, for a stack that needs one.
     #[arg(long, value_name = "FILE")]
     package: Option<PathBuf>,
@@ -32,7 +32,7 @@ pub(super) struct Content {
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Operation")]
 #[group(skip)]
-pub(super) struct Manner {
+pub(super) struct OperationFlags {
     /// Time within which a member must be healthy after its start, or safe to stop. Default: 1m.
     #[arg(long, value_parser = duration::parse, value_name = "TIME")]
     ready: Option<Duration>,
@@ -62,7 +62,7 @@ pub(super) struct Manner {
 
 /// Parses arguments of the form `NAME=VALUE` into a JSON object. `form` describes the expected form in an error
 /// message.
-pub(super) fn pairs(words: &[String], form: &str) -> Result<Map<String, Value>, Error> {
+pub(super) fn parse_pairs(words: &[String], form: &str) -> Result<Map<String, Value>, Error> {
     let mut pairs = Map::new();
     for word in words {
         let (name, value) = word
@@ -76,20 +76,20 @@ pub(super) fn pairs(words: &[String], form: &str) -> Result<Map<String, Value>, 
 }
 
 /// Expands each `@FILE` in an optional choice of hosts.
-pub(super) fn hosts(on: Option<String>) -> Result<Option<String>, Error> {
-    on.map(|on| read_lists(&on, Path::new(""))).transpose()
+pub(super) fn expand_hosts(on: Option<String>) -> Result<Option<String>, Error> {
+    on.map(|on| expand_host_files(&on, Path::new(""))).transpose()
 }
 
 /// Parses arguments of the form `ROLE=HOSTS` into a JSON object, and expands each `@FILE` among the hosts.
-pub(super) fn roles(words: &[String]) -> Result<Map<String, Value>, Error> {
-    let mut roles = pairs(words, "write --role ROLE=HOSTS")?;
+pub(super) fn parse_roles(words: &[String]) -> Result<Map<String, Value>, Error> {
+    let mut roles = parse_pairs(words, "write --role ROLE=HOSTS")?;
     for hosts in roles.values_mut() {
-        *hosts = read_lists(hosts.as_str().unwrap_or_default(), Path::new(""))?.into();
+        *hosts = expand_host_files(hosts.as_str().unwrap_or_default(), Path::new(""))?.into();
     }
     Ok(roles)
 }
 
-impl Content {
+impl ContentFlags {
     /// Uploads the package, if there is one, and adds both flags to the JSON body of a request.
     pub(super) async fn add_to(self, client: &Client, mut body: Value) -> Result<Value, Error> {
         if let Some(package) = &self.package {
@@ -100,7 +100,7 @@ impl Content {
     }
 }
 
-impl Manner {
+impl OperationFlags {
     /// Starts an operation and follows it to its end. With `--detach` it only prints the job's number, and with
     /// `--dry-run` only a preview.
     pub(super) async fn run(
@@ -123,16 +123,16 @@ impl Manner {
             return if json {
                 output::print(text)
             } else {
-                output::print(parse::<Preview>(&text)?)
+                output::print(parse::<OperationPreview>(&text)?)
             };
         }
 
         let interrupts = (!self.detach).then(Interrupts::catch).transpose()?;
         let has_key = self.key.is_some();
-        let text = submit::send_as(client, (method, path), &body.to_string(), self.key).await?;
+        let text = submit::send_idempotent(client, (method, path), &body.to_string(), self.key).await?;
         let Operation { id, replayed, .. } = parse(&text)?;
         if has_key && replayed {
-            output::complain(format_args!("the key belongs to job {id}: nothing new starts"));
+            output::warn(format_args!("the key belongs to job {id}: nothing new starts"));
         }
 
         match interrupts {

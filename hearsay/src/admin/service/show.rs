@@ -20,7 +20,7 @@ use crate::output::{self, escape};
 
 /// A service and the state of its members.
 #[derive(Deserialize)]
-pub(super) struct Status {
+pub(super) struct ServiceStatus {
     pub(super) name: String,
     pub(super) cluster: String,
     stack: String,
@@ -40,10 +40,10 @@ pub(super) struct Status {
 /// Prints a warning for each service that still has a member on `host`, which has been removed. If the services cannot
 /// be read, it prints nothing.
 pub(in crate::admin) async fn warn_of_members(client: &Client, host: &str) {
-    let services: Vec<Status> = client.read("/api/services").await.unwrap_or_default();
-    let has_member_there = |service: &&Status| service.members.iter().any(|member| member.host == host);
-    for Status { name, .. } in services.iter().filter(has_member_there) {
-        output::complain(format_args!(
+    let services: Vec<ServiceStatus> = client.get_json("/api/services").await.unwrap_or_default();
+    let has_member_there = |service: &&ServiceStatus| service.members.iter().any(|member| member.host == host);
+    for ServiceStatus { name, .. } in services.iter().filter(has_member_there) {
+        output::warn(format_args!(
             "warning: {host} is still a member of {name}, and may still run it. Stop it on the machine, and run \
              `hearsay service shrink {name} --on {host}`"
         ));
@@ -91,7 +91,7 @@ pub(super) struct Operation {
 
 /// One numbered version of a service's settings.
 #[derive(Deserialize)]
-struct Version {
+struct SettingsVersion {
     version: u32,
     stack: String,
     stack_version: String,
@@ -103,22 +103,22 @@ struct Version {
 
 /// The result of a dry run: what an operation would change.
 #[derive(Deserialize)]
-pub(super) struct Preview {
+pub(super) struct OperationPreview {
     settings_version: u32,
     changes: Changes,
-    members: Vec<Planned>,
-    diffs: Vec<Diff>,
+    members: Vec<PlannedMember>,
+    diffs: Vec<FileDiff>,
 }
 
 /// A member in the result of a dry run.
 #[derive(Deserialize)]
-struct Planned {
+struct PlannedMember {
     changed: bool,
 }
 
 /// The change to one file, which is the same on all of `hosts`.
 #[derive(Deserialize)]
-struct Diff {
+struct FileDiff {
     role: String,
     file: String,
     hosts: Vec<String>,
@@ -130,7 +130,7 @@ fn table<const N: usize>(head: [&str; N], rows: impl Iterator<Item = [String; N]
 }
 
 /// Returns one line for each changed setting, and for each host that joins, leaves or changes its role.
-fn list_changes(changes: &Changes) -> Vec<String> {
+fn describe_changes(changes: &Changes) -> Vec<String> {
     let line = |(name, [old, new]): (&String, &[serde_json::Value; 2])| {
         let host = name.strip_prefix("member.");
         match (host, old.as_str(), new.as_str()) {
@@ -151,7 +151,7 @@ impl Operation {
             (Some(reason), _) => format!(": {}", escape(reason)),
             (None, "stop" | "remove") => String::new(),
             (None, "shrink" | "replace" | "promote") if !self.changes.is_empty() => {
-                format!(": {}", list_changes(&self.changes).join(", "))
+                format!(": {}", describe_changes(&self.changes).join(", "))
             }
             (None, _) => format!(": settings version {settings_version}"),
         };
@@ -160,7 +160,7 @@ impl Operation {
 
     /// Returns the lines that tell the user what is left to do after the operation: members that are not rolled back,
     /// advice on how to continue, skipped hosts, and the operation's notes.
-    pub(super) fn remarks(&self) -> Vec<String> {
+    pub(super) fn follow_up_lines(&self) -> Vec<String> {
         let describe_unrestored = |Debt { host, role, reason, .. }: &Debt| {
             format!(
                 "{role} on {host} is not rolled back: {}",
@@ -201,13 +201,13 @@ impl Operation {
     }
 }
 
-impl Status {
-    fn count(&self, state: State) -> usize {
+impl ServiceStatus {
+    fn count_members(&self, state: State) -> usize {
         self.members.iter().filter(|member| member.state == state).count()
     }
 
     /// Returns the word for the service's wanted state, and the state that all members should then have.
-    fn wanted(&self) -> (&'static str, State) {
+    fn wanted_state(&self) -> (&'static str, State) {
         if self.wanted == Wanted::Stopped {
             ("stopped", State::Stopped)
         } else {
@@ -233,10 +233,10 @@ impl Status {
     }
 }
 
-pub(super) async fn list(client: &Client, cluster: Option<&str>, json: bool) -> Result<(), Error> {
+pub(super) async fn print_list(client: &Client, cluster: Option<&str>, json: bool) -> Result<(), Error> {
     let mut services = Vec::new();
-    for text in client.read::<Vec<Box<RawValue>>>("/api/services").await? {
-        let service: Status = parse(text.get())?;
+    for text in client.get_json::<Vec<Box<RawValue>>>("/api/services").await? {
+        let service: ServiceStatus = parse(text.get())?;
         if cluster.is_none_or(|cluster| service.cluster == cluster) {
             services.push((service, text));
         }
@@ -246,14 +246,14 @@ pub(super) async fn list(client: &Client, cluster: Option<&str>, json: bool) -> 
         return services.iter().try_for_each(|(_, text)| output::print(text));
     }
 
-    let row = |(service, _): &(Status, _)| {
-        let (wanted, _) = service.wanted();
+    let row = |(service, _): &(ServiceStatus, _)| {
+        let (wanted, _) = service.wanted_state();
         [
             service.name.clone(),
             service.cluster.clone(),
             format!("{} {}", service.stack, service.stack_version),
             wanted.to_owned(),
-            format!("{}/{}", service.count(State::Healthy), service.members.len()),
+            format!("{}/{}", service.count_members(State::Healthy), service.members.len()),
             service.settings_version.to_string(),
             service.notes().join(", "),
         ]
@@ -263,11 +263,11 @@ pub(super) async fn list(client: &Client, cluster: Option<&str>, json: bool) -> 
 }
 
 /// Prints the service at the API path `path`, and fails unless all its members are in the wanted state.
-pub(super) async fn status(client: &Client, path: &str, json: bool) -> Result<(), Error> {
+pub(super) async fn print_status(client: &Client, path: &str, json: bool) -> Result<(), Error> {
     let text = client.get(path).await?;
-    let service: Status = parse(&text)?;
-    let Status { name, stack, stack_version, settings_version, .. } = &service;
-    let (wanted, wanted_state) = service.wanted();
+    let service: ServiceStatus = parse(&text)?;
+    let ServiceStatus { name, stack, stack_version, settings_version, .. } = &service;
+    let (wanted, wanted_state) = service.wanted_state();
 
     let untested = if service.untested { " (untested)" } else { "" };
     let mut lines = vec![format!(
@@ -279,7 +279,7 @@ pub(super) async fn status(client: &Client, path: &str, json: bool) -> Result<()
         .filter(|operation| operation.state != update::State::Successful)
     {
         lines.push(format!("last operation: {}", operation.summary()));
-        lines.extend(operation.remarks());
+        lines.extend(operation.follow_up_lines());
     }
     if service.stale {
         lines.push(format!(
@@ -308,7 +308,7 @@ pub(super) async fn status(client: &Client, path: &str, json: bool) -> Result<()
     ));
 
     let printed = output::print(if json { text } else { lines.join("\n") });
-    match service.members.len() - service.count(wanted_state) {
+    match service.members.len() - service.count_members(wanted_state) {
         0 => printed,
         count => Err(Error::Failed(format!(
             "not {}: {count} of {} members",
@@ -319,14 +319,14 @@ pub(super) async fn status(client: &Client, path: &str, json: bool) -> Result<()
 }
 
 /// Prints one version of a service's settings, by default the current one.
-pub(super) async fn settings(client: &Client, path: &str, version: Option<u32>, json: bool) -> Result<(), Error> {
+pub(super) async fn print_settings(client: &Client, path: &str, version: Option<u32>, json: bool) -> Result<(), Error> {
     let query = version.map(|version| format!("?version={version}")).unwrap_or_default();
     let text = client.get(&format!("{path}/settings{query}")).await?;
     if json {
         return output::print(text);
     }
 
-    let Version {
+    let SettingsVersion {
         version,
         stack,
         stack_version,
@@ -358,14 +358,14 @@ pub(super) async fn settings(client: &Client, path: &str, version: Option<u32>, 
 }
 
 /// Prints up to 1000 operations of a service.
-pub(super) async fn history(client: &Client, path: &str, json: bool) -> Result<(), Error> {
+pub(super) async fn print_history(client: &Client, path: &str, json: bool) -> Result<(), Error> {
     let text = client.get(&format!("{path}/history?limit=1000")).await?;
     if json {
         return output::print_json(&text);
     }
 
     let row = |operation: Operation| {
-        let detail: Vec<String> = list_changes(&operation.changes)
+        let detail: Vec<String> = describe_changes(&operation.changes)
             .into_iter()
             .chain(operation.reason.as_deref().map(escape))
             .collect();
@@ -383,12 +383,12 @@ pub(super) async fn history(client: &Client, path: &str, json: bool) -> Result<(
     output::print(table(head, parse::<Vec<Operation>>(&text)?.into_iter().map(row)))
 }
 
-impl fmt::Display for Preview {
+impl fmt::Display for OperationPreview {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for line in list_changes(&self.changes) {
+        for line in describe_changes(&self.changes) {
             writeln!(f, "{line}")?;
         }
-        for Diff { role, file, hosts, diff } in &self.diffs {
+        for FileDiff { role, file, hosts, diff } in &self.diffs {
             writeln!(f, "--- {} of {role} on {}", escape(file), hosts.join(", "))?;
             for line in diff.lines() {
                 writeln!(f, "{}", escape(&line.replace('\t', "    ")))?;

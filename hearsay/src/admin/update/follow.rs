@@ -13,30 +13,30 @@ use control::model::release::Release;
 use control::model::update::{HostState, SavedUpdate, State, Update, UpdateHost};
 use tokio::time::{sleep, timeout};
 
-use super::show::{count, summary};
-use super::{Family, notes};
+use super::show::{host_count_text, summary};
+use super::{UpdateFamily, notes};
 use crate::admin::follow::stream::READ_TIMEOUT;
-use crate::admin::follow::{Identity, Interrupts, persist};
-use crate::admin::patch::Packages;
+use crate::admin::follow::{IdReuseGuard, Interrupts, send_with_retry};
+use crate::admin::patch::PackageUpgrades;
 use crate::admin::view::Job;
 use crate::client::{Client, encode, parse};
 use crate::error::Error;
 use crate::output::{self, escape};
 
 /// The limits of the polling interval. Between them, the interval is a fiftieth of the time waited so far.
-const INTERVAL_MIN: Duration = Duration::from_millis(50);
-const INTERVAL_MAX: Duration = Duration::from_secs(1);
+const POLL_INTERVAL_MIN: Duration = Duration::from_millis(50);
+const POLL_INTERVAL_MAX: Duration = Duration::from_secs(1);
 
 /// The maximum number of logs that are printed after a failure.
 const LOGS_MAX: usize = 3;
 /// The maximum number of lines that are printed from the end of a log.
-const LOG_LINES: usize = 15;
+const LOG_TAIL_LINES: usize = 15;
 /// The number of bytes before the end of a log at which reading starts.
-const LOG_BYTES: u64 = 8 << 10;
+const LOG_TAIL_BYTES: u64 = 8 << 10;
 
 /// The version that the hosts must have for the command to succeed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Goal {
+pub(super) enum UpdateGoal {
     /// The version that the update installs.
     New,
     /// The version from before the update. This is the goal of `cancel` and `rollback`.
@@ -49,28 +49,28 @@ pub(super) enum Goal {
 pub(super) async fn run(
     client: &Client,
     text: String,
-    goal: Goal,
+    goal: UpdateGoal,
     json: bool,
     interrupts: Option<Interrupts>,
 ) -> Result<(), Error> {
     let Update { id, release, .. } = parse::<SavedUpdate>(&text)?.update;
     let noun = release.noun();
-    let path = Family::of(&release).path();
+    let path = UpdateFamily::from_release(&release).api_path();
 
-    let mut work = pin!(watch(client, text, json));
+    let mut work = pin!(poll_until_settled(client, text, json));
     // This future cancels the update at the first signal, and completes only at the second.
     let interrupted = async {
         let Some(mut interrupts) = interrupts else {
             return std::future::pending().await;
         };
         interrupts.next().await;
-        output::complain(format_args!(
+        output::warn(format_args!(
             "cancelling {noun} {id}. Ctrl-C again stops waiting for its rollback"
         ));
 
         let cancelled = async {
-            if let Err(error) = persist(client, "POST", &format!("{path}/{id}/cancel")).await {
-                output::complain(error);
+            if let Err(error) = send_with_retry(client, "POST", &format!("{path}/{id}/cancel")).await {
+                output::warn(error);
             }
             std::future::pending::<()>().await;
         };
@@ -85,20 +85,24 @@ pub(super) async fn run(
         () = interrupted => Err(Error::Reported),
     };
     let (saved, text) = watched.inspect_err(|_| {
-        output::complain(format_args!(
+        output::warn(format_args!(
             "{noun} {id} continues on the server: hearsay {noun} show {id} --follow"
         ));
     })?;
 
-    for warning in notes::copies(&text) {
-        if json { output::complain(warning) } else { say(warning) }
+    for warning in notes::synced_copy_warnings(&text) {
+        if json {
+            output::warn(warning)
+        } else {
+            print_line(warning)
+        }
     }
-    conclude(client, &saved, json.then_some(text), goal).await
+    print_outcome(client, &saved, json.then_some(text), goal).await
 }
 
 /// Prints a line and ignores errors. A closed standard output must not stop the command, because its exit code reports
 /// how the update ended.
-fn say(line: impl Display) {
+fn print_line(line: impl Display) {
     let _ = output::print(line);
 }
 
@@ -106,26 +110,26 @@ fn say(line: impl Display) {
 /// restored now. Returns the update and its JSON text.
 ///
 /// With `is_quiet`, only warnings are printed, and they go to standard error.
-async fn watch(client: &Client, mut text: String, is_quiet: bool) -> Result<(SavedUpdate, String), Error> {
+async fn poll_until_settled(client: &Client, mut text: String, is_quiet: bool) -> Result<(SavedUpdate, String), Error> {
     let started_at = Instant::now();
     let mut saved = parse::<SavedUpdate>(&text)?;
     let id = saved.update.id;
     let release = &saved.update.release;
-    let path = format!("{}/{id}", Family::of(release).path());
+    let path = format!("{}/{id}", UpdateFamily::from_release(release).api_path());
 
     if !is_quiet && saved.update.state == State::Running {
         let noun = release.noun();
         let title = release.title();
-        let hosts = count(&saved.hosts);
-        say(format_args!(
+        let hosts = host_count_text(&saved.hosts);
+        print_line(format_args!(
             "{noun} {id}: {title} on {hosts}. Logs: hearsay job follow {id}"
         ));
-        let job = Job::read(client, id)
+        let job = Job::fetch(client, id)
             .await
             .ok()
             .filter(|job| job.state == job::State::Pending);
         if let Some(reason) = job.and_then(|job| job.reason) {
-            say(escape(&reason));
+            print_line(escape(&reason));
         }
     }
 
@@ -138,10 +142,10 @@ async fn watch(client: &Client, mut text: String, is_quiet: bool) -> Result<(Sav
         new_warnings(&saved, &mut warned);
     }
 
-    let mut identity = Identity::default();
+    let mut identity = IdReuseGuard::default();
     loop {
         // A server that was restored from a backup may have given the same number to another update.
-        identity.confirm(
+        identity.check(
             saved.update.created_at,
             format_args!("{} {id}", saved.update.release.noun()),
         )?;
@@ -153,7 +157,7 @@ async fn watch(client: &Client, mut text: String, is_quiet: bool) -> Result<(Sav
         if has_prepared && !has_listed_packages {
             has_listed_packages = true;
             if !is_quiet && !saved.update.packages.is_empty() {
-                say(parse::<Packages>(&text)?.table());
+                print_line(parse::<PackageUpgrades>(&text)?.table());
             }
         }
 
@@ -162,9 +166,9 @@ async fn watch(client: &Client, mut text: String, is_quiet: bool) -> Result<(Sav
         if has_prepared || saved.is_settled() {
             for warning in new_warnings(&saved, &mut warned) {
                 if is_quiet {
-                    output::complain(warning);
+                    output::warn(warning);
                 } else {
-                    say(warning);
+                    print_line(warning);
                 }
             }
         }
@@ -177,45 +181,48 @@ async fn watch(client: &Client, mut text: String, is_quiet: bool) -> Result<(Sav
                     "stopping"
                 };
                 if saved.update.state.is_open() {
-                    say(format_args!("{activity}: {}", escape(reason)));
+                    print_line(format_args!("{activity}: {}", escape(reason)));
                 }
                 has_failed = true;
             }
-            tell_changes(&saved, &mut printed);
+            print_changes(&saved, &mut printed);
         }
 
         if saved.is_settled() {
             return Ok((saved, text));
         }
 
-        sleep((started_at.elapsed() / 50).clamp(INTERVAL_MIN, INTERVAL_MAX)).await;
-        text = persist(client, "GET", &path).await?;
+        sleep((started_at.elapsed() / 50).clamp(POLL_INTERVAL_MIN, POLL_INTERVAL_MAX)).await;
+        text = send_with_retry(client, "GET", &path).await?;
         saved = parse(&text)?;
     }
 }
 
 /// Returns the hosts' warnings that are not yet in `warned`, grouped by their text, and adds them to `warned`.
 fn new_warnings(saved: &SavedUpdate, warned: &mut BTreeSet<(String, String)>) -> Vec<String> {
-    let warnings = saved
-        .hosts
-        .iter()
-        .flat_map(|row| notes::warnings(&row.notes).into_iter().map(|line| (&*row.host, line)));
-    notes::grouped(warnings.filter(|(host, line)| warned.insert(((*host).to_owned(), line.clone()))))
+    let warnings = saved.hosts.iter().flat_map(|row| {
+        notes::warning_lines(&row.notes)
+            .into_iter()
+            .map(|line| (&*row.host, line))
+    });
+    notes::group_by_line(warnings.filter(|(host, line)| warned.insert(((*host).to_owned(), line.clone()))))
 }
 
 /// Prints a line for each host whose description has changed. `printed` holds the last description of each host.
-fn tell_changes(saved: &SavedUpdate, printed: &mut BTreeMap<String, String>) {
+fn print_changes(saved: &SavedUpdate, printed: &mut BTreeMap<String, String>) {
     let width = saved.hosts.iter().map(|row| row.host.len()).max().unwrap_or(0);
     for row in &saved.hosts {
-        if let Some(line) = describe(row, &saved.update.release).filter(|line| printed.get(&row.host) != Some(line)) {
-            say(format_args!("{:width$}  {}", row.host, escape(&line)));
+        if let Some(line) =
+            describe_host(row, &saved.update.release).filter(|line| printed.get(&row.host) != Some(line))
+        {
+            print_line(format_args!("{:width$}  {}", row.host, escape(&line)));
             printed.insert(row.host.clone(), line);
         }
     }
 }
 
 /// Returns the text that describes a host's progress, or `None` if its state is not worth a line.
-fn describe(row: &UpdateHost, release: &Release) -> Option<String> {
+fn describe_host(row: &UpdateHost, release: &Release) -> Option<String> {
     let canary = if row.canary { " (canary)" } else { "" };
     let is_patch = release.is_patch();
     let version = if is_patch { "packages" } else { &release.version };
@@ -242,7 +249,12 @@ fn describe(row: &UpdateHost, release: &Release) -> Option<String> {
 
 /// Prints the result of a settled update, and fails unless it has reached `goal`. With `--json`, `json` holds the text
 /// to print.
-async fn conclude(client: &Client, saved: &SavedUpdate, json: Option<String>, goal: Goal) -> Result<(), Error> {
+async fn print_outcome(
+    client: &Client,
+    saved: &SavedUpdate,
+    json: Option<String>,
+    goal: UpdateGoal,
+) -> Result<(), Error> {
     let id = saved.update.id;
     let state = saved.update.state;
     let noun = saved.update.release.noun();
@@ -251,8 +263,8 @@ async fn conclude(client: &Client, saved: &SavedUpdate, json: Option<String>, go
         .iter()
         .all(|row| matches!(row.state, HostState::Untouched | HostState::Skipped));
     let is_reached = match goal {
-        Goal::New => state == State::Successful,
-        Goal::Old => state == State::RolledBack || state == State::Failed && is_unchanged,
+        UpdateGoal::New => state == State::Successful,
+        UpdateGoal::Old => state == State::RolledBack || state == State::Failed && is_unchanged,
     };
 
     if json.is_none() {
@@ -262,15 +274,15 @@ async fn conclude(client: &Client, saved: &SavedUpdate, json: Option<String>, go
         let lines = saved
             .hosts
             .iter()
-            .flat_map(|row| notes::aftermath(row).into_iter().map(|line| (&*row.host, line)));
-        notes::grouped(lines).into_iter().for_each(say);
+            .flat_map(|row| notes::condition_lines(row).into_iter().map(|line| (&*row.host, line)));
+        notes::group_by_line(lines).into_iter().for_each(print_line);
     }
 
     match state {
-        State::RollingBack => output::complain(format_args!(
+        State::RollingBack => output::warn(format_args!(
             "the server restores the remaining hosts as soon as it can: hearsay {noun} show {id}"
         )),
-        State::Inconsistent => output::complain(format_args!(
+        State::Inconsistent => output::warn(format_args!(
             "repair the inconsistent hosts, then run `hearsay {noun} rollback {id}`, or a new {noun} with --force"
         )),
         _ => {}
@@ -288,22 +300,24 @@ async fn print_logs(client: &Client, saved: &SavedUpdate) {
 
     let mut logs_left = LOGS_MAX;
     for id in std::iter::once(saved.update.id).chain(restores).take(LOGS_MAX) {
-        let Ok(job) = Job::read(client, id).await else { continue };
+        let Ok(job) = Job::fetch(client, id).await else {
+            continue;
+        };
         let failed = job
             .tasks()
             .filter(|(_, task)| task.state == job::State::Failed && task.log_bytes > 0);
         // No job uses up the whole limit, so that the update's own job leaves room for the log of a failed restore.
         for (stage, task) in failed.take(logs_left.min(LOGS_MAX - 1)) {
             logs_left -= 1;
-            say(format_args!(
+            print_line(format_args!(
                 "--- hearsay job log {id} --host {} --stage {}",
                 task.host, stage.number
             ));
 
-            let offset = task.log_bytes.saturating_sub(LOG_BYTES);
-            let tail = log_end(client, id, &task.host, stage.number, offset);
+            let offset = task.log_bytes.saturating_sub(LOG_TAIL_BYTES);
+            let tail = read_log_tail(client, id, &task.host, stage.number, offset);
             for line in timeout(READ_TIMEOUT, tail).await.unwrap_or_default() {
-                say(escape(&line));
+                print_line(escape(&line));
             }
         }
     }
@@ -311,15 +325,15 @@ async fn print_logs(client: &Client, saved: &SavedUpdate) {
 
 /// Returns the last lines of a task's log, which is read from byte `offset`. After an error it returns the lines read
 /// so far.
-async fn log_end(client: &Client, id: JobId, host: &str, stage: u32, offset: u64) -> VecDeque<String> {
+async fn read_log_tail(client: &Client, id: JobId, host: &str, stage: u32, offset: u64) -> VecDeque<String> {
     let path = format!("/api/jobs/{id}/log?host={}&stage={stage}&offset={offset}", encode(host));
     let mut lines = VecDeque::new();
-    let Ok(mut log) = client.lines(&path).await else {
+    let Ok(mut log) = client.get_reader(&path).await else {
         return lines;
     };
 
-    while let Some(line) = log.bytes().await.ok().filter(|line| !line.is_empty()) {
-        lines.drain(..lines.len().saturating_sub(LOG_LINES - 1));
+    while let Some(line) = log.read_raw_line().await.ok().filter(|line| !line.is_empty()) {
+        lines.drain(..lines.len().saturating_sub(LOG_TAIL_LINES - 1));
         lines.push_back(String::from_utf8_lossy(&line).trim_end().replace('\t', "  "));
     }
     lines

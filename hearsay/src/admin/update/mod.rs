@@ -16,7 +16,7 @@ use control::model::release::Release;
 use super::follow::Interrupts;
 use crate::client::Client;
 use crate::error::Error;
-use follow::Goal;
+use follow::UpdateGoal;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -29,15 +29,15 @@ Examples:
 
 #[derive(Debug, clap::Args)]
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true, after_help = EXAMPLES)]
-pub(crate) struct Arguments {
+pub(crate) struct UpdateArguments {
     #[command(subcommand)]
-    command: Option<Command>,
+    command: Option<UpdateCommand>,
     #[command(flatten)]
-    start: start::Arguments,
+    start: start::UpdateStartArguments,
 }
 
 #[derive(Debug, clap::Subcommand)]
-enum Command {
+enum UpdateCommand {
     /// List the updates, the newest first.
     Ls {
         /// Only the updates of this component.
@@ -47,7 +47,7 @@ enum Command {
         limit: usize,
     },
     /// Bring new or lagging hosts to the latest successful release among the hosts. It never downgrades.
-    Sync(sync::Arguments),
+    Sync(sync::UpdateSyncArguments),
     /// Print an update with its hosts.
     Show {
         /// Number of the update.
@@ -70,35 +70,37 @@ enum Command {
 
 /// Selects between updates and patches. Both have the same operations, but on separate routes of the API.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub(super) enum Family {
+pub(super) enum UpdateFamily {
     Updates,
     Patches,
 }
 
 /// An operation on an update or patch that has already been started.
-pub(super) enum Operation {
+pub(super) enum UpdateOperation {
     Show { follow: bool },
     Cancel,
     RollBack,
 }
 
-impl Arguments {
+impl UpdateArguments {
     pub(crate) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
         let (id, operation) = match self.command {
             None => return self.start.run(client, json).await,
-            Some(Command::Ls { name, limit }) => return show::list(client, Family::Updates, name, limit, json).await,
-            Some(Command::Sync(arguments)) => return arguments.run(client, json).await,
-            Some(Command::Show { id, follow }) => (id, Operation::Show { follow }),
-            Some(Command::Cancel { id }) => (id, Operation::Cancel),
-            Some(Command::Rollback { id }) => (id, Operation::RollBack),
+            Some(UpdateCommand::Ls { name, limit }) => {
+                return show::print_list(client, UpdateFamily::Updates, name, limit, json).await;
+            }
+            Some(UpdateCommand::Sync(arguments)) => return arguments.run(client, json).await,
+            Some(UpdateCommand::Show { id, follow }) => (id, UpdateOperation::Show { follow }),
+            Some(UpdateCommand::Cancel { id }) => (id, UpdateOperation::Cancel),
+            Some(UpdateCommand::Rollback { id }) => (id, UpdateOperation::RollBack),
         };
 
-        operation.run(client, Family::Updates, id, json).await
+        operation.run(client, UpdateFamily::Updates, id, json).await
     }
 }
 
-impl Family {
-    fn of(release: &Release) -> Self {
+impl UpdateFamily {
+    fn from_release(release: &Release) -> Self {
         if release.is_patch() {
             Self::Patches
         } else {
@@ -107,7 +109,7 @@ impl Family {
     }
 
     /// Returns the route of this family in the API.
-    fn path(self) -> &'static str {
+    fn api_path(self) -> &'static str {
         if self == Self::Patches {
             "/api/patches"
         } else {
@@ -119,23 +121,29 @@ impl Family {
 /// Follows an update or a patch that this process has started, and cancels it on a signal.
 pub(super) async fn follow_new(
     client: &Client,
-    family: Family,
+    family: UpdateFamily,
     id: JobId,
     json: bool,
     interrupts: Interrupts,
 ) -> Result<(), Error> {
-    let text = client.get(&format!("{}/{id}", family.path())).await?;
-    follow::run(client, text, Goal::New, json, Some(interrupts)).await
+    let text = client.get(&format!("{}/{id}", family.api_path())).await?;
+    follow::run(client, text, UpdateGoal::New, json, Some(interrupts)).await
 }
 
-impl Operation {
-    pub(super) async fn run(self, client: &Client, family: Family, id: JobId, json: bool) -> Result<(), Error> {
-        let path = format!("{}/{id}", family.path());
+impl UpdateOperation {
+    pub(super) async fn run(self, client: &Client, family: UpdateFamily, id: JobId, json: bool) -> Result<(), Error> {
+        let path = format!("{}/{id}", family.api_path());
         let (text, goal) = match self {
-            Self::Show { follow: false } => return show::one(&client.get(&path).await?, json),
-            Self::Show { follow: true } => (client.get(&path).await?, Goal::New),
-            Self::Cancel => (client.send("POST", &format!("{path}/cancel"), "").await?, Goal::Old),
-            Self::RollBack => (client.send("POST", &format!("{path}/rollback"), "").await?, Goal::Old),
+            Self::Show { follow: false } => return show::print_details(&client.get(&path).await?, json),
+            Self::Show { follow: true } => (client.get(&path).await?, UpdateGoal::New),
+            Self::Cancel => (
+                client.send("POST", &format!("{path}/cancel"), "").await?,
+                UpdateGoal::Old,
+            ),
+            Self::RollBack => (
+                client.send("POST", &format!("{path}/rollback"), "").await?,
+                UpdateGoal::Old,
+            ),
         };
 
         follow::run(client, text, goal, json, None).await

@@ -6,11 +6,11 @@ use control::model::report::{Notes, Staleness};
 use control::model::update::{HostState, UpdateHost};
 use serde::Deserialize;
 
-use super::show::some;
+use super::show::abbreviate_hosts;
 use crate::output::escape;
 
 /// Returns one line for each of a host's warnings.
-pub(super) fn warnings(notes: &Notes) -> Vec<String> {
+pub(super) fn warning_lines(notes: &Notes) -> Vec<String> {
     notes
         .warnings
         .iter()
@@ -20,7 +20,7 @@ pub(super) fn warnings(notes: &Notes) -> Vec<String> {
 
 /// Returns the lines about a host's condition after an update: the packages that a restore did not bring back, the
 /// units that were restarted, and any restart or reboot that is still needed.
-pub(super) fn aftermath(row: &UpdateHost) -> Vec<String> {
+pub(super) fn condition_lines(row: &UpdateHost) -> Vec<String> {
     if row.state == HostState::Removed {
         return vec![
             "warning: the host was removed, so no rollback reaches it. It keeps what was installed".to_owned(),
@@ -37,13 +37,13 @@ pub(super) fn aftermath(row: &UpdateHost) -> Vec<String> {
     });
     kept.into_iter()
         .chain(restarted)
-        .chain(of_staleness(&notes.staleness))
+        .chain(staleness_lines(&notes.staleness))
         .collect()
 }
 
 /// Returns warnings about the hosts that got a release from `hearsay update sync`, and keep it although the original
 /// was rolled back. `json` is the JSON of the original update or patch.
-pub(super) fn copies(json: &str) -> Vec<String> {
+pub(super) fn synced_copy_warnings(json: &str) -> Vec<String> {
     #[derive(Deserialize)]
     struct WithCopies {
         copies: Vec<SyncedCopy>,
@@ -61,7 +61,7 @@ pub(super) fn copies(json: &str) -> Vec<String> {
         let remedy = format!("`hearsay update rollback {update}` undoes that");
         format!(
             "{}  warning: still has {name} {version} from a sync: {remedy}",
-            some(&hosts)
+            abbreviate_hosts(&hosts)
         )
     };
     let found = serde_json::from_str::<WithCopies>(json).map(|found| found.copies);
@@ -69,7 +69,7 @@ pub(super) fn copies(json: &str) -> Vec<String> {
 }
 
 /// Returns the lines about a host's processes that still use replaced files, and about its need for a reboot.
-pub(in crate::admin) fn of_staleness(Staleness { stale, reboot, .. }: &Staleness) -> Vec<String> {
+pub(in crate::admin) fn staleness_lines(Staleness { stale, reboot, .. }: &Staleness) -> Vec<String> {
     // The process IDs are dropped, because hosts could otherwise never share a line. `--json` still shows them.
     let mut names = Vec::from_iter(stale.iter().map(|name| name.split(" (pid ").next().unwrap_or(name)));
     names.dedup();
@@ -82,7 +82,7 @@ pub(in crate::admin) fn of_staleness(Staleness { stale, reboot, .. }: &Staleness
 }
 
 /// Takes pairs of a host and a line. Returns each distinct line once, preceded by the names of its hosts.
-pub(in crate::admin) fn grouped<'a>(lines: impl Iterator<Item = (&'a str, String)>) -> Vec<String> {
+pub(in crate::admin) fn group_by_line<'a>(lines: impl Iterator<Item = (&'a str, String)>) -> Vec<String> {
     let mut groups: Vec<(String, Vec<&str>)> = Vec::new();
     for (host, line) in lines {
         match groups.iter_mut().find(|(known, _)| *known == line) {
@@ -93,6 +93,6 @@ pub(in crate::admin) fn grouped<'a>(lines: impl Iterator<Item = (&'a str, String
 
     groups
         .iter()
-        .map(|(line, hosts)| format!("{}  {}", some(hosts), escape(line)))
+        .map(|(line, hosts)| format!("{}  {}", abbreviate_hosts(hosts), escape(line)))
         .collect()
 }

@@ -10,8 +10,8 @@ use control::model::spec::Parallel;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::follow::{self, Goal};
-use super::{Family, show};
+use super::follow::{self, UpdateGoal};
+use super::{UpdateFamily, show};
 use crate::admin::follow::Interrupts;
 use crate::admin::{submit, target};
 use crate::client::{Client, parse};
@@ -20,7 +20,7 @@ use crate::output;
 
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Rollout")]
-pub(in crate::admin) struct Rollout {
+pub(in crate::admin) struct RolloutFlags {
     /// Hosts, as for `hearsay exec`: all, web-*, label=value, @FILE, !NAME.
     #[arg(long, required = true, value_name = "HOSTS")]
     on: Option<String>,
@@ -47,7 +47,7 @@ pub(in crate::admin) struct Rollout {
 // The rollout flags that `update` and `patch apply` have, but `update sync` does not.
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Rollout")]
-pub(in crate::admin) struct Limits {
+pub(in crate::admin) struct RolloutLimits {
     /// Time for each of preparing, installing and restoring on a host. Default: 10m, and 30m for a patch.
     #[arg(long, value_parser = duration::parse, value_name = "TIME")]
     pub(in crate::admin) timeout: Option<Duration>,
@@ -59,16 +59,16 @@ pub(in crate::admin) struct Limits {
     pub(in crate::admin) force: bool,
 }
 
-impl Rollout {
+impl RolloutFlags {
     /// Parses the choice of hosts in `--on`, after expanding each `@FILE`.
-    pub(super) fn on(&self) -> Result<Select, Error> {
-        let on = target::read_lists(self.on.as_deref().unwrap_or_default(), Path::new(""))?;
+    pub(super) fn parse_hosts(&self) -> Result<Select, Error> {
+        let on = target::expand_host_files(self.on.as_deref().unwrap_or_default(), Path::new(""))?;
         Select::try_from(on).map_err(Error::Usage)
     }
 
     /// Adds the choice of hosts and the pace to the JSON body of a request.
-    pub(in crate::admin) fn add_to(&self, body: &mut Value) -> Result<(), Error> {
-        body["on"] = json!(self.on()?);
+    pub(in crate::admin) fn add_to_body(&self, body: &mut Value) -> Result<(), Error> {
+        body["on"] = json!(self.parse_hosts()?);
         body["skip_absent"] = json!(self.skip_absent);
         body["canary"] = json!(self.canary);
         body["parallel"] = json!(self.parallel);
@@ -79,11 +79,11 @@ impl Rollout {
     pub(in crate::admin) async fn run(
         &self,
         client: &Client,
-        family: Family,
+        family: UpdateFamily,
         body: &str,
         json: bool,
     ) -> Result<(), Error> {
-        let (text, interrupts) = self.send(client, family.path(), body).await?;
+        let (text, interrupts) = self.send(client, family.api_path(), body).await?;
         self.follow(client, text, json, interrupts).await
     }
 
@@ -103,7 +103,7 @@ impl Rollout {
         }
 
         let interrupts = (!self.detach).then(Interrupts::catch).transpose()?;
-        let text = submit::send(client, path, body, self.key.clone()).await?;
+        let text = submit::post_idempotent(client, path, body, self.key.clone()).await?;
         Ok((text, interrupts))
     }
 
@@ -127,19 +127,19 @@ impl Rollout {
         }
 
         if self.dry_run {
-            return show::preview(&text, json);
+            return show::print_preview(&text, json);
         }
 
         let Accepted { id, kind, replayed } = parse(&text)?;
         let noun = if kind == "patch" { "patch" } else { "update" };
         if self.key.is_some() && replayed {
-            output::complain(format_args!("the key belongs to {noun} {id}: nothing new starts"));
+            output::warn(format_args!("the key belongs to {noun} {id}: nothing new starts"));
         }
 
         match interrupts {
             None if json => output::print(text),
             None => output::print(format_args!("{noun} {id}")),
-            interrupts => follow::run(client, text, Goal::New, json, interrupts).await,
+            interrupts => follow::run(client, text, UpdateGoal::New, json, interrupts).await,
         }
     }
 }

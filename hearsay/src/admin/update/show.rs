@@ -8,28 +8,28 @@ use control::model::release::Release;
 use control::model::update::{HostState, Preview, SavedUpdate, State, UpdateHost};
 use serde_json::value::RawValue;
 
-use super::{Family, notes};
-use crate::admin::patch::Packages;
+use super::{UpdateFamily, notes};
+use crate::admin::patch::PackageUpgrades;
 use crate::client::{Client, encode, parse};
 use crate::error::Error;
 use crate::output::{self, escape};
 
 /// The maximum number of hosts that a list names. Further hosts are only counted.
-const NAMED_MAX: usize = 5;
+const NAMED_HOSTS_MAX: usize = 5;
 
 /// Prints the newest updates or patches. A `limit` of 0 prints all.
-pub(in crate::admin) async fn list(
+pub(in crate::admin) async fn print_list(
     client: &Client,
-    family: Family,
+    family: UpdateFamily,
     name: Option<String>,
     limit: usize,
     json: bool,
 ) -> Result<(), Error> {
     let name = name.map(|name| format!("name={}&", encode(&name))).unwrap_or_default();
     let limit = if limit == 0 { usize::MAX } else { limit };
-    let path = family.path();
+    let path = family.api_path();
     let head = match family {
-        Family::Updates => [
+        UpdateFamily::Updates => [
             "UPDATE",
             "STATE",
             "NAME",
@@ -39,7 +39,7 @@ pub(in crate::admin) async fn list(
             "BY",
             "STARTED (UTC)",
         ],
-        Family::Patches => [
+        UpdateFamily::Patches => [
             "PATCH",
             "STATE",
             "CHOICE",
@@ -56,7 +56,7 @@ pub(in crate::admin) async fn list(
     'pages: loop {
         // One more entry than needed is requested, to find out whether the limit cuts the list short.
         let wanted = (limit - (rows.len() - 1)).saturating_add(1);
-        let page: Vec<Box<RawValue>> = client.read(&format!("{path}?{name}limit={wanted}{cursor}")).await?;
+        let page: Vec<Box<RawValue>> = client.get_json(&format!("{path}?{name}limit={wanted}{cursor}")).await?;
         if page.is_empty() {
             break;
         }
@@ -64,7 +64,7 @@ pub(in crate::admin) async fn list(
         for text in page {
             if rows.len() > limit {
                 let nouns = path.rsplit('/').next().unwrap_or_default();
-                output::complain(format_args!(
+                output::warn(format_args!(
                     "these are the newest {limit} {nouns}: --limit 0 lists all"
                 ));
                 break 'pages;
@@ -72,7 +72,7 @@ pub(in crate::admin) async fn list(
 
             let saved: SavedUpdate = parse(text.get())?;
             cursor = format!("&after={}", saved.update.id);
-            rows.push(row(saved));
+            rows.push(list_row(saved));
             if json {
                 output::print(text)?;
             }
@@ -87,7 +87,7 @@ pub(in crate::admin) async fn list(
 }
 
 /// Returns the row of an update or a patch in the list.
-fn row(SavedUpdate { update, hosts, .. }: SavedUpdate) -> [String; 8] {
+fn list_row(SavedUpdate { update, hosts, .. }: SavedUpdate) -> [String; 8] {
     let release = update.release;
     let started = update.created_at.to_string().replace(" UTC", "");
     let count_packages = |only_security: bool| {
@@ -120,7 +120,7 @@ fn row(SavedUpdate { update, hosts, .. }: SavedUpdate) -> [String; 8] {
 }
 
 /// Prints an update or a patch with its hosts.
-pub(super) fn one(text: &str, json: bool) -> Result<(), Error> {
+pub(super) fn print_details(text: &str, json: bool) -> Result<(), Error> {
     if json {
         return output::print(text);
     }
@@ -140,7 +140,7 @@ pub(super) fn one(text: &str, json: bool) -> Result<(), Error> {
         update.created_at
     ))?;
     if !update.packages.is_empty() {
-        output::print(parse::<Packages>(text)?.table())?;
+        output::print(parse::<PackageUpgrades>(text)?.table())?;
     }
 
     let cells = |row: &UpdateHost| {
@@ -148,23 +148,23 @@ pub(super) fn one(text: &str, json: bool) -> Result<(), Error> {
             .chain(&row.jobs)
             .filter(|_| row.state != HostState::Skipped);
         let jobs = Vec::from_iter(jobs.map(JobId::to_string)).join(",");
-        let previous = previous(release, row);
+        let previous = previous_version(release, row);
         let reason = escape(row.reason.as_deref().unwrap_or_default());
-        [row.host.clone(), state(row).to_owned(), previous, jobs, reason]
+        [row.host.clone(), state_label(row).to_owned(), previous, jobs, reason]
     };
     let head = ["HOST", "STATE", "PREVIOUS", "JOBS", "REASON"].map(String::from);
     let rows: Vec<_> = std::iter::once(head).chain(saved.hosts.iter().map(cells)).collect();
     output::print(output::table(&rows))?;
 
     let lines = saved.hosts.iter().flat_map(|row| {
-        notes::warnings(&row.notes)
+        notes::warning_lines(&row.notes)
             .into_iter()
-            .chain(notes::aftermath(row))
+            .chain(notes::condition_lines(row))
             .map(|line| (&*row.host, line))
     });
-    notes::grouped(lines)
+    notes::group_by_line(lines)
         .iter()
-        .chain(&notes::copies(text))
+        .chain(&notes::synced_copy_warnings(text))
         .try_for_each(output::print)?;
     output::print(summary(&saved))
 }
@@ -175,7 +175,7 @@ const NOT_FULLY_RESTORED: &str = "not fully restored";
 ///
 /// Two cases get words of their own, because the API has no state for them: a host that already had the release, and a
 /// host whose restore did not bring back all of its old packages.
-fn state(row: &UpdateHost) -> &'static str {
+fn state_label(row: &UpdateHost) -> &'static str {
     if row.unchanged && matches!(row.state, HostState::Updated | HostState::Restored) {
         "unchanged"
     } else if row.state == HostState::Restored && !row.notes.kept.is_empty() {
@@ -186,17 +186,17 @@ fn state(row: &UpdateHost) -> &'static str {
 }
 
 /// Returns the names of the first few hosts, followed by the number of the remaining ones.
-pub(in crate::admin) fn some(hosts: &[impl AsRef<str>]) -> String {
-    let names = Vec::from_iter(hosts.iter().take(NAMED_MAX).map(AsRef::as_ref)).join(", ");
-    if hosts.len() > NAMED_MAX {
-        format!("{names} and {} more", hosts.len() - NAMED_MAX)
+pub(in crate::admin) fn abbreviate_hosts(hosts: &[impl AsRef<str>]) -> String {
+    let names = Vec::from_iter(hosts.iter().take(NAMED_HOSTS_MAX).map(AsRef::as_ref)).join(", ");
+    if hosts.len() > NAMED_HOSTS_MAX {
+        format!("{names} and {} more", hosts.len() - NAMED_HOSTS_MAX)
     } else {
         names
     }
 }
 
 /// Prints what an update would do.
-pub(super) fn preview(text: &str, json: bool) -> Result<(), Error> {
+pub(super) fn print_preview(text: &str, json: bool) -> Result<(), Error> {
     if json {
         return output::print(text);
     }
@@ -210,7 +210,7 @@ pub(super) fn preview(text: &str, json: bool) -> Result<(), Error> {
             _ if has_canaries => "after the canaries",
             _ => "update",
         };
-        [row.host.clone(), previous(&release, row), plan.to_owned()]
+        [row.host.clone(), previous_version(&release, row), plan.to_owned()]
     };
     let head = ["HOST", "VERSION", "PLAN"].map(String::from);
     let rows: Vec<_> = std::iter::once(head).chain(hosts.iter().map(cells)).collect();
@@ -220,14 +220,14 @@ pub(super) fn preview(text: &str, json: bool) -> Result<(), Error> {
         .iter()
         .try_for_each(|job| output::print(format_args!("would wait for {job}")))?;
     let title = release.title();
-    let hosts = count(&hosts);
+    let hosts = host_count_text(&hosts);
     output::print(format_args!(
         "dry run: would install {title} on {hosts}, {parallel} at a time"
     ))
 }
 
 /// Returns the version that a host had before the update. It is `-` for a patch, or if there is no such version.
-fn previous(release: &Release, row: &UpdateHost) -> String {
+fn previous_version(release: &Release, row: &UpdateHost) -> String {
     row.previous
         .as_deref()
         .filter(|_| !release.is_patch())
@@ -235,7 +235,7 @@ fn previous(release: &Release, row: &UpdateHost) -> String {
 }
 
 /// Returns the number of hosts that are not skipped, as text such as "3 hosts".
-pub(super) fn count(hosts: &[UpdateHost]) -> String {
+pub(super) fn host_count_text(hosts: &[UpdateHost]) -> String {
     match hosts.iter().filter(|row| row.state != HostState::Skipped).count() {
         1 => "1 host".to_owned(),
         count => format!("{count} hosts"),
@@ -247,7 +247,7 @@ pub(super) fn count(hosts: &[UpdateHost]) -> String {
 pub(super) fn summary(saved: &SavedUpdate) -> String {
     let mut groups: BTreeMap<(HostState, &str), Vec<&str>> = BTreeMap::new();
     for row in &saved.hosts {
-        let label = state(row);
+        let label = state_label(row);
         // Unchanged hosts form one group, whether their state is `Updated` or `Restored`.
         let sort_state = if label == "unchanged" {
             HostState::Restored
@@ -265,7 +265,7 @@ pub(super) fn summary(saved: &SavedUpdate) -> String {
         if is_usual && *label != NOT_FULLY_RESTORED {
             format!("{} {label}", hosts.len())
         } else {
-            format!("{} {label} ({})", hosts.len(), some(hosts))
+            format!("{} {label} ({})", hosts.len(), abbreviate_hosts(hosts))
         }
     };
     let parts = groups.iter().map(part).collect::<Vec<_>>().join(", ");

@@ -10,34 +10,34 @@ use control::model::duration;
 use control::model::release::{Kind, Release};
 use control::model::update::NewUpdate;
 
-use super::Family;
-use super::rollout::{Limits, Rollout};
+use super::UpdateFamily;
+use super::rollout::{RolloutFlags, RolloutLimits};
 use crate::admin::artifact;
 use crate::client::Client;
 use crate::error::Error;
 
 #[derive(Debug, clap::Args)]
 #[group(skip)]
-pub(crate) struct Arguments {
+pub(crate) struct UpdateStartArguments {
     /// The component and its new version. For a package these are its name and exact version.
     #[arg(required = true, value_name = "NAME=VERSION", value_parser = parse_component)]
     component: Option<(String, String)>,
     #[command(flatten)]
-    source: Source,
+    source: KindFlags,
     #[command(flatten)]
-    details: Details,
+    details: KindOptions,
     #[command(flatten)]
-    health: Health,
+    health: HealthFlags,
     #[command(flatten)]
-    rollout: Rollout,
+    rollout: RolloutFlags,
     #[command(flatten)]
-    limits: Limits,
+    limits: RolloutLimits,
 }
 
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Kind (choose one)")]
 #[group(required = true, multiple = false)]
-struct Source {
+struct KindFlags {
     /// A tar or zip archive. It has install_update.sh, health_check.sh and rollback.sh, or goes with --into.
     #[arg(long, value_name = "FILE")]
     archive: Option<PathBuf>,
@@ -57,7 +57,7 @@ struct Source {
 
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Options of kinds")]
-struct Details {
+struct KindOptions {
     /// A .deb, .rpm or saved image, in place of the repository or registry.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["archive", "driver"])]
     file: Option<PathBuf>,
@@ -93,7 +93,7 @@ struct Details {
 
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Health")]
-struct Health {
+struct HealthFlags {
     /// A systemd unit that is stopped for the installation, and must be active after it. May be repeated.
     #[arg(long = "service", alias = "services", value_name = "UNIT", value_delimiter = ',')]
     services: Vec<String>,
@@ -120,22 +120,22 @@ fn parse_component(text: &str) -> Result<(String, String), &'static str> {
         .ok_or(remedy)
 }
 
-impl Arguments {
+impl UpdateStartArguments {
     pub(super) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
-        let mut update = self.update()?;
+        let mut update = self.build_update()?;
 
-        if let Some(file) = self.file() {
+        if let Some(file) = self.local_file() {
             update.release.artifact = Some(artifact::upload(client, file).await?);
         }
         let previous_files = artifact::upload_all(client, &self.details.previous).await?;
         update.release.set_previous_files(previous_files);
 
         let body = serde_json::to_string(&update).map_err(Error::failed)?;
-        self.rollout.run(client, Family::Updates, &body, json).await
+        self.rollout.run(client, UpdateFamily::Updates, &body, json).await
     }
 
     /// Returns the local file with the software to install, if a flag names one.
-    fn file(&self) -> Option<&Path> {
+    fn local_file(&self) -> Option<&Path> {
         [&self.source.archive, &self.source.driver, &self.details.file]
             .into_iter()
             .find_map(Option::as_deref)
@@ -143,7 +143,7 @@ impl Arguments {
 
     /// Builds and validates the request. The digests of its files are placeholders, so that it can be validated before
     /// anything is uploaded.
-    fn update(&self) -> Result<NewUpdate, Error> {
+    fn build_update(&self) -> Result<NewUpdate, Error> {
         let Self {
             component,
             source,
@@ -153,16 +153,16 @@ impl Arguments {
             limits,
         } = self;
         let kind = match source {
-            Source { archive: Some(_), .. } => Kind::Archive,
-            Source { apt: true, .. } => Kind::Apt,
-            Source { dnf: true, .. } => Kind::Dnf,
-            Source { container: true, .. } => Kind::Container,
-            Source { .. } => Kind::Driver,
+            KindFlags { archive: Some(_), .. } => Kind::Archive,
+            KindFlags { apt: true, .. } => Kind::Apt,
+            KindFlags { dnf: true, .. } => Kind::Dnf,
+            KindFlags { container: true, .. } => Kind::Container,
+            KindFlags { .. } => Kind::Driver,
         };
 
         let (name, version) = component.clone().unwrap_or_default();
         let mut release = Release::new(&name, &version, kind);
-        release.artifact = self.file().map(|_| Digest::from([0; 32]));
+        release.artifact = self.local_file().map(|_| Digest::from([0; 32]));
         release.set_previous_files(vec![Digest::from([0; 32]); details.previous.len()]);
         release.into.clone_from(&details.into);
         release.keep_top = details.keep_top;
@@ -185,7 +185,7 @@ impl Arguments {
 
         release.check().map_err(Error::Usage)?;
 
-        let mut update = NewUpdate::new(release, rollout.on()?);
+        let mut update = NewUpdate::new(release, rollout.parse_hosts()?);
         update.canary = rollout.canary.unwrap_or(update.canary);
         update.parallel = rollout.parallel;
         update.skip_absent = rollout.skip_absent;

@@ -7,7 +7,7 @@ use serde_json::json;
 use serde_json::value::RawValue;
 
 use super::notes;
-use super::rollout::Rollout;
+use super::rollout::RolloutFlags;
 use crate::client::{Client, encode, parse};
 use crate::error::Error;
 use crate::output;
@@ -15,32 +15,32 @@ use crate::output;
 #[derive(Debug, clap::Args)]
 #[group(skip)]
 #[command(after_help = "The number of canaries and of hosts at once default to those of the release's update.")]
-pub(super) struct Arguments {
+pub(super) struct UpdateSyncArguments {
     /// Name of the component.
     name: String,
     #[command(flatten)]
-    rollout: Rollout,
+    rollout: RolloutFlags,
 }
 
 /// The server's response to a sync.
 #[derive(Deserialize)]
-struct Synced {
+struct SyncResponse {
     /// The update that carries out the sync, or `None` if no host is lagging.
     update: Option<Box<RawValue>>,
 }
 
-impl Arguments {
+impl UpdateSyncArguments {
     pub(super) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
         let name = &self.name;
         let mut body = json!({});
-        self.rollout.add_to(&mut body)?;
+        self.rollout.add_to_body(&mut body)?;
         let path = format!("/api/components/{}/sync", encode(name));
         let (text, interrupts) = self.rollout.send(client, &path, &body.to_string()).await?;
 
-        let Synced { update } = parse(&text)?;
+        let SyncResponse { update } = parse(&text)?;
         // A parse error is ignored, because the response to a repeated request has no plan.
         if let Some(plan) = parse::<Plan>(&text).ok().filter(|_| !json) {
-            describe(name, &plan).iter().try_for_each(output::print)?;
+            describe_plan(name, &plan).iter().try_for_each(output::print)?;
         }
 
         match update {
@@ -56,7 +56,7 @@ impl Arguments {
 }
 
 /// Returns the lines about the chosen release, and about the hosts that do not get it.
-fn describe(name: &str, plan: &Plan) -> Vec<String> {
+fn describe_plan(name: &str, plan: &Plan) -> Vec<String> {
     let Plan { source, version, .. } = plan;
     let patch = if plan.patched { " and a patch" } else { "" };
     let heading = format!("the latest release is {name} {version}, from update {source}{patch}");
@@ -83,6 +83,6 @@ fn describe(name: &str, plan: &Plan) -> Vec<String> {
         });
 
     std::iter::once(heading)
-        .chain(notes::grouped(current.chain(ahead)))
+        .chain(notes::group_by_line(current.chain(ahead)))
         .collect()
 }

@@ -4,14 +4,19 @@
 use tracing_subscriber::filter::Targets;
 
 /// The log target of the code that runs a host's tasks, in releases up to 0.1.2.
-const FORMER: &str = "hearsay::tasks";
+const FORMER_TARGET: &str = "hearsay::tasks";
 /// The log target that the same code has now.
-const PRESENT: &str = "hearsay_host";
+const PRESENT_TARGET: &str = "hearsay_host";
 
 /// Extends a filter, so that each level for the former target or one of its submodules also applies to the present
 /// target.
-pub(super) fn rename_targets(filter: Targets) -> Targets {
-    let renamed = |(target, level): (&str, _)| Some((format!("{PRESENT}{}", target.strip_prefix(FORMER)?), level));
+pub(super) fn add_renamed_targets(filter: Targets) -> Targets {
+    let renamed = |(target, level): (&str, _)| {
+        Some((
+            format!("{PRESENT_TARGET}{}", target.strip_prefix(FORMER_TARGET)?),
+            level,
+        ))
+    };
     let more: Vec<_> = filter.iter().filter_map(renamed).collect();
     filter.with_targets(more)
 }
@@ -20,11 +25,11 @@ pub(super) fn rename_targets(filter: Targets) -> Targets {
 mod tests {
     use tracing::Level;
 
-    use crate::agent::log::parse;
+    use crate::agent::log::parse_filter;
 
     #[test]
     fn the_most_specific_of_the_former_targets_decides() {
-        let filter = parse("off,hearsay=error,hearsay::tasks=warn,hearsay::tasks::session=info").unwrap();
+        let filter = parse_filter("off,hearsay=error,hearsay::tasks=warn,hearsay::tasks::session=info").unwrap();
 
         for (target, last, next) in [
             ("hearsay::agent", Level::ERROR, Level::WARN),
@@ -37,7 +42,7 @@ mod tests {
             );
         }
         assert!(
-            parse("hearsay=info")
+            parse_filter("hearsay=info")
                 .unwrap()
                 .would_enable("hearsay_host::session", &Level::INFO)
         );

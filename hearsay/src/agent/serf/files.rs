@@ -14,36 +14,36 @@ use crate::agent::settings::read_text;
 use crate::error::Error;
 
 /// A JSON object whose values are not parsed yet.
-type Object = BTreeMap<String, Box<RawValue>>;
+type RawObject = BTreeMap<String, Box<RawValue>>;
 
 /// The values of each key, in the order of the files. Reading a key removes it, so the keys that remain at the end are
 /// the unused ones.
 #[derive(Default)]
-pub(super) struct Files {
-    values: BTreeMap<String, Vec<(Place, Box<RawValue>)>>,
+pub(super) struct SerfFiles {
+    values: BTreeMap<String, Vec<(KeyLocation, Box<RawValue>)>>,
 }
 
 /// The name of a file and of a key in it, with which errors and warnings about that key begin.
 #[derive(Debug, Clone)]
-pub(super) struct Place(String);
+pub(super) struct KeyLocation(String);
 
-impl Place {
+impl KeyLocation {
     pub(super) fn error(&self, reason: impl Display) -> Error {
         Error::Usage(format!("{}: {reason}", self.0))
     }
 
     /// Returns a warning that the key is applied differently, as `actual` describes.
-    pub(super) fn differs(&self, actual: impl Display) -> String {
+    pub(super) fn differs_warning(&self, actual: impl Display) -> String {
         format!("{} is not used as given: {actual}", self.0)
     }
 
     /// Returns a warning that the key is ignored.
-    pub(super) fn no_effect(&self, reason: impl Display) -> String {
+    pub(super) fn no_effect_warning(&self, reason: impl Display) -> String {
         format!("{} has no effect: {reason}", self.0)
     }
 }
 
-impl Files {
+impl SerfFiles {
     /// Adds a file, or the `*.json` files of a folder in the order of their names. Returns the number of files added.
     pub(super) fn add(&mut self, path: &Path) -> Result<usize, Error> {
         let paths = if path.is_dir() {
@@ -54,7 +54,7 @@ impl Files {
         for path in &paths {
             let object = read_object(path)?;
             for (key, value) in object.into_iter().filter(|(_, value)| value.get() != "null") {
-                let place = Place(format!("{}: {}", path.display(), key.escape_debug()));
+                let place = KeyLocation(format!("{}: {}", path.display(), key.escape_debug()));
                 self.values.entry(key.to_lowercase()).or_default().push((place, value));
             }
         }
@@ -62,7 +62,7 @@ impl Files {
     }
 
     /// Removes a string key, and returns its last value that is not empty.
-    pub(super) fn text(&mut self, key: &str) -> Result<Option<(Place, String)>, Error> {
+    pub(super) fn take_string(&mut self, key: &str) -> Result<Option<(KeyLocation, String)>, Error> {
         Ok(self
             .take::<String>(key, "a string in quotes")?
             .into_iter()
@@ -71,7 +71,7 @@ impl Files {
 
     /// Removes a Boolean key, and returns the first place that sets it to true, if any. A later file cannot reset it to
     /// false.
-    pub(super) fn switch(&mut self, key: &str) -> Result<Option<Place>, Error> {
+    pub(super) fn take_bool(&mut self, key: &str) -> Result<Option<KeyLocation>, Error> {
         Ok(self
             .take::<bool>(key, "true or false")?
             .into_iter()
@@ -79,7 +79,7 @@ impl Files {
     }
 
     /// Removes a list key, and returns its elements from all files.
-    pub(super) fn list(&mut self, key: &str) -> Result<Vec<(Place, String)>, Error> {
+    pub(super) fn take_list(&mut self, key: &str) -> Result<Vec<(KeyLocation, String)>, Error> {
         let lists = self
             .take::<Vec<String>>(key, "a list of strings, as in [\"a\", \"b\"]")?
             .into_iter();
@@ -89,7 +89,7 @@ impl Files {
     }
 
     /// Removes the key `tags`, and returns the last value of each tag.
-    pub(super) fn tags(&mut self) -> Result<Tags, Error> {
+    pub(super) fn take_tags(&mut self) -> Result<Tags, Error> {
         let mut tags = Tags::new();
         for (place, object) in self.take("tags", "an object, as in {\"role\": \"web\"}")? {
             tags.extend(to_tags(object).map_err(|reason| place.error(reason))?);
@@ -98,7 +98,7 @@ impl Files {
     }
 
     /// Returns the keys that were not read, each with the last place that sets it.
-    pub(super) fn rest(self) -> impl Iterator<Item = (String, Place)> {
+    pub(super) fn into_unused_keys(self) -> impl Iterator<Item = (String, KeyLocation)> {
         self.values
             .into_iter()
             .filter_map(|(key, mut values)| Some((key, values.pop()?.0)))
@@ -106,8 +106,8 @@ impl Files {
 
     /// Removes a key, and parses its value in each file. `expected` describes the type for an error message. The
     /// message does not quote the value, which may be a secret.
-    fn take<T: DeserializeOwned>(&mut self, key: &str, expected: &str) -> Result<Vec<(Place, T)>, Error> {
-        let read = |(place, value): (Place, Box<RawValue>)| match serde_json::from_str(value.get()) {
+    fn take<T: DeserializeOwned>(&mut self, key: &str, expected: &str) -> Result<Vec<(KeyLocation, T)>, Error> {
+        let read = |(place, value): (KeyLocation, Box<RawValue>)| match serde_json::from_str(value.get()) {
             Ok(value) => Ok((place, value)),
             Err(_) => Err(place.error(format_args!("it must be {expected}"))),
         };
@@ -124,7 +124,7 @@ pub(super) fn read_tags(path: &Path) -> Result<Tags, Error> {
 }
 
 /// Converts a JSON object into tags. Numbers and Booleans become their literal text, and null becomes an empty string.
-fn to_tags(object: Object) -> Result<Tags, String> {
+fn to_tags(object: RawObject) -> Result<Tags, String> {
     let tag = |(key, value): (String, Box<RawValue>)| match serde_json::from_str::<Option<String>>(value.get()) {
         Ok(text) => Ok((key, text.unwrap_or_default())),
         Err(_) if value.get().starts_with(['[', '{', '"']) => Err(format!("the tag {key:?} must be a string")),
@@ -145,9 +145,9 @@ fn json_files(folder: &Path) -> Result<Vec<PathBuf>, Error> {
 }
 
 /// Reads a file with one JSON object. A syntax error is reported with its likely cause.
-fn read_object(path: &Path) -> Result<Object, Error> {
+fn read_object(path: &Path) -> Result<RawObject, Error> {
     let text = read_text(path)?;
-    serde_json::from_str::<Option<Object>>(&text)
+    serde_json::from_str::<Option<RawObject>>(&text)
         .map(Option::unwrap_or_default)
         .map_err(|error| {
             let reason = match text.trim_start().chars().next() {

@@ -10,7 +10,7 @@ use std::net::{Ipv6Addr, SocketAddr, ToSocketAddrs as _};
 use std::path::Path;
 use std::time::Duration;
 
-use self::files::{Files, Place};
+use self::files::{KeyLocation, SerfFiles};
 use super::settings::Settings;
 use crate::error::Error;
 use crate::handlers::Handler;
@@ -25,15 +25,15 @@ const RPC_PORT: u16 = 7373;
 const TOMBSTONE_LIFETIME: Duration = Duration::from_secs(24 * 3600);
 
 /// An import in progress. Each method moves one group of Serf's keys from `files` into `settings`.
-struct Import<'a> {
-    files: Files,
+struct SerfImport<'a> {
+    files: SerfFiles,
     settings: &'a mut Settings,
 }
 
 /// Adds the files that `serf_config` names to the settings.
 pub(super) fn import(settings: &mut Settings) -> Result<(), Error> {
-    let mut files = Files::default();
-    for path in &settings.own.serf_config {
+    let mut files = SerfFiles::default();
+    for path in &settings.program.serf_config {
         if files.add(path)? == 0 {
             settings.warnings.push(format!(
                 "{} contains no file *.json: Serf's defaults apply",
@@ -42,26 +42,26 @@ pub(super) fn import(settings: &mut Settings) -> Result<(), Error> {
         }
     }
 
-    let mut import = Import { files, settings };
-    import.identity()?;
-    import.addresses()?;
-    import.keys()?;
-    import.protocol()?;
-    import.process()?;
+    let mut import = SerfImport { files, settings };
+    import.import_identity()?;
+    import.import_addresses()?;
+    import.import_encryption_keys()?;
+    import.import_protocol()?;
+    import.import_process_settings()?;
 
-    for (key, place) in import.files.rest() {
+    for (key, place) in import.files.into_unused_keys() {
         let misspelled = || place.error("this key is not known: write encrypt_key, keyring_file or rpc_auth");
         let reason = unused::reason(&key).ok_or_else(misspelled)?;
-        settings.warnings.push(place.no_effect(reason));
+        settings.warnings.push(place.no_effect_warning(reason));
     }
     Ok(())
 }
 
-impl Import<'_> {
+impl SerfImport<'_> {
     /// Imports the agent's name, role and tags.
-    fn identity(&mut self) -> Result<(), Error> {
-        self.copy("node_name", "name")?;
-        let mut tags = self.files.tags()?;
+    fn import_identity(&mut self) -> Result<(), Error> {
+        self.copy_setting("node_name", "name")?;
+        let mut tags = self.files.take_tags()?;
         if let Some(key) = ["encrypt_key", "keyring_file", "rpc_auth"]
             .iter()
             .find(|key| tags.contains_key(**key))
@@ -69,7 +69,11 @@ impl Import<'_> {
             let reason = "is inside \"tags\", where it protects nothing and all members see it: move it out";
             return Err(Error::Usage(format!("serf_config: {key} {reason}")));
         }
-        tags.extend(self.files.text("role")?.map(|(_, role)| ("role".to_owned(), role)));
+        tags.extend(
+            self.files
+                .take_string("role")?
+                .map(|(_, role)| ("role".to_owned(), role)),
+        );
 
         let config = &mut self.settings.config;
         let source = if tags.is_empty() {
@@ -79,7 +83,7 @@ impl Import<'_> {
         };
         // Hearsay's own tags override Serf's tags of the same name.
         tags.append(&mut config.tags);
-        if let Some((place, path)) = self.files.text("tags_file")? {
+        if let Some((place, path)) = self.files.take_string("tags_file")? {
             if !tags.is_empty() {
                 return Err(place.error(format!("{source} set as well: move the tags into that file")));
             }
@@ -92,39 +96,51 @@ impl Import<'_> {
     }
 
     /// Imports the addresses for gossip, the seeds, and the settings of the RPC server.
-    fn addresses(&mut self) -> Result<(), Error> {
-        let bind = self.text("bind", "bind")?.map(|(_, bind)| bind).unwrap_or_default();
-        let (mut host, port) = split(&bind);
-        match self.text("interface", "bind")? {
+    fn import_addresses(&mut self) -> Result<(), Error> {
+        let bind = self
+            .take_unless_overridden("bind", "bind")?
+            .map(|(_, bind)| bind)
+            .unwrap_or_default();
+        let (mut host, port) = split_host_port(&bind);
+        match self.take_unless_overridden("interface", "bind")? {
             Some((_, interface)) if host == "0.0.0.0" => host = interface,
-            Some((place, _)) => self.settings.warnings.push(place.no_effect("bind names an address")),
+            Some((place, _)) => self
+                .settings
+                .warnings
+                .push(place.no_effect_warning("bind names an address")),
             None => {}
         }
 
         // If Hearsay's own `bind` has no port, it gets Serf's default port too, like the other members with this
         // configuration.
-        let (host, port) = self.settings.config.bind.as_deref().map_or((host, port), split);
+        let (host, port) = self
+            .settings
+            .config
+            .bind
+            .as_deref()
+            .map_or((host, port), split_host_port);
         self.settings.config.bind = Some(format!("{host}:{}", port.unwrap_or(GOSSIP_PORT)));
-        self.copy("advertise", "advertise")?;
+        self.copy_setting("advertise", "advertise")?;
 
-        for (_, seed) in [self.files.list("start_join")?, self.files.list("retry_join")?].concat() {
+        for (_, seed) in [self.files.take_list("start_join")?, self.files.take_list("retry_join")?].concat() {
             // Serf allows a seed of the form NAME/ADDRESS. Only the address is used.
             let seed = seed.split_once('/').map_or(&*seed, |(_, address)| address).to_owned();
             if !self.settings.config.join.contains(&seed) {
                 self.settings.config.join.push(seed);
             }
         }
-        self.rpc()
+        self.import_rpc()
     }
 
     /// Imports the address and the token of the RPC server.
-    fn rpc(&mut self) -> Result<(), Error> {
-        let address = self.text("rpc_addr", "serf_rpc")?;
-        let program = &mut self.settings.own;
-        program.rpc_auth = self.files.text("rpc_auth")?.map(|(_, token)| token);
+    fn import_rpc(&mut self) -> Result<(), Error> {
+        let address = self.take_unless_overridden("rpc_addr", "serf_rpc")?;
+        let program = &mut self.settings.program;
+        program.rpc_auth = self.files.take_string("rpc_auth")?.map(|(_, token)| token);
 
         if let Some((place, text)) = address {
-            let address = resolve(&text).map_err(|error| place.error(format!("{text:?} is not HOST:PORT: {error}")))?;
+            let address = resolve_rpc_address(&text)
+                .map_err(|error| place.error(format!("{text:?} is not HOST:PORT: {error}")))?;
             if !address.ip().is_loopback() && program.rpc_auth.is_none() && program.token.is_none() {
                 return Err(place.error(format!(
                     "other machines reach {address}: set rpc_auth, or use 127.0.0.1"
@@ -138,9 +154,12 @@ impl Import<'_> {
     }
 
     /// Imports the encryption key or the keyring file. At most one source of keys may be set.
-    fn keys(&mut self) -> Result<(), Error> {
+    fn import_encryption_keys(&mut self) -> Result<(), Error> {
         let config = &mut self.settings.config;
-        match (self.files.text("encrypt_key")?, self.files.text("keyring_file")?) {
+        match (
+            self.files.take_string("encrypt_key")?,
+            self.files.take_string("keyring_file")?,
+        ) {
             (None, None) => {}
             (Some((place, _)), Some(_)) => return Err(place.error("keyring_file is set as well: remove one of them")),
             (Some((place, _)), _) | (_, Some((place, _))) if config.keyring.is_some() => {
@@ -156,10 +175,10 @@ impl Import<'_> {
     }
 
     /// Imports the protocol's profile, the time for which former members are listed, and `disable_coordinates`.
-    fn protocol(&mut self) -> Result<(), Error> {
-        self.copy("profile", "protocol")?;
-        let failed = self.lifetime("reconnect_timeout")?;
-        let left = self.lifetime("tombstone_timeout")?;
+    fn import_protocol(&mut self) -> Result<(), Error> {
+        self.copy_setting("profile", "protocol")?;
+        let failed = self.take_duration("reconnect_timeout")?;
+        let left = self.take_duration("tombstone_timeout")?;
         let Settings { config, warnings, .. } = &mut *self.settings;
         // Serf has separate times for failed members and for members that have left, but Hearsay has only one.
         let wanted = failed
@@ -176,46 +195,48 @@ impl Import<'_> {
             .filter(|(_, time)| *time != lifetime)
         {
             let lifetime = humantime::format_duration(lifetime);
-            warnings.push(place.differs(format!("members that failed or left are all listed for {lifetime}")));
+            warnings.push(place.differs_warning(format!("members that failed or left are all listed for {lifetime}")));
         }
 
-        if let Some(place) = self.files.switch("disable_coordinates")?
+        if let Some(place) = self.files.take_bool("disable_coordinates")?
             && *config.protocol.coordinates_max.get_or_insert(0) != 0
         {
-            warnings.push(overridden(&place, "protocol"));
+            warnings.push(overridden_warning(&place, "protocol"));
         }
         Ok(())
     }
 
     /// Imports the log level, the snapshot's place, the reactions to signals, and the event handlers.
-    fn process(&mut self) -> Result<(), Error> {
-        if let Some((place, level)) = self.text("log_level", "log")? {
-            self.settings.own.log = match level.to_lowercase().as_str() {
+    fn import_process_settings(&mut self) -> Result<(), Error> {
+        if let Some((place, level)) = self.take_unless_overridden("log_level", "log")? {
+            self.settings.program.log = match level.to_lowercase().as_str() {
                 "err" => "error".to_owned(),
                 level @ ("trace" | "debug" | "info" | "warn" | "error") => level.to_owned(),
                 _ => return Err(place.error(format!("{level:?} is none of trace, debug, info, warn, err"))),
             };
         }
 
-        if let Some((_, path)) = self.text("snapshot_path", "data")? {
+        if let Some((_, path)) = self.take_unless_overridden("snapshot_path", "data")? {
             // A separate path leaves Serf's own snapshot untouched, so that the user can go back to Serf.
             self.settings.config.data = Some(format!("{path}.hearsay").into());
         }
 
-        let program = &mut self.settings.own;
-        let leaves = self.files.switch("leave_on_terminate")?;
-        if !self.settings.given.contains("leave_on_terminate") {
+        let program = &mut self.settings.program;
+        let leaves = self.files.take_bool("leave_on_terminate")?;
+        if !self.settings.explicit_keys.contains("leave_on_terminate") {
             program.leave_on_terminate = leaves.is_some();
         }
         if let Some(place) = leaves
             && !program.leave_on_terminate
         {
-            self.settings.warnings.push(overridden(&place, "leave_on_terminate"));
+            self.settings
+                .warnings
+                .push(overridden_warning(&place, "leave_on_terminate"));
         }
 
-        program.replay_on_join = self.files.switch("replay_on_join")?.is_some();
-        program.skip_leave_on_interrupt = self.files.switch("skip_leave_on_interrupt")?.is_some();
-        for (place, text) in self.files.list("event_handlers")? {
+        program.replay_on_join = self.files.take_bool("replay_on_join")?.is_some();
+        program.skip_leave_on_interrupt = self.files.take_bool("skip_leave_on_interrupt")?.is_some();
+        for (place, text) in self.files.take_list("event_handlers")? {
             let handlers = Handler::parse(&text).map_err(|reason| place.error(reason))?;
             program.event_handlers.extend(handlers);
         }
@@ -224,17 +245,17 @@ impl Import<'_> {
 
     /// Returns the value of Serf's `key` and the place that sets it. If Hearsay's `setting` overrides the key, it adds
     /// a warning and returns `None`.
-    fn text(&mut self, key: &str, setting: &str) -> Result<Option<(Place, String)>, Error> {
-        let mut text = self.files.text(key)?;
-        if let Some((place, _)) = text.take_if(|_| self.settings.given.contains(setting)) {
-            self.settings.warnings.push(overridden(&place, setting));
+    fn take_unless_overridden(&mut self, key: &str, setting: &str) -> Result<Option<(KeyLocation, String)>, Error> {
+        let mut text = self.files.take_string(key)?;
+        if let Some((place, _)) = text.take_if(|_| self.settings.explicit_keys.contains(setting)) {
+            self.settings.warnings.push(overridden_warning(&place, setting));
         }
         Ok(text)
     }
 
     /// Copies the value of Serf's `key` to Hearsay's `setting`, unless that setting was given too.
-    fn copy(&mut self, key: &str, setting: &'static str) -> Result<(), Error> {
-        let Some((place, text)) = self.text(key, setting)? else {
+    fn copy_setting(&mut self, key: &str, setting: &'static str) -> Result<(), Error> {
+        let Some((place, text)) = self.take_unless_overridden(key, setting)? else {
             return Ok(());
         };
         self.settings.set(setting, &text).map_err(|reason| place.error(reason))
@@ -242,8 +263,8 @@ impl Import<'_> {
 
     /// Reads the duration in Serf's `key`. Returns `None` if the key is missing or zero, since zero stands for the
     /// default.
-    fn lifetime(&mut self, key: &str) -> Result<Option<(Place, Duration)>, Error> {
-        let Some((place, text)) = self.files.text(key)? else {
+    fn take_duration(&mut self, key: &str) -> Result<Option<(KeyLocation, Duration)>, Error> {
+        let Some((place, text)) = self.files.take_string(key)? else {
             return Ok(None);
         };
         let time = humantime::parse_duration(&text);
@@ -253,13 +274,13 @@ impl Import<'_> {
 }
 
 /// Returns the warning for a key of Serf that Hearsay's `setting` overrides.
-fn overridden(place: &Place, setting: &str) -> String {
-    place.no_effect(format_args!("Hearsay's own setting {setting} overrides it"))
+fn overridden_warning(place: &KeyLocation, setting: &str) -> String {
+    place.no_effect_warning(format_args!("Hearsay's own setting {setting} overrides it"))
 }
 
 /// Splits `HOST`, `HOST:PORT` or `:PORT` into host and port. A bare IPv6 address gets brackets, and an empty host
 /// becomes `0.0.0.0`.
-fn split(address: &str) -> (String, Option<&str>) {
+fn split_host_port(address: &str) -> (String, Option<&str>) {
     let (host, port) = match address.rsplit_once(':') {
         _ if address.parse::<Ipv6Addr>().is_ok() => return (format!("[{address}]"), None),
         Some((host, port)) if !port.contains([']', '/']) => (host, Some(port)),
@@ -270,8 +291,8 @@ fn split(address: &str) -> (String, Option<&str>) {
 }
 
 /// Resolves the address of the RPC server, whose port is optional. IPv4 is preferred, as it is in Serf.
-fn resolve(address: &str) -> std::io::Result<SocketAddr> {
-    let (host, port) = split(address);
+fn resolve_rpc_address(address: &str) -> std::io::Result<SocketAddr> {
+    let (host, port) = split_host_port(address);
     let found = format!("{host}:{}", port.unwrap_or(&RPC_PORT.to_string())).to_socket_addrs()?;
     found
         .min_by_key(SocketAddr::is_ipv6)

@@ -18,14 +18,14 @@ pub(super) fn reason(key: &str) -> Option<&'static str> {
         "protocol" | "enable_compression" | "broadcast_timeout" | "msgpack_use_new_time_format" => {
             "Hearsay has its own gossip protocol"
         }
-        _ if is_protective(key) => return None,
+        _ if resembles_security_key(key) => return None,
         _ => "this key is not known",
     })
 }
 
 /// Returns whether a key looks like a misspelling of `encrypt_key`, `keyring_file` or `rpc_auth`. A key that is marked
 /// as a comment does not count.
-fn is_protective(key: &str) -> bool {
+fn resembles_security_key(key: &str) -> bool {
     let letters: String = key.chars().filter(char::is_ascii_alphabetic).collect();
     let is_comment = key.starts_with(['_', '#', '/']);
     let is_typo = ["encryptkey", "keyringfile", "rpcauth"]

@@ -11,14 +11,14 @@ use rustix::process::{Pid, kill_process};
 use serde_json::Value;
 use test_support::until;
 
-use crate::following::{finish, start, stop};
+use crate::following::{spawn_hearsay, stop_process, wait_for_output};
 use crate::jobs::Demo;
-use crate::support::{Ended, Signal, hearsay};
+use crate::support::{CommandOutput, Signal, hearsay};
 
 /// Returns the JSON of `batch show` for a batch, or null if the command prints none, as for a batch that does not exist
 /// yet.
-fn show(demo: &Demo, id: &str) -> Value {
-    serde_json::from_str(&demo.run(&["batch", "show", id, "--json"]).out).unwrap_or_default()
+fn batch_json(demo: &Demo, id: &str) -> Value {
+    serde_json::from_str(&demo.run(&["batch", "show", id, "--json"]).stdout).unwrap_or_default()
 }
 
 #[test]
@@ -50,7 +50,7 @@ fn items_are_single_arguments_and_their_output_is_in_order() {
     // The list has a byte order mark, Windows line endings and blank lines.
     write!(child.stdin.take().unwrap(), "\u{feff}{}", items.join("\r\n \r\n")).unwrap();
 
-    let Ended { code, out, error } = finish(child);
+    let CommandOutput { code, stdout: out, stderr: error } = wait_for_output(child);
     assert_eq!(
         (code, &out),
         (Some(0), &items.map(|item| format!("1 <{item}>\n")).concat()),
@@ -64,26 +64,26 @@ fn items_are_single_arguments_and_their_output_is_in_order() {
         error.starts_with("hearsay: warning: standard input:1: the spaces around the item"),
         "{error}"
     );
-    assert_eq!(demo.print(&["batch", "output", "1"]), out);
+    assert_eq!(demo.run_ok(&["batch", "output", "1"]), out);
 
     // The first item ends last, and the output takes several pages.
     let script = r"[ {} != 0 ] || sleep 0.3; head -c 300000 /dev/zero | tr '\0' {}";
     let ended = demo.run(&["batch", "run", "--on", "all", "--count", "4", "--", "sh", "-c", script]);
     assert!(
-        ended.out == ["0", "1", "2", "3"].map(|digit| digit.repeat(300_000)).concat(),
+        ended.stdout == ["0", "1", "2", "3"].map(|digit| digit.repeat(300_000)).concat(),
         "{}",
-        ended.error
+        ended.stderr
     );
 
     // A list of this size is uploaded as an artifact.
     let lines: String = (0..20).map(|number| format!("{number:04000}\n")).collect();
     let list = demo.0.write("list", &lines);
     let echoed = demo.run(&["batch", "run", "--on", "all", "--each", &list, "--", "echo", "{}"]);
-    assert!(echoed.out == lines);
+    assert!(echoed.stdout == lines);
 
     // The list of jobs has only its heading, because it leaves out the jobs of batches.
-    assert_eq!(demo.print(&["job", "ls"]).lines().count(), 1);
-    assert_eq!(demo.print(&["batch", "ls", "--json"]).lines().count(), 3);
+    assert_eq!(demo.run_ok(&["job", "ls"]).lines().count(), 1);
+    assert_eq!(demo.run_ok(&["batch", "ls", "--json"]).lines().count(), 3);
 
     for (list, command, expected) in [
         ("\n", "true", "list gives no item"),
@@ -98,7 +98,7 @@ fn items_are_single_arguments_and_their_output_is_in_order() {
         let ended = demo.run(&[
             "batch", "run", "--on", "all", "--each", &list, "--", "sh", "-c", command,
         ]);
-        assert!(ended.code == Some(2) && ended.error.contains(expected), "{ended:?}");
+        assert!(ended.code == Some(2) && ended.stderr.contains(expected), "{ended:?}");
     }
 }
 
@@ -129,25 +129,25 @@ fn failed_items_are_named_and_only_they_are_retried() {
         &script,
     ]);
     assert!(
-        ended.code == Some(1) && ended.error.contains("hearsay: item 2 failed on h"),
+        ended.code == Some(1) && ended.stderr.contains("hearsay: item 2 failed on h"),
         "{ended:?}"
     );
     assert!(
-        ended.error.contains("batch 1 FAILED: 3 successful, 1 failed in "),
+        ended.stderr.contains("batch 1 FAILED: 3 successful, 1 failed in "),
         "{ended:?}"
     );
 
-    let shown = demo.print(&["batch", "show", "1"]);
+    let shown = demo.run_ok(&["batch", "show", "1"]);
     let row: Vec<&str> = shown.lines().last().unwrap().split_whitespace().collect();
     assert_eq!([row[0], row[1], row[4]], ["2", "FAILED", "2"], "{shown}");
     assert_eq!(demo.run(&["batch", "output", "1"]).code, Some(1));
 
     fs::write(cure, "").unwrap();
     assert!(
-        demo.print(&["batch", "retry", "1"])
+        demo.run_ok(&["batch", "retry", "1"])
             .starts_with("batch 1 SUCCESSFUL: 4 successful in ")
     );
-    assert_eq!(demo.print(&["batch", "output", "1"]), "0\n1\n2\n3\n");
+    assert_eq!(demo.run_ok(&["batch", "output", "1"]), "0\n1\n2\n3\n");
     // Each of the four items has run once, and item 2 twice more: for `--retries` and for `batch retry`.
     assert_eq!(fs::read_to_string(runs).unwrap().lines().count(), 6);
 }
@@ -165,37 +165,37 @@ fn a_run_outlives_the_server_and_a_closed_pipe_and_a_signal_cancels_it() {
         "batch", "run", "--on", "all", "--count", "30", "--", "sh", "-c", &script,
     ];
 
-    let batch = start(&demo, &arguments);
-    until("the first items", || show(&demo, "1")["successful"] == 3);
+    let batch = spawn_hearsay(&demo, &arguments);
+    until("the first items", || batch_json(&demo, "1")["successful"] == 3);
     let partial = demo.run(&["batch", "output", "1"]);
     assert!(
-        partial.out == "0\n1\n2\n" && partial.error.contains("ends before item 3"),
+        partial.stdout == "0\n1\n2\n" && partial.stderr.contains("ends before item 3"),
         "{partial:?}"
     );
 
-    stop(&demo, "server");
+    stop_process(&demo, "server");
     fs::write(&gate, "").unwrap();
-    demo.print(&["demo", "up", "2"]);
+    demo.run_ok(&["demo", "up", "2"]);
 
-    let ended = finish(batch);
+    let ended = wait_for_output(batch);
     assert_eq!(
-        (ended.code, ended.out),
+        (ended.code, ended.stdout),
         (Some(0), (0..30).map(|number| format!("{number}\n")).collect())
     );
 
     fs::remove_file(&gate).unwrap();
-    let mut batch = start(&demo, &arguments);
+    let mut batch = spawn_hearsay(&demo, &arguments);
     drop(batch.stdout.take());
-    until("the first items", || show(&demo, "2")["successful"] == 3);
+    until("the first items", || batch_json(&demo, "2")["successful"] == 3);
 
     kill_process(Pid::from_child(&batch), Signal::INT).unwrap();
-    let ended = finish(batch);
+    let ended = wait_for_output(batch);
     assert!(
-        ended.code == Some(1) && ended.error.contains("standard output was closed"),
+        ended.code == Some(1) && ended.stderr.contains("standard output was closed"),
         "{ended:?}"
     );
     assert!(
-        ended.error.contains("batch 2 CANCELED: 3 successful, 27 canceled in "),
+        ended.stderr.contains("batch 2 CANCELED: 3 successful, 27 canceled in "),
         "{ended:?}"
     );
 }
@@ -217,8 +217,8 @@ fn the_habits_of_xargs_are_named() {
         ])
     };
 
-    assert!(run_each("a\n").error.contains("warning: the command has no {}"));
-    assert!(run_each("a\0b\0").error.contains("has NUL characters"));
+    assert!(run_each("a\n").stderr.contains("warning: the command has no {}"));
+    assert!(run_each("a\0b\0").stderr.contains("has NUL characters"));
 }
 
 #[test]
@@ -227,15 +227,15 @@ fn the_demo_keeps_the_flags_of_its_server() {
 
     let refused = demo.run(&["demo", "up", "1", "--", "--nonsense"]);
     assert!(
-        refused.code == Some(1) && refused.error.contains("unexpected argument '--nonsense'"),
+        refused.code == Some(1) && refused.stderr.contains("unexpected argument '--nonsense'"),
         "{refused:?}"
     );
 
-    demo.print(&["demo", "up", "1", "--", "--advertise", "localhost"]);
-    stop(&demo, "server");
-    demo.print(&["demo", "up", "1"]);
+    demo.run_ok(&["demo", "up", "1", "--", "--advertise", "localhost"]);
+    stop_process(&demo, "server");
+    demo.run_ok(&["demo", "up", "1"]);
 
-    let token: Value = serde_json::from_str(&demo.print(&["host", "add", "--json"])).unwrap();
+    let token: Value = serde_json::from_str(&demo.run_ok(&["host", "add", "--json"])).unwrap();
     let token: control::session::token::JoinToken = token["token"].as_str().unwrap().parse().unwrap();
     assert!(token.server.starts_with("localhost:"), "{}", token.server);
 }

@@ -4,13 +4,13 @@
 use std::fs;
 use std::io::Write as _;
 
-use super::show;
-use crate::following::{finish, start};
+use super::batch_json;
+use crate::following::{spawn_hearsay, wait_for_output};
 use crate::jobs::Demo;
-use crate::support::Ended;
+use crate::support::CommandOutput;
 
 /// Runs `batch run --on all` with further arguments.
-fn run(demo: &Demo, arguments: &[&str]) -> Ended {
+fn run_batch(demo: &Demo, arguments: &[&str]) -> CommandOutput {
     demo.run(&[&["batch", "run", "--on", "all"], arguments].concat())
 }
 
@@ -20,7 +20,7 @@ fn replacement_strings_are_expanded_or_draw_a_warning() {
     let list = demo.0.write("list", "a.txt\nb c.txt\n.d.txt\n");
     let folder = demo.0.path("").display().to_string();
     let rename = |flags: &[&str]| {
-        run(
+        run_batch(
             &demo,
             &[
                 &["--each", &list, "--cwd", &folder],
@@ -33,15 +33,15 @@ fn replacement_strings_are_expanded_or_draw_a_warning() {
 
     let plain = rename(&["--dry-run"]);
     assert!(
-        plain.out.starts_with("mv a.txt '{.}.md'\n") && plain.error.contains("gets `{.}` unchanged"),
+        plain.stdout.starts_with("mv a.txt '{.}.md'\n") && plain.stderr.contains("gets `{.}` unchanged"),
         "{plain:?}"
     );
-    assert_eq!(rename(&["--dry-run", "-I", "{}"]).error, "dry run: 3 items on h1\n");
+    assert_eq!(rename(&["--dry-run", "-I", "{}"]).stderr, "dry run: 3 items on h1\n");
     assert_eq!(
-        rename(&["--dry-run", "--expand"]).out,
+        rename(&["--dry-run", "--expand"]).stdout,
         "mv a.txt a.md\nmv 'b c.txt' 'b c.md'\nmv .d.txt .d.md\n"
     );
-    assert_eq!(demo.print(&["batch", "ls", "--json"]), "");
+    assert_eq!(demo.run_ok(&["batch", "ls", "--json"]), "");
 
     for name in ["a", "b c", ".d"] {
         demo.0.write(&format!("{name}.txt"), name);
@@ -52,16 +52,16 @@ fn replacement_strings_are_expanded_or_draw_a_warning() {
     }
 
     assert_eq!(
-        run(&demo, &["--count", "2", "-I", "@", "--", "echo", "{}", "@"]).out,
+        run_batch(&demo, &["--count", "2", "-I", "@", "--", "echo", "{}", "@"]).stdout,
         "{} 0\n{} 1\n"
     );
     assert!(
-        run(&demo, &["--count", "1", "--", "echo", "{/}"])
-            .error
+        run_batch(&demo, &["--count", "1", "--", "echo", "{/}"])
+            .stderr
             .contains("gets `{/}` unchanged")
     );
     let unknown = demo.run(&["batch", "run", "--on", "h9", "--count", "1", "--dry-run", "--", "true"]);
-    assert!(unknown.code == Some(1) && unknown.out.is_empty(), "{unknown:?}");
+    assert!(unknown.code == Some(1) && unknown.stdout.is_empty(), "{unknown:?}");
 }
 
 #[test]
@@ -88,7 +88,7 @@ fn items_get_the_options_of_exec_also_in_a_retry() {
         &user,
     ];
 
-    let mut first = start(
+    let mut first = spawn_hearsay(
         &demo,
         &[
             &["batch", "run", "--on", "h1", "--count", "2", "--stdin"][..],
@@ -98,23 +98,23 @@ fn items_get_the_options_of_exec_also_in_a_retry() {
         .concat(),
     );
     first.stdin.take().unwrap().write_all(b"typed").unwrap();
-    assert_eq!(finish(first).code, Some(1));
+    assert_eq!(wait_for_output(first).code, Some(1));
 
     demo.0.write("cure", "");
-    demo.print(&["batch", "retry", "1"]);
+    demo.run_ok(&["batch", "retry", "1"]);
     let expected = [0, 1]
         .map(|item| format!("n{item} {item} hunter2 from-file typed {user}\n"))
         .concat();
-    assert_eq!(demo.print(&["batch", "output", "1"]), expected);
+    assert_eq!(demo.run_ok(&["batch", "output", "1"]), expected);
 
     assert!(
-        demo.print(&["batch", "show", "1"])
+        demo.run_ok(&["batch", "show", "1"])
             .contains(&format!("user {user} · cwd {folder} · env A · env file"))
     );
     let shown = [
-        show(&demo, "1").to_string(),
-        demo.print(&["job", "show", "1", "--json"]),
-        demo.print(&["history"]),
+        batch_json(&demo, "1").to_string(),
+        demo.run_ok(&["job", "show", "1", "--json"]),
+        demo.run_ok(&["history"]),
     ];
     // dHlwZWQ is "typed" in base64.
     assert!(
@@ -125,12 +125,12 @@ fn items_get_the_options_of_exec_also_in_a_retry() {
     );
 
     assert_eq!(
-        run(&demo, &["--count", "2", "--shell", "echo {} | tr 01 ab"]).out,
+        run_batch(&demo, &["--count", "2", "--shell", "echo {} | tr 01 ab"]).stdout,
         "a\nb\n"
     );
     assert!(
-        run(&demo, &["--each", "-", "--stdin", "--", "cat"])
-            .error
+        run_batch(&demo, &["--each", "-", "--stdin", "--", "cat"])
+            .stderr
             .contains("cannot share standard input")
     );
 }
@@ -138,10 +138,10 @@ fn items_get_the_options_of_exec_also_in_a_retry() {
 #[test]
 fn a_mistyped_program_stops_at_the_failure_limit() {
     let demo = Demo::up("1");
-    demo.print(&["host", "label", "h1", "slots=1"]);
-    let ended = run(&demo, &["--count", "300", "--max-failures", "2", "--", "gzpi", "{}"]);
+    demo.run_ok(&["host", "label", "h1", "slots=1"]);
+    let ended = run_batch(&demo, &["--count", "300", "--max-failures", "2", "--", "gzpi", "{}"]);
     assert!(
-        ended.code == Some(1) && ended.error.contains("FAILED: 0 successful, 2 failed, 298 canceled"),
+        ended.code == Some(1) && ended.stderr.contains("FAILED: 0 successful, 2 failed, 298 canceled"),
         "{ended:?}"
     );
 }
@@ -155,7 +155,7 @@ fn standard_error_and_warnings_stay_out_of_the_output() {
     let line = r"seq 30000 >&2; printf 'out{}\377'; echo trouble{} >&2; [ {} != 1 ]";
     let flags = ["--count", "3", "--env-file", &secrets, "--shell", line];
     let run_with = |extra_flags: &[&str]| {
-        start(&demo, &[&["batch", "run", "--on", "h1"], extra_flags, &flags].concat())
+        spawn_hearsay(&demo, &[&["batch", "run", "--on", "h1"], extra_flags, &flags].concat())
             .wait_with_output()
             .unwrap()
     };
@@ -180,7 +180,7 @@ fn standard_error_and_warnings_stay_out_of_the_output() {
 fn a_secret_is_masked_in_both_streams_and_never_shown() {
     let demo = Demo::up("1");
     let line = "echo ${#A}; echo $A >&2; [ {} = 0 ] || { echo $A; exit 1; }";
-    let ended = run(
+    let ended = run_batch(
         &demo,
         &[
             "--count",
@@ -197,10 +197,10 @@ fn a_secret_is_masked_in_both_streams_and_never_shown() {
 
     // The first line is the secret's length, which proves that the command got the real value.
     assert!(
-        ended.out == "7\n" && ended.error.contains("\n  7\n  ***\n  ***\n"),
+        ended.stdout == "7\n" && ended.stderr.contains("\n  7\n  ***\n  ***\n"),
         "{ended:?}"
     );
-    let shown = show(&demo, "1").to_string();
+    let shown = batch_json(&demo, "1").to_string();
     assert!(
         shown.contains(r#""env_names":["A"]"#) && !shown.contains("hunter2"),
         "{shown}"

@@ -10,18 +10,18 @@ use std::net::TcpListener;
 use serde_json::json;
 
 use crate::jobs::Demo;
-use crate::support::{Place, run, wait_for};
+use crate::support::{Sandbox, run, wait_for_text};
 
 /// Starts a demo with one host in the folder of `sandbox`, and passes `flags` to its server.
-fn up(sandbox: Place, flags: &[&str]) -> Demo {
+fn start_demo(sandbox: Sandbox, flags: &[&str]) -> Demo {
     let demo = Demo(sandbox);
-    demo.print(&[&["demo", "up", "1", "--"], flags].concat());
+    demo.run_ok(&[&["demo", "up", "1", "--"], flags].concat());
     demo
 }
 
 #[test]
 fn services_that_never_respond_delay_no_job() {
-    let sandbox = Place::new(0);
+    let sandbox = Sandbox::new(0);
     let silent_listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = silent_listener.local_addr().unwrap();
     let folder = sandbox.path("drop");
@@ -29,7 +29,7 @@ fn services_that_never_respond_delay_no_job() {
     let redis = format!("redis://:secret@{address}");
     let flags =
         format!("--kafka {kafka} --kafka-account admin --redis {redis} --redis-account admin --drop-account admin");
-    let demo = up(
+    let demo = start_demo(
         sandbox,
         &flags
             .split(' ')
@@ -38,7 +38,7 @@ fn services_that_never_respond_delay_no_job() {
     );
 
     assert!(
-        demo.print(&["exec", "--on", "all", "--", "echo", "rest"])
+        demo.run_ok(&["exec", "--on", "all", "--", "echo", "rest"])
             .starts_with("h1  rest\n")
     );
 
@@ -47,13 +47,13 @@ fn services_that_never_respond_delay_no_job() {
         "stage = [{ on = 'h1', exec.command = ['echo', 'dropped'] }]",
     );
     demo.0.write("drop/in/a.ready", "");
-    wait_for(&folder.join("out/a.json"), "\"SUCCESSFUL\"");
+    wait_for_text(&folder.join("out/a.json"), "\"SUCCESSFUL\"");
     assert_eq!(fs::read_to_string(folder.join("out/a.h1.log")).unwrap(), "dropped\n");
 
     drop(silent_listener);
     let log = demo.0.path("demo/server.log");
-    wait_for(&log, &format!("cannot use Kafka at {address}"));
-    wait_for(&log, &format!("cannot read hearsay:tasks in Redis at {address}"));
+    wait_for_text(&log, &format!("cannot use Kafka at {address}"));
+    wait_for_text(&log, &format!("cannot read hearsay:tasks in Redis at {address}"));
     assert!(!fs::read_to_string(log).unwrap().contains("secret"));
 }
 
@@ -83,14 +83,14 @@ fn via_needs_no_login_and_tells_what_is_wrong() {
     ] {
         let ended = run(arguments);
         assert!(
-            ended.code == Some(code) && ended.error.contains(error) && !ended.error.contains("secret"),
+            ended.code == Some(code) && ended.stderr.contains(error) && !ended.stderr.contains("secret"),
             "{ended:?}"
         );
     }
 }
 
 /// Plays the language model for one chat completion request, and proposes a job on `host`.
-fn play_model(listener: &TcpListener, host: &str) {
+fn serve_chat_completion(listener: &TcpListener, host: &str) {
     let mut stream = BufReader::new(listener.accept().unwrap().0);
     let head: Vec<String> = (&mut stream)
         .lines()
@@ -117,8 +117,8 @@ fn play_model(listener: &TcpListener, host: &str) {
 #[test]
 fn a_proposed_job_is_saved_and_starts_only_when_it_is_submitted() {
     let model = TcpListener::bind("127.0.0.1:0").unwrap();
-    let demo = up(
-        Place::new(0),
+    let demo = start_demo(
+        Sandbox::new(0),
         &[
             "--llm",
             &format!("http://{}/v1", model.local_addr().unwrap()),
@@ -127,26 +127,26 @@ fn a_proposed_job_is_saved_and_starts_only_when_it_is_submitted() {
         ],
     );
     assert!(
-        demo.print(&["ask", "why?", "--dry-run"])
+        demo.run_ok(&["ask", "why?", "--dry-run"])
             .contains("\n- h1 in cluster demo\n\nQuestion: why?\n")
     );
 
-    std::thread::spawn(move || ["h1", "h9"].map(|host| play_model(&model, host)));
+    std::thread::spawn(move || ["h1", "h9"].map(|host| serve_chat_completion(&model, host)));
     let file = demo.0.path("job.toml").display().to_string();
     let asked = demo.run(&["ask", "why?", "--save", &file]);
     assert!(
-        asked.code == Some(0) && asked.out.starts_with("Look.\nThen act.\n\nProposed job"),
+        asked.code == Some(0) && asked.stdout.starts_with("Look.\nThen act.\n\nProposed job"),
         "{asked:?}"
     );
 
     // `--save` refuses to overwrite the file.
     assert_eq!(demo.run(&["ask", "why?", "--save", &file]).code, Some(2));
     assert_eq!(
-        demo.print(&["job", "submit", &file]),
+        demo.run_ok(&["job", "submit", &file]),
         "h1  advised\njob 1 SUCCESSFUL: 1 of 1 hosts succeeded\n"
     );
 
-    let advice = demo.print(&["ask", "why?"]);
+    let advice = demo.run_ok(&["ask", "why?"]);
     assert!(
         advice.contains("\n\nThe proposed job was dropped: it fails a dry run: ") && advice.contains("h9"),
         "{advice}"
@@ -156,7 +156,7 @@ fn a_proposed_job_is_saved_and_starts_only_when_it_is_submitted() {
 #[test]
 fn the_model_is_told_why_a_service_is_down() {
     // A dry run only prints the prompt, so no model has to listen at this address.
-    let demo = up(Place::new(0), &["--llm", "http://127.0.0.1:1/v1", "--llm-model", "m"]);
+    let demo = start_demo(Sandbox::new(0), &["--llm", "http://127.0.0.1:1/v1", "--llm-model", "m"]);
 
     fs::create_dir_all(demo.0.path("stack/node")).unwrap();
     demo.0.write(
@@ -165,7 +165,7 @@ fn the_model_is_told_why_a_service_is_down() {
     );
     demo.0.write("stack/node/run.sh", "exit 3\n");
     demo.0.write("stack/node/check.sh", "false\n");
-    demo.print(&["stack", "add", demo.0.path("stack").to_str().unwrap()]);
+    demo.run_ok(&["stack", "add", demo.0.path("stack").to_str().unwrap()]);
 
     assert_eq!(
         demo.run(&[
@@ -175,7 +175,7 @@ fn the_model_is_told_why_a_service_is_down() {
         Some(1)
     );
 
-    let prompt = demo.print(&["ask", "why is zk down?", "--dry-run"]);
+    let prompt = demo.run_ok(&["ask", "why is zk down?", "--dry-run"]);
     assert!(
         prompt.contains("0 of 1 members healthy\n- zk, node on h1: "),
         "{prompt}"

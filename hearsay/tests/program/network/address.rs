@@ -13,20 +13,21 @@ use serde_json::Value;
 use test_support::http::Request;
 use test_support::{until, within};
 
-use super::Site;
-use crate::support::{Process, Signal, hearsay, wait_for};
+use super::ServerSite;
+use crate::support::{Process, Signal, hearsay, wait_for_text};
 
-impl Site {
+impl ServerSite {
     /// Runs `host add`, and returns the join token with which a machine can enrol at the server.
     fn join_token(&self) -> JoinToken {
-        let answer: Value = serde_json::from_str(&self.print("login", &["--json", "host", "add"])).unwrap();
+        let answer: Value = serde_json::from_str(&self.run_ok("login", &["--json", "host", "add"])).unwrap();
         answer["token"].as_str().unwrap().parse().unwrap()
     }
 
     /// Waits until the only host has a session with the server, and is alive in the server's gossip network.
     fn wait_for_host(&self) {
         until("the host", || {
-            let host: Value = serde_json::from_str(&self.print("login", &["--json", "host", "ls"])).unwrap_or_default();
+            let host: Value =
+                serde_json::from_str(&self.run_ok("login", &["--json", "host", "ls"])).unwrap_or_default();
             host["connected"] == true && host["alive"] == true
         });
     }
@@ -34,18 +35,18 @@ impl Site {
 
 #[test]
 fn a_server_moves_and_its_host_is_not_enrolled_again() {
-    let site = Site::new(191);
-    let http = site.place.address(200);
-    let old_address = site.place.address(201);
-    let mut server = site.serve(&["--http", &http, "--listen", &old_address]);
+    let site = ServerSite::new(191);
+    let http = site.sandbox.address(200);
+    let old_address = site.sandbox.address(201);
+    let mut server = site.start_server(&["--http", &http, "--listen", &old_address]);
     site.wait_for_log("which only this machine can reach", 1);
-    site.print("login", &["login", &http]);
+    site.run_ok("login", &["login", &http]);
 
     let token = site.join_token().to_string();
-    let data = site.file("host");
+    let data = site.path("host");
     let mut agent = site
-        .place
-        .start(1, &["--data", &data, "--join", "", "--server", &token]);
+        .sandbox
+        .start_agent(1, &["--data", &data, "--join", "", "--server", &token]);
     site.wait_for_host();
     let enrolment = site.read("host/server");
 
@@ -53,8 +54,8 @@ fn a_server_moves_and_its_host_is_not_enrolled_again() {
     agent.process.terminate();
     server.terminate();
     let new_address = "127.0.191.202:7411";
-    let mut server = site.serve(&["--http", &http, "--listen", new_address]);
-    let mut agent = site.place.start(
+    let mut server = site.start_server(&["--http", &http, "--listen", new_address]);
+    let mut agent = site.sandbox.start_agent(
         1,
         &[
             "--data",
@@ -67,14 +68,14 @@ fn a_server_moves_and_its_host_is_not_enrolled_again() {
     );
     site.wait_for_host();
     assert!(
-        site.print("login", &["exec", "--on", "n1", "--", "echo", "moved"])
+        site.run_ok("login", &["exec", "--on", "n1", "--", "echo", "moved"])
             .contains("n1  moved")
     );
 
     // The server then advertises a name, and the agent gets the changed token on standard input.
     agent.process.terminate();
     server.terminate();
-    let _server = site.serve(&[
+    let _server = site.start_server(&[
         "--http",
         &http,
         "--listen",
@@ -89,12 +90,12 @@ fn a_server_moves_and_its_host_is_not_enrolled_again() {
         "--name",
         "n1",
         "--bind",
-        &site.place.address(1),
+        &site.sandbox.address(1),
         "--server",
         "-",
     ]);
     command
-        .args(["--data", &data, "--api", &site.file("n1.sock")])
+        .args(["--data", &data, "--api", &site.path("n1.sock")])
         .stdin(Stdio::piped())
         .stderr(Stdio::null());
     let mut agent = Process(command.spawn().unwrap());
@@ -111,11 +112,11 @@ fn a_server_moves_and_its_host_is_not_enrolled_again() {
 
 #[test]
 fn tokens_and_gossip_have_the_advertised_address() {
-    let site = Site::new(192);
-    let http = site.place.address(200);
-    let listen = site.place.address(201);
-    let mut server = site.serve(&["--http", &http, "--listen", &listen, "--advertise", "127.0.192.9:17481"]);
-    site.print("login", &["login", &http]);
+    let site = ServerSite::new(192);
+    let http = site.sandbox.address(200);
+    let listen = site.sandbox.address(201);
+    let mut server = site.start_server(&["--http", &http, "--listen", &listen, "--advertise", "127.0.192.9:17481"]);
+    site.run_ok("login", &["login", &http]);
 
     let token = site.join_token();
     assert_eq!(
@@ -133,26 +134,26 @@ fn tokens_and_gossip_have_the_advertised_address() {
     let flags = [
         "server",
         "--data",
-        &site.file("server"),
+        &site.path("server"),
         "--http",
         &http,
         "--listen",
         &listen,
         "--advertise",
     ];
-    site.expect(
+    site.assert_exit(
         "login",
         &[&flags[..], &["https://h1"]].concat(),
         1,
         "cannot advertise \"https://h1\": ",
     );
-    site.expect("login", &[&flags[..], &["::1"]].concat(), 1, "advertise: ::1 is IPv6");
+    site.assert_exit("login", &[&flags[..], &["::1"]].concat(), 1, "advertise: ::1 is IPv6");
 }
 
 #[test]
 fn the_api_is_plain_for_other_machines_only_on_request() {
-    let site = Site::new(193);
-    let _server = site.serve(&["--http", "0.0.0.0:0", "--listen", "127.0.0.1:0", "--plain-http"]);
+    let site = ServerSite::new(193);
+    let _server = site.start_server(&["--http", "0.0.0.0:0", "--listen", "127.0.0.1:0", "--plain-http"]);
     site.wait_for_log("is not encrypted: let only the proxy reach it", 1);
 
     let log = site.read("log");
@@ -163,8 +164,8 @@ fn the_api_is_plain_for_other_machines_only_on_request() {
         .split(' ')
         .next()
         .unwrap();
-    site.print("login", &["login", &format!("http://127.0.0.1:{port}")]);
-    site.expect(
+    site.run_ok("login", &["login", &format!("http://127.0.0.1:{port}")]);
+    site.assert_exit(
         "other",
         &["login", &format!("https://127.0.0.1:{port}")],
         1,
@@ -174,19 +175,19 @@ fn the_api_is_plain_for_other_machines_only_on_request() {
     let flags = [
         "server",
         "--data",
-        &site.file("other"),
+        &site.path("other"),
         "--plain-http",
         "--certificate=a",
         "--certificate-key=b",
     ];
-    site.expect("login", &flags, 1, "exclude each other");
+    site.assert_exit("login", &flags, 1, "exclude each other");
 }
 
 #[test]
 fn an_agent_dials_again_if_the_other_side_is_silent() {
-    let site = Site::new(194);
+    let site = ServerSite::new(194);
     // The listeners stand in for servers that accept a connection and never answer.
-    let addresses = [201, 202].map(|number| site.place.address(number));
+    let addresses = [201, 202].map(|number| site.sandbox.address(number));
     let listeners = addresses.each_ref().map(|address| TcpListener::bind(address).unwrap());
 
     let certificate = rcgen::generate_simple_self_signed(["hearsay".to_owned()])
@@ -205,14 +206,14 @@ fn an_agent_dials_again_if_the_other_side_is_silent() {
     });
 
     // This stored enrolment makes the second agent start as a host that has already enrolled.
-    fs::create_dir(site.file("enrolled")).unwrap();
-    site.place.write(
+    fs::create_dir(site.path("enrolled")).unwrap();
+    site.sandbox.write(
         "enrolled/server",
         &serde_json::json!({ "token": enrolled_token, "key": "0f" }).to_string(),
     );
     let agents = [(1, "new", new_token), (2, "enrolled", enrolled_token)].map(|(number, data, token)| {
-        site.place
-            .start(number, &["--data", &site.file(data), "--server", &token])
+        site.sandbox
+            .start_agent(number, &["--data", &site.path(data), "--server", &token])
     });
 
     for (listener, agent) in listeners.iter().zip(&agents) {
@@ -227,14 +228,14 @@ fn an_agent_dials_again_if_the_other_side_is_silent() {
         within(Duration::from_secs(60), "a second connection", count, |&count| {
             count == 2
         });
-        wait_for(&agent.log, "no answer within 15 s");
+        wait_for_text(&agent.log, "no answer within 15 s");
     }
 }
 
 #[test]
 fn the_event_stream_of_an_agent_asks_proxies_not_to_buffer() {
-    let site = Site::new(197);
-    let agent = site.place.start(1, &[]);
+    let site = ServerSite::new(197);
+    let agent = site.sandbox.start_agent(1, &[]);
     agent.wait_for_log("serving");
 
     let request = Request::new("GET", "/api/events").headers(&["Accept: text/event-stream"]);

@@ -11,38 +11,38 @@ use std::process::Stdio;
 
 use test_support::until;
 
-use crate::support::{Ended, Place, Process, hearsay};
+use crate::support::{CommandOutput, Process, Sandbox, hearsay};
 
 /// A temporary folder with the data and the log of a server, and the login files of its users.
-struct Site {
-    place: Place,
+struct ServerSite {
+    sandbox: Sandbox,
 }
 
-impl Site {
+impl ServerSite {
     /// Creates the folder. Addresses for the test are taken from 127.0.`network`.x.
     fn new(network: u8) -> Self {
-        let sandbox = Place::new(network);
+        let sandbox = Sandbox::new(network);
         // This file stands in for the system's certificate authorities (see `run`). At first there are none.
         sandbox.write("system.pem", "");
-        Self { place: sandbox }
+        Self { sandbox }
     }
 
     /// Returns the path of a file in the folder.
-    fn file(&self, name: &str) -> String {
-        self.place.path(name).to_str().unwrap().to_owned()
+    fn path(&self, name: &str) -> String {
+        self.sandbox.path(name).to_str().unwrap().to_owned()
     }
 
     fn read(&self, name: &str) -> String {
-        fs::read_to_string(self.place.path(name)).unwrap()
+        fs::read_to_string(self.sandbox.path(name)).unwrap()
     }
 
     /// Starts the server with a new log, and waits until it serves.
-    fn serve(&self, flags: &[&str]) -> Process {
-        let mut command = hearsay(&["server", "--data", &self.file("server")]);
+    fn start_server(&self, flags: &[&str]) -> Process {
+        let mut command = hearsay(&["server", "--data", &self.path("server")]);
         let process = Process(
             command
                 .args(flags)
-                .stderr(File::create(self.file("log")).unwrap())
+                .stderr(File::create(self.path("log")).unwrap())
                 .spawn()
                 .unwrap(),
         );
@@ -59,11 +59,11 @@ impl Site {
 
     /// Runs `hearsay` with the login file that `login` names. The subcommand `login` gets the admin's first password on
     /// standard input.
-    fn run(&self, login: &str, arguments: &[&str]) -> Ended {
+    fn run(&self, login: &str, arguments: &[&str]) -> CommandOutput {
         let mut command = hearsay(arguments);
         command
-            .env("HEARSAY_LOGIN", self.file(login))
-            .env("SSL_CERT_FILE", self.file("system.pem"));
+            .env("HEARSAY_LOGIN", self.path(login))
+            .env("SSL_CERT_FILE", self.path("system.pem"));
         command
             .env_remove("SSL_CERT_DIR")
             .stdin(Stdio::piped())
@@ -84,22 +84,22 @@ impl Site {
 
     /// Runs a command that must succeed without a warning, and returns its standard output.
     #[track_caller]
-    fn print(&self, login: &str, arguments: &[&str]) -> String {
+    fn run_ok(&self, login: &str, arguments: &[&str]) -> String {
         let ended = self.run(login, arguments);
         assert_eq!(
-            (ended.code, ended.error.as_str()),
+            (ended.code, ended.stderr.as_str()),
             (Some(0), ""),
             "{login} {arguments:?}: {ended:?}"
         );
-        ended.out
+        ended.stdout
     }
 
     /// Runs a command, and asserts that it exits with `code` and that its standard error contains `text`.
     #[track_caller]
-    fn expect(&self, login: &str, arguments: &[&str], code: i32, text: &str) {
+    fn assert_exit(&self, login: &str, arguments: &[&str], code: i32, text: &str) {
         let ended = self.run(login, arguments);
         assert!(
-            ended.code == Some(code) && ended.error.contains(text),
+            ended.code == Some(code) && ended.stderr.contains(text),
             "{login} {arguments:?}: {ended:?}"
         );
     }

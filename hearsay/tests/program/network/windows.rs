@@ -13,19 +13,19 @@ use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::{ServerConfig, ServerConnection};
 
-use super::Site;
+use super::ServerSite;
 use crate::support::{Process, hearsay};
 
-const FREE_PORTS: [&str; 4] = ["--http", "127.0.0.1:0", "--listen", "127.0.0.1:0"];
+const FREE_PORT_FLAGS: [&str; 4] = ["--http", "127.0.0.1:0", "--listen", "127.0.0.1:0"];
 
 /// Adds a byte order mark, and changes the line endings to CRLF.
-fn as_windows(text: &str) -> String {
+fn windows_text(text: &str) -> String {
     format!("\u{feff}{}", text.replace('\n', "\r\n"))
 }
 
 /// Encodes a certificate or key as PEM, in the Windows format.
-fn pem(label: &str, der: &[u8]) -> String {
-    as_windows(&format!(
+fn windows_pem(label: &str, der: &[u8]) -> String {
+    windows_text(&format!(
         "-----BEGIN {label}-----\n{}\n-----END {label}-----\n",
         STANDARD.encode(der)
     ))
@@ -33,13 +33,13 @@ fn pem(label: &str, der: &[u8]) -> String {
 
 /// A certificate for 127.0.0.1 from an intermediate authority. The site's folder has the root certificate in `ca.pem`,
 /// the chain in `chain.pem` and the key in `key.pem`.
-struct Issued {
-    site: Site,
+struct IssuedCertificate {
+    site: ServerSite,
     chain: Vec<CertificateDer<'static>>,
     key: KeyPair,
 }
 
-impl Issued {
+impl IssuedCertificate {
     fn new() -> Self {
         let authority_params = |name: &str| {
             let mut params = CertificateParams::default();
@@ -58,14 +58,18 @@ impl Issued {
             .signed_by(&key, &Issuer::new(authority_params("middle"), intermediate_key))
             .unwrap();
 
-        let site = Site::new(0);
+        let site = ServerSite::new(0);
         let chain = vec![leaf.der().clone(), intermediate.der().clone()];
-        site.place.write("ca.pem", &pem("CERTIFICATE", root.der()));
-        site.place.write(
+        site.sandbox.write("ca.pem", &windows_pem("CERTIFICATE", root.der()));
+        site.sandbox.write(
             "chain.pem",
-            &chain.iter().map(|der| pem("CERTIFICATE", der)).collect::<String>(),
+            &chain
+                .iter()
+                .map(|der| windows_pem("CERTIFICATE", der))
+                .collect::<String>(),
         );
-        site.place.write("key.pem", &pem("PRIVATE KEY", key.serialized_der()));
+        site.sandbox
+            .write("key.pem", &windows_pem("PRIVATE KEY", key.serialized_der()));
         Self { site, chain, key }
     }
 
@@ -75,7 +79,7 @@ impl Issued {
     /// address, and the path of `ca.pem` is appended.
     fn assert_trusted(&self, flag: &str, url: &str, extra_flags: &[&str]) {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let url = url.replace("HOST", &listener.local_addr().unwrap().to_string()) + &self.site.file("ca.pem");
+        let url = url.replace("HOST", &listener.local_addr().unwrap().to_string()) + &self.site.path("ca.pem");
 
         let key = PrivateKeyDer::try_from(self.key.serialized_der().to_vec()).unwrap();
         #[allow(deprecated, reason = "the program has no other library of this kind")]
@@ -104,9 +108,16 @@ impl Issued {
             )
         });
 
-        let mut server = hearsay(&["server", "--data", &self.site.file("server"), flag, &url]);
-        let log = std::fs::File::create(self.site.file("log")).unwrap();
-        let _server = Process(server.args(FREE_PORTS).args(extra_flags).stderr(log).spawn().unwrap());
+        let mut server = hearsay(&["server", "--data", &self.site.path("server"), flag, &url]);
+        let log = std::fs::File::create(self.site.path("log")).unwrap();
+        let _server = Process(
+            server
+                .args(FREE_PORT_FLAGS)
+                .args(extra_flags)
+                .stderr(log)
+                .spawn()
+                .unwrap(),
+        );
 
         let handshake = handshake.recv_timeout(Duration::from_secs(60));
         assert!(
@@ -119,52 +130,52 @@ impl Issued {
 
 #[test]
 fn the_api_presents_such_a_chain_and_a_login_trusts_such_an_authority() {
-    let site = Issued::new().site;
+    let site = IssuedCertificate::new().site;
     let files = [
         "--certificate",
-        &site.file("chain.pem"),
+        &site.path("chain.pem"),
         "--certificate-key",
-        &site.file("key.pem"),
+        &site.path("key.pem"),
     ];
-    let _server = site.serve(&[FREE_PORTS, files].concat());
+    let _server = site.start_server(&[FREE_PORT_FLAGS, files].concat());
     let log = site.read("log");
     let url = log.split("api=").nth(1).unwrap().split(' ').next().unwrap();
 
-    site.print("ca", &["login", url, "--ca", &site.file("ca.pem")]);
-    site.print("ca", &["host", "ls"]);
-    site.expect("pinned", &["login", url], 0, "nothing confirms this certificate");
-    site.place.write("system.pem", &site.read("ca.pem"));
-    site.print("system", &["login", url]);
+    site.run_ok("ca", &["login", url, "--ca", &site.path("ca.pem")]);
+    site.run_ok("ca", &["host", "ls"]);
+    site.assert_exit("pinned", &["login", url], 0, "nothing confirms this certificate");
+    site.sandbox.write("system.pem", &site.read("ca.pem"));
+    site.run_ok("system", &["login", url]);
 }
 
 #[test]
 fn a_server_opens_such_an_identity() {
-    let site = Site::new(0);
-    drop(site.serve(&FREE_PORTS));
+    let site = ServerSite::new(0);
+    drop(site.start_server(&FREE_PORT_FLAGS));
 
-    let identity = as_windows(&site.read("server/identity.pem"));
-    site.place.write("server/identity.pem", &identity);
+    let identity = windows_text(&site.read("server/identity.pem"));
+    site.sandbox.write("server/identity.pem", &identity);
 
-    let _server = site.serve(&FREE_PORTS);
+    let _server = site.start_server(&FREE_PORT_FLAGS);
     assert_eq!(site.read("server/identity.pem"), identity);
 }
 
 #[test]
 #[cfg(feature = "redis")]
 fn redis_is_trusted_by_such_an_authority() {
-    Issued::new().assert_trusted("--redis", "rediss://HOST?ca=", &["--redis-account", "admin"]);
+    IssuedCertificate::new().assert_trusted("--redis", "rediss://HOST?ca=", &["--redis-account", "admin"]);
 }
 
 #[test]
 #[cfg(feature = "kafka")]
 fn kafka_is_trusted_by_such_an_authority() {
-    Issued::new().assert_trusted("--kafka", "kafkas://HOST?ca=", &["--kafka-account", "admin"]);
+    IssuedCertificate::new().assert_trusted("--kafka", "kafkas://HOST?ca=", &["--kafka-account", "admin"]);
 }
 
 #[test]
 #[cfg(feature = "postgres")]
 fn postgresql_is_trusted_by_such_an_authority() {
-    Issued::new().assert_trusted(
+    IssuedCertificate::new().assert_trusted(
         "--database",
         "postgres://user@HOST/name?sslmode=verify-full&sslrootcert=",
         &[],
@@ -174,8 +185,8 @@ fn postgresql_is_trusted_by_such_an_authority() {
 #[test]
 #[cfg(feature = "advice")]
 fn a_server_starts_with_such_an_authority_for_its_model() {
-    let site = Issued::new().site;
-    let url = format!("https://127.0.0.1:1/v1?ca={}", site.file("ca.pem"));
-    let _server = site.serve(&[FREE_PORTS, ["--llm", &url, "--llm-model", "a"]].concat());
+    let site = IssuedCertificate::new().site;
+    let url = format!("https://127.0.0.1:1/v1?ca={}", site.path("ca.pem"));
+    let _server = site.start_server(&[FREE_PORT_FLAGS, ["--llm", &url, "--llm-model", "a"]].concat());
     assert!(site.read("log").contains("api="));
 }

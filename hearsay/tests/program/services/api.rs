@@ -6,14 +6,14 @@ use std::fs;
 use serde_json::json;
 use test_support::until;
 
-use super::{Cluster, MANIFEST};
+use super::{QUORUM_MANIFEST, ServiceCluster};
 use crate::support::hearsay;
 
 #[test]
 fn bad_input_names_its_place_and_starts_nothing() {
-    let cluster = Cluster::with_service();
+    let cluster = ServiceCluster::with_service();
     let stack = cluster.path("stack");
-    assert_eq!(cluster.0.print(&["stack", "add", &stack]), "stack quorum 1\n");
+    assert_eq!(cluster.0.run_ok(&["stack", "add", &stack]), "stack quorum 1\n");
 
     cluster.0.0.write("stack/node/templates/more.j2", "{{ host.nmae }}");
     for (arguments, expected) in [
@@ -51,58 +51,61 @@ fn bad_input_names_its_place_and_starts_nothing() {
     ] {
         let ended = cluster.0.run(arguments);
         assert!(
-            ended.code == Some(1) && ended.error.contains(expected),
+            ended.code == Some(1) && ended.stderr.contains(expected),
             "{arguments:?}: {ended:?}"
         );
     }
 
-    cluster.0.0.write("stack/stack.toml", &MANIFEST.replace("'1'", "'2'"));
-    cluster.0.print(&["stack", "add", &stack]);
+    cluster
+        .0
+        .0
+        .write("stack/stack.toml", &QUORUM_MANIFEST.replace("'1'", "'2'"));
+    cluster.0.run_ok(&["stack", "add", &stack]);
     let ended = cluster.0.run(&["service", "set", "q", "--stack", "quorum"]);
     assert!(
-        ended.error.contains("node/templates/more.j2:1: undefined value"),
+        ended.stderr.contains("node/templates/more.j2:1: undefined value"),
         "{ended:?}"
     );
 
-    assert_eq!(cluster.0.print(&["job", "ls", "--json"]).lines().count(), 1);
+    assert_eq!(cluster.0.run_ok(&["job", "ls", "--json"]).lines().count(), 1);
     assert!(
         cluster
             .0
-            .print(&["stack", "ls"])
+            .run_ok(&["stack", "ls"])
             .lines()
             .any(|row| row.starts_with("kafka") && row.contains("untested"))
     );
 
     // The server refuses to remove an artifact that a stack or a service uses.
-    for line in cluster.0.print(&["artifact", "ls"]).lines().skip(1) {
+    for line in cluster.0.run_ok(&["artifact", "ls"]).lines().skip(1) {
         // Each row begins with the artifact's SHA-256 in 64 hexadecimal digits.
         let removed = cluster.0.run(&["artifact", "rm", &line[..64]]);
         assert!(
-            removed.code == Some(0) || removed.error.contains("uses the artifact"),
+            removed.code == Some(0) || removed.stderr.contains("uses the artifact"),
             "{removed:?}"
         );
     }
-    assert_eq!(cluster.0.print(&["artifact", "ls", "--json"]).lines().count(), 3);
+    assert_eq!(cluster.0.run_ok(&["artifact", "ls", "--json"]).lines().count(), 3);
 
     // A request that is repeated with the same idempotency key returns the same job.
     for _ in 0..2 {
-        cluster.ends(&["restart", "q", "--key", "once"], 0, "restart q SUCCESSFUL (job 2)");
+        cluster.run_operation(&["restart", "q", "--key", "once"], 0, "restart q SUCCESSFUL (job 2)");
     }
 }
 
 #[test]
 fn a_viewer_changes_nothing_and_a_stranger_sees_nothing() {
-    let cluster = Cluster::with_service();
+    let cluster = ServiceCluster::with_service();
     let run_as = |account: &str, arguments: &[&str]| {
         let output = hearsay(arguments)
             .env("HEARSAY_LOGIN", cluster.path(account))
             .output()
             .unwrap();
-        crate::support::Ended::from(output)
+        crate::support::CommandOutput::from(output)
     };
 
     for (account, role, cluster_name) in [("vera", "viewer", "demo"), ("otto", "operator", "other")] {
-        cluster.0.print(&[
+        cluster.0.run_ok(&[
             "account",
             "add",
             account,
@@ -115,24 +118,24 @@ fn a_viewer_changes_nothing_and_a_stranger_sees_nothing() {
         cluster
             .0
             .0
-            .write(account, &cluster.0.print(&["token", "add", "--account", account]));
+            .write(account, &cluster.0.run_ok(&["token", "add", "--account", account]));
     }
 
     assert_eq!(run_as("vera", &["service", "status", "q"]).code, Some(0));
     assert!(
         run_as("vera", &["service", "stop", "q"])
-            .error
+            .stderr
             .contains("needs the role operator")
     );
     assert!(
         run_as("otto", &["service", "stop", "q", "--cluster", "demo"])
-            .error
+            .stderr
             .contains("demo has no service q")
     );
-    assert_eq!(run_as("otto", &["service", "ls", "--json"]).out, "");
+    assert_eq!(run_as("otto", &["service", "ls", "--json"]).stdout, "");
     assert!(
         run_as("otto", &["stack", "add", &cluster.path("stack")])
-            .error
+            .stderr
             .contains("needs the role admin")
     );
 }
@@ -147,42 +150,45 @@ fn a_stored_record_of_format_2_opens() {
         "{roles:?}"
     );
 
-    let cluster = Cluster::with_service();
-    crate::following::stop(&cluster.0, "h1");
+    let cluster = ServiceCluster::with_service();
+    crate::following::stop_process(&cluster.0, "h1");
     cluster
         .0
         .0
         .write("demo/h1/services/q/node/state/record.json", &json!(record).to_string());
-    cluster.0.print(&["demo", "up", "3"]);
+    cluster.0.run_ok(&["demo", "up", "3"]);
 
     // The sample has settings version 8.
     until("h1 reports its record", || {
-        cluster.each("settings_version") == json!([8, 1, 1])
+        cluster.member_values("settings_version") == json!([8, 1, 1])
     });
 }
 
 #[test]
 fn a_stored_record_of_format_1_opens() {
-    let cluster = Cluster::with_service();
+    let cluster = ServiceCluster::with_service();
     let state = cluster.path("demo/h1/services/q/node/state");
 
-    crate::following::stop(&cluster.0, "h1");
+    crate::following::stop_process(&cluster.0, "h1");
     fs::copy(
         concat!(env!("CARGO_MANIFEST_DIR"), "/tests/samples/member-1.json"),
         format!("{state}/record.json"),
     )
     .unwrap();
-    cluster.0.print(&["demo", "up", "3"]);
+    cluster.0.run_ok(&["demo", "up", "3"]);
 
     // The sample has settings version 7.
     until("h1 reports its record", || {
-        cluster.each("settings_version") == json!([7, 1, 1])
+        cluster.member_values("settings_version") == json!([7, 1, 1])
     });
     assert_eq!(cluster.status()["stale"], true);
 
-    cluster.ends(&["restart", "q"], 0, "restart q SUCCESSFUL");
+    cluster.run_operation(&["restart", "q"], 0, "restart q SUCCESSFUL");
     assert_eq!(
-        (cluster.status()["stale"].as_bool(), cluster.each("settings_version")),
+        (
+            cluster.status()["stale"].as_bool(),
+            cluster.member_values("settings_version")
+        ),
         (Some(false), json!([1, 1, 1]))
     );
 }

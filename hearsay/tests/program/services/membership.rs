@@ -9,18 +9,18 @@ use std::fs;
 use serde_json::json;
 use test_support::until;
 
-use super::{Cluster, Demo, stop};
+use super::{Demo, ServiceCluster, stop_process};
 
-const MANIFEST: &str = "format = 2\nname = 'pair'\nversion = '1'\n[settings]\nword = 'one'\n[conf]\n\
+const PAIR_MANIFEST: &str = "format = 2\nname = 'pair'\nversion = '1'\n[settings]\nword = 'one'\n[conf]\n\
     [[role]]\nname = 'head'\nmax = 1\nsuccessor = 'hand'\n\
     [[role]]\nname = 'hand'\nmin = 0\ngrow = true\nshrink = true\ncheck_timeout = '1s'\n";
 
-const TEMPLATE: &str = "WORD={{ settings.word }}{{ conf | length or '' }}\nOFFSET={{ host.offset }}\n\
+const ENV_TEMPLATE: &str = "WORD={{ settings.word }}{{ conf | length or '' }}\nOFFSET={{ host.offset }}\n\
     HEAD={{ roles.head[0].name }}\nHANDS='{{ roles.hand | map(attribute='name') | join(' ') }}'\n";
 
 /// The scripts of both roles. Most of them use the shell function `called`, which appends the host, the script's name
 /// and its own arguments to the file `calls`. It fails instead while a file such as `h2.admit` (`HOST.SCRIPT`) exists.
-const SCRIPTS: [(&str, &str); 12] = [
+const PAIR_SCRIPTS: [(&str, &str); 12] = [
     (
         "run.sh",
         r#"rm -f "$at/$HEARSAY_HOST.hangs"; called "$WORD$SECRET"; echo "$SECRET" >"$HEARSAY_STORAGE/secret"
@@ -54,7 +54,7 @@ const SCRIPTS: [(&str, &str); 12] = [
     ("init.sh", r#"touch "$HEARSAY_STORAGE/data""#),
 ];
 
-impl Cluster {
+impl ServiceCluster {
     /// Starts four hosts, and adds the service `q` with h1 as its head, and h2 and h3 as its hands.
     fn with_pair() -> Self {
         let cluster = Self(Demo::up("4"));
@@ -72,17 +72,17 @@ impl Cluster {
             fs::create_dir_all(sandbox.path(&format!("stack/{folder}"))).unwrap();
         }
         for role in ["head", "hand"] {
-            for (name, lines) in SCRIPTS {
+            for (name, lines) in PAIR_SCRIPTS {
                 sandbox.write(&format!("stack/{role}/{name}"), &format!("{preamble}\n{lines}\n"));
             }
         }
 
-        sandbox.write("stack/stack.toml", MANIFEST);
-        sandbox.write("stack/templates/env.j2", TEMPLATE);
-        cluster.0.print(&["stack", "add", &cluster.path("stack")]);
+        sandbox.write("stack/stack.toml", PAIR_MANIFEST);
+        sandbox.write("stack/templates/env.j2", ENV_TEMPLATE);
+        cluster.0.run_ok(&["stack", "add", &cluster.path("stack")]);
 
         let secrets = sandbox.write("secrets", "SECRET=A\n");
-        cluster.ends(
+        cluster.run_operation(
             &[
                 "add",
                 "q",
@@ -97,12 +97,12 @@ impl Cluster {
             "add q SUCC",
         );
         // This discards the calls that the addition has recorded.
-        cluster.calls(&[]);
+        cluster.take_calls(&[]);
         cluster
     }
 
     /// Returns the recorded calls of the scripts in `names`, and clears the record of all calls.
-    fn calls(&self, names: &[&str]) -> Vec<String> {
+    fn take_calls(&self, names: &[&str]) -> Vec<String> {
         let calls = self.read("calls");
         self.0.0.write("calls", "");
         calls
@@ -112,28 +112,28 @@ impl Cluster {
             .collect()
     }
 
-    fn sorted_calls(&self, names: &[&str]) -> Vec<String> {
-        let mut calls = self.calls(names);
+    fn take_sorted_calls(&self, names: &[&str]) -> Vec<String> {
+        let mut calls = self.take_calls(names);
         calls.sort();
         calls
     }
 
     /// Stops the agent of a host, and waits until the server lists the host as not connected.
-    fn lose(&self, host: &str) {
-        stop(&self.0, host);
+    fn disconnect_host(&self, host: &str) {
+        stop_process(&self.0, host);
         let is_absent =
             |line: &str| line.contains(&format!(r#""name":"{host}""#)) && line.contains(r#""connected":false"#);
         until("the host is absent", || {
-            self.0.print(&["--json", "host", "ls"]).lines().any(is_absent)
+            self.0.run_ok(&["--json", "host", "ls"]).lines().any(is_absent)
         });
     }
 }
 
 #[test]
 fn new_secrets_roll_like_any_change_and_are_rolled_back() {
-    let cluster = Cluster::with_pair();
+    let cluster = ServiceCluster::with_pair();
     cluster.0.0.write("secrets", "SECRET=B\n");
-    cluster.ends(&["set", "q", "word=fatal_head"], 1, "set q ROLLED_BACK");
+    cluster.run_operation(&["set", "q", "word=fatal_head"], 1, "set q ROLLED_BACK");
     // `run.sh` records the setting `word` and the secret without a separator. The word `fatal_head` makes the head
     // exit.
     let starts = [
@@ -144,26 +144,26 @@ fn new_secrets_roll_like_any_change_and_are_rolled_back() {
         "h2 run oneA",
         "h3 run oneA",
     ];
-    assert_eq!(cluster.calls(&["run"]), starts);
+    assert_eq!(cluster.take_calls(&["run"]), starts);
 
-    cluster.ends(&["restart", "q", "--on", "h3"], 0, "restart q SUCCESSFUL");
+    cluster.run_operation(&["restart", "q", "--on", "h3"], 0, "restart q SUCCESSFUL");
     let begun = [
         "h1 rotate begin A B",
         "h2 rotate begin A B",
         "h3 rotate begin A B",
         "h3 run oneB",
     ];
-    assert_eq!(cluster.sorted_calls(&["rotate", "run"]), begun);
+    assert_eq!(cluster.take_sorted_calls(&["rotate", "run"]), begun);
 
-    cluster.ends(&["set", "q", "word=one"], 0, "set q SUCCESSFUL");
-    let calls = cluster.calls(&["rotate", "safe", "run"]);
+    cluster.run_operation(&["set", "q", "word=one"], 0, "set q SUCCESSFUL");
+    let calls = cluster.take_calls(&["rotate", "safe", "run"]);
     assert_eq!(
         calls[2..7],
         ["h2 safe", "h2 run oneB", "h1 safe", "h1 run oneB", "h1 rotate end"]
     );
 
-    cluster.ends(&["restart", "q"], 0, "restart q SUCCESSFUL");
-    cluster.ends(&["restart", "q"], 0, "restart q SUCCESSFUL");
+    cluster.run_operation(&["restart", "q"], 0, "restart q SUCCESSFUL");
+    cluster.run_operation(&["restart", "q"], 0, "restart q SUCCESSFUL");
     assert_eq!(
         fs::read_dir(cluster.path("demo/h1/services/q/head/state/secrets"))
             .unwrap()
@@ -174,12 +174,12 @@ fn new_secrets_roll_like_any_change_and_are_rolled_back() {
 
 #[test]
 fn members_whose_checks_time_out_change_first_but_one_at_a_time() {
-    let cluster = Cluster::with_pair();
+    let cluster = ServiceCluster::with_pair();
     for host in ["h1", "h3"] {
         cluster.0.0.write(&format!("{host}.hangs"), "");
     }
 
-    cluster.ends(&["set", "q", "conf.any=1"], 0, "set q SUCCESSFUL");
+    cluster.run_operation(&["set", "q", "conf.any=1"], 0, "set q SUCCESSFUL");
     // The template appends the number of entries in `conf` to the word, so `one` becomes `one1`.
     let calls = [
         "h1 safe",
@@ -189,67 +189,69 @@ fn members_whose_checks_time_out_change_first_but_one_at_a_time() {
         "h2 safe",
         "h2 run one1A",
     ];
-    assert_eq!(cluster.calls(&["safe", "run"]), calls);
+    assert_eq!(cluster.take_calls(&["safe", "run"]), calls);
 }
 
 #[test]
 fn members_come_and_go_while_the_others_keep_running() {
-    let cluster = Cluster::with_pair();
+    let cluster = ServiceCluster::with_pair();
     let scripts = ["run", "safe", "join", "admit", "leave"];
-    cluster.ends(
+    cluster.run_operation(
         &["replace", "q", "h2", "h4"],
         0,
         "replace q SUCCESSFUL (job 2): h2 leaves, h4 joins as hand",
     );
 
-    let mut calls = cluster.calls(&scripts);
+    let mut calls = cluster.take_calls(&scripts);
     calls.retain(|call| call != "h4 run oneA");
     assert_eq!(calls, ["h4 join", "h4 admit", "h2 safe", "h3 leave h2 2"]);
     // Each detail has the member's role, its offset, and the host that it takes for the head.
     assert_eq!(
-        cluster.each("detail"),
+        cluster.member_values("detail"),
         json!(["head 0 of h1", "hand 2 of h1", "hand 3 of h1"])
     );
-    assert!(cluster.status()["stale"] == false && !super::runs(&cluster.read("h2.pid")));
+    assert!(cluster.status()["stale"] == false && !super::is_running(&cluster.read("h2.pid")));
     assert_eq!(cluster.read("demo/h2/services/q/hand/storage/set-aside-1/secret"), "A");
 
     cluster.0.0.write("h2.admit", "");
-    let ended = cluster.ends(&["grow", "q", "--role", "hand=h2", "--ready", "1s"], 1, "grow q FAILED");
+    let ended = cluster.run_operation(&["grow", "q", "--role", "hand=h2", "--ready", "1s"], 1, "grow q FAILED");
     assert!(
-        ended.error.contains("`hearsay service shrink q --on HOSTS`"),
+        ended.stderr.contains("`hearsay service shrink q --on HOSTS`"),
         "{ended:?}"
     );
     assert_eq!(
-        (cluster.each("id"), &cluster.each("joining")[3]),
+        (cluster.member_values("id"), &cluster.member_values("joining")[3]),
         (json!([1, 3, 4, 5]), &json!(true))
     );
 
     cluster.0.0.write("h3.leave", "");
-    cluster.ends(
+    cluster.run_operation(
         &["shrink", "q", "--on", "h2"],
         1,
         "shrink q FAILED (job 4): h3: no leave",
     );
     fs::remove_file(cluster.path("h3.leave")).unwrap();
-    cluster.ends(&["shrink", "q", "--on", "h2"], 0, "shrink q SUCCESSFUL");
+    cluster.run_operation(&["shrink", "q", "--on", "h2"], 0, "shrink q SUCCESSFUL");
 
-    cluster.lose("h4");
-    let ended = cluster.ends(&["shrink", "q", "--on", "h4"], 0, "shrink q SUCCESSFUL");
+    cluster.disconnect_host("h4");
+    let ended = cluster.run_operation(&["shrink", "q", "--on", "h4"], 0, "shrink q SUCCESSFUL");
     assert!(
-        ended.error.contains("it is stopped when that host connects"),
+        ended.stderr.contains("it is stopped when that host connects"),
         "{ended:?}"
     );
 
     assert_eq!(cluster.0.run(&["service", "status", "q"]).code, Some(0));
-    cluster.0.print(&["demo", "up", "4"]);
-    until("h4 has stopped its member", || !super::runs(&cluster.read("h4.pid")));
+    cluster.0.run_ok(&["demo", "up", "4"]);
+    until("h4 has stopped its member", || {
+        !super::is_running(&cluster.read("h4.pid"))
+    });
 }
 
 #[test]
 fn a_promotion_restarts_nobody_and_an_absent_member_catches_up() {
-    let cluster = Cluster::with_pair();
+    let cluster = ServiceCluster::with_pair();
     cluster.0.0.write("h2.promote", "");
-    cluster.ends(
+    cluster.run_operation(
         &["promote", "q", "h2"],
         1,
         "promote q ROLLED_BACK (job 2): h2: no promote",
@@ -271,31 +273,31 @@ fn a_promotion_restarts_nobody_and_an_absent_member_catches_up() {
         "{refused:?}"
     );
 
-    let ended = cluster.ends(&["promote", "q", "h3"], 0, "promote q SUCCESSFUL");
-    assert!(ended.error.contains("took over from h1"), "{ended:?}");
+    let ended = cluster.run_operation(&["promote", "q", "h3"], 0, "promote q SUCCESSFUL");
+    assert!(ended.stderr.contains("took over from h1"), "{ended:?}");
     let calls = ["h1 reload h3 h1 h2", "h2 reload h3 h1 h2", "h3 promote h1"];
-    assert_eq!(cluster.sorted_calls(&["run", "reload", "promote"]), calls);
+    assert_eq!(cluster.take_sorted_calls(&["run", "reload", "promote"]), calls);
     assert_eq!(
-        cluster.each("detail"),
+        cluster.member_values("detail"),
         json!(["hand 0 of h3", "hand 1 of h3", "head 2 of h3"])
     );
-    assert_eq!(cluster.each("storage")[2], "services/q/hand/storage");
+    assert_eq!(cluster.member_values("storage")[2], "services/q/hand/storage");
 
-    cluster.ends(&["promote", "q", "h3"], 0, "promote q SUCCESSFUL");
-    cluster.ends(&["restart", "q"], 0, "restart q SUCCESSFUL");
+    cluster.run_operation(&["promote", "q", "h3"], 0, "promote q SUCCESSFUL");
+    cluster.run_operation(&["restart", "q"], 0, "restart q SUCCESSFUL");
     assert_eq!(
-        cluster.calls(&["run", "promote"]),
+        cluster.take_calls(&["run", "promote"]),
         ["h1 run oneA", "h2 run oneA", "h3 run oneA"]
     );
 
-    cluster.lose("h3");
-    cluster.kill("h3");
-    cluster.ends(&["promote", "q", "h1"], 0, "promote q SUCCESSFUL");
+    cluster.disconnect_host("h3");
+    cluster.kill_member("h3");
+    cluster.run_operation(&["promote", "q", "h1"], 0, "promote q SUCCESSFUL");
 
-    stop(&cluster.0, "server");
-    cluster.0.print(&["demo", "up", "4"]);
+    stop_process(&cluster.0, "server");
+    cluster.0.run_ok(&["demo", "up", "4"]);
     until("h3 follows", || {
-        cluster.each("detail") == json!(["head 0 of h1", "hand 1 of h1", "hand 2 of h1"])
+        cluster.member_values("detail") == json!(["head 0 of h1", "hand 1 of h1", "hand 2 of h1"])
     });
     assert_eq!(cluster.read("demo/h3/services/q/hand/storage/set-aside-1/secret"), "A");
     assert_eq!(cluster.status()["stale"], false);
@@ -303,22 +305,22 @@ fn a_promotion_restarts_nobody_and_an_absent_member_catches_up() {
 
 #[test]
 fn logs_and_exports_are_at_hand_and_wrong_requests_start_nothing() {
-    let cluster = Cluster::with_pair();
-    let logs = cluster.0.print(&["service", "logs", "q", "--on", "h1,h2", "-n", "1"]);
+    let cluster = ServiceCluster::with_pair();
+    let logs = cluster.0.run_ok(&["service", "logs", "q", "--on", "h1,h2", "-n", "1"]);
     assert!(
         logs.contains("running as head") && logs.matches("running as hand").count() == 1,
         "{logs}"
     );
 
     let copy = cluster.path("copy");
-    cluster.0.print(&["stack", "export", "redis", &copy]);
+    cluster.0.run_ok(&["stack", "export", "redis", &copy]);
     cluster.0.0.write(
         "copy/stack.toml",
         &cluster
             .read("copy/stack.toml")
             .replace("\"redis\"\nversion", "\"own\"\nversion"),
     );
-    assert_eq!(cluster.0.print(&["stack", "add", &copy]), "stack own 3\n");
+    assert_eq!(cluster.0.run_ok(&["stack", "add", &copy]), "stack own 3\n");
 
     cluster.0.0.write(
         "copy/stack.toml",
@@ -328,10 +330,10 @@ fn logs_and_exports_are_at_hand_and_wrong_requests_start_nothing() {
         cluster
             .0
             .run(&["stack", "add", &copy])
-            .error
+            .stderr
             .contains("hides the built-in redis 3")
     );
-    assert_eq!(cluster.0.print(&["stack", "add", &copy]), "stack redis 3\n");
+    assert_eq!(cluster.0.run_ok(&["stack", "add", &copy]), "stack redis 3\n");
 
     cluster.0.0.write("copy/notes", "");
     for (arguments, expected) in [
@@ -361,53 +363,53 @@ fn logs_and_exports_are_at_hand_and_wrong_requests_start_nothing() {
     ] {
         let ended = cluster.0.run(arguments);
         assert!(
-            ended.code != Some(0) && ended.error.contains(expected),
+            ended.code != Some(0) && ended.stderr.contains(expected),
             "{arguments:?}: {ended:?}"
         );
     }
 
-    assert_eq!(cluster.0.print(&["job", "ls", "--json"]).lines().count(), 2);
+    assert_eq!(cluster.0.run_ok(&["job", "ls", "--json"]).lines().count(), 2);
     assert!(
         cluster
             .0
             .run(&["host", "rm", "h3"])
-            .error
+            .stderr
             .contains("hearsay service shrink q --on h3")
     );
-    cluster.ends(&["shrink", "q", "--on", "h3"], 0, "shrink q SUCCESSFUL");
+    cluster.run_operation(&["shrink", "q", "--on", "h3"], 0, "shrink q SUCCESSFUL");
 }
 
 #[test]
 fn an_add_after_a_promotion_does_not_start_empty_beside_the_data() {
-    let cluster = Cluster::with_pair();
-    cluster.ends(&["promote", "q", "h2"], 0, "promote q SUCC");
+    let cluster = ServiceCluster::with_pair();
+    cluster.run_operation(&["promote", "q", "h2"], 0, "promote q SUCC");
     assert!(
         cluster
             .0
             .run(&["host", "move", "h2", "--cluster", "db"])
-            .error
+            .stderr
             .contains("a member of the service q")
     );
-    cluster.ends(&["rm", "q"], 0, "");
+    cluster.run_operation(&["rm", "q"], 0, "");
 
     let secrets = cluster.path("secrets");
     let add = ["add", "q", "--stack", "pair", "--env-file", &secrets];
-    let refused = cluster.ends(&[&add[..], &["--on", "h1,h2,h3"]].concat(), 1, "add q FAILED");
+    let refused = cluster.run_operation(&[&add[..], &["--on", "h1,h2,h3"]].concat(), 1, "add q FAILED");
     assert!(
-        refused.out.contains("with --role head=h2. --force starts empty"),
+        refused.stdout.contains("with --role head=h2. --force starts empty"),
         "{refused:?}"
     );
-    assert!(refused.out.contains("with --role hand=h1."), "{refused:?}");
-    let refused = cluster.ends(&["start", "q"], 1, "start q FAILED");
+    assert!(refused.stdout.contains("with --role hand=h1."), "{refused:?}");
+    let refused = cluster.run_operation(&["start", "q"], 1, "start q FAILED");
     assert!(
         refused
-            .out
+            .stdout
             .contains("`hearsay service shrink q --on h2` and grow, or if q has never run"),
         "{refused:?}"
     );
 
-    cluster.ends(&["rm", "q"], 0, "");
-    cluster.ends(
+    cluster.run_operation(&["rm", "q"], 0, "");
+    cluster.run_operation(
         &[&add[..], &["--role", "head=h2", "--role", "hand=h1,h3"]].concat(),
         0,
         "add q SUCC",
@@ -416,8 +418,8 @@ fn an_add_after_a_promotion_does_not_start_empty_beside_the_data() {
 
 #[test]
 fn an_add_names_the_members_that_take_over_old_data() {
-    let cluster = Cluster::with_pair();
-    cluster.ends(&["rm", "q"], 0, "");
+    let cluster = ServiceCluster::with_pair();
+    cluster.run_operation(&["rm", "q"], 0, "");
 
     let secrets = cluster.path("secrets");
     let add = [
@@ -432,29 +434,29 @@ fn an_add_names_the_members_that_take_over_old_data() {
         "--role",
         "hand=h2",
     ];
-    let added = cluster.ends(&add, 0, "add q SUCC");
+    let added = cluster.run_operation(&add, 0, "add q SUCC");
     assert!(
         added
-            .out
+            .stdout
             .contains("h2  warning: the new hand starts with the data that is already in"),
         "{added:?}"
     );
-    assert!(!added.out.contains("h4  warning"), "{added:?}");
+    assert!(!added.stdout.contains("h4  warning"), "{added:?}");
 
-    let restarted = cluster.ends(&["restart", "q"], 0, "restart q SUCC");
-    assert!(!restarted.out.contains("is already in"), "{restarted:?}");
+    let restarted = cluster.run_operation(&["restart", "q"], 0, "restart q SUCC");
+    assert!(!restarted.stdout.contains("is already in"), "{restarted:?}");
 }
 
 #[test]
 fn a_removal_sets_older_data_of_the_last_role_aside() {
-    let cluster = Cluster::with_pair();
+    let cluster = ServiceCluster::with_pair();
     let folder = cluster.0.0.path("demo/h2/services/q");
     fs::write(folder.join("hand/storage/newest"), "").unwrap();
     fs::create_dir_all(folder.join("head/storage")).unwrap();
     fs::write(folder.join("head/storage/stale"), "").unwrap();
 
-    cluster.ends(&["promote", "q", "h2"], 0, "promote q SUCC");
-    cluster.ends(&["rm", "q"], 0, "");
+    cluster.run_operation(&["promote", "q", "h2"], 0, "promote q SUCC");
+    cluster.run_operation(&["rm", "q"], 0, "");
     assert!(folder.join("head/storage/newest").exists());
     assert!(folder.join("head/storage/set-aside-1/head/storage/stale").exists());
 }

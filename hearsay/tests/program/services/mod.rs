@@ -15,18 +15,19 @@ use rustix::process::{Pid, kill_process};
 use serde_json::{Value, json};
 use test_support::until;
 
-use crate::following::{finish, start, stop};
+use crate::following::{spawn_hearsay, stop_process, wait_for_output};
 use crate::jobs::Demo;
-use crate::support::{Ended, Signal};
+use crate::support::{CommandOutput, Signal};
 
-const MANIFEST: &str = "name = 'quorum'\nversion = '1'\n[settings]\nword = 'one'\nspare = 0\n[[role]]\nname = 'node'\n";
+const QUORUM_MANIFEST: &str =
+    "name = 'quorum'\nversion = '1'\n[settings]\nword = 'one'\nspare = 0\n[[role]]\nname = 'node'\n";
 
 /// The scripts of the stack `quorum`. A running member writes its process id to the file `HOST.pid`, and its setting
 /// `word` to `HOST.word`. Two running members form a quorum.
 ///
-/// `Cluster::up` puts a preamble before each script, which defines `$at` (the test's folder), and the shell functions
-/// "runs" and "count".
-const SCRIPTS: [(&str, &str); 5] = [
+/// `ServiceCluster::up` puts a preamble before each script, which defines `$at` (the test's folder), and the shell
+/// functions "runs" and "count".
+const QUORUM_SCRIPTS: [(&str, &str); 5] = [
     (
         "install.sh",
         r#"[ ! -e "$at/$HEARSAY_HOST.missing" ] || { echo no package; exit 1; }"#,
@@ -53,18 +54,18 @@ const SCRIPTS: [(&str, &str); 5] = [
 ];
 
 /// The flags that keep operations short: a member needs no soak time, and has 30 s to become healthy.
-const QUICK: [&str; 4] = ["--soak", "0s", "--ready", "30s"];
+const QUICK_FLAGS: [&str; 4] = ["--soak", "0s", "--ready", "30s"];
 
 /// A demo (a server and its hosts as local processes) on which a test runs services.
-struct Cluster(Demo);
+struct ServiceCluster(Demo);
 
-impl Cluster {
+impl ServiceCluster {
     /// Starts three hosts, and uploads the stack `quorum`.
     fn up() -> Self {
         let cluster = Self(Demo::up("3"));
         let sandbox = &cluster.0.0;
         fs::create_dir_all(sandbox.path("stack/node/templates")).unwrap();
-        sandbox.write("stack/stack.toml", MANIFEST);
+        sandbox.write("stack/stack.toml", QUORUM_MANIFEST);
         sandbox.write("stack/node/templates/env.j2", "WORD={{ settings.word | quote }}\n");
 
         let preamble = format!(
@@ -73,12 +74,12 @@ impl Cluster {
                count() {{ for host in h1 h2 h3; do runs $host && echo; done | wc -l; }}"#,
             sandbox.path("").display()
         );
-        for (name, lines) in SCRIPTS {
+        for (name, lines) in QUORUM_SCRIPTS {
             sandbox.write(&format!("stack/node/{name}"), &format!("{preamble}\n{lines}\n"));
         }
 
         assert_eq!(
-            cluster.0.print(&["stack", "add", &cluster.path("stack")]),
+            cluster.0.run_ok(&["stack", "add", &cluster.path("stack")]),
             "stack quorum 1\n"
         );
         cluster
@@ -87,7 +88,7 @@ impl Cluster {
     /// Starts three hosts, and runs the stack `quorum` on all of them as the service `q`.
     fn with_service() -> Self {
         let cluster = Self::up();
-        cluster.ends(
+        cluster.run_operation(
             &["add", "q", "--stack", "quorum", "--on", "all"],
             0,
             "add q SUCCESSFUL (job 1)",
@@ -107,17 +108,17 @@ impl Cluster {
             .to_owned()
     }
 
-    /// Runs `hearsay service` with these arguments and the `QUICK` flags. Asserts that it exits with `code`, and that
-    /// its last line of output begins with `line`.
-    fn ends(&self, arguments: &[&str], code: i32, line: &str) -> Ended {
+    /// Runs `hearsay service` with these arguments and the `QUICK_FLAGS` flags. Asserts that it exits with `code`, and
+    /// that its last line of output begins with `line`.
+    fn run_operation(&self, arguments: &[&str], code: i32, line: &str) -> CommandOutput {
         let quick = if arguments.contains(&"--ready") {
-            &QUICK[..2]
+            &QUICK_FLAGS[..2]
         } else {
-            &QUICK[..]
+            &QUICK_FLAGS[..]
         };
         let ended = self.0.run(&[&["service"], arguments, quick].concat());
         assert!(
-            ended.code == Some(code) && ended.out.lines().last().unwrap_or("").starts_with(line),
+            ended.code == Some(code) && ended.stdout.lines().last().unwrap_or("").starts_with(line),
             "{ended:?}"
         );
         ended
@@ -125,11 +126,11 @@ impl Cluster {
 
     /// Returns the status of the service `q` as JSON.
     fn status(&self) -> Value {
-        serde_json::from_str(&self.0.run(&["service", "status", "q", "--json"]).out).unwrap()
+        serde_json::from_str(&self.0.run(&["service", "status", "q", "--json"]).stdout).unwrap()
     }
 
     /// Returns an array with the field `key` from the status of each member.
-    fn each(&self, key: &str) -> Value {
+    fn member_values(&self, key: &str) -> Value {
         self.status()["members"]
             .as_array()
             .unwrap()
@@ -139,89 +140,92 @@ impl Cluster {
     }
 
     /// Returns the contents of the files `HOST.extension` of the three hosts.
-    fn files(&self, extension: &str) -> [String; 3] {
+    fn read_host_files(&self, extension: &str) -> [String; 3] {
         ["h1", "h2", "h3"].map(|host| self.read(&format!("{host}.{extension}")))
     }
 
     /// Kills the process whose id is in the file `HOST.pid`.
-    fn kill(&self, host: &str) {
+    fn kill_member(&self, host: &str) {
         let pid = self.read(&format!("{host}.pid")).parse().unwrap();
         kill_process(Pid::from_raw(pid).unwrap(), Signal::KILL).unwrap();
     }
 }
 
 /// Returns whether a process exists and is not a zombie.
-fn runs(pid: &str) -> bool {
+fn is_running(pid: &str) -> bool {
     fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|stat| !stat.contains(") Z "))
 }
 
 #[test]
 fn a_service_from_its_addition_to_its_removal() {
-    let cluster = Cluster::up();
+    let cluster = ServiceCluster::up();
     let add = ["add", "q", "--stack", "quorum", "--on", "all"];
 
     cluster.0.0.write("h2.missing", "");
-    cluster.ends(
+    cluster.run_operation(
         &add,
         1,
         "add q FAILED (job 1): h2: install.sh exited with code 1: no package",
     );
     fs::remove_file(cluster.path("h2.missing")).unwrap();
 
-    cluster.ends(&add, 0, "add q SUCCESSFUL (job 2): settings version 1");
+    cluster.run_operation(&add, 0, "add q SUCCESSFUL (job 2): settings version 1");
     assert!(
         cluster
             .0
-            .print(&["service", "status", "q"])
+            .run_ok(&["service", "status", "q"])
             .contains("h2    node  healthy  1         says one")
     );
 
-    let plan = cluster.0.print(&["service", "set", "q", "word=it's two", "--dry-run"]);
+    let plan = cluster.0.run_ok(&["service", "set", "q", "word=it's two", "--dry-run"]);
     assert!(
         plan.contains("-WORD='one'\n+WORD='it'\\''s two'\n") && plan.ends_with("3 of 3 members\n"),
         "{plan}"
     );
     let secrets = cluster.0.0.write("secrets", "\u{feff}SECRET='!'\r\n");
-    cluster.ends(
+    cluster.run_operation(
         &["set", "q", "word=it's two", "--env-file", &secrets],
         0,
         "set q SUCCESSFUL",
     );
-    assert_eq!(cluster.files("word"), ["it's two!"; 3]);
+    assert_eq!(cluster.read_host_files("word"), ["it's two!"; 3]);
 
     // No template uses the setting `spare`, so changing it must not restart any member.
-    let pids = cluster.files("pid");
-    cluster.ends(&["set", "q", "spare=1"], 0, "set q SUCCESSFUL");
+    let pids = cluster.read_host_files("pid");
+    cluster.run_operation(&["set", "q", "spare=1"], 0, "set q SUCCESSFUL");
     assert_eq!(
-        (cluster.files("pid"), cluster.each("settings_version")),
+        (
+            cluster.read_host_files("pid"),
+            cluster.member_values("settings_version")
+        ),
         (pids.clone(), json!([3, 3, 3]))
     );
 
-    cluster.ends(&["stop", "q"], 0, "stop q SUCCESSFUL");
-    cluster.ends(&["revert", "q", "1"], 0, "revert q SUCCESSFUL");
-    assert!(!pids.iter().any(|pid| runs(pid)) && cluster.files("pid") == pids);
-    assert_eq!(cluster.each("state"), json!(["stopped", "stopped", "stopped"]));
+    cluster.run_operation(&["stop", "q"], 0, "stop q SUCCESSFUL");
+    cluster.run_operation(&["revert", "q", "1"], 0, "revert q SUCCESSFUL");
+    assert!(!pids.iter().any(|pid| is_running(pid)) && cluster.read_host_files("pid") == pids);
+    assert_eq!(cluster.member_values("state"), json!(["stopped", "stopped", "stopped"]));
 
-    cluster.ends(&["start", "q"], 0, "start q SUCCESSFUL (job 7): settings version 4");
-    assert_eq!(cluster.files("word"), ["one"; 3]);
-    assert!(cluster.0.print(&["service", "history", "q"]).contains("spare 0 -> 1"));
+    cluster.run_operation(&["start", "q"], 0, "start q SUCCESSFUL (job 7): settings version 4");
+    assert_eq!(cluster.read_host_files("word"), ["one"; 3]);
+    assert!(cluster.0.run_ok(&["service", "history", "q"]).contains("spare 0 -> 1"));
     assert!(
         cluster
             .0
             .run(&["job", "retry", "1"])
-            .error
+            .stderr
             .contains("belongs to a service")
     );
 
-    cluster.ends(&["rm", "q"], 0, "remove q SUCCESSFUL");
+    cluster.run_operation(&["rm", "q"], 0, "remove q SUCCESSFUL");
     assert_eq!(
         fs::read_dir(cluster.path("demo/h1/services/q/node")).unwrap().count(),
         1
     );
 
-    cluster.ends(&add, 0, "add q SUCCESSFUL");
+    cluster.run_operation(&add, 0, "add q SUCCESSFUL");
     assert_eq!(
-        cluster.0.print(&["service", "history", "q", "--json"]).lines().count(),
+        cluster.0.run_ok(&["service", "history", "q", "--json"]).lines().count(),
         1
     );
     assert_eq!(
@@ -232,70 +236,79 @@ fn a_service_from_its_addition_to_its_removal() {
         (3, "data".into())
     );
 
-    let pids = cluster.files("pid");
+    let pids = cluster.read_host_files("pid");
     drop(cluster);
-    assert!(!pids.iter().any(|pid| runs(pid)), "the demo has left members behind");
+    assert!(
+        !pids.iter().any(|pid| is_running(pid)),
+        "the demo has left members behind"
+    );
 }
 
 #[test]
 fn a_bad_setting_is_rolled_back_and_a_needed_member_stays() {
-    let cluster = Cluster::with_service();
+    let cluster = ServiceCluster::with_service();
     let line = "set q ROLLED_BACK (job 2): h3: not healthy: run.sh exited with code 3: cannot bear it";
-    cluster.ends(&["set", "q", "word=fatal on h3"], 1, line);
+    cluster.run_operation(&["set", "q", "word=fatal on h3"], 1, line);
 
     assert_eq!(
-        (cluster.files("word"), cluster.status()["settings_version"].as_u64()),
+        (
+            cluster.read_host_files("word"),
+            cluster.status()["settings_version"].as_u64()
+        ),
         (["one"; 3].map(String::from), Some(1))
     );
 
-    cluster.kill("h3");
+    cluster.kill_member("h3");
     until("h3 is unhealthy", || {
-        cluster.each("state") == json!(["healthy", "healthy", "unhealthy"])
+        cluster.member_values("state") == json!(["healthy", "healthy", "unhealthy"])
     });
-    assert_eq!(cluster.each("detail")[2], "run.sh was ended by signal 9");
+    assert_eq!(cluster.member_values("detail")[2], "run.sh was ended by signal 9");
     assert_eq!(cluster.0.run(&["service", "status", "q"]).code, Some(1));
     assert!(
         cluster
             .0
-            .print(&["history", "--host", "h3"])
+            .run_ok(&["history", "--host", "h3"])
             .contains("service.unhealthy")
     );
 
-    stop(&cluster.0, "h3");
-    until("h3 is absent", || cluster.each("state")[2] == "unknown");
+    stop_process(&cluster.0, "h3");
+    until("h3 is absent", || cluster.member_values("state")[2] == "unknown");
     assert!(
         cluster
             .0
             .run(&["service", "restart", "q"])
-            .error
+            .stderr
             .contains("no connection to h3")
     );
 
-    let pids = cluster.files("pid");
-    let ended = cluster.ends(
+    let pids = cluster.read_host_files("pid");
+    let ended = cluster.run_operation(
         &["restart", "q", "--skip-absent", "--ready", "1s"],
         1,
         "restart q ROLLED_BACK",
     );
     assert!(
-        ended.out.contains("not safe to stop: the quorum needs it") && cluster.files("pid") == pids,
+        ended.stdout.contains("not safe to stop: the quorum needs it") && cluster.read_host_files("pid") == pids,
         "{ended:?}"
     );
 
     // With all members down there is no quorum, so members that were started one at a time could never become healthy.
-    cluster.0.print(&["demo", "up", "3"]);
-    ["h1", "h2"].into_iter().for_each(|host| cluster.kill(host));
-    cluster.ends(&["set", "q", "word=again"], 0, "set q SUCCESSFUL");
+    cluster.0.run_ok(&["demo", "up", "3"]);
+    ["h1", "h2"].into_iter().for_each(|host| cluster.kill_member(host));
+    cluster.run_operation(&["set", "q", "word=again"], 0, "set q SUCCESSFUL");
     assert_eq!(
-        cluster.each("detail"),
+        cluster.member_values("detail"),
         json!(["says again", "says again", "says again"])
     );
 }
 
 #[test]
 fn a_member_that_passes_a_check_and_exits_fails_its_start() {
-    let cluster = Cluster::up();
-    cluster.0.0.write("stack/stack.toml", &MANIFEST.replace("'1'", "'2'"));
+    let cluster = ServiceCluster::up();
+    cluster
+        .0
+        .0
+        .write("stack/stack.toml", &QUORUM_MANIFEST.replace("'1'", "'2'"));
     // The check passes at once, and the member exits as soon as an operation has checked it.
     cluster.0.0.write(
         "stack/node/check.sh",
@@ -305,75 +318,83 @@ fn a_member_that_passes_a_check_and_exits_fails_its_start() {
         "stack/node/run.sh",
         r#"until [ -e "$HEARSAY_ROOT/checked" ]; do sleep 0.05; done; exit 7"#,
     );
-    cluster.0.print(&["stack", "add", &cluster.path("stack")]);
+    cluster.0.run_ok(&["stack", "add", &cluster.path("stack")]);
 
     let ended = cluster
         .0
         .run(&["service", "add", "q", "--stack", "quorum", "--on", "h1", "--soak", "1m"]);
     assert!(
-        ended.code == Some(1) && ended.out.contains("did not stay healthy: run.sh exited with code 7"),
+        ended.code == Some(1) && ended.stdout.contains("did not stay healthy: run.sh exited with code 7"),
         "{ended:?}"
     );
 }
 
 #[test]
 fn voters_keep_a_copy_before_empty_ones_start() {
-    let cluster = Cluster::up();
+    let cluster = ServiceCluster::up();
     // The test stack takes the name of the built-in ZooKeeper stack and its role, so that its members count as voters.
-    let manifest = MANIFEST
+    let manifest = QUORUM_MANIFEST
         .replace("quorum", "zookeeper")
         .replace("'1'", "'test'")
         .replace("node", "server");
     cluster.0.0.write("stack/stack.toml", &manifest);
     fs::rename(cluster.path("stack/node"), cluster.path("stack/server")).unwrap();
-    cluster.0.print(&["stack", "add", &cluster.path("stack")]);
-    cluster.ends(
+    cluster.0.run_ok(&["stack", "add", &cluster.path("stack")]);
+    cluster.run_operation(
         &["add", "q", "--stack", "zookeeper", "--on", "all"],
         0,
         "add q SUCCESSFUL",
     );
 
-    cluster.kill("h2");
+    cluster.kill_member("h2");
     fs::remove_file(cluster.path("demo/h2/services/q/server/storage/data")).unwrap();
-    stop(&cluster.0, "h3");
-    until("h3 is absent", || cluster.each("detail")[2] == "not connected");
+    stop_process(&cluster.0, "h3");
+    until("h3 is absent", || cluster.member_values("detail")[2] == "not connected");
 
-    let ended = cluster.ends(&["start", "q", "--force", "--skip-absent"], 1, "start q FAILED");
+    let ended = cluster.run_operation(&["start", "q", "--force", "--skip-absent"], 1, "start q FAILED");
     assert!(
-        ended.out.contains("--- protect the data\n") && ended.out.contains("could outvote h3"),
+        ended.stdout.contains("--- protect the data\n") && ended.stdout.contains("could outvote h3"),
         "{ended:?}"
     );
 
-    cluster.0.print(&["demo", "up", "3"]);
-    cluster.ends(&["start", "q", "--force"], 0, "start q SUCCESSFUL");
+    cluster.0.run_ok(&["demo", "up", "3"]);
+    cluster.run_operation(&["start", "q", "--force"], 0, "start q SUCCESSFUL");
     assert_eq!(cluster.read("demo/h3/services/q/server/set-aside-1/data"), "data");
 }
 
 #[test]
 fn a_change_outlasts_the_server_and_an_agent() {
-    let cluster = Cluster::with_service();
+    let cluster = ServiceCluster::with_service();
     // While this file exists, the health check of h2 blocks for the word `slow`.
     cluster.0.0.write("h2.waits", "");
-    let set = start(
+    let set = spawn_hearsay(
         &cluster.0,
-        &[&["service", "set", "q", "word=slow", "--ready", "5m"], &QUICK[..2]].concat(),
+        &[
+            &["service", "set", "q", "word=slow", "--ready", "5m"],
+            &QUICK_FLAGS[..2],
+        ]
+        .concat(),
     );
-    until("h2 is changing", || cluster.files("word") == ["slow", "slow", "one"]);
+    until("h2 is changing", || {
+        cluster.read_host_files("word") == ["slow", "slow", "one"]
+    });
 
     assert!(
         cluster
             .0
             .run(&["service", "stop", "q"])
-            .error
+            .stderr
             .contains("q is busy with `set`, job 2")
     );
-    ["server", "h2"].into_iter().for_each(|name| stop(&cluster.0, name));
-    cluster.0.print(&["demo", "up", "3"]);
+    ["server", "h2"]
+        .into_iter()
+        .for_each(|name| stop_process(&cluster.0, name));
+    cluster.0.run_ok(&["demo", "up", "3"]);
 
     fs::remove_file(cluster.path("h2.waits")).unwrap();
-    let ended = finish(set);
+    let ended = wait_for_output(set);
     assert!(
-        ended.code == Some(0) && cluster.files("word") == ["slow"; 3],
+        ended.code == Some(0) && cluster.read_host_files("word") == ["slow"; 3],
         "{ended:?}"
     );
 }

@@ -2,7 +2,7 @@
 
 use test_support::{need, require};
 
-use super::Cluster;
+use super::ServiceCluster;
 use crate::browser::Browser;
 
 #[test]
@@ -11,22 +11,22 @@ fn a_setting_is_previewed_and_applied() {
         return;
     }
 
-    let cluster = Cluster::with_service();
+    let cluster = ServiceCluster::with_service();
     let port = cluster.read("demo/ports");
     let url = format!("http://127.0.0.1:{}/#/services/demo/q", port.split(' ').next().unwrap());
     let mut page = Browser::open(&url);
 
-    page.write("password", &cluster.read("demo/server/first-password"));
+    page.fill_field("password", &cluster.read("demo/server/first-password"));
     page.click("Log in");
-    page.see("3 healthy");
+    page.wait_for_text("3 healthy");
 
-    page.write("word", "<b>two</b>");
-    page.write("soak", "0s");
+    page.fill_field("word", "<b>two</b>");
+    page.fill_field("soak", "0s");
     page.click("Preview");
-    page.see("+WORD='<b>two</b>'");
+    page.wait_for_text("+WORD='<b>two</b>'");
 
     page.click("Apply");
-    page.see("Revert to 1");
-    assert_eq!(cluster.files("word"), ["<b>two</b>"; 3]);
-    page.see("says <b>two</b>");
+    page.wait_for_text("Revert to 1");
+    assert_eq!(cluster.read_host_files("word"), ["<b>two</b>"; 3]);
+    page.wait_for_text("says <b>two</b>");
 }

@@ -3,19 +3,19 @@
 
 use std::fs;
 
-use super::{World, assert_fails};
+use super::{SshHost, assert_fails};
 
 /// The stand-in for `id`. It reports a user who owns nothing, until the stand-in for `sudo` has created the file
 /// `is-root`.
-const ID: &str = r#"#!/bin/sh
+const FAKE_ID: &str = r#"#!/bin/sh
 [ -e "${0%/*}/is-root" ] || case $* in -u | -un) exec echo 54321 ;; esac
 PATH=${PATH#*:} exec id "$@"
 "#;
 
 #[test]
 fn sudo_is_used_only_for_what_the_login_cannot_do() {
-    let host = World::new();
-    host.program("id", ID);
+    let host = SshHost::new();
+    host.add_stand_in("id", FAKE_ID);
     // Runs a command that must succeed, and returns whether it called sudo.
     let uses_sudo = |subcommand: &str, arguments: &[&str]| {
         let ended = host.run(subcommand, arguments);
@@ -28,7 +28,7 @@ fn sudo_is_used_only_for_what_the_login_cannot_do() {
     assert!(!uses_sudo("exec", &["--", "true"]));
     assert!(uses_sudo("exec", &["--user", &user, "--shell", "command -v reboot"]));
     // `reboot` must be the stand-in, so that the reboot below never restarts this machine.
-    assert_eq!(host.log().trim_end(), host.path("bin/reboot"));
+    assert_eq!(host.last_job_log().trim_end(), host.path("bin/reboot"));
 
     assert!(!uses_sudo("put", &[&text, &host.path("new")]));
     assert!(uses_sudo("put", &[&text, &host.path("owned"), "--owner", &user]));

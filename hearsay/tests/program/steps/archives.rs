@@ -1,5 +1,5 @@
-//! Tests updates that come as an archive, and the hooks in it. The three strings that `Host::update` takes are the
-//! hooks that install the version, check its health and roll it back.
+//! Tests updates that come as an archive, and the hooks in it. The three strings that `StepHost::build_update` takes
+//! are the hooks that install the version, check its health and roll it back.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
@@ -8,46 +8,46 @@ use std::time::Duration;
 use serde_json::json;
 use test_support::until;
 
-use super::{Host, is_alive};
+use super::{StepHost, is_alive};
 
 /// A hook that appends a line to the file `trace`: its own name, the host, the new and the previous version from its
 /// variables, the version in the previous folder, and the version to which the link `current` points.
-const TRACE: &str = r#"echo "$(basename "$0") $HEARSAY_HOST $HEARSAY_VERSION $HEARSAY_PREVIOUS_VERSION" \
+const TRACE_HOOK: &str = r#"echo "$(basename "$0") $HEARSAY_HOST $HEARSAY_VERSION $HEARSAY_PREVIOUS_VERSION" \
     $(cat "${HEARSAY_PREVIOUS:-none}/version" 2>/dev/null) "at $(cat current/version 2>/dev/null)" >>trace"#;
 
 #[test]
 fn a_version_that_fails_its_check_is_undone_at_once() {
-    let host = Host::up();
+    let host = StepHost::up();
     assert_eq!(
         (&host.facts()["steps"], &host.facts()["components"]),
         (&json!(1), &json!([]))
     );
 
-    let first = host.update(1, [&format!("{TRACE}; echo loud"), "echo quiet", TRACE]);
+    let first = host.build_update(1, [&format!("{TRACE_HOOK}; echo loud"), "echo quiet", TRACE_HOOK]);
     let log = host.install(&first);
     assert!(log.contains("h1  loud\n") && !log.contains("quiet"), "{log}");
-    assert_eq!(host.state(), "1 healthy");
+    assert_eq!(host.component_state(), "1 healthy");
 
-    let second = host.update(2, [TRACE, "echo first; echo no database >&2; exit 3", TRACE]);
-    host.run(&second.prepare());
-    let reason = host.fail(&second.install());
+    let second = host.build_update(2, [TRACE_HOOK, "echo first; echo no database >&2; exit 3", TRACE_HOOK]);
+    host.run_step(&second.prepare_step());
+    let reason = host.run_failing_step(&second.install_step());
     assert_eq!(
         reason,
         "health check failed: health_check.sh exited with code 3: no database"
     );
     assert_eq!(
-        (host.state(), &host.facts()["previous"]),
+        (host.component_state(), &host.facts()["previous"]),
         // The key is the ticket that identifies the second update, and the value is the version before it.
         ("1 healthy".to_owned(), &json!({ "0000000000000002": "1" }))
     );
 
-    assert!(host.run(&second.restore()).contains("restored web 1"));
+    assert!(host.run_step(&second.restore_step()).contains("restored web 1"));
 
-    assert!(host.run(&first.restore()).contains("removed web"));
+    assert!(host.run_step(&first.restore_step()).contains("removed web"));
     let trace = "install_update.sh h1 1  at 1\ninstall_update.sh h1 2 1 1 at 2\nrollback.sh h1 2 1 1 at 1\n\
                  rollback.sh h1 1  at \n";
     assert_eq!(
-        (host.read("root/trace"), host.state()),
+        (host.read("root/trace"), host.component_state()),
         (trace.to_owned(), String::new())
     );
 
@@ -60,19 +60,19 @@ fn a_version_that_fails_its_check_is_undone_at_once() {
 
 #[test]
 fn a_rollback_fails_if_the_old_version_is_no_longer_healthy() {
-    let host = Host::up();
-    host.install(&host.update(1, ["", "[ ! -e broken ]", ""]));
-    let second = host.update(2, ["touch broken", "", ""]);
+    let host = StepHost::up();
+    host.install(&host.build_update(1, ["", "[ ! -e broken ]", ""]));
+    let second = host.build_update(2, ["touch broken", "", ""]);
     host.install(&second);
 
-    let reason = host.fail(&second.restore());
+    let reason = host.run_failing_step(&second.restore_step());
     assert!(reason.starts_with("the old version fails its health check"), "{reason}");
 }
 
 #[test]
 fn only_the_last_releases_stay_and_an_installed_one_is_only_checked() {
-    let host = Host::up();
-    let mut updates = [1, 2, 3, 4].map(|version| host.update(version, ["echo $HEARSAY_VERSION >>trace", "", ""]));
+    let host = StepHost::up();
+    let mut updates = [1, 2, 3, 4].map(|version| host.build_update(version, ["echo $HEARSAY_VERSION >>trace", "", ""]));
     for update in &updates {
         host.install(update);
     }
@@ -90,9 +90,9 @@ fn only_the_last_releases_stay_and_an_installed_one_is_only_checked() {
 
 #[test]
 fn prepare_explains_hooks_that_could_not_run() {
-    let host = Host::up();
-    let hook = host.write(1, [""; 3]).join("rollback.sh");
-    let refusal = |arguments: &[&str]| host.fail(&host.pack(1, arguments).prepare());
+    let host = StepHost::up();
+    let hook = host.write_version(1, [""; 3]).join("rollback.sh");
+    let refusal = |arguments: &[&str]| host.run_failing_step(&host.pack_update(1, arguments).prepare_step());
 
     assert!(refusal(&["--exclude=rollback.sh", "-C", "web-1", "."]).starts_with("the archive has no rollback.sh"));
     for (text, mode, expected) in [
@@ -112,24 +112,24 @@ fn prepare_explains_hooks_that_could_not_run() {
     assert_eq!(fs::read_dir(host.path("releases")).unwrap().count(), 0);
 
     fs::write(&hook, "echo without a first line\n").unwrap();
-    let update = host.pack(1, &["-C", "web-1", "."]);
+    let update = host.pack_update(1, &["-C", "web-1", "."]);
     host.install(&update);
-    assert!(host.run(&update.restore()).contains("without a first line"));
+    assert!(host.run_step(&update.restore_step()).contains("without a first line"));
 
     fs::write(hook.with_file_name("health_check.sh"), "#!/no/such/shell\n").unwrap();
-    let update = host.pack(2, &["-C", "web-1", "."]);
-    host.run(&update.prepare());
+    let update = host.pack_update(2, &["-C", "web-1", "."]);
+    host.run_step(&update.prepare_step());
     assert!(
-        host.fail(&update.install())
+        host.run_failing_step(&update.install_step())
             .contains("health_check.sh needs /no/such/shell")
     );
 }
 
 #[test]
 fn a_daemon_may_write_without_end_and_ends_with_the_demo() {
-    let host = Host::up();
+    let host = StepHost::up();
     let daemon = "until [ -e go ]; do sleep 0.1; done; set -e; head -c 9000000 /dev/zero; echo late >&2; echo >done";
-    host.install(&host.update(
+    host.install(&host.build_update(
         1,
         [
             &format!("({daemon}; exec sleep 600) & echo $! >pid"),
@@ -139,21 +139,21 @@ fn a_daemon_may_write_without_end_and_ends_with_the_demo() {
     ));
 
     fs::write(host.path("root/go"), "").unwrap();
-    host.await_file("root/done");
+    host.wait_for_file("root/done");
     until("its output", || host.read("state/output.log").ends_with("late\n"));
     // The log is rotated at 1 MiB, so most of the 9 MB must be gone.
     assert!(host.read("state/output.log").len() + host.read("state/output.log.1").len() < 3 << 20);
 
-    let pid = host.await_file("root/pid");
+    let pid = host.wait_for_file("root/pid");
     assert!(is_alive(&pid));
-    host.0.print(&["demo", "down"]);
+    host.0.run_ok(&["demo", "down"]);
     assert!(!is_alive(&pid));
 }
 
 #[test]
 fn time_limits_end_all_that_a_hook_started() {
-    let host = Host::up();
-    let mut slow = host.update(
+    let host = StepHost::up();
+    let mut slow = host.build_update(
         1,
         [
             "(setsid env -i sleep 600 & echo $! >pid); echo waiting; sleep 600",
@@ -163,27 +163,30 @@ fn time_limits_end_all_that_a_hook_started() {
     );
     slow.release.timeout = Duration::from_secs(3);
 
-    host.run(&slow.prepare());
+    host.run_step(&slow.prepare_step());
     assert_eq!(
-        host.fail(&slow.install()),
+        host.run_failing_step(&slow.install_step()),
         "installation failed: install_update.sh did not end within 3s: waiting"
     );
-    assert!(!is_alive(&host.await_file("root/pid")));
+    assert!(!is_alive(&host.wait_for_file("root/pid")));
 
-    let mut hanging = host.update(2, ["sleep 600 & echo $! >daemon", "", ""]);
+    let mut hanging = host.build_update(2, ["sleep 600 & echo $! >daemon", "", ""]);
     // The first health check hangs and leaves a process behind, and the second one passes.
     hanging.release.check =
         Some("cd $HEARSAY_ROOT; [ -e pid2 ] && exit; (setsid sleep 600 & echo $! >pid2); sleep 600".into());
     hanging.release.ready = Duration::from_secs(60);
     host.install(&hanging);
-    assert!(!is_alive(&host.await_file("root/pid2")) && is_alive(&host.await_file("root/daemon")));
+    assert!(!is_alive(&host.wait_for_file("root/pid2")) && is_alive(&host.wait_for_file("root/daemon")));
 }
 
 #[test]
 fn a_folder_in_the_place_of_the_link_stays() {
-    let host = Host::up();
-    let update = host.update(1, ["rm current; mkdir current; echo mine >current/data", "", ""]);
+    let host = StepHost::up();
+    let update = host.build_update(1, ["rm current; mkdir current; echo mine >current/data", "", ""]);
     host.install(&update);
-    assert!(host.fail(&update.restore()).contains("current is no link"));
+    assert!(
+        host.run_failing_step(&update.restore_step())
+            .contains("current is no link")
+    );
     assert_eq!(host.read("root/current/data"), "mine\n");
 }

@@ -1,19 +1,20 @@
 //! Tests steps of an update that are cancelled or killed, or that run out of disk space. The three strings that
-//! `Host::update` takes are the hooks that install the version, check its health and roll it back.
+//! `StepHost::build_update` takes are the hooks that install the version, check its health and roll it back.
 
 use std::fs;
 
 use rustix::process::{Pid, kill_process};
 use test_support::{need, require, until};
 
-use super::{Host, is_alive, reason};
-use crate::following::{finish, stop};
+use super::{StepHost, failure_reason, is_alive};
+use crate::following::{stop_process, wait_for_output};
 use crate::support::Signal;
-use crate::tasks::Mounted;
+use crate::tasks::MountGuard;
 
 /// A hook that writes the process id of its step to the file `step` and its own to `hook`, and then waits until the
 /// file `go` exists.
-const GATE: &str = "echo $PPID >step; echo $$ >hook; until [ -e go ]; do sleep 0.1; done; echo finished >>trace";
+const BLOCKING_HOOK: &str =
+    "echo $PPID >step; echo $$ >hook; until [ -e go ]; do sleep 0.1; done; echo finished >>trace";
 
 fn kill(pid: &str) {
     kill_process(Pid::from_raw(pid.parse().unwrap()).unwrap(), Signal::KILL).unwrap();
@@ -21,74 +22,82 @@ fn kill(pid: &str) {
 
 #[test]
 fn an_installation_defers_restores_and_finishes_its_hook_when_cancelled() {
-    let host = Host::up();
-    let mut update = host.update(1, [GATE, "", "echo undone >>trace"]);
+    let host = StepHost::up();
+    let mut update = host.build_update(1, [BLOCKING_HOOK, "", "echo undone >>trace"]);
     update.release.soak = std::time::Duration::from_secs(600);
-    host.run(&update.prepare());
-    let install = host.start(&update.install());
-    host.await_file("root/hook");
+    host.run_step(&update.prepare_step());
+    let install = host.start_step(&update.install_step());
+    host.wait_for_file("root/hook");
 
-    let deferred = finish(host.start(&update.restore()));
+    let deferred = wait_for_output(host.start_step(&update.restore_step()));
     // Exit code 75 (`EX_TEMPFAIL`) means that the step cannot run now, and asks to be repeated.
-    assert!(reason(&deferred).contains("75"), "{deferred:?}");
-    assert_eq!(host.state(), "");
+    assert!(failure_reason(&deferred).contains("75"), "{deferred:?}");
+    assert_eq!(host.component_state(), "");
 
     // Job 1 was the preparation, and job 2 is the installation.
     host.0.run(&["job", "cancel", "2"]);
     until("the cancellation", || host.0.0.path("demo/h1/orders/2/cancel").exists());
     fs::write(host.path("root/go"), "").unwrap();
-    let ended = finish(install);
-    assert!(ended.out.contains("h1  CANCELED"), "{ended:?}");
+    let ended = wait_for_output(install);
+    assert!(ended.stdout.contains("h1  CANCELED"), "{ended:?}");
     assert_eq!(host.read("root/trace"), "finished\nundone\n");
 }
 
 #[test]
 fn the_agent_undoes_a_killed_step() {
-    let host = Host::up();
-    host.install(&host.update(1, [""; 3]));
-    let update = host.update(
+    let host = StepHost::up();
+    host.install(&host.build_update(1, [""; 3]));
+    let update = host.build_update(
         2,
-        [GATE, "", "echo undoing >>trace; until [ -e on ]; do sleep 0.1; done"],
+        [
+            BLOCKING_HOOK,
+            "",
+            "echo undoing >>trace; until [ -e on ]; do sleep 0.1; done",
+        ],
     );
-    host.run(&update.prepare());
+    host.run_step(&update.prepare_step());
 
-    let install = host.start(&update.install());
-    let hook = host.await_file("root/hook");
-    kill(&host.await_file("root/step"));
-    assert_eq!(reason(&finish(install)), "interrupted by signal 9");
+    let install = host.start_step(&update.install_step());
+    let hook = host.wait_for_file("root/hook");
+    kill(&host.wait_for_file("root/step"));
+    assert_eq!(failure_reason(&wait_for_output(install)), "interrupted by signal 9");
 
-    host.await_file("root/trace");
-    assert_eq!(host.state(), "2 inconsistent its installation did not finish");
+    host.wait_for_file("root/trace");
+    assert_eq!(host.component_state(), "2 inconsistent its installation did not finish");
     assert!(!is_alive(&hook));
 
     // The agent has begun a restore by itself. A restore from the server waits for it, and then has nothing left to do.
-    let restore = host.start(&update.restore());
+    let restore = host.start_step(&update.restore_step());
     // Each of the four steps so far was one order to the host, so this restore is order 5.
     until("its start", || host.0.0.path("demo/h1/orders/5/command").exists());
     fs::write(host.path("root/on"), "").unwrap();
-    assert_eq!(finish(restore).code, Some(0));
+    assert_eq!(wait_for_output(restore).code, Some(0));
     assert_eq!(
-        [host.state(), host.read("root/trace"), host.read("root/current/version")],
+        [
+            host.component_state(),
+            host.read("root/trace"),
+            host.read("root/current/version")
+        ],
         ["1 healthy", "undoing\n", "1"]
     );
 }
 
 #[test]
 fn a_starting_agent_undoes_an_unfinished_record() {
-    let host = Host::up();
-    let update = host.update(1, [GATE, "", "echo undone $HEARSAY_HOST >>trace"]);
-    host.run(&update.prepare());
+    let host = StepHost::up();
+    let update = host.build_update(1, [BLOCKING_HOOK, "", "echo undone $HEARSAY_HOST >>trace"]);
+    host.run_step(&update.prepare_step());
 
-    let install = host.start(&update.install());
-    let hook = host.await_file("root/hook");
-    stop(&host.0, "h1");
-    kill(&host.await_file("root/step"));
+    let install = host.start_step(&update.install_step());
+    let hook = host.wait_for_file("root/hook");
+    stop_process(&host.0, "h1");
+    kill(&host.wait_for_file("root/step"));
 
-    host.0.print(&["demo", "up", "1"]);
-    finish(install);
+    host.0.run_ok(&["demo", "up", "1"]);
+    wait_for_output(install);
 
-    assert_eq!(host.await_file("root/trace"), "undone h1");
-    host.await_state("");
+    assert_eq!(host.wait_for_file("root/trace"), "undone h1");
+    host.wait_for_state("");
     assert!(!is_alive(&hook));
 }
 
@@ -98,17 +107,20 @@ fn a_restore_works_on_a_full_disk() {
         return;
     }
 
-    let host = Host::up();
+    let host = StepHost::up();
     let disk = host.path("");
     fs::create_dir_all(&disk).unwrap();
-    let _disk = Mounted::disk("1m", &disk);
+    let _disk = MountGuard::tmpfs("1m", &disk);
 
-    host.install(&host.update(1, [""; 3]));
-    let update = host.update(2, ["cat /dev/zero >filler", "", ""]);
-    host.run(&update.prepare());
+    host.install(&host.build_update(1, [""; 3]));
+    let update = host.build_update(2, ["cat /dev/zero >filler", "", ""]);
+    host.run_step(&update.prepare_step());
 
-    assert!(host.fail(&update.install()).contains("No space left"));
-    assert_eq!([host.state(), host.read("root/current/version")], ["1 healthy", "1"]);
+    assert!(host.run_failing_step(&update.install_step()).contains("No space left"));
+    assert_eq!(
+        [host.component_state(), host.read("root/current/version")],
+        ["1 healthy", "1"]
+    );
     assert!(
         host.read("state/0000000000000002.json")
             .contains(r#""phase":"restored""#)

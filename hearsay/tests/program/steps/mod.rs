@@ -20,35 +20,35 @@ use control::model::step::{Step, Target, Ticket};
 use serde_json::Value;
 use test_support::until;
 
-use crate::following::{finish, start};
+use crate::following::{spawn_hearsay, wait_for_output};
 use crate::jobs::Demo;
-use crate::support::Ended;
+use crate::support::CommandOutput;
 
 /// The only host of a demo (a server and its hosts as local processes). The tests install a component named `web` on
 /// it.
-struct Host(Demo);
+struct StepHost(Demo);
 
 /// An update of `web`. Its ticket, which identifies an update on the host, is derived from the version number.
-struct Update {
+struct ArchiveUpdate {
     release: Release,
     ticket: Ticket,
 }
 
-impl Update {
-    fn prepare(&self) -> Step {
+impl ArchiveUpdate {
+    fn prepare_step(&self) -> Step {
         Step::Prepare(self.ticket.clone(), Box::new(self.release.clone()))
     }
 
-    fn install(&self) -> Step {
+    fn install_step(&self) -> Step {
         Step::Install(Target::new(&self.release, &self.ticket))
     }
 
-    fn restore(&self) -> Step {
+    fn restore_step(&self) -> Step {
         Step::Restore(Target::new(&self.release, &self.ticket))
     }
 }
 
-impl Host {
+impl StepHost {
     fn up() -> Self {
         Self(Demo::up("1"))
     }
@@ -64,14 +64,14 @@ impl Host {
     }
 
     /// Waits until a file below the component's folder ends with a newline, and returns its trimmed text.
-    fn await_file(&self, name: &str) -> String {
+    fn wait_for_file(&self, name: &str) -> String {
         until(name, || self.read(name).ends_with('\n'));
         self.read(name).trim().to_owned()
     }
 
     /// Writes the folder of a version, and returns its path. `hooks` has one line of shell each for the installation,
     /// the health check and the rollback.
-    fn write(&self, version: u64, hooks: [&str; 3]) -> PathBuf {
+    fn write_version(&self, version: u64, hooks: [&str; 3]) -> PathBuf {
         let folder = self.0.0.path(&format!("web-{version}"));
         fs::create_dir_all(&folder).unwrap();
         fs::write(folder.join("version"), version.to_string()).unwrap();
@@ -87,7 +87,7 @@ impl Host {
     }
 
     /// Runs `tar` with these arguments, uploads the archive, and returns an update that installs it as `version`.
-    fn pack(&self, version: u64, arguments: &[&str]) -> Update {
+    fn pack_update(&self, version: u64, arguments: &[&str]) -> ArchiveUpdate {
         let status = Command::new("tar")
             .args(["-czf", "web.tgz"])
             .args(arguments)
@@ -97,70 +97,70 @@ impl Host {
         assert!(status.success());
 
         let archive = self.0.0.path("web.tgz");
-        let digest = self.0.run(&["artifact", "add", archive.to_str().unwrap()]).out;
+        let digest = self.0.run(&["artifact", "add", archive.to_str().unwrap()]).stdout;
 
         let mut release = Release::new("web", &version.to_string(), Kind::Archive);
         release.artifact = Some(digest.trim().parse().unwrap());
         release.ready = Duration::ZERO;
         release.soak = Duration::ZERO;
         release.every = Duration::from_secs(1);
-        Update { release, ticket: version.into() }
+        ArchiveUpdate { release, ticket: version.into() }
     }
 
     /// Builds and uploads an update with these hooks, which are in the same order as for `write`.
-    fn update(&self, version: u64, hooks: [&str; 3]) -> Update {
-        let folder = self.write(version, hooks);
-        self.pack(version, &["-C", folder.to_str().unwrap(), "."])
+    fn build_update(&self, version: u64, hooks: [&str; 3]) -> ArchiveUpdate {
+        let folder = self.write_version(version, hooks);
+        self.pack_update(version, &["-C", folder.to_str().unwrap(), "."])
     }
 
     /// Starts a step on the host through `hearsay exec`, without waiting for it.
-    fn start(&self, step: &Step) -> Child {
+    fn start_step(&self, step: &Step) -> Child {
         let Action::Exec(exec) = step.to_action() else {
             unreachable!()
         };
         let mut arguments = vec!["exec", "--on", "h1", "--"];
         arguments.extend(exec.command.iter().map(String::as_str));
-        start(&self.0, &arguments)
+        spawn_hearsay(&self.0, &arguments)
     }
 
     /// Runs a step that must succeed, and returns its log.
-    fn run(&self, step: &Step) -> String {
-        let ended = finish(self.start(step));
+    fn run_step(&self, step: &Step) -> String {
+        let ended = wait_for_output(self.start_step(step));
         assert_eq!(ended.code, Some(0), "{step}: {ended:?}");
-        ended.out
+        ended.stdout
     }
 
     /// Runs a step that must fail, and returns the reason.
-    fn fail(&self, step: &Step) -> String {
-        reason(&finish(self.start(step)))
+    fn run_failing_step(&self, step: &Step) -> String {
+        failure_reason(&wait_for_output(self.start_step(step)))
     }
 
     /// Prepares and installs an update, and returns the logs of both steps.
-    fn install(&self, update: &Update) -> String {
-        self.run(&update.prepare()) + &self.run(&update.install())
+    fn install(&self, update: &ArchiveUpdate) -> String {
+        self.run_step(&update.prepare_step()) + &self.run_step(&update.install_step())
     }
 
     /// Returns the facts that the agent has reported to the server about its host.
     fn facts(&self) -> Value {
-        serde_json::from_str::<Value>(&self.0.print(&["host", "ls", "--json"])).unwrap()["facts"].take()
+        serde_json::from_str::<Value>(&self.0.run_ok(&["host", "ls", "--json"])).unwrap()["facts"].take()
     }
 
     /// Returns the version, the state and the reason for that state, as the server knows them for `web`. They are
     /// joined with spaces, such as `1 healthy`. The string is empty if the host has no component.
-    fn state(&self) -> String {
+    fn component_state(&self) -> String {
         let facts = self.facts();
         let fields = ["version", "state", "reason"].map(|key| facts["components"][0][key].as_str());
         fields.into_iter().flatten().collect::<Vec<_>>().join(" ")
     }
 
-    fn await_state(&self, state: &str) {
-        until(state, || self.state() == state);
+    fn wait_for_state(&self, state: &str) {
+        until(state, || self.component_state() == state);
     }
 }
 
 /// Returns the reason from the output of a step that has failed.
-fn reason(ended: &Ended) -> String {
-    let reason = ended.out.lines().find_map(|line| line.strip_prefix("h1  FAILED  "));
+fn failure_reason(ended: &CommandOutput) -> String {
+    let reason = ended.stdout.lines().find_map(|line| line.strip_prefix("h1  FAILED  "));
     reason.unwrap_or_else(|| panic!("{ended:?}")).to_owned()
 }
 

@@ -8,16 +8,16 @@ use control::model::action::Action;
 use control::model::release::{Kind, Release};
 use control::model::step::Step;
 
-use super::{Host, reason};
+use super::{StepHost, failure_reason};
 use crate::jobs::Demo;
-use crate::support::{Ended, Place, hearsay};
+use crate::support::{CommandOutput, Sandbox, hearsay};
 
 /// The stand-in for `docker`. It has the container `web`, whose volume `/data` has a folder `db` unless the file
 /// `docker.empty` exists. The new image has `VOLUME /data/db`.
 ///
 /// Like an engine with the containerd image store, it cancels a request whose sender has closed its half of the
 /// connection.
-const DOCKER: &str = r#"#!/bin/bash
+const FAKE_DOCKER: &str = r#"#!/bin/bash
 container() {
     printf '[{"Id":"%s","Name":"/%s","Image":"%s","RestartCount":0,"State":{"Status":"running","ExitCode":0},
         "Config":{"Image":"app"},"HostConfig":{"AutoRemove":false,"RestartPolicy":{"Name":"no","MaximumRetryCount":0}},
@@ -38,7 +38,7 @@ create*) echo "$3" >"$0.name" && echo trial ;;
 esac
 "#;
 
-impl Host {
+impl StepHost {
     /// Writes an executable stand-in into the folder `tools`.
     fn write_tool(&self, name: &str, script: &str) {
         fs::create_dir_all(self.0.0.path("tools")).unwrap();
@@ -46,8 +46,9 @@ impl Host {
         fs::set_permissions(path, Permissions::from_mode(0o755)).unwrap();
     }
 
-    /// Runs the step that prepares `release`, with the stand-ins first in `PATH`. `ticket` identifies the update.
-    fn prepare_with_tools(&self, ticket: u64, release: &Release) -> Ended {
+    /// Runs the step that prepares `release`, with the stand-ins first in `SCHEDULES_PATH`. `ticket` identifies the
+    /// update.
+    fn prepare_with_tools(&self, ticket: u64, release: &Release) -> CommandOutput {
         let step = Step::Prepare(ticket.into(), Box::new(release.clone()));
         let Action::Exec(exec) = step.to_action() else {
             unreachable!()
@@ -68,7 +69,7 @@ fn container_release() -> Release {
 
 #[test]
 fn only_tools_get_the_agents_docker_engine_and_proxy() {
-    let host = Host(Demo(Place::new(0)));
+    let host = StepHost(Demo(Sandbox::new(0)));
     let mut up = hearsay(&["demo", "up", "1"]);
     up.env("HEARSAY_LOGIN", host.0.0.path("login.toml"));
     up.env("DOCKER_HOST", "unix:///agents-engine")
@@ -77,24 +78,24 @@ fn only_tools_get_the_agents_docker_engine_and_proxy() {
 
     let reporting_script = "#!/bin/sh\necho \"got $(env | grep agents- | sort | xargs).\" >&2\nexit 1\n";
     host.write_tool("docker", reporting_script);
-    let failure = reason(&host.prepare_with_tools(1, &container_release()));
+    let failure = failure_reason(&host.prepare_with_tools(1, &container_release()));
     assert!(failure.ends_with("got DOCKER_HOST=unix:///agents-engine."), "{failure}");
 
-    let update = host.update(2, ["env >seen", "", ""]);
+    let update = host.build_update(2, ["env >seen", "", ""]);
     host.install(&update);
     assert!(host.read("root/seen").contains("HEARSAY_VERSION=2") && !host.read("root/seen").contains("agents-"));
-    assert!(!host.0.print(&["exec", "--on", "h1", "--", "env"]).contains("agents-"));
+    assert!(!host.0.run_ok(&["exec", "--on", "h1", "--", "env"]).contains("agents-"));
 }
 
 #[test]
 fn inheriting_keeps_its_request_open_and_hides_no_data() {
-    let host = Host::up();
-    host.write_tool("docker", DOCKER);
+    let host = StepHost::up();
+    host.write_tool("docker", FAKE_DOCKER);
 
     let mut release = container_release();
     release.inherit = true;
     let overlap = "the new volume at /data/db lies within the inherited /data";
-    let refusal = reason(&host.prepare_with_tools(1, &release));
+    let refusal = failure_reason(&host.prepare_with_tools(1, &release));
     assert!(
         refusal.starts_with(overlap) && refusal.ends_with("--force"),
         "{refusal}"
@@ -103,7 +104,7 @@ fn inheriting_keeps_its_request_open_and_hides_no_data() {
     let expect_warning = |ticket, release: &Release| {
         let ended = host.prepare_with_tools(ticket, release);
         assert!(
-            ended.code == Some(0) && ended.out.contains(&format!("warning: {overlap}")),
+            ended.code == Some(0) && ended.stdout.contains(&format!("warning: {overlap}")),
             "{ended:?}"
         );
     };

@@ -1,47 +1,47 @@
 //! Tests how an agent tracks the health of an installed component between updates, and how it reads the records that it
-//! has stored about updates. The three strings that `Host::update` takes are the hooks that install the version, check
-//! its health and roll it back.
+//! has stored about updates. The three strings that `StepHost::build_update` takes are the hooks that install the
+//! version, check its health and roll it back.
 
 use std::fs;
 
 use control::installer::{Phase, Record};
 use test_support::until;
 
-use super::Host;
-use crate::following::stop;
+use super::StepHost;
+use crate::following::stop_process;
 
 #[test]
 fn two_failures_in_a_row_reach_the_server_and_survive_the_agent() {
-    let host = Host::up();
+    let host = StepHost::up();
     let check = "[ -e ill ] || exit 0; echo $HEARSAY_HOST >>failures; echo no answer; exit 1";
-    host.install(&host.update(1, ["", check, "echo >undone"]));
+    host.install(&host.build_update(1, ["", check, "echo >undone"]));
 
     fs::write(host.path("root/ill"), "").unwrap();
     let unhealthy = "1 unhealthy health_check.sh exited with code 1: no answer";
-    host.await_state(unhealthy);
+    host.wait_for_state(unhealthy);
     assert!(host.read("root/failures").starts_with("h1\nh1\n"));
 
-    stop(&host.0, "h1");
-    host.0.print(&["demo", "up", "1"]);
-    assert_eq!(host.state(), unhealthy);
+    stop_process(&host.0, "h1");
+    host.0.run_ok(&["demo", "up", "1"]);
+    assert_eq!(host.component_state(), unhealthy);
 
     fs::remove_file(host.path("root/ill")).unwrap();
-    host.await_state("1 healthy");
+    host.wait_for_state("1 healthy");
     assert!(!host.path("root/undone").exists());
 }
 
 #[test]
 fn a_failure_without_rollback_is_unhealthy_at_once() {
-    let host = Host::up();
-    let mut update = host.update(1, ["exit 1", "exit 1", ""]);
+    let host = StepHost::up();
+    let mut update = host.build_update(1, ["exit 1", "exit 1", ""]);
     update.release.no_rollback = true;
 
-    host.run(&update.prepare());
+    host.run_step(&update.prepare_step());
     assert_eq!(
-        host.fail(&update.install()),
+        host.run_failing_step(&update.install_step()),
         "installation failed: install_update.sh exited with code 1"
     );
-    assert!(host.state().starts_with("1 unhealthy"));
+    assert!(host.component_state().starts_with("1 unhealthy"));
 }
 
 #[test]
@@ -57,24 +57,24 @@ fn a_stored_record_of_a_patch_is_read_whole() {
 
 #[test]
 fn a_stored_record_is_read_and_a_damaged_one_is_reported() {
-    let host = Host::up();
+    let host = StepHost::up();
     let restart = |record: &str| {
-        stop(&host.0, "h1");
+        stop_process(&host.0, "h1");
         fs::create_dir_all(host.path("state")).unwrap();
         fs::write(host.path("state/0000000000000002.json"), record).unwrap();
-        host.0.print(&["demo", "up", "1"]);
+        host.0.run_ok(&["demo", "up", "1"]);
     };
 
     restart(include_str!("../../samples/record-1.json"));
-    until("its version", || host.state().starts_with("2 "));
+    until("its version", || host.component_state().starts_with("2 "));
     assert_eq!(host.facts()["previous"]["0000000000000002"], "1");
 
     restart("{");
     until("the damage", || {
-        host.state().starts_with("unknown inconsistent cannot read")
+        host.component_state().starts_with("unknown inconsistent cannot read")
     });
     assert!(
-        host.fail(&host.update(3, [""; 3]).prepare())
+        host.run_failing_step(&host.build_update(3, [""; 3]).prepare_step())
             .ends_with("Repair it, or move it away")
     );
     assert_eq!(host.read("state/0000000000000002.json"), "{");

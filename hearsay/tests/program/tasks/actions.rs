@@ -11,23 +11,26 @@ use rustix::process::kill_process;
 use serde_json::{Value, json};
 use test_support::{need, require, require_that, until};
 
-use super::server::{Report, Session, order};
-use super::{Pair, processes};
-use crate::support::{Process, Signal, clean};
+use super::server::{OrderReport, Session, script_order};
+use super::{AgentFixture, find_processes};
+use crate::support::{Process, Signal, clean_command};
 
 /// Sends `action` to the agent as the order with this number, without waiting for its result.
-pub(super) fn send(session: &Session, number: u64, action: &Value) {
-    session.send(ToHost::Order(Order { action: action.to_string(), ..order(number, "") }));
+pub(super) fn send_action(session: &Session, number: u64, action: &Value) {
+    session.send(ToHost::Order(Order {
+        action: action.to_string(),
+        ..script_order(number, "")
+    }));
 }
 
 /// Sends `action` to the agent, and waits for its result and its log.
-pub(super) fn run(session: &mut Session, number: u64, action: &Value) -> Report {
-    send(session, number, action);
-    session.report(number)
+pub(super) fn run_action(session: &mut Session, number: u64, action: &Value) -> OrderReport {
+    send_action(session, number, action);
+    session.wait_for_report(number)
 }
 
 /// Returns the sorted names of the entries in a folder.
-pub(super) fn names(folder: &Path) -> Vec<String> {
+pub(super) fn sorted_names(folder: &Path) -> Vec<String> {
     let names = fs::read_dir(folder)
         .unwrap()
         .map(|entry| entry.unwrap().file_name().into_string().unwrap());
@@ -38,11 +41,11 @@ pub(super) fn names(folder: &Path) -> Vec<String> {
 
 #[test]
 fn a_file_that_fails_its_check_is_replaced_by_the_old_one() {
-    let pair = Pair::new(110);
-    let _agent = pair.agent();
-    let mut session = pair.server.session();
+    let pair = AgentFixture::new(110);
+    let _agent = pair.start_agent();
+    let mut session = pair.server.accept_session();
 
-    let folder = pair.place.path("etc");
+    let folder = pair.sandbox.path("etc");
     fs::create_dir(&folder).unwrap();
     let file = folder.join("a.conf");
     let link = folder.join("link");
@@ -60,9 +63,9 @@ fn a_file_that_fails_its_check_is_replaced_by_the_old_one() {
 
     let check = format!("grep good {}", file.display());
     let action = |content: &str| json!({ "file": { "to": link, "content": content, "check": check } });
-    let report = run(&mut session, 1, &action("good\n"));
+    let report = run_action(&mut session, 1, &action("good\n"));
     assert_eq!(
-        (report.result.outcome, report.text()),
+        (report.result.outcome, report.log_text()),
         (Outcome::Successful, "good\nchanged (mode 640)\n")
     );
     assert_eq!(
@@ -71,7 +74,7 @@ fn a_file_that_fails_its_check_is_replaced_by_the_old_one() {
     );
     assert!(link.is_symlink());
 
-    let report = run(&mut session, 2, &action("bad\n"));
+    let report = run_action(&mut session, 2, &action("bad\n"));
     let expected = format!("the check ended with exit code 1: {} is as before", link.display());
     assert_eq!(
         (report.result.outcome, report.result.reason),
@@ -85,11 +88,11 @@ fn a_file_that_fails_its_check_is_replaced_by_the_old_one() {
     // If the file did not exist before, a failed check removes it again.
     let new = folder.join("new");
     let mut action = json!({ "file": { "to": new, "content": "x", "check": "false" } });
-    assert_eq!(run(&mut session, 3, &action).result.outcome, Outcome::Failed);
-    assert_eq!(names(&folder), ["a.conf", "link"]);
+    assert_eq!(run_action(&mut session, 3, &action).result.outcome, Outcome::Failed);
+    assert_eq!(sorted_names(&folder), ["a.conf", "link"]);
 
     action["file"] = json!({ "to": new, "content": "x", "mode": "755" });
-    assert_eq!(run(&mut session, 4, &action).result.outcome, Outcome::Successful);
+    assert_eq!(run_action(&mut session, 4, &action).result.outcome, Outcome::Successful);
     assert_eq!(
         (
             fs::read_to_string(&new).unwrap().as_str(),
@@ -97,18 +100,18 @@ fn a_file_that_fails_its_check_is_replaced_by_the_old_one() {
         ),
         ("x", 0o755)
     );
-    assert_eq!(names(&folder), ["a.conf", "link", "new"]);
+    assert_eq!(sorted_names(&folder), ["a.conf", "link", "new"]);
 
     action["file"]["to"] = json!(folder.join("none/x"));
     let expected = format!(
         "there is no folder {}: create it first, or add --parents",
         folder.join("none").display()
     );
-    assert_eq!(run(&mut session, 5, &action).result.reason, expected);
+    assert_eq!(run_action(&mut session, 5, &action).result.reason, expected);
 
     action["file"]["to"] = json!(folder);
     let expected = format!("{} is no regular file: name another path", folder.display());
-    assert_eq!(run(&mut session, 6, &action).result.reason, expected);
+    assert_eq!(run_action(&mut session, 6, &action).result.reason, expected);
 
     let link = folder.join("lost");
     std::os::unix::fs::symlink("nothing", &link).unwrap();
@@ -117,62 +120,69 @@ fn a_file_that_fails_its_check_is_replaced_by_the_old_one() {
         "{} is a symbolic link to nothing: remove it, or name another path",
         link.display()
     );
-    assert_eq!(run(&mut session, 7, &action).result.reason, expected);
+    assert_eq!(run_action(&mut session, 7, &action).result.reason, expected);
 }
 
 #[test]
 fn a_file_whose_runner_was_killed_is_as_before() {
-    let pair = Pair::new(111);
-    let _agent = pair.agent();
-    let mut session = pair.server.session();
+    let pair = AgentFixture::new(111);
+    let _agent = pair.start_agent();
+    let mut session = pair.server.accept_session();
 
-    let old = pair.place.write("old", "old\n");
-    let new = pair.place.path("new");
+    let old = pair.sandbox.write("old", "old\n");
+    let new = pair.sandbox.path("new");
     for (number, to) in (1..).zip([Path::new(&old), &new]) {
         let file = json!({ "to": to, "content": "new\n", "check": "echo ready; exec sleep 67.67" });
-        send(&session, number, &json!({ "file": file }));
-        session.wait_for(number, "ready");
+        send_action(&session, number, &json!({ "file": file }));
+        session.wait_for_log(number, "ready");
         assert_eq!(fs::read_to_string(to).unwrap(), "new\n");
-        let runner = format!("hearsay runner {}/orders/{number}", pair.data());
-        kill_process(processes(&runner)[0], Signal::KILL).unwrap();
-        assert_eq!(session.report(number).result.reason, "interrupted");
+        let runner = format!("hearsay runner {}/orders/{number}", pair.data_folder());
+        kill_process(find_processes(&runner)[0], Signal::KILL).unwrap();
+        assert_eq!(session.wait_for_report(number).result.reason, "interrupted");
     }
 
     assert_eq!(
         (fs::read_to_string(&old).unwrap().as_str(), new.exists()),
         ("old\n", false)
     );
-    assert!(names(&pair.place.path("")).iter().all(|name| !name.starts_with('.')));
-    assert_eq!(processes("sleep 67.67"), []);
+    assert!(
+        sorted_names(&pair.sandbox.path(""))
+            .iter()
+            .all(|name| !name.starts_with('.'))
+    );
+    assert_eq!(find_processes("sleep 67.67"), []);
 }
 
 #[test]
 fn a_dry_run_prints_the_difference_and_changes_nothing() {
-    let pair = Pair::new(112);
-    let _agent = pair.agent();
-    let mut session = pair.server.session();
+    let pair = AgentFixture::new(112);
+    let _agent = pair.start_agent();
+    let mut session = pair.server.accept_session();
 
-    let old = pair.place.write("a.conf", "a\nb\nc\n");
+    let old = pair.sandbox.write("a.conf", "a\nb\nc\n");
     fs::set_permissions(&old, Permissions::from_mode(0o600)).unwrap();
     let action = |content, mode| json!({ "file": { "to": old, "content": content, "mode": mode, "dry_run": true } });
 
-    let report = run(&mut session, 1, &action("a\nB\nc\n", "644"));
+    let report = run_action(&mut session, 1, &action("a\nB\nc\n", "644"));
     let expected = format!("--- {old}\n+++ {old}\n@@ -1,3 +1,3 @@\n a\n-b\n+B\n c\nmode 600 becomes 644\n");
     assert_eq!(
-        (report.result.outcome, report.text()),
+        (report.result.outcome, report.log_text()),
         (Outcome::Successful, expected.as_str())
     );
-    assert_eq!(run(&mut session, 2, &action("a\nb\nc\n", "600")).text(), "no change\n");
+    assert_eq!(
+        run_action(&mut session, 2, &action("a\nb\nc\n", "600")).log_text(),
+        "no change\n"
+    );
     assert_eq!(fs::read_to_string(&old).unwrap(), "a\nb\nc\n");
 
-    let new = pair.place.path("new");
-    let report = run(
+    let new = pair.sandbox.path("new");
+    let report = run_action(
         &mut session,
         3,
         &json!({ "file": { "to": new, "content": "x\n", "dry_run": true } }),
     );
     assert_eq!(
-        report.text(),
+        report.log_text(),
         format!(
             "--- /dev/null\n+++ {}\n@@ -0,0 +1 @@\n+x\nwould create (mode 644)\n",
             new.display()
@@ -183,28 +193,28 @@ fn a_dry_run_prints_the_difference_and_changes_nothing() {
 
 #[test]
 fn a_command_gets_secrets_from_a_file_of_its_host() {
-    let pair = Pair::new(113);
-    let _agent = pair.agent();
-    let mut session = pair.server.session();
+    let pair = AgentFixture::new(113);
+    let _agent = pair.start_agent();
+    let mut session = pair.server.accept_session();
 
-    let file = pair.place.write("secrets", "PASSWORD='a b'\n");
+    let file = pair.sandbox.write("secrets", "PASSWORD='a b'\n");
     let action = json!({ "exec": { "command": ["sh", "-c", "echo \"$PASSWORD\""], "env_file": file } });
-    assert_eq!(run(&mut session, 1, &action).text(), "a b\n");
+    assert_eq!(run_action(&mut session, 1, &action).log_text(), "a b\n");
 
-    pair.place.write("secrets", "PASSWORD=x\nsecret\n");
+    pair.sandbox.write("secrets", "PASSWORD=x\nsecret\n");
     assert_eq!(
-        run(&mut session, 2, &action).result.reason,
+        run_action(&mut session, 2, &action).result.reason,
         format!("{file}:2: this is no line NAME=value")
     );
 
     let action = json!({ "exec": { "command": ["true"], "env_file": "/dev/zero" } });
     let expected = "/dev/zero is no regular file, or has more than 1048576 bytes: name another one";
-    assert_eq!(run(&mut session, 3, &action).result.reason, expected);
+    assert_eq!(run_action(&mut session, 3, &action).result.reason, expected);
 }
 
 /// Starts a simulated machine with an agent, in its own mount and PID namespaces. Its `reboot` is a script that stops
 /// process 1, and with it the machine. `/run` is empty, so the real service manager cannot be reached.
-fn machine(pair: &Pair) -> Process {
+fn start_machine(pair: &AgentFixture) -> Process {
     let script = r#"
         set -e
         mount -t tmpfs tmpfs /run
@@ -219,9 +229,9 @@ fn machine(pair: &Pair) -> Process {
     let log = fs::File::options()
         .create(true)
         .append(true)
-        .open(pair.place.path("log"))
+        .open(pair.sandbox.path("log"))
         .unwrap();
-    let mut command = clean("unshare");
+    let mut command = clean_command("unshare");
     command.args([
         "--mount",
         "--pid",
@@ -233,8 +243,8 @@ fn machine(pair: &Pair) -> Process {
         script,
         "machine",
     ]);
-    command.arg(pair.place.path("")).arg(env!("CARGO_BIN_EXE_hearsay"));
-    command.args([&pair.place.address(1), &pair.server.token]);
+    command.arg(pair.sandbox.path("")).arg(env!("CARGO_BIN_EXE_hearsay"));
+    command.args([&pair.sandbox.address(1), &pair.server.token]);
     Process(
         command
             .stdin(Stdio::null())
@@ -251,30 +261,30 @@ fn a_restart_succeeds_when_the_machine_is_back() {
         return;
     }
 
-    let pair = Pair::new(114);
+    let pair = AgentFixture::new(114);
     let reboot = json!({ "reboot": {} });
-    pair.place.write("machine-id", "another\n");
-    let mut first = machine(&pair);
-    let mut session = pair.server.session();
+    pair.sandbox.write("machine-id", "another\n");
+    let mut first = start_machine(&pair);
+    let mut session = pair.server.accept_session();
 
     // The agent refuses because its machine id differs from `/etc/machine-id`. Without this rule, a host of the demo
     // could restart the machine of the person who tries it.
-    let reason = run(&mut session, 1, &reboot).result.reason;
+    let reason = run_action(&mut session, 1, &reboot).result.reason;
     assert!(
         reason.starts_with("this agent shares its machine with others"),
         "{reason}"
     );
 
-    pair.place.write("machine-id", "m1\n");
-    send(&session, 2, &reboot);
-    assert_eq!(first.end(), Some(0));
-    assert!(!pair.place.path("data/orders/2/result").exists());
+    pair.sandbox.write("machine-id", "m1\n");
+    send_action(&session, 2, &reboot);
+    assert_eq!(first.wait_for_exit(), Some(0));
+    assert!(!pair.sandbox.path("data/orders/2/result").exists());
 
-    let _second = machine(&pair);
-    let mut session = pair.server.session();
+    let _second = start_machine(&pair);
+    let mut session = pair.server.accept_session();
     assert_eq!(session.hello.open_orders, [2]);
-    assert_eq!(session.report(2).result.outcome, Outcome::Successful);
+    assert_eq!(session.wait_for_report(2).result.outcome, Outcome::Successful);
     until("the order to be forgotten", || {
-        !pair.place.path("data/orders/2/order").exists()
+        !pair.sandbox.path("data/orders/2/order").exists()
     });
 }

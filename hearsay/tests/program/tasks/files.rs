@@ -14,58 +14,58 @@ use rustix::process::kill_process;
 use serde_json::{Value, json};
 use test_support::{need, require, require_that, until};
 
-use super::actions::{names, run, send};
-use super::server::{Session, order};
-use super::{Mounted, Pair, processes};
+use super::actions::{run_action, send_action, sorted_names};
+use super::server::{Session, script_order};
+use super::{AgentFixture, MountGuard, find_processes};
 use crate::support::{Agent, Signal};
 
 /// The name of the extended attribute in which Linux stores a file's ACL.
-const ACL: &str = "system.posix_acl_access";
+const ACL_ATTRIBUTE: &str = "system.posix_acl_access";
 
 /// An agent with its session at the stand-in server, and a folder for the files that it writes.
-struct Host {
+struct FileHost {
     session: Session,
     agent: Agent,
     folder: PathBuf,
     /// The number of the last order that was sent.
-    last: u64,
-    pair: Pair,
+    last_order: u64,
+    pair: AgentFixture,
 }
 
-impl Host {
+impl FileHost {
     fn new(network: u8) -> Self {
-        let pair = Pair::new(network);
-        let folder = pair.place.path("etc");
+        let pair = AgentFixture::new(network);
+        let folder = pair.sandbox.path("etc");
         fs::create_dir(&folder).unwrap();
         Self {
-            agent: pair.agent(),
-            session: pair.server.session(),
+            agent: pair.start_agent(),
+            session: pair.server.accept_session(),
             folder,
-            last: 0,
+            last_order: 0,
             pair,
         }
     }
 
     /// Sends an order with the action `file`, and returns its number without waiting for the result.
-    fn start(&mut self, file: &Value) -> u64 {
-        self.last += 1;
-        send(&self.session, self.last, &json!({ "file": file }));
-        self.last
+    fn start_put(&mut self, file: &Value) -> u64 {
+        self.last_order += 1;
+        send_action(&self.session, self.last_order, &json!({ "file": file }));
+        self.last_order
     }
 
     /// Runs the action `file`. Returns its log if it succeeds, and otherwise the reason for the failure.
     fn put(&mut self, file: &Value) -> Result<String, String> {
-        self.last += 1;
-        let report = run(&mut self.session, self.last, &json!({ "file": file }));
+        self.last_order += 1;
+        let report = run_action(&mut self.session, self.last_order, &json!({ "file": file }));
         if report.result.outcome == Outcome::Successful {
-            Ok(report.text().to_owned())
+            Ok(report.log_text().to_owned())
         } else {
             Err(report.result.reason)
         }
     }
 
     /// Creates a file with the content `old` and this mode, and returns its path.
-    fn write(&self, name: &str, mode: u32) -> PathBuf {
+    fn write_old_file(&self, name: &str, mode: u32) -> PathBuf {
         let file = self.folder.join(name);
         fs::write(&file, "old").unwrap();
         fs::set_permissions(&file, Permissions::from_mode(mode)).unwrap();
@@ -73,32 +73,32 @@ impl Host {
     }
 
     /// Puts the content `unchecked` into a file, and kills the agent and the runner while the file's check is running.
-    fn die_in_check(&mut self, file: &Path) {
+    fn crash_during_check(&mut self, file: &Path) {
         let check = "echo ready; while kill -0 $PPID; do sleep 0.05; done";
-        let number = self.start(&json!({ "to": file, "content": "unchecked", "check": check }));
-        self.session.wait_for(number, "ready");
+        let number = self.start_put(&json!({ "to": file, "content": "unchecked", "check": check }));
+        self.session.wait_for_log(number, "ready");
 
         self.agent.process.0.kill().unwrap();
-        self.agent.process.end();
-        let runner = format!("hearsay runner {}/orders/{number}", self.pair.data());
-        kill_process(processes(&runner)[0], Signal::KILL).unwrap();
-        until("the end of the runner", || processes(&runner).is_empty());
+        self.agent.process.wait_for_exit();
+        let runner = format!("hearsay runner {}/orders/{number}", self.pair.data_folder());
+        kill_process(find_processes(&runner)[0], Signal::KILL).unwrap();
+        until("the end of the runner", || find_processes(&runner).is_empty());
     }
 
     /// Starts the agent again, and returns the reason with which its last order has failed.
-    fn recover(&mut self) -> String {
-        self.agent = self.pair.agent();
-        self.session = self.pair.server.session();
-        self.session.report(self.last).result.reason
+    fn restart_agent(&mut self) -> String {
+        self.agent = self.pair.start_agent();
+        self.session = self.pair.server.accept_session();
+        self.session.wait_for_report(self.last_order).result.reason
     }
 }
 
-fn text(file: &Path) -> String {
+fn read_text(file: &Path) -> String {
     fs::read_to_string(file).unwrap()
 }
 
 /// Returns the value of an extended attribute, or `None` if it cannot be read.
-fn attribute(file: &Path, name: &str) -> Option<Vec<u8>> {
+fn read_attribute(file: &Path, name: &str) -> Option<Vec<u8>> {
     let mut value = [0; 256];
     getxattr(file, name, &mut value)
         .ok()
@@ -107,7 +107,7 @@ fn attribute(file: &Path, name: &str) -> Option<Vec<u8>> {
 
 /// Returns the ACL `user::rw-, user:33:rw-, group::---, mask::MASK, other::---` in the kernel's binary format. That
 /// format is the version number 2, followed by a tag, the rights and an id for each entry.
-fn acl(mask: u16) -> Vec<u8> {
+fn encode_acl(mask: u16) -> Vec<u8> {
     let entries = [
         (1u16, 6, u32::MAX),
         (2, 6, 33),
@@ -126,7 +126,7 @@ fn acl(mask: u16) -> Vec<u8> {
 
 #[test]
 fn an_equal_file_is_left_alone_and_still_checked() {
-    let mut host = Host::new(200);
+    let mut host = FileHost::new(200);
     // The name has the greatest length that Linux allows.
     let file = host.folder.join("n".repeat(255));
     let identity = || {
@@ -158,9 +158,9 @@ fn an_equal_file_is_left_alone_and_still_checked() {
         host.put(&json!({ "to": file, "content": "a", "mode": "40" })).unwrap(),
         "changed (mode 040)\n"
     );
-    assert_eq!(names(&host.folder).len(), 1);
+    assert_eq!(sorted_names(&host.folder).len(), 1);
 
-    let file = host.write("a", 0o600);
+    let file = host.write_old_file("a", 0o600);
     let link = host.folder.join("b");
     fs::hard_link(&file, &link).unwrap();
     let warning = format!(
@@ -171,17 +171,17 @@ fn an_equal_file_is_left_alone_and_still_checked() {
         host.put(&json!({ "to": file, "content": "new" })).unwrap(),
         format!("{warning}\nchanged (mode 600)\n")
     );
-    assert_eq!([text(&file), text(&link)], ["new", "old"]);
+    assert_eq!([read_text(&file), read_text(&link)], ["new", "old"]);
 }
 
 #[test]
 fn a_file_keeps_its_acl_and_attributes_and_gains_none() {
-    let mut host = Host::new(201);
-    let file = host.write("a", 0o600);
-    let plain = host.write("plain", 0o640);
+    let mut host = FileHost::new(201);
+    let file = host.write_old_file("a", 0o600);
+    let plain = host.write_old_file("plain", 0o640);
     let set_attribute = |path: &Path, name: &str, value: &[u8]| setxattr(path, name, value, XattrFlags::empty());
     let has_attributes = set_attribute(&file, "user.origin", b"x\0y")
-        .and_then(|()| set_attribute(&file, ACL, &acl(6)))
+        .and_then(|()| set_attribute(&file, ACL_ATTRIBUTE, &encode_acl(6)))
         .is_ok();
     if !require_that(has_attributes, "a temporary folder with ACLs and extended attributes") {
         return;
@@ -196,8 +196,8 @@ fn a_file_keeps_its_acl_and_attributes_and_gains_none() {
         )
         .unwrap();
     }
-    set_attribute(&host.folder, "system.posix_acl_default", &acl(7)).unwrap();
-    let attributes = || [ACL, "user.origin", "security.capability"].map(|name| attribute(&file, name));
+    set_attribute(&host.folder, "system.posix_acl_default", &encode_acl(7)).unwrap();
+    let attributes = || [ACL_ATTRIBUTE, "user.origin", "security.capability"].map(|name| read_attribute(&file, name));
     let before = attributes();
 
     assert_eq!(
@@ -208,19 +208,19 @@ fn a_file_keeps_its_acl_and_attributes_and_gains_none() {
 
     host.put(&json!({ "to": file, "content": "2", "mode": "600", "check": "false" }))
         .unwrap_err();
-    assert_eq!((attributes(), text(&file).as_str()), (before, "1"));
+    assert_eq!((attributes(), read_text(&file).as_str()), (before, "1"));
 
     assert_eq!(
         host.put(&json!({ "to": file, "content": "1", "mode": "640" })).unwrap(),
         "changed (mode 640)\n"
     );
-    assert_eq!(attribute(&file, ACL), Some(acl(4)));
+    assert_eq!(read_attribute(&file, ACL_ATTRIBUTE), Some(encode_acl(4)));
 
     assert_eq!(
         host.put(&json!({ "to": plain, "content": "1" })).unwrap(),
         "changed (mode 640)\n"
     );
-    assert_eq!(attribute(&plain, ACL), None);
+    assert_eq!(read_attribute(&plain, ACL_ATTRIBUTE), None);
 
     // A new file gets mode 640 rather than 644, because the folder's default ACL gives other users no rights.
     let new = host.folder.join("new");
@@ -228,13 +228,13 @@ fn a_file_keeps_its_acl_and_attributes_and_gains_none() {
         host.put(&json!({ "to": new, "content": "1" })).unwrap(),
         "changed (new file, mode 640)\n"
     );
-    assert!(attribute(&new, ACL).is_some());
+    assert!(read_attribute(&new, ACL_ATTRIBUTE).is_some());
 }
 
 #[test]
 fn a_file_gets_its_owner() {
-    let mut host = Host::new(202);
-    let file = host.write("a", 0o644);
+    let mut host = FileHost::new(202);
+    let file = host.write_old_file("a", 0o644);
     let reason = host
         .put(&json!({ "to": file, "content": "x", "owner": ":no-such-group" }))
         .unwrap_err();
@@ -287,20 +287,20 @@ fn a_file_gets_its_owner() {
 
 #[test]
 fn hosts_that_share_a_folder_take_turns() {
-    let mut hosts = [203, 204, 205].map(Host::new);
+    let mut hosts = [203, 204, 205].map(FileHost::new);
     let folder = hosts[0].folder.clone();
-    let old = hosts[0].write("old", 0o644);
+    let old = hosts[0].write_old_file("old", 0o644);
     let new = folder.join("new");
 
     // Sends the same action to all hosts at once. Returns each host's log followed by its reason, in sorted order.
     let mut put_on_all = |file: Value| {
-        let numbers = hosts.each_mut().map(|host| host.start(&file));
+        let numbers = hosts.each_mut().map(|host| host.start_put(&file));
         let reports = hosts
             .iter_mut()
             .zip(numbers)
-            .map(|(host, number)| host.session.report(number));
+            .map(|(host, number)| host.session.wait_for_report(number));
         let mut outcomes: Vec<String> = reports
-            .map(|report| report.text().to_owned() + &report.result.reason)
+            .map(|report| report.log_text().to_owned() + &report.result.reason)
             .collect();
         outcomes.sort();
         outcomes
@@ -314,7 +314,10 @@ fn hosts_that_share_a_folder_take_turns() {
             [expected.as_str(); 3]
         );
     }
-    assert_eq!((text(&old).as_str(), names(&folder)), ("old", vec!["old".to_owned()]));
+    assert_eq!(
+        (read_text(&old).as_str(), sorted_names(&folder)),
+        ("old", vec!["old".to_owned()])
+    );
 
     for round in 0..10 {
         let changed = if round == 0 {
@@ -325,90 +328,102 @@ fn hosts_that_share_a_folder_take_turns() {
         let outcomes = put_on_all(json!({ "to": new, "content": round.to_string() }));
         assert_eq!(outcomes, [changed, "unchanged (mode 644)\n", "unchanged (mode 644)\n"]);
     }
-    assert_eq!(names(&folder), ["new", "old"]);
+    assert_eq!(sorted_names(&folder), ["new", "old"]);
 }
 
 #[test]
 fn waiting_for_the_lock_ends_with_a_timeout_or_a_cancellation() {
-    let mut host = Host::new(206);
-    let file = host.write("a", 0o644);
-    let holder = host.start(&json!({ "to": file, "content": "new", "check": "echo ready; exec sleep 60" }));
-    host.session.wait_for(holder, "ready");
+    let mut host = FileHost::new(206);
+    let file = host.write_old_file("a", 0o644);
+    let holder = host.start_put(&json!({ "to": file, "content": "new", "check": "echo ready; exec sleep 60" }));
+    host.session.wait_for_log(holder, "ready");
 
     // The file already has this content, but these orders must wait, because the first order's check may still fail.
     let action = json!({ "file": { "to": file, "content": "new" } }).to_string();
     host.session
-        .send(ToHost::Order(Order { action: action.clone(), ..order(2, "") }));
-    host.session
-        .send(ToHost::Order(Order { action, timeout_seconds: 1, ..order(3, "") }));
+        .send(ToHost::Order(Order { action: action.clone(), ..script_order(2, "") }));
+    host.session.send(ToHost::Order(Order {
+        action,
+        timeout_seconds: 1,
+        ..script_order(3, "")
+    }));
     let expected = format!(
         "another task still holds {}/.a.hearsay-lock after 1 s",
         host.folder.display()
     );
-    assert_eq!(host.session.report(3).result.reason, expected + ": try again later");
+    assert_eq!(
+        host.session.wait_for_report(3).result.reason,
+        expected + ": try again later"
+    );
 
     for number in [2, holder] {
         host.session.send(ToHost::Cancel(number));
-        assert_eq!(host.session.report(number).result.outcome, Outcome::Canceled);
+        assert_eq!(host.session.wait_for_report(number).result.outcome, Outcome::Canceled);
     }
-    assert_eq!((text(&file).as_str(), names(&host.folder).len()), ("old", 1));
+    assert_eq!(
+        (read_text(&file).as_str(), sorted_names(&host.folder).len()),
+        ("old", 1)
+    );
 }
 
 #[test]
 fn another_host_undoes_the_change_of_a_dead_one() {
-    let [mut dying, mut other] = [207, 208].map(Host::new);
-    let file = dying.write("a", 0o644);
-    dying.die_in_check(&file);
+    let [mut dying, mut other] = [207, 208].map(FileHost::new);
+    let file = dying.write_old_file("a", 0o644);
+    dying.crash_during_check(&file);
 
     other
         .put(&json!({ "to": file, "content": "unchecked", "check": "false" }))
         .unwrap_err();
-    assert_eq!(text(&file), "old");
+    assert_eq!(read_text(&file), "old");
 
     other.put(&json!({ "to": file, "content": "good" })).unwrap();
     assert_eq!(
-        (dying.recover().as_str(), text(&file).as_str()),
+        (dying.restart_agent().as_str(), read_text(&file).as_str()),
         ("interrupted", "good")
     );
-    assert_eq!(names(&dying.folder), ["a"]);
+    assert_eq!(sorted_names(&dying.folder), ["a"]);
 
     // If somebody edits the file before the agent recovers, the edit stays, and the old file is kept under another
     // name.
-    dying.die_in_check(&file);
+    dying.crash_during_check(&file);
     fs::write(&file, "by hand").unwrap();
-    let reason = dying.recover();
+    let reason = dying.restart_agent();
     let kept = reason.split_once("and stays: the former file is ").expect(&reason).1;
-    assert_eq!([text(&file), text(Path::new(kept))], ["by hand", "good"]);
+    assert_eq!([read_text(&file), read_text(Path::new(kept))], ["by hand", "good"]);
 }
 
 #[test]
 fn a_change_that_5318529_left_half_done_is_undone() {
-    let pair = Pair::new(209);
+    let pair = AgentFixture::new(209);
 
     // These are the files that release 0.1.1 (commit 5318529) leaves when it dies during a check. Order 1 has replaced
     // the file `a`, and order 2 has created the file `b`.
     for (number, name) in [(1, "a"), (2, "b")] {
-        let action = json!({ "file": { "to": pair.place.write(name, "new"), "content": "new", "check": "true" } });
-        let order = Order { action: action.to_string(), ..order(number, "") };
-        fs::create_dir_all(pair.place.path(&format!("data/orders/{number}"))).unwrap();
-        pair.place.write(
+        let action = json!({ "file": { "to": pair.sandbox.write(name, "new"), "content": "new", "check": "true" } });
+        let order = Order {
+            action: action.to_string(),
+            ..script_order(number, "")
+        };
+        fs::create_dir_all(pair.sandbox.path(&format!("data/orders/{number}"))).unwrap();
+        pair.sandbox.write(
             &format!("data/orders/{number}/order"),
             &serde_json::to_string(&order).unwrap(),
         );
-        pair.place
+        pair.sandbox
             .write(&format!("data/orders/{number}/result.new"), &" ".repeat(4096));
     }
-    pair.place.write(".a.1.old", "old");
-    pair.place.write("data/orders/2/absent", "");
+    pair.sandbox.write(".a.1.old", "old");
+    pair.sandbox.write("data/orders/2/absent", "");
 
-    let _agent = pair.agent();
-    let mut session = pair.server.session();
+    let _agent = pair.start_agent();
+    let mut session = pair.server.accept_session();
     assert_eq!(
-        [1, 2].map(|number| session.report(number).result.reason),
+        [1, 2].map(|number| session.wait_for_report(number).result.reason),
         ["interrupted"; 2]
     );
-    assert_eq!(text(&pair.place.path("a")), "old");
-    assert!(!pair.place.path("b").exists() && !pair.place.path(".a.1.old").exists());
+    assert_eq!(read_text(&pair.sandbox.path("a")), "old");
+    assert!(!pair.sandbox.path("b").exists() && !pair.sandbox.path(".a.1.old").exists());
 }
 
 #[test]
@@ -417,10 +432,10 @@ fn a_mounted_file_and_a_read_only_folder_are_not_damaged() {
         return;
     }
 
-    let mut host = Host::new(210);
-    let source = host.write("source", 0o644);
-    let file = host.write("a", 0o644);
-    let mounted = Mounted::new(&["--bind"], &source, &file);
+    let mut host = FileHost::new(210);
+    let source = host.write_old_file("source", 0o644);
+    let file = host.write_old_file("a", 0o644);
+    let mounted = MountGuard::new(&["--bind"], &source, &file);
 
     for check in [json!(null), json!("true")] {
         let reason = host
@@ -430,11 +445,14 @@ fn a_mounted_file_and_a_read_only_folder_are_not_damaged() {
             reason.contains("it is a mount point") && reason.ends_with("is as before"),
             "{reason}"
         );
-        assert_eq!((text(&file).as_str(), names(&host.folder).len()), ("old", 2));
+        assert_eq!(
+            (read_text(&file).as_str(), sorted_names(&host.folder).len()),
+            ("old", 2)
+        );
     }
 
     drop(mounted);
-    let _mounted = Mounted::new(&["--bind", "-r"], &host.folder, &host.folder);
+    let _mounted = MountGuard::new(&["--bind", "-r"], &host.folder, &host.folder);
     assert_eq!(
         host.put(&json!({ "to": file, "content": "old", "check": "true" }))
             .unwrap(),

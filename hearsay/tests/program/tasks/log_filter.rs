@@ -3,19 +3,26 @@
 
 use std::fs;
 
-use super::Pair;
+use super::AgentFixture;
 
 #[test]
 fn a_filter_with_the_modules_of_a4a1164_selects_their_lines() {
-    let pair = Pair::new(139);
+    let pair = AgentFixture::new(139);
     let filter = "off,hearsay::tasks=info,hearsay::tasks::identity=warn";
-    let agent = pair.place.start(
+    let agent = pair.sandbox.start_agent(
         1,
-        &["--data", &pair.data(), "--server", &pair.server.token, "--log", filter],
+        &[
+            "--data",
+            &pair.data_folder(),
+            "--server",
+            &pair.server.token,
+            "--log",
+            filter,
+        ],
     );
-    let _session = pair.server.session();
+    let _session = pair.server.accept_session();
 
     agent.wait_for_log("connected");
-    let log = fs::read_to_string(pair.place.path("n1.log")).unwrap();
+    let log = fs::read_to_string(pair.sandbox.path("n1.log")).unwrap();
     assert!(!log.contains("enrolled") && !log.contains("serving"), "{log}");
 }

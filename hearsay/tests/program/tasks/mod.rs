@@ -24,41 +24,41 @@ use control::session::{FromHost, Outcome, TaskResult, ToHost};
 use rustix::process::{Pid, kill_process};
 use test_support::{need, require, until};
 
-use crate::support::{Agent, Place, Signal, clean, run};
-use server::{Server, order};
+use crate::support::{Agent, Sandbox, Signal, clean_command, run};
+use server::{FakeServer, script_order};
 
 /// A stand-in server, and the folder for the one host that connects to it.
-struct Pair {
-    place: Place,
-    server: Server,
+struct AgentFixture {
+    sandbox: Sandbox,
+    server: FakeServer,
 }
 
-impl Pair {
+impl AgentFixture {
     /// Starts the server on 127.0.`network`.250, and prepares the host's data folder.
     fn new(network: u8) -> Self {
-        let sandbox = Place::new(network);
-        let server = Server::start(&sandbox.address(250));
+        let sandbox = Sandbox::new(network);
+        let server = FakeServer::start(&sandbox.address(250));
         // This file gives the host a machine id of its own. Without it, agents on one machine count as clones of each
         // other.
         fs::create_dir(sandbox.path("data")).unwrap();
         sandbox.write("data/machine", "m1\n");
-        Self { place: sandbox, server }
+        Self { sandbox, server }
     }
 
     /// Returns the path of the agent's data folder.
-    fn data(&self) -> String {
-        self.place.path("data").to_str().unwrap().to_owned()
+    fn data_folder(&self) -> String {
+        self.sandbox.path("data").to_str().unwrap().to_owned()
     }
 
     /// Starts the host's agent with the server's join token.
-    fn agent(&self) -> Agent {
-        self.place
-            .start(1, &["--data", &self.data(), "--server", &self.server.token])
+    fn start_agent(&self) -> Agent {
+        self.sandbox
+            .start_agent(1, &["--data", &self.data_folder(), "--server", &self.server.token])
     }
 
-    /// Returns the sorted names in the agent's folder `orders`, which has a subfolder for each order.
-    fn orders(&self) -> Vec<String> {
-        let names = fs::read_dir(self.place.path("data/orders")).unwrap();
+    /// Returns the sorted names in the agent's folder `order_folders`, which has a subfolder for each order.
+    fn order_folders(&self) -> Vec<String> {
+        let names = fs::read_dir(self.sandbox.path("data/orders")).unwrap();
         let mut names: Vec<String> = names
             .map(|entry| entry.unwrap().file_name().into_string().unwrap())
             .collect();
@@ -68,7 +68,7 @@ impl Pair {
 }
 
 /// Returns all processes of this machine whose arguments, joined with spaces, equal `line`.
-fn processes(line: &str) -> Vec<Pid> {
+fn find_processes(line: &str) -> Vec<Pid> {
     let pids = fs::read_dir("/proc")
         .unwrap()
         .filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok());
@@ -81,26 +81,26 @@ fn processes(line: &str) -> Vec<Pid> {
 
 /// Returns a script that starts the command `sleep` five times. Four of these processes try to escape the runner, by
 /// starting a new session, clearing their environment, or both.
-fn fugitives(sleep: &str) -> String {
+fn escaping_script(sleep: &str) -> String {
     format!("setsid {sleep} & env -i {sleep} & (setsid env -i sh -c '{sleep} & {sleep}' &) & {sleep}")
 }
 
 #[test]
 fn a_command_gets_a_clean_environment_and_its_output_comes_in_order() {
-    let pair = Pair::new(90);
-    let _agent = pair.agent();
-    let mut session = pair.server.session();
+    let pair = AgentFixture::new(90);
+    let _agent = pair.start_agent();
+    let mut session = pair.server.accept_session();
 
-    session.order(1, "echo a; echo b >&2; echo c; pwd; cat; env | sort; exit 7");
-    let report = session.report(1);
+    session.send_script(1, "echo a; echo b >&2; echo c; pwd; cat; env | sort; exit 7");
+    let report = session.wait_for_report(1);
 
-    let folder = pair.place.path("data/orders/1");
+    let folder = pair.sandbox.path("data/orders/1");
     let expected = format!(
         "a\nb\nc\n/\nHEARSAY_INDEX=0\nHEARSAY_TASK={}\nHOME=/root\nLANG=C.UTF-8\n\
          PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin\nPWD=/\n",
         folder.display()
     );
-    assert_eq!(without_home(report.text()), without_home(&expected));
+    assert_eq!(without_home(report.log_text()), without_home(&expected));
     let log_bytes = report.log.bytes.len() as u64;
     let result = TaskResult {
         order: 1,
@@ -111,17 +111,20 @@ fn a_command_gets_a_clean_environment_and_its_output_comes_in_order() {
     };
     assert_eq!(report.result, result);
 
-    let mut missing = order(2, "");
+    let mut missing = script_order(2, "");
     missing.action = r#"{"exec":{"command":["/no/such/program"]}}"#.to_owned();
     session.send(ToHost::Order(missing));
-    let reason = session.report(2).result.reason;
+    let reason = session.wait_for_report(2).result.reason;
     assert_eq!(
         reason,
         "cannot run `/no/such/program`: No such file or directory (os error 2)"
     );
 
-    session.order(3, "kill -9 $$");
-    assert_eq!(session.report(3).result.reason, "the command was ended by signal 9");
+    session.send_script(3, "kill -9 $$");
+    assert_eq!(
+        session.wait_for_report(3).result.reason,
+        "the command was ended by signal 9"
+    );
 }
 
 /// Removes the line with `HOME`, whose value depends on the person who runs the tests.
@@ -131,167 +134,167 @@ fn without_home(text: &str) -> String {
 
 #[test]
 fn a_daemon_lives_on_and_does_not_hold_up_the_end() {
-    let pair = Pair::new(91);
-    let _agent = pair.agent();
-    let mut session = pair.server.session();
+    let pair = AgentFixture::new(91);
+    let _agent = pair.start_agent();
+    let mut session = pair.server.accept_session();
 
     let started = Instant::now();
-    session.order(1, "sleep 61.61 & echo started");
-    let report = session.report(1);
+    session.send_script(1, "sleep 61.61 & echo started");
+    let report = session.wait_for_report(1);
     assert_eq!(report.result.outcome, Outcome::Successful);
     assert!(started.elapsed() < Duration::from_secs(10));
 
     // The agent warns because this daemon would die at its next write. A daemon whose output is redirected causes no
     // warning.
     let warning = "started\nhearsay: warning: a process of the command still has its output open";
-    assert!(report.text().starts_with(warning), "{}", report.text());
-    session.order(2, "exec >/dev/null 2>&1; sleep 61.61 &");
-    assert_eq!(session.report(2).text(), "");
+    assert!(report.log_text().starts_with(warning), "{}", report.log_text());
+    session.send_script(2, "exec >/dev/null 2>&1; sleep 61.61 &");
+    assert_eq!(session.wait_for_report(2).log_text(), "");
 
-    test_support::until("both daemons", || processes("sleep 61.61").len() == 2);
-    for daemon in processes("sleep 61.61") {
+    test_support::until("both daemons", || find_processes("sleep 61.61").len() == 2);
+    for daemon in find_processes("sleep 61.61") {
         kill_process(daemon, Signal::KILL).unwrap();
     }
 }
 
 #[test]
 fn cancelling_leaves_no_process() {
-    let pair = Pair::new(92);
-    let _agent = pair.agent();
-    let mut session = pair.server.session();
+    let pair = AgentFixture::new(92);
+    let _agent = pair.start_agent();
+    let mut session = pair.server.accept_session();
 
-    session.order(1, &fugitives("sleep 62.62"));
-    until("all processes", || processes("sleep 62.62").len() == 5);
+    session.send_script(1, &escaping_script("sleep 62.62"));
+    until("all processes", || find_processes("sleep 62.62").len() == 5);
 
     session.send(ToHost::Cancel(1));
-    let TaskResult { outcome, reason, .. } = session.report(1).result;
+    let TaskResult { outcome, reason, .. } = session.wait_for_report(1).result;
     assert_eq!((outcome, reason.as_str()), (Outcome::Canceled, "cancelled"));
-    assert_eq!(processes("sleep 62.62"), []);
+    assert_eq!(find_processes("sleep 62.62"), []);
 }
 
 #[test]
 fn a_time_limit_ends_even_processes_that_ignore_sigterm() {
-    let pair = Pair::new(93);
-    let _agent = pair.agent();
-    let mut session = pair.server.session();
+    let pair = AgentFixture::new(93);
+    let _agent = pair.start_agent();
+    let mut session = pair.server.accept_session();
 
-    let mut order = order(1, &format!("trap '' TERM; {}", fugitives("sleep 63.63")));
+    let mut order = script_order(1, &format!("trap '' TERM; {}", escaping_script("sleep 63.63")));
     order.timeout_seconds = 2;
     session.send(ToHost::Order(order));
-    until("all processes", || processes("sleep 63.63").len() == 5);
+    until("all processes", || find_processes("sleep 63.63").len() == 5);
 
-    let TaskResult { outcome, reason, .. } = session.report(1).result;
+    let TaskResult { outcome, reason, .. } = session.wait_for_report(1).result;
     assert_eq!(
         (outcome, reason.as_str()),
         (Outcome::Failed, "the command took longer than 2 s")
     );
-    assert_eq!(processes("sleep 63.63"), []);
+    assert_eq!(find_processes("sleep 63.63"), []);
 }
 
 #[test]
 fn a_killed_agent_finds_its_command_again() {
-    let pair = Pair::new(94);
-    let mut agent = pair.agent();
-    let mut session = pair.server.session();
+    let pair = AgentFixture::new(94);
+    let mut agent = pair.start_agent();
+    let mut session = pair.server.accept_session();
     assert_eq!((session.hello.last_order, session.hello.open_orders.len()), (0, 0));
 
-    session.order(1, "echo begin; sleep 3; echo end");
-    session.wait_for(1, "begin");
+    session.send_script(1, "echo begin; sleep 3; echo end");
+    session.wait_for_log(1, "begin");
 
     agent.process.0.kill().unwrap();
-    agent.process.end();
+    agent.process.wait_for_exit();
 
-    let mut agent = pair.agent();
-    let mut session = pair.server.session();
+    let mut agent = pair.start_agent();
+    let mut session = pair.server.accept_session();
     assert_eq!(
         (session.hello.last_order, session.hello.open_orders.as_slice()),
         (1, &[1][..])
     );
-    let report = session.report(1);
+    let report = session.wait_for_report(1);
     assert_eq!(
-        (report.text(), report.result.outcome),
+        (report.log_text(), report.result.outcome),
         ("begin\nend\n", Outcome::Successful)
     );
     until("the order to be forgotten", || {
-        !pair.place.path("data/orders/1/order").exists()
+        !pair.sandbox.path("data/orders/1/order").exists()
     });
 
     // The agent remembers the number of its last order after it has deleted the order, and does not run that number
     // again.
     agent.process.0.kill().unwrap();
-    agent.process.end();
-    let _agent = pair.agent();
-    let mut session = pair.server.session();
+    agent.process.wait_for_exit();
+    let _agent = pair.start_agent();
+    let mut session = pair.server.accept_session();
     assert_eq!((session.hello.last_order, session.hello.open_orders.len()), (1, 0));
 
-    session.order(1, "echo again");
-    session.order(2, "echo new");
+    session.send_script(1, "echo again");
+    session.send_script(2, "echo new");
     // The agent confirms the arrival of an order with an empty part of its log.
-    let FromHost::Log(arrival) = session.next() else {
+    let FromHost::Log(arrival) = session.next_message() else {
         panic!("order 2 did not arrive")
     };
     assert_eq!((arrival.order, arrival.data.len()), (2, 0));
-    assert_eq!(session.report(2).text(), "new\n");
-    until("only the newest folder to stay", || pair.orders() == ["2"]);
+    assert_eq!(session.wait_for_report(2).log_text(), "new\n");
+    until("only the newest folder to stay", || pair.order_folders() == ["2"]);
 }
 
 #[test]
 fn a_killed_runner_is_an_interrupted_order_without_processes() {
-    let pair = Pair::new(95);
-    let _agent = pair.agent();
-    let mut session = pair.server.session();
+    let pair = AgentFixture::new(95);
+    let _agent = pair.start_agent();
+    let mut session = pair.server.accept_session();
 
-    session.order(1, "(setsid sleep 65.65 &) & sleep 0.3; echo ready; sleep 65.65");
-    session.wait_for(1, "ready");
+    session.send_script(1, "(setsid sleep 65.65 &) & sleep 0.3; echo ready; sleep 65.65");
+    session.wait_for_log(1, "ready");
 
-    let runners = processes(&format!(
+    let runners = find_processes(&format!(
         "hearsay runner {}",
-        pair.place.path("data/orders/1").display()
+        pair.sandbox.path("data/orders/1").display()
     ));
     assert_eq!(runners.len(), 1);
     kill_process(runners[0], Signal::KILL).unwrap();
 
-    let TaskResult { outcome, reason, log_bytes, .. } = session.report(1).result;
+    let TaskResult { outcome, reason, log_bytes, .. } = session.wait_for_report(1).result;
     // The log has the 6 bytes of "ready\n".
     assert_eq!(
         (outcome, reason.as_str(), log_bytes),
         (Outcome::Failed, "interrupted", 6)
     );
-    assert_eq!(processes("sleep 65.65"), []);
+    assert_eq!(find_processes("sleep 65.65"), []);
 
     // This command must be found and killed too, although its environment says nothing about its order.
-    session.order(2, "exec env -i sleep 66.66");
-    until("the command", || processes("sleep 66.66").len() == 1);
-    let runners = processes(&format!(
+    session.send_script(2, "exec env -i sleep 66.66");
+    until("the command", || find_processes("sleep 66.66").len() == 1);
+    let runners = find_processes(&format!(
         "hearsay runner {}",
-        pair.place.path("data/orders/2").display()
+        pair.sandbox.path("data/orders/2").display()
     ));
     kill_process(runners[0], Signal::KILL).unwrap();
-    assert_eq!(session.report(2).result.reason, "interrupted");
-    assert_eq!(processes("sleep 66.66"), []);
+    assert_eq!(session.wait_for_report(2).result.reason, "interrupted");
+    assert_eq!(find_processes("sleep 66.66"), []);
 }
 
 #[test]
 fn exclusive_orders_wait_for_each_other() {
-    let pair = Pair::new(96);
-    let _agent = pair.agent();
-    let mut session = pair.server.session();
+    let pair = AgentFixture::new(96);
+    let _agent = pair.start_agent();
+    let mut session = pair.server.accept_session();
 
-    let file = pair.place.path("trace");
+    let file = pair.sandbox.path("trace");
     for number in 1..=4 {
         let script = format!(
             "echo +{number} >> {0}; sleep 0.5; echo -{number} >> {0}",
             file.display()
         );
-        let mut order = order(number, &script);
+        let mut order = script_order(number, &script);
         order.exclusive = number < 4;
         session.send(ToHost::Order(order));
     }
 
     session.send(ToHost::Cancel(2));
     // Order 4 is not exclusive, so it does not wait for the others.
-    assert_eq!(session.report(4).result.outcome, Outcome::Successful);
-    assert_eq!(session.report(3).result.outcome, Outcome::Successful);
+    assert_eq!(session.wait_for_report(4).result.outcome, Outcome::Successful);
+    assert_eq!(session.wait_for_report(3).result.outcome, Outcome::Successful);
 
     let trace = fs::read_to_string(file).unwrap();
     let exclusive: Vec<&str> = trace.lines().filter(|line| !line.ends_with('4')).collect();
@@ -300,23 +303,23 @@ fn exclusive_orders_wait_for_each_other() {
 
 #[test]
 fn results_wait_for_a_server_that_is_away() {
-    let pair = Pair::new(97);
-    let _agent = pair.agent();
-    let mut session = pair.server.session();
+    let pair = AgentFixture::new(97);
+    let _agent = pair.start_agent();
+    let mut session = pair.server.accept_session();
 
     // The output is more than the agent keeps on disk, and far more than it may send without confirmation.
-    session.order(1, "sleep 1; head -c 50000000 /dev/zero; echo end");
+    session.send_script(1, "sleep 1; head -c 50000000 /dev/zero; echo end");
     // The empty text matches as soon as the agent has confirmed the order.
-    session.wait_for(1, "");
+    session.wait_for_log(1, "");
     drop(session);
 
-    until("a result", || pair.place.path("data/orders/1/result").exists());
-    let mut session = pair.server.session();
+    until("a result", || pair.sandbox.path("data/orders/1/result").exists());
+    let mut session = pair.server.accept_session();
     assert_eq!(session.hello.open_orders, [1]);
-    let report = session.report(1);
+    let report = session.wait_for_report(1);
 
     assert_eq!(report.result.log_bytes, 50_000_004);
-    assert_eq!(report.log.bytes.len() as u64 + report.log.lost, 50_000_004);
+    assert_eq!(report.log.bytes.len() as u64 + report.log.lost_bytes, 50_000_004);
     assert!(
         report.log.bytes.len() <= 25 << 20 && report.log.bytes.ends_with(b"\0end\n"),
         "{} bytes",
@@ -330,23 +333,26 @@ fn a_full_disk_refuses_orders_and_loses_no_result() {
         return;
     }
 
-    let pair = Pair::new(98);
-    let _disk = Mounted::disk("256k", &pair.place.path("data"));
-    let _agent = pair.agent();
-    let mut session = pair.server.session();
+    let pair = AgentFixture::new(98);
+    let _disk = MountGuard::tmpfs("256k", &pair.sandbox.path("data"));
+    let _agent = pair.start_agent();
+    let mut session = pair.server.accept_session();
 
-    let filler = pair.place.path("data/filler");
-    session.order(1, &format!("cat /dev/zero > {}; echo lost; exit 3", filler.display()));
-    let report = session.report(1);
-    assert_eq!((report.result.exit_code, report.log.lost), (3, report.result.log_bytes));
+    let filler = pair.sandbox.path("data/filler");
+    session.send_script(1, &format!("cat /dev/zero > {}; echo lost; exit 3", filler.display()));
+    let report = session.wait_for_report(1);
+    assert_eq!(
+        (report.result.exit_code, report.log.lost_bytes),
+        (3, report.result.log_bytes)
+    );
     until("the order to be forgotten", || {
-        !pair.place.path("data/orders/1/order").exists()
+        !pair.sandbox.path("data/orders/1/order").exists()
     });
 
     let mut file = File::options().append(true).open(&filler).unwrap();
     while file.write_all(&[0; 512]).is_ok() {}
-    session.order(2, "echo never");
-    let FromHost::Result(result) = session.next() else {
+    session.send_script(2, "echo never");
+    let FromHost::Result(result) = session.next_message() else {
         panic!("order 2 was accepted")
     };
     assert_eq!((result.order, result.outcome), (2, Outcome::Refused), "{result:?}");
@@ -354,16 +360,16 @@ fn a_full_disk_refuses_orders_and_loses_no_result() {
 
     drop(file);
     fs::remove_file(filler).unwrap();
-    session.order(3, "echo works");
-    let report = session.report(3);
-    assert_eq!(report.text(), "works\n", "{report:?}");
-    until("the refused order to be gone", || pair.orders() == ["3"]);
+    session.send_script(3, "echo works");
+    let report = session.wait_for_report(3);
+    assert_eq!(report.log_text(), "works\n", "{report:?}");
+    until("the refused order to be gone", || pair.order_folders() == ["3"]);
 }
 
 /// A mount that is unmounted when it is dropped. A test must check for `need::MOUNTS` before it creates one.
-pub(crate) struct Mounted(PathBuf);
+pub(crate) struct MountGuard(PathBuf);
 
-impl Mounted {
+impl MountGuard {
     fn new(flags: &[&str], from: &Path, to: &Path) -> Self {
         let output = Command::new("mount").args(flags).args([from, to]).output().unwrap();
         assert!(output.status.success(), "{output:?}");
@@ -371,12 +377,12 @@ impl Mounted {
     }
 
     /// Mounts an empty file system of a size such as `1m`.
-    pub(crate) fn disk(size: &str, to: &Path) -> Self {
+    pub(crate) fn tmpfs(size: &str, to: &Path) -> Self {
         Self::new(&["-t", "tmpfs", "-o", &format!("size={size}")], Path::new("tmpfs"), to)
     }
 }
 
-impl Drop for Mounted {
+impl Drop for MountGuard {
     fn drop(&mut self) {
         let _ = Command::new("umount").arg("--lazy").arg(&self.0).status();
     }
@@ -384,11 +390,11 @@ impl Drop for Mounted {
 
 #[test]
 fn a_machine_is_enrolled_once_and_its_folder_has_one_agent() {
-    let pair = Pair::new(99);
-    let mut agent = pair.agent();
-    pair.server.session();
+    let pair = AgentFixture::new(99);
+    let mut agent = pair.start_agent();
+    pair.server.accept_session();
 
-    let request = pair.server.enrolled.recv().unwrap();
+    let request = pair.server.enrol_requests.recv().unwrap();
     assert_eq!(
         (request.name.as_str(), request.machine.as_str(), request.last_order),
         ("n1", "m1", 0)
@@ -396,11 +402,11 @@ fn a_machine_is_enrolled_once_and_its_folder_has_one_agent() {
     assert!(request.key.len() == 64 && request.secret.len() == 22, "{request:?}");
 
     // The agent has stored the gossip key from the server's reply, which consists of 0x0f bytes.
-    let keyring = fs::read_to_string(pair.place.path("data/keyring")).unwrap();
+    let keyring = fs::read_to_string(pair.sandbox.path("data/keyring")).unwrap();
     assert!(keyring.starts_with("1 0f0f"));
 
-    let data = pair.data();
-    let bind = pair.place.address(2);
+    let data = pair.data_folder();
+    let bind = pair.sandbox.address(2);
     let flags = [
         "agent",
         "--bind",
@@ -410,28 +416,28 @@ fn a_machine_is_enrolled_once_and_its_folder_has_one_agent() {
         "--server",
         &pair.server.token,
     ];
-    let second = run(&[&flags[..], &["--api", pair.place.path("2.sock").to_str().unwrap()]].concat());
+    let second = run(&[&flags[..], &["--api", pair.sandbox.path("2.sock").to_str().unwrap()]].concat());
     let pid = agent.process.0.id();
     let expected = format!(
         "hearsay: the folder {data} belongs to another agent, pid {pid}: stop it, or name another folder with --data\n"
     );
-    assert_eq!((second.code, second.error), (Some(1), expected));
+    assert_eq!((second.code, second.stderr), (Some(1), expected));
 
     agent.process.terminate();
-    let _agent = pair.agent();
-    pair.server.session();
+    let _agent = pair.start_agent();
+    pair.server.accept_session();
     assert!(
-        pair.server.enrolled.try_recv().is_err(),
+        pair.server.enrol_requests.try_recv().is_err(),
         "it enrolled again with the same token"
     );
 }
 
 #[test]
 fn wrong_tokens_and_refusals_are_explained() {
-    let pair = Pair::new(100);
-    let data = pair.data();
-    let bind = pair.place.address(1);
-    let api = pair.place.path("n1.sock");
+    let pair = AgentFixture::new(100);
+    let data = pair.data_folder();
+    let bind = pair.sandbox.address(1);
+    let api = pair.sandbox.path("n1.sock");
     // The stand-in server refuses to enrol a host with the name `stranger`.
     let common_arguments = [
         "agent",
@@ -461,21 +467,21 @@ fn wrong_tokens_and_refusals_are_explained() {
         ),
     ] {
         let ended = run(&[&common_arguments[..], flags].concat());
-        let error = ended.error.lines().last().unwrap_or_default().to_owned() + "\n";
+        let error = ended.stderr.lines().last().unwrap_or_default().to_owned() + "\n";
         assert!(ended.code == Some(code) && error.starts_with(expected), "{ended:?}");
     }
 
     // The token can be passed on standard input, which keeps it out of the process list.
-    let mut command = clean(env!("CARGO_BIN_EXE_hearsay"));
+    let mut command = clean_command(env!("CARGO_BIN_EXE_hearsay"));
     command
         .args(&common_arguments[..5])
         .args(["--name", "n1", "--data", &data, "--server", "-"]);
     let mut agent = command
         .stdin(Stdio::piped())
-        .stderr(File::create(pair.place.path("log")).unwrap())
+        .stderr(File::create(pair.sandbox.path("log")).unwrap())
         .spawn()
         .unwrap();
     writeln!(agent.stdin.take().unwrap(), "{}", pair.server.token).unwrap();
     let _agent = crate::support::Process(agent);
-    pair.server.session();
+    pair.server.accept_session();
 }

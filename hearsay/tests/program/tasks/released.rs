@@ -6,40 +6,43 @@ use std::process::Command;
 use control::session::Outcome;
 use control::session::token::JoinToken;
 
-use super::Pair;
-use crate::support::RELEASED_HOST;
+use super::AgentFixture;
+use crate::support::RELEASED_HOST_FOLDER;
 
 /// Copies the sample, and points it at the server of this test.
-fn restore(pair: &Pair) {
-    let sample = format!("{RELEASED_HOST}/data");
-    let data = pair.data();
+fn restore_sample(pair: &AgentFixture) {
+    let sample = format!("{RELEASED_HOST_FOLDER}/data");
+    let data = pair.data_folder();
     let copied = Command::new("cp").args(["-RT", &sample, &data]).status().unwrap();
     assert!(copied.success());
     let made_private = Command::new("chmod").args(["-R", "u+w,go=", &data]).status().unwrap();
     assert!(made_private.success());
-    let text = fs::read_to_string(pair.place.path("data/server")).unwrap();
+    let text = fs::read_to_string(pair.sandbox.path("data/server")).unwrap();
     let enrolment: serde_json::Value = serde_json::from_str(&text).unwrap();
     let stored_token = enrolment["token"].as_str().unwrap();
     let token: JoinToken = stored_token.parse().unwrap();
-    assert_eq!(token.server, pair.place.address(250));
+    assert_eq!(token.server, pair.sandbox.address(250));
     assert_eq!(
         token.to_string(),
         stored_token,
         "a host enrols again if the text of its token changes"
     );
 
-    pair.place
+    pair.sandbox
         .write("data/server", &text.replace(stored_token, &pair.server.token));
 }
 
 #[test]
 fn the_data_folder_of_5318529_opens_whole() {
-    let pair = Pair::new(120);
-    restore(&pair);
+    let pair = AgentFixture::new(120);
+    restore_sample(&pair);
 
-    let agent = pair.agent();
-    let mut session = pair.server.session();
-    assert!(pair.server.enrolled.try_recv().is_err(), "the host enrolled again");
+    let agent = pair.start_agent();
+    let mut session = pair.server.accept_session();
+    assert!(
+        pair.server.enrol_requests.try_recv().is_err(),
+        "the host enrolled again"
+    );
     assert_eq!(
         (session.hello.last_order, session.hello.open_orders.as_slice()),
         (4, &[1, 2, 3, 4][..])
@@ -51,15 +54,20 @@ fn the_data_folder_of_5318529_opens_whole() {
         (Outcome::Canceled, 0, "cancelled", "waiting\n"),
         (Outcome::Failed, 0, "interrupted", "begun\n"),
     ]) {
-        let report = session.report(order);
+        let report = session.wait_for_report(order);
         let result = &report.result;
         assert_eq!(
-            (result.outcome, result.exit_code, result.reason.as_str(), report.text()),
+            (
+                result.outcome,
+                result.exit_code,
+                result.reason.as_str(),
+                report.log_text()
+            ),
             expected
         );
     }
 
-    session.order(5, "echo new");
-    assert_eq!(session.report(5).text(), "new\n");
+    session.send_script(5, "echo new");
+    assert_eq!(session.wait_for_report(5).log_text(), "new\n");
     agent.wait_for_log("restored");
 }

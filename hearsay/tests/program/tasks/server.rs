@@ -19,14 +19,14 @@ use tonic::transport::{Identity, Server as Transport, ServerTlsConfig};
 use tonic::{Request, Response, Status, Streaming};
 
 /// The most bytes of logs that an agent may send before the server confirms them.
-const WINDOW: u32 = 64 << 10;
+const LOG_WINDOW_BYTES: u32 = 64 << 10;
 
 /// The stand-in server. Dropping it breaks all sessions.
-pub(crate) struct Server {
+pub(crate) struct FakeServer {
     /// The join token with which an agent enrols at this server.
     pub(crate) token: String,
     /// The enrolment requests that the server has received.
-    pub(crate) enrolled: Receiver<proto::EnrolRequest>,
+    pub(crate) enrol_requests: Receiver<proto::EnrolRequest>,
     sessions: Receiver<Session>,
     _runtime: Runtime,
 }
@@ -37,36 +37,36 @@ pub(crate) struct Session {
     pub(crate) hello: Hello,
     messages: Receiver<FromHost>,
     replies: UnboundedSender<Result<proto::ToHost, Status>>,
-    /// The results that have arrived and that `report` has not returned yet, by order number.
+    /// The results that have arrived and that `wait_for_report` has not returned yet, by order number.
     results: BTreeMap<u64, TaskResult>,
     /// The logs that have arrived so far, by order number.
-    logs: BTreeMap<u64, Log>,
+    logs: BTreeMap<u64, OrderLog>,
 }
 
 /// The result and the log that an agent has sent for an order.
 #[derive(Debug)]
-pub(crate) struct Report {
+pub(crate) struct OrderReport {
     pub(crate) result: TaskResult,
-    pub(crate) log: Log,
+    pub(crate) log: OrderLog,
 }
 
 /// The log of an order.
 #[derive(Debug, Default)]
-pub(crate) struct Log {
+pub(crate) struct OrderLog {
     pub(crate) bytes: Vec<u8>,
     /// The number of bytes that the agent has skipped.
-    pub(crate) lost: u64,
+    pub(crate) lost_bytes: u64,
     /// The offset after the last byte that has arrived.
-    saved: u64,
+    saved_offset: u64,
 }
 
 /// The gRPC service, which passes enrolment requests and new sessions to the test's thread.
-struct Service {
-    enrolled: Sender<proto::EnrolRequest>,
+struct FakeControlService {
+    enrol_requests: Sender<proto::EnrolRequest>,
     sessions: Sender<Session>,
 }
 
-impl Server {
+impl FakeServer {
     /// Starts a server that listens at `address`, given as `IP:PORT`.
     pub(crate) fn start(address: &str) -> Self {
         let certified = rcgen::generate_simple_self_signed([SERVER_NAME.to_owned()]).unwrap();
@@ -83,7 +83,10 @@ impl Server {
 
         let (enrol_sender, enrolled) = channel();
         let (session_sender, sessions) = channel();
-        let service = ControlServer::new(Service { enrolled: enrol_sender, sessions: session_sender });
+        let service = ControlServer::new(FakeControlService {
+            enrol_requests: enrol_sender,
+            sessions: session_sender,
+        });
 
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
@@ -96,16 +99,19 @@ impl Server {
         runtime.spawn(server.add_service(service).serve(address.parse().unwrap()));
         Self {
             token: token.to_string(),
-            enrolled,
+            enrol_requests: enrolled,
             sessions,
             _runtime: runtime,
         }
     }
 
     /// Waits for the next session, and welcomes its agent.
-    pub(crate) fn session(&self) -> Session {
+    pub(crate) fn accept_session(&self) -> Session {
         let session = self.sessions.recv_timeout(TIMEOUT).expect("no agent opened a session");
-        session.send(ToHost::Welcome(Welcome { log_window: WINDOW, logs: Vec::new() }));
+        session.send(ToHost::Welcome(Welcome {
+            log_window: LOG_WINDOW_BYTES,
+            logs: Vec::new(),
+        }));
         session
     }
 }
@@ -117,12 +123,12 @@ impl Session {
     }
 
     /// Sends an order that runs a script.
-    pub(crate) fn order(&self, number: u64, script: &str) {
-        self.send(ToHost::Order(order(number, script)));
+    pub(crate) fn send_script(&self, number: u64, script: &str) {
+        self.send(ToHost::Order(script_order(number, script)));
     }
 
     /// Returns the agent's next message, skipping its reports of facts about the host.
-    pub(crate) fn next(&self) -> FromHost {
+    pub(crate) fn next_message(&self) -> FromHost {
         loop {
             match self.messages.recv_timeout(TIMEOUT).expect("the agent says nothing") {
                 FromHost::Facts(_) => {}
@@ -132,48 +138,48 @@ impl Session {
     }
 
     /// Waits until the log of an order contains `text`.
-    pub(crate) fn wait_for(&mut self, order: u64, text: &str) {
+    pub(crate) fn wait_for_log(&mut self, order: u64, text: &str) {
         while !self
             .logs
             .get(&order)
             .is_some_and(|log| String::from_utf8_lossy(&log.bytes).contains(text))
         {
-            self.read();
+            self.store_next_message();
         }
     }
 
     /// Waits for the result and the whole log of an order, and then tells the agent that it may delete the order.
-    pub(crate) fn report(&mut self, order: u64) -> Report {
+    pub(crate) fn wait_for_report(&mut self, order: u64) -> OrderReport {
         loop {
-            let saved = self.logs.get(&order).map_or(0, |log| log.saved);
+            let saved = self.logs.get(&order).map_or(0, |log| log.saved_offset);
             if let Some(result) = self.results.remove(&order) {
                 if result.log_bytes <= saved {
                     self.send(ToHost::Forget(order));
-                    return Report {
+                    return OrderReport {
                         result,
                         log: self.logs.remove(&order).unwrap_or_default(),
                     };
                 }
                 self.results.insert(order, result);
             }
-            self.read();
+            self.store_next_message();
         }
     }
 
     /// Stores the next result or part of a log, and confirms each part to the agent.
-    fn read(&mut self) {
-        match self.next() {
+    fn store_next_message(&mut self) {
+        match self.next_message() {
             FromHost::Result(result) => {
                 self.results.insert(result.order, result);
             }
             FromHost::Log(part) => {
                 let log = self.logs.entry(part.order).or_default();
-                assert!(part.offset >= log.saved, "a part came twice");
-                log.lost += part.offset - log.saved;
-                log.saved = part.offset + part.data.len() as u64;
+                assert!(part.offset >= log.saved_offset, "a part came twice");
+                log.lost_bytes += part.offset - log.saved_offset;
+                log.saved_offset = part.offset + part.data.len() as u64;
                 log.bytes.extend(part.data);
 
-                let saved = LogSaved { order: part.order, offset: log.saved };
+                let saved = LogSaved { order: part.order, offset: log.saved_offset };
                 self.send(ToHost::LogSaved(saved));
             }
             message => panic!("unexpected {message:?}"),
@@ -181,15 +187,15 @@ impl Session {
     }
 }
 
-impl Report {
+impl OrderReport {
     /// Returns the log as text.
-    pub(crate) fn text(&self) -> &str {
+    pub(crate) fn log_text(&self) -> &str {
         str::from_utf8(&self.log.bytes).unwrap()
     }
 }
 
 /// Returns an order that runs `script` with `sh`.
-pub(crate) fn order(number: u64, script: &str) -> Order {
+pub(crate) fn script_order(number: u64, script: &str) -> Order {
     let action = serde_json::json!({ "exec": { "command": ["sh", "-c", script] } }).to_string();
     let variables = [("HEARSAY_INDEX".to_owned(), "0".to_owned())].into();
     Order {
@@ -202,14 +208,14 @@ pub(crate) fn order(number: u64, script: &str) -> Order {
 }
 
 #[tonic::async_trait]
-impl Control for Service {
+impl Control for FakeControlService {
     type SessionStream = Pin<Box<dyn Stream<Item = Result<proto::ToHost, Status>> + Send>>;
 
     /// Enrols any host, except one with the name `stranger`, with which tests provoke a refusal.
     async fn enrol(&self, request: Request<proto::EnrolRequest>) -> Result<Response<proto::EnrolReply>, Status> {
         let request = request.into_inner();
         let is_refused = request.name == "stranger";
-        self.enrolled.send(request).unwrap();
+        self.enrol_requests.send(request).unwrap();
 
         if is_refused {
             return Err(Status::already_exists(

@@ -13,9 +13,9 @@ use seccompiler::{BpfProgram, SeccompAction, SeccompFilter};
 use serde_json::json;
 use test_support::until;
 
-use super::actions::run;
-use super::server::order;
-use super::{Pair, fugitives, processes};
+use super::actions::run_action;
+use super::server::script_order;
+use super::{AgentFixture, escaping_script, find_processes};
 use crate::support::{Agent, Process};
 
 /// The number of a system call. Both numbers here are the same on all architectures that the seccomp filter supports.
@@ -24,7 +24,7 @@ const PIDFD_OPEN: i64 = 434;
 
 /// Starts an agent for which the system call `call` fails with `error`. The seccomp filter is applied in a temporary
 /// thread, so that the agent inherits it and the test itself is not affected.
-fn agent_without(pair: &Pair, call: i64, error: Errno) -> Agent {
+fn start_agent_without(pair: &AgentFixture, call: i64, error: Errno) -> Agent {
     let refuse = SeccompAction::Errno(error.raw_os_error().cast_unsigned());
     let architecture = std::env::consts::ARCH;
     let filter = SeccompFilter::new(
@@ -35,11 +35,11 @@ fn agent_without(pair: &Pair, call: i64, error: Errno) -> Agent {
     );
     let filter = BpfProgram::try_from(filter.unwrap()).unwrap();
 
-    let sandbox = &pair.place;
-    let flags = ["--data", &pair.data(), "--server", &pair.server.token];
+    let sandbox = &pair.sandbox;
+    let flags = ["--data", &pair.data_folder(), "--server", &pair.server.token];
     let start = || {
         seccompiler::apply_filter(&filter).unwrap();
-        sandbox.start(1, &flags)
+        sandbox.start_agent(1, &flags)
     };
     std::thread::scope(|scope| scope.spawn(start).join().unwrap())
 }
@@ -47,37 +47,43 @@ fn agent_without(pair: &Pair, call: i64, error: Errno) -> Agent {
 #[test]
 fn timeout_and_cancellation_kill_without_pidfd() {
     for (network, call, error) in [(214, PIDFD_OPEN, Errno::NOSYS), (215, PIDFD_SEND_SIGNAL, Errno::PERM)] {
-        let pair = Pair::new(network);
-        let _agent = agent_without(&pair, call, error);
-        let mut session = pair.server.session();
+        let pair = AgentFixture::new(network);
+        let _agent = start_agent_without(&pair, call, error);
+        let mut session = pair.server.accept_session();
 
-        session.order(1, "echo works");
-        assert_eq!(session.report(1).text(), "works\n");
+        session.send_script(1, "echo works");
+        assert_eq!(session.wait_for_report(1).log_text(), "works\n");
 
-        session.order(2, &fugitives("sleep 68.68"));
-        until("all processes", || processes("sleep 68.68").len() == 5);
+        session.send_script(2, &escaping_script("sleep 68.68"));
+        until("all processes", || find_processes("sleep 68.68").len() == 5);
         session.send(ToHost::Cancel(2));
-        assert_eq!(session.report(2).result.outcome, Outcome::Canceled);
+        assert_eq!(session.wait_for_report(2).result.outcome, Outcome::Canceled);
 
-        session.send(ToHost::Order(Order { timeout_seconds: 1, ..order(3, "sleep 68.68") }));
-        assert_eq!(session.report(3).result.reason, "the command took longer than 1 s");
-        assert_eq!(processes("sleep 68.68"), []);
+        session.send(ToHost::Order(Order {
+            timeout_seconds: 1,
+            ..script_order(3, "sleep 68.68")
+        }));
+        assert_eq!(
+            session.wait_for_report(3).result.reason,
+            "the command took longer than 1 s"
+        );
+        assert_eq!(find_processes("sleep 68.68"), []);
     }
 }
 
 #[test]
 fn kill_ends_exactly_the_processes_with_a_name() {
-    let pair = Pair::new(216);
-    let _agent = pair.agent();
-    let mut session = pair.server.session();
+    let pair = AgentFixture::new(216);
+    let _agent = pair.start_agent();
+    let mut session = pair.server.accept_session();
 
     let mut number = 0;
     // Runs the `kill` job for a process name or id, and returns its exit code and its log.
     let mut kill = |process: &str| {
         let job: NewJob = serde_json::from_value(json!({ "command": "kill", "on": "h1", "process": process })).unwrap();
         number += 1;
-        let report = run(&mut session, number, &json!(job.stage[0].action));
-        (report.result.exit_code, report.text().to_owned())
+        let report = run_action(&mut session, number, &json!(job.stage[0].action));
+        (report.result.exit_code, report.log_text().to_owned())
     };
 
     // The names include the test's process id, so no other process on this machine has them.
@@ -93,14 +99,14 @@ fn kill_ends_exactly_the_processes_with_a_name() {
     for name in &names {
         // The kernel names a script's process after its file, and passes that path to the interpreter.
         let target = if name.ends_with("script") { "script" } else { "/bin/sh" };
-        symlink(target, pair.place.path(name)).unwrap();
+        symlink(target, pair.sandbox.path(name)).unwrap();
     }
 
     let create_script = "printf '#!/bin/sh -e\\nread line\\n' >\"$0\"; chmod +x \"$0\"";
     assert!(
         Command::new("sh")
             .args(["-c", create_script])
-            .arg(pair.place.path("script"))
+            .arg(pair.sandbox.path("script"))
             .status()
             .unwrap()
             .success()
@@ -108,7 +114,7 @@ fn kill_ends_exactly_the_processes_with_a_name() {
 
     let start = |name: &String| {
         Process(
-            Command::new(pair.place.path(name))
+            Command::new(pair.sandbox.path(name))
                 .stdin(Stdio::piped())
                 .spawn()
                 .unwrap(),

@@ -7,34 +7,34 @@ use std::process::Stdio;
 
 use control::session::{Order, Outcome, ToHost};
 
-use super::Pair;
-use super::server::order;
-use crate::support::{Process, clean, run};
+use super::AgentFixture;
+use super::server::script_order;
+use crate::support::{Process, clean_command, run};
 
 /// File content that is not even valid UTF-8.
 const GARBAGE: &[u8] = b"\xff\xfe garbage";
 
 /// Returns the arguments that start the host's agent.
-fn arguments(pair: &Pair) -> [String; 6] {
+fn agent_arguments(pair: &AgentFixture) -> [String; 6] {
     [
         "agent".to_owned(),
         "--name=n1".to_owned(),
-        format!("--bind={}", pair.place.address(1)),
-        format!("--api={}", pair.place.path("n1.sock").display()),
-        format!("--data={}", pair.data()),
+        format!("--bind={}", pair.sandbox.address(1)),
+        format!("--api={}", pair.sandbox.path("n1.sock").display()),
+        format!("--data={}", pair.data_folder()),
         format!("--server={}", pair.server.token),
     ]
 }
 
 /// Asserts that the agent exits with an error that names the file `name`, and leaves that file unchanged.
-fn assert_refused(pair: &Pair, name: &str) {
-    let file = pair.place.path(name);
+fn assert_refused(pair: &AgentFixture, name: &str) {
+    let file = pair.sandbox.path(name);
     let state = || (fs::read(&file).ok(), fs::read_link(&file).ok());
     let before = state();
 
-    let ended = run(&arguments(pair).each_ref().map(String::as_str));
+    let ended = run(&agent_arguments(pair).each_ref().map(String::as_str));
     assert!(
-        matches!(ended.code, Some(1 | 2)) && ended.error.contains(&format!("{name}:")),
+        matches!(ended.code, Some(1 | 2)) && ended.stderr.contains(&format!("{name}:")),
         "{name}: {ended:?}"
     );
     assert_eq!(state(), before, "{name}");
@@ -42,8 +42,8 @@ fn assert_refused(pair: &Pair, name: &str) {
 
 /// Asserts that the agent refuses to start with each of `contents` in the file `name`, and with a dangling link in its
 /// place. Removes the file afterwards.
-fn assert_damage_refused(pair: &Pair, name: &str, contents: &[&[u8]]) {
-    let file = pair.place.path(name);
+fn assert_damage_refused(pair: &AgentFixture, name: &str, contents: &[&[u8]]) {
+    let file = pair.sandbox.path(name);
     for content in contents {
         fs::write(&file, content).unwrap();
         fs::set_permissions(&file, Permissions::from_mode(0o600)).unwrap();
@@ -58,15 +58,15 @@ fn assert_damage_refused(pair: &Pair, name: &str, contents: &[&[u8]]) {
 
 #[test]
 fn a_damaged_identity_stays() {
-    let pair = Pair::new(121);
+    let pair = AgentFixture::new(121);
     assert_damage_refused(&pair, "data/server", &[GARBAGE, b"", br#"{"token":"x","key":"y"}"#]);
     assert_damage_refused(&pair, "data/server.new", &[GARBAGE, b"{}"]);
     assert_damage_refused(&pair, "data/keyring", &[GARBAGE, b"1 0f"]);
     assert_damage_refused(&pair, "data/machine", &[GARBAGE]);
-    assert!(pair.server.enrolled.try_recv().is_err());
+    assert!(pair.server.enrol_requests.try_recv().is_err());
 
-    let mut agent = pair.agent();
-    pair.server.session();
+    let mut agent = pair.start_agent();
+    pair.server.accept_session();
     agent.process.terminate();
     assert_damage_refused(&pair, "n1.sock", &[GARBAGE]);
     assert_damage_refused(&pair, "data/keyring", &[GARBAGE, b"1 0f"]);
@@ -74,29 +74,29 @@ fn a_damaged_identity_stays() {
 
 #[test]
 fn interrupted_writes_do_not_stop_the_agent() {
-    let pair = Pair::new(122);
-    fs::create_dir_all(pair.place.path("data/orders/new")).unwrap();
+    let pair = AgentFixture::new(122);
+    fs::create_dir_all(pair.sandbox.path("data/orders/new")).unwrap();
     for name in ["data/server.new", "data/keyring.hearsay-new", "data/orders/new/order"] {
-        pair.place.write(name, "{\"tok\0\0");
+        pair.sandbox.write(name, "{\"tok\0\0");
     }
-    pair.place.write("data/keyring", "\0\0");
-    pair.place.write("data/machine", "");
+    pair.sandbox.write("data/keyring", "\0\0");
+    pair.sandbox.write("data/machine", "");
 
-    let _agent = pair.agent();
-    let mut session = pair.server.session();
-    session.order(1, "echo works");
-    assert_eq!(session.report(1).text(), "works\n");
+    let _agent = pair.start_agent();
+    let mut session = pair.server.accept_session();
+    session.send_script(1, "echo works");
+    assert_eq!(session.wait_for_report(1).log_text(), "works\n");
 }
 
 #[test]
 fn a_damaged_journal_stays() {
-    let pair = Pair::new(123);
-    fs::create_dir_all(pair.place.path("data/orders/7")).unwrap();
-    pair.place.write(
+    let pair = AgentFixture::new(123);
+    fs::create_dir_all(pair.sandbox.path("data/orders/7")).unwrap();
+    pair.sandbox.write(
         "data/orders/7/order",
-        &serde_json::to_string(&order(7, "true")).unwrap(),
+        &serde_json::to_string(&script_order(7, "true")).unwrap(),
     );
-    let log = pair.place.write("data/orders/7/log.0", "output");
+    let log = pair.sandbox.write("data/orders/7/log.0", "output");
 
     for name in ["data/orders/7/result", "data/orders/7/order"] {
         assert_damage_refused(&pair, name, &[GARBAGE, b"", b"{}"]);
@@ -105,34 +105,34 @@ fn a_damaged_journal_stays() {
 
     // This is the remedy that the error message suggests. The order's empty folder keeps it from running again.
     fs::remove_file(log).unwrap();
-    let _agent = pair.agent();
-    let hello = pair.server.session().hello;
+    let _agent = pair.start_agent();
+    let hello = pair.server.accept_session().hello;
     assert_eq!((hello.last_order, hello.open_orders.len()), (7, 0));
 }
 
 #[test]
 fn an_order_that_is_damaged_while_it_runs_stays() {
-    let pair = Pair::new(124);
-    let mut agent = pair.agent();
-    let mut session = pair.server.session();
+    let pair = AgentFixture::new(124);
+    let mut agent = pair.start_agent();
+    let mut session = pair.server.accept_session();
 
-    session.order(1, "echo damaged > \"$HEARSAY_TASK/order\"");
-    session.report(1);
+    session.send_script(1, "echo damaged > \"$HEARSAY_TASK/order\"");
+    session.wait_for_report(1);
     agent.wait_for_log("cannot delete the order");
 
-    session.order(2, "true");
-    session.report(2);
+    session.send_script(2, "true");
+    session.wait_for_report(2);
     agent.process.terminate();
     assert_refused(&pair, "data/orders/1/order");
 }
 
 #[test]
 fn put_does_not_replace_an_unreadable_file() {
-    let pair = Pair::new(125);
-    let target = pair.place.write("target", "old");
+    let pair = AgentFixture::new(125);
+    let target = pair.sandbox.write("target", "old");
     fs::set_permissions(&target, Permissions::from_mode(0o200)).unwrap();
 
-    let mut command = clean("env");
+    let mut command = clean_command("env");
     if rustix::process::geteuid().is_root() {
         // The agent must lose these capabilities, because they let root read every file.
         command.args([
@@ -143,14 +143,14 @@ fn put_does_not_replace_an_unreadable_file() {
     }
     command
         .arg(env!("CARGO_BIN_EXE_hearsay"))
-        .args(arguments(&pair))
+        .args(agent_arguments(&pair))
         .stderr(Stdio::null());
     let _agent = Process(command.spawn().unwrap());
-    let mut session = pair.server.session();
+    let mut session = pair.server.accept_session();
 
     let action = serde_json::json!({ "file": { "to": target, "content": "new" } }).to_string();
-    session.send(ToHost::Order(Order { action, ..order(1, "") }));
-    let result = session.report(1).result;
+    session.send(ToHost::Order(Order { action, ..script_order(1, "") }));
+    let result = session.wait_for_report(1).result;
     assert!(
         result.outcome == Outcome::Failed && result.reason.starts_with("cannot read "),
         "{result:?}"

@@ -11,25 +11,25 @@ use std::time::{Duration, Instant};
 use rustix::process::{Pid, Signal, kill_process};
 use test_support::until;
 
-use super::{binary, names, path, write};
-use crate::following::{finish, start, stop};
+use super::{binary_content, demo_path, sorted_names, write_file};
+use crate::following::{spawn_hearsay, stop_process, wait_for_output};
 use crate::jobs::Demo;
 use crate::support::{Process, hearsay};
 
 /// Returns a file size far above what the buffers of a connection hold: 40 MiB, or 100 MiB in a full-size test run.
-fn large_len() -> usize {
+fn large_file_bytes() -> usize {
     test_support::size(40 << 20, 100 << 20)
 }
 
 /// Returns the process id of the demo's server (`server`) or of a host's agent, from its lock file.
-fn pid(demo: &Demo, name: &str) -> Pid {
-    let lock = fs::read_to_string(path(demo, &format!("demo/{name}/lock"))).unwrap();
+fn process_id(demo: &Demo, name: &str) -> Pid {
+    let lock = fs::read_to_string(demo_path(demo, &format!("demo/{name}/lock"))).unwrap();
     Pid::from_raw(lock.trim().parse().unwrap()).unwrap()
 }
 
 /// Returns the size of the largest file in a folder, or 0 if there is none.
-fn largest_file(folder: &str) -> u64 {
-    let files = names(folder)
+fn largest_file_size(folder: &str) -> u64 {
+    let files = sorted_names(folder)
         .into_iter()
         .filter_map(|name| fs::metadata(format!("{folder}/{name}")).ok());
     files.map(|file| file.len()).max().unwrap_or(0)
@@ -37,11 +37,11 @@ fn largest_file(folder: &str) -> u64 {
 
 /// Pauses the server with SIGSTOP as soon as a file in `folder` has reached 1 MiB, and returns that file's size.
 fn freeze_server(demo: &Demo, folder: &str) -> u64 {
-    let server = pid(demo, "server");
+    let server = process_id(demo, "server");
     let started = Instant::now();
 
     // This loop polls by itself, because the transfer could finish during one of the pauses of `until`.
-    while largest_file(folder) < 1 << 20 {
+    while largest_file_size(folder) < 1 << 20 {
         assert!(
             started.elapsed() < Duration::from_secs(60),
             "nothing arrives in {folder}"
@@ -50,46 +50,46 @@ fn freeze_server(demo: &Demo, folder: &str) -> u64 {
     }
 
     kill_process(server, Signal::STOP).unwrap();
-    largest_file(folder)
+    largest_file_size(folder)
 }
 
 /// Kills the server, waits until its lock is free, and starts it again.
 fn restart_server(demo: &Demo) {
-    let server = pid(demo, "server");
+    let server = process_id(demo, "server");
     kill_process(server, Signal::KILL).unwrap();
 
-    let lock = fs::File::open(path(demo, "demo/server/lock")).unwrap();
+    let lock = fs::File::open(demo_path(demo, "demo/server/lock")).unwrap();
     until("its exit", || lock.try_lock().is_ok());
     drop(lock);
 
-    demo.print(&["demo", "up", "1"]);
+    demo.run_ok(&["demo", "up", "1"]);
 }
 
 /// Waits for a command that must succeed, and returns its standard output and standard error.
-fn succeed(child: Child) -> (String, String) {
-    let ended = finish(child);
+fn wait_for_success(child: Child) -> (String, String) {
+    let ended = wait_for_output(child);
     assert_eq!(ended.code, Some(0), "{ended:?}");
-    (ended.out, ended.error)
+    (ended.stdout, ended.stderr)
 }
 
 #[test]
 fn upload_fetch_and_get_go_on_after_the_server_was_killed() {
     let demo = Demo::up("1");
-    let content = binary(large_len());
-    let local = write(&demo, "large", &content, 0o644);
-    let remote = write(&demo, "there/large", b"old", 0o644);
+    let content = binary_content(large_file_bytes());
+    let local = write_file(&demo, "large", &content, 0o644);
+    let remote = write_file(&demo, "there/large", b"old", 0o644);
 
     // The server is killed twice for each command: once on the file's way to the server, and once on its way from
     // there.
-    let put = start(&demo, &["put", &local, &remote, "--on", "h1"]);
-    assert!(freeze_server(&demo, &path(&demo, "demo/server/artifacts/parts")) < large_len() as u64);
+    let put = spawn_hearsay(&demo, &["put", &local, &remote, "--on", "h1"]);
+    assert!(freeze_server(&demo, &demo_path(&demo, "demo/server/artifacts/parts")) < large_file_bytes() as u64);
     restart_server(&demo);
 
-    let fetched = freeze_server(&demo, &path(&demo, "there"));
+    let fetched = freeze_server(&demo, &demo_path(&demo, "there"));
     assert_eq!(fs::read(&remote).unwrap(), b"old");
     restart_server(&demo);
 
-    let (out, error) = succeed(put);
+    let (out, error) = wait_for_success(put);
     assert!(
         error.contains("the upload of") && error.contains("is interrupted"),
         "{error}"
@@ -100,57 +100,63 @@ fn upload_fetch_and_get_go_on_after_the_server_was_killed() {
     assert!(offset >= Some(fetched), "{out}");
     assert!(fs::read(&remote).unwrap() == content);
 
-    let get = start(&demo, &["get", &remote, &path(&demo, "got"), "--on", "h1"]);
-    freeze_server(&demo, &path(&demo, "demo/server/fetched/2/1-h1"));
+    let get = spawn_hearsay(&demo, &["get", &remote, &demo_path(&demo, "got"), "--on", "h1"]);
+    freeze_server(&demo, &demo_path(&demo, "demo/server/fetched/2/1-h1"));
     restart_server(&demo);
 
-    freeze_server(&demo, &path(&demo, "got/h1"));
+    freeze_server(&demo, &demo_path(&demo, "got/h1"));
     restart_server(&demo);
 
-    assert!(succeed(get).1.contains("the download for h1 is interrupted"));
-    assert!(fs::read(path(&demo, "got/h1/large")).unwrap() == content);
+    assert!(wait_for_success(get).1.contains("the download for h1 is interrupted"));
+    assert!(fs::read(demo_path(&demo, "got/h1/large")).unwrap() == content);
 }
 
 #[test]
 fn a_changing_file_is_noticed_and_a_cancelled_fetch_leaves_nothing() {
     let demo = Demo::up("1");
-    let local = write(&demo, "large", &binary(large_len()), 0o644);
-    let remote = write(&demo, "there/large", b"old", 0o644);
+    let local = write_file(&demo, "large", &binary_content(large_file_bytes()), 0o644);
+    let remote = write_file(&demo, "there/large", b"old", 0o644);
 
-    let add = start(&demo, &["artifact", "add", &local]);
-    freeze_server(&demo, &path(&demo, "demo/server/artifacts/parts"));
+    let add = spawn_hearsay(&demo, &["artifact", "add", &local]);
+    freeze_server(&demo, &demo_path(&demo, "demo/server/artifacts/parts"));
     fs::File::options()
         .append(true)
         .open(&local)
         .unwrap()
         .write_all(b"more")
         .unwrap();
-    kill_process(pid(&demo, "server"), Signal::CONT).unwrap();
+    kill_process(process_id(&demo, "server"), Signal::CONT).unwrap();
 
-    let ended = finish(add);
+    let ended = wait_for_output(add);
     assert!(
-        ended.code == Some(1) && ended.error.contains("changed while it was read"),
+        ended.code == Some(1) && ended.stderr.contains("changed while it was read"),
         "{ended:?}"
     );
 
-    let put = start(&demo, &["put", &local, &remote, "--on", "h1"]);
-    freeze_server(&demo, &path(&demo, "there"));
+    let put = spawn_hearsay(&demo, &["put", &local, &remote, "--on", "h1"]);
+    freeze_server(&demo, &demo_path(&demo, "there"));
     // The server is paused, so the test cancels the task on the host, with the file that the agent would create.
-    fs::write(path(&demo, "demo/h1/orders/1/cancel"), "").unwrap();
-    until("the end of the fetch", || names(path(&demo, "there")) == ["large"]);
+    fs::write(demo_path(&demo, "demo/h1/orders/1/cancel"), "").unwrap();
+    until("the end of the fetch", || {
+        sorted_names(demo_path(&demo, "there")) == ["large"]
+    });
 
-    kill_process(pid(&demo, "server"), Signal::CONT).unwrap();
-    assert!(finish(put).out.contains(&format!("cancelled: {remote} is as before")));
+    kill_process(process_id(&demo, "server"), Signal::CONT).unwrap();
+    assert!(
+        wait_for_output(put)
+            .stdout
+            .contains(&format!("cancelled: {remote} is as before"))
+    );
 }
 
 #[test]
 fn get_accepts_a_file_that_grows_but_not_one_that_is_rewritten() {
     let demo = Demo::up("1");
-    let content = binary(large_len());
-    let remote = write(&demo, "there/large", &content, 0o644);
+    let content = binary_content(large_file_bytes());
+    let remote = write_file(&demo, "there/large", &content, 0o644);
     for (job, is_rewritten) in [(1, false), (2, true)] {
-        let get = start(&demo, &["get", &remote, &path(&demo, "got"), "--on", "h1"]);
-        freeze_server(&demo, &path(&demo, &format!("demo/server/fetched/{job}/1-h1")));
+        let get = spawn_hearsay(&demo, &["get", &remote, &demo_path(&demo, "got"), "--on", "h1"]);
+        freeze_server(&demo, &demo_path(&demo, &format!("demo/server/fetched/{job}/1-h1")));
 
         if is_rewritten {
             fs::File::options()
@@ -167,17 +173,17 @@ fn get_accepts_a_file_that_grows_but_not_one_that_is_rewritten() {
             .write_all(b"more")
             .unwrap();
 
-        kill_process(pid(&demo, "server"), Signal::CONT).unwrap();
-        let ended = finish(get);
-        let outcome = (ended.code, ended.out.contains("changed while it was read"));
+        kill_process(process_id(&demo, "server"), Signal::CONT).unwrap();
+        let ended = wait_for_output(get);
+        let outcome = (ended.code, ended.stdout.contains("changed while it was read"));
         assert_eq!(outcome, (Some(is_rewritten.into()), is_rewritten), "{ended:?}");
-        assert!(fs::read(path(&demo, "got/h1/large")).unwrap() == content);
+        assert!(fs::read(demo_path(&demo, "got/h1/large")).unwrap() == content);
     }
 }
 
 /// Forwards the HTTP requests of one client to the server. Like nginx, it answers 413 to a body of more than
 /// `body_bytes_max` bytes.
-fn proxy(mut client: &TcpStream, server: &str, body_bytes_max: u64) -> io::Result<()> {
+fn forward_requests(mut client: &TcpStream, server: &str, body_bytes_max: u64) -> io::Result<()> {
     let mut server = TcpStream::connect(server)?;
     let mut requests = BufReader::new(client.try_clone()?);
     let mut from_server = server.try_clone()?;
@@ -209,10 +215,10 @@ fn proxy(mut client: &TcpStream, server: &str, body_bytes_max: u64) -> io::Resul
 #[test]
 fn parts_shrink_to_the_limit_of_a_proxy() {
     let demo = Demo::up("1");
-    let login = fs::read_to_string(path(&demo, "login.toml")).unwrap();
-    let ports = fs::read_to_string(path(&demo, "demo/ports")).unwrap();
+    let login = fs::read_to_string(demo_path(&demo, "login.toml")).unwrap();
+    let ports = fs::read_to_string(demo_path(&demo, "demo/ports")).unwrap();
     let server = format!("127.0.0.1:{}", ports.split(' ').next().unwrap());
-    let local = write(&demo, "large", &binary(3_000_000), 0o644);
+    let local = write_file(&demo, "large", &binary_content(3_000_000), 0o644);
 
     for (body_bytes_max, code) in [(1000, 1), (1_000_000, 0)] {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -224,7 +230,7 @@ fn parts_shrink_to_the_limit_of_a_proxy() {
         thread::spawn(move || {
             for client in listener.incoming().flatten() {
                 let target = target.clone();
-                thread::spawn(move || proxy(&client, &target, body_bytes_max));
+                thread::spawn(move || forward_requests(&client, &target, body_bytes_max));
             }
         });
 
@@ -244,10 +250,10 @@ fn parts_shrink_to_the_limit_of_a_proxy() {
 #[test]
 fn a_host_fetches_from_the_present_address_of_its_server() {
     let demo = Demo::up("1");
-    stop(&demo, "h1");
+    stop_process(&demo, "h1");
 
     // The host's stored enrolment gets an address at which nothing listens, as if the server had moved away from there.
-    let file = path(&demo, "demo/h1/server");
+    let file = demo_path(&demo, "demo/h1/server");
     let mut enrolment: serde_json::Value = serde_json::from_slice(&fs::read(&file).unwrap()).unwrap();
     let current_token = enrolment["token"].as_str().unwrap().to_owned();
     let mut stale_token: control::session::token::JoinToken = current_token.parse().unwrap();
@@ -259,8 +265,8 @@ fn a_host_fetches_from_the_present_address_of_its_server() {
     enrolment["token"] = stale_token.to_string().into();
     fs::write(&file, enrolment.to_string()).unwrap();
 
-    let data = path(&demo, "demo/h1");
-    let api = path(&demo, "h1.sock");
+    let data = demo_path(&demo, "demo/h1");
+    let api = demo_path(&demo, "h1.sock");
     let mut agent = hearsay(&[
         "agent",
         "--data",
@@ -280,8 +286,8 @@ fn a_host_fetches_from_the_present_address_of_its_server() {
             .unwrap(),
     );
 
-    let local = write(&demo, "new", &binary(10), 0o644);
-    let remote = path(&demo, "there");
+    let local = write_file(&demo, "new", &binary_content(10), 0o644);
+    let remote = demo_path(&demo, "there");
     let ended = demo.run(&[
         "put",
         &local,

@@ -12,37 +12,37 @@ use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, symlink};
 use std::path::Path;
 
 use self::shared::SharedDemo;
-use crate::following::{finish, start};
+use crate::following::{spawn_hearsay, wait_for_output};
 use crate::jobs::Demo;
 
 /// Returns `length` bytes that are not text. They repeat every 251 bytes, a prime, so that consecutive chunks of a
 /// transfer differ.
-fn binary(length: usize) -> Vec<u8> {
+fn binary_content(length: usize) -> Vec<u8> {
     let block: Vec<u8> = (0..=250).collect();
     let mut bytes = block.repeat(length / block.len() + 1);
     bytes.truncate(length);
     bytes
 }
 
-fn path(demo: &Demo, name: &str) -> String {
+fn demo_path(demo: &Demo, name: &str) -> String {
     demo.0.path(name).display().to_string()
 }
 
 /// Writes a file with this mode below the demo's folder, creating its parent folders, and returns its path.
-fn write(demo: &Demo, name: &str, content: &[u8], mode: u32) -> String {
-    let path = path(demo, name);
+fn write_file(demo: &Demo, name: &str, content: &[u8], mode: u32) -> String {
+    let path = demo_path(demo, name);
     fs::create_dir_all(Path::new(&path).parent().unwrap()).unwrap();
     fs::write(&path, content).unwrap();
     fs::set_permissions(&path, Permissions::from_mode(mode)).unwrap();
     path
 }
 
-fn mode(path: impl AsRef<Path>) -> u32 {
+fn file_mode(path: impl AsRef<Path>) -> u32 {
     fs::metadata(path).unwrap().mode() & 0o7777
 }
 
 /// Returns the sorted names of the entries in a folder. The list is empty if the folder cannot be read.
-fn names(folder: impl AsRef<Path>) -> Vec<String> {
+fn sorted_names(folder: impl AsRef<Path>) -> Vec<String> {
     let names = fs::read_dir(folder).into_iter().flatten().flatten();
     let mut names: Vec<String> = names
         .map(|entry| entry.file_name().to_string_lossy().into_owned())
@@ -54,23 +54,26 @@ fn names(folder: impl AsRef<Path>) -> Vec<String> {
 #[test]
 fn artifacts_are_added_listed_and_removed() {
     /// The SHA-256 of `abc`.
-    const ABC: &str = "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad";
+    const ABC_SHA256: &str = "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad";
     let demo = Demo::up("1");
 
-    let mut add = start(&demo, &["artifact", "add", "-"]);
+    let mut add = spawn_hearsay(&demo, &["artifact", "add", "-"]);
     add.stdin.take().unwrap().write_all(b"abc").unwrap();
-    assert_eq!(finish(add).out, format!("{ABC}\n"));
+    assert_eq!(wait_for_output(add).stdout, format!("{ABC_SHA256}\n"));
     assert_eq!(
-        demo.print(&["artifact", "add", &demo.0.write("abc", "abc")]),
-        format!("{ABC}\n")
+        demo.run_ok(&["artifact", "add", &demo.0.write("abc", "abc")]),
+        format!("{ABC_SHA256}\n")
     );
-    assert!(demo.print(&["artifact", "ls"]).contains(&format!("\n{ABC}  3 B")));
-
-    demo.print(&["artifact", "rm", &ABC.to_uppercase()]);
-    assert_eq!(demo.print(&["--json", "artifact", "ls"]), "");
     assert!(
-        demo.run(&["artifact", "rm", ABC])
-            .error
+        demo.run_ok(&["artifact", "ls"])
+            .contains(&format!("\n{ABC_SHA256}  3 B"))
+    );
+
+    demo.run_ok(&["artifact", "rm", &ABC_SHA256.to_uppercase()]);
+    assert_eq!(demo.run_ok(&["--json", "artifact", "ls"]), "");
+    assert!(
+        demo.run(&["artifact", "rm", ABC_SHA256])
+            .stderr
             .contains("admin has no artifact")
     );
 
@@ -80,21 +83,21 @@ fn artifacts_are_added_listed_and_removed() {
         ("/none", "cannot read /none"),
     ] {
         let ended = demo.run(&["artifact", "add", file]);
-        assert!(ended.code == Some(2) && ended.error.contains(expected), "{ended:?}");
+        assert!(ended.code == Some(2) && ended.stderr.contains(expected), "{ended:?}");
     }
 }
 
 #[test]
 fn a_binary_file_is_put_with_a_dry_run_and_a_check() {
     let demo = Demo::up("2");
-    let content = binary(3_000_000);
-    let local = write(&demo, "new", &content, 0o755);
-    let remote = write(&demo, "there/app", b"old", 0o640);
+    let content = binary_content(3_000_000);
+    let local = write_file(&demo, "new", &content, 0o755);
+    let remote = write_file(&demo, "there/app", b"old", 0o640);
     let put = |flags: &[&str]| demo.run(&[&["put", &local, &remote], flags].concat());
 
     assert_eq!(put(&["--on", "h9"]).code, Some(1));
     assert_eq!(
-        demo.print(&["--json", "artifact", "ls"]),
+        demo.run_ok(&["--json", "artifact", "ls"]),
         "",
         "a wrong job costs no upload"
     );
@@ -102,20 +105,20 @@ fn a_binary_file_is_put_with_a_dry_run_and_a_check() {
     let dry_run = put(&["--on", "h1", "--dry-run"]);
     assert!(
         dry_run
-            .out
+            .stdout
             .contains("the content differs: 3 bytes become 3000000 bytes\n"),
         "{dry_run:?}"
     );
 
     let failed = put(&["--on", "h1", "--check", &format!("cmp {local} {remote} && exit 4")]);
     assert!(
-        failed.out.contains(&format!("exit code 4: {remote} is as before")),
+        failed.stdout.contains(&format!("exit code 4: {remote} is as before")),
         "{failed:?}"
     );
 
     let empty = demo.run(&["put", "-", &remote, "--on", "h1"]);
     assert!(
-        empty.code == Some(1) && empty.error.contains("standard input gave no content"),
+        empty.code == Some(1) && empty.stderr.contains("standard input gave no content"),
         "{empty:?}"
     );
     assert_eq!(fs::read(&remote).unwrap(), b"old");
@@ -123,18 +126,18 @@ fn a_binary_file_is_put_with_a_dry_run_and_a_check() {
     // Both hosts write to the same path, so the second one finds the file already in place.
     let ended = put(&["--on", "all"]);
     assert!(
-        ended.out.contains("  changed (mode 640)\n") && ended.out.contains("  unchanged (mode 640)\n"),
+        ended.stdout.contains("  changed (mode 640)\n") && ended.stdout.contains("  unchanged (mode 640)\n"),
         "{ended:?}"
     );
     assert!(fs::read(&remote).unwrap() == content);
 
     assert_eq!(
-        (put(&["--on", "h1", "--preserve"]).code, mode(&remote)),
+        (put(&["--on", "h1", "--preserve"]).code, file_mode(&remote)),
         (Some(0), 0o755)
     );
-    assert_eq!(names(path(&demo, "there")), ["app"]);
+    assert_eq!(sorted_names(demo_path(&demo, "there")), ["app"]);
 
-    let shown = demo.print(&["job", "show", "4"]);
+    let shown = demo.run_ok(&["job", "show", "4"]);
     assert!(
         shown.contains(&format!("put {remote}\n")) && shown.contains("1 file") && !shown.contains("/proc"),
         "{shown}"
@@ -144,10 +147,10 @@ fn a_binary_file_is_put_with_a_dry_run_and_a_check() {
     let artifact = demo
         .0
         .path("demo/server/artifacts")
-        .join(demo.print(&["artifact", "add", &local]).trim());
+        .join(demo.run_ok(&["artifact", "add", &local]).trim());
     fs::write(artifact, vec![0; content.len()]).unwrap();
     fs::write(&remote, "old").unwrap();
-    assert!(put(&["--on", "h1"]).out.contains("the server's copy is damaged"));
+    assert!(put(&["--on", "h1"]).stdout.contains("the server's copy is damaged"));
     assert_eq!(fs::read(&remote).unwrap(), b"old");
 }
 
@@ -157,9 +160,9 @@ fn a_job_file_copies_a_long_text_and_a_dry_run_compares_it() {
     let host = demo.host.as_str();
     let text: String = (0..40_000).map(|number| format!("{number}\n")).collect();
     let remote = demo.0.write("old", &text.replace("\n777\n", "\nseven\n"));
-    let local = write(&demo, "new", text.as_bytes(), 0o644);
+    let local = write_file(&demo, "new", text.as_bytes(), 0o644);
 
-    let change = demo.print(&["put", &local, &remote, "--on", host, "--dry-run"]);
+    let change = demo.run_ok(&["put", &local, &remote, "--on", host, "--dry-run"]);
     assert!(
         change.contains(&format!("\n{host}  -seven\n{host}  +777\n")),
         "{change}"
@@ -167,7 +170,7 @@ fn a_job_file_copies_a_long_text_and_a_dry_run_compares_it() {
 
     let owner = fs::metadata(&remote).unwrap().uid();
     let stage = format!("[[stage]]\non = '{host}'\nfile = {{ from = 'new', to = '{remote}', owner = '{owner}' }}\n");
-    let out = demo.print(&["job", "submit", &demo.0.write("job.toml", &stage.repeat(2))]);
+    let out = demo.run_ok(&["job", "submit", &demo.0.write("job.toml", &stage.repeat(2))]);
     assert!(
         out.contains(&format!("stage 2 of 2: put {remote}\n{host}  unchanged")),
         "{out}"
@@ -178,23 +181,23 @@ fn a_job_file_copies_a_long_text_and_a_dry_run_compares_it() {
 #[test]
 fn get_saves_each_hosts_file_below_its_own_folder() {
     let demo = Demo::up("3");
-    let content = binary(1_000_000);
-    let remote = write(&demo, "there/key", &content, 0o4600);
-    let folder = path(&demo, "got");
+    let content = binary_content(1_000_000);
+    let remote = write_file(&demo, "there/key", &content, 0o4600);
+    let folder = demo_path(&demo, "got");
     // The download folders of h2 and h3 contain links that lead outside. `get` must not write through either of them.
-    let outside = write(&demo, "outside/key", b"mine", 0o644);
+    let outside = write_file(&demo, "outside/key", b"mine", 0o644);
     fs::create_dir_all(format!("{folder}/h2")).unwrap();
     symlink(&outside, format!("{folder}/h2/key")).unwrap();
-    symlink(path(&demo, "outside"), format!("{folder}/h3")).unwrap();
+    symlink(demo_path(&demo, "outside"), format!("{folder}/h3")).unwrap();
 
     let ended = demo.run(&["get", &remote, &folder, "--on", "all"]);
     assert_eq!(
-        (ended.code, &*ended.error),
+        (ended.code, &*ended.stderr),
         (Some(1), "hearsay: job 1: saved the file of 2 of 3 hosts\n"),
         "{ended:?}"
     );
     assert!(
-        ended.out.contains("h3  FAILED  cannot write") && ended.out.contains("h3 is a link"),
+        ended.stdout.contains("h3  FAILED  cannot write") && ended.stdout.contains("h3 is a link"),
         "{ended:?}"
     );
 
@@ -202,19 +205,22 @@ fn get_saves_each_hosts_file_below_its_own_folder() {
         assert!(fs::read(format!("{folder}/{host}/key")).unwrap() == content);
         assert_eq!(
             (
-                mode(format!("{folder}/{host}/key")),
-                names(format!("{folder}/{host}")).len()
+                file_mode(format!("{folder}/{host}/key")),
+                sorted_names(format!("{folder}/{host}")).len()
             ),
             (0o600, 1)
         );
     }
     assert_eq!(
-        (fs::read(&outside).unwrap(), names(path(&demo, "outside")).len()),
+        (
+            fs::read(&outside).unwrap(),
+            sorted_names(demo_path(&demo, "outside")).len()
+        ),
         (b"mine".to_vec(), 1)
     );
-    assert_eq!(names(path(&demo, "demo/server/fetched/1")), ["1-h3"]);
+    assert_eq!(sorted_names(demo_path(&demo, "demo/server/fetched/1")), ["1-h3"]);
 
-    demo.print(&["get", "/proc/version", &folder, "--on", "h1"]);
+    demo.run_ok(&["get", "/proc/version", &folder, "--on", "h1"]);
     assert_eq!(
         fs::read(format!("{folder}/h1/version")).unwrap(),
         fs::read("/proc/version").unwrap()
@@ -227,7 +233,7 @@ fn get_saves_each_hosts_file_below_its_own_folder() {
     ] {
         let ended = demo.run(&["get", remote, &folder, "--on", "h1,h2", "--parallel", "1"]);
         assert_eq!(
-            (ended.code, ended.out.matches(expected).count()),
+            (ended.code, ended.stdout.matches(expected).count()),
             (Some(1), 2),
             "{ended:?}"
         );
@@ -235,7 +241,7 @@ fn get_saves_each_hosts_file_below_its_own_folder() {
 
     let tolerated = demo.run(&["get", "/none", &folder, "--on", "h1", "--tolerate", "1"]);
     assert!(
-        tolerated.code == Some(0) && tolerated.error.contains("no file was saved for 1 of 1"),
+        tolerated.code == Some(0) && tolerated.stderr.contains("no file was saved for 1 of 1"),
         "{tolerated:?}"
     );
     assert_eq!(demo.run(&["get", "/etc/..", &folder, "--on", "h1"]).code, Some(2));

@@ -6,7 +6,7 @@ use std::ops::Deref;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use crate::jobs::Demo;
-use crate::support::Place;
+use crate::support::Sandbox;
 
 /// A test's own folder and host, with a login to a demo that other tests use at the same time.
 ///
@@ -36,13 +36,13 @@ impl SharedDemo {
 
         let demo = running.demo.upgrade().unwrap_or_else(|| {
             running.host_count = 0;
-            Arc::new(Demo(Place::new(0)))
+            Arc::new(Demo(Sandbox::new(0)))
         });
         running.demo = Arc::downgrade(&demo);
         running.host_count += 1;
-        demo.print(&["demo", "up", &running.host_count.to_string()]);
+        demo.run_ok(&["demo", "up", &running.host_count.to_string()]);
 
-        let sandbox = Place::new(0);
+        let sandbox = Sandbox::new(0);
         fs::copy(demo.0.path("login.toml"), sandbox.path("login.toml")).unwrap();
 
         Self {

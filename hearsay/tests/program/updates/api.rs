@@ -8,38 +8,42 @@ use test_support::http::{self, Request};
 use test_support::until;
 
 use super::Fleet;
-use crate::following::stop;
+use crate::following::stop_process;
 
 impl Fleet {
     /// Returns a field of the admin's login file, such as `server` or `token`.
-    fn login(&self, key: &str) -> String {
+    fn login_field(&self, key: &str) -> String {
         let text = std::fs::read_to_string(self.demo.0.path("login.toml")).unwrap();
         let login: toml::Table = text.parse().unwrap();
         login[key].as_str().unwrap().to_owned()
     }
 
     /// Sends a request such as `GET /api/updates` to the server, and returns the status and the body of the response.
-    fn send(&self, token: &str, request: &str, body: &Value) -> (u16, String) {
+    fn send_request(&self, token: &str, request: &str, body: &Value) -> (u16, String) {
         let (method, path) = request.split_once(' ').unwrap();
         let request = Request::new(method, path).bearer(token).body(body.to_string());
-        let response = request.send(http::connect(self.login("server")));
+        let response = request.send(http::connect(self.login_field("server")));
         (response.status, response.body)
     }
 
     /// Creates an account with these roles by cluster, logs in to it, and returns its token.
-    fn account(&self, name: &str, roles: &Value) -> String {
+    fn create_account(&self, name: &str, roles: &Value) -> String {
         let account = json!({"name": name, "password": "a long password", "roles": roles});
-        assert_eq!(self.send(&self.login("token"), "POST /api/accounts", &account).0, 201);
+        assert_eq!(
+            self.send_request(&self.login_field("token"), "POST /api/accounts", &account)
+                .0,
+            201
+        );
 
         let credentials = json!({"name": name, "password": "a long password"});
-        let (_, response) = self.send("", "POST /api/login", &credentials);
+        let (_, response) = self.send_request("", "POST /api/login", &credentials);
         let login: Value = serde_json::from_str(&response).unwrap();
         login["token"].as_str().unwrap().to_owned()
     }
 
     /// Returns the body of a request for an update to version 2, with the fields in `changes` added or replaced.
-    fn body(&self, changes: &Value) -> Value {
-        let artifact = &self.show("1")["artifact"];
+    fn update_body(&self, changes: &Value) -> Value {
+        let artifact = &self.update_json("1")["artifact"];
         let mut body = json!({"name": "web", "version": "2", "kind": "archive", "artifact": artifact, "soak": "0s"});
         body.as_object_mut()
             .unwrap()
@@ -51,7 +55,7 @@ impl Fleet {
 #[test]
 fn bad_requests_and_other_accounts_start_nothing() {
     let fleet = Fleet::up(1);
-    let admin = fleet.login("token");
+    let admin = fleet.login_field("token");
     let on_all = json!({"on": "all"});
 
     for (field, value) in [
@@ -61,10 +65,10 @@ fn bad_requests_and_other_accounts_start_nothing() {
         ("artifact", "9f"),
         ("artifact", &"9f".repeat(32)),
     ] {
-        let (status, problem) = fleet.send(
+        let (status, problem) = fleet.send_request(
             &admin,
             "POST /api/updates",
-            &fleet.body(&json!({"on": "all", field: value})),
+            &fleet.update_body(&json!({"on": "all", field: value})),
         );
         assert!(
             status == 400 && problem.contains(&format!(r#""field":"{field}""#)),
@@ -72,9 +76,9 @@ fn bad_requests_and_other_accounts_start_nothing() {
         );
     }
 
-    let viewer = fleet.account("vera", &json!({"demo": "viewer"}));
-    let operator = fleet.account("olga", &json!({"demo": "operator"}));
-    let stranger = fleet.account("sam", &json!({"other": "admin"}));
+    let viewer = fleet.create_account("vera", &json!({"demo": "viewer"}));
+    let operator = fleet.create_account("olga", &json!({"demo": "operator"}));
+    let stranger = fleet.create_account("sam", &json!({"other": "admin"}));
     for (token, request, status) in [
         (&viewer, "GET /api/updates/1", 200),
         (&viewer, "POST /api/updates", 403),
@@ -86,14 +90,18 @@ fn bad_requests_and_other_accounts_start_nothing() {
         (&stranger, "GET /api/updates/1", 404),
         (&stranger, "POST /api/updates/1/rollback", 404),
     ] {
-        assert_eq!(fleet.send(token, request, &fleet.body(&on_all)).0, status, "{request}");
+        assert_eq!(
+            fleet.send_request(token, request, &fleet.update_body(&on_all)).0,
+            status,
+            "{request}"
+        );
     }
 
     for list in ["GET /api/updates", "GET /api/components"] {
-        assert_eq!(fleet.send(&stranger, list, &on_all).1, "[]");
-        assert!(fleet.send(&viewer, list, &on_all).1.contains(r#""name":"web""#));
+        assert_eq!(fleet.send_request(&stranger, list, &on_all).1, "[]");
+        assert!(fleet.send_request(&viewer, list, &on_all).1.contains(r#""name":"web""#));
     }
-    assert_eq!(fleet.demo.print(&["--json", "job", "ls"]).lines().count(), 1);
+    assert_eq!(fleet.demo.run_ok(&["--json", "job", "ls"]).lines().count(), 1);
 }
 
 #[test]
@@ -101,7 +109,7 @@ fn a_service_that_dies_later_becomes_an_event_and_a_metric() {
     let fleet = Fleet::up(1);
     let get = |path: &str| {
         fleet
-            .send(&fleet.login("token"), &format!("GET {path}"), &Value::Null)
+            .send_request(&fleet.login_field("token"), &format!("GET {path}"), &Value::Null)
             .1
     };
     let metric = r#"hearsay_component_healthy{host="h1",component="web"}"#;
@@ -117,7 +125,7 @@ fn a_service_that_dies_later_becomes_an_event_and_a_metric() {
     assert!(!released.is_empty());
     assert_eq!(fleet.versions(), "1", "the tracker never rolls back");
 
-    fleet.remove("h1.fails-1");
+    fleet.remove_file("h1.fails-1");
     until("the recovery", || fleet.demo.run(&["health"]).code == Some(0));
 }
 
@@ -131,14 +139,17 @@ fn an_agent_relays_an_update_of_its_own_host() {
             .body(body.to_string())
             .send(socket)
     };
-    let body = fleet.body(&json!({}));
-    let token = format!("Hearsay-Token: {}", fleet.login("token"));
+    let body = fleet.update_body(&json!({}));
+    let token = format!("Hearsay-Token: {}", fleet.login_field("token"));
 
     assert_eq!(relay(&[], &body).status, 401);
     assert_eq!(relay(&["Hearsay-Token: wrong"], &body).status, 401);
-    let viewer = format!("Hearsay-Token: {}", fleet.account("vera", &json!({"*": "viewer"})));
+    let viewer = format!(
+        "Hearsay-Token: {}",
+        fleet.create_account("vera", &json!({"*": "viewer"}))
+    );
     assert_eq!(relay(&[&viewer], &body).status, 403);
-    assert_eq!(relay(&[&token], &fleet.body(&json!({"on": "all"}))).status, 400);
+    assert_eq!(relay(&[&token], &fleet.update_body(&json!({"on": "all"}))).status, 400);
 
     for _ in 0..2 {
         let update = relay(&[&token, "Idempotency-Key: once"], &body);
@@ -150,6 +161,6 @@ fn an_agent_relays_an_update_of_its_own_host() {
     assert_eq!(fleet.demo.run(&["update", "show", "2", "--follow"]).code, Some(0));
     assert_eq!(fleet.versions(), "1 2");
 
-    stop(&fleet.demo, "server");
+    stop_process(&fleet.demo, "server");
     assert_eq!(relay(&[&token], &body).status, 503);
 }

@@ -7,25 +7,25 @@ use super::*;
 fn an_update_is_rolled_back_after_a_restore() {
     let fleet = Fleet::up(2);
     let demo = &fleet.demo;
-    assert_eq!(demo.run(&fleet.update("web=2", &[])).code, Some(0));
+    assert_eq!(demo.run(&fleet.update_arguments("web=2", &[])).code, Some(0));
     assert!(
         demo.run(&["job", "rm", "2"])
-            .error
+            .stderr
             .contains("update 2, which can still be rolled back")
     );
     assert_eq!(demo.run(&["job", "rm", "1"]).code, Some(0));
 
     let data = demo.0.path("demo/server");
     let file = demo.0.write("server.tar.gz", "");
-    let written = demo.print(&["server", "backup", &file, "--data", data.to_str().unwrap()]);
+    let written = demo.run_ok(&["server", "backup", &file, "--data", data.to_str().unwrap()]);
     assert!(written.contains("(hosts: 2, last job: 2, "), "{written}");
 
-    let restored = restore(demo, &file).out;
+    let restored = restore_backup(demo, &file).stdout;
     assert!(restored.starts_with("restored the state of "), "{restored}");
     assert_eq!(demo.run(&["demo", "up", "2"]).code, Some(0));
     let undone = demo.run(&["update", "rollback", "2"]);
     assert_eq!(
-        last_line(&undone),
+        code_and_last_line(&undone),
         (Some(0), "update 2 ROLLED_BACK: 2 restored; requested by admin")
     );
     assert_eq!(fleet.versions(), "1 1");
@@ -37,20 +37,20 @@ fn a_command_that_the_backup_knows_outlives_a_restore() {
     let demo = Demo::up("1");
     let [began, go_on] = ["began", "go-on"].map(|name| demo.0.path(name));
     let script = format!("echo one; touch {began:?}; until [ -e {go_on:?} ]; do sleep 0.05; done; echo two");
-    demo.print(&["exec", "--on", "h1", "--detach", "--shell", &script]);
+    demo.run_ok(&["exec", "--on", "h1", "--detach", "--shell", &script]);
     until("the command's start", || began.exists());
 
     let data = demo.0.path("demo/server");
     let file = demo.0.write("server.tar.gz", "");
-    demo.print(&["server", "backup", &file, "--data", data.to_str().unwrap()]);
+    demo.run_ok(&["server", "backup", &file, "--data", data.to_str().unwrap()]);
     // This job is newer than the backup, so the restored server does not know it.
-    demo.print(&["exec", "--on", "h1", "--shell", "true"]);
+    demo.run_ok(&["exec", "--on", "h1", "--shell", "true"]);
 
-    let restored = restore(&demo, &file);
-    assert!(restored.error.contains("the backup has open jobs: 1."), "{restored:?}");
+    let restored = restore_backup(&demo, &file);
+    assert!(restored.stderr.contains("the backup has open jobs: 1."), "{restored:?}");
     assert!(
         restored
-            .out
+            .stdout
             .contains("cancels all running commands of jobs after number 1"),
         "{restored:?}"
     );
@@ -59,7 +59,7 @@ fn a_command_that_the_backup_knows_outlives_a_restore() {
     demo.0.write("go-on", "");
     let followed = demo.run(&["job", "follow", "1"]);
     assert!(
-        followed.code == Some(0) && followed.out.contains("one") && followed.out.contains("two"),
+        followed.code == Some(0) && followed.stdout.contains("one") && followed.stdout.contains("two"),
         "{followed:?}"
     );
 }
@@ -69,10 +69,10 @@ fn a_waiting_command_does_not_take_another_job_with_its_number_for_its_own() {
     let demo = Demo::up("1");
     let data = demo.0.path("demo/server");
     let file = demo.0.write("server.tar.gz", "");
-    demo.print(&["server", "backup", &file, "--data", data.to_str().unwrap()]);
+    demo.run_ok(&["server", "backup", &file, "--data", data.to_str().unwrap()]);
 
     let began = demo.0.path("began");
-    let waiting = start(
+    let waiting = spawn_hearsay(
         &demo,
         &["exec", "--on", "h1", "--shell", &format!("touch {began:?}; sleep 60")],
     );
@@ -80,23 +80,23 @@ fn a_waiting_command_does_not_take_another_job_with_its_number_for_its_own() {
     // The client is paused, so that it notices nothing until another job has taken its job's number.
     kill_process(Pid::from_child(&waiting), Signal::STOP).unwrap();
 
-    restore(&demo, &file);
+    restore_backup(&demo, &file);
     assert_eq!(demo.run(&["demo", "up", "1"]).code, Some(0));
     assert!(
-        demo.print(&["exec", "--on", "h1", "--", "true"])
+        demo.run_ok(&["exec", "--on", "h1", "--", "true"])
             .contains("job 1 SUCCESSFUL")
     );
 
     kill_process(Pid::from_child(&waiting), Signal::CONT).unwrap();
-    let ended = finish(waiting);
+    let ended = wait_for_output(waiting);
     assert!(
-        ended.code == Some(1) && ended.error.contains("job 1 is another one now"),
+        ended.code == Some(1) && ended.stderr.contains("job 1 is another one now"),
         "{ended:?}"
     );
 }
 
 /// Kills the demo's server, and replaces its data folder with the backup in `file`. Returns the output of the restore.
-fn restore(demo: &Demo, file: &str) -> Ended {
+fn restore_backup(demo: &Demo, file: &str) -> CommandOutput {
     let data = demo.0.path("demo/server");
     let server = fs::read_to_string(data.join("lock")).unwrap().trim().parse().unwrap();
     kill_process(Pid::from_raw(server).unwrap(), Signal::KILL).unwrap();

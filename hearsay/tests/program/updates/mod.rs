@@ -16,9 +16,9 @@ use rustix::process::{Pid, kill_process};
 use serde_json::Value;
 use test_support::until;
 
-use crate::following::{finish, start, stop};
+use crate::following::{spawn_hearsay, stop_process, wait_for_output};
 use crate::jobs::Demo;
-use crate::support::{Ended, Signal, clean};
+use crate::support::{CommandOutput, Signal, clean_command};
 
 /// The hooks of the test's archive: the scripts that install a version, check its health and roll it back. They keep
 /// each host's version in the file `HOST.version` in the test's folder.
@@ -48,7 +48,7 @@ const HOOKS: [(&str, &str); 3] = [
 struct Fleet {
     demo: Demo,
     /// The number of hosts that `versions` reports on.
-    hosts: usize,
+    host_count: usize,
     /// The path of the archive with the hooks.
     archive: String,
 }
@@ -70,10 +70,10 @@ impl Fleet {
         }
         assert!(tar.status().unwrap().success());
 
-        let fleet = Self { demo, hosts, archive };
-        let first = fleet.demo.run(&fleet.update("web=1", &["--every", "1s"]));
+        let fleet = Self { demo, host_count: hosts, archive };
+        let first = fleet.demo.run(&fleet.update_arguments("web=1", &["--every", "1s"]));
         assert_eq!(
-            last_line(&first),
+            code_and_last_line(&first),
             (Some(0), format!("update 1 SUCCESSFUL: {hosts} updated").as_str()),
             "{first:?}"
         );
@@ -82,7 +82,7 @@ impl Fleet {
 
     /// Returns the arguments that update all hosts to `component` (`NAME=VERSION`) without waiting times, followed by
     /// `flags`.
-    fn update<'a>(&'a self, component: &'a str, flags: &[&'a str]) -> Vec<&'a str> {
+    fn update_arguments<'a>(&'a self, component: &'a str, flags: &[&'a str]) -> Vec<&'a str> {
         let base = [
             "update",
             component,
@@ -106,23 +106,23 @@ impl Fleet {
                 .trim()
                 .to_owned()
         };
-        (1..=self.hosts).map(version).collect::<Vec<_>>().join(" ")
+        (1..=self.host_count).map(version).collect::<Vec<_>>().join(" ")
     }
 
     /// Removes a file from the test's folder.
-    fn remove(&self, name: &str) {
+    fn remove_file(&self, name: &str) {
         fs::remove_file(self.demo.0.path(name)).unwrap();
     }
 
     /// Returns the update with this number as JSON.
-    fn show(&self, id: &str) -> Value {
-        serde_json::from_str(&self.demo.print(&["update", "show", id, "--json"])).unwrap()
+    fn update_json(&self, id: &str) -> Value {
+        serde_json::from_str(&self.demo.run_ok(&["update", "show", id, "--json"])).unwrap()
     }
 }
 
 /// Returns the exit code of a command and the last line of its standard output.
-fn last_line(ended: &Ended) -> (Option<i32>, &str) {
-    (ended.code, ended.out.lines().last().unwrap_or_default())
+fn code_and_last_line(ended: &CommandOutput) -> (Option<i32>, &str) {
+    (ended.code, ended.stdout.lines().last().unwrap_or_default())
 }
 
 #[test]
@@ -131,14 +131,14 @@ fn the_example_shows_a_rollback() {
         .parent()
         .unwrap()
         .display();
-    let mut example = clean(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/control/example/run.sh"));
-    let ended: Ended = example
+    let mut example = clean_command(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/control/example/run.sh"));
+    let ended: CommandOutput = example
         .env("PATH", format!("{program_folder}:/usr/bin:/bin"))
         .output()
         .unwrap()
         .into();
     assert!(
-        ended.code == Some(0) && ended.out.contains("All 6 hosts run 1.0 again"),
+        ended.code == Some(0) && ended.stdout.contains("All 6 hosts run 1.0 again"),
         "{ended:?}"
     );
 }
@@ -146,41 +146,41 @@ fn the_example_shows_a_rollback() {
 #[test]
 fn one_failure_brings_back_the_old_version_everywhere() {
     let fleet = Fleet::up(3);
-    let plan = fleet.demo.print(&fleet.update("web=2", &["--dry-run"]));
+    let plan = fleet.demo.run_ok(&fleet.update_arguments("web=2", &["--dry-run"]));
     assert!(
         plan.contains("h1    1        canary\n") && plan.ends_with("on 3 hosts, 1 at a time\n"),
         "{plan}"
     );
 
     fleet.demo.0.write("h2.fails-2", "");
-    let failed = fleet.demo.run(&fleet.update("web=2", &[]));
-    let (code, line) = last_line(&failed);
-    assert!(code == Some(1) && failed.error.is_empty(), "{failed:?}");
+    let failed = fleet.demo.run(&fleet.update_arguments("web=2", &[]));
+    let (code, line) = code_and_last_line(&failed);
+    assert!(code == Some(1) && failed.stderr.is_empty(), "{failed:?}");
     assert!(
         line.starts_with("update 2 ROLLED_BACK: 1 untouched, 2 restored; h2: health check failed"),
         "{failed:?}"
     );
 
     assert_eq!(fleet.versions(), "1 1 1");
-    assert_eq!(fleet.show("2")["hosts"][0]["previous"], "1");
-    assert!(fleet.demo.print(&["health"]).contains("h2    web   1        healthy"));
+    assert_eq!(fleet.update_json("2")["hosts"][0]["previous"], "1");
+    assert!(fleet.demo.run_ok(&["health"]).contains("h2    web   1        healthy"));
 
-    let job = fleet.demo.print(&["job", "show", "2"]);
+    let job = fleet.demo.run_ok(&["job", "show", "2"]);
     assert!(job.contains("install web 2") && !job.contains("/proc/self"), "{job}");
     assert!(
         fleet
             .demo
             .run(&["job", "retry", "2"])
-            .error
+            .stderr
             .contains("belongs to an update")
     );
     assert!(
         fleet
             .demo
-            .print(&["history", "--job", "2"])
+            .run_ok(&["history", "--job", "2"])
             .contains("update.rolling_back")
     );
-    let listed = fleet.demo.print(&["update", "ls"]);
+    let listed = fleet.demo.run_ok(&["update", "ls"]);
     assert!(
         listed
             .lines()
@@ -193,7 +193,7 @@ fn one_failure_brings_back_the_old_version_everywhere() {
     // The failed update 2 does not stand in the way of rolling back update 1.
     let undone = fleet.demo.run(&["update", "rollback", "1"]);
     assert_eq!(
-        last_line(&undone),
+        code_and_last_line(&undone),
         (Some(0), "update 1 ROLLED_BACK: 3 restored; requested by admin")
     );
     // None of the three hosts has a version any more.
@@ -202,7 +202,7 @@ fn one_failure_brings_back_the_old_version_everywhere() {
         fleet
             .demo
             .run(&["health", "web"])
-            .error
+            .stderr
             .contains("no host has the component")
     );
 }
@@ -224,7 +224,7 @@ fn a_failure_shows_the_last_output_of_a_daemon() {
         "3s",
     ]);
     assert!(
-        failed.code == Some(1) && failed.out.contains("output.log:\n  last words\n"),
+        failed.code == Some(1) && failed.stdout.contains("output.log:\n  last words\n"),
         "{failed:?}"
     );
 }
@@ -251,12 +251,12 @@ fn a_repeated_update_changes_nothing_and_keeps_the_way_back() {
         "--soak",
         "0s",
     ];
-    assert!(fleet.demo.print(&update).contains("h1  updated 1 -> 2\n"));
+    assert!(fleet.demo.run_ok(&update).contains("h1  updated 1 -> 2\n"));
     for id in 3..9 {
         assert!(
             fleet
                 .demo
-                .print(&update)
+                .run_ok(&update)
                 .ends_with(&format!("update {id} SUCCESSFUL: 1 unchanged\n"))
         );
     }
@@ -265,35 +265,35 @@ fn a_repeated_update_changes_nothing_and_keeps_the_way_back() {
         fleet
             .demo
             .run(&["update", "rollback", "8"])
-            .error
+            .stderr
             .contains("roll back the update that installed it")
     );
     assert_eq!(fleet.demo.run(&["update", "rollback", "2"]).code, Some(0));
-    assert!(fleet.versions() == "1" && fleet.demo.print(&["health"]).contains("h1    web   1  "));
+    assert!(fleet.versions() == "1" && fleet.demo.run_ok(&["health"]).contains("h1    web   1  "));
 }
 
 #[test]
 fn ctrl_c_lets_the_installation_end_and_rolls_back() {
     let fleet = Fleet::up(3);
     fleet.demo.0.write("h2.waits-2", "");
-    let update = start(&fleet.demo, &fleet.update("web=2", &[]));
+    let update = spawn_hearsay(&fleet.demo, &fleet.update_arguments("web=2", &[]));
     until("the second installation", || fleet.versions() == "2 2 1");
 
     assert!(
         fleet
             .demo
-            .run(&fleet.update("db=1", &[]))
-            .error
+            .run(&fleet.update_arguments("db=1", &[]))
+            .stderr
             .contains("update 2 is running on h1, h2, h3")
     );
     kill_process(Pid::from_child(&update), Signal::INT).unwrap();
-    until("the cancellation", || fleet.show("2")["state"] == "ROLLING_BACK");
+    until("the cancellation", || fleet.update_json("2")["state"] == "ROLLING_BACK");
     assert_eq!(fleet.versions(), "2 2 1", "h2 is the one host that may change");
 
-    fleet.remove("h2.waits-2");
-    let ended = finish(update);
+    fleet.remove_file("h2.waits-2");
+    let ended = wait_for_output(update);
     assert_eq!(
-        last_line(&ended),
+        code_and_last_line(&ended),
         (
             Some(1),
             "update 2 ROLLED_BACK: 1 untouched, 2 restored; cancelled by admin"
@@ -307,25 +307,27 @@ fn a_host_that_was_away_restores_on_its_return_although_the_server_restarted() {
     let fleet = Fleet::up(2);
     fleet.demo.0.write("h2.waits-2", "");
     fleet.demo.0.write("h2.fails-2", "");
-    fleet.demo.print(&fleet.update("web=2", &["--detach"]));
+    fleet.demo.run_ok(&fleet.update_arguments("web=2", &["--detach"]));
     until("the second installation", || fleet.versions() == "2 2");
 
-    stop(&fleet.demo, "h1");
-    fleet.remove("h2.waits-2");
+    stop_process(&fleet.demo, "h1");
+    fleet.remove_file("h2.waits-2");
     until("the restore of h2", || {
-        fleet.show("2")["hosts"][1]["state"] == "restored"
+        fleet.update_json("2")["hosts"][1]["state"] == "restored"
     });
     assert_eq!(
-        (fleet.versions().as_str(), &fleet.show("2")["hosts"][0]["state"]),
+        (fleet.versions().as_str(), &fleet.update_json("2")["hosts"][0]["state"]),
         ("2 1", &"owed".into())
     );
-    assert!(fleet.demo.run(&["health"]).out.contains("unknown"));
+    assert!(fleet.demo.run(&["health"]).stdout.contains("unknown"));
 
-    stop(&fleet.demo, "server");
+    stop_process(&fleet.demo, "server");
     assert_eq!(fleet.demo.run(&["demo", "up", "2"]).code, Some(0));
     let ended = fleet.demo.run(&["update", "show", "2", "--follow"]);
     assert!(
-        last_line(&ended).1.starts_with("update 2 ROLLED_BACK: 2 restored"),
+        code_and_last_line(&ended)
+            .1
+            .starts_with("update 2 ROLLED_BACK: 2 restored"),
         "{ended:?}"
     );
     assert_eq!(fleet.versions(), "1 1");
@@ -337,9 +339,9 @@ fn a_host_that_cannot_restore_is_reported_and_blocks_the_next_update() {
     fleet.demo.0.write("h1.fails-2", "");
     fleet.demo.0.write("h1.stuck", "");
 
-    let failed = fleet.demo.run(&fleet.update("web=2", &[]));
+    let failed = fleet.demo.run(&fleet.update_arguments("web=2", &[]));
     assert!(
-        last_line(&failed)
+        code_and_last_line(&failed)
             .1
             .starts_with("update 2 INCONSISTENT: 1 inconsistent (h1)"),
         "{failed:?}"
@@ -347,18 +349,18 @@ fn a_host_that_cannot_restore_is_reported_and_blocks_the_next_update() {
 
     let health = fleet.demo.run(&["health"]);
     assert!(
-        health.code == Some(1) && health.out.contains("inconsistent"),
+        health.code == Some(1) && health.stdout.contains("inconsistent"),
         "{health:?}"
     );
     assert!(
         fleet
             .demo
-            .run(&fleet.update("web=3", &[]))
-            .error
+            .run(&fleet.update_arguments("web=3", &[]))
+            .stderr
             .contains("web is inconsistent on h1")
     );
 
-    fleet.remove("h1.stuck");
+    fleet.remove_file("h1.stuck");
     assert_eq!(fleet.demo.run(&["update", "rollback", "2"]).code, Some(0));
     assert_eq!(
         (fleet.versions().as_str(), fleet.demo.run(&["health"]).code),

@@ -11,22 +11,22 @@ use serde_json::Value;
 use test_support::need::{APT, require};
 use test_support::until;
 
-use super::last_line;
+use super::code_and_last_line;
 use crate::jobs::Demo;
-use crate::support::{Ended, Place, hearsay};
+use crate::support::{CommandOutput, Sandbox, hearsay};
 
 /// The script that creates such a folder, publishes packages in it, and runs commands against it.
-const APT_ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../checks/lib/apt-root");
+const APT_ROOT_SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../checks/lib/apt-root");
 
 /// A demo (a server and its hosts as local processes) whose only host manages the packages in the test's folder.
-struct Host(Demo);
+struct AptHost(Demo);
 
-impl Host {
+impl AptHost {
     fn up() -> Self {
-        let host = Self(Demo(Place::new(0)));
+        let host = Self(Demo(Sandbox::new(0)));
         let root = host.0.0.path("root");
         let sandbox = &host.0.0;
-        host.root(&["init"]);
+        host.run_apt_root(&["init"]);
 
         let mut up = hearsay(&["demo", "up", "1"]);
         up.env("HEARSAY_LOGIN", sandbox.path("login.toml"))
@@ -37,37 +37,37 @@ impl Host {
         // A test must never go on with an agent that sees this machine's packages. This search, which changes nothing,
         // proves that the agent sees only a package in the test's folder.
         host.publish("stable", "probe=1", &[]);
-        host.shell("apt-get install --yes probe");
+        host.run_shell("apt-get install --yes probe");
         host.publish("stable", "probe=2", &[]);
-        host.shell("apt-get update");
-        let listed = host.ends("patch ls --no-refresh", 0, "pending packages: 1,");
+        host.run_shell("apt-get update");
+        let listed = host.assert_exit("patch ls --no-refresh", 0, "pending packages: 1,");
         assert!(listed.contains("probe"), "{listed}");
-        host.shell("apt-get purge --yes probe");
+        host.run_shell("apt-get purge --yes probe");
         host
     }
 
     /// Runs the script `apt-root` on the test's folder, and returns its output.
-    fn root(&self, arguments: &[&str]) -> String {
-        let ended: Ended = Command::new(APT_ROOT)
+    fn run_apt_root(&self, arguments: &[&str]) -> String {
+        let ended: CommandOutput = Command::new(APT_ROOT_SCRIPT)
             .arg(self.0.0.path("root"))
             .args(arguments)
             .output()
             .unwrap()
             .into();
         assert_eq!(ended.code, Some(0), "{arguments:?}: {ended:?}");
-        ended.out
+        ended.stdout
     }
 
     /// Adds a package (`NAME=VERSION`) to a suite of the repository, with further fields for its control file.
     fn publish(&self, suite: &str, package: &str, fields: &[&str]) {
         let (name, version) = package.split_once('=').unwrap();
-        self.root(&[&["publish", suite, name, version], fields].concat());
+        self.run_apt_root(&[&["publish", suite, name, version], fields].concat());
     }
 
     /// Runs a line of shell in which apt and dpkg use the test's folder. Returns the words of its output, joined with
     /// spaces.
-    fn shell(&self, line: &str) -> String {
-        self.root(&["run", "sh", "-c", line])
+    fn run_shell(&self, line: &str) -> String {
+        self.run_apt_root(&["run", "sh", "-c", line])
             .split_whitespace()
             .collect::<Vec<_>>()
             .join(" ")
@@ -75,28 +75,28 @@ impl Host {
 
     /// Returns the installed packages with their versions, a semicolon, and the names of those that are marked as
     /// automatic.
-    fn state(&self) -> String {
+    fn package_state(&self) -> String {
         let query = "dpkg-query -Wf '${db:Status-Status} ${Package}=${Version}\n'";
-        self.shell(&format!(
+        self.run_shell(&format!(
             "{query} | sed -n 's/^installed //p'; echo ';'; apt-mark showauto"
         ))
     }
 
     /// Runs `hearsay` with the space-separated arguments in `line`.
-    fn run(&self, line: &str) -> Ended {
+    fn run(&self, line: &str) -> CommandOutput {
         self.0.run(&line.split(' ').collect::<Vec<_>>())
     }
 
     /// Runs a command like `run`, and returns its output. Asserts that it exits with `code`, and that its last line
     /// contains `expected`.
-    fn ends(&self, line: &str, code: i32, expected: &str) -> String {
+    fn assert_exit(&self, line: &str, code: i32, expected: &str) -> String {
         let ended = self.run(line);
-        let (exit_code, final_line) = last_line(&ended);
+        let (exit_code, final_line) = code_and_last_line(&ended);
         assert!(
             exit_code == Some(code) && final_line.contains(expected),
             "{line}: {ended:?}"
         );
-        ended.out
+        ended.stdout
     }
 }
 
@@ -106,7 +106,7 @@ fn apt_orders_marks_and_runs_its_hooks_and_siblings_follow_a_downgrade() {
         return;
     }
 
-    let host = Host::up();
+    let host = AptHost::up();
     for version in ["1", "2"] {
         host.publish("stable", &format!("web-common={version}"), &["Source: web"]);
         host.publish(
@@ -121,34 +121,34 @@ fn apt_orders_marks_and_runs_its_hooks_and_siblings_follow_a_downgrade() {
         host.0.0.path("hook").display()
     );
     host.0.0.write("root/etc/apt/apt.conf.d/hook", &hook);
-    host.ends("update web=2 --apt --on h1 --soak 0s", 0, "SUCCESSFUL");
-    assert_eq!(host.state(), "web=2 web-common=2 ; web-common");
+    host.assert_exit("update web=2 --apt --on h1 --soak 0s", 0, "SUCCESSFUL");
+    assert_eq!(host.package_state(), "web=2 web-common=2 ; web-common");
 
-    host.ends("update web=1 --apt --on h1 --soak 0s", 0, "update 3 SUCCESSFUL");
-    assert_eq!(host.state(), "web=1 web-common=1 ; web-common");
+    host.assert_exit("update web=1 --apt --on h1 --soak 0s", 0, "update 3 SUCCESSFUL");
+    assert_eq!(host.package_state(), "web=1 web-common=1 ; web-common");
 
-    host.ends("update rollback 3", 0, "1 restored");
-    host.ends(
+    host.assert_exit("update rollback 3", 0, "1 restored");
+    host.assert_exit(
         "update web-common=2 --apt --on h1 --soak 0s --force",
         0,
         "update 5 SUCCESSFUL",
     );
-    assert_eq!(host.state(), "web=2 web-common=2 ;");
-    host.ends("update rollback 5", 0, "1 restored");
-    assert_eq!(host.state(), "web=2 web-common=2 ; web-common");
+    assert_eq!(host.package_state(), "web=2 web-common=2 ;");
+    host.assert_exit("update rollback 5", 0, "1 restored");
+    assert_eq!(host.package_state(), "web=2 web-common=2 ; web-common");
     // apt has run its hook for each of the three updates and the two rollbacks.
     assert_eq!(fs::read_to_string(host.0.0.path("hook")).unwrap().lines().count(), 5);
 
-    host.shell("apt-get install --yes web=2");
+    host.run_shell("apt-get install --yes web=2");
     host.publish("stable", "web=3", &[]);
-    host.shell("apt-get install --yes web=3");
-    host.ends("update sync web --on h1", 0, "no host is lagging");
-    host.ends(
+    host.run_shell("apt-get install --yes web=3");
+    host.assert_exit("update sync web --on h1", 0, "no host is lagging");
+    host.assert_exit(
         "update web=2 --apt --on h1 --soak 0s --check false --ready 0s",
         1,
         "ROLLED_BACK",
     );
-    assert_eq!(host.state(), "web=3 web-common=2 ; web-common");
+    assert_eq!(host.package_state(), "web=3 web-common=2 ; web-common");
 }
 
 #[test]
@@ -157,19 +157,19 @@ fn a_patch_upgrades_what_is_chosen_and_tracked_components_follow() {
         return;
     }
 
-    let host = Host::up();
+    let host = AptHost::up();
     for package in ["web=1", "tool=1", "held=1", "extra=1"] {
         host.publish("stable", package, &[]);
     }
-    host.shell("apt-get install --yes tool held && apt-mark auto tool && apt-mark hold held");
-    host.ends("update web=1 --apt --on h1 --soak 0s --every 1s", 0, "SUCCESSFUL");
+    host.run_shell("apt-get install --yes tool held && apt-mark auto tool && apt-mark hold held");
+    host.assert_exit("update web=1 --apt --on h1 --soak 0s --every 1s", 0, "SUCCESSFUL");
 
     host.publish("stable-security", "web=2", &["Depends: extra"]);
     host.publish("stable-security", "held=2", &[]);
     host.publish("stable", "tool=2", &[]);
 
-    assert!(host.run("patch ls --cached").out.contains("packages have changed"));
-    let listed = host.ends(
+    assert!(host.run("patch ls --cached").stdout.contains("packages have changed"));
+    let listed = host.assert_exit(
         "patch ls --on all",
         0,
         "pending packages: 3, for security: 2, on 1 of 1 hosts",
@@ -180,27 +180,27 @@ fn a_patch_upgrades_what_is_chosen_and_tracked_components_follow() {
     ];
     assert!(listed.contains(&rows.join("\n")), "{listed}");
 
-    let before = host.state();
-    host.ends("patch apply --on h1 --ready 0s --check false", 1, "patch 4 ROLLED_BACK");
-    assert_eq!(host.state(), before);
-    let patched = host.ends(
+    let before = host.package_state();
+    host.assert_exit("patch apply --on h1 --ready 0s --check false", 1, "patch 4 ROLLED_BACK");
+    assert_eq!(host.package_state(), before);
+    let patched = host.assert_exit(
         "patch apply --security --on h1 --soak 1s",
         0,
         "patch 6 SUCCESSFUL: 1 updated",
     );
     assert!(patched.contains("held does not get the security update 2"), "{patched}");
-    assert_eq!(host.state(), "extra=1 held=1 tool=1 web=2 ; extra tool");
+    assert_eq!(host.package_state(), "extra=1 held=1 tool=1 web=2 ; extra tool");
     until("the patched version", || {
-        host.run("health").out.contains("h1    web   2        healthy")
+        host.run("health").stdout.contains("h1    web   2        healthy")
     });
 
-    let synced = host.ends("update sync web --on h1", 0, "no host is lagging");
+    let synced = host.assert_exit("update sync web --on h1", 0, "no host is lagging");
     assert!(
         synced.starts_with("the latest release is web 2, from update 2 and a patch"),
         "{synced}"
     );
 
-    let mistyped = host.ends(
+    let mistyped = host.assert_exit(
         "patch apply web nothing --exclude too --on h1 --soak 0s",
         0,
         "1 unchanged",
@@ -209,28 +209,28 @@ fn a_patch_upgrades_what_is_chosen_and_tracked_components_follow() {
         mistyped.contains("nothing is not installed") && mistyped.contains("too is not installed"),
         "{mistyped}"
     );
-    assert!(host.run("patch ls --cached").out.contains("packages have changed"));
+    assert!(host.run("patch ls --cached").stdout.contains("packages have changed"));
     assert!(
         host.run("update rollback 2")
-            .error
+            .stderr
             .contains("was followed by patch 6 on h1")
     );
 
     // Patches are not listed among the updates, because released clients do not know that kind.
-    assert_eq!(host.run("update ls --json").out.lines().count(), 1);
-    assert!(host.run("update show 6").error.contains("hearsay patch show 6"));
-    let shown: Value = serde_json::from_str(&host.run("patch show 6 --json").out).unwrap();
+    assert_eq!(host.run("update ls --json").stdout.lines().count(), 1);
+    assert!(host.run("update show 6").stderr.contains("hearsay patch show 6"));
+    let shown: Value = serde_json::from_str(&host.run("patch show 6 --json").stdout).unwrap();
     assert_eq!(
         (&shown["packages"][1]["name"], &shown["packages"][1]["hosts"][0]),
         (&"web".into(), &"h1".into())
     );
 
-    host.ends("patch rollback 6", 0, "patch 6 ROLLED_BACK: 1 restored");
-    assert_eq!(host.state(), before);
+    host.assert_exit("patch rollback 6", 0, "patch 6 ROLLED_BACK: 1 restored");
+    assert_eq!(host.package_state(), before);
     until("the old version", || {
-        host.run("health").out.contains("h1    web   1        healthy")
+        host.run("health").stdout.contains("h1    web   1        healthy")
     });
-    host.ends("update rollback 2", 0, "ROLLED_BACK");
+    host.assert_exit("update rollback 2", 0, "ROLLED_BACK");
 }
 
 #[test]
@@ -239,31 +239,31 @@ fn a_patch_names_the_old_files_that_it_lacks_and_a_repository_that_fails() {
         return;
     }
 
-    let host = Host::up();
+    let host = AptHost::up();
     for package in ["a=1", "b=1"] {
         host.publish("stable", package, &[]);
     }
-    host.shell("apt-get install --yes a b && apt-get clean");
+    host.run_shell("apt-get install --yes a b && apt-get clean");
     // With empty indexes and a clean cache, apt can no longer provide the installed versions for a rollback.
-    host.shell("cd \"$DPKG_ROOT/repository\" && truncate -s 0 dists/*/*/*/Packages");
+    host.run_shell("cd \"$DPKG_ROOT/repository\" && truncate -s 0 dists/*/*/*/Packages");
     for package in ["a=2", "b=2"] {
         host.publish("stable", package, &[]);
     }
 
     let apply = "patch apply --on h1 --soak 0s";
     let [a, b] = ["a", "b"].map(|name| host.0.0.path(&format!("root/repository/{name}_1_all.deb")));
-    host.ends(
+    host.assert_exit(
         apply,
         1,
         "a rollback would lack the installed a 1, b 1: give each file with --previous FILE",
     );
-    host.ends(
+    host.assert_exit(
         &format!("{apply} --exclude b --previous {}", a.display()),
         0,
         "SUCCESSFUL",
     );
-    assert_eq!(host.state(), "a=2 b=1 ;");
-    host.ends(
+    assert_eq!(host.package_state(), "a=2 b=1 ;");
+    host.assert_exit(
         &format!("{apply} --previous {} --previous {}", a.display(), b.display()),
         0,
         "SUCCESSFUL",
@@ -271,25 +271,28 @@ fn a_patch_names_the_old_files_that_it_lacks_and_a_repository_that_fails() {
 
     // The agent keeps the package files that it has installed even after later patches, so `--previous` is not needed
     // again.
-    host.ends(apply, 0, "1 unchanged");
-    host.shell("cd \"$DPKG_ROOT/repository\" && truncate -s 0 dists/*/*/*/Packages");
+    host.assert_exit(apply, 0, "1 unchanged");
+    host.run_shell("cd \"$DPKG_ROOT/repository\" && truncate -s 0 dists/*/*/*/Packages");
     for package in ["a=3", "a=4"] {
         host.publish("stable", package, &[]);
     }
-    host.ends(&format!("{apply} a=3"), 0, "patch 6 SUCCESSFUL");
-    assert_eq!(host.state(), "a=3 b=2 ;");
+    host.assert_exit(&format!("{apply} a=3"), 0, "patch 6 SUCCESSFUL");
+    assert_eq!(host.package_state(), "a=3 b=2 ;");
 
     host.0.0.write(
         "root/etc/apt/sources.list.d/gone.list",
         "deb [trusted=yes] copy:/nonexistent ./\n",
     );
-    host.ends(apply, 1, "cannot refresh the package lists");
+    host.assert_exit(apply, 1, "cannot refresh the package lists");
     let listed = host.run("patch ls");
     assert!(
-        listed.code == Some(1) && listed.out.contains("h1  failed: the package lists are not up to date"),
+        listed.code == Some(1)
+            && listed
+                .stdout
+                .contains("h1  failed: the package lists are not up to date"),
         "{listed:?}"
     );
-    host.ends(&format!("{apply} --no-refresh"), 0, "SUCCESSFUL");
+    host.assert_exit(&format!("{apply} --no-refresh"), 0, "SUCCESSFUL");
 }
 
 #[test]
@@ -298,34 +301,34 @@ fn a_rollback_counts_what_stayed_and_a_repetition_restores_it() {
         return;
     }
 
-    let host = Host::up();
+    let host = AptHost::up();
     for package in ["held=1", "tool=1", "extra=1"] {
         host.publish("stable", package, &[]);
     }
-    host.shell("apt-get install --yes held tool");
+    host.run_shell("apt-get install --yes held tool");
     host.publish("stable", "held=2", &[]);
     host.publish("stable", "tool=2", &["Depends: extra"]);
-    host.ends("patch apply --on h1 --soak 0s", 0, "patch 2 SUCCESSFUL");
-    host.shell("apt-mark hold held && apt-mark manual extra");
+    host.assert_exit("patch apply --on h1 --soak 0s", 0, "patch 2 SUCCESSFUL");
+    host.run_shell("apt-mark hold held && apt-mark manual extra");
 
     for _ in 0..2 {
-        let undone = host.ends("patch rollback 2", 0, "ROLLED_BACK: 1 not fully restored (h1)");
+        let undone = host.assert_exit("patch rollback 2", 0, "ROLLED_BACK: 1 not fully restored (h1)");
         assert!(undone.contains("h1  not restored: extra, held. "), "{undone}");
-        assert_eq!(host.state(), "extra=1 held=2 tool=1 ;");
+        assert_eq!(host.package_state(), "extra=1 held=2 tool=1 ;");
     }
 
     // Somebody installs one of the upgrades again by hand. Repeating the rollback must not undo that.
-    host.shell("apt-get install --yes tool=2 && apt-mark unhold held");
+    host.run_shell("apt-get install --yes tool=2 && apt-mark unhold held");
     assert!(
-        host.ends("patch rollback 2", 0, "1 not fully restored")
+        host.assert_exit("patch rollback 2", 0, "1 not fully restored")
             .contains("not restored: extra. ")
     );
-    assert_eq!(host.state(), "extra=1 held=1 tool=2 ;");
+    assert_eq!(host.package_state(), "extra=1 held=1 tool=2 ;");
 
-    host.shell("apt-get install --yes --allow-downgrades tool=1 && apt-mark auto extra");
-    host.ends("patch rollback 2", 0, "ROLLED_BACK: 1 restored");
-    assert_eq!(host.state(), "held=1 tool=1 ;");
-    assert!(host.run("patch rollback 2").error.contains("is rolled back already"));
+    host.run_shell("apt-get install --yes --allow-downgrades tool=1 && apt-mark auto extra");
+    host.assert_exit("patch rollback 2", 0, "ROLLED_BACK: 1 restored");
+    assert_eq!(host.package_state(), "held=1 tool=1 ;");
+    assert!(host.run("patch rollback 2").stderr.contains("is rolled back already"));
 }
 
 #[test]
@@ -334,22 +337,22 @@ fn a_rollback_names_the_later_version_that_it_replaces_and_a_patch_the_one_that_
         return;
     }
 
-    let host = Host::up();
+    let host = AptHost::up();
     for package in ["web=1", "web=2"] {
         host.publish("stable", package, &[]);
     }
-    host.shell("apt-get install --yes web=1");
-    host.ends("update web=2 --apt --on h1 --soak 0s", 0, "update 2 SUCCESSFUL");
+    host.run_shell("apt-get install --yes web=1");
+    host.assert_exit("update web=2 --apt --on h1 --soak 0s", 0, "update 2 SUCCESSFUL");
     host.publish("stable", "web=3", &[]);
-    host.shell("apt-get install --yes web=3");
+    host.run_shell("apt-get install --yes web=3");
 
-    let undone = host.ends("update rollback 2", 0, "1 restored");
+    let undone = host.assert_exit("update rollback 2", 0, "1 restored");
     assert!(
         undone.contains("somebody has installed web 3 after this update, and the rollback goes back to 1"),
         "{undone}"
     );
 
-    let patched = host.ends("patch apply web=0.5 --on h1 --soak 0s", 0, "1 unchanged");
+    let patched = host.assert_exit("patch apply web=0.5 --on h1 --soak 0s", 0, "1 unchanged");
     assert!(
         patched.contains("web keeps 1, since a patch never downgrades"),
         "{patched}"
@@ -362,24 +365,24 @@ fn a_phased_upgrade_is_listed_and_installed_when_it_is_named() {
         return;
     }
 
-    let host = Host::up();
+    let host = AptHost::up();
     host.0
         .0
         .write("root/etc/machine-id", "0123456789abcdef0123456789abcdef\n");
     host.publish("stable", "tool=1", &[]);
-    host.shell("apt-get install --yes tool");
+    host.run_shell("apt-get install --yes tool");
     host.publish("stable", "tool=2", &["Phased-Update-Percentage: 0"]);
 
     assert!(
-        host.ends("patch ls --on h1", 0, "pending packages: 1,")
+        host.assert_exit("patch ls --on h1", 0, "pending packages: 1,")
             .contains("tool     1     2   phased  h1")
     );
-    let skipped = host.ends("patch apply --on h1 --soak 0s", 0, "1 unchanged");
+    let skipped = host.assert_exit("patch apply --on h1 --soak 0s", 0, "1 unchanged");
     assert!(
         skipped.contains("tool does not get the update 2, since that is still being phased in"),
         "{skipped}"
     );
 
-    host.ends("patch apply tool --on h1 --soak 0s", 0, "1 updated");
-    assert_eq!(host.state(), "tool=2 ;");
+    host.assert_exit("patch apply tool --on h1 --soak 0s", 0, "1 updated");
+    assert_eq!(host.package_state(), "tool=2 ;");
 }

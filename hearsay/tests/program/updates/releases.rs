@@ -5,7 +5,7 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use std::process::Command;
 
-use super::{Fleet, last_line};
+use super::{Fleet, code_and_last_line};
 use crate::jobs::Demo;
 
 #[test]
@@ -43,7 +43,7 @@ fn an_archive_without_hooks_becomes_a_folder_behind_a_link() {
             folder.to_str().unwrap(),
         ];
         let ended = demo.run(&[&base[..], &["--on", "h1", "--soak", "0s", "--ready", "0s"], flags].concat());
-        last_line(&ended).1.to_owned()
+        code_and_last_line(&ended).1.to_owned()
     };
 
     let current = || fs::read_to_string(folder.join("current/content")).unwrap_or_default();
@@ -62,7 +62,7 @@ fn an_archive_without_hooks_becomes_a_folder_behind_a_link() {
     assert_eq!(current(), "first");
     assert!(update("1", "rebuilt", &allow_links).starts_with("update 6 SUCCESSFUL"));
     assert_eq!(current(), "rebuilt");
-    demo.print(&["update", "rollback", "6"]);
+    demo.run_ok(&["update", "rollback", "6"]);
     assert_eq!(current(), "first");
 
     fs::create_dir(folder.join("releases/mine")).unwrap();
@@ -84,10 +84,10 @@ fn an_archive_without_hooks_becomes_a_folder_behind_a_link() {
 impl Fleet {
     /// Runs an update of `hosts` that must succeed, and returns its output.
     fn update_on(&self, hosts: &str, component: &str, flags: &[&str]) -> String {
-        let mut arguments = self.update(component, flags);
+        let mut arguments = self.update_arguments(component, flags);
         // This argument is the value of `--on`.
         arguments[5] = hosts;
-        self.demo.print(&arguments)
+        self.demo.run_ok(&arguments)
     }
 }
 
@@ -106,25 +106,25 @@ fn a_widened_rollout_is_rolled_back_per_host() {
         fleet
             .demo
             .run(&["update", "rollback", "1"])
-            .error
+            .stderr
             .contains("was followed by update 3 on h2, h3")
     );
     assert!(
         fleet
             .demo
-            .print(&["update", "rollback", "3"])
+            .run_ok(&["update", "rollback", "3"])
             .contains("ROLLED_BACK: 2 restored, 1 unchanged")
     );
     assert_eq!(fleet.versions(), "2 1 1");
 
-    fleet.demo.print(&["update", "rollback", "2"]);
+    fleet.demo.run_ok(&["update", "rollback", "2"]);
     assert_eq!(fleet.versions(), "1 1 1");
 
     // Update 4, which repeated version 2, still counts as successful. A sync must not bring that version back.
     assert!(
         fleet
             .demo
-            .print(&["update", "sync", "web", "--on", "all"])
+            .run_ok(&["update", "sync", "web", "--on", "all"])
             .ends_with("no host is lagging\n")
     );
 }
@@ -145,7 +145,7 @@ fn sync_brings_lagging_and_new_hosts_to_the_latest_release_with_its_checks() {
     let strict = fleet.demo.run(&["health", "web", "--strict"]);
     assert!(
         strict
-            .error
+            .stderr
             .contains("web is missing on h4, and 1 on h2, and 10 on h3, and 3 on h1"),
         "{strict:?}"
     );
@@ -157,21 +157,21 @@ fn sync_brings_lagging_and_new_hosts_to_the_latest_release_with_its_checks() {
     let sync = ["update", "sync", "web", "--on", "all"];
     fleet.demo.0.write("h4.sick", "");
     assert!(
-        last_line(&fleet.demo.run(&sync))
+        code_and_last_line(&fleet.demo.run(&sync))
             .1
             .contains("h4: health check failed: the check")
     );
-    fleet.remove("h4.sick");
+    fleet.remove_file("h4.sick");
 
-    let synced = fleet.demo.print(&sync);
+    let synced = fleet.demo.run_ok(&sync);
     assert!(
         synced.contains("h3  keeps the newer 10\n") && synced.ends_with("SUCCESSFUL: 2 updated\n"),
         "{synced}"
     );
     assert_eq!(fleet.versions(), "3 3 10");
-    fleet.demo.print(&["health", "--strict", "--on", "!h3"]);
-    assert!(fleet.demo.print(&sync).ends_with("no host is lagging\n"));
-    assert!(fleet.demo.print(&["artifact", "ls"]).contains("web 3"));
+    fleet.demo.run_ok(&["health", "--strict", "--on", "!h3"]);
+    assert!(fleet.demo.run_ok(&sync).ends_with("no host is lagging\n"));
+    assert!(fleet.demo.run_ok(&["artifact", "ls"]).contains("web 3"));
 
     let dropped = fleet.update_on("h1,h4", "web=3", &[]);
     assert!(

@@ -6,7 +6,7 @@ use super::*;
 impl Fleet {
     /// Installs `component` (`NAME=VERSION`) on `hosts`, and asserts that the update succeeds.
     fn install_on(&self, component: &str, hosts: &str) {
-        self.demo.print(&[
+        self.demo.run_ok(&[
             "update",
             component,
             "--archive",
@@ -18,7 +18,7 @@ impl Fleet {
         ]);
     }
 
-    fn sync(&self, hosts: &str) -> Ended {
+    fn sync(&self, hosts: &str) -> CommandOutput {
         self.demo.run(&["update", "sync", "web", "--on", hosts])
     }
 }
@@ -28,11 +28,11 @@ fn sync_does_not_spread_what_was_rolled_back_until_somebody_asks_for_it() {
     let fleet = Fleet::up(3);
     fleet.install_on("web=2", "h1");
     assert_eq!(
-        last_line(&fleet.sync("h1,h2")),
+        code_and_last_line(&fleet.sync("h1,h2")),
         (Some(0), "update 3 SUCCESSFUL: 1 updated")
     );
 
-    let undone = fleet.demo.print(&["update", "rollback", "2"]);
+    let undone = fleet.demo.run_ok(&["update", "rollback", "2"]);
     assert!(
         undone.contains("h2  warning: still has web 2 from a sync: `hearsay update rollback 3`"),
         "{undone}"
@@ -40,15 +40,19 @@ fn sync_does_not_spread_what_was_rolled_back_until_somebody_asks_for_it() {
 
     for hosts in ["all", "h2,h3"] {
         let synced = fleet.sync(hosts);
-        assert_eq!(last_line(&synced), (Some(0), "no host is lagging"), "{synced:?}");
+        assert_eq!(
+            code_and_last_line(&synced),
+            (Some(0), "no host is lagging"),
+            "{synced:?}"
+        );
         assert!(
             synced
-                .out
+                .stdout
                 .contains("h2  keeps 2, which is not spread since number 2 was rolled back"),
             "{synced:?}"
         );
     }
-    assert!(fleet.sync("h2").error.contains("web 2 was rolled back with number 2"));
+    assert!(fleet.sync("h2").stderr.contains("web 2 was rolled back with number 2"));
     assert_eq!(fleet.versions(), "1 2 1");
 
     fleet.install_on("web=2", "h1");
@@ -61,14 +65,17 @@ fn a_rolled_back_sync_is_not_repeated_and_a_rehearsal_elsewhere_blocks_nothing()
     let fleet = Fleet::up(3);
     fleet.install_on("web=2", "h1");
     fleet.install_on("web=2", "h3");
-    fleet.demo.print(&["update", "rollback", "3"]);
+    fleet.demo.run_ok(&["update", "rollback", "3"]);
     assert_eq!(
-        last_line(&fleet.sync("h1,h2")),
+        code_and_last_line(&fleet.sync("h1,h2")),
         (Some(0), "update 5 SUCCESSFUL: 1 updated")
     );
 
-    fleet.demo.print(&["update", "rollback", "5"]);
-    assert_eq!(last_line(&fleet.sync("h1,h2")), (Some(0), "no host is lagging"));
+    fleet.demo.run_ok(&["update", "rollback", "5"]);
+    assert_eq!(
+        code_and_last_line(&fleet.sync("h1,h2")),
+        (Some(0), "no host is lagging")
+    );
     assert_eq!(fleet.versions(), "2 1 1");
 }
 
@@ -77,12 +84,12 @@ fn sync_names_a_host_that_has_the_release_but_is_unhealthy() {
     let fleet = Fleet::up(1);
     fleet.demo.0.write("h1.fails-1", "");
     until("the failed checks", || {
-        fleet.demo.run(&["health"]).out.contains("unhealthy")
+        fleet.demo.run(&["health"]).stdout.contains("unhealthy")
     });
 
     let synced = fleet.sync("all");
     assert!(
-        synced.out.contains("h1  warning: has 1 already, but is unhealthy: "),
+        synced.stdout.contains("h1  warning: has 1 already, but is unhealthy: "),
         "{synced:?}"
     );
 }
@@ -92,8 +99,8 @@ fn a_release_after_the_rollback_reaches_the_hosts_that_kept_the_bad_one() {
     let fleet = Fleet::up(2);
     fleet.install_on("web=bad", "h1");
     assert_eq!(fleet.sync("all").code, Some(0));
-    fleet.demo.print(&["update", "rollback", "2"]);
-    assert_eq!(last_line(&fleet.sync("all")), (Some(0), "no host is lagging"));
+    fleet.demo.run_ok(&["update", "rollback", "2"]);
+    assert_eq!(code_and_last_line(&fleet.sync("all")), (Some(0), "no host is lagging"));
 
     fleet.install_on("web=fixed", "h1");
     assert_eq!(fleet.sync("all").code, Some(0));
@@ -104,10 +111,10 @@ fn a_release_after_the_rollback_reaches_the_hosts_that_kept_the_bad_one() {
 fn a_rollback_says_that_a_removed_host_keeps_the_release() {
     let fleet = Fleet::up(2);
     fleet.install_on("web=2", "all");
-    fleet.demo.print(&["host", "rm", "h2"]);
+    fleet.demo.run_ok(&["host", "rm", "h2"]);
 
     for command in ["rollback", "show"] {
-        let printed = fleet.demo.print(&["update", command, "2"]);
+        let printed = fleet.demo.run_ok(&["update", command, "2"]);
         assert!(
             printed.contains("h2  warning: the host was removed, so no rollback reaches it"),
             "{printed}"

@@ -13,45 +13,52 @@ use tokio::net::{TcpStream, UnixStream};
 use tokio_postgres::CancelToken;
 use tokio_postgres::tls::{ChannelBinding, TlsConnect, TlsStream};
 
-use super::tls::Connector;
-use super::url::Host;
+use super::tls::PostgresTlsConnector;
+use super::url::PostgresHost;
 use crate::tls::Stream;
 
 /// A connection whose shutdown waits until the other end has closed it.
-struct Lingering(Box<dyn Stream>);
+struct LingeringStream(Box<dyn Stream>);
 
-/// Starts TLS on a `Lingering` connection, and makes the encrypted connection linger too.
-struct Tls(Connector);
+/// Starts TLS on a `LingeringStream` connection, and makes the encrypted connection linger too.
+struct LingeringTlsConnector(PostgresTlsConnector);
 
 /// Asks the server at `host` to cancel the running statement of the connection that `token` belongs to.
-pub(super) async fn send(token: &CancelToken, host: &Host, connector: &Connector) -> io::Result<()> {
+pub(super) async fn send_request(
+    token: &CancelToken,
+    host: &PostgresHost,
+    connector: &PostgresTlsConnector,
+) -> io::Result<()> {
     let socket: Box<dyn Stream> = match host.address {
         Some(address) => Box::new(TcpStream::connect((address, host.port)).await?),
         None => Box::new(UnixStream::connect(format!("{}/.s.PGSQL.{}", host.name, host.port)).await?),
     };
     token
-        .cancel_query_raw(Lingering(socket), Tls(connector.to(&host.name)))
+        .cancel_query_raw(
+            LingeringStream(socket),
+            LingeringTlsConnector(connector.for_host(&host.name)),
+        )
         .await
         .map_err(io::Error::other)
 }
 
-impl TlsConnect<Lingering> for Tls {
-    type Stream = Lingering;
+impl TlsConnect<LingeringStream> for LingeringTlsConnector {
+    type Stream = LingeringStream;
     type Error = io::Error;
-    type Future = BoxFuture<'static, io::Result<Lingering>>;
+    type Future = BoxFuture<'static, io::Result<LingeringStream>>;
 
-    fn connect(self, socket: Lingering) -> Self::Future {
-        Box::pin(async move { Ok(Lingering(Box::new(self.0.encrypt(socket.0).await?))) })
+    fn connect(self, socket: LingeringStream) -> Self::Future {
+        Box::pin(async move { Ok(LingeringStream(Box::new(self.0.encrypt(socket.0).await?))) })
     }
 }
 
-impl TlsStream for Lingering {
+impl TlsStream for LingeringStream {
     fn channel_binding(&self) -> ChannelBinding {
         ChannelBinding::none()
     }
 }
 
-impl AsyncRead for Lingering {
+impl AsyncRead for LingeringStream {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -61,7 +68,7 @@ impl AsyncRead for Lingering {
     }
 }
 
-impl AsyncWrite for Lingering {
+impl AsyncWrite for LingeringStream {
     fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.0).poll_write(context, bytes)
     }

@@ -25,18 +25,18 @@ use tokio::net::lookup_host;
 use tokio::time::timeout;
 use tokio_postgres::Client;
 
-pub use role::Fit;
-pub use session::{Server, Session};
-use url::{Host, Url};
+pub use role::ServerFit;
+pub use session::{PostgresSession, ServerAddress};
+use url::{PostgresHost, PostgresUrl};
 
 /// The reason why PostgreSQL cannot be used.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub struct Failure(String);
+pub struct PostgresError(String);
 
-type Result<T> = std::result::Result<T, Failure>;
+type Result<T> = std::result::Result<T, PostgresError>;
 
-impl From<tokio_postgres::Error> for Failure {
+impl From<tokio_postgres::Error> for PostgresError {
     fn from(error: tokio_postgres::Error) -> Self {
         // The driver's error names only its kind, and the details are in its source.
         Self(
@@ -49,28 +49,31 @@ impl From<tokio_postgres::Error> for Failure {
 
 /// The time limit for TCP, TLS, the login and the first response together, for each address. The URL's
 /// `connect_timeout` overrides it.
-pub const HANDSHAKE: Duration = Duration::from_secs(10);
+pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The time after which the next server is tried in parallel with a server that has not responded yet.
-const HEAD_START: Duration = Duration::from_millis(500);
+const NEXT_ATTEMPT_DELAY: Duration = Duration::from_millis(500);
 
 /// A database, and the servers at which it can be reached.
-pub struct Target {
-    url: Url,
+pub struct PostgresTarget {
+    url: PostgresUrl,
     /// The server that the last successful search found. The next search tries it first.
-    good: Mutex<Option<Host>>,
+    last_good_host: Mutex<Option<PostgresHost>>,
 }
 
-impl Target {
+impl PostgresTarget {
     /// Parses the URL of a database, without connecting to it.
     pub fn parse(url: &str) -> Result<Self> {
-        Ok(Self { url: Url::parse(url)?, good: Mutex::default() })
+        Ok(Self {
+            url: PostgresUrl::parse(url)?,
+            last_good_host: Mutex::default(),
+        })
     }
 
     /// Returns a text that names the servers and the database, without the login. It does not depend on the order of
     /// the servers, or on the letter case of their host names.
     pub fn location(&self) -> String {
-        let server = |Host { name, port, .. }: &Host| {
+        let server = |PostgresHost { name, port, .. }: &PostgresHost| {
             let name = if name.starts_with('/') {
                 name.clone()
             } else {
@@ -87,12 +90,16 @@ impl Target {
     /// Connects to the server that fits best, and returns the driver's client. The connection runs as a task of the
     /// current runtime.
     pub async fn connect(&self) -> Result<Client> {
-        self.search().await.map(|(session, _)| session.into_client())
+        self.connect_best().await.map(|(session, _)| session.into_client())
     }
 
     /// Connects to the server that fits the URL's `target_session_attrs` best. Also returns how well it fits.
-    pub async fn search(&self) -> Result<(Session, Fit)> {
-        let last_good = self.good.lock().unwrap_or_else(PoisonError::into_inner).clone();
+    pub async fn connect_best(&self) -> Result<(PostgresSession, ServerFit)> {
+        let last_good = self
+            .last_good_host
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone();
         let mut hosts = self.url.hosts.clone();
         if self.url.is_shuffled {
             hosts.sort_by_cached_key(|_| SysRng.try_next_u32().ok());
@@ -104,60 +111,67 @@ impl Target {
                 .is_none_or(|last_good| (&last_good.name, last_good.port) != (&host.name, host.port))
         });
 
-        let attempt = |host: Host| {
+        let attempt = |host: PostgresHost| {
             (
-                Server(host.clone()).to_string(),
-                self.search_host(host, last_good.as_ref()),
+                ServerAddress(host.clone()).to_string(),
+                self.connect_host(host, last_good.as_ref()),
             )
         };
-        let (session, fit) = race(hosts.into_iter().map(attempt).collect()).await?;
+        let (session, fit) = race_attempts(hosts.into_iter().map(attempt).collect()).await?;
 
-        *self.good.lock().unwrap_or_else(PoisonError::into_inner) = Some(session.server().0.clone());
+        *self.last_good_host.lock().unwrap_or_else(PoisonError::into_inner) = Some(session.server().0.clone());
         Ok((session, fit))
     }
 
     /// Connects to a server that an earlier search has found. The outer error means that the connection failed. The
     /// inner error says why the URL no longer allows this server in its present role.
-    pub async fn open(&self, server: &Server) -> Result<(Session, Result<Fit>)> {
-        let handshake = timeout(self.url.connect_timeout, Session::open(&self.url, server)).await;
-        handshake.map_err(|_| self.silence("its host and port, and that a pooler has free sessions"))?
+    pub async fn open(&self, server: &ServerAddress) -> Result<(PostgresSession, Result<ServerFit>)> {
+        let handshake = timeout(self.url.connect_timeout, PostgresSession::open(&self.url, server)).await;
+        handshake.map_err(|_| self.timeout_error("its host and port, and that a pooler has free sessions"))?
     }
 
     /// Resolves the name of one host, and connects to the address that fits best. The address of `last_good` is
     /// tried first.
-    async fn search_host(&self, host: Host, last_good: Option<&Host>) -> Result<(Session, Fit)> {
+    async fn connect_host(
+        &self,
+        host: PostgresHost,
+        last_good: Option<&PostgresHost>,
+    ) -> Result<(PostgresSession, ServerFit)> {
         let mut addresses = vec![host.address];
         if host.address.is_none() && !host.is_socket() {
             let resolved = timeout(self.url.connect_timeout, lookup_host((&*host.name, host.port))).await;
             let resolved = resolved
-                .map_err(|_| self.silence("the name server"))?
-                .map_err(|error| Failure(error.to_string()))?;
+                .map_err(|_| self.timeout_error("the name server"))?
+                .map_err(|error| PostgresError(error.to_string()))?;
             addresses = resolved.map(|address| Some(address.ip())).collect();
         }
         addresses.sort_by_key(|&address| last_good.is_none_or(|last_good| last_good.address != address));
 
         let attempt = |address: Option<std::net::IpAddr>| {
-            let server = Server(Host { address, ..host.clone() });
+            let server = ServerAddress(PostgresHost { address, ..host.clone() });
             let open = async move { self.open(&server).await.and_then(|(session, fit)| Ok((session, fit?))) };
             (address.map(|address| address.to_string()).unwrap_or_default(), open)
         };
-        race(addresses.into_iter().map(attempt).collect()).await
+        race_attempts(addresses.into_iter().map(attempt).collect()).await
     }
 
     /// Returns the error for a timeout. `suspects` tells the user what to check.
-    fn silence(&self, suspects: &str) -> Failure {
-        Failure(format!(
+    fn timeout_error(&self, suspects: &str) -> PostgresError {
+        PostgresError(format!(
             "no answer within {} s: check {suspects}",
             self.url.connect_timeout.as_secs()
         ))
     }
 }
 
-/// Runs connection attempts, and returns the first result with `Fit::Best`. Each attempt has a name for error messages.
+/// Runs connection attempts, and returns the first result with `ServerFit::Best`. Each attempt has a name for error
+/// messages.
 ///
-/// The next attempt starts when one ends, or after `HEAD_START`. A result with `Fit::Fallback` is returned only after
-/// all other attempts have ended.
-async fn race<T>(attempts: Vec<(String, impl Future<Output = Result<(T, Fit)>>)>) -> Result<(T, Fit)> {
+/// The next attempt starts when one ends, or after `NEXT_ATTEMPT_DELAY`. A result with `ServerFit::Fallback` is
+/// returned only after all other attempts have ended.
+async fn race_attempts<T>(
+    attempts: Vec<(String, impl Future<Output = Result<(T, ServerFit)>>)>,
+) -> Result<(T, ServerFit)> {
     let is_only_attempt = attempts.len() == 1;
     let mut waiting = attempts.into_iter();
     let mut running = FuturesUnordered::new();
@@ -169,8 +183,8 @@ async fn race<T>(attempts: Vec<(String, impl Future<Output = Result<(T, Fit)>>)>
             running.push(async move { (name, attempt.await) });
         }
 
-        match timeout(HEAD_START, running.next()).await {
-            Ok(Some((_, Ok(found @ (_, Fit::Best))))) => return Ok(found),
+        match timeout(NEXT_ATTEMPT_DELAY, running.next()).await {
+            Ok(Some((_, Ok(found @ (_, ServerFit::Best))))) => return Ok(found),
             Ok(Some((_, Ok(found)))) => fallback = fallback.or(Some(found)),
             Ok(Some((name, Err(reason)))) => {
                 reasons.push(if is_only_attempt {
@@ -179,7 +193,7 @@ async fn race<T>(attempts: Vec<(String, impl Future<Output = Result<(T, Fit)>>)>
                     format!("{name}: {reason}")
                 });
             }
-            Ok(None) => return fallback.ok_or_else(|| Failure(reasons.join("; "))),
+            Ok(None) => return fallback.ok_or_else(|| PostgresError(reasons.join("; "))),
             Err(_) => {}
         }
     }
@@ -204,7 +218,9 @@ mod tests {
             ("/d", "/var/run/postgresql:5432/d"),
         ] {
             assert_eq!(
-                Target::parse(&format!("postgresql://{rest}")).unwrap().location(),
+                PostgresTarget::parse(&format!("postgresql://{rest}"))
+                    .unwrap()
+                    .location(),
                 location
             );
         }
@@ -214,11 +230,13 @@ mod tests {
     async fn a_silent_server_does_not_hide_a_later_one() {
         let attempt = async |name: &'static str| match name {
             "silent" => std::future::pending().await,
-            "standby" => Ok((name, Fit::Fallback)),
-            "primary" => Ok((name, Fit::Best)),
-            _ => Err(Failure("refused".to_owned())),
+            "standby" => Ok((name, ServerFit::Fallback)),
+            "primary" => Ok((name, ServerFit::Best)),
+            _ => Err(PostgresError("refused".to_owned())),
         };
-        let among = |names: &[&'static str]| race(names.iter().map(|&name| (name.to_owned(), attempt(name))).collect());
+        let among = |names: &[&'static str]| {
+            race_attempts(names.iter().map(|&name| (name.to_owned(), attempt(name))).collect())
+        };
 
         assert_eq!(
             among(&["silent", "standby", "a", "primary"]).await.unwrap().0,

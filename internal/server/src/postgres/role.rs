@@ -3,7 +3,7 @@
 
 /// Values of `target_session_attrs`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Wanted {
+pub(super) enum TargetSessionAttrs {
     Any,
     ReadWrite,
     ReadOnly,
@@ -14,14 +14,14 @@ pub(super) enum Wanted {
 
 /// The rank of a server that a URL allows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Fit {
+pub enum ServerFit {
     /// The server is used only while no better server is available.
     Fallback,
     /// No other server would be preferred to this one.
     Best,
 }
 
-impl Wanted {
+impl TargetSessionAttrs {
     pub(super) const NAMES: [(&str, Self); 6] = [
         ("any", Self::Any),
         ("read-write", Self::ReadWrite),
@@ -34,34 +34,34 @@ impl Wanted {
     /// Ranks a server, or returns a description of the state that excludes it.
     ///
     /// Unlike in libpq, `any` prefers a server that accepts writes, because all of Hearsay's programs write.
-    pub(super) fn judge(self, is_standby: bool, is_read_only: bool) -> Result<Fit, &'static str> {
+    pub(super) fn rank(self, is_standby: bool, is_read_only: bool) -> Result<ServerFit, &'static str> {
         match self {
             Self::Primary | Self::ReadWrite if is_standby => Err("a standby"),
             Self::ReadWrite if is_read_only => Err("read-only"),
             Self::ReadOnly if !is_read_only => Err("not read-only"),
             Self::Standby if !is_standby => Err("not a standby"),
-            Self::Any | Self::Primary if is_read_only => Ok(Fit::Fallback),
-            Self::PreferStandby if !is_standby => Ok(Fit::Fallback),
-            _ => Ok(Fit::Best),
+            Self::Any | Self::Primary if is_read_only => Ok(ServerFit::Fallback),
+            Self::PreferStandby if !is_standby => Ok(ServerFit::Fallback),
+            _ => Ok(ServerFit::Best),
         }
     }
 }
 
 #[test]
 fn each_value_ranks_a_primary_a_read_only_primary_and_a_standby() {
-    let best = Some(Fit::Best);
-    let fallback = Some(Fit::Fallback);
+    let best = Some(ServerFit::Best);
+    let fallback = Some(ServerFit::Fallback);
     for (wanted, ranks) in [
-        (Wanted::Any, [best, fallback, fallback]),
-        (Wanted::ReadWrite, [best, None, None]),
-        (Wanted::ReadOnly, [None, best, best]),
-        (Wanted::Primary, [best, fallback, None]),
-        (Wanted::Standby, [None, None, best]),
-        (Wanted::PreferStandby, [fallback, fallback, best]),
+        (TargetSessionAttrs::Any, [best, fallback, fallback]),
+        (TargetSessionAttrs::ReadWrite, [best, None, None]),
+        (TargetSessionAttrs::ReadOnly, [None, best, best]),
+        (TargetSessionAttrs::Primary, [best, fallback, None]),
+        (TargetSessionAttrs::Standby, [None, None, best]),
+        (TargetSessionAttrs::PreferStandby, [fallback, fallback, best]),
     ] {
         assert_eq!(
             [(false, false), (false, true), (true, true)]
-                .map(|(is_standby, is_read_only)| wanted.judge(is_standby, is_read_only).ok()),
+                .map(|(is_standby, is_read_only)| wanted.rank(is_standby, is_read_only).ok()),
             ranks
         );
     }

@@ -9,15 +9,15 @@ use tokio::time::timeout;
 use tokio_postgres::config::SslMode;
 use tokio_postgres::{Client, Config, Connection, SimpleQueryMessage, Socket};
 
-use super::role::{Fit, Wanted};
-use super::security::Mode;
-use super::tls::{Connector, Stream};
-use super::url::{Host, Url, find_password};
-use super::{Failure, HANDSHAKE, Result, cancel};
+use super::role::{ServerFit, TargetSessionAttrs};
+use super::security::TlsMode;
+use super::tls::{EncryptedStream, PostgresTlsConnector};
+use super::url::{PostgresHost, PostgresUrl, find_password};
+use super::{HANDSHAKE_TIMEOUT, PostgresError, Result, cancel};
 
 /// The time that a connection gets to end by itself. Without this limit, the driver would wait for a silent server for
 /// ever.
-const LINGER: Duration = Duration::from_millis(20);
+const CLOSE_GRACE: Duration = Duration::from_millis(20);
 
 /// The time after which a cancellation is repeated. It has to be repeated because a cancellation that arrives before
 /// its statement has no effect.
@@ -25,11 +25,11 @@ const CANCEL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// One address of a host that the URL names.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Server(pub(super) Host);
+pub struct ServerAddress(pub(super) PostgresHost);
 
-impl fmt::Display for Server {
+impl fmt::Display for ServerAddress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Host { name, port, .. } = &self.0;
+        let PostgresHost { name, port, .. } = &self.0;
         if name.contains(':') {
             write!(f, "[{name}]:{port}")
         } else {
@@ -40,14 +40,14 @@ impl fmt::Display for Server {
 
 /// A connection to one server. Dropping it closes the socket, but only [`Self::close`] stops a statement that is
 /// running at the server.
-pub struct Session {
+pub struct PostgresSession {
     client: Client,
-    server: Server,
+    server: ServerAddress,
     /// The URL's `target_session_attrs`.
-    wanted: Wanted,
-    connector: Connector,
+    target_attrs: TargetSessionAttrs,
+    connector: PostgresTlsConnector,
     /// The time that it took to connect.
-    handshake: Duration,
+    handshake_time: Duration,
     /// Dropping this sender stops the task that drives the connection. Sending on it lets that task outlive the
     /// session.
     detach: oneshot::Sender<()>,
@@ -55,17 +55,17 @@ pub struct Session {
     running: watch::Sender<()>,
 }
 
-impl Session {
+impl PostgresSession {
     /// Connects to a server, and asks for its role. The inner result says how well the server fits the URL, or why the
     /// URL excludes it.
-    pub(super) async fn open(url: &Url, server: &Server) -> Result<(Self, Result<Fit>)> {
+    pub(super) async fn open(url: &PostgresUrl, server: &ServerAddress) -> Result<(Self, Result<ServerFit>)> {
         let start = Instant::now();
-        let mut security = url.security.clone();
+        let mut security = url.tls.clone();
         if server.0.is_socket() {
-            security.mode = Mode::Disable;
+            security.mode = TlsMode::Disable;
         }
         let connector = security.connector()?;
-        let (client, connection) = negotiate(configure(url, &server.0)?, security.mode, &connector).await?;
+        let (client, connection) = negotiate_tls(driver_config(url, &server.0)?, security.mode, &connector).await?;
 
         let (detach, detached) = oneshot::channel();
         let (running, receiver) = watch::channel(());
@@ -73,20 +73,20 @@ impl Session {
             let mut connection = std::pin::pin!(connection);
             tokio::select! {
                 _ = &mut connection => {}
-                Err(_) = detached => drop(timeout(LINGER, connection).await),
+                Err(_) = detached => drop(timeout(CLOSE_GRACE, connection).await),
             }
             drop(receiver);
         });
 
         // This first statement is part of the handshake, because a connection pooler accepts a login at once, and only
         // then lets the statement wait for a free session.
-        let fit = judge(&client, url.wanted).await?;
+        let fit = query_role_fit(&client, url.target_attrs).await?;
         let session = Self {
             client,
             server: server.clone(),
-            wanted: url.wanted,
+            target_attrs: url.target_attrs,
             connector,
-            handshake: start.elapsed(),
+            handshake_time: start.elapsed(),
             detach,
             running,
         };
@@ -105,19 +105,19 @@ impl Session {
     }
 
     /// Returns the server at the other end of the connection.
-    pub fn server(&self) -> &Server {
+    pub fn server(&self) -> &ServerAddress {
         &self.server
     }
 
     /// Returns the time that it took to connect.
-    pub fn handshake(&self) -> Duration {
-        self.handshake
+    pub fn handshake_time(&self) -> Duration {
+        self.handshake_time
     }
 
     /// Asks the server for its present role, and returns how well that fits the URL. Fails if the URL no longer allows
     /// the server.
-    pub async fn fit(&self) -> Result<Fit> {
-        judge(&self.client, self.wanted).await?
+    pub async fn query_fit(&self) -> Result<ServerFit> {
+        query_role_fit(&self.client, self.target_attrs).await?
     }
 
     /// Waits until the connection is lost.
@@ -132,9 +132,13 @@ impl Session {
         // Without a client, the driver disconnects after the last response.
         drop(self.client);
 
-        let mut wait = LINGER;
+        let mut wait = CLOSE_GRACE;
         while timeout(wait, self.running.closed()).await.is_err() {
-            let _ = timeout(HANDSHAKE, cancel::send(&token, &self.server.0, &self.connector)).await;
+            let _ = timeout(
+                HANDSHAKE_TIMEOUT,
+                cancel::send_request(&token, &self.server.0, &self.connector),
+            )
+            .await;
             wait = CANCEL_INTERVAL;
         }
     }
@@ -142,7 +146,7 @@ impl Session {
 
 /// Asks a server whether it is a standby or read-only, and ranks it. The outer error means that the query failed, and
 /// the inner error that `wanted` excludes the server.
-async fn judge(client: &Client, wanted: Wanted) -> Result<Result<Fit>> {
+async fn query_role_fit(client: &Client, wanted: TargetSessionAttrs) -> Result<Result<ServerFit>> {
     let sql = "SELECT pg_catalog.pg_is_in_recovery(), pg_catalog.current_setting('transaction_read_only')::bool";
     let messages = client.simple_query(sql).await?;
     let is_true = |column: usize| {
@@ -153,12 +157,12 @@ async fn judge(client: &Client, wanted: Wanted) -> Result<Result<Fit>> {
     let is_standby = is_true(0);
     let is_read_only = is_true(1);
 
-    let refuse = |state| Failure(format!("it is {state}, which target_session_attrs excludes"));
-    Ok(wanted.judge(is_standby, is_read_only).map_err(refuse))
+    let refuse = |state| PostgresError(format!("it is {state}, which target_session_attrs excludes"));
+    Ok(wanted.rank(is_standby, is_read_only).map_err(refuse))
 }
 
 /// Returns the driver's settings for one host. If the URL has no password, it is looked up in the URL's `passfile`.
-fn configure(url: &Url, host: &Host) -> Result<Config> {
+fn driver_config(url: &PostgresUrl, host: &PostgresHost) -> Result<Config> {
     let mut config = url.config.clone();
     config.host(&host.name).port(host.port);
     if let Some(address) = host.address {
@@ -166,7 +170,7 @@ fn configure(url: &Url, host: &Host) -> Result<Config> {
     }
 
     if let Some(file) = url.passfile.as_ref().filter(|_| config.get_password().is_none()) {
-        let text = std::fs::read_to_string(file).map_err(|error| Failure(format!("passfile {file}: {error}")))?;
+        let text = std::fs::read_to_string(file).map_err(|error| PostgresError(format!("passfile {file}: {error}")))?;
         let port = host.port.to_string();
         let user = url.config.get_user().unwrap_or_default();
         let mut names = std::iter::once(&*host.name).chain(host.is_socket().then_some("localhost"));
@@ -180,15 +184,15 @@ fn configure(url: &Url, host: &Host) -> Result<Config> {
 
 /// Connects with or without TLS, as `sslmode` asks. With `allow` and `prefer`, a failed attempt may be repeated the
 /// other way, as in libpq.
-async fn negotiate(
+async fn negotiate_tls(
     mut config: Config,
-    mode: Mode,
-    connector: &Connector,
-) -> Result<(Client, Connection<Socket, Stream>)> {
+    mode: TlsMode,
+    connector: &PostgresTlsConnector,
+) -> Result<(Client, Connection<Socket, EncryptedStream>)> {
     let first_mode = match mode {
-        Mode::Disable | Mode::Allow => SslMode::Disable,
-        Mode::Prefer => SslMode::Prefer,
-        Mode::Require | Mode::VerifyCa | Mode::VerifyFull => SslMode::Require,
+        TlsMode::Disable | TlsMode::Allow => SslMode::Disable,
+        TlsMode::Prefer => SslMode::Prefer,
+        TlsMode::Require | TlsMode::VerifyCa | TlsMode::VerifyFull => SslMode::Require,
     };
     let error = match config.ssl_mode(first_mode).connect(connector.clone()).await {
         Ok(connected) => return Ok(connected),
@@ -196,15 +200,15 @@ async fn negotiate(
     };
 
     let (second_mode, with_or_without) = match mode {
-        Mode::Allow if error.as_db_error().is_some() => (SslMode::Require, "with"),
-        Mode::Prefer if connector.was_used() => (SslMode::Disable, "without"),
+        TlsMode::Allow if error.as_db_error().is_some() => (SslMode::Require, "with"),
+        TlsMode::Prefer if connector.was_used() => (SslMode::Disable, "without"),
         _ => return Err(error.into()),
     };
     let both_failed = |second_error| {
-        Failure(format!(
+        PostgresError(format!(
             "{}; and {with_or_without} TLS: {}",
-            Failure::from(error),
-            Failure::from(second_error)
+            PostgresError::from(error),
+            PostgresError::from(second_error)
         ))
     };
     config

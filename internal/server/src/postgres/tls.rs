@@ -22,7 +22,7 @@ use x509_cert::der::oid::db::rfc5912 as oid;
 
 /// Starts TLS on the driver's sockets.
 #[derive(Clone)]
-pub(super) struct Connector {
+pub(super) struct PostgresTlsConnector {
     connector: TlsConnector,
     /// The server's name for the handshake. It is empty until `for_host` sets it.
     host: String,
@@ -30,9 +30,9 @@ pub(super) struct Connector {
 }
 
 /// An encrypted connection.
-pub(super) struct Stream(client::TlsStream<Socket>);
+pub(super) struct EncryptedStream(client::TlsStream<Socket>);
 
-impl Connector {
+impl PostgresTlsConnector {
     pub(super) fn new(config: ClientConfig) -> Self {
         Self {
             connector: Arc::new(config).into(),
@@ -42,7 +42,7 @@ impl Connector {
     }
 
     /// Returns a copy of this connector for the server with the name `host`.
-    pub(super) fn to(&self, host: &str) -> Self {
+    pub(super) fn for_host(&self, host: &str) -> Self {
         Self { host: host.to_owned(), ..self.clone() }
     }
 
@@ -67,28 +67,28 @@ impl Connector {
     }
 }
 
-impl MakeTlsConnect<Socket> for Connector {
-    type Stream = Stream;
+impl MakeTlsConnect<Socket> for PostgresTlsConnector {
+    type Stream = EncryptedStream;
     type TlsConnect = Self;
     type Error = Infallible;
 
     fn make_tls_connect(&mut self, host: &str) -> std::result::Result<Self, Infallible> {
-        Ok(self.to(host))
+        Ok(self.for_host(host))
     }
 }
 
-impl TlsConnect<Socket> for Connector {
-    type Stream = Stream;
+impl TlsConnect<Socket> for PostgresTlsConnector {
+    type Stream = EncryptedStream;
     type Error = io::Error;
-    type Future = BoxFuture<'static, io::Result<Stream>>;
+    type Future = BoxFuture<'static, io::Result<EncryptedStream>>;
 
     fn connect(self, socket: Socket) -> Self::Future {
         self.was_used.store(true, Ordering::Relaxed);
-        Box::pin(async move { self.encrypt(socket).await.map(Stream) })
+        Box::pin(async move { self.encrypt(socket).await.map(EncryptedStream) })
     }
 }
 
-impl TlsStream for Stream {
+impl TlsStream for EncryptedStream {
     /// Returns the channel binding `tls-server-end-point` of RFC 5929, with which SCRAM ties the login to this
     /// connection. It is a hash of the server's certificate.
     fn channel_binding(&self) -> ChannelBinding {
@@ -108,7 +108,7 @@ impl TlsStream for Stream {
     }
 }
 
-impl AsyncRead for Stream {
+impl AsyncRead for EncryptedStream {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -118,7 +118,7 @@ impl AsyncRead for Stream {
     }
 }
 
-impl AsyncWrite for Stream {
+impl AsyncWrite for EncryptedStream {
     fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.0).poll_write(context, bytes)
     }

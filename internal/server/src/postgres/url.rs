@@ -8,15 +8,15 @@ use std::time::Duration;
 use percent_encoding::percent_decode_str;
 use tokio_postgres::Config;
 
-use super::role::Wanted;
-use super::security::Security;
-use super::{Failure, HANDSHAKE, Result};
+use super::role::TargetSessionAttrs;
+use super::security::TlsSettings;
+use super::{HANDSHAKE_TIMEOUT, PostgresError, Result};
 
 /// The parameters that take a list. If one of them is repeated, its values are appended to the list.
-const LISTS: [&str; 3] = ["host", "hostaddr", "port"];
+const LIST_PARAMETERS: [&str; 3] = ["host", "hostaddr", "port"];
 
 /// The parameters of libpq that are not supported, and are therefore refused.
-const UNSUPPORTED: [&str; 6] = [
+const UNSUPPORTED_PARAMETERS: [&str; 6] = [
     "require_auth",
     "requirepeer",
     "service",
@@ -26,11 +26,11 @@ const UNSUPPORTED: [&str; 6] = [
 ];
 
 /// The default folder of the server's Unix socket, as in Debian and Red Hat.
-const SOCKETS: &str = "/var/run/postgresql";
+const DEFAULT_SOCKET_FOLDER: &str = "/var/run/postgresql";
 
 /// One of the servers that a URL names.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Host {
+pub(super) struct PostgresHost {
     /// A host name, an IP address, or the folder of a Unix socket.
     pub(super) name: String,
     /// The IP address to connect to, once it is known from `hostaddr` or from resolving the name.
@@ -38,20 +38,20 @@ pub(super) struct Host {
     pub(super) port: u16,
 }
 
-impl Host {
+impl PostgresHost {
     pub(super) fn is_socket(&self) -> bool {
         self.address.is_none() && self.name.starts_with('/')
     }
 }
 
 /// A parsed URL of a database.
-pub(super) struct Url {
-    pub(super) hosts: Vec<Host>,
+pub(super) struct PostgresUrl {
+    pub(super) hosts: Vec<PostgresHost>,
     /// The settings that all hosts share.
     pub(super) config: Config,
-    pub(super) security: Security,
+    pub(super) tls: TlsSettings,
     /// The value of `target_session_attrs`.
-    pub(super) wanted: Wanted,
+    pub(super) target_attrs: TargetSessionAttrs,
     /// The time limit for the handshake with one address.
     pub(super) connect_timeout: Duration,
     /// True if the hosts are tried in random order, as `load_balance_hosts=random` asks.
@@ -62,33 +62,36 @@ pub(super) struct Url {
 
 /// The decoded parts of a URL, by the names that they have as parameters, such as `user` and `dbname`. Reading a
 /// parameter removes it, and the driver gets the rest.
-pub(super) struct Parameters(BTreeMap<String, Vec<u8>>);
+pub(super) struct UrlParameters(BTreeMap<String, Vec<u8>>);
 
-impl Url {
+impl PostgresUrl {
     pub(super) fn parse(url: &str) -> Result<Self> {
-        let mut parameters = Parameters::split(url)?;
-        if let Some(name) = UNSUPPORTED.into_iter().find(|name| parameters.take(name).is_some()) {
-            return Err(Failure(format!("the parameter {name} is not supported: omit it")));
+        let mut parameters = UrlParameters::from_url(url)?;
+        if let Some(name) = UNSUPPORTED_PARAMETERS
+            .into_iter()
+            .find(|name| parameters.take(name).is_some())
+        {
+            return Err(PostgresError(format!("the parameter {name} is not supported: omit it")));
         }
 
         // These two parameters are only validated, since none of the accepted values changes anything.
-        parameters.choose("gssencmode", &[("disable", ()), ("prefer", ())])?;
-        parameters.choose("client_encoding", &[("UTF8", ()), ("UTF-8", ()), ("auto", ())])?;
+        parameters.take_choice("gssencmode", &[("disable", ()), ("prefer", ())])?;
+        parameters.take_choice("client_encoding", &[("UTF8", ()), ("UTF-8", ()), ("auto", ())])?;
 
-        let connect_timeout = match parameters.number("connect_timeout")? {
-            None => HANDSHAKE,
+        let connect_timeout = match parameters.take_number("connect_timeout")? {
+            None => HANDSHAKE_TIMEOUT,
             Some(0) => Duration::MAX,
             Some(seconds) => Duration::from_secs(seconds),
         };
 
         Ok(Self {
-            hosts: parameters.hosts()?,
-            security: Security::read(&mut parameters)?,
-            wanted: parameters
-                .choose("target_session_attrs", &Wanted::NAMES)?
-                .unwrap_or(Wanted::Any),
+            hosts: parameters.take_hosts()?,
+            tls: TlsSettings::from_parameters(&mut parameters)?,
+            target_attrs: parameters
+                .take_choice("target_session_attrs", &TargetSessionAttrs::NAMES)?
+                .unwrap_or(TargetSessionAttrs::Any),
             connect_timeout,
-            is_shuffled: parameters.choose("load_balance_hosts", &[("disable", false), ("random", true)])?
+            is_shuffled: parameters.take_choice("load_balance_hosts", &[("disable", false), ("random", true)])?
                 == Some(true),
             passfile: parameters.take("passfile"),
             // This field must come last, because it takes all parameters that are left.
@@ -102,14 +105,15 @@ impl Url {
     }
 }
 
-impl Parameters {
+impl UrlParameters {
     /// Splits a URL into its parameters. A parameter in the query takes precedence over the same part before the query,
     /// except that the hosts in the query are added to the hosts before it.
-    fn split(url: &str) -> Result<Self> {
+    fn from_url(url: &str) -> Result<Self> {
         let rest = ["postgres://", "postgresql://"]
             .into_iter()
             .find_map(|scheme| url.strip_prefix(scheme));
-        let rest = rest.ok_or_else(|| Failure("use a URL such as postgres://USER:PASSWORD@HOST/NAME".to_owned()))?;
+        let rest =
+            rest.ok_or_else(|| PostgresError("use a URL such as postgres://USER:PASSWORD@HOST/NAME".to_owned()))?;
         let (login, rest) = rest
             .split_once('@')
             .filter(|(login, _)| !has_query(login))
@@ -119,12 +123,12 @@ impl Parameters {
         let (servers, database) = rest.split_once('/').unwrap_or((rest, ""));
 
         if servers.contains('@') {
-            return Err(Failure(
+            return Err(PostgresError(
                 "write the login once, before the first host, and an `@` in it as %40".to_owned(),
             ));
         }
         if rest.contains("://") {
-            return Err(Failure(
+            return Err(PostgresError(
                 "write the scheme once: postgres://USER:PASSWORD@HOST,HOST/NAME".to_owned(),
             ));
         }
@@ -135,14 +139,14 @@ impl Parameters {
 
         let mut parameters = BTreeMap::<_, Vec<u8>>::new();
         for parameter in query.split('&').filter(|parameter| !parameter.is_empty()) {
-            let pair = parameter.split_once('=').filter(|(name, _)| is_name(name));
-            let pair = pair.ok_or_else(|| Failure("write each parameter after `?` as NAME=VALUE".to_owned()))?;
+            let pair = parameter.split_once('=').filter(|(name, _)| is_parameter_name(name));
+            let pair = pair.ok_or_else(|| PostgresError("write each parameter after `?` as NAME=VALUE".to_owned()))?;
             let (name, value) = if pair == ("ssl", "true") {
                 ("sslmode", "require")
             } else {
                 pair
             };
-            let earlier = parameters.remove(name).filter(|_| LISTS.contains(&name));
+            let earlier = parameters.remove(name).filter(|_| LIST_PARAMETERS.contains(&name));
             let earlier = earlier.into_iter().flat_map(|list| list.into_iter().chain(*b","));
             parameters.insert(name.to_owned(), earlier.chain(percent_decode_str(value)).collect());
         }
@@ -185,25 +189,25 @@ impl Parameters {
 
     /// Removes a parameter whose value must be one of the words in `choices`, in any letter case. Returns the value
     /// that belongs to the word, or `None` if the parameter is missing.
-    pub(super) fn choose<T: Copy>(&mut self, name: &str, choices: &[(&str, T)]) -> Result<Option<T>> {
+    pub(super) fn take_choice<T: Copy>(&mut self, name: &str, choices: &[(&str, T)]) -> Result<Option<T>> {
         let Some(given) = self.take(name) else { return Ok(None) };
         let chosen = choices.iter().find(|(word, _)| word.eq_ignore_ascii_case(&given));
         chosen.map(|&(_, value)| Some(value)).ok_or_else(|| {
             let words: Vec<_> = choices.iter().map(|&(word, _)| word).collect();
-            Failure(format!("{name} {given:?} is none of {}", words.join(", ")))
+            PostgresError(format!("{name} {given:?} is none of {}", words.join(", ")))
         })
     }
 
     /// Removes a parameter whose value must be a whole number, and returns the number. A negative number counts as 0.
-    fn number(&mut self, name: &str) -> Result<Option<u64>> {
+    fn take_number(&mut self, name: &str) -> Result<Option<u64>> {
         let number = self.take(name).map(|text| text.trim().parse::<i32>()).transpose();
-        let number = number.map_err(|_| Failure(format!("{name} must be a whole number, without a unit")))?;
+        let number = number.map_err(|_| PostgresError(format!("{name} must be a whole number, without a unit")))?;
         Ok(number.map(|number| number.try_into().unwrap_or(0)))
     }
 
     /// Removes the parameters `host`, `hostaddr` and `port`, and combines their lists into servers.
-    fn hosts(&mut self) -> Result<Vec<Host>> {
-        let lists = LISTS.map(|name| self.take(name));
+    fn take_hosts(&mut self) -> Result<Vec<PostgresHost>> {
+        let lists = LIST_PARAMETERS.map(|name| self.take(name));
         let [names, addresses, ports] = lists
             .each_ref()
             .map(|list| Vec::from_iter(list.iter().flat_map(|text| text.split(','))));
@@ -213,24 +217,25 @@ impl Parameters {
             .iter()
             .any(|length| ![0, count].contains(length))
         {
-            return Err(Failure("give one hostaddr for each host".to_owned()));
+            return Err(PostgresError("give one hostaddr for each host".to_owned()));
         }
         if ![0, 1, count].contains(&ports.len()) {
-            return Err(Failure("give one port for all hosts, or one for each".to_owned()));
+            return Err(PostgresError("give one port for all hosts, or one for each".to_owned()));
         }
 
         let host = |index: usize| {
             let [name, address, port] = [&names, &addresses, &ports]
                 .map(|list| list.get(index).or(list.first()).filter(|text| !text.is_empty()));
             let address = address.map(|address| address.parse::<IpAddr>()).transpose();
-            let address = address.map_err(|_| Failure("hostaddr must be an IP address".to_owned()))?;
+            let address = address.map_err(|_| PostgresError("hostaddr must be an IP address".to_owned()))?;
             let port = port.map_or(Some(5432), |port| port.parse().ok().filter(|&port| port > 0));
-            let port = port.ok_or_else(|| Failure("write each host as HOST:PORT, with a port up to 65535".into()))?;
+            let port =
+                port.ok_or_else(|| PostgresError("write each host as HOST:PORT, with a port up to 65535".into()))?;
             let name = name
                 .map(|&name| name.to_owned())
                 .or_else(|| address.map(|address| address.to_string()));
-            Ok(Host {
-                name: name.unwrap_or_else(|| SOCKETS.to_owned()),
+            Ok(PostgresHost {
+                name: name.unwrap_or_else(|| DEFAULT_SOCKET_FOLDER.to_owned()),
                 address,
                 port,
             })
@@ -254,8 +259,11 @@ impl Parameters {
             .unwrap_or_else(default_name);
 
         // The driver has another unit for `tcp_user_timeout`, and calls `keepalives_count` `keepalives_retries`.
-        let user_timeout = Duration::from_millis(self.number("tcp_user_timeout")?.unwrap_or(10_000));
-        let probes = self.number("keepalives_count")?.filter(|&count| count > 0).unwrap_or(3);
+        let user_timeout = Duration::from_millis(self.take_number("tcp_user_timeout")?.unwrap_or(10_000));
+        let probes = self
+            .take_number("keepalives_count")?
+            .filter(|&count| count > 0)
+            .unwrap_or(3);
         let password = self.0.remove("password");
 
         let mut text = format!("keepalives_idle=10 keepalives_interval=5 keepalives_retries={probes}");
@@ -274,7 +282,7 @@ impl Parameters {
 }
 
 /// Returns whether a text could be the name of a parameter.
-fn is_name(text: &str) -> bool {
+fn is_parameter_name(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphabetic() || byte == b'_')
 }
 
@@ -284,7 +292,7 @@ fn has_query(text: &str) -> bool {
     let query = text.split_once('/').and_then(|(_, path)| path.split_once('?'));
     query
         .and_then(|(_, query)| query.split_once('='))
-        .is_some_and(|(name, _)| is_name(name))
+        .is_some_and(|(name, _)| is_parameter_name(name))
 }
 
 /// Splits `HOST:PORT` or `[ADDRESS]:PORT` into the host and the port. A missing port is an empty string.
@@ -324,7 +332,8 @@ mod tests {
     #[test]
     fn parameters_have_the_meaning_and_the_units_of_libpq() {
         let query = "connect_timeout=2&tcp_user_timeout=1500&keepalives_count=9&application_name=x&options=-c%20a='b'";
-        let Url { config, connect_timeout, .. } = Url::parse(&format!("postgres://u:a?b/%ff@h/d?{query}")).unwrap();
+        let PostgresUrl { config, connect_timeout, .. } =
+            PostgresUrl::parse(&format!("postgres://u:a?b/%ff@h/d?{query}")).unwrap();
         assert_eq!(
             (
                 connect_timeout.as_secs(),
@@ -341,7 +350,7 @@ mod tests {
             (Some(&b"a?b/\xff"[..]), Some("-c a='b'"))
         );
         assert_eq!(
-            Url::parse("postgres://h/d?user=a@b").unwrap().config.get_user(),
+            PostgresUrl::parse("postgres://h/d?user=a@b").unwrap().config.get_user(),
             Some("a@b")
         );
     }
@@ -360,7 +369,10 @@ mod tests {
             ("h/d?gssencmode=require", "none of disable"),
             ("h/d?sslpassword=secret", "not supported"),
         ] {
-            let error = Url::parse(&format!("postgres://u:secret@{rest}")).err().expect(rest).0;
+            let error = PostgresUrl::parse(&format!("postgres://u:secret@{rest}"))
+                .err()
+                .expect(rest)
+                .0;
             assert!(error.contains(reason) && !error.contains("secret"), "{rest}: {error}");
         }
     }
@@ -374,12 +386,12 @@ mod tests {
             let rest: String = (0..4)
                 .map(|place| pieces[number / pieces.len().pow(place) % pieces.len()])
                 .collect();
-            match Url::parse(&format!("postgres://u:secret@{rest}")) {
+            match PostgresUrl::parse(&format!("postgres://u:secret@{rest}")) {
                 Ok(url) => assert!(
                     !url.hosts.is_empty() && url.config.get_password() == Some(b"secret"),
                     "{rest}"
                 ),
-                Err(Failure(reason)) => assert!(!reason.contains("secret"), "{rest}: {reason}"),
+                Err(PostgresError(reason)) => assert!(!reason.contains("secret"), "{rest}: {reason}"),
             }
         }
     }

@@ -21,11 +21,11 @@ use x509_cert::ext::pkix::name::GeneralName;
 use x509_cert::spki::AlgorithmIdentifierOwned;
 use x509_cert::{Certificate, Version};
 
-use crate::certificate::provider;
+use crate::certificate::crypto_provider;
 
 /// A verifier for the certificate of a PostgreSQL server.
 #[derive(Debug)]
-pub(super) struct Verifier {
+pub(super) struct LibpqVerifier {
     /// The trusted certificate authorities. With `None`, every certificate is accepted.
     authorities: Option<Vec<CertificateDer<'static>>>,
     /// True if the certificate must also be valid for the host's name, as with `sslmode=verify-full`.
@@ -33,12 +33,12 @@ pub(super) struct Verifier {
     algorithms: WebPkiSupportedAlgorithms,
 }
 
-impl Verifier {
+impl LibpqVerifier {
     pub(super) fn new(authorities: Option<Vec<CertificateDer<'static>>>, checks_name: bool) -> Self {
         Self {
             authorities,
             checks_name,
-            algorithms: provider().signature_verification_algorithms,
+            algorithms: crypto_provider().signature_verification_algorithms,
         }
     }
 
@@ -65,7 +65,7 @@ impl Verifier {
     }
 }
 
-impl ServerCertVerifier for Verifier {
+impl ServerCertVerifier for LibpqVerifier {
     fn verify_server_cert(
         &self,
         der: &CertificateDer<'_>,
@@ -84,7 +84,7 @@ impl ServerCertVerifier for Verifier {
             Err(error) => return refuse(format!("cannot be read: {error}")),
         };
 
-        if !is_valid(&certificate, now) {
+        if !is_valid_at(&certificate, now) {
             let from = certificate.tbs_certificate().validity().not_before;
             let to = certificate.tbs_certificate().validity().not_after;
             return refuse(format!("is valid only from {from} to {to}"));
@@ -98,7 +98,7 @@ impl ServerCertVerifier for Verifier {
             let mut authorities = authorities
                 .iter()
                 .filter_map(|authority| Certificate::from_der(authority).ok());
-            if !authorities.any(|authority| is_valid(&authority, now) && self.has_signed(&authority, &certificate)) {
+            if !authorities.any(|authority| is_valid_at(&authority, now) && self.has_signed(&authority, &certificate)) {
                 return refuse(format!(
                     "is not from an authority in sslrootcert: add its issuer, {issuer}"
                 ));
@@ -117,8 +117,8 @@ impl ServerCertVerifier for Verifier {
         }
 
         let host = name.to_str();
-        let names = names(&certificate, &host);
-        if self.checks_name && !names.iter().any(|name| matches(name, &host)) {
+        let names = certificate_names(&certificate, &host);
+        if self.checks_name && !names.iter().any(|name| name_matches(name, &host)) {
             let names = Vec::from_iter(names).join(", ");
             return refuse(format!(
                 "is not for {host}, but for {names:?}: use such a host, or sslmode=verify-ca"
@@ -158,7 +158,7 @@ impl ServerCertVerifier for Verifier {
 }
 
 /// Returns whether `now` is within the certificate's period of validity.
-fn is_valid(certificate: &Certificate, now: UnixTime) -> bool {
+fn is_valid_at(certificate: &Certificate, now: UnixTime) -> bool {
     let validity = certificate.tbs_certificate().validity();
     let [from, to] = [validity.not_before, validity.not_after].map(|time| time.to_unix_duration().as_secs());
     (from..=to).contains(&now.as_secs())
@@ -166,7 +166,7 @@ fn is_valid(certificate: &Certificate, now: UnixTime) -> bool {
 
 /// Returns the names in a certificate against which `host` is matched. These are the subject alternative names, and
 /// also the common name if no alternative name is of the same kind as `host` (DNS name or IP address).
-fn names(certificate: &Certificate, host: &str) -> BTreeSet<String> {
+fn certificate_names(certificate: &Certificate, host: &str) -> BTreeSet<String> {
     let signed = certificate.tbs_certificate();
     let Ok(alternatives) = signed.get_extension::<SubjectAltName>() else {
         return BTreeSet::new();
@@ -195,7 +195,7 @@ fn names(certificate: &Certificate, host: &str) -> BTreeSet<String> {
 }
 
 /// Returns whether a name in a certificate matches the host. A leading `*` stands for exactly one label.
-fn matches(name: &str, host: &str) -> bool {
+fn name_matches(name: &str, host: &str) -> bool {
     match (name.strip_prefix("*."), host.split_once('.')) {
         (Some(domain), Some((_, rest))) => domain.eq_ignore_ascii_case(rest),
         _ => name.eq_ignore_ascii_case(host),
@@ -222,7 +222,7 @@ mod tests {
         params.signed_by(&KeyPair::generate().unwrap(), issuer).unwrap().into()
     }
 
-    fn accepts(verifier: &Verifier, certificate: &CertificateDer<'_>, host: &str) -> bool {
+    fn accepts(verifier: &LibpqVerifier, certificate: &CertificateDer<'_>, host: &str) -> bool {
         verifier
             .verify_server_cert(certificate, &[], &host.try_into().unwrap(), &[], UnixTime::now())
             .is_ok()
@@ -231,7 +231,7 @@ mod tests {
     #[test]
     fn names_are_matched_as_by_libpq() {
         let (root, issuer) = authority();
-        let verifier = Verifier::new(Some(vec![root]), true);
+        let verifier = LibpqVerifier::new(Some(vec![root]), true);
 
         for (names, host, expected) in [
             (&["db.example.org"][..], "DB.example.org", true),
@@ -258,11 +258,11 @@ mod tests {
         let (other, _) = authority();
         let valid = issue(&issuer, &["db"], 3000);
         let expired = issue(&issuer, &["db"], 2020);
-        let [right, wrong] = [&root, &other].map(|root| Verifier::new(Some(vec![root.clone()]), false));
+        let [right, wrong] = [&root, &other].map(|root| LibpqVerifier::new(Some(vec![root.clone()]), false));
 
         assert!(accepts(&right, &valid, "any") && accepts(&right, &root, "any"));
         assert!(!accepts(&right, &expired, "db") && !accepts(&wrong, &valid, "db"));
-        assert!(accepts(&Verifier::new(None, false), &expired, "any"));
+        assert!(accepts(&LibpqVerifier::new(None, false), &expired, "any"));
 
         let [root, other, valid] = [root, other, valid].map(|der| Certificate::from_der(&der).unwrap());
         assert!(right.has_signed(&root, &valid) && !right.has_signed(&other, &valid));

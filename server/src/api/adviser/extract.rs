@@ -4,7 +4,7 @@
 use serde_json::{Deserializer, Value};
 
 /// The pairs of tags that models put around their thoughts.
-const THOUGHTS: [(&str, &str); 5] = [
+const THOUGHT_TAGS: [(&str, &str); 5] = [
     ("<think>", "</think>"),
     ("<thinking>", "</thinking>"),
     ("<thought>", "</thought>"),
@@ -14,10 +14,10 @@ const THOUGHTS: [(&str, &str); 5] = [
 
 /// The maximum number of apparent starts of an object or a thought that turn out to be none. It bounds the work,
 /// because each may cost a pass over the whole text.
-const MISSES_MAX: usize = 200;
+const FALSE_STARTS_MAX: usize = 200;
 
 #[derive(Debug, Default, PartialEq)]
-pub(super) struct Found {
+pub(super) struct Extraction {
     /// The last object outside thoughts whose `answer` is a string. Earlier objects are drafts or quotations.
     pub(super) advice: Option<Value>,
     /// The remaining text, without thoughts and without objects that have an `answer`.
@@ -26,11 +26,11 @@ pub(super) struct Found {
 
 /// Splits a model's text into the advice and the remaining text. It scans from left to right, so a tag within the
 /// advice is ordinary text, and an object within a thought is not advice.
-pub(super) fn find(mut rest: &str) -> Found {
-    let mut found = Found::default();
+pub(super) fn find_advice(mut rest: &str) -> Extraction {
+    let mut found = Extraction::default();
     let mut false_starts = 0;
-    while let Some(character) = rest.chars().next().filter(|_| false_starts < MISSES_MAX) {
-        if let Some((_, end)) = THOUGHTS.iter().find(|(begin, _)| rest.starts_with(begin)) {
+    while let Some(character) = rest.chars().next().filter(|_| false_starts < FALSE_STARTS_MAX) {
+        if let Some((_, end)) = THOUGHT_TAGS.iter().find(|(begin, _)| rest.starts_with(begin)) {
             match rest.split_once(end) {
                 Some((_, after)) => {
                     rest = after;
@@ -41,9 +41,9 @@ pub(super) fn find(mut rest: &str) -> Found {
                 None if found.text.trim().is_empty() => return found,
                 None => false_starts += 1,
             }
-        } else if let Some(after) = THOUGHTS.iter().find_map(|(_, end)| rest.strip_prefix(end)) {
+        } else if let Some(after) = THOUGHT_TAGS.iter().find_map(|(_, end)| rest.strip_prefix(end)) {
             // Some servers put the opening tag into the prompt, so everything before a lone closing tag was a thought.
-            found = Found::default();
+            found = Extraction::default();
             rest = after;
             continue;
         } else if rest
@@ -82,7 +82,7 @@ mod tests {
         prop::collection::vec(prop::sample::select(pieces), 0..12).prop_map(|pieces| pieces.concat())
     }
 
-    const PROSE: &[&str] = &[
+    const PROSE_PIECES: &[&str] = &[
         "Sure. ",
         "ü",
         "\n",
@@ -96,8 +96,8 @@ mod tests {
         "<",
         "\\",
     ];
-    const THOUGHT: &[&str] = &["hm ", "{", "\"", "{\"answer\":\"draft\",\"job\":{}}", "```", "ü"];
-    const ANY: &[&str] = &[
+    const THOUGHT_PIECES: &[&str] = &["hm ", "{", "\"", "{\"answer\":\"draft\",\"job\":{}}", "```", "ü"];
+    const ANY_PIECES: &[&str] = &[
         "<think>",
         "</think>",
         "[THINK]",
@@ -120,18 +120,18 @@ mod tests {
 
         #[test]
         fn the_advice_is_found_whatever_surrounds_it(
-            thought in noise(THOUGHT), tags in prop::sample::select(&THOUGHTS[..]), is_opened: bool,
-            before in noise(PROSE), answer in noise(ANY), after in noise(PROSE),
+            thought in noise(THOUGHT_PIECES), tags in prop::sample::select(&THOUGHT_TAGS[..]), is_opened: bool,
+            before in noise(PROSE_PIECES), answer in noise(ANY_PIECES), after in noise(PROSE_PIECES),
         ) {
             let advice = json!({ "answer": answer, "job": { "name": answer } });
             let begin = if is_opened { tags.0 } else { "" };
-            let found = find(&format!("{begin}{thought}{}{before}{advice:#}{after}", tags.1));
-            prop_assert_eq!(found, Found { advice: Some(advice), text: before + &after });
+            let found = find_advice(&format!("{begin}{thought}{}{before}{advice:#}{after}", tags.1));
+            prop_assert_eq!(found, Extraction { advice: Some(advice), text: before + &after });
         }
 
         #[test]
-        fn any_text_is_read_and_never_grows(text in noise(ANY)) {
-            prop_assert!(find(&text).text.len() <= text.len());
+        fn any_text_is_read_and_never_grows(text in noise(ANY_PIECES)) {
+            prop_assert!(find_advice(&text).text.len() <= text.len());
         }
     }
 
@@ -139,7 +139,7 @@ mod tests {
     fn a_text_of_nothing_but_beginnings_stays_text() {
         for beginning in ["a<think>", "{\"a\":", "{\""] {
             let text = beginning.repeat(10_000);
-            assert_eq!(find(&text), Found { advice: None, text });
+            assert_eq!(find_advice(&text), Extraction { advice: None, text });
         }
     }
 }

@@ -17,59 +17,66 @@ use control::services::{self, Member, Report, Service, Wanted};
 use gossip_node::http::Problem;
 use tokio::task::spawn_blocking;
 
-use super::prompt::Section;
-use crate::api::access::{Account, Sight};
-use crate::api::{App, broken, problem};
-use crate::clock::wall;
-use crate::logs::Log;
-use crate::store::readers::Lane;
-use crate::store::{EventFilter, Kinds, Store, no_job};
+use super::prompt::PromptSection;
+use crate::api::access::{Account, Visibility};
+use crate::api::{App, internal_error, refusal_to_problem};
+use crate::clock::wall_time;
+use crate::logs::TaskLog;
+use crate::store::readers::ReadLane;
+use crate::store::{EventFilter, EventKinds, Store, unknown_job};
 
 /// The number of recent events that the model gets.
-const EVENTS: u64 = 30;
+const RECENT_EVENTS_MAX: u64 = 30;
 
 /// The maximum number of tasks whose output is quoted.
-const TAILS: usize = 4;
+const QUOTED_TASKS_MAX: usize = 4;
 /// The number of bytes that are quoted from the end of each task's output.
 const TAIL_BYTES: usize = 600;
 
 /// Returns the sections of the prompt. With `job`, they begin with that job's state and output.
-pub(super) async fn gather(app: &Arc<App>, account: &Account, job: Option<JobId>) -> Result<Vec<Section>, Problem> {
+pub(super) async fn gather(
+    app: &Arc<App>,
+    account: &Account,
+    job: Option<JobId>,
+) -> Result<Vec<PromptSection>, Problem> {
     let mut sections = match job {
-        Some(job) => about_job(app, account, job).await?,
+        Some(job) => job_sections(app, account, job).await?,
         None => Vec::new(),
     };
 
     let name = account.name.clone();
-    let filter = EventFilter { kinds: Some(Kinds::All), ..EventFilter::default() };
+    let filter = EventFilter {
+        kinds: Some(EventKinds::All),
+        ..EventFilter::default()
+    };
     let read = move |store: &Store| {
         Ok((
             store.hosts()?,
             store.components()?,
             store.services()?,
-            store.events(&filter, EVENTS, &name)?,
+            store.events(&filter, RECENT_EVENTS_MAX, &name)?,
         ))
     };
-    let (mut hosts, mut components, mut services, events) = app.read_in(Lane::List, read).await?;
+    let (mut hosts, mut components, mut services, events) = app.read_in(ReadLane::List, read).await?;
 
-    services.retain(|service| account.need(Role::Viewer, &service.cluster).is_ok());
-    hosts.retain(|host| account.sees(host));
+    services.retain(|service| account.require_role(Role::Viewer, &service.cluster).is_ok());
+    hosts.retain(|host| account.can_view(host));
     let visible_hosts: BTreeSet<&str> = hosts.iter().map(|host| host.name.as_str()).collect();
-    app.mark_absent(&mut components);
+    app.mark_absent_components(&mut components);
     components.retain(|row| row.component.state != Health::Healthy && visible_hosts.contains(row.host.as_str()));
 
     sections.extend([
-        Section::new("Hosts with problems", absent(app, &hosts)),
-        Section::new(
+        PromptSection::new("Hosts with problems", describe_absent_hosts(app, &hosts)),
+        PromptSection::new(
             "Components that are not healthy",
-            components.iter().map(component).collect(),
+            components.iter().map(describe_component).collect(),
         ),
-        Section::new("Services", members(app, &services, &hosts)),
-        Section::new(
-            &format!("Events before {}, the newest first", wall()),
-            events.iter().rev().map(event).collect(),
+        PromptSection::new("Services", describe_services(app, &services, &hosts)),
+        PromptSection::new(
+            &format!("Events before {}, the newest first", wall_time()),
+            events.iter().rev().map(describe_event).collect(),
         ),
-        Section::new(
+        PromptSection::new(
             "All hosts",
             hosts
                 .iter()
@@ -81,7 +88,7 @@ pub(super) async fn gather(app: &Arc<App>, account: &Account, job: Option<JobId>
 }
 
 /// Describes each host that is not connected, or that gossip considers dead.
-fn absent(app: &App, hosts: &[Host]) -> Vec<String> {
+fn describe_absent_hosts(app: &App, hosts: &[Host]) -> Vec<String> {
     let connected = app
         .shared
         .connected
@@ -100,7 +107,7 @@ fn absent(app: &App, hosts: &[Host]) -> Vec<String> {
 
 /// Describes each service in one line, followed by a line for each of its unhealthy members. Services that should be
 /// running and have problems come first.
-fn members(app: &App, services: &[Service], hosts: &[Host]) -> Vec<String> {
+fn describe_services(app: &App, services: &[Service], hosts: &[Host]) -> Vec<String> {
     let connected = app
         .shared
         .connected
@@ -149,13 +156,13 @@ fn member_problem(service: &str, member: &Member, row: Option<&Host>, is_connect
     (state != services::State::Healthy).then(|| format!("{service}, {role} on {host}: {} {detail}", state.name()))
 }
 
-fn component(HostComponent { host, component, .. }: &HostComponent) -> String {
+fn describe_component(HostComponent { host, component, .. }: &HostComponent) -> String {
     let state = component.state.name();
     let reason = component.reason.as_deref().unwrap_or_default();
     format!("{} {} on {host}: {state} {reason}", component.name, component.version)
 }
 
-fn event(Event { at, what, job, host, detail, .. }: &Event) -> String {
+fn describe_event(Event { at, what, job, host, detail, .. }: &Event) -> String {
     let job = job.map(|job| format!(" job {job}")).unwrap_or_default();
     let host = host.as_ref().map(|host| format!(" {host}")).unwrap_or_default();
     format!("{at} {what}{job}{host} {detail}")
@@ -163,12 +170,12 @@ fn event(Event { at, what, job, host, detail, .. }: &Event) -> String {
 
 /// Returns a section about a job and its tasks, and sections with the end of their output. Failed tasks come first,
 /// then running ones.
-async fn about_job(app: &Arc<App>, account: &Account, id: JobId) -> Result<Vec<Section>, Problem> {
+async fn job_sections(app: &Arc<App>, account: &Account, id: JobId) -> Result<Vec<PromptSection>, Problem> {
     let visibility = app.check_job(account, id, Role::Viewer).await?;
     let mut saved = app
         .read(move |store| store.job(id))
         .await?
-        .ok_or_else(|| problem(no_job(id)))?;
+        .ok_or_else(|| refusal_to_problem(unknown_job(id)))?;
     saved
         .tasks
         .sort_by_key(|task| (task.state != State::Failed, task.state != State::Running));
@@ -182,7 +189,7 @@ async fn about_job(app: &Arc<App>, account: &Account, id: JobId) -> Result<Vec<S
     );
     let stages = stages
         .iter()
-        .map(|stage| format!("stage {}: {}", stage.number, action(&stage.action)));
+        .map(|stage| format!("stage {}: {}", stage.number, describe_action(&stage.action)));
     let tasks = tasks.iter().map(|Task { stage, host, state, reason, .. }| {
         format!(
             "stage {stage} on {host}: {} {}",
@@ -190,22 +197,22 @@ async fn about_job(app: &Arc<App>, account: &Account, id: JobId) -> Result<Vec<S
             reason.as_deref().unwrap_or_default()
         )
     });
-    let job = Section::new(
+    let job = PromptSection::new(
         &format!("Job {id}"),
         [summary].into_iter().chain(stages).chain(tasks).collect(),
     );
 
-    let data = app.data.clone();
-    let tails = spawn_blocking(move || tails(&data, &saved, visibility))
+    let data = app.data_folder.clone();
+    let tails = spawn_blocking(move || output_tails(&data, &saved, visibility))
         .await
-        .map_err(broken)?;
+        .map_err(internal_error)?;
     let unreadable = |error| Problem::new(503, "no logs", format!("the server cannot read the logs: {error}"));
     let tails = tails.map_err(unreadable)?;
     Ok([job].into_iter().chain(tails).collect())
 }
 
 /// Describes an action without the content of files.
-fn action(action: &Action) -> String {
+fn describe_action(action: &Action) -> String {
     match action.view() {
         ActionView::Step(step, _) => step.to_string(),
         ActionView::Command(exec) => format!("{:?}", exec.command),
@@ -216,7 +223,7 @@ fn action(action: &Action) -> String {
 
 /// Returns a section with the end of the output for each of the first few tasks that have output which
 /// `visibility` permits.
-fn tails(data: &Path, saved: &SavedJob, visibility: Sight) -> io::Result<Vec<Section>> {
+fn output_tails(data: &Path, saved: &SavedJob, visibility: Visibility) -> io::Result<Vec<PromptSection>> {
     let is_hidden = |task: &Task| {
         saved
             .stages
@@ -226,13 +233,19 @@ fn tails(data: &Path, saved: &SavedJob, visibility: Sight) -> io::Result<Vec<Sec
     let has_output = |task: &&Task| (task.log_bytes > 0 || task.state == State::Running) && !is_hidden(task);
 
     let tail = |task: &Task| {
-        let log = Log::open(data, task)?;
+        let log = TaskLog::open(data, task)?;
         let part = log.read(log.end().saturating_sub(TAIL_BYTES as u64), TAIL_BYTES)?;
         let title = format!("End of the output of stage {} on {}", task.stage, task.host);
-        Ok(Section::tail(&title, &String::from_utf8_lossy(&part.data)))
+        Ok(PromptSection::from_output(&title, &String::from_utf8_lossy(&part.data)))
     };
 
-    saved.tasks.iter().filter(has_output).take(TAILS).map(tail).collect()
+    saved
+        .tasks
+        .iter()
+        .filter(has_output)
+        .take(QUOTED_TASKS_MAX)
+        .map(tail)
+        .collect()
 }
 
 #[cfg(test)]

@@ -23,40 +23,40 @@ use tokio::sync::Semaphore;
 
 use crate::api::App;
 use crate::api::access::Account;
-use crate::driver::Message;
+use crate::driver::DriverMessage;
 use crate::error::Error;
 use crate::settings::Model;
-use model::Endpoint;
-use reply::Reply;
+use model::ModelEndpoint;
+use reply::ModelReply;
 
 /// The maximum number of questions that may wait for the model at once.
-const OPEN_MAX: usize = 4;
+const OPEN_QUESTIONS_MAX: usize = 4;
 
 /// The maximum length of the reason for dropping a proposed job, in bytes.
-const REASON_MAX: usize = 600;
+const REASON_BYTES_MAX: usize = 600;
 
 pub(crate) struct Adviser {
-    endpoint: Endpoint,
+    endpoint: ModelEndpoint,
     /// The name of the model.
-    name: String,
+    model_name: String,
     /// Has one permit for each question that may wait for the model.
-    room: Semaphore,
+    permits: Semaphore,
 }
 
 impl Adviser {
     pub(crate) fn new(model: &Model) -> Result<Self, Error> {
-        if !(1..=prompt::NAME_MAX).contains(&model.name.len()) {
+        if !(1..=prompt::MODEL_NAME_BYTES_MAX).contains(&model.name.len()) {
             return Err(Error(format!(
                 "--llm-model needs the name of a model, of at most {} bytes",
-                prompt::NAME_MAX
+                prompt::MODEL_NAME_BYTES_MAX
             )));
         }
 
-        let endpoint = Endpoint::new(model).map_err(|reason| Error(format!("--llm: {reason}")))?;
+        let endpoint = ModelEndpoint::new(model).map_err(|reason| Error(format!("--llm: {reason}")))?;
         Ok(Self {
             endpoint,
-            name: model.name.clone(),
-            room: Semaphore::new(OPEN_MAX),
+            model_name: model.name.clone(),
+            permits: Semaphore::new(OPEN_QUESTIONS_MAX),
         })
     }
 
@@ -70,12 +70,12 @@ impl Adviser {
         job: Option<JobId>,
         dry_run: bool,
     ) -> Result<Value, Problem> {
-        account.need_somewhere(Role::Viewer)?;
+        account.require_role_somewhere(Role::Viewer)?;
         let question =
-            prompt::question(question).map_err(|detail| Problem::new(400, "not valid", detail).at("question"))?;
+            prompt::clean_question(question).map_err(|detail| Problem::new(400, "not valid", detail).at("question"))?;
 
         let facts = facts::gather(app, account, job).await?;
-        let request = prompt::request(&self.name, self.endpoint.format, &question, &facts);
+        let request = prompt::build_request(&self.model_name, self.endpoint.format, &question, &facts);
         if dry_run {
             return Ok(json!({ "request": request }));
         }
@@ -84,16 +84,16 @@ impl Adviser {
             Problem::new(
                 429,
                 "too many questions",
-                format!("{OPEN_MAX} wait for the model: ask later"),
+                format!("{OPEN_QUESTIONS_MAX} wait for the model: ask later"),
             )
         };
-        let _permit = self.room.try_acquire().map_err(busy)?;
+        let _permit = self.permits.try_acquire().map_err(busy)?;
         let advice = self
             .endpoint
             .complete(&request)
             .await
-            .and_then(|response| reply::read(&response));
-        let Reply { answer, mut job } = advice.map_err(|reason| {
+            .and_then(|response| reply::parse_completion(&response));
+        let ModelReply { answer, mut job } = advice.map_err(|reason| {
             Problem::new(
                 502,
                 "no advice",
@@ -102,10 +102,13 @@ impl Adviser {
         })?;
 
         if let Ok(Some(proposed)) = &job
-            && let Some(reason) = objection(app, account, proposed).await?
+            && let Some(reason) = refusal_reason(app, account, proposed).await?
         {
             // Sanitise the reason, because it may quote the model's output.
-            job = Err(text::clean(&reply::printable(&reason).replace('\n', " "), REASON_MAX));
+            job = Err(text::clean(
+                &reply::printable(&reason).replace('\n', " "),
+                REASON_BYTES_MAX,
+            ));
         }
 
         Ok(match job {
@@ -116,15 +119,16 @@ impl Adviser {
 }
 
 /// Dry-runs a proposed job as this account. Returns the reason if the job is refused, and `None` if it is acceptable.
-async fn objection(app: &Arc<App>, account: &Account, job: &Value) -> Result<Option<String>, Problem> {
+async fn refusal_reason(app: &Arc<App>, account: &Account, job: &Value) -> Result<Option<String>, Problem> {
     let JobSpec { mut job, options, .. } = match serde_path_to_error::deserialize(job) {
         Ok(spec) => spec,
         Err(error) => return Ok(Some(format!("it is no valid job: {error}"))),
     };
 
     let plan = async {
-        app.admit(account, &mut job).await?;
-        app.ask(|reply| Message::Call(Call::Plan(job, options), reply)).await
+        app.admit_job(account, &mut job).await?;
+        app.ask_driver(|reply| DriverMessage::Call(Call::Plan(job, options), reply))
+            .await
     };
     match plan.await {
         Err(problem) if problem.status == 503 => Err(problem),

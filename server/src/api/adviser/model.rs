@@ -9,38 +9,38 @@ use hyper::body::Bytes;
 use hyper::header::{AUTHORIZATION, HeaderName, HeaderValue};
 use hyper::{Request, StatusCode, Uri};
 use serde_json::Value;
-use server_base::address::Address;
+use server_base::address::ServiceAddress;
 use server_base::tls;
 use tokio::time::timeout;
 use tokio_rustls::rustls::ClientConfig;
 
-use super::prompt::Format;
+use super::prompt::ResponseFormat;
 use super::reply::printable;
 use crate::http_client;
 use crate::settings::Model;
 
 /// The timeout for the whole exchange. A request is never retried, because the user is waiting and each attempt may
 /// cost money.
-const TIME_MAX: Duration = Duration::from_secs(120);
+const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The maximum size of a response, in bytes.
-const RESPONSE_MAX: usize = 1 << 20;
+const RESPONSE_BYTES_MAX: usize = 1 << 20;
 /// The maximum number of bytes that are quoted from the server's error message.
-const QUOTE_MAX: usize = 300;
+const QUOTE_BYTES_MAX: usize = 300;
 
-pub(super) struct Endpoint {
+pub(super) struct ModelEndpoint {
     /// The address as `HOST:PORT`.
     server: String,
     tls: Option<Arc<ClientConfig>>,
     path: Uri,
     /// The API key, and the name and value of the header that carries it.
     key: Option<(String, HeaderName, HeaderValue)>,
-    pub(super) format: Format,
+    pub(super) format: ResponseFormat,
 }
 
-impl Endpoint {
+impl ModelEndpoint {
     pub(super) fn new(model: &Model) -> Result<Self, String> {
-        let address = Address::parse(
+        let address = ServiceAddress::parse(
             &model.url,
             "http",
             [80, 443],
@@ -54,9 +54,9 @@ impl Endpoint {
 
         let option = |name: &str| address.options.get(name).map(String::as_str);
         let format = match option("format") {
-            None | Some("json_schema") => Format::JsonSchema,
-            Some("json_object") => Format::JsonObject,
-            Some("text") => Format::Text,
+            None | Some("json_schema") => ResponseFormat::JsonSchema,
+            Some("json_object") => ResponseFormat::JsonObject,
+            Some("text") => ResponseFormat::Text,
             Some(_) => return Err("`format=` is json_schema, json_object or text".to_owned()),
         };
 
@@ -99,7 +99,7 @@ impl Endpoint {
 
         Ok(Self {
             server: server.clone(),
-            tls: tls::config(&address)?,
+            tls: tls::client_config(&address)?,
             path,
             key: key.transpose()?,
             format,
@@ -113,8 +113,13 @@ impl Endpoint {
     /// Requests a chat completion, and returns the body of the response. The text of an error completes the sentence
     /// "the model …".
     pub(super) async fn complete(&self, request: &Value) -> Result<Bytes, String> {
-        let too_slow = |_| format!("has not answered within {} s: use a faster one", TIME_MAX.as_secs());
-        let (status, body) = timeout(TIME_MAX, self.exchange(request))
+        let too_slow = |_| {
+            format!(
+                "has not answered within {} s: use a faster one",
+                EXCHANGE_TIMEOUT.as_secs()
+            )
+        };
+        let (status, body) = timeout(EXCHANGE_TIMEOUT, self.exchange(request))
             .await
             .map_err(too_slow)?
             .map_err(|error| format!("cannot be reached: {error}. Start it, or correct the server's --llm"))?;
@@ -125,9 +130,9 @@ impl Endpoint {
             StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => Err(format!(
                 "responds with {status}: check the server's HEARSAY_LLM_KEY, and ?key-header= in its --llm"
             )),
-            StatusCode::BAD_REQUEST | StatusCode::UNPROCESSABLE_ENTITY if self.format != Format::Text => {
-                let message = self.explain(&body);
-                let simpler_format = if self.format == Format::JsonSchema {
+            StatusCode::BAD_REQUEST | StatusCode::UNPROCESSABLE_ENTITY if self.format != ResponseFormat::Text => {
+                let message = self.error_message(&body);
+                let simpler_format = if self.format == ResponseFormat::JsonSchema {
                     "json_object"
                 } else {
                     "text"
@@ -139,25 +144,25 @@ impl Endpoint {
                     message.trim_end_matches('.')
                 ))
             }
-            _ => Err(format!("responds with {status}: {}", self.explain(&body))),
+            _ => Err(format!("responds with {status}: {}", self.error_message(&body))),
         }
     }
 
     /// Sends the request and reads the response. Dropping the future closes the connection, which stops the model.
-    async fn exchange(&self, request: &Value) -> Result<(StatusCode, Bytes), http_client::Failure> {
+    async fn exchange(&self, request: &Value) -> Result<(StatusCode, Bytes), http_client::HttpClientError> {
         let mut head = Request::builder().uri(self.path.clone());
         if let Some((_, name, value)) = &self.key {
             head = head.header(name, value);
         }
-        let (head, body) = http_client::post(&self.server, self.tls.as_ref(), head, request.to_string())
+        let (head, body) = http_client::post_json(&self.server, self.tls.as_ref(), head, request.to_string())
             .await?
             .into_parts();
-        let body = Limited::new(body, RESPONSE_MAX).collect().await?.to_bytes();
+        let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await?.to_bytes();
         Ok((head.status, body))
     }
 
     /// Extracts the message from an error response in any of the usual forms, and removes the API key from it.
-    fn explain(&self, body: &[u8]) -> String {
+    fn error_message(&self, body: &[u8]) -> String {
         let body: Value = serde_json::from_slice(body).unwrap_or_default();
         let message = [&body["error"]["message"], &body["error"], &body["message"]]
             .into_iter()
@@ -166,7 +171,7 @@ impl Endpoint {
         if let Some((key, ..)) = &self.key {
             message = message.replace(key, "…");
         }
-        text::clean(&message, QUOTE_MAX)
+        text::clean(&message, QUOTE_BYTES_MAX)
     }
 }
 
@@ -184,7 +189,10 @@ mod tests {
             ("apiversion=1", "api-version="),
         ] {
             let model = Model::new(format!("http://127.0.0.1/v1?{query}"), "m".to_owned(), None);
-            assert!(Endpoint::new(&model).err().expect(query).contains(reason), "{query}");
+            assert!(
+                ModelEndpoint::new(&model).err().expect(query).contains(reason),
+                "{query}"
+            );
         }
     }
 }

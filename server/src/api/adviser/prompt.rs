@@ -7,17 +7,17 @@ use serde_json::{Value, json};
 use super::reply::printable;
 
 /// The maximum size of a request as JSON, in bytes.
-const REQUEST_MAX: usize = 8192;
+const REQUEST_BYTES_MAX: usize = 8192;
 
 /// The maximum length of a model's name, in bytes.
-pub(super) const NAME_MAX: usize = 200;
+pub(super) const MODEL_NAME_BYTES_MAX: usize = 200;
 /// The maximum length of a question, in bytes after encoding as JSON.
-const QUESTION_MAX: usize = 2000;
+const QUESTION_BYTES_MAX: usize = 2000;
 /// The maximum length of one line of facts, in bytes.
-const LINE_MAX: usize = 600;
+const LINE_BYTES_MAX: usize = 600;
 
 /// The bytes reserved in each section for the line that says how many lines were omitted.
-const OMISSION: usize = 32;
+const OMISSION_NOTE_BYTES: usize = 32;
 
 const INSTRUCTIONS: &str = "\
     You advise an administrator of hosts that Hearsay manages. Answer the question briefly from the facts, and say \
@@ -31,7 +31,7 @@ const INSTRUCTIONS: &str = "\
 /// The `response_format` with which a request demands JSON, in addition to its instructions. It is configurable because
 /// servers refuse formats that they do not know.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub(super) enum Format {
+pub(super) enum ResponseFormat {
     JsonSchema,
     JsonObject,
     Text,
@@ -39,17 +39,17 @@ pub(super) enum Format {
 
 /// A titled list of facts of one kind, with the most important first.
 #[derive(Debug)]
-pub(super) struct Section {
+pub(super) struct PromptSection {
     title: String,
     lines: Vec<String>,
     /// True for a task's output, whose last lines matter most. They are then stored in reverse order.
     is_reversed: bool,
 }
 
-impl Section {
+impl PromptSection {
     pub(super) fn new(title: &str, lines: Vec<String>) -> Self {
         // Each fact is put on one line, so that no part of it looks like a title.
-        let clean = |line: String| text::clean(printable(&line).replace('\n', " ").trim_end(), LINE_MAX);
+        let clean = |line: String| text::clean(printable(&line).replace('\n', " ").trim_end(), LINE_BYTES_MAX);
         let lines = lines.into_iter().map(|line| format!("- {}\n", clean(line))).collect();
         Self {
             title: format!("{title}:\n"),
@@ -59,7 +59,7 @@ impl Section {
     }
 
     /// Creates a section from a task's output. When it is shortened, the last lines are kept.
-    pub(super) fn tail(title: &str, output: &str) -> Self {
+    pub(super) fn from_output(title: &str, output: &str) -> Self {
         Self {
             is_reversed: true,
             ..Self::new(title, output.lines().rev().map(str::to_owned).collect())
@@ -67,7 +67,7 @@ impl Section {
     }
 
     /// Renders the section with only its `count` most important lines.
-    fn text(&self, count: usize) -> String {
+    fn render(&self, count: usize) -> String {
         let omission = match (self.lines.len() - count, count) {
             (0, 0) => "- none\n".to_owned(),
             (0, _) => String::new(),
@@ -87,28 +87,31 @@ impl Section {
 }
 
 /// Returns the number of bytes that a text takes inside a JSON string.
-fn cost(text: &str) -> usize {
+fn json_length(text: &str) -> usize {
     json!(text).to_string().len() - 2
 }
 
 /// Removes unprintable characters from a question, and checks that it is neither empty nor too long.
-pub(super) fn question(text: &str) -> Result<String, String> {
+pub(super) fn clean_question(text: &str) -> Result<String, String> {
     let question = printable(text).trim().to_owned();
-    match cost(&question) {
+    match json_length(&question) {
         0 => Err("the question is empty: ask something, such as \"why did job 7 fail?\"".to_owned()),
-        1..=QUESTION_MAX => Ok(question),
+        1..=QUESTION_BYTES_MAX => Ok(question),
         bytes => Err(format!(
-            "the question has {bytes} bytes, and may have {QUESTION_MAX}: shorten it"
+            "the question has {bytes} bytes, and may have {QUESTION_BYTES_MAX}: shorten it"
         )),
     }
 }
 
 /// Returns the body of a request for a chat completion. The sections take turns to add one line each, until the request
 /// is full.
-pub(super) fn request(model: &str, format: Format, question: &str, sections: &[Section]) -> Value {
-    let section_overhead: usize = sections.iter().map(|section| cost(&section.title) + OMISSION).sum();
-    let bytes_without_facts = body(model, format, question, "").to_string().len();
-    let mut bytes_left = REQUEST_MAX.saturating_sub(bytes_without_facts + section_overhead);
+pub(super) fn build_request(model: &str, format: ResponseFormat, question: &str, sections: &[PromptSection]) -> Value {
+    let section_overhead: usize = sections
+        .iter()
+        .map(|section| json_length(&section.title) + OMISSION_NOTE_BYTES)
+        .sum();
+    let bytes_without_facts = request_body(model, format, question, "").to_string().len();
+    let mut bytes_left = REQUEST_BYTES_MAX.saturating_sub(bytes_without_facts + section_overhead);
 
     let mut counts = vec![0; sections.len()];
     let turns = sections.iter().map(|section| section.lines.len()).max().unwrap_or(0);
@@ -117,7 +120,7 @@ pub(super) fn request(model: &str, format: Format, question: &str, sections: &[S
             if let Some(rest) = section
                 .lines
                 .get(turn)
-                .and_then(|line| bytes_left.checked_sub(cost(line)))
+                .and_then(|line| bytes_left.checked_sub(json_length(line)))
             {
                 bytes_left = rest;
                 *count = turn + 1;
@@ -128,12 +131,12 @@ pub(super) fn request(model: &str, format: Format, question: &str, sections: &[S
     let facts: String = sections
         .iter()
         .zip(counts)
-        .map(|(section, count)| section.text(count))
+        .map(|(section, count)| section.render(count))
         .collect();
-    body(model, format, question, &facts)
+    request_body(model, format, question, &facts)
 }
 
-fn body(model: &str, format: Format, question: &str, facts: &str) -> Value {
+fn request_body(model: &str, format: ResponseFormat, question: &str, facts: &str) -> Value {
     let mut body = json!({
         "model": model,
         "messages": [
@@ -143,15 +146,17 @@ fn body(model: &str, format: Format, question: &str, facts: &str) -> Value {
     });
 
     body["response_format"] = match format {
-        Format::JsonSchema => json!({ "type": "json_schema", "json_schema": { "name": "advice", "schema": schema() } }),
-        Format::JsonObject => json!({ "type": "json_object" }),
-        Format::Text => return body,
+        ResponseFormat::JsonSchema => {
+            json!({ "type": "json_schema", "json_schema": { "name": "advice", "schema": reply_schema() } })
+        }
+        ResponseFormat::JsonObject => json!({ "type": "json_object" }),
+        ResponseFormat::Text => return body,
     };
     body
 }
 
 /// Returns the JSON schema of the model's reply.
-fn schema() -> Value {
+fn reply_schema() -> Value {
     let object = |properties: Value| {
         let required: Vec<&String> = properties.as_object().into_iter().flat_map(|it| it.keys()).collect();
         json!({ "type": "object", "required": required, "properties": properties, "additionalProperties": false })
@@ -195,19 +200,19 @@ mod tests {
         };
         let output = format!("{}last", "line\n".repeat(5000));
         let sections = [
-            Section::new("A", lines("a")),
-            Section::new("B", lines("b")),
-            Section::tail("C", &output),
+            PromptSection::new("A", lines("a")),
+            PromptSection::new("B", lines("b")),
+            PromptSection::from_output("C", &output),
         ];
 
-        let request = request(
-            &"m".repeat(NAME_MAX),
-            Format::JsonSchema,
-            &question(&"\"".repeat(1000)).unwrap(),
+        let request = build_request(
+            &"m".repeat(MODEL_NAME_BYTES_MAX),
+            ResponseFormat::JsonSchema,
+            &clean_question(&"\"".repeat(1000)).unwrap(),
             &sections,
         );
 
-        assert!((REQUEST_MAX - 200..=REQUEST_MAX).contains(&request.to_string().len()));
+        assert!((REQUEST_BYTES_MAX - 200..=REQUEST_BYTES_MAX).contains(&request.to_string().len()));
         let text = request["messages"][1]["content"].as_str().unwrap();
         assert!(
             ["A:\n- a0 \"ä\"\n", "- b9 ", " more)\n", "- line\n- last\n"]
@@ -215,6 +220,6 @@ mod tests {
                 .all(|it| text.contains(it)),
             "{text}"
         );
-        assert!(question(&"\"".repeat(1001)).is_err() && question(" \u{7}\n").is_err());
+        assert!(clean_question(&"\"".repeat(1001)).is_err() && clean_question(" \u{7}\n").is_err());
     }
 }

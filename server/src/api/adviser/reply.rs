@@ -4,10 +4,10 @@
 use control::model::text;
 use serde_json::Value;
 
-use super::extract::{self, Found};
+use super::extract::{self, Extraction};
 
 /// The maximum length of an answer, in bytes.
-const ANSWER_MAX: usize = 16 << 10;
+const ANSWER_BYTES_MAX: usize = 16 << 10;
 
 /// Returns whether a character controls a terminal, reorders the text around it, or cannot be seen.
 fn is_unsafe(character: char) -> bool {
@@ -22,17 +22,17 @@ pub(super) fn printable(text: &str) -> String {
 
 /// A model's advice.
 #[derive(Debug, PartialEq)]
-pub(super) struct Reply {
+pub(super) struct ModelReply {
     pub(super) answer: String,
     /// The job that the model has proposed, if any, or the reason why the proposal was dropped.
     pub(super) job: Result<Option<Value>, String>,
 }
 
 /// Parses a chat completion. The text of an error completes the sentence "the model …".
-pub(super) fn read(response: &[u8]) -> Result<Reply, String> {
+pub(super) fn parse_completion(response: &[u8]) -> Result<ModelReply, String> {
     let response: Value = serde_json::from_slice(response).unwrap_or_default();
     let choice = &response["choices"][0];
-    let content = content(&choice["message"]);
+    let content = message_text(&choice["message"]);
 
     if let ("", Some(message)) = (content.as_str(), response["error"]["message"].as_str()) {
         return Err(format!(
@@ -44,9 +44,12 @@ pub(super) fn read(response: &[u8]) -> Result<Reply, String> {
         return Err("does not respond with a chat completion: does --llm end with /v1?".to_owned());
     }
 
-    let Found { advice, text } = extract::find(&content);
+    let Extraction { advice, text } = extract::find_advice(&content);
     let (answer, job) = match (&advice, choice["finish_reason"].as_str()) {
-        (Some(advice), _) => (advice["answer"].as_str().unwrap_or_default(), proposal(&advice["job"])),
+        (Some(advice), _) => (
+            advice["answer"].as_str().unwrap_or_default(),
+            proposed_job(&advice["job"]),
+        ),
         (None, Some("length")) => {
             return Err("was cut off in its answer: give it a larger context, or ask again".to_owned());
         }
@@ -61,16 +64,16 @@ pub(super) fn read(response: &[u8]) -> Result<Reply, String> {
         (None, _) => (text.as_str(), Ok(None)),
     };
 
-    let answer = text::clean(printable(answer).trim(), ANSWER_MAX);
+    let answer = text::clean(printable(answer).trim(), ANSWER_BYTES_MAX);
     if answer.is_empty() {
         return Err("has given an empty answer: ask again".to_owned());
     }
-    Ok(Reply { answer, job })
+    Ok(ModelReply { answer, job })
 }
 
 /// Returns the text of a message, or its refusal if it has no text. The content may be a list of parts, of which the
 /// model's reasoning is skipped.
-fn content(message: &Value) -> String {
+fn message_text(message: &Value) -> String {
     let parts = message["content"]
         .as_array()
         .map_or(std::slice::from_ref(&message["content"]), Vec::as_slice);
@@ -88,7 +91,7 @@ fn content(message: &Value) -> String {
 }
 
 /// Checks the `job` field of a reply. Returns `None` if no job is proposed, and the reason if the job must be dropped.
-fn proposal(job: &Value) -> Result<Option<Value>, String> {
+fn proposed_job(job: &Value) -> Result<Option<Value>, String> {
     match job {
         Value::Null => Ok(None),
         Value::Object(fields) if fields.is_empty() => Ok(None),
@@ -118,19 +121,19 @@ mod tests {
 
     const ADVICE: &str = r#"{"answer":"a","job":{"name":"n"}}"#;
 
-    fn reply(content: impl Into<Value>, finish_reason: &str) -> Result<Reply, String> {
+    fn reply(content: impl Into<Value>, finish_reason: &str) -> Result<ModelReply, String> {
         let choice = json!({ "message": { "content": content.into() }, "finish_reason": finish_reason });
-        read(json!({ "choices": [choice] }).to_string().as_bytes())
+        parse_completion(json!({ "choices": [choice] }).to_string().as_bytes())
     }
 
     /// Returns a reply with an answer and no job.
-    fn only(answer: &str) -> Reply {
-        Reply { answer: answer.to_owned(), job: Ok(None) }
+    fn answer_only(answer: &str) -> ModelReply {
+        ModelReply { answer: answer.to_owned(), job: Ok(None) }
     }
 
     /// Returns the reply that `ADVICE` should produce.
-    fn advised() -> Reply {
-        Reply {
+    fn expected_advice() -> ModelReply {
+        ModelReply {
             answer: "a".to_owned(),
             job: Ok(Some(json!({ "name": "n" }))),
         }
@@ -140,16 +143,16 @@ mod tests {
     fn anything_that_a_model_writes_is_safe_to_show() {
         assert_eq!(
             reply(r#"{"answer":"a\u001b[2J\r\nb\u202e","job":null}"#, "stop"),
-            Ok(only("a[2J\nb"))
+            Ok(answer_only("a[2J\nb"))
         );
-        assert_eq!(reply("Restart it.", "stop"), Ok(only("Restart it.")));
-        assert_eq!(reply("[1]", "stop"), Ok(only("[1]")));
+        assert_eq!(reply("Restart it.", "stop"), Ok(answer_only("Restart it.")));
+        assert_eq!(reply("[1]", "stop"), Ok(answer_only("[1]")));
         assert_eq!(
-            read(br#"{"error":{"message":"quota"}}"#).unwrap_err(),
+            parse_completion(br#"{"error":{"message":"quota"}}"#).unwrap_err(),
             "responds with an error: quota"
         );
-        assert!(reply(r#"{"answer":" "}"#, "stop").is_err() && read(b"[]").is_err());
-        assert!(read(b"<html>").unwrap_err().contains("/v1"));
+        assert!(reply(r#"{"answer":" "}"#, "stop").is_err() && parse_completion(b"[]").is_err());
+        assert!(parse_completion(b"<html>").unwrap_err().contains("/v1"));
     }
 
     #[test]
@@ -165,14 +168,21 @@ mod tests {
             "[ADVICE]",
             "{\"advice\":ADVICE}",
         ] {
-            assert_eq!(reply(text.replace("ADVICE", ADVICE), "stop"), Ok(advised()), "{text}");
+            assert_eq!(
+                reply(text.replace("ADVICE", ADVICE), "stop"),
+                Ok(expected_advice()),
+                "{text}"
+            );
         }
 
         assert_eq!(
             reply(format!("<think>{ADVICE}</think>\nRestart it."), "stop"),
-            Ok(only("Restart it."))
+            Ok(answer_only("Restart it."))
         );
-        assert_eq!(reply("The log has <think>.", "stop"), Ok(only("The log has <think>.")));
+        assert_eq!(
+            reply("The log has <think>.", "stop"),
+            Ok(answer_only("The log has <think>."))
+        );
     }
 
     #[test]
@@ -185,15 +195,15 @@ mod tests {
             { "type": "text", "text": end },
         ]);
 
-        assert_eq!(reply(parts, "stop"), Ok(advised()));
-        assert_eq!(reply(json!([begin, { "text": end }]), "stop"), Ok(advised()));
+        assert_eq!(reply(parts, "stop"), Ok(expected_advice()));
+        assert_eq!(reply(json!([begin, { "text": end }]), "stop"), Ok(expected_advice()));
         assert_eq!(
             reply(json!([{ "type": "refusal", "refusal": "No." }]), "stop"),
-            Ok(only("No."))
+            Ok(answer_only("No."))
         );
         assert_eq!(
-            read(br#"{"choices":[{"message":{"content":null,"refusal":"No."}}]}"#),
-            Ok(only("No."))
+            parse_completion(br#"{"choices":[{"message":{"content":null,"refusal":"No."}}]}"#),
+            Ok(answer_only("No."))
         );
     }
 
@@ -222,7 +232,7 @@ mod tests {
             assert!(reply(content, "stop").unwrap_err().contains("empty answer"));
         }
 
-        assert_eq!(reply(format!("{ADVICE}\n\n\n"), "length"), Ok(advised()));
+        assert_eq!(reply(format!("{ADVICE}\n\n\n"), "length"), Ok(expected_advice()));
     }
 
     #[test]
@@ -235,6 +245,6 @@ mod tests {
             assert!(reply(text, "stop").unwrap().job.unwrap_err().contains(reason), "{text}");
         }
 
-        assert_eq!(reply(r#"{"answer":"a","job":{}}"#, "stop"), Ok(only("a")));
+        assert_eq!(reply(r#"{"answer":"a","job":{}}"#, "stop"), Ok(answer_only("a")));
     }
 }

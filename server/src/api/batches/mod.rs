@@ -21,22 +21,22 @@ use control::model::time::Time;
 use gossip_node::http::{Body, Parameters, Problem, Segment};
 use serde::{Deserialize, Serialize};
 
-use super::access::{Account, Sight};
+use super::access::{Account, Visibility};
 use super::job_view::OptionsView;
-use super::jobs::request_key;
-use super::{App, Routes, Shares, broken, limit, problem};
-use crate::driver::Message;
+use super::jobs::idempotency_key;
+use super::{App, AppState, Routes, internal_error, list_limit, refusal_to_problem};
+use crate::driver::DriverMessage;
 use crate::driver::batches::{self, no_batch};
 use crate::secret;
 use crate::store::batches::ItemFilter;
-use crate::store::readers::Lane;
+use crate::store::readers::ReadLane;
 
 /// The largest number of batches in one response. It is low because each batch lists all its hosts.
-const LIST_MAX: u64 = 100;
+const LISTED_BATCHES_MAX: u64 = 100;
 
 /// A batch as the API shows it.
 #[derive(Serialize)]
-struct View {
+struct BatchView {
     id: BatchId,
     state: job::State,
     pending: u32,
@@ -69,25 +69,25 @@ struct View {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Page {
+struct BatchListQuery {
     after: Option<BatchId>,
     limit: Option<u64>,
 }
 
-type Accepted = Result<(StatusCode, Json<View>), Problem>;
+type BatchResponse = Result<(StatusCode, Json<BatchView>), Problem>;
 
 pub(super) fn routes() -> Routes {
     vec![
         ("/api/batches", get(list).post(start)),
         ("/api/batches/{id}", get(show).delete(remove)),
         ("/api/batches/{id}/cancel", post(cancel)),
-        ("/api/batches/{id}/items", get(items)),
+        ("/api/batches/{id}/items", get(list_items)),
         ("/api/batches/{id}/output", get(output::page)),
         ("/api/batches/{id}/retry", post(retry)),
     ]
 }
 
-impl From<SavedBatch> for View {
+impl From<SavedBatch> for BatchView {
     fn from(saved: SavedBatch) -> Self {
         let Batch {
             id,
@@ -133,7 +133,7 @@ impl From<SavedBatch> for View {
             retries,
             timeout,
             // The script is left out for everybody. An operator finds it in the job of an item.
-            options: OptionsView::new(&options, Sight::Viewer),
+            options: OptionsView::new(&options, Visibility::Viewer),
             env_file,
             placeholder: placeholder.unwrap_or_else(|| PLACEHOLDER.to_owned()),
             expand,
@@ -146,80 +146,84 @@ impl From<SavedBatch> for View {
 }
 
 impl App {
-    async fn batch(self: &Arc<Self>, id: BatchId) -> Result<SavedBatch, Problem> {
+    async fn read_batch(self: &Arc<Self>, id: BatchId) -> Result<SavedBatch, Problem> {
         self.read(move |store| store.batch(id))
             .await?
-            .ok_or_else(|| problem(no_batch(id)))
+            .ok_or_else(|| refusal_to_problem(no_batch(id)))
     }
 
     /// Reads the batch whose number is `text`, and checks that the account has `role` in all its clusters. A batch that
     /// the account may not view counts as missing.
     async fn check_batch(self: &Arc<Self>, account: &Account, text: &str, role: Role) -> Result<SavedBatch, Problem> {
         let not_a_number = |_| Problem::new(404, "not found", format!("`{text}` is not the number of a batch"));
-        let saved = self.batch(text.parse().map_err(not_a_number)?).await?;
+        let saved = self.read_batch(text.parse().map_err(not_a_number)?).await?;
 
         let require_in_all_clusters = |role| {
             saved
                 .batch
                 .hosts
                 .values()
-                .try_for_each(|cluster| account.need(role, cluster))
+                .try_for_each(|cluster| account.require_role(role, cluster))
         };
-        require_in_all_clusters(Role::Viewer).map_err(|_| problem(no_batch(saved.batch.id)))?;
+        require_in_all_clusters(Role::Viewer).map_err(|_| refusal_to_problem(no_batch(saved.batch.id)))?;
         require_in_all_clusters(role)?;
         Ok(saved)
     }
 
     /// Sends a request about a batch to the driver (the thread that decides about jobs), and returns the batch's
     /// number.
-    async fn change_batch(&self, message: batches::Message) -> Result<BatchId, Problem> {
-        match self.ask(|reply| Message::Batch(message, reply)).await? {
+    async fn change_batch(&self, message: batches::BatchMessage) -> Result<BatchId, Problem> {
+        match self.ask_driver(|reply| DriverMessage::Batch(message, reply)).await? {
             Answer::Job(id) => Ok(id),
-            _ => Err(broken("the batch has no number")),
+            _ => Err(internal_error("the batch has no number")),
         }
     }
 
     /// Sends a request about a batch to the driver, and responds with status 202 and the batch.
-    async fn accept_batch(self: &Arc<Self>, message: batches::Message) -> Accepted {
+    async fn accept_batch(self: &Arc<Self>, message: batches::BatchMessage) -> BatchResponse {
         let id = self.change_batch(message).await?;
-        Ok((StatusCode::ACCEPTED, Json(self.batch(id).await?.into())))
+        Ok((StatusCode::ACCEPTED, Json(self.read_batch(id).await?.into())))
     }
 }
 
 /// `GET /api/batches`
 async fn list(
-    State(app): Shares,
+    State(app): AppState,
     Extension(account): Extension<Account>,
-    Parameters(page): Parameters<Page>,
-) -> Result<Json<Vec<View>>, Problem> {
-    let limit = limit(page.limit).min(LIST_MAX);
+    Parameters(page): Parameters<BatchListQuery>,
+) -> Result<Json<Vec<BatchView>>, Problem> {
+    let limit = list_limit(page.limit).min(LISTED_BATCHES_MAX);
     let batches = app
-        .read_in(Lane::List, move |store| store.batches(page.after, limit, &account.name))
+        .read_in(ReadLane::List, move |store| {
+            store.batches(page.after, limit, &account.name)
+        })
         .await?;
-    Ok(Json(batches.into_iter().map(View::from).collect()))
+    Ok(Json(batches.into_iter().map(BatchView::from).collect()))
 }
 
 /// `GET /api/batches/{id}`
 async fn show(
-    State(app): Shares,
+    State(app): AppState,
     Extension(account): Extension<Account>,
     Segment(id): Segment,
-) -> Result<Json<View>, Problem> {
+) -> Result<Json<BatchView>, Problem> {
     Ok(Json(app.check_batch(&account, &id, Role::Viewer).await?.into()))
 }
 
 /// `GET /api/batches/{id}/items`
-async fn items(
-    State(app): Shares,
+async fn list_items(
+    State(app): AppState,
     Extension(account): Extension<Account>,
     Segment(id): Segment,
     Parameters(filter): Parameters<ItemFilter>,
 ) -> Result<Json<Vec<Item>>, Problem> {
     let SavedBatch { batch, progress, .. } = app.check_batch(&account, &id, Role::Viewer).await?;
     let next = progress.next;
-    let limit = limit(filter.limit);
+    let limit = list_limit(filter.limit);
     let mut items = app
-        .read_in(Lane::List, move |store| store.items(batch.id, &filter, next, limit))
+        .read_in(ReadLane::List, move |store| {
+            store.batch_items(batch.id, &filter, next, limit)
+        })
         .await?;
 
     // Cancelling or retrying a batch does not rewrite its items' rows, so their states are corrected here.
@@ -231,15 +235,15 @@ async fn items(
 
 /// `POST /api/batches`
 async fn start(
-    State(app): Shares,
+    State(app): AppState,
     Extension(account): Extension<Account>,
     headers: HeaderMap,
     Body(mut batch): Body<NewBatch>,
-) -> Accepted {
+) -> BatchResponse {
     let hash = || secret::hash(&serde_json::to_string(&batch).unwrap_or_default());
-    let key = request_key(&headers)?.map(|key| (key.to_owned(), hash()));
+    let key = idempotency_key(&headers)?.map(|key| (key.to_owned(), hash()));
 
-    app.narrow(&account, vec![&mut batch.on]).await?;
+    app.restrict_to_operable(&account, vec![&mut batch.on]).await?;
     // The first name in backticks in the error message is the field that is wrong.
     batch
         .check()
@@ -247,7 +251,7 @@ async fn start(
 
     let request = key.clone().map(|(key, _)| (account.name.clone(), key));
     let earlier_batch = app
-        .read(move |store| request.map_or(Ok(None), |(who, key)| store.batch_request(&who, &key)))
+        .read(move |store| request.map_or(Ok(None), |(who, key)| store.batch_by_request_key(&who, &key)))
         .await?;
     let list = match (batch.items.take(), batch.artifact.take()) {
         // A repeated request needs no list, so it gets its batch even if the artifact has been deleted since.
@@ -261,33 +265,40 @@ async fn start(
     start.list = list;
     start.key = key;
     let (status, mut view) = app
-        .accept_batch(batches::Message::Request(Request::Start(Box::new(start))))
+        .accept_batch(batches::BatchMessage::Request(Request::Start(Box::new(start))))
         .await?;
     view.replayed = earlier_batch.is_some();
     Ok((status, view))
 }
 
 /// `POST /api/batches/{id}/cancel`
-async fn cancel(State(app): Shares, Extension(account): Extension<Account>, Segment(id): Segment) -> Accepted {
+async fn cancel(State(app): AppState, Extension(account): Extension<Account>, Segment(id): Segment) -> BatchResponse {
     let batch = app.check_batch(&account, &id, Role::Operator).await?.batch.id;
-    app.accept_batch(batches::Message::Request(Request::Cancel { who: account.name, batch }))
-        .await
+    app.accept_batch(batches::BatchMessage::Request(Request::Cancel {
+        who: account.name,
+        batch,
+    }))
+    .await
 }
 
 /// `POST /api/batches/{id}/retry`
-async fn retry(State(app): Shares, Extension(account): Extension<Account>, Segment(id): Segment) -> Accepted {
+async fn retry(State(app): AppState, Extension(account): Extension<Account>, Segment(id): Segment) -> BatchResponse {
     let batch = app.check_batch(&account, &id, Role::Operator).await?.batch.id;
-    app.accept_batch(batches::Message::Retry(account.name, batch)).await
+    app.accept_batch(batches::BatchMessage::Retry(account.name, batch))
+        .await
 }
 
 /// `DELETE /api/batches/{id}`. This deletes the record of what ran, so it needs the role admin.
 async fn remove(
-    State(app): Shares,
+    State(app): AppState,
     Extension(account): Extension<Account>,
     Segment(id): Segment,
 ) -> Result<StatusCode, Problem> {
     let batch = app.check_batch(&account, &id, Role::Admin).await?.batch.id;
-    app.change_batch(batches::Message::Request(Request::Remove { who: account.name, batch }))
-        .await?;
+    app.change_batch(batches::BatchMessage::Request(Request::Remove {
+        who: account.name,
+        batch,
+    }))
+    .await?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -14,40 +14,40 @@ use control::model::job::{self, JobId, Task};
 use gossip_node::http::{Parameters, Problem, Segment};
 use serde::{Deserialize, Serialize};
 
-use super::View;
-use crate::api::Shares;
+use super::BatchView;
+use crate::api::AppState;
 use crate::api::access::Account;
-use crate::files::{blocking, disk_problem};
-use crate::logs::Log;
-use crate::store::readers::Lane;
+use crate::files::{disk_problem, run_blocking};
+use crate::logs::TaskLog;
+use crate::store::readers::ReadLane;
 
 /// The largest number of items on a page.
-const ITEMS_MAX: u32 = 256;
+const PAGE_ITEMS_MAX: u32 = 256;
 
 /// The largest number of bytes of output on a page.
-const BYTES_MAX: usize = 512 << 10;
+const PAGE_BYTES_MAX: usize = 512 << 10;
 
 /// A place in the batch's output: the number of an item, and a byte offset in that item's output.
 #[derive(Clone, Copy, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub(super) struct Position {
+pub(super) struct OutputPosition {
     number: u32,
     offset: u64,
 }
 
 /// One page of a batch's output.
 #[derive(Serialize)]
-pub(super) struct Page {
-    batch: View,
-    parts: Vec<Part>,
+pub(super) struct OutputPage {
+    batch: BatchView,
+    parts: Vec<OutputPart>,
     /// The position at which the next page begins, or `None` after the last item. A page ends before the first item
     /// that has not ended yet.
-    next: Option<Position>,
+    next: Option<OutputPosition>,
 }
 
 /// Consecutive bytes of an item's output. Each item that has ended has at least one part.
 #[derive(Serialize)]
-struct Part {
+struct OutputPart {
     number: u32,
     item: String,
     state: job::State,
@@ -57,7 +57,7 @@ struct Part {
     /// The number of bytes before this part that the server does not have.
     lost: u64,
     #[serde(flatten)]
-    data: Data,
+    data: OutputData,
     /// True if this is the item's last part.
     last: bool,
 }
@@ -65,34 +65,34 @@ struct Part {
 /// Output as text if it is valid UTF-8, and as base64 otherwise.
 #[derive(Serialize)]
 #[serde(rename_all = "snake_case")]
-enum Data {
+enum OutputData {
     Text(String),
     Base64(String),
 }
 
 /// `GET /api/batches/{id}/output`
 pub(super) async fn page(
-    State(app): Shares,
+    State(app): AppState,
     Extension(account): Extension<Account>,
     Segment(id): Segment,
-    Parameters(from): Parameters<Position>,
-) -> Result<Json<Page>, Problem> {
+    Parameters(from): Parameters<OutputPosition>,
+) -> Result<Json<OutputPage>, Problem> {
     let saved = app.check_batch(&account, &id, Role::Viewer).await?;
 
     let id = saved.batch.id;
     let progress = saved.progress.clone();
-    let data = app.data.clone();
+    let data = app.data_folder.clone();
     let items = app
-        .read_in(Lane::List, move |store| {
-            store.items_with_tasks(id, from.number, ITEMS_MAX)
+        .read_in(ReadLane::List, move |store| {
+            store.items_with_tasks(id, from.number, PAGE_ITEMS_MAX)
         })
         .await?;
-    let read = blocking(move || read(&data, &progress, items, from)).await;
+    let read = run_blocking(move || read_parts(&data, &progress, items, from)).await;
     let (parts, next) = read.map_err(|error| disk_problem(&error))?;
 
     // Items from the number `fresh` on have never started, so they have no output.
     let has_more = next.number < saved.progress.fresh || saved.progress.state.is_open();
-    Ok(Json(Page {
+    Ok(Json(OutputPage {
         batch: saved.into(),
         parts,
         next: has_more.then_some(next),
@@ -101,21 +101,21 @@ pub(super) async fn page(
 
 /// Reads the items' logs from `position` until the page is full, or an item has not ended. Returns the parts, and
 /// the position after them. `data` is the server's data folder.
-fn read(
+fn read_parts(
     data: &Path,
     progress: &Progress,
     items: Vec<(Item, Task)>,
-    mut position: Position,
-) -> io::Result<(Vec<Part>, Position)> {
+    mut position: OutputPosition,
+) -> io::Result<(Vec<OutputPart>, OutputPosition)> {
     let mut parts = Vec::new();
-    let mut bytes_left = BYTES_MAX;
+    let mut bytes_left = PAGE_BYTES_MAX;
     for (row, task) in items {
         let state = progress.state_of(row.number, Some(row.state));
         if state.is_open() {
             break;
         }
 
-        let log = Log::open(data, &task)?;
+        let log = TaskLog::open(data, &task)?;
         let end = log.end().max(task.log_bytes);
         loop {
             if bytes_left == 0 {
@@ -134,11 +134,13 @@ fn read(
             position.offset = offset + length as u64;
             bytes_left -= length;
 
-            let data = String::from_utf8(chunk.data)
-                .map_or_else(|error| Data::Base64(STANDARD.encode(error.as_bytes())), Data::Text);
+            let data = String::from_utf8(chunk.data).map_or_else(
+                |error| OutputData::Base64(STANDARD.encode(error.as_bytes())),
+                OutputData::Text,
+            );
             let Item { number, item, reason, job, host, .. } = row.clone();
             let last = position.offset >= end;
-            parts.push(Part {
+            parts.push(OutputPart {
                 number,
                 item,
                 state,
@@ -150,7 +152,7 @@ fn read(
                 last,
             });
             if last {
-                position = Position { number: number + 1, offset: 0 };
+                position = OutputPosition { number: number + 1, offset: 0 };
                 break;
             }
         }

@@ -18,17 +18,17 @@ use control::model::text;
 use gossip_node::http::{Problem, Segment};
 
 use super::access::Account;
-use super::jobs::request_key;
-use super::{App, Routes, Shares, broken};
-use crate::clock::wall;
-use crate::schedules::{Note, Schedule};
+use super::jobs::idempotency_key;
+use super::{App, AppState, Routes, internal_error};
+use crate::clock::wall_time;
+use crate::schedules::{Schedule, ScheduleNote};
 use crate::secret;
 use crate::store::Store;
-use crate::store::readers::Lane;
-use crate::store::schedules::Change;
-use runs::Started;
+use crate::store::readers::ReadLane;
+use crate::store::schedules::ScheduleChange;
+use runs::StartedRun;
 pub(crate) use runs::{Scheduler, run_due};
-use view::{Details, View};
+use view::{ScheduleDetails, ScheduleView};
 
 pub(super) fn routes() -> Routes {
     vec![
@@ -42,16 +42,16 @@ pub(super) fn routes() -> Routes {
             "/api/schedules/{name}/resume",
             post(async |app, account, name| set_paused(app, account, name, false).await),
         ),
-        ("/api/schedules/{name}/run", post(run)),
+        ("/api/schedules/{name}/run", post(run_on_request)),
     ]
 }
 
 /// Fails with status 403 unless the account has `role` in all clusters of the schedule.
-fn need(account: &Account, role: Role, schedule: &Schedule) -> Result<(), Problem> {
+fn require_schedule_role(account: &Account, role: Role, schedule: &Schedule) -> Result<(), Problem> {
     schedule
         .clusters
         .iter()
-        .try_for_each(|cluster| account.need(role, cluster))
+        .try_for_each(|cluster| account.require_role(role, cluster))
 }
 
 impl App {
@@ -59,9 +59,9 @@ impl App {
     /// view counts as missing.
     async fn check_schedule(self: &Arc<Self>, account: &Account, name: &str, role: Role) -> Result<Schedule, Problem> {
         let schedule = self
-            .schedule(name)
+            .read_schedule(name)
             .await?
-            .filter(|schedule| need(account, Role::Viewer, schedule).is_ok());
+            .filter(|schedule| require_schedule_role(account, Role::Viewer, schedule).is_ok());
         let schedule = schedule.ok_or_else(|| {
             let name = text::clean(name, text::NAME_MAX);
             Problem::new(
@@ -70,7 +70,7 @@ impl App {
                 format!("there is no schedule {name}: `hearsay schedule ls` lists them"),
             )
         })?;
-        need(account, role, &schedule)?;
+        require_schedule_role(account, role, &schedule)?;
         Ok(schedule)
     }
 
@@ -86,54 +86,57 @@ impl App {
             self.scheduler.changed.notify_one();
             result
         };
-        tokio::spawn(locked).await.map_err(broken)?
+        tokio::spawn(locked).await.map_err(internal_error)?
     }
 }
 
 /// `GET /api/schedules`
-async fn list(State(app): Shares, Extension(account): Extension<Account>) -> Result<Json<Vec<View>>, Problem> {
+async fn list(
+    State(app): AppState,
+    Extension(account): Extension<Account>,
+) -> Result<Json<Vec<ScheduleView>>, Problem> {
     let read = move |store: &Store| {
         let visible = store
             .schedules()?
             .into_iter()
-            .filter(|schedule| need(&account, Role::Viewer, schedule).is_ok());
-        visible.map(|schedule| View::read(store, schedule, 1)).collect()
+            .filter(|schedule| require_schedule_role(&account, Role::Viewer, schedule).is_ok());
+        visible.map(|schedule| ScheduleView::read(store, schedule, 1)).collect()
     };
-    app.read_in(Lane::List, read).await.map(Json)
+    app.read_in(ReadLane::List, read).await.map(Json)
 }
 
 /// `GET /api/schedules/{name}`
 async fn show(
-    State(app): Shares,
+    State(app): AppState,
     Extension(account): Extension<Account>,
     Segment(name): Segment,
-) -> Result<Json<Details>, Problem> {
+) -> Result<Json<ScheduleDetails>, Problem> {
     let schedule = app.check_schedule(&account, &name, Role::Viewer).await?;
-    let work = app.work(&schedule).await?;
-    Details::read(&app, &account, schedule, work).await.map(Json)
+    let work = app.read_schedule_work(&schedule).await?;
+    ScheduleDetails::read(&app, &account, schedule, work).await.map(Json)
 }
 
 /// `DELETE /api/schedules/{name}`
 async fn remove(
-    State(app): Shares,
+    State(app): AppState,
     Extension(account): Extension<Account>,
     Segment(name): Segment,
 ) -> Result<StatusCode, Problem> {
     let change = Arc::clone(&app).change_schedules(async move {
         let schedule = app.check_schedule(&account, &name, Role::Operator).await?;
-        let note = Note::new(&account.name, "schedule.removed", "removed");
-        app.save_schedule(&schedule, Change::Remove, vec![note]).await
+        let note = ScheduleNote::new(&account.name, "schedule.removed", "removed");
+        app.save_schedule(&schedule, ScheduleChange::Remove, vec![note]).await
     });
     change.await.map(|()| StatusCode::NO_CONTENT)
 }
 
 /// `POST /api/schedules/{name}/pause` and `POST /api/schedules/{name}/resume`
 async fn set_paused(
-    State(app): Shares,
+    State(app): AppState,
     Extension(account): Extension<Account>,
     Segment(name): Segment,
     paused: bool,
-) -> Result<Json<View>, Problem> {
+) -> Result<Json<ScheduleView>, Problem> {
     let change = Arc::clone(&app).change_schedules(async move {
         let mut schedule = app.check_schedule(&account, &name, Role::Operator).await?;
         if schedule.timing.is_none() {
@@ -147,32 +150,33 @@ async fn set_paused(
         if schedule.paused != paused {
             schedule.paused = paused;
             // Due times before this moment are skipped without being reported.
-            schedule.progress.begin(wall());
+            schedule.progress.begin(wall_time());
             let (what, detail) = if paused {
                 ("schedule.paused", "paused")
             } else {
                 ("schedule.resumed", "resumed")
             };
-            let note = Note::new(&account.name, what, detail);
-            app.save_schedule(&schedule, Change::Progress, vec![note]).await?;
+            let note = ScheduleNote::new(&account.name, what, detail);
+            app.save_schedule(&schedule, ScheduleChange::Progress, vec![note])
+                .await?;
         }
 
-        app.read(move |store| View::read(store, schedule, 1)).await
+        app.read(move |store| ScheduleView::read(store, schedule, 1)).await
     });
     change.await.map(Json)
 }
 
 /// `POST /api/schedules/{name}/run`
-async fn run(
-    State(app): Shares,
+async fn run_on_request(
+    State(app): AppState,
     Extension(account): Extension<Account>,
     Segment(name): Segment,
     headers: HeaderMap,
-) -> Result<(StatusCode, Json<Started>), Problem> {
+) -> Result<(StatusCode, Json<StartedRun>), Problem> {
     // A run always needs an idempotency key, so a request without one gets a random key.
-    let key = match request_key(&headers)? {
+    let key = match idempotency_key(&headers)? {
         Some(key) => secret::hash_request(&(&account.name, key)),
-        None => secret::text(&secret::draw().map_err(broken)?),
+        None => secret::encode(&secret::generate().map_err(internal_error)?),
     };
 
     let change = Arc::clone(&app).change_schedules(async move {

@@ -19,18 +19,18 @@ use tracing::warn;
 
 use crate::api::App;
 use crate::api::access::Account;
-use crate::clock::wall;
-use crate::driver::Message;
-use crate::schedules::{Kind, Note, Schedule, Work};
+use crate::clock::wall_time;
+use crate::driver::DriverMessage;
+use crate::schedules::{Schedule, ScheduleNote, ScheduledWork, WorkKind};
 use crate::store::Store;
-use crate::store::readers::Lane;
-use crate::store::schedules::Change;
+use crate::store::readers::ReadLane;
+use crate::store::schedules::ScheduleChange;
 
 /// The pause before the next poll after a failure of the database.
-const RETRY_PAUSE: Duration = Duration::from_secs(5);
+const RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// The maximum length of the reason for a skipped run, in bytes. A refusal may name a hundred hosts.
-const REASON_MAX: usize = 1000;
+const REASON_BYTES_MAX: usize = 1000;
 
 /// The state that the HTTP routes share with the task that starts due runs.
 pub(crate) struct Scheduler {
@@ -39,7 +39,7 @@ pub(crate) struct Scheduler {
     /// Notifies the task that due times may have changed.
     pub(crate) changed: Notify,
     /// The time of the server's start, from which the steady clock counts.
-    started: Instant,
+    started_at: Instant,
 }
 
 impl Default for Scheduler {
@@ -47,15 +47,15 @@ impl Default for Scheduler {
         Self {
             lock: Mutex::default(),
             changed: Notify::new(),
-            started: Instant::now(),
+            started_at: Instant::now(),
         }
     }
 }
 
 /// The response to a request for a run.
 #[derive(Serialize)]
-pub(crate) struct Started {
-    kind: Kind,
+pub(crate) struct StartedRun {
+    kind: WorkKind,
     /// The job of the run. It is `None` if the schedule runs `hearsay update sync`, and no host needs the update.
     job: Option<JobId>,
     /// True if an earlier request with the same idempotency key had already started the job.
@@ -75,69 +75,71 @@ pub(crate) async fn run_due(app: Arc<App>) {
 
 /// Polls every schedule. Returns the time until the next poll, or `None` if no schedule has due times.
 async fn poll_all(app: &Arc<App>) -> Option<Duration> {
-    let schedules = match app.read_in(Lane::List, Store::schedules).await {
+    let schedules = match app.read_in(ReadLane::List, Store::schedules).await {
         Ok(schedules) => schedules,
         Err(problem) => {
             warn!("cannot read the schedules: {}", problem.detail);
-            return Some(RETRY_PAUSE);
+            return Some(RETRY_DELAY);
         }
     };
 
     let mut wake_at = None;
     for schedule in schedules {
         let name = schedule.name.clone();
-        let pause = poll(app, schedule).await.unwrap_or_else(|problem| {
+        let pause = poll_schedule(app, schedule).await.unwrap_or_else(|problem| {
             warn!(schedule = name, "cannot run the schedule: {}", problem.detail);
-            Some(RETRY_PAUSE)
+            Some(RETRY_DELAY)
         });
-        let poll_at = pause.map(|pause| app.scheduler.started.elapsed() + pause);
+        let poll_at = pause.map(|pause| app.scheduler.started_at.elapsed() + pause);
         wake_at = wake_at.into_iter().chain(poll_at).min();
     }
 
-    wake_at.map(|at| at.saturating_sub(app.scheduler.started.elapsed()).min(POLL_INTERVAL))
+    wake_at.map(|at| at.saturating_sub(app.scheduler.started_at.elapsed()).min(POLL_INTERVAL))
 }
 
 /// Starts the schedule's run if one is due. Returns the time until its next poll, or `None` if it has no due times.
-async fn poll(app: &Arc<App>, mut schedule: Schedule) -> Result<Option<Duration>, Problem> {
+async fn poll_schedule(app: &Arc<App>, mut schedule: Schedule) -> Result<Option<Duration>, Problem> {
     let calendar = schedule.calendar()?;
     let is_due = calendar
         .as_ref()
-        .is_some_and(|calendar| schedule.progress.is_due(wall(), calendar));
+        .is_some_and(|calendar| schedule.progress.is_due(wall_time(), calendar));
     if is_due || schedule.progress.claim().is_some() {
         let _guard = app.scheduler.lock.lock().await;
         // Read the schedule again, because it may have changed before the lock was taken.
-        let Some(fresh) = app.schedule(&schedule.name).await? else {
+        let Some(fresh) = app.read_schedule(&schedule.name).await? else {
             return Ok(None);
         };
         schedule = fresh;
         app.run_if_due(&mut schedule).await?;
     }
 
-    Ok(calendar.map(|calendar| schedule.progress.poll_timeout(wall(), &calendar)))
+    Ok(calendar.map(|calendar| schedule.progress.poll_timeout(wall_time(), &calendar)))
 }
 
 /// Callers of the methods that change a schedule must hold the lock of the [`Scheduler`].
 impl App {
-    pub(crate) async fn schedule(self: &Arc<Self>, name: &str) -> Result<Option<Schedule>, Problem> {
+    pub(crate) async fn read_schedule(self: &Arc<Self>, name: &str) -> Result<Option<Schedule>, Problem> {
         let name = name.to_owned();
         self.read(move |store| store.schedule(&name)).await
     }
 
     /// Reads the job, patch or sync that a schedule runs.
-    pub(crate) async fn work(self: &Arc<Self>, schedule: &Schedule) -> Result<Work, Problem> {
+    pub(crate) async fn read_schedule_work(self: &Arc<Self>, schedule: &Schedule) -> Result<ScheduledWork, Problem> {
         let name = schedule.name.clone();
         let removed = || Problem::new(404, "not found", format!("the schedule {} was removed", schedule.name));
-        self.read(move |store| store.work(&name)).await?.ok_or_else(removed)
+        self.read(move |store| store.schedule_work(&name))
+            .await?
+            .ok_or_else(removed)
     }
 
     /// Saves a change of a schedule, together with the events in `notes`.
     pub(crate) async fn save_schedule(
         &self,
         schedule: &Schedule,
-        change: Change,
-        notes: Vec<Note>,
+        change: ScheduleChange,
+        notes: Vec<ScheduleNote>,
     ) -> Result<(), Problem> {
-        self.ask(|reply| Message::Schedule(Box::new((schedule.clone(), change)), notes, reply))
+        self.ask_driver(|reply| DriverMessage::Schedule(Box::new((schedule.clone(), change)), notes, reply))
             .await
             .map(drop)
     }
@@ -149,12 +151,12 @@ impl App {
         mut schedule: Schedule,
         caller: &Account,
         key: String,
-    ) -> Result<Started, Problem> {
+    ) -> Result<StartedRun, Problem> {
         self.recover_claim(&mut schedule).await?;
 
         let kind = schedule.kind;
         if let Some(job) = self.job_of_key(&schedule.owner, &key).await? {
-            return Ok(Started { kind, job: Some(job), replayed: true });
+            return Ok(StartedRun { kind, job: Some(job), replayed: true });
         }
 
         let (owner, work) = self.select_hosts(&mut schedule).await?;
@@ -162,7 +164,7 @@ impl App {
         schedule
             .clusters
             .iter()
-            .try_for_each(|cluster| caller.need(Role::Operator, cluster))?;
+            .try_for_each(|cluster| caller.require_role(Role::Operator, cluster))?;
 
         let situation = Situation {
             id: &schedule.id,
@@ -176,12 +178,13 @@ impl App {
                 format!("job {job} of an earlier run has not ended: wait, or cancel it"),
             )
         })?;
-        self.save_schedule(&schedule, Change::Progress, Vec::new()).await?;
+        self.save_schedule(&schedule, ScheduleChange::Progress, Vec::new())
+            .await?;
 
         let submitted = work.submit(self, owner, Some(&key)).await;
-        self.settle_claim(&mut schedule, &caller.name, outcome(&submitted)?)
+        self.settle_claim(&mut schedule, &caller.name, claim_outcome(&submitted)?)
             .await?;
-        submitted.map(|job| Started { kind, job, replayed: false })
+        submitted.map(|job| StartedRun { kind, job, replayed: false })
     }
 
     async fn run_if_due(self: &Arc<Self>, schedule: &mut Schedule) -> Result<(), Problem> {
@@ -196,27 +199,31 @@ impl App {
             open: self.open_run(schedule).await?,
         };
         let now = Now {
-            wall: wall(),
-            steady: self.scheduler.started.elapsed(),
+            wall: wall_time(),
+            steady: self.scheduler.started_at.elapsed(),
         };
         let skips = schedule.progress.poll(now, &calendar, situation);
-        self.save_schedule(schedule, Change::Progress, skips.into_iter().map(Note::from).collect())
-            .await?;
+        self.save_schedule(
+            schedule,
+            ScheduleChange::Progress,
+            skips.into_iter().map(ScheduleNote::from).collect(),
+        )
+        .await?;
 
         let Some(Claim { key, .. }) = schedule.progress.claim().cloned() else {
             return Ok(());
         };
         let outcome = match self.select_hosts(schedule).await {
-            Ok((owner, work)) => outcome(&work.submit(self, owner, Some(&key)).await)?,
-            Err(problem) => refused(&problem),
+            Ok((owner, work)) => claim_outcome(&work.submit(self, owner, Some(&key)).await)?,
+            Err(problem) => refused_outcome(&problem),
         };
         self.settle_claim(schedule, "server", outcome).await
     }
 
     /// Returns the owner's account with its current rights, and the schedule's work. Sets `schedule.clusters` to the
     /// clusters of the hosts that the work selects.
-    async fn select_hosts(self: &Arc<Self>, schedule: &mut Schedule) -> Result<(Account, Work), Problem> {
-        if self.account_since(&schedule.owner).await? != Some(schedule.owner_since) {
+    async fn select_hosts(self: &Arc<Self>, schedule: &mut Schedule) -> Result<(Account, ScheduledWork), Problem> {
+        if self.account_created_at(&schedule.owner).await? != Some(schedule.owner_since) {
             let detail = format!(
                 "its owner {} was removed: take it over with `hearsay schedule add --replace`",
                 schedule.owner
@@ -225,16 +232,16 @@ impl App {
         }
 
         let owner = self.account_named(schedule.owner.clone()).await?;
-        let work = self.work(schedule).await?;
+        let work = self.read_schedule_work(schedule).await?;
         // Check this first, because an owner without any role would get the misleading error that there is no host.
-        owner.need_somewhere(Role::Operator)?;
+        owner.require_role_somewhere(Role::Operator)?;
 
         schedule.clusters = work.clusters(self, &owner).await?;
         Ok((owner, work))
     }
 
     /// Returns the creation time of an account, or `None` if the account does not exist.
-    pub(crate) async fn account_since(self: &Arc<Self>, name: &str) -> Result<Option<Time>, Problem> {
+    pub(crate) async fn account_created_at(self: &Arc<Self>, name: &str) -> Result<Option<Time>, Problem> {
         let name = name.to_owned();
         self.read(move |store| Ok(store.accounts(Some(&name))?.first().map(|account| account.created_at)))
             .await
@@ -260,20 +267,24 @@ impl App {
         } else {
             None
         };
-        let started = job.map(|id| Note {
+        let started = job.map(|id| ScheduleNote {
             job,
-            ..Note::new(who, "schedule.started", format!("started job {id}"))
+            ..ScheduleNote::new(who, "schedule.started", format!("started job {id}"))
         });
-        let skipped = schedule.progress.settle(wall(), outcome).map(Note::from);
-        self.save_schedule(schedule, Change::Progress, started.into_iter().chain(skipped).collect())
-            .await
+        let skipped = schedule.progress.settle(wall_time(), outcome).map(ScheduleNote::from);
+        self.save_schedule(
+            schedule,
+            ScheduleChange::Progress,
+            started.into_iter().chain(skipped).collect(),
+        )
+        .await
     }
 
     /// Returns the job that `author` submitted with the idempotency key `key`, if there is one.
     async fn job_of_key(self: &Arc<Self>, author: &str, key: &str) -> Result<Option<JobId>, Problem> {
         let author = author.to_owned();
         let key = key.to_owned();
-        self.read(move |store| Ok(store.request(&author, &key)?.map(|(job, _)| job)))
+        self.read(move |store| Ok(store.job_by_request_key(&author, &key)?.map(|(job, _)| job)))
             .await
     }
 
@@ -308,14 +319,14 @@ impl App {
 ///
 /// Fails after a server error, because it is then unknown whether the work was saved. The claim remains for the next
 /// poll to settle.
-fn outcome(submitted: &Result<Option<JobId>, Problem>) -> Result<Outcome, Problem> {
+fn claim_outcome(submitted: &Result<Option<JobId>, Problem>) -> Result<Outcome, Problem> {
     match submitted {
         Ok(job) => Ok(Outcome::Accepted(*job)),
         Err(problem) if problem.status >= 500 => Err(problem.clone()),
-        Err(problem) => Ok(refused(problem)),
+        Err(problem) => Ok(refused_outcome(problem)),
     }
 }
 
-fn refused(problem: &Problem) -> Outcome {
-    Outcome::Refused(text::clean(&problem.detail, REASON_MAX))
+fn refused_outcome(problem: &Problem) -> Outcome {
+    Outcome::Refused(text::clean(&problem.detail, REASON_BYTES_MAX))
 }

@@ -14,15 +14,15 @@ use control::schedules::{Calendar as _, Progress};
 use gossip_node::http::{Body, Parameters, Problem};
 use serde::Deserialize;
 
-use super::need;
-use super::view::Details;
+use super::require_schedule_role;
+use super::view::ScheduleDetails;
 use crate::api::access::Account;
-use crate::api::{App, Shares, broken};
-use crate::clock::wall;
-use crate::schedules::{CronCalendar, Note, Schedule, Sync, Timing, Work};
+use crate::api::{App, AppState, internal_error};
+use crate::clock::wall_time;
+use crate::schedules::{CronCalendar, Schedule, ScheduleNote, ScheduledWork, SyncOptions, Timing};
 use crate::secret;
 use crate::store::Store;
-use crate::store::schedules::Change;
+use crate::store::schedules::ScheduleChange;
 
 /// The largest number of schedules on a server.
 const SCHEDULES_MAX: u64 = 1000;
@@ -35,25 +35,25 @@ pub(super) struct NewSchedule {
     zone: Option<String>,
     job: Option<JobSpec>,
     patch: Option<Box<NewPatch>>,
-    sync: Option<Sync>,
+    sync: Option<SyncOptions>,
 }
 
 #[derive(Clone, Copy, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub(super) struct Options {
+pub(super) struct SaveScheduleQuery {
     replace: bool,
     dry_run: bool,
 }
 
 /// `POST /api/schedules`
 pub(super) async fn add(
-    State(app): Shares,
+    State(app): AppState,
     Extension(account): Extension<Account>,
-    Parameters(options): Parameters<Options>,
+    Parameters(options): Parameters<SaveScheduleQuery>,
     Body(new): Body<NewSchedule>,
-) -> Result<(StatusCode, Json<Details>), Problem> {
-    account.need_somewhere(Role::Operator)?;
-    let (name, timing, work) = new.check()?;
+) -> Result<(StatusCode, Json<ScheduleDetails>), Problem> {
+    account.require_role_somewhere(Role::Operator)?;
+    let (name, timing, work) = new.validate()?;
     Arc::clone(&app)
         .change_schedules(async move { app.add_schedule(account, name, timing, work, options).await })
         .await
@@ -65,7 +65,7 @@ fn invalid(field: &str, detail: impl Into<String>) -> Problem {
 
 impl NewSchedule {
     /// Validates the request, and returns the schedule's name, its times if it has any, and its work.
-    fn check(self) -> Result<(String, Option<Timing>, Work), Problem> {
+    fn validate(self) -> Result<(String, Option<Timing>, ScheduledWork), Problem> {
         let Self { name, cron, zone, job, patch, sync } = self;
         text::check_name("the schedule", &name).map_err(|detail| invalid("name", detail))?;
 
@@ -81,10 +81,10 @@ impl NewSchedule {
                 if spec.job.name.is_empty() {
                     spec.job.name.clone_from(&name);
                 }
-                Work::Job(spec)
+                ScheduledWork::Job(spec)
             }
-            (None, Some(patch), None) => Work::Patch(patch),
-            (None, None, Some(sync)) => Work::Sync(sync),
+            (None, Some(patch), None) => ScheduledWork::Patch(patch),
+            (None, None, Some(sync)) => ScheduledWork::Sync(sync),
             _ => {
                 return Err(invalid(
                     "job",
@@ -100,7 +100,7 @@ impl NewSchedule {
 /// Validates a cron expression and its time zone, and returns both in their normal form.
 fn check_timing(cron: &str, zone: &str) -> Result<Timing, Problem> {
     let calendar = CronCalendar::new(cron, zone)?;
-    if calendar.after(wall()).is_none() {
+    if calendar.after(wall_time()).is_none() {
         return Err(invalid(
             "cron",
             format!("the cron expression {cron:?} is never due: check its day and month"),
@@ -108,7 +108,7 @@ fn check_timing(cron: &str, zone: &str) -> Result<Timing, Problem> {
     }
     Ok(Timing {
         cron: Vec::from_iter(cron.split_whitespace()).join(" "),
-        zone: calendar.zone().to_owned(),
+        zone: calendar.zone_name().to_owned(),
     })
 }
 
@@ -119,14 +119,14 @@ impl App {
         account: Account,
         name: String,
         timing: Option<Timing>,
-        work: Work,
-        Options { replace, dry_run }: Options,
-    ) -> Result<(StatusCode, Json<Details>), Problem> {
-        let old = self.check_name(&account, &name, replace).await?;
+        work: ScheduledWork,
+        SaveScheduleQuery { replace, dry_run }: SaveScheduleQuery,
+    ) -> Result<(StatusCode, Json<ScheduleDetails>), Problem> {
+        let old = self.check_schedule_name(&account, &name, replace).await?;
 
         // Hold this lock, so that no artifact is deleted between its check and the saving of the schedule that keeps
         // it.
-        let _catalogue = self.artifacts.catalogue.lock().await;
+        let _catalogue = self.artifacts.catalogue_lock.lock().await;
         let clusters = work.clusters(self, &account).await?;
         // Without an idempotency key, `submit` is a dry run that only validates the work.
         let warning = match work.clone().submit(self, account.clone(), None).await {
@@ -138,11 +138,11 @@ impl App {
         };
 
         let removed = || Problem::new(403, "not allowed", "the account was removed");
-        let owner_since = self.account_since(&account.name).await?.ok_or_else(removed)?;
-        let now = wall();
+        let owner_since = self.account_created_at(&account.name).await?.ok_or_else(removed)?;
+        let now = wall_time();
         let id = match &old {
             Some(old) => old.id.clone(),
-            None => secret::text(&secret::draw().map_err(broken)?),
+            None => secret::encode(&secret::generate().map_err(internal_error)?),
         };
         let mut schedule = Schedule {
             name,
@@ -170,12 +170,12 @@ impl App {
             let when = schedule.timing.as_ref().map_or("on request".to_owned(), |timing| {
                 format!("at {} in {}", timing.cron, timing.zone)
             });
-            let note = Note::new(&account.name, what, format!("runs {when} as {}", account.name));
-            self.save_schedule(&schedule, Change::Work(work.clone()), vec![note])
+            let note = ScheduleNote::new(&account.name, what, format!("runs {when} as {}", account.name));
+            self.save_schedule(&schedule, ScheduleChange::Work(work.clone()), vec![note])
                 .await?;
         }
 
-        let mut details = Details::read(self, &account, schedule, work).await?;
+        let mut details = ScheduleDetails::read(self, &account, schedule, work).await?;
         details.warning = warning;
         let status = if dry_run || old.is_some() {
             StatusCode::OK
@@ -187,22 +187,22 @@ impl App {
 
     /// Checks that the account may save a schedule under this name, and that the server has room for it. Returns the
     /// existing schedule that would be replaced, if any.
-    async fn check_name(
+    async fn check_schedule_name(
         self: &Arc<Self>,
         account: &Account,
         name: &str,
         replace: bool,
     ) -> Result<Option<Schedule>, Problem> {
         let conflict = |detail| Err(Problem::new(409, "conflict", detail));
-        match self.schedule(name).await? {
+        match self.read_schedule(name).await? {
             None if self.read(Store::schedule_count).await? >= SCHEDULES_MAX => conflict(format!(
                 "the server has {SCHEDULES_MAX} schedules, which is the limit: remove one"
             )),
             None => Ok(None),
-            Some(old) if need(account, Role::Viewer, &old).is_err() => {
+            Some(old) if require_schedule_role(account, Role::Viewer, &old).is_err() => {
                 conflict(format!("the name {name} is taken: choose another"))
             }
-            Some(old) if replace => need(account, Role::Operator, &old).map(|()| Some(old)),
+            Some(old) if replace => require_schedule_role(account, Role::Operator, &old).map(|()| Some(old)),
             Some(_) => conflict(format!(
                 "there is a schedule {name} already: choose another name, or add --replace (`replace`)"
             )),

@@ -15,38 +15,38 @@ use gossip_node::http::Problem;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::need;
+use super::require_schedule_role;
 use crate::api::App;
-use crate::api::access::{Account, Sight};
+use crate::api::access::{Account, Visibility};
 use crate::api::job_view::StageView;
-use crate::clock::wall;
-use crate::schedules::{Kind, Schedule, Work};
+use crate::clock::wall_time;
+use crate::schedules::{Schedule, ScheduledWork, WorkKind};
 use crate::store::{self, Store};
 
 /// The number of upcoming due times that the details of a schedule show.
-const NEXT: usize = 10;
+const SHOWN_DUE_TIMES: usize = 10;
 /// The maximum number of events that the details of a schedule show.
-const EVENTS: u64 = 20;
+const SHOWN_EVENTS_MAX: u64 = 20;
 
 /// The summary of a schedule.
 #[derive(Serialize)]
-pub(super) struct View {
+pub(super) struct ScheduleView {
     name: String,
-    kind: Kind,
+    kind: WorkKind,
     owner: String,
     clusters: BTreeSet<String>,
     cron: Option<String>,
     zone: Option<String>,
     paused: bool,
     saved_at: Time,
-    next: Vec<Due>,
-    last_run: Option<Run>,
-    last_skip: Option<Skip>,
+    next: Vec<DueTimeView>,
+    last_run: Option<RunView>,
+    last_skip: Option<SkipView>,
 }
 
 /// A time at which a schedule is due.
 #[derive(Serialize)]
-struct Due {
+struct DueTimeView {
     at: Time,
     /// The same time as text, in the schedule's time zone.
     local: String,
@@ -54,14 +54,14 @@ struct Due {
 
 /// A run of a schedule, with the current state of its job.
 #[derive(Serialize)]
-struct Run {
+struct RunView {
     at: Time,
     job: Option<JobId>,
     state: Option<String>,
     ended_at: Option<Time>,
 }
 
-impl Run {
+impl RunView {
     /// Reads the state of the run in which the schedule started `job`. If any run of the schedule has been retried
     /// since, the newest retry is shown instead.
     fn read(store: &Store, schedule: &Schedule, at: Time, job: Option<JobId>) -> store::Result<Self> {
@@ -81,16 +81,16 @@ impl Run {
 
 /// The last time that a schedule skipped a run, and the reason.
 #[derive(Serialize)]
-struct Skip {
+struct SkipView {
     at: Time,
     detail: String,
 }
 
 /// The summary of a schedule together with its saved work and its events.
 #[derive(Serialize)]
-pub(super) struct Details {
+pub(super) struct ScheduleDetails {
     #[serde(flatten)]
-    view: View,
+    view: ScheduleView,
     /// The saved work, as an object whose only key is the kind of the schedule.
     #[serde(flatten)]
     work: Value,
@@ -100,13 +100,13 @@ pub(super) struct Details {
     pub(super) warning: Option<String>,
 }
 
-impl View {
+impl ScheduleView {
     /// Builds the summary of a schedule, with at most `count` upcoming due times.
     pub(super) fn read(store: &Store, schedule: Schedule, count: usize) -> store::Result<Self> {
         let calendar = schedule.calendar().ok().flatten();
         let last_run = schedule.progress.last_run();
         let last_run = last_run
-            .map(|run| Run::read(store, &schedule, run.at, run.job))
+            .map(|run| RunView::read(store, &schedule, run.at, run.job))
             .transpose()?;
 
         let Schedule {
@@ -122,13 +122,13 @@ impl View {
         } = schedule;
         let next = calendar.iter().flat_map(|calendar| {
             progress
-                .upcoming(wall(), calendar)
+                .upcoming(wall_time(), calendar)
                 .take(count)
-                .map(|at| Due { at, local: calendar.local(at) })
+                .map(|at| DueTimeView { at, local: calendar.format_local(at) })
         });
         let last_skip = progress
             .last_skip()
-            .map(|skip| Skip { at: skip.at, detail: skip.to_string() });
+            .map(|skip| SkipView { at: skip.at, detail: skip.to_string() });
         let (cron, zone) = timing.map(|timing| (timing.cron, timing.zone)).unzip();
 
         Ok(Self {
@@ -147,29 +147,29 @@ impl View {
     }
 }
 
-impl Details {
+impl ScheduleDetails {
     /// Builds the details of a schedule, limited to what `account` may see.
     pub(super) async fn read(
         app: &Arc<App>,
         account: &Account,
         schedule: Schedule,
-        work: Work,
+        work: ScheduledWork,
     ) -> Result<Self, Problem> {
-        let visibility = if need(account, Role::Operator, &schedule).is_ok() {
-            Sight::Operator
+        let visibility = if require_schedule_role(account, Role::Operator, &schedule).is_ok() {
+            Visibility::Operator
         } else {
-            Sight::Viewer
+            Visibility::Viewer
         };
         let work = match work {
-            Work::Job(spec) => json!({ "job": job(spec, visibility) }),
-            Work::Patch(_) | Work::Sync(_) => json!(work),
+            ScheduledWork::Job(spec) => json!({ "job": saved_job_json(spec, visibility) }),
+            ScheduledWork::Patch(_) | ScheduledWork::Sync(_) => json!(work),
         };
 
         let account_name = account.name.clone();
         app.read(move |store| {
-            let events = store.schedule_events(&schedule.id, EVENTS, &account_name)?;
+            let events = store.schedule_events(&schedule.id, SHOWN_EVENTS_MAX, &account_name)?;
             Ok(Self {
-                view: View::read(store, schedule, NEXT)?,
+                view: ScheduleView::read(store, schedule, SHOWN_DUE_TIMES)?,
                 work,
                 events,
                 warning: None,
@@ -181,7 +181,7 @@ impl Details {
 
 /// Returns the JSON view of a saved job. Because the job has not been submitted, each stage shows its choice of hosts
 /// instead of a state and tasks.
-fn job(JobSpec { job, options, .. }: JobSpec, visibility: Sight) -> Value {
+fn saved_job_json(JobSpec { job, options, .. }: JobSpec, visibility: Visibility) -> Value {
     let stages = job.stage.into_iter().enumerate().map(|(index, stage)| {
         let NewStage { on, parallel, tolerate, wait, timeout, action } = stage;
         // `StageView` needs the stage of a submitted job. The placeholders `job` and `state` are removed below.

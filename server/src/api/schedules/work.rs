@@ -9,13 +9,13 @@ use control::model::update::NewUpdate;
 use gossip_node::http::Problem;
 
 use crate::api::access::Account;
-use crate::api::components::choose;
+use crate::api::components::choose_visible_hosts;
 use crate::api::{App, sync};
-use crate::schedules::{Sync, Work};
+use crate::schedules::{ScheduledWork, SyncOptions};
 use crate::store::Store;
-use crate::store::readers::Lane;
+use crate::store::readers::ReadLane;
 
-impl Work {
+impl ScheduledWork {
     /// Returns the clusters of the hosts that this work would select if `account` submitted it now.
     pub(crate) async fn clusters(&self, app: &Arc<App>, account: &Account) -> Result<BTreeSet<String>, Problem> {
         let mut choices = match self {
@@ -23,13 +23,13 @@ impl Work {
             Self::Patch(patch) => vec![NewUpdate::from((**patch).clone()).on],
             Self::Sync(sync) => vec![sync.on.clone()],
         };
-        app.narrow(account, choices.iter_mut().collect()).await?;
+        app.restrict_to_operable(account, choices.iter_mut().collect()).await?;
 
-        let hosts = app.read_in(Lane::List, Store::hosts).await?;
+        let hosts = app.read_in(ReadLane::List, Store::hosts).await?;
         let mut chosen = BTreeSet::new();
         for on in &choices {
             let invalid = |problem: Problem| Problem::new(400, "not valid", problem.detail).at("on");
-            chosen.extend(choose(account, &hosts, Some(on)).map_err(invalid)?);
+            chosen.extend(choose_visible_hosts(account, &hosts, Some(on)).map_err(invalid)?);
         }
 
         Ok(hosts
@@ -54,9 +54,9 @@ impl Work {
                 Ok(if let Answer::Job(id) = answer { Some(id) } else { None })
             }
             Self::Patch(patch) => Ok(app.start_update(account, (*patch).into(), key, dry_run).await?.id()),
-            Self::Sync(Sync { component, on, canary, parallel, skip_absent }) => {
-                let request = sync::Request { on, canary, parallel, skip_absent };
-                let synced = app.sync(account, component, request, key, dry_run).await?;
+            Self::Sync(SyncOptions { component, on, canary, parallel, skip_absent }) => {
+                let request = sync::SyncRequest { on, canary, parallel, skip_absent };
+                let synced = app.sync_component(account, component, request, key, dry_run).await?;
                 Ok(synced.update.and_then(|started| started.id()))
             }
         }

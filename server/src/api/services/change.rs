@@ -27,21 +27,21 @@ use gossip_node::http::{Body, Parameters, Problem};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use super::{Name, Rows};
+use super::{ServicePath, VisibleRows};
 use crate::api::access::Account;
-use crate::api::jobs::{Options, request_key};
-use crate::api::{App, Shares, broken, problem};
-use crate::clock::wall;
-use crate::driver::{Message, services};
-use crate::files::{blocking, disk_problem};
+use crate::api::jobs::{DryRunQuery, idempotency_key};
+use crate::api::{App, AppState, internal_error, refusal_to_problem};
+use crate::clock::wall_time;
+use crate::driver::{DriverMessage, services};
+use crate::files::{disk_problem, run_blocking};
 use crate::secret;
-use crate::stacks::render::{Diff, compare};
+use crate::stacks::render::{FileDiff, diff_bundles};
 use crate::stacks::{builtin, digest};
 
-/// The request body of any operation. `Fields::read` checks which fields each kind of operation allows.
+/// The request body of any operation. `OperationBody::parse` checks which fields each kind of operation allows.
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-struct Fields {
+struct OperationBody {
     name: Option<String>,
     cluster: Option<String>,
     stack: Option<String>,
@@ -67,16 +67,16 @@ struct Fields {
 
 /// The result of a dry run.
 #[derive(Serialize)]
-struct Preview {
+struct OperationPreview {
     settings_version: u32,
     changes: Changes,
-    members: Vec<Planned>,
-    diffs: Vec<Diff>,
+    members: Vec<PlannedMember>,
+    diffs: Vec<FileDiff>,
 }
 
 /// A member (one role on one host) that the service would have after the operation.
 #[derive(Serialize)]
-struct Planned {
+struct PlannedMember {
     host: String,
     role: String,
     /// True if the member would get different files or software than in the service's current deployment.
@@ -84,39 +84,39 @@ struct Planned {
 }
 
 /// The context of one request for an operation: its sender and its options.
-struct Call {
+struct OperationCall {
     app: Arc<App>,
     account: Account,
     /// True for a dry run.
-    is_dry: bool,
+    dry_run: bool,
     /// The idempotency key and the hash of the request. A dry run has none.
     key: Option<(String, String)>,
 }
 
 /// `POST /api/services`
 pub(super) async fn add(
-    State(app): Shares,
+    State(app): AppState,
     Extension(account): Extension<Account>,
-    Parameters(Options { dry_run }): Parameters<Options>,
+    Parameters(DryRunQuery { dry_run }): Parameters<DryRunQuery>,
     headers: HeaderMap,
     body: Bytes,
 ) -> Result<Response, Problem> {
-    account.need_somewhere(Role::Operator)?;
-    Call::new(app, account, dry_run, &headers, ("add", &body))?
+    account.require_role_somewhere(Role::Operator)?;
+    OperationCall::new(app, account, dry_run, &headers, ("add", &body))?
         .run(Kind::Add, None, body)
         .await
 }
 
 /// Returns the route for one kind of operation on an existing service.
 pub(super) fn route(kind: Kind) -> MethodRouter<Arc<App>> {
-    let handler = async move |State(app): Shares,
+    let handler = async move |State(app): AppState,
                               Extension(account): Extension<Account>,
-                              name: Name,
-                              Parameters(Options { dry_run }): Parameters<Options>,
+                              name: ServicePath,
+                              Parameters(DryRunQuery { dry_run }): Parameters<DryRunQuery>,
                               headers: HeaderMap,
                               body: Bytes| {
         let route = format!("{} {}/{}", kind.name(), name.0, name.1);
-        Call::new(app, account, dry_run, &headers, (&route, &body))?
+        OperationCall::new(app, account, dry_run, &headers, (&route, &body))?
             .run(kind, Some(name), body)
             .await
     };
@@ -124,9 +124,9 @@ pub(super) fn route(kind: Kind) -> MethodRouter<Arc<App>> {
     if kind == Kind::Set { put(handler) } else { post(handler) }
 }
 
-impl Fields {
+impl OperationBody {
     /// Parses a request body, which may be empty. Rejects any field that this kind of operation does not have.
-    async fn read(kind: Kind, body: Bytes) -> Result<Self, Problem> {
+    async fn parse(kind: Kind, body: Bytes) -> Result<Self, Problem> {
         if body.trim_ascii().is_empty() {
             return Ok(Self::default());
         }
@@ -161,7 +161,7 @@ impl Fields {
     }
 }
 
-impl Call {
+impl OperationCall {
     fn new(
         app: Arc<App>,
         account: Account,
@@ -170,43 +170,43 @@ impl Call {
         (route, body): (&str, &[u8]),
     ) -> Result<Self, Problem> {
         let hash = || secret::hash(&format!("{route} {}", String::from_utf8_lossy(body)));
-        let key = request_key(headers)?
+        let key = idempotency_key(headers)?
             .filter(|_| !dry_run)
             .map(|key| (key.to_owned(), hash()));
-        Ok(Self { app, account, is_dry: dry_run, key })
+        Ok(Self { app, account, dry_run, key })
     }
 
     /// Begins the operation, or previews it in a dry run. `name` is `None` when a service is being added.
-    async fn run(self, kind: Kind, name: Option<Name>, body: Bytes) -> Result<Response, Problem> {
-        let fields = Fields::read(kind, body).await?;
+    async fn run(self, kind: Kind, name: Option<ServicePath>, body: Bytes) -> Result<Response, Problem> {
+        let fields = OperationBody::parse(kind, body).await?;
         if let Some(response) = self.replay().await? {
             return Ok(response);
         }
 
-        let draft = self.draft(kind, name, fields).await?;
-        self.account.need(Role::Operator, &draft.cluster)?;
-        if self.is_dry {
+        let draft = self.build_draft(kind, name, fields).await?;
+        self.account.require_role(Role::Operator, &draft.cluster)?;
+        if self.dry_run {
             return Ok(Json(self.preview(draft).await?).into_response());
         }
 
         let (draft, deployment) = match draft.kept.clone() {
             Some(kept) => (draft, kept),
-            None => self.deploy(draft).await?,
+            None => self.store_deployment(draft).await?,
         };
 
         // A ticket is a random name for the operation.
-        let ticket = u128::from_le_bytes(secret::draw().map_err(broken)?) as u64;
+        let ticket = u128::from_le_bytes(secret::generate().map_err(internal_error)?) as u64;
         let mut begin = Box::new(Begin::new(draft, deployment, ticket.into()));
         begin.key = self.key;
         let Answer::Job(id) = self
             .app
-            .ask(|reply| Message::Service(services::Request::Begin(begin), reply))
+            .ask_driver(|reply| DriverMessage::Service(services::ServiceCommand::Begin(begin), reply))
             .await?
         else {
-            return Err(broken("the operation has no number"));
+            return Err(internal_error("the operation has no number"));
         };
 
-        let operation = self.app.operation(&self.account, id).await?;
+        let operation = self.app.operation_view(&self.account, id).await?;
         Ok((StatusCode::ACCEPTED, Json(operation)).into_response())
     }
 
@@ -219,7 +219,11 @@ impl Call {
             return Ok(None);
         };
         let author = self.account.name.clone();
-        let Some((id, stored_hash)) = self.app.read(move |store| store.request(&author, &key)).await? else {
+        let Some((id, stored_hash)) = self
+            .app
+            .read(move |store| store.job_by_request_key(&author, &key))
+            .await?
+        else {
             return Ok(None);
         };
 
@@ -228,20 +232,25 @@ impl Call {
             return Err(Problem::new(409, "conflict", detail).at("Idempotency-Key"));
         }
 
-        let mut operation = self.app.operation(&self.account, id).await?;
+        let mut operation = self.app.operation_view(&self.account, id).await?;
         operation.replayed = true;
         Ok(Some((StatusCode::ACCEPTED, Json(operation)).into_response()))
     }
 
     /// Validates the request and builds the draft of the new or changed service.
-    async fn draft(&self, kind: Kind, name: Option<Name>, fields: Fields) -> Result<Draft, Problem> {
+    async fn build_draft(
+        &self,
+        kind: Kind,
+        name: Option<ServicePath>,
+        fields: OperationBody,
+    ) -> Result<Draft, Problem> {
         let Self { app, account, .. } = self;
         let missing = |field| Problem::new(400, "not valid", format!("`{field}` is missing")).at(field);
-        let mut rows = Rows::read(app, account).await?;
+        let mut rows = VisibleRows::read(app, account).await?;
 
         let mut request = Request::default();
         request.author.clone_from(&account.name);
-        request.at = wall();
+        request.at = wall_time();
         request.package = fields.package;
         request.env_file = fields.env_file;
         request.settings = fields.settings;
@@ -259,7 +268,7 @@ impl Call {
         manner.timeout = fields.timeout.unwrap_or(manner.timeout);
 
         if let Some(stack) = &fields.stack {
-            request.stack = Some(app.stack(stack).await?);
+            request.stack = Some(app.require_stack(stack).await?);
         }
         if let Some(package) = &request.package {
             app.check_artifact(account, package, "package").await?;
@@ -269,17 +278,17 @@ impl Call {
             rows.hosts
                 .retain(|host| fields.cluster.as_ref().is_none_or(|cluster| host.cluster == *cluster));
             let name = fields.name.ok_or_else(|| missing("name"))?;
-            return Draft::add(&name, &request, &rows.hosts, &rows.services).map_err(refused);
+            return Draft::add(&name, &request, &rows.hosts, &rows.services).map_err(draft_refusal_problem);
         };
 
-        let service = rows.find(&name)?;
-        account.need(Role::Operator, &service.cluster)?;
+        let service = rows.find_service(&name)?;
+        account.require_role(Role::Operator, &service.cluster)?;
         if kind == Kind::Revert {
             let number = fields.version.ok_or_else(|| missing("version"))?;
-            request.earlier = Some(app.version(service, number).await?.recipe);
+            request.earlier = Some(app.settings_version(service, number).await?.recipe);
         }
 
-        Draft::change(kind, service, &request, &rows.hosts, &rows.services).map_err(refused)
+        Draft::change(kind, service, &request, &rows.hosts, &rows.services).map_err(draft_refusal_problem)
     }
 
     /// Renders the stack's templates into the configuration files of all members.
@@ -289,22 +298,24 @@ impl Call {
             .open_stack(&draft.version.recipe.stack.artifact, "stack")
             .await?;
         let render = move || Ok(templates.render(&draft).map(|bundle| (draft, bundle)));
-        let rendered = blocking(render).await.map_err(|error| disk_problem(&error))?;
+        let rendered = run_blocking(render).await.map_err(|error| disk_problem(&error))?;
         rendered.map_err(|detail| Problem::new(400, "not valid", detail).at("stack"))
     }
 
     /// Renders the configuration files, and stores everything that the hosts will fetch as artifacts.
-    async fn deploy(&self, draft: Draft) -> Result<(Draft, Deployment), Problem> {
+    async fn store_deployment(&self, draft: Draft) -> Result<(Draft, Deployment), Problem> {
         let (draft, bundle) = self.render(draft).await?;
 
         let stack = &draft.version.recipe.stack.artifact;
         if let Some(archive) = builtin::archive(stack) {
-            self.app.keep_artifact(stack.clone(), archive.to_vec()).await?;
+            self.app
+                .store_generated_artifact(stack.clone(), archive.to_vec())
+                .await?;
         }
 
-        let content = serde_json::to_vec(&bundle).map_err(broken)?;
+        let content = serde_json::to_vec(&bundle).map_err(internal_error)?;
         let config = digest(&content);
-        self.app.keep_artifact(config.clone(), content).await?;
+        self.app.store_generated_artifact(config.clone(), content).await?;
 
         let members = bundle.members.iter();
         let fingerprints = members.map(|member| {
@@ -318,7 +329,7 @@ impl Call {
     }
 
     /// Compares the draft with the service's current deployment, without storing anything.
-    async fn preview(&self, draft: Draft) -> Result<Preview, Problem> {
+    async fn preview(&self, draft: Draft) -> Result<OperationPreview, Problem> {
         let path = draft
             .based_on
             .as_ref()
@@ -328,7 +339,7 @@ impl Call {
                 Ok(serde_json::from_slice(&std::fs::read(file)?)?)
             })
         };
-        let old = blocking(read).await.map_err(|error| disk_problem(&error))?;
+        let old = run_blocking(read).await.map_err(|error| disk_problem(&error))?;
         let (draft, new) = if draft.kept.is_some() {
             (draft, old.clone())
         } else {
@@ -341,14 +352,14 @@ impl Call {
                 fingerprints.and_then(|fingerprints| fingerprints.get(&member_key(&member.host, &member.role)));
             let changed = before.is_none_or(|before| before != member.release.fingerprint.as_str());
             let role = member.release.role.as_ref().unwrap_or(&member.role).clone();
-            Planned { host: member.host.clone(), role, changed }
+            PlannedMember { host: member.host.clone(), role, changed }
         });
         let members = members.collect();
 
-        let diffs = blocking(move || Ok(compare(&old, &new)))
+        let diffs = run_blocking(move || Ok(diff_bundles(&old, &new)))
             .await
             .map_err(|error| disk_problem(&error))?;
-        Ok(Preview {
+        Ok(OperationPreview {
             settings_version: draft.version.number,
             changes: draft.changes(),
             members,
@@ -359,14 +370,16 @@ impl Call {
 
 /// Converts the refusal of a draft into an API error. If its text begins with a field name in backticks, the error
 /// points to that field.
-fn refused(mut refusal: Refusal) -> Problem {
+fn draft_refusal_problem(mut refusal: Refusal) -> Problem {
     let field = refusal
         .detail
         .strip_prefix('`')
         .and_then(|rest| rest.split_once('`'))
         .map(|(name, _)| name.to_owned());
-    let Some(field) = field else { return problem(refusal) };
+    let Some(field) = field else {
+        return refusal_to_problem(refusal);
+    };
 
     refusal.detail = refusal.detail.trim_start_matches(&format!("`{field}`: ")).to_owned();
-    problem(refusal).at(field)
+    refusal_to_problem(refusal).at(field)
 }

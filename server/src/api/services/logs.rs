@@ -13,19 +13,19 @@ use gossip_node::http::{Body, Parameters, Problem};
 use serde::Deserialize;
 use serde_json::json;
 
-use super::{Name, Rows};
+use super::{ServicePath, VisibleRows};
 use crate::api::access::Account;
-use crate::api::jobs::{self, Options};
-use crate::api::{Shares, broken};
+use crate::api::jobs::{self, DryRunQuery};
+use crate::api::{AppState, internal_error};
 
 /// The default number of lines to fetch.
-const LINES: u32 = 100;
+const LINES_DEFAULT: u32 = 100;
 /// The maximum number of lines that a request may ask for.
 const LINES_MAX: u32 = 100_000;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Fields {
+pub(super) struct ServiceLogsRequest {
     on: Option<Select>,
     lines: Option<u32>,
     #[serde(default)]
@@ -34,18 +34,18 @@ pub(super) struct Fields {
 
 /// `POST /api/services/{cluster}/{name}/logs`
 pub(super) async fn fetch(
-    State(app): Shares,
+    State(app): AppState,
     Extension(account): Extension<Account>,
-    name: Name,
+    name: ServicePath,
     headers: HeaderMap,
-    Body(Fields { on, lines, follow }): Body<Fields>,
+    Body(ServiceLogsRequest { on, lines, follow }): Body<ServiceLogsRequest>,
 ) -> Result<Response, Problem> {
-    let rows = Rows::read(&app, &account).await?;
-    let service = rows.find(&name)?;
-    account.need(Role::Operator, &service.cluster)?;
+    let rows = VisibleRows::read(&app, &account).await?;
+    let service = rows.find_service(&name)?;
+    account.require_role(Role::Operator, &service.cluster)?;
 
     let invalid = |field, detail: String| Problem::new(400, "not valid", detail).at(field);
-    let lines = lines.unwrap_or(LINES);
+    let lines = lines.unwrap_or(LINES_DEFAULT);
     if lines > LINES_MAX {
         return Err(invalid("lines", format!("it may be {LINES_MAX} at most")));
     }
@@ -55,8 +55,10 @@ pub(super) async fn fetch(
         .hosts
         .iter()
         .filter(|host| host.cluster == service.cluster && members.contains(&host.name));
-    let on = on.map_or_else(|| "all".to_owned().try_into(), Ok).map_err(broken)?;
-    let Name(_, name) = &name;
+    let on = on
+        .map_or_else(|| "all".to_owned().try_into(), Ok)
+        .map_err(internal_error)?;
+    let ServicePath(_, name) = &name;
     let unfit = |_| {
         invalid(
             "on",
@@ -79,13 +81,13 @@ pub(super) async fn fetch(
         "timeout": if follow { "1d" } else { "1m" },
     });
     let job = json!({ "name": format!("service logs {name}"), "keep_going": true, "stage": [stage] });
-    let job = serde_json::from_value(job).map_err(broken)?;
+    let job = serde_json::from_value(job).map_err(internal_error)?;
 
     // Submit it as if the client had sent it to `POST /api/jobs`.
     jobs::submit(
         State(app),
         Extension(account),
-        Parameters(Options { dry_run: false }),
+        Parameters(DryRunQuery { dry_run: false }),
         headers,
         Body(job),
     )

@@ -22,12 +22,12 @@ use gossip_node::http::Problem;
 
 use super::access::Account;
 use super::{App, Routes};
-use crate::store::readers::Lane;
+use crate::store::readers::ReadLane;
 pub(super) use view::add_metrics;
 
 pub(super) fn routes() -> Routes {
     vec![
-        ("/api/service-operations/{id}", get(view::operation)),
+        ("/api/service-operations/{id}", get(view::show_operation)),
         ("/api/services", get(view::list).post(change::add)),
         ("/api/services/{cluster}/{name}", get(view::show)),
         ("/api/services/{cluster}/{name}/grow", change::route(Kind::Grow)),
@@ -46,14 +46,14 @@ pub(super) fn routes() -> Routes {
         ("/api/services/{cluster}/{name}/start", change::route(Kind::Start)),
         ("/api/services/{cluster}/{name}/stop", change::route(Kind::Stop)),
         ("/api/stacks", get(stacks::list).post(stacks::add)),
-        ("/api/stacks/{stack}/archive", get(stacks::archive)),
+        ("/api/stacks/{stack}/archive", get(stacks::download_archive)),
     ]
 }
 
 /// The cluster and the name of a service, extracted from the path of a request.
-struct Name(String, String);
+struct ServicePath(String, String);
 
-impl<S: Send + Sync> FromRequestParts<S> for Name {
+impl<S: Send + Sync> FromRequestParts<S> for ServicePath {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Problem> {
@@ -64,23 +64,23 @@ impl<S: Send + Sync> FromRequestParts<S> for Name {
 }
 
 /// The services and hosts that an account may see.
-struct Rows {
+struct VisibleRows {
     services: Vec<Service>,
     hosts: Vec<Host>,
 }
 
-impl Rows {
+impl VisibleRows {
     async fn read(app: &Arc<App>, account: &Account) -> Result<Self, Problem> {
         let (mut services, mut hosts) = app
-            .read_in(Lane::List, |store| Ok((store.services()?, store.hosts()?)))
+            .read_in(ReadLane::List, |store| Ok((store.services()?, store.hosts()?)))
             .await?;
-        services.retain(|service| account.need(Role::Viewer, &service.cluster).is_ok());
-        hosts.retain(|host| account.sees(host));
+        services.retain(|service| account.require_role(Role::Viewer, &service.cluster).is_ok());
+        hosts.retain(|host| account.can_view(host));
         Ok(Self { services, hosts })
     }
 
     /// Returns the service with this cluster and name, or a 404 error.
-    fn find(&self, Name(cluster, name): &Name) -> Result<&Service, Problem> {
+    fn find_service(&self, ServicePath(cluster, name): &ServicePath) -> Result<&Service, Problem> {
         self.services
             .iter()
             .find(|service| service.cluster == *cluster && service.name == *name)

@@ -18,18 +18,18 @@ use serde::{Deserialize, Serialize};
 use tracing::info;
 
 use crate::api::access::Account;
-use crate::api::{App, Shares};
-use crate::driver::Message;
-use crate::driver::services::Request;
-use crate::files::{blocking, disk_problem};
+use crate::api::{App, AppState};
+use crate::driver::DriverMessage;
+use crate::driver::services::ServiceCommand;
+use crate::files::{disk_problem, run_blocking};
 use crate::stacks::builtin;
-use crate::stacks::folder::{self, Folder};
+use crate::stacks::folder::{self, StackFolder};
 use crate::stacks::render::Templates;
 use crate::store::Store;
 
 /// A stack as the API shows it.
 #[derive(Serialize)]
-pub(super) struct View {
+pub(super) struct StackView {
     #[serde(flatten)]
     manifest: Manifest,
     artifact: Digest,
@@ -51,7 +51,7 @@ pub(super) struct NewStack {
 impl App {
     /// Returns all stacks, sorted by name. The versions of a stack are in the order in which they were added. An added
     /// stack hides a built-in stack with the same name and version.
-    async fn stacks(self: &Arc<Self>) -> Result<Vec<View>, Problem> {
+    async fn stack_views(self: &Arc<Self>) -> Result<Vec<StackView>, Problem> {
         let added = self.read(Store::stacks).await?;
         let is_taken = |manifest: &Manifest| added.iter().any(|stack| is_same_version(&stack.manifest, manifest));
         let builtin = builtin::all().iter().filter(|(stack, _)| !is_taken(&stack.manifest));
@@ -59,14 +59,14 @@ impl App {
             .map(|(stack, _)| (stack, true))
             .chain(added.iter().map(|stack| (stack, false)));
 
-        let view = |(stack, builtin): (&Stack, bool)| View {
+        let view = |(stack, builtin): (&Stack, bool)| StackView {
             manifest: stack.manifest.clone(),
             artifact: stack.artifact.clone(),
             builtin,
             latest: false,
             warnings: Vec::new(),
         };
-        let mut views: Vec<View> = all.map(view).collect();
+        let mut views: Vec<StackView> = all.map(view).collect();
 
         views.sort_by(|a, b| a.manifest.name.cmp(&b.manifest.name));
         for versions in views.chunk_by_mut(|a, b| a.manifest.name == b.manifest.name) {
@@ -79,38 +79,38 @@ impl App {
     }
 
     /// Returns the stack that `text` names as `NAME` or `NAME=VERSION`. An unknown stack is a 400 error.
-    pub(super) async fn stack(self: &Arc<Self>, text: &str) -> Result<Stack, Problem> {
+    pub(super) async fn require_stack(self: &Arc<Self>, text: &str) -> Result<Stack, Problem> {
         self.find_stack(text)
             .await?
-            .ok_or_else(|| Problem::new(400, "not valid", no_stack(text)).at("stack"))
+            .ok_or_else(|| Problem::new(400, "not valid", no_stack_detail(text)).at("stack"))
     }
 
     async fn find_stack(self: &Arc<Self>, text: &str) -> Result<Option<Stack>, Problem> {
         let (name, version) = text
             .split_once('=')
             .map_or((text, None), |(name, version)| (name, Some(version)));
-        let fits = |view: &View| {
+        let fits = |view: &StackView| {
             view.manifest.name == name && version.map_or(view.latest, |wanted| view.manifest.version == wanted)
         };
 
-        let found = self.stacks().await?.into_iter().find(fits);
+        let found = self.stack_views().await?.into_iter().find(fits);
         Ok(found.map(|view| Stack::new(view.manifest, view.artifact)))
     }
 
     /// Reads a stack's artifact and compiles its templates. If the stack is invalid, the error points to the request's
     /// `field`.
-    pub(super) async fn open_stack(&self, artifact: &Digest, field: &str) -> Result<(Folder, Templates), Problem> {
+    pub(super) async fn open_stack(&self, artifact: &Digest, field: &str) -> Result<(StackFolder, Templates), Problem> {
         let path = self.artifacts.path(artifact);
         let builtin = builtin::archive(artifact);
         let read = move || {
             let folder = match builtin {
-                Some(archive) => Folder::read(archive),
-                None => Folder::read(BufReader::new(File::open(path)?)),
+                Some(archive) => StackFolder::read(archive),
+                None => StackFolder::read(BufReader::new(File::open(path)?)),
             };
             Ok(folder.and_then(|folder| Templates::new(&folder).map(|templates| (folder, templates))))
         };
 
-        let opened = blocking(read).await.map_err(|error| disk_problem(&error))?;
+        let opened = run_blocking(read).await.map_err(|error| disk_problem(&error))?;
         opened.map_err(|detail| Problem::new(400, "not valid", detail).at(field))
     }
 }
@@ -120,45 +120,45 @@ fn is_same_version(a: &Manifest, b: &Manifest) -> bool {
 }
 
 /// `GET /api/stacks`
-pub(super) async fn list(State(app): Shares) -> Result<Json<Vec<View>>, Problem> {
-    app.stacks().await.map(Json)
+pub(super) async fn list(State(app): AppState) -> Result<Json<Vec<StackView>>, Problem> {
+    app.stack_views().await.map(Json)
 }
 
 /// `GET /api/stacks/{stack}/archive`. Any operator may download a stack, because an operator could also read it on a
 /// host that runs it.
-pub(super) async fn archive(
-    State(app): Shares,
+pub(super) async fn download_archive(
+    State(app): AppState,
     Extension(account): Extension<Account>,
     Segment(name): Segment,
 ) -> Result<Response, Problem> {
-    account.need_somewhere(Role::Operator)?;
+    account.require_role_somewhere(Role::Operator)?;
 
-    let missing = || Problem::new(404, "not found", no_stack(&name));
+    let missing = || Problem::new(404, "not found", no_stack_detail(&name));
     let Stack { artifact, .. } = app.find_stack(&name).await?.ok_or_else(missing)?;
     let path = app.artifacts.path(&artifact);
     let builtin = builtin::archive(&artifact);
     let read = move || match builtin {
         Some(archive) => Ok(archive.to_vec()),
-        None => folder::expand(BufReader::new(File::open(path)?)),
+        None => folder::decompress(BufReader::new(File::open(path)?)),
     };
 
-    let archive = blocking(read).await.map_err(|error| disk_problem(&error))?;
+    let archive = run_blocking(read).await.map_err(|error| disk_problem(&error))?;
     Ok(([(CONTENT_TYPE, "application/x-tar")], archive).into_response())
 }
 
 /// Returns the error text for an unknown stack.
-fn no_stack(name: &str) -> String {
+fn no_stack_detail(name: &str) -> String {
     format!("there is no stack {name:?}: `hearsay stack ls` lists the stacks")
 }
 
 /// `POST /api/stacks`. It requires an admin of all clusters, because the stack's scripts can run as root in any
 /// cluster.
 pub(super) async fn add(
-    State(app): Shares,
+    State(app): AppState,
     Extension(account): Extension<Account>,
     Body(NewStack { artifact }): Body<NewStack>,
-) -> Result<(StatusCode, Json<View>), Problem> {
-    account.need(Role::Admin, ALL)?;
+) -> Result<(StatusCode, Json<StackView>), Problem> {
+    account.require_role(Role::Admin, ALL)?;
     app.check_artifact(&account, &artifact, "artifact").await?;
 
     let (folder, _) = app.open_stack(&artifact, "artifact").await?;
@@ -166,7 +166,7 @@ pub(super) async fn add(
     let manifest = folder.manifest;
 
     let find_same_version = async || {
-        let views = app.stacks().await?;
+        let views = app.stack_views().await?;
         Ok::<_, Problem>(
             views
                 .into_iter()
@@ -189,7 +189,7 @@ pub(super) async fn add(
     let is_new = existing.is_none() || hides_builtin;
     if is_new {
         let stack = Box::new(Stack::new(manifest.clone(), artifact.clone()));
-        app.ask(|reply| Message::Service(Request::AddStack(stack), reply))
+        app.ask_driver(|reply| DriverMessage::Service(ServiceCommand::AddStack(stack), reply))
             .await?;
     }
 
@@ -201,5 +201,5 @@ pub(super) async fn add(
 
     info!(account = account.name, stack = name, version, "added a stack");
     let status = if is_new { StatusCode::CREATED } else { StatusCode::OK };
-    Ok((status, Json(View { warnings, ..view })))
+    Ok((status, Json(StackView { warnings, ..view })))
 }

@@ -17,15 +17,15 @@ use control::services::{self, Changes, Debt, Kind, Manner, Member, Operation, Re
 use gossip_node::http::{Parameters, Problem, Segment, gauge};
 use serde::{Deserialize, Serialize};
 
-use super::{Name, Rows};
+use super::{ServicePath, VisibleRows};
 use crate::api::access::Account;
-use crate::api::{App, Shares, limit};
+use crate::api::{App, AppState, list_limit};
 use crate::store::Store;
-use crate::store::readers::Lane;
+use crate::store::readers::ReadLane;
 
 /// The status of a service.
 #[derive(Serialize)]
-pub(super) struct Status {
+pub(super) struct ServiceStatus {
     name: String,
     cluster: String,
     stack: String,
@@ -110,13 +110,13 @@ pub(super) struct SettingsView {
 /// The query parameter that selects a settings version. The default is the current version.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Choice {
+pub(super) struct SettingsVersionQuery {
     version: Option<u32>,
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Page {
+pub(super) struct HistoryQuery {
     after: Option<u64>,
     limit: Option<u64>,
 }
@@ -179,9 +179,9 @@ impl From<&Version> for SettingsView {
     }
 }
 
-impl Rows {
+impl VisibleRows {
     /// Builds the view of a member from its host's latest report.
-    fn member(&self, app: &App, service: &Service, member: &Member) -> MemberView {
+    fn member_view(&self, app: &App, service: &Service, member: &Member) -> MemberView {
         let Member { host, role, id, address, joining, .. } = member.clone();
         let row = self
             .hosts
@@ -220,7 +220,7 @@ impl Rows {
         }
     }
 
-    async fn status(&self, app: &Arc<App>, service: &Service) -> Result<Status, Problem> {
+    async fn service_status(&self, app: &Arc<App>, service: &Service) -> Result<ServiceStatus, Problem> {
         let id = service.operation;
         let manifest = &service.version().recipe.stack.manifest;
         let operation = app.read(move |store| store.operation(id)).await?;
@@ -228,7 +228,7 @@ impl Rows {
         let mut members: Vec<MemberView> = service
             .members
             .iter()
-            .map(|member| self.member(app, service, member))
+            .map(|member| self.member_view(app, service, member))
             .collect();
         // Members are not reported as stale while an operation is still changing them.
         if operation.as_ref().is_some_and(|operation| !operation.is_settled()) {
@@ -236,7 +236,7 @@ impl Rows {
         }
 
         let is_behind = service.wanted == Wanted::Running && self.services.iter().any(|used| service.is_behind(used));
-        Ok(Status {
+        Ok(ServiceStatus {
             name: service.name.clone(),
             cluster: service.cluster.clone(),
             stack: manifest.name.clone(),
@@ -255,23 +255,27 @@ impl Rows {
 
 impl App {
     /// Returns an operation. An operation in a cluster that the account may not see is reported as not found.
-    pub(super) async fn operation(self: &Arc<Self>, account: &Account, id: JobId) -> Result<OperationView, Problem> {
+    pub(super) async fn operation_view(
+        self: &Arc<Self>,
+        account: &Account,
+        id: JobId,
+    ) -> Result<OperationView, Problem> {
         let row = self.read(move |store| store.operation(id)).await?;
-        let row = row.filter(|row| account.need(Role::Viewer, &row.cluster).is_ok());
+        let row = row.filter(|row| account.require_role(Role::Viewer, &row.cluster).is_ok());
         let detail = format!("job {id} is no operation of a service: `hearsay service history NAME` lists them");
         row.map(OperationView::from)
             .ok_or_else(|| Problem::new(404, "not found", detail))
     }
 
     /// Returns a settings version of a service.
-    pub(super) async fn version(self: &Arc<Self>, service: &Service, number: u32) -> Result<Version, Problem> {
+    pub(super) async fn settings_version(self: &Arc<Self>, service: &Service, number: u32) -> Result<Version, Problem> {
         let cluster = service.cluster.clone();
         let name = service.name.clone();
         let detail = format!(
             "{name} has the settings versions 1 to {}, and no {number}",
             service.last_version
         );
-        let versions = self.read(move |store| store.versions(&cluster, &name)).await?;
+        let versions = self.read(move |store| store.settings_versions(&cluster, &name)).await?;
         let found = versions.into_iter().find(|version| version.number == number);
         found.ok_or_else(|| Problem::new(404, "not found", detail).at("version"))
     }
@@ -279,73 +283,75 @@ impl App {
 
 /// `GET /api/services`
 pub(super) async fn list(
-    State(app): Shares,
+    State(app): AppState,
     Extension(account): Extension<Account>,
-) -> Result<Json<Vec<Status>>, Problem> {
-    let rows = Rows::read(&app, &account).await?;
+) -> Result<Json<Vec<ServiceStatus>>, Problem> {
+    let rows = VisibleRows::read(&app, &account).await?;
     let mut statuses = Vec::new();
     for service in &rows.services {
-        statuses.push(rows.status(&app, service).await?);
+        statuses.push(rows.service_status(&app, service).await?);
     }
     Ok(Json(statuses))
 }
 
 /// `GET /api/services/{cluster}/{name}`
 pub(super) async fn show(
-    State(app): Shares,
+    State(app): AppState,
     Extension(account): Extension<Account>,
-    name: Name,
-) -> Result<Json<Status>, Problem> {
-    let rows = Rows::read(&app, &account).await?;
-    rows.status(&app, rows.find(&name)?).await.map(Json)
+    name: ServicePath,
+) -> Result<Json<ServiceStatus>, Problem> {
+    let rows = VisibleRows::read(&app, &account).await?;
+    rows.service_status(&app, rows.find_service(&name)?).await.map(Json)
 }
 
 /// `GET /api/services/{cluster}/{name}/settings`
 pub(super) async fn settings(
-    State(app): Shares,
+    State(app): AppState,
     Extension(account): Extension<Account>,
-    name: Name,
-    Parameters(Choice { version }): Parameters<Choice>,
+    name: ServicePath,
+    Parameters(SettingsVersionQuery { version }): Parameters<SettingsVersionQuery>,
 ) -> Result<Json<SettingsView>, Problem> {
-    let rows = Rows::read(&app, &account).await?;
-    let service = rows.find(&name)?;
+    let rows = VisibleRows::read(&app, &account).await?;
+    let service = rows.find_service(&name)?;
     let number = version.unwrap_or(service.version().number);
-    let version = app.version(service, number).await?;
+    let version = app.settings_version(service, number).await?;
     Ok(Json(SettingsView::from(&version)))
 }
 
 /// `GET /api/services/{cluster}/{name}/history`
 pub(super) async fn history(
-    State(app): Shares,
+    State(app): AppState,
     Extension(account): Extension<Account>,
-    name: Name,
-    Parameters(page): Parameters<Page>,
+    name: ServicePath,
+    Parameters(page): Parameters<HistoryQuery>,
 ) -> Result<Json<Vec<OperationView>>, Problem> {
-    let service = Rows::read(&app, &account).await?.find(&name)?.clone();
-    let read = move |store: &Store| store.operations(&service, page.after, limit(page.limit));
-    let operations = app.read_in(Lane::List, read).await?;
+    let service = VisibleRows::read(&app, &account).await?.find_service(&name)?.clone();
+    let read = move |store: &Store| store.operations(&service, page.after, list_limit(page.limit));
+    let operations = app.read_in(ReadLane::List, read).await?;
     Ok(Json(operations.into_iter().map(OperationView::from).collect()))
 }
 
 /// `GET /api/service-operations/{id}`
-pub(super) async fn operation(
-    State(app): Shares,
+pub(super) async fn show_operation(
+    State(app): AppState,
     Extension(account): Extension<Account>,
     Segment(id): Segment,
 ) -> Result<Json<OperationView>, Problem> {
-    app.operation(&account, crate::api::jobs::job_id(&id)?).await.map(Json)
+    app.operation_view(&account, crate::api::jobs::parse_job_id(&id)?)
+        .await
+        .map(Json)
 }
 
 /// Appends a Prometheus gauge with the health of each member of the running services.
 pub(in crate::api) async fn add_metrics(app: &Arc<App>, account: &Account, text: &mut String) -> Result<(), Problem> {
-    let rows = Rows::read(app, account).await?;
+    let rows = VisibleRows::read(app, account).await?;
     let running = rows.services.iter().filter(|service| service.wanted == Wanted::Running);
 
     // None of these names can contain a character that needs escaping in a Prometheus label.
     let health = running
         .flat_map(|service| service.members.iter().map(move |member| (service, member)))
         .map(|(service, member)| {
-            let MemberView { host, role, state, .. } = rows.member(app, service, member);
+            let MemberView { host, role, state, .. } = rows.member_view(app, service, member);
             let Service { cluster, name, .. } = service;
             let labels = format!(r#"cluster="{cluster}",service="{name}",role="{role}",host="{host}""#);
             (labels, usize::from(state == services::State::Healthy))

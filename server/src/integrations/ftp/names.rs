@@ -7,46 +7,46 @@ use std::collections::BTreeMap;
 
 use control::model::time::Time;
 
-use crate::integrations::inbox::Format;
+use crate::integrations::inbox::MessageFormat;
 
 /// The maximum length of NAME, in bytes. Together with a key or a host name, it must fit into a file name of 255 bytes.
 const NAME_MAX: usize = 150;
 
 /// A marker in `in/`, with the job that it marks as complete.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Marked {
+pub(super) struct MarkedUpload {
     pub(super) name: String,
     /// The file name of the marker.
     pub(super) marker: String,
     /// The file name and format of the job, or the reason why the marker has no usable job.
-    pub(super) job: Result<(String, Format), String>,
+    pub(super) job: Result<(String, MessageFormat), String>,
 }
 
 /// A job in `work/`, whose file is named `KEY.NAME.FORMAT`. The key consists of the marker's time and a random number.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Work {
+pub(super) struct ClaimedJob {
     pub(super) key: String,
     pub(super) marked_at: Time,
     pub(super) name: String,
-    pub(super) format: Format,
+    pub(super) format: MessageFormat,
 }
 
-fn format(extension: &str) -> Option<Format> {
+fn format_of_extension(extension: &str) -> Option<MessageFormat> {
     match extension.to_ascii_lowercase().as_str() {
-        "json" => Some(Format::Json),
-        "toml" => Some(Format::Toml),
+        "json" => Some(MessageFormat::Json),
+        "toml" => Some(MessageFormat::Toml),
         _ => None,
     }
 }
 
 /// Finds the markers among the files of `in/`. The case of extensions does not matter.
-pub(super) fn marked(files: &[String]) -> Vec<Marked> {
+pub(super) fn find_markers(files: &[String]) -> Vec<MarkedUpload> {
     let split_names = || files.iter().filter_map(|file| Some((file, file.rsplit_once('.')?)));
     let mut jobs = BTreeMap::<&str, Vec<_>>::new();
     for (file, (name, extension)) in split_names() {
         jobs.entry(name)
             .or_default()
-            .extend(format(extension).map(|format| (file.clone(), format)));
+            .extend(format_of_extension(extension).map(|format| (file.clone(), format)));
     }
 
     // Hidden files are ignored, because some clients upload under a hidden name first.
@@ -63,13 +63,13 @@ pub(super) fn marked(files: &[String]) -> Vec<Marked> {
                 "in/ has several jobs named {name}: remove all but one, then upload {marker} again"
             )),
         };
-        Marked { name: name.to_owned(), marker: marker.clone(), job }
+        MarkedUpload { name: name.to_owned(), marker: marker.clone(), job }
     });
     marked.collect()
 }
 
-impl Work {
-    pub(super) fn new(marked_at: Time, random: [u8; 16], name: String, format: Format) -> Self {
+impl ClaimedJob {
+    pub(super) fn new(marked_at: Time, random: [u8; 16], name: String, format: MessageFormat) -> Self {
         Self {
             key: format!("drop-{}-{:032x}", marked_at.0, u128::from_be_bytes(random)),
             marked_at,
@@ -87,12 +87,16 @@ impl Work {
             key: key.to_owned(),
             marked_at,
             name: name.to_owned(),
-            format: format(extension)?,
+            format: format_of_extension(extension)?,
         })
     }
 
-    pub(super) fn file(&self) -> String {
-        let extension = if self.format == Format::Json { "json" } else { "toml" };
+    pub(super) fn file_name(&self) -> String {
+        let extension = if self.format == MessageFormat::Json {
+            "json"
+        } else {
+            "toml"
+        };
         format!("{}.{}.{extension}", self.key, self.name)
     }
 }
@@ -104,13 +108,13 @@ mod tests {
     #[test]
     fn a_marker_needs_exactly_one_job() {
         let files = "a.b.TOML a.b.Ready unmarked.json none.ready two.json two.toml two.ready .part.ready ready";
-        let found = marked(&files.split(' ').map(str::to_owned).collect::<Vec<_>>());
+        let found = find_markers(&files.split(' ').map(str::to_owned).collect::<Vec<_>>());
         let [one, none, two] = &found[..] else {
             panic!("{found:?}")
         };
         assert_eq!(
             (one.name.as_str(), &one.job),
-            ("a.b", &Ok(("a.b.TOML".to_owned(), Format::Toml)))
+            ("a.b", &Ok(("a.b.TOML".to_owned(), MessageFormat::Toml)))
         );
         assert!(none.job.as_ref().unwrap_err().contains("no in/none.toml"));
         assert!(two.job.as_ref().unwrap_err().contains("several"));
@@ -118,8 +122,8 @@ mod tests {
 
     #[test]
     fn a_file_in_work_tells_all_about_its_job() {
-        let work = Work::new(Time(u64::MAX), [7; 16], "ä .".repeat(NAME_MAX / 4), Format::Toml);
-        assert!(work.file().len() <= 255);
-        assert_eq!(Work::parse(&work.file()), Some(work));
+        let work = ClaimedJob::new(Time(u64::MAX), [7; 16], "ä .".repeat(NAME_MAX / 4), MessageFormat::Toml);
+        assert!(work.file_name().len() <= 255);
+        assert_eq!(ClaimedJob::parse(&work.file_name()), Some(work));
     }
 }

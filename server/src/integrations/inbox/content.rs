@@ -7,54 +7,54 @@ use gossip_node::http::Problem;
 use serde_json::{Map, Value};
 
 /// The maximum size of a message, in bytes. It equals the limit for a request to the API.
-pub(crate) const BYTES_MAX: usize = 1 << 20;
+pub(crate) const MESSAGE_BYTES_MAX: usize = 1 << 20;
 
 /// The maximum length of a key, in bytes. It equals the limit in the job engine.
-const KEY_MAX: usize = 256;
+const KEY_BYTES_MAX: usize = 256;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Format {
+pub(crate) enum MessageFormat {
     Json,
     Toml,
 }
 
 /// The action that a message requests.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Wish {
+pub(super) enum InboxRequest {
     Submit(JobSpec),
     Cancel(JobId),
 }
 
 /// A parsed message: its key, and either its request or the reason why it is invalid.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Content {
+pub(crate) struct MessageContent {
     /// The idempotency key. An invalid message keeps it if it is readable, so that the sender can find the refusal.
     pub(super) key: Option<String>,
-    pub(super) wish: Result<Wish, Problem>,
+    pub(super) request: Result<InboxRequest, Problem>,
 }
 
-impl Content {
-    pub(crate) fn read(bytes: &[u8], format: Format) -> Self {
-        let mut fields = match fields(bytes, format) {
+impl MessageContent {
+    pub(crate) fn parse(bytes: &[u8], format: MessageFormat) -> Self {
+        let mut fields = match decode_fields(bytes, format) {
             Ok(fields) => fields,
-            Err(problem) => return Self { key: None, wish: Err(problem) },
+            Err(problem) => return Self { key: None, request: Err(problem) },
         };
 
         let is_valid_key = |key: &str| {
-            (1..=KEY_MAX).contains(&key.len()) && key.bytes().all(|byte| byte.is_ascii_graphic() || byte == b' ')
+            (1..=KEY_BYTES_MAX).contains(&key.len()) && key.bytes().all(|byte| byte.is_ascii_graphic() || byte == b' ')
         };
         match fields.remove("key") {
-            None | Some(Value::Null) => Self { key: None, wish: wish(fields) },
-            Some(Value::String(key)) if is_valid_key(&key) => Self { key: Some(key), wish: wish(fields) },
-            Some(_) => Self::wrong(format!(
-                "`key` must be a text of 1 to {KEY_MAX} printable ASCII characters"
+            None | Some(Value::Null) => Self { key: None, request: parse_request(fields) },
+            Some(Value::String(key)) if is_valid_key(&key) => Self { key: Some(key), request: parse_request(fields) },
+            Some(_) => Self::invalid(format!(
+                "`key` must be a text of 1 to {KEY_BYTES_MAX} printable ASCII characters"
             )),
         }
     }
 
     /// Returns the content for a message that is invalid or unreadable, with the reason for its refusal.
-    pub(crate) fn wrong(detail: String) -> Self {
-        Self { key: None, wish: Err(not_valid(detail)) }
+    pub(crate) fn invalid(detail: String) -> Self {
+        Self { key: None, request: Err(not_valid(detail)) }
     }
 }
 
@@ -63,9 +63,9 @@ fn not_valid(detail: impl std::fmt::Display) -> Problem {
 }
 
 /// Decodes a message into its top-level fields.
-fn fields(bytes: &[u8], format: Format) -> Result<Map<String, Value>, Problem> {
-    if bytes.len() > BYTES_MAX {
-        let detail = format!("the message has more than {BYTES_MAX} bytes: send files as artifacts");
+fn decode_fields(bytes: &[u8], format: MessageFormat) -> Result<Map<String, Value>, Problem> {
+    if bytes.len() > MESSAGE_BYTES_MAX {
+        let detail = format!("the message has more than {MESSAGE_BYTES_MAX} bytes: send files as artifacts");
         return Err(Problem::new(413, "too long", detail));
     }
 
@@ -76,9 +76,9 @@ fn fields(bytes: &[u8], format: Format) -> Result<Map<String, Value>, Problem> {
         ))
     })?;
     let value = match format {
-        Format::Json => serde_json::from_str(&text).map_err(|error| format!("the message is not JSON: {error}")),
+        MessageFormat::Json => serde_json::from_str(&text).map_err(|error| format!("the message is not JSON: {error}")),
         // Report only the message and the line number. The full error would quote the line, which may hold a secret.
-        Format::Toml => toml::from_str(&text).map_err(|error| {
+        MessageFormat::Toml => toml::from_str(&text).map_err(|error| {
             let before = error.span().and_then(|span| text.get(..span.start)).unwrap_or_default();
             let line = before.matches('\n').count() + 1;
             format!("the message is not TOML: {} at line {line}", error.message())
@@ -93,18 +93,18 @@ fn fields(bytes: &[u8], format: Format) -> Result<Map<String, Value>, Problem> {
     }
 }
 
-fn wish(mut fields: Map<String, Value>) -> Result<Wish, Problem> {
+fn parse_request(mut fields: Map<String, Value>) -> Result<InboxRequest, Problem> {
     if let Some(job) = fields.remove("cancel") {
         let invalid = || not_valid("`cancel` takes the number of a job, and no other field than `key`");
         return job
             .as_u64()
             .filter(|_| fields.is_empty())
-            .map(Wish::Cancel)
+            .map(InboxRequest::Cancel)
             .ok_or_else(invalid);
     }
 
     serde_path_to_error::deserialize(Value::Object(fields))
-        .map(Wish::Submit)
+        .map(InboxRequest::Submit)
         .map_err(|error| match error.path().to_string().as_str() {
             "." => not_valid(error.inner()),
             path => not_valid(format_args!("{path}: {}", error.inner())),
@@ -118,10 +118,10 @@ mod tests {
     #[test]
     fn a_job_means_the_same_however_it_was_saved() {
         let json = br#"{"key":"k","stage":[{"on":"h1","exec":{"script":"a\nb\n"}}]}"#;
-        let expected = Content::read(json, Format::Json);
+        let expected = MessageContent::parse(json, MessageFormat::Json);
         assert!(matches!(
-            (expected.key.as_deref(), &expected.wish),
-            (Some("k"), Ok(Wish::Submit(_)))
+            (expected.key.as_deref(), &expected.request),
+            (Some("k"), Ok(InboxRequest::Submit(_)))
         ));
 
         let toml = "key = 'k'\n[[stage]]\non = 'h1'\nexec.script = '''\na\nb\n'''\n";
@@ -133,7 +133,7 @@ mod tests {
             toml.replace('\n', "\r").as_bytes(),
             &utf16,
         ] {
-            assert_eq!(Content::read(bytes, Format::Toml), expected);
+            assert_eq!(MessageContent::parse(bytes, MessageFormat::Toml), expected);
         }
     }
 
@@ -155,9 +155,9 @@ mod tests {
             (b"", None, "not JSON"),
             (b"[]", None, "not a JSON object"),
             (b"\xe4", None, "not UTF-8"),
-            (&vec![b' '; BYTES_MAX + 1], None, "more than 1048576 bytes"),
+            (&vec![b' '; MESSAGE_BYTES_MAX + 1], None, "more than 1048576 bytes"),
         ] {
-            let Content { key: found, wish: request } = Content::read(message, Format::Json);
+            let MessageContent { key: found, request } = MessageContent::parse(message, MessageFormat::Json);
             let problem = request.unwrap_err();
             assert!(
                 found.as_deref() == key && problem.detail.contains(detail),
@@ -165,8 +165,8 @@ mod tests {
             );
         }
 
-        let problem = Content::read(b"name = 'a'\nkey = secret", Format::Toml)
-            .wish
+        let problem = MessageContent::parse(b"name = 'a'\nkey = secret", MessageFormat::Toml)
+            .request
             .unwrap_err();
         assert!(
             problem.detail.ends_with("at line 2") && !problem.detail.contains("secret"),

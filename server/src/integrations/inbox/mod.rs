@@ -21,32 +21,32 @@ use tokio::sync::Mutex;
 use tokio::time::sleep;
 use tracing::warn;
 
-use super::retry::PAUSE;
+use super::retry::RETRY_DELAY;
 use crate::api::App;
 use crate::api::access::Account;
-use crate::clock::wall;
+use crate::clock::wall_time;
 use crate::driver;
 use crate::error::Error;
 use crate::store::Store;
-use crate::store::inbox::{Answer, Position, RESTORED};
-pub(super) use content::{BYTES_MAX, Content, Format};
-pub(super) use rules::Message;
-use rules::{Decision, Known, Rules, refusal};
+use crate::store::inbox::{InboxAnswer, RESTORED_POSITION, SourcePosition};
+pub(super) use content::{MESSAGE_BYTES_MAX, MessageContent, MessageFormat};
+pub(super) use rules::InboxMessage;
+use rules::{AgeRules, MessageDecision, MessageHistory, refusal};
 
 /// The default age beyond which a message is refused.
-const MAX_AGE: Duration = Duration::from_secs(600);
+const DEFAULT_MAX_AGE: Duration = Duration::from_secs(600);
 
 /// The maximum length of a refusal's text, in bytes. The text may quote the message.
-const DETAIL_MAX: usize = 1000;
+const DETAIL_BYTES_MAX: usize = 1000;
 
 /// The name of the position that stores the time at which a source was first configured.
-const SINCE: &str = "since";
+const FIRST_USE_TIME: &str = "since";
 /// The name of the position that stores the number of the last event at that time.
-pub(super) const SINCE_EVENT: &str = "since-event";
+pub(super) const FIRST_USE_EVENT: &str = "since-event";
 
 /// The outcome of a message.
 #[derive(Debug)]
-pub(super) enum Outcome {
+pub(super) enum MessageOutcome {
     /// The message was sent before the source was first configured.
     Skipped,
     /// The message has started, repeated or cancelled this job.
@@ -60,9 +60,9 @@ pub(super) struct Inbox {
     pub(super) source: &'static str,
     /// The name of the account as which the source acts.
     pub(super) account: String,
-    rules: Rules,
+    rules: AgeRules,
     /// Serialises the messages, so that the second of two with the same key is answered as a repeat.
-    turn: Mutex<()>,
+    handling_lock: Mutex<()>,
 }
 
 impl Inbox {
@@ -73,33 +73,36 @@ impl Inbox {
         account: String,
         max_age: Option<Duration>,
     ) -> Result<Arc<Self>, Error> {
-        let rules = Rules {
-            since: wall(),
-            restored: Time(0),
-            max_age: max_age.unwrap_or(MAX_AGE),
+        let rules = AgeRules {
+            first_used_at: wall_time(),
+            restored_at: Time(0),
+            max_age: max_age.unwrap_or(DEFAULT_MAX_AGE),
         };
         let mut inbox = Self {
             app: Arc::clone(app),
             source,
             account,
             rules,
-            turn: Mutex::new(()),
+            handling_lock: Mutex::new(()),
         };
         let setup_error = |problem: Problem| Error(format!("cannot set up --{source}: {}", problem.detail));
 
         let positions = inbox.positions().await.map_err(setup_error)?;
         let time = |name| positions.get(name).and_then(|time| time.parse().ok()).map(Time);
-        inbox.rules.restored = time(RESTORED).unwrap_or_default();
-        match time(SINCE) {
-            Some(since) => inbox.rules.since = since,
+        inbox.rules.restored_at = time(RESTORED_POSITION).unwrap_or_default();
+        match time(FIRST_USE_TIME) {
+            Some(since) => inbox.rules.first_used_at = since,
             None => {
                 let event = app.read(Store::last_event).await.map_err(setup_error)?;
-                let first_use = vec![inbox.position(SINCE, rules.since.0), inbox.position(SINCE_EVENT, event)];
-                inbox.save(first_use).await.map_err(setup_error)?;
+                let first_use = vec![
+                    inbox.position(FIRST_USE_TIME, rules.first_used_at.0),
+                    inbox.position(FIRST_USE_EVENT, event),
+                ];
+                inbox.save_positions(first_use).await.map_err(setup_error)?;
             }
         }
 
-        if let Err(problem) = inbox.author().await {
+        if let Err(problem) = inbox.operator_account().await {
             warn!(
                 "--{source}-account: {}. Until then all messages are refused",
                 problem.detail
@@ -107,7 +110,7 @@ impl Inbox {
         }
 
         // Register the source, so that the API lists it from the start.
-        app.sources.change(source, |_| ());
+        app.source_health.update(source, |_| ());
         Ok(Arc::new(inbox))
     }
 
@@ -116,12 +119,12 @@ impl Inbox {
     pub(super) fn report_loss(&self, detail: &str) {
         warn!("{detail}");
         self.app
-            .sources
-            .change(self.source, |source| source.on_loss(wall(), detail));
+            .source_health
+            .update(self.source, |source| source.on_loss(wall_time(), detail));
     }
 
-    pub(super) fn position(&self, name: &str, value: impl std::fmt::Display) -> Position {
-        Position {
+    pub(super) fn position(&self, name: &str, value: impl std::fmt::Display) -> SourcePosition {
+        SourcePosition {
             source: self.source,
             name: name.to_owned(),
             value: Some(value.to_string()),
@@ -130,14 +133,14 @@ impl Inbox {
 
     pub(super) async fn positions(&self) -> Result<BTreeMap<String, String>, Problem> {
         let source = self.source;
-        self.app.read(move |store| store.positions(source)).await
+        self.app.read(move |store| store.source_positions(source)).await
     }
 
-    pub(super) async fn save(&self, positions: Vec<Position>) -> Result<(), Problem> {
+    pub(super) async fn save_positions(&self, positions: Vec<SourcePosition>) -> Result<(), Problem> {
         if positions.is_empty() {
             return Ok(());
         }
-        self.ask(|reply| driver::inbox::Message::Save(positions, reply))
+        self.ask_driver(|reply| driver::inbox::InboxDriverMessage::SavePositions(positions, reply))
             .await
             .map(drop)
     }
@@ -148,7 +151,7 @@ impl Inbox {
     }
 
     /// Returns the source's account, or an error if it does not exist or may not start jobs.
-    async fn author(&self) -> Result<Account, Problem> {
+    async fn operator_account(&self) -> Result<Account, Problem> {
         let name = self.account.clone();
         let account = self.account().await?;
         let stored = self.app.read(move |store| store.accounts(Some(&name))).await?;
@@ -161,19 +164,23 @@ impl Inbox {
             return Err(refusal(403, &detail));
         }
 
-        account.need_somewhere(Role::Operator).map(|()| account)
+        account.require_role_somewhere(Role::Operator).map(|()| account)
     }
 
     /// Handles a message, and saves `position`, the position after it. It keeps retrying while the server is at its
     /// limit of open tasks or cannot save.
-    pub(super) async fn take(&self, message: &Message, position: Option<Position>) -> Outcome {
-        if self.rules.skips(message) {
-            return Outcome::Skipped;
+    pub(super) async fn handle_message(
+        &self,
+        message: &InboxMessage,
+        position: Option<SourcePosition>,
+    ) -> MessageOutcome {
+        if self.rules.should_skip(message) {
+            return MessageOutcome::Skipped;
         }
 
         let mut has_warned = false;
         loop {
-            match self.attempt(message, position.as_ref()).await {
+            match self.try_handle_message(message, position.as_ref()).await {
                 Ok(outcome) => return outcome,
                 Err(problem) if !has_warned => {
                     has_warned = true;
@@ -186,44 +193,49 @@ impl Inbox {
                 }
                 Err(_) => {}
             }
-            sleep(PAUSE).await;
+            sleep(RETRY_DELAY).await;
         }
     }
 
     /// Makes one attempt to handle a message. An error is always temporary, because a refusal is returned as an
     /// outcome.
-    async fn attempt(&self, message: &Message, position: Option<&Position>) -> Result<Outcome, Problem> {
-        let _guard = self.turn.lock().await;
+    async fn try_handle_message(
+        &self,
+        message: &InboxMessage,
+        position: Option<&SourcePosition>,
+    ) -> Result<MessageOutcome, Problem> {
+        let _guard = self.handling_lock.lock().await;
         let source = self.source;
         let author = self.account.clone();
         let id = message.id.clone();
         let key = message.key().to_owned();
         let look_up = move |store: &Store| {
-            Ok(Known {
-                job: store.request(&author, &key)?,
-                answer: store.answer(source, &id)?,
+            Ok(MessageHistory {
+                job: store.job_by_request_key(&author, &key)?,
+                answer: store.inbox_answer(source, &id)?,
             })
         };
         let known = self.app.read(look_up).await?;
 
-        let result = match self.rules.decide(wall(), message, known) {
-            Decision::Done(result) => {
-                self.save(position.into_iter().cloned().collect()).await?;
-                return Ok(result.map_or_else(Outcome::Refused, Outcome::Job));
+        let result = match self.rules.decide(wall_time(), message, known) {
+            MessageDecision::AlreadyHandled(result) => {
+                self.save_positions(position.into_iter().cloned().collect()).await?;
+                return Ok(result.map_or_else(MessageOutcome::Refused, MessageOutcome::Job));
             }
-            Decision::Refuse(problem) => Err(problem),
-            Decision::Repeat(job) => self.repeat(message, job, position).await,
-            Decision::Submit(spec, hash) => self.submit(spec, (message.key().to_owned(), hash), position).await,
-            Decision::Cancel(job) => self.cancel(job, position).await,
+            MessageDecision::Refuse(problem) => Err(problem),
+            MessageDecision::Repeat(job) => self.answer_repeat(message, job, position).await,
+            MessageDecision::Submit(spec, hash) => self.submit(spec, (message.key().to_owned(), hash), position).await,
+            MessageDecision::Cancel(job) => self.cancel(job, position).await,
         };
 
         match result {
-            Ok(job) => Ok(Outcome::Job(job)),
+            Ok(job) => Ok(MessageOutcome::Job(job)),
             Err(problem) if matches!(problem.status, 429 | 503) => Err(problem),
             Err(Problem { status, detail, .. }) => {
-                let detail = text::clean(&detail, DETAIL_MAX);
-                self.answer(message, None, status, detail.clone(), position).await?;
-                Ok(Outcome::Refused(refusal(status, &detail)))
+                let detail = text::clean(&detail, DETAIL_BYTES_MAX);
+                self.save_answer(message, None, status, detail.clone(), position)
+                    .await?;
+                Ok(MessageOutcome::Refused(refusal(status, &detail)))
             }
         }
     }
@@ -233,10 +245,10 @@ impl Inbox {
         &self,
         spec: &JobSpec,
         key: (String, String),
-        position: Option<&Position>,
+        position: Option<&SourcePosition>,
     ) -> Result<JobId, Problem> {
         let JobSpec { mut job, options, .. } = spec.clone();
-        self.app.admit(&self.author().await?, &mut job).await?;
+        self.app.admit_job(&self.operator_account().await?, &mut job).await?;
 
         let submission = Submission {
             author: self.account.clone(),
@@ -246,7 +258,7 @@ impl Inbox {
         };
         let request = Box::new((submission, options));
         let answer = self
-            .ask(|reply| driver::inbox::Message::Submit(request, position.cloned(), reply))
+            .ask_driver(|reply| driver::inbox::InboxDriverMessage::Submit(request, position.cloned(), reply))
             .await?;
 
         match answer {
@@ -256,50 +268,61 @@ impl Inbox {
     }
 
     /// Answers a message whose key already belongs to `job`.
-    async fn repeat(&self, message: &Message, job: JobId, position: Option<&Position>) -> Result<JobId, Problem> {
+    async fn answer_repeat(
+        &self,
+        message: &InboxMessage,
+        job: JobId,
+        position: Option<&SourcePosition>,
+    ) -> Result<JobId, Problem> {
         self.app.check_job(&self.account().await?, job, Role::Viewer).await?;
         let detail = format!("the key belongs to job {job}: nothing new starts");
-        self.answer(message, Some(job), 202, detail, position).await?;
+        self.save_answer(message, Some(job), 202, detail, position).await?;
         Ok(job)
     }
 
     /// Cancels a job. The position is saved in a separate transaction, because cancelling twice after a crash does no
     /// harm.
-    async fn cancel(&self, job: JobId, position: Option<&Position>) -> Result<JobId, Problem> {
-        self.app.check_job(&self.author().await?, job, Role::Operator).await?;
+    async fn cancel(&self, job: JobId, position: Option<&SourcePosition>) -> Result<JobId, Problem> {
+        self.app
+            .check_job(&self.operator_account().await?, job, Role::Operator)
+            .await?;
         let request = Request::Cancel { who: self.account.clone(), job };
-        self.app.ask(|reply| driver::Message::Request(request, reply)).await?;
-        self.save(position.into_iter().cloned().collect()).await?;
+        self.app
+            .ask_driver(|reply| driver::DriverMessage::Request(request, reply))
+            .await?;
+        self.save_positions(position.into_iter().cloned().collect()).await?;
         Ok(job)
     }
 
     /// Saves the answer to a message that started no job, together with the position.
-    async fn answer(
+    async fn save_answer(
         &self,
-        message: &Message,
+        message: &InboxMessage,
         job: Option<JobId>,
         status: u16,
         detail: String,
-        position: Option<&Position>,
+        position: Option<&SourcePosition>,
     ) -> Result<(), Problem> {
         let who = self.account.clone();
-        let answer = Answer {
+        let answer = InboxAnswer {
             source: self.source,
-            message: message.id.clone(),
+            message_id: message.id.clone(),
             key: message.key().to_owned(),
             job,
             status,
             detail,
         };
-        self.ask(|reply| driver::inbox::Message::Answer(who, answer, position.cloned(), reply))
+        self.ask_driver(|reply| driver::inbox::InboxDriverMessage::Answer(who, answer, position.cloned(), reply))
             .await
             .map(drop)
     }
 
-    async fn ask(
+    async fn ask_driver(
         &self,
-        message: impl FnOnce(driver::Reply<engine::Answer>) -> driver::inbox::Message,
+        message: impl FnOnce(driver::Reply<engine::Answer>) -> driver::inbox::InboxDriverMessage,
     ) -> Result<engine::Answer, Problem> {
-        self.app.ask(|reply| driver::Message::Inbox(message(reply))).await
+        self.app
+            .ask_driver(|reply| driver::DriverMessage::Inbox(message(reply)))
+            .await
     }
 }

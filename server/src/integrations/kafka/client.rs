@@ -5,35 +5,35 @@ use std::fmt;
 use futures_util::future::try_join_all;
 use serde_json::Value;
 
-use super::batches::Body;
-use super::cluster::{Cluster, Topic};
-use super::connection::Connection;
-use super::partition::{Fetched, Partition};
+use super::batches::EntryBody;
+use super::cluster::{ClusterConfig, Topic};
+use super::connection::ClusterConnection;
+use super::partition::{FetchOutcome, Partition};
 use super::producer::Producer;
-use super::tasks::id_without_time;
+use super::tasks::message_id_prefix;
 use super::{Log, Status};
 use crate::error::Error;
-use crate::integrations::retry::Trouble;
+use crate::integrations::retry::TransientError;
 
 /// The time for which a fetch waits for new records, in milliseconds. All partitions are read in lockstep, so this is
 /// also the delay that is added to a message.
-const WAIT: i32 = 100;
+const FETCH_WAIT_MS: i32 = 100;
 
 /// Sends messages to the server, and reads the topics `status` and `logs`. After an error, the next call reconnects.
 pub struct Client {
-    cluster: Cluster,
-    link: Option<Link>,
+    cluster: ClusterConfig,
+    link: Option<ClientLink>,
     /// For each partition that is read: its topic, its number, the next offset, and its end offset at the time of
     /// [`Client::start`].
     offsets: Vec<(Topic, i32, i64, i64)>,
 }
 
 /// The producers and partitions of a working connection.
-struct Link {
+struct ClientLink {
     tasks: Producer,
     commands: Producer,
     /// The partitions to read, with those of the topic `status` first.
-    read: Vec<Partition>,
+    partitions: Vec<Partition>,
 }
 
 /// The position at which a [`Client`] begins to read.
@@ -69,8 +69,8 @@ impl Sent {
     }
 }
 
-impl From<Trouble> for Error {
-    fn from(error: Trouble) -> Self {
+impl From<TransientError> for Error {
+    fn from(error: TransientError) -> Self {
         Self(error.0)
     }
 }
@@ -82,7 +82,7 @@ impl Client {
     /// The URL is wrong, or its `ca` cannot be read.
     pub fn new(url: &str) -> Result<Self, Error> {
         Ok(Self {
-            cluster: Cluster::parse(url).map_err(Error)?,
+            cluster: ClusterConfig::parse(url).map_err(Error)?,
             link: None,
             offsets: Vec::new(),
         })
@@ -93,14 +93,14 @@ impl Client {
     /// # Errors
     /// No broker responds, or a topic is missing.
     pub async fn start(&mut self, start: Start) -> Result<(), Error> {
-        let link = self.link().await?;
+        let link = self.take_link().await?;
         let mut offsets = Vec::new();
-        for partition in &link.read {
-            let end = partition.stable_end().await?;
+        for partition in &link.partitions {
+            let end = partition.last_stable_offset().await?;
             let next = if start == Start::Now {
                 end
             } else {
-                partition.oldest().await?
+                partition.oldest_offset().await?
             };
             offsets.push((partition.topic, partition.number, next, end));
         }
@@ -115,7 +115,7 @@ impl Client {
     /// # Errors
     /// No broker responds, or it refuses the message. The message may have arrived nevertheless.
     pub async fn send(&mut self, message: &Value) -> Result<Sent, Error> {
-        let mut link = self.link().await?;
+        let mut link = self.take_link().await?;
         let (topic, producer) = match message.get("cancel") {
             Some(_) => (Topic::Commands, &mut link.commands),
             None => (Topic::Tasks, &mut link.tasks),
@@ -123,7 +123,7 @@ impl Client {
 
         let offset = producer.write(vec![(None, message)]).await?.unwrap_or_default();
         self.link = Some(link);
-        Ok(Sent(id_without_time(&self.cluster.name(topic), 0, offset)))
+        Ok(Sent(message_id_prefix(&self.cluster.topic_name(topic), 0, offset)))
     }
 
     /// Returns the next messages, or an empty list after a short wait. Records that other programs have written are
@@ -132,11 +132,11 @@ impl Client {
     /// # Errors
     /// No broker responds.
     pub async fn receive(&mut self) -> Result<Vec<Received>, Error> {
-        let link = self.link().await?;
+        let link = self.take_link().await?;
 
         // Work on a copy, so that a failed or cancelled call leaves the offsets unchanged.
         let mut offsets = self.offsets.clone();
-        for &Partition { topic, number, .. } in &link.read {
+        for &Partition { topic, number, .. } in &link.partitions {
             let is_known = offsets
                 .iter()
                 .any(|&(known_topic, known_number, ..)| known_topic == topic && known_number == number);
@@ -146,8 +146,11 @@ impl Client {
         }
 
         let reads = offsets.iter_mut().filter_map(|(topic, number, next, end)| {
-            let partition = link.read.iter().find(|it| (it.topic, it.number) == (*topic, *number))?;
-            Some(read(partition, next, end))
+            let partition = link
+                .partitions
+                .iter()
+                .find(|it| (it.topic, it.number) == (*topic, *number))?;
+            Some(fetch_messages(partition, next, end))
         });
         let received = try_join_all(reads.collect::<Vec<_>>()).await?;
 
@@ -164,16 +167,16 @@ impl Client {
 
     /// Takes the existing connection, or opens a new one. The caller puts it back only after success, so a failure
     /// leads to a new connection.
-    async fn link(&mut self) -> Result<Link, Trouble> {
+    async fn take_link(&mut self) -> Result<ClientLink, TransientError> {
         if let Some(link) = self.link.take() {
             return Ok(link);
         }
 
-        let connection = Connection::new(&self.cluster);
-        let layout = connection.layout().await?;
+        let connection = ClusterConnection::new(&self.cluster);
+        let layout = connection.refresh_layout().await?;
         if let Some(missing) = Topic::ALL.into_iter().find(|topic| !layout.contains_key(topic)) {
-            let name = connection.name(missing);
-            return Err(Trouble(format!(
+            let name = connection.topic_name(missing);
+            return Err(TransientError(format!(
                 "there is no topic {name}: start the server with --kafka and the same prefix"
             )));
         }
@@ -185,32 +188,36 @@ impl Client {
             }
         }
 
-        Ok(Link {
+        Ok(ClientLink {
             tasks: Producer::new(&connection, Topic::Tasks, &[0]),
             commands: Producer::new(&connection, Topic::Commands, &[0]),
-            read: partitions,
+            partitions,
         })
     }
 }
 
 /// Fetches and parses the next messages of a partition, and advances the offset `next`. The client has caught up once
 /// `next` reaches `catch_up_offset`. If `next` is out of range, it is reset to the oldest offset.
-async fn read(partition: &Partition, next: &mut i64, catch_up_offset: &mut i64) -> Result<Vec<Received>, Trouble> {
-    let Fetched::Page(page, high_watermark) = partition.fetch(*next, WAIT).await? else {
-        *next = partition.oldest().await?;
+async fn fetch_messages(
+    partition: &Partition,
+    next: &mut i64,
+    catch_up_offset: &mut i64,
+) -> Result<Vec<Received>, TransientError> {
+    let FetchOutcome::Page(page, high_watermark) = partition.fetch(*next, FETCH_WAIT_MS).await? else {
+        *next = partition.oldest_offset().await?;
         return Ok(Vec::new());
     };
 
     // Compaction may have deleted all records from here to `catch_up_offset`.
-    if page.next == *next && high_watermark >= *catch_up_offset {
-        *catch_up_offset = page.next.min(*catch_up_offset);
+    if page.next_offset == *next && high_watermark >= *catch_up_offset {
+        *catch_up_offset = page.next_offset.min(*catch_up_offset);
     }
-    *next = page.next;
+    *next = page.next_offset;
 
-    let parse = |body: &Body| match (body, partition.topic) {
-        (Body::Value(value), Topic::Status) => serde_json::from_slice(value).map(Received::Status).ok(),
-        (Body::Value(value), _) => serde_json::from_slice(value).map(Received::Log).ok(),
-        (Body::Hidden | Body::Unreadable(_), _) => None,
+    let parse = |body: &EntryBody| match (body, partition.topic) {
+        (EntryBody::Value(value), Topic::Status) => serde_json::from_slice(value).map(Received::Status).ok(),
+        (EntryBody::Value(value), _) => serde_json::from_slice(value).map(Received::Log).ok(),
+        (EntryBody::Hidden | EntryBody::Unreadable(_), _) => None,
     };
     Ok(page.entries.iter().filter_map(|entry| parse(&entry.body)).collect())
 }

@@ -3,11 +3,11 @@
 
 use std::sync::Arc;
 
-use server_base::address::Address;
+use server_base::address::ServiceAddress;
 use server_base::tls;
 use tokio_rustls::rustls::ClientConfig;
 
-use super::sasl::{Login, Mechanism};
+use super::sasl::{SaslLogin, SaslMechanism};
 
 /// The maximum length of the prefix of topic names. The limit exists because the prefix is part of a message's default
 /// idempotency key.
@@ -24,20 +24,20 @@ pub(super) enum Topic {
 
 /// The brokers of a Kafka cluster, and the settings for connecting to them.
 #[derive(Clone)]
-pub(crate) struct Cluster {
+pub(crate) struct ClusterConfig {
     pub(super) brokers: Vec<String>,
     prefix: String,
     pub(super) tls: Option<Arc<ClientConfig>>,
-    pub(super) login: Option<Login>,
+    pub(super) login: Option<SaslLogin>,
 }
 
 impl Topic {
     pub(super) const ALL: [Self; 4] = [Self::Tasks, Self::Commands, Self::Status, Self::Logs];
 }
 
-impl Cluster {
+impl ClusterConfig {
     pub(crate) fn parse(url: &str) -> Result<Self, String> {
-        let address = Address::parse(url, "kafka", [9092, 9093], &["prefix", "ca", "sasl"])?;
+        let address = ServiceAddress::parse(url, "kafka", [9092, 9093], &["prefix", "ca", "sasl"])?;
         if !address.path.is_empty() {
             return Err("the URL has a path: the topics have fixed names, which ?prefix= extends".to_owned());
         }
@@ -51,25 +51,25 @@ impl Cluster {
         }
 
         let find_mechanism = |name: &String| {
-            Mechanism::ALL
+            SaslMechanism::ALL
                 .into_iter()
                 .find(|known| known.name().eq_ignore_ascii_case(name))
         };
         let login = match (address.options.get("sasl").map(find_mechanism), address.login.clone()) {
             (None, None) => None,
-            (Some(Some(mechanism)), Some((user, password))) => Some(Login { mechanism, user, password }),
+            (Some(Some(mechanism)), Some((user, password))) => Some(SaslLogin { mechanism, user, password }),
             _ => return Err("a login needs USER:PASSWORD@ and ?sasl=plain, scram-sha-256 or scram-sha-512".to_owned()),
         };
 
         Ok(Self {
-            tls: tls::config(&address)?,
+            tls: tls::client_config(&address)?,
             brokers: address.servers,
             prefix,
             login,
         })
     }
 
-    pub(super) fn name(&self, topic: Topic) -> String {
+    pub(super) fn topic_name(&self, topic: Topic) -> String {
         let name = match topic {
             Topic::Tasks => "tasks",
             Topic::Commands => "admin_commands",
@@ -86,13 +86,13 @@ mod tests {
 
     #[test]
     fn a_login_needs_its_mechanism() {
-        let cluster = Cluster::parse("kafka://ci:p%40ss@b1,b2:1?sasl=SCRAM-SHA-512&prefix=ops.").unwrap();
+        let cluster = ClusterConfig::parse("kafka://ci:p%40ss@b1,b2:1?sasl=SCRAM-SHA-512&prefix=ops.").unwrap();
         assert_eq!(cluster.brokers, ["b1:9092", "b2:1"]);
-        assert_eq!(cluster.name(Topic::Commands), "ops.admin_commands");
+        assert_eq!(cluster.topic_name(Topic::Commands), "ops.admin_commands");
         assert!(
             cluster
                 .login
-                .is_some_and(|it| it.mechanism == Mechanism::ScramSha512 && it.password == "p@ss")
+                .is_some_and(|it| it.mechanism == SaslMechanism::ScramSha512 && it.password == "p@ss")
         );
 
         for url in [
@@ -100,7 +100,10 @@ mod tests {
             "kafka://b1?sasl=plain",
             "kafka://ci:x@b1?sasl=gssapi",
         ] {
-            assert!(Cluster::parse(url).err().unwrap().contains("a login needs"), "{url}");
+            assert!(
+                ClusterConfig::parse(url).err().unwrap().contains("a login needs"),
+                "{url}"
+            );
         }
     }
 }

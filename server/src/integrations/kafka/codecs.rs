@@ -5,20 +5,20 @@ use std::io::{self, Read};
 use bytes::{Buf as _, Bytes};
 
 /// The maximum size of a batch's decompressed records, in bytes. Without a limit, a megabyte could expand to gigabytes.
-const BYTES_MAX: usize = 64 << 20;
+const DECOMPRESSED_BYTES_MAX: usize = 64 << 20;
 
 /// The magic bytes of snappy's Xerial framing. Java's producer writes them, two version numbers, and then several
 /// blocks. librdkafka writes a single block without this framing.
-const XERIAL: &[u8] = b"\x82SNAPPY\0";
+const XERIAL_MAGIC: &[u8] = b"\x82SNAPPY\0";
 
 /// Returns the decompressed records of a batch. `codec` is the compression number in the batch's attributes.
 pub(super) fn decompress(codec: i16, data: Bytes) -> io::Result<Bytes> {
     let records = match codec {
         0 => return Ok(data),
-        1 => read(flate2::bufread::MultiGzDecoder::new(&data[..])),
-        2 => snappy(&data),
-        3 => read(lz4_flex::frame::FrameDecoder::new(&data[..])),
-        4 => read(zstd::Decoder::with_buffer(&data[..])?),
+        1 => read_limited(flate2::bufread::MultiGzDecoder::new(&data[..])),
+        2 => decompress_snappy(&data),
+        3 => read_limited(lz4_flex::frame::FrameDecoder::new(&data[..])),
+        4 => read_limited(zstd::Decoder::with_buffer(&data[..])?),
         _ => Err(io::Error::other(format!(
             "its compression has the unknown number {codec}"
         ))),
@@ -27,25 +27,27 @@ pub(super) fn decompress(codec: i16, data: Bytes) -> io::Result<Bytes> {
 }
 
 fn check_length(length: usize) -> io::Result<()> {
-    if length > BYTES_MAX {
+    if length > DECOMPRESSED_BYTES_MAX {
         return Err(io::Error::other(format!(
             "it expands to more than {} MiB: send smaller batches",
-            BYTES_MAX >> 20
+            DECOMPRESSED_BYTES_MAX >> 20
         )));
     }
     Ok(())
 }
 
-fn read(decoder: impl Read) -> io::Result<Vec<u8>> {
+fn read_limited(decoder: impl Read) -> io::Result<Vec<u8>> {
     let mut records = Vec::new();
-    decoder.take(BYTES_MAX as u64 + 1).read_to_end(&mut records)?;
+    decoder
+        .take(DECOMPRESSED_BYTES_MAX as u64 + 1)
+        .read_to_end(&mut records)?;
     check_length(records.len())?;
     Ok(records)
 }
 
-fn snappy(data: &[u8]) -> io::Result<Vec<u8>> {
+fn decompress_snappy(data: &[u8]) -> io::Result<Vec<u8>> {
     let mut records = Vec::new();
-    let Some(mut blocks) = data.strip_prefix(XERIAL).and_then(|rest| rest.get(8..)) else {
+    let Some(mut blocks) = data.strip_prefix(XERIAL_MAGIC).and_then(|rest| rest.get(8..)) else {
         append_block(&mut records, data)?;
         return Ok(records);
     };

@@ -14,36 +14,36 @@ use kafka_protocol::messages::{CreateTopicsRequest, MetadataRequest, MetadataRes
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::cluster::{Cluster, Topic};
-use super::wire::{Api, Wire, check};
-use crate::integrations::retry::Trouble;
+use super::cluster::{ClusterConfig, Topic};
+use super::wire::{ApiRequest, BrokerSocket, check_error_code};
+use crate::integrations::retry::TransientError;
 
 /// The timeout of a request, including the connecting and logging in that it may need.
-const CALL_MAX: Duration = Duration::from_secs(15);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The timeout that a request gives the broker for its own work, in milliseconds.
-pub(super) const BROKER_MAX: i32 = 10_000;
+pub(super) const BROKER_TIMEOUT_MS: i32 = 10_000;
 
 /// The maximum number of sockets to one broker. A waiting fetch occupies a socket.
-const WIRES_MAX: usize = 32;
+const BROKER_SOCKETS_MAX: usize = 32;
 
 /// The maximum number of brokers that one request for metadata tries, once a first response has named the brokers.
-const ASKED_MAX: usize = 8;
+const METADATA_BROKERS_MAX: usize = 8;
 /// The delay before a request for metadata also tries the next broker.
-const LEAD: Duration = Duration::from_millis(300);
+const METADATA_STAGGER_DELAY: Duration = Duration::from_millis(300);
 
 /// The partition numbers of each topic that exists.
-pub(super) type Layout = BTreeMap<Topic, Vec<i32>>;
+pub(super) type TopicLayout = BTreeMap<Topic, Vec<i32>>;
 
-pub(super) struct Connection {
-    cluster: Cluster,
-    known: Mutex<Known>,
-    pools: Mutex<BTreeMap<String, Arc<Pool>>>,
+pub(super) struct ClusterConnection {
+    cluster: ClusterConfig,
+    metadata: Mutex<ClusterMetadata>,
+    pools: Mutex<BTreeMap<String, Arc<SocketPool>>>,
 }
 
 /// The latest metadata about the cluster.
 #[derive(Default)]
-struct Known {
+struct ClusterMetadata {
     /// The `HOST:PORT` of each broker, by broker ID.
     brokers: BTreeMap<i32, String>,
     controller: i32,
@@ -51,31 +51,31 @@ struct Known {
     leaders: BTreeMap<(Topic, i32), i32>,
     /// Counts the requests for metadata. The brokers take turns at being asked first, because a broker that is cut off
     /// from the others has outdated metadata.
-    turn: usize,
+    request_count: usize,
 }
 
 /// The sockets to one broker.
-struct Pool {
+struct SocketPool {
     permits: Semaphore,
-    idle: Mutex<Vec<Wire>>,
+    idle: Mutex<Vec<BrokerSocket>>,
 }
 
 /// The failure of a request.
-pub(super) enum Failure {
+pub(super) enum RequestError {
     /// The broker cannot be reached, or does not lead the partition. Another broker may succeed.
-    Elsewhere(Trouble),
+    TryOtherBroker(TransientError),
     /// The request was refused, or its outcome is unknown.
-    Final(Trouble),
+    Fatal(TransientError),
 }
 
-impl From<Trouble> for Failure {
-    fn from(error: Trouble) -> Self {
-        Self::Final(error)
+impl From<TransientError> for RequestError {
+    fn from(error: TransientError) -> Self {
+        Self::Fatal(error)
     }
 }
 
-impl From<Failure> for Trouble {
-    fn from((Failure::Elsewhere(error) | Failure::Final(error)): Failure) -> Self {
+impl From<RequestError> for TransientError {
+    fn from((RequestError::TryOtherBroker(error) | RequestError::Fatal(error)): RequestError) -> Self {
         error
     }
 }
@@ -84,60 +84,64 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl Connection {
+impl ClusterConnection {
     /// Creates a connection. Sockets are opened only when they are needed.
-    pub(super) fn new(cluster: &Cluster) -> Arc<Self> {
+    pub(super) fn new(cluster: &ClusterConfig) -> Arc<Self> {
         Arc::new(Self {
             cluster: cluster.clone(),
-            known: Mutex::default(),
+            metadata: Mutex::default(),
             pools: Mutex::default(),
         })
     }
 
-    pub(super) fn name(&self, topic: Topic) -> String {
-        self.cluster.name(topic)
+    pub(super) fn topic_name(&self, topic: Topic) -> String {
+        self.cluster.topic_name(topic)
     }
 
-    pub(super) fn topic_name(&self, topic: Topic) -> TopicName {
-        TopicName(self.name(topic).into())
+    pub(super) fn protocol_topic_name(&self, topic: Topic) -> TopicName {
+        TopicName(self.topic_name(topic).into())
     }
 
-    /// Returns the address of a partition's leader, as of the last [`layout`](Self::layout).
+    /// Returns the address of a partition's leader, as of the last [`layout`](Self::refresh_layout).
     pub(super) fn leader(&self, topic: Topic, number: i32) -> Option<String> {
-        let known = lock(&self.known);
+        let known = lock(&self.metadata);
         known.brokers.get(known.leaders.get(&(topic, number))?).cloned()
     }
 
     /// Sends a request to a broker over a pooled socket. `build` creates the request for the API version that is used.
-    pub(super) async fn call<R: Api>(&self, broker: &str, build: impl Fn(i16) -> R) -> Result<R::Response, Failure> {
+    pub(super) async fn call<R: ApiRequest>(
+        &self,
+        broker: &str,
+        build: impl Fn(i16) -> R,
+    ) -> Result<R::Response, RequestError> {
         let new_pool = || {
-            Arc::new(Pool {
-                permits: Semaphore::new(WIRES_MAX),
+            Arc::new(SocketPool {
+                permits: Semaphore::new(BROKER_SOCKETS_MAX),
                 idle: Mutex::default(),
             })
         };
         let pool = Arc::clone(lock(&self.pools).entry(broker.to_owned()).or_insert_with(new_pool));
         let _permit = pool.permits.acquire().await;
 
-        let deadline = Instant::now() + CALL_MAX;
-        let timeout_error = || Trouble(format!("no response within {} s", CALL_MAX.as_secs()));
+        let deadline = Instant::now() + REQUEST_TIMEOUT;
+        let timeout_error = || TransientError(format!("no response within {} s", REQUEST_TIMEOUT.as_secs()));
         // Errors name the broker, unless it is the URL's only one, because callers already name the brokers of the URL.
         let is_only_broker = self.cluster.brokers == [broker];
         let name_broker = |error| {
             if is_only_broker {
                 error
             } else {
-                Trouble(format!("{broker}: {error}"))
+                TransientError(format!("{broker}: {error}"))
             }
         };
 
-        let mut socket = match pool.take() {
+        let mut socket = match pool.take_idle() {
             Some(socket) => socket,
             None => {
-                let opened = timeout_at(deadline, Wire::open(&self.cluster, broker)).await;
+                let opened = timeout_at(deadline, BrokerSocket::open(&self.cluster, broker)).await;
                 opened
                     .unwrap_or_else(|_| Err(timeout_error()))
-                    .map_err(|error| Failure::Elsewhere(name_broker(error)))?
+                    .map_err(|error| RequestError::TryOtherBroker(name_broker(error)))?
             }
         };
 
@@ -151,40 +155,40 @@ impl Connection {
     }
 
     /// Refreshes the metadata, and returns the partitions of each topic that exists.
-    pub(super) async fn layout(&self) -> Result<Layout, Trouble> {
-        self.learn(&self.metadata(&Topic::ALL, false).await?)
+    pub(super) async fn refresh_layout(&self) -> Result<TopicLayout, TransientError> {
+        self.apply_metadata(&self.fetch_metadata(&Topic::ALL, false).await?)
     }
 
     /// Asks several brokers for metadata, with staggered starts, and returns the first response.
-    async fn metadata(&self, topics: &[Topic], may_create: bool) -> Result<MetadataResponse, Trouble> {
+    async fn fetch_metadata(&self, topics: &[Topic], may_create: bool) -> Result<MetadataResponse, TransientError> {
         let build = |version| {
             let topics = topics
                 .iter()
-                .map(|&topic| MetadataRequestTopic::default().with_name(Some(self.topic_name(topic))));
+                .map(|&topic| MetadataRequestTopic::default().with_name(Some(self.protocol_topic_name(topic))));
             let request = MetadataRequest::default().with_topics(Some(topics.collect()));
             // Before version 4, the request cannot forbid the creation of topics.
             request.with_allow_auto_topic_creation(may_create || version < 4)
         };
 
         let ask = |(broker, index): (String, u32)| async move {
-            sleep(LEAD * index).await;
+            sleep(METADATA_STAGGER_DELAY * index).await;
             self.call(&broker, build).await
         };
-        let mut attempts: FuturesUnordered<_> = self.take_turn().into_iter().zip(0..).map(ask).collect();
+        let mut attempts: FuturesUnordered<_> = self.next_broker_order().into_iter().zip(0..).map(ask).collect();
 
         let mut errors = Vec::new();
         while let Some(result) = attempts.next().await {
             match result {
                 Ok(response) => return Ok(response),
-                Err(failure) => errors.push(Trouble::from(failure).0),
+                Err(failure) => errors.push(TransientError::from(failure).0),
             }
         }
-        Err(Trouble(errors.join("; ")))
+        Err(TransientError(errors.join("; ")))
     }
 
     /// Returns the brokers in the order in which to ask them next: those in the URL, and those known from metadata.
-    fn take_turn(&self) -> Vec<String> {
-        let mut known = lock(&self.known);
+    fn next_broker_order(&self) -> Vec<String> {
+        let mut known = lock(&self.metadata);
         let mut brokers = self.cluster.brokers.clone();
         brokers.extend(
             known
@@ -194,26 +198,26 @@ impl Connection {
                 .cloned(),
         );
 
-        let first = known.turn % brokers.len();
-        known.turn = known.turn.wrapping_add(1);
+        let first = known.request_count % brokers.len();
+        known.request_count = known.request_count.wrapping_add(1);
         brokers.rotate_left(first);
 
         // Before the first response all brokers are tried, because it is unknown which of them are alive.
         if !known.brokers.is_empty() {
-            brokers.truncate(ASKED_MAX);
+            brokers.truncate(METADATA_BROKERS_MAX);
         }
         brokers
     }
 
     /// Stores the brokers and leaders of a metadata response, drops the pools of brokers that are gone, and returns the
     /// layout.
-    fn learn(&self, metadata: &MetadataResponse) -> Result<Layout, Trouble> {
+    fn apply_metadata(&self, metadata: &MetadataResponse) -> Result<TopicLayout, TransientError> {
         let mut leaders = BTreeMap::new();
         for topic in Topic::ALL {
-            let name = self.topic_name(topic);
+            let name = self.protocol_topic_name(topic);
             for topic_metadata in metadata.topics.iter().filter(|it| it.name.as_ref() == Some(&name)) {
                 if topic_metadata.error_code == ResponseError::TopicAuthorizationFailed.code() {
-                    return Err(Trouble(format!(
+                    return Err(TransientError(format!(
                         "the login may not use the topic {}: see the ACLs",
                         name.0
                     )));
@@ -224,7 +228,7 @@ impl Connection {
             }
         }
 
-        let mut layout = Layout::new();
+        let mut layout = TopicLayout::new();
         for &(topic, number) in leaders.keys() {
             layout.entry(topic).or_default().push(number);
         }
@@ -245,26 +249,26 @@ impl Connection {
                 .chain(&self.cluster.brokers)
                 .any(|broker| broker == pooled)
         });
-        let mut known = lock(&self.known);
-        *known = Known {
+        let mut known = lock(&self.metadata);
+        *known = ClusterMetadata {
             brokers,
             controller: metadata.controller_id.0,
             leaders,
-            turn: known.turn,
+            request_count: known.request_count,
         };
         Ok(layout)
     }
 
     /// Creates a topic with one partition, so that its messages stay in order, and with the broker's default number of
     /// replicas.
-    pub(super) async fn create(&self, topic: Topic) -> Result<(), Trouble> {
-        let Err(error) = self.ask_controller_for(topic).await else {
+    pub(super) async fn create_topic(&self, topic: Topic) -> Result<(), TransientError> {
+        let Err(error) = self.create_at_controller(topic).await else {
             return Ok(());
         };
 
         // Some brokers create a topic only when it is first used. Such a topic has no leader at first.
         let is_created = |code| code == 0 || code == ResponseError::LeaderNotAvailable.code();
-        let metadata = self.metadata(&[topic], true).await?;
+        let metadata = self.fetch_metadata(&[topic], true).await?;
         if metadata.topics.iter().any(|it| is_created(it.error_code)) {
             Ok(())
         } else {
@@ -273,9 +277,9 @@ impl Connection {
     }
 
     /// Asks the controller to create a topic. A topic that already exists counts as success.
-    async fn ask_controller_for(&self, topic: Topic) -> Result<(), Trouble> {
+    async fn create_at_controller(&self, topic: Topic) -> Result<(), TransientError> {
         let (controller, broker_count) = {
-            let known = lock(&self.known);
+            let known = lock(&self.metadata);
             (known.brokers.get(&known.controller).cloned(), known.brokers.len())
         };
 
@@ -283,28 +287,28 @@ impl Connection {
             // Before Kafka 2.4, a request cannot ask for the default number of replicas with -1.
             let replicas = if version >= 4 { -1 } else { broker_count.min(3) as i16 };
             let topic = CreatableTopic::default()
-                .with_name(self.topic_name(topic))
+                .with_name(self.protocol_topic_name(topic))
                 .with_num_partitions(1);
             let topics = vec![topic.with_replication_factor(replicas)];
             CreateTopicsRequest::default()
                 .with_topics(topics)
-                .with_timeout_ms(BROKER_MAX)
+                .with_timeout_ms(BROKER_TIMEOUT_MS)
         };
 
-        let controller = controller.ok_or_else(|| Trouble("the cluster has no controller".to_owned()))?;
+        let controller = controller.ok_or_else(|| TransientError("the cluster has no controller".to_owned()))?;
         let results = self.call(&controller, build).await?.topics;
         results
             .iter()
             .filter(|result| result.error_code != ResponseError::TopicAlreadyExists.code())
-            .try_for_each(|result| check(result.error_code, result.error_message.as_ref()))
+            .try_for_each(|result| check_error_code(result.error_code, result.error_message.as_ref()))
     }
 }
 
-impl Pool {
+impl SocketPool {
     /// Takes an idle socket that is still usable, if there is one.
-    fn take(&self) -> Option<Wire> {
+    fn take_idle(&self) -> Option<BrokerSocket> {
         let mut idle = lock(&self.idle);
-        idle.retain_mut(Wire::is_usable);
+        idle.retain_mut(BrokerSocket::is_usable);
         idle.pop()
     }
 }

@@ -14,20 +14,20 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 
 use super::producer::Producer;
-use crate::follower::Item;
+use crate::follower::FollowItem;
 use crate::integrations::inbox::Inbox;
 use crate::integrations::outbox::Outbox;
-use crate::integrations::retry::{Part, Trouble};
-use crate::integrations::tail::Tail;
-use crate::store::inbox::Position;
+use crate::integrations::retry::{SourcePart, TransientError};
+use crate::integrations::tail::JobTail;
+use crate::store::inbox::SourcePosition;
 
 /// The polling interval while jobs are running but have no new output.
-const IDLE: Duration = Duration::from_millis(50);
+const IDLE_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The minimum interval between two transactions that save the positions.
-const SAVE: Duration = Duration::from_secs(1);
+const SAVE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The prefix of the name of a job's position. The job's number follows it.
-const JOB: &str = "logs of ";
+const JOB_POSITION_PREFIX: &str = "logs of ";
 
 /// A piece of a task's output.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -68,14 +68,14 @@ mod base64_text {
 /// The offset up to which each task's output has been written, by stage and host. It is `None` once the task's last
 /// piece is written.
 #[derive(Debug, Default, Serialize, Deserialize)]
-struct Progress(BTreeMap<u32, BTreeMap<String, Option<u64>>>);
+struct WrittenOffsets(BTreeMap<u32, BTreeMap<String, Option<u64>>>);
 
-impl Progress {
+impl WrittenOffsets {
     /// Returns the part of an item that has not been written yet, if any, and records it as written.
-    fn advance(&mut self, job: JobId, item: Item) -> Option<Log> {
+    fn advance(&mut self, job: JobId, item: FollowItem) -> Option<Log> {
         let (stage, host, offset, mut data, last) = match item {
-            Item::Output { stage, host, offset, data } => (stage, host, offset, data, false),
-            Item::Task(task) if !task.state.is_open() && task.started_at.is_some() => {
+            FollowItem::Output { stage, host, offset, data } => (stage, host, offset, data, false),
+            FollowItem::Task(task) if !task.state.is_open() && task.started_at.is_some() => {
                 (task.stage, task.host, task.log_bytes, Vec::new(), true)
             }
             _ => return None,
@@ -97,12 +97,12 @@ impl Progress {
     }
 }
 
-struct Writer<'a> {
+struct LogWriter<'a> {
     inbox: &'a Arc<Inbox>,
     producer: Producer,
-    part: &'a Part,
+    part: &'a SourcePart,
     /// The jobs being followed, each with the reader of its output and its progress.
-    jobs: BTreeMap<JobId, (Tail, Progress)>,
+    jobs: BTreeMap<JobId, (JobTail, WrittenOffsets)>,
     /// The jobs whose position has changed since the last save. The value is true if the database has a position for
     /// the job.
     unsaved: BTreeMap<JobId, bool>,
@@ -110,9 +110,9 @@ struct Writer<'a> {
 
 /// Resumes the jobs that have a saved position, and then writes the output of every job that starts. It returns only on
 /// a failure.
-pub(super) async fn write(inbox: &Arc<Inbox>, producer: Producer, part: &Part) -> Result<(), Trouble> {
+pub(super) async fn write(inbox: &Arc<Inbox>, producer: Producer, part: &SourcePart) -> Result<(), TransientError> {
     let mut outbox = Outbox::open(inbox, "logs").await?;
-    let mut writer = Writer {
+    let mut writer = LogWriter {
         inbox,
         producer,
         part,
@@ -120,44 +120,44 @@ pub(super) async fn write(inbox: &Arc<Inbox>, producer: Producer, part: &Part) -
         unsaved: BTreeMap::new(),
     };
     for (name, value) in inbox.positions().await? {
-        if let Some(job) = name.strip_prefix(JOB).and_then(|job| job.parse().ok()) {
+        if let Some(job) = name.strip_prefix(JOB_POSITION_PREFIX).and_then(|job| job.parse().ok()) {
             let progress = serde_json::from_str(&value).unwrap_or_default();
-            writer.add(job, progress, true).await?;
+            writer.follow_job(job, progress, true).await?;
         }
     }
 
     let mut save_at = Instant::now();
     loop {
-        for status in outbox.read().await? {
+        for status in outbox.read_statuses().await? {
             if status.what == "job.started" {
                 let job = status.job.unwrap_or_default();
-                writer.add(job, Progress::default(), false).await?;
+                writer.follow_job(job, WrittenOffsets::default(), false).await?;
             }
         }
 
-        let is_busy = writer.round().await?;
+        let is_busy = writer.write_round().await?;
         if !is_busy {
-            part.succeed();
+            part.record_success();
         }
 
         if !writer.unsaved.is_empty() && Instant::now() >= save_at {
-            let positions = writer.positions().chain([outbox.position()]).collect();
-            inbox.save(positions).await?;
-            save_at = Instant::now() + SAVE;
+            let positions = writer.take_unsaved_positions().chain([outbox.position()]).collect();
+            inbox.save_positions(positions).await?;
+            save_at = Instant::now() + SAVE_INTERVAL;
         }
 
         if writer.jobs.is_empty() && writer.unsaved.is_empty() {
-            part.succeed();
+            part.record_success();
             outbox.wait().await;
         } else if !is_busy {
-            sleep(IDLE).await;
+            sleep(IDLE_POLL_INTERVAL).await;
         }
     }
 }
 
 /// Returns `None` instead of an error if the job is gone, or the source's account may no longer see it. A temporary
 /// failure (503) stays an error.
-fn unless_gone<T>(result: Result<T, Problem>) -> Result<Option<T>, Problem> {
+fn none_if_gone<T>(result: Result<T, Problem>) -> Result<Option<T>, Problem> {
     match result {
         Ok(value) => Ok(Some(value)),
         Err(problem) if problem.status == 503 => Err(problem),
@@ -165,22 +165,22 @@ fn unless_gone<T>(result: Result<T, Problem>) -> Result<Option<T>, Problem> {
     }
 }
 
-impl Writer<'_> {
+impl LogWriter<'_> {
     /// Starts following a job. `is_saved` says that the database already has a position for it.
-    async fn add(&mut self, job: JobId, progress: Progress, is_saved: bool) -> Result<(), Trouble> {
+    async fn follow_job(&mut self, job: JobId, progress: WrittenOffsets, is_saved: bool) -> Result<(), TransientError> {
         self.unsaved.insert(job, is_saved);
-        if let Some(tail) = unless_gone(Tail::open(self.inbox, job).await)? {
+        if let Some(tail) = none_if_gone(JobTail::open(self.inbox, job).await)? {
             self.jobs.insert(job, (tail, progress));
         }
         Ok(())
     }
 
     /// Writes the next output of each job. Returns whether any job had new items or has ended.
-    async fn round(&mut self) -> Result<bool, Trouble> {
+    async fn write_round(&mut self) -> Result<bool, TransientError> {
         let mut is_busy = false;
         let mut ended = Vec::new();
         for (&job, (tail, progress)) in &mut self.jobs {
-            let items = unless_gone(tail.poll().await)?;
+            let items = none_if_gone(tail.poll().await)?;
             if items.is_none() || tail.has_ended() {
                 ended.push(job);
             } else if items.as_ref().is_some_and(Vec::is_empty) {
@@ -198,7 +198,7 @@ impl Writer<'_> {
                 self.producer
                     .write(pieces.into_iter().map(|piece| (Some(job), piece)).collect())
                     .await?;
-                self.part.succeed();
+                self.part.record_success();
             }
         }
 
@@ -210,7 +210,7 @@ impl Writer<'_> {
 
     /// Takes the positions that have changed. The position of an ended job has no value, which deletes it. A job that
     /// started and ended between two saves needs no position.
-    fn positions(&mut self) -> impl Iterator<Item = Position> {
+    fn take_unsaved_positions(&mut self) -> impl Iterator<Item = SourcePosition> {
         std::mem::take(&mut self.unsaved)
             .into_iter()
             .filter_map(|(job, is_saved)| {
@@ -218,9 +218,9 @@ impl Writer<'_> {
                     .jobs
                     .get(&job)
                     .map(|(_, progress)| serde_json::json!(progress).to_string());
-                (is_saved || value.is_some()).then(|| Position {
+                (is_saved || value.is_some()).then(|| SourcePosition {
                     source: self.inbox.source,
-                    name: format!("{JOB}{job}"),
+                    name: format!("{JOB_POSITION_PREFIX}{job}"),
                     value,
                 })
             })
@@ -235,8 +235,8 @@ mod tests {
 
     #[test]
     fn output_continues_at_the_saved_offsets() {
-        let mut progress: Progress = serde_json::from_str(r#"{"1":{"h1":2,"h2":null}}"#).unwrap();
-        let output = |host: &str, offset, data: &str| Item::Output {
+        let mut progress: WrittenOffsets = serde_json::from_str(r#"{"1":{"h1":2,"h2":null}}"#).unwrap();
+        let output = |host: &str, offset, data: &str| FollowItem::Output {
             stage: 1,
             host: host.into(),
             offset,
@@ -244,7 +244,7 @@ mod tests {
         };
         let ended = |host: &str, started_at: Option<u64>| {
             let task = json!({"job":7,"stage":1,"host":host,"state":"FAILED","log_bytes":20,"started_at":started_at});
-            Item::Task(serde_json::from_value(task).unwrap())
+            FollowItem::Task(serde_json::from_value(task).unwrap())
         };
 
         let items = [

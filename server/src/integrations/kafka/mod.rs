@@ -30,26 +30,26 @@ use tracing::info;
 use super::inbox::Inbox;
 use super::outbox::Outbox;
 pub use super::outbox::Status;
-use super::retry::{Part, Trouble};
+use super::retry::{SourcePart, TransientError};
 pub use client::{Client, Received, Sent, Start};
-pub(super) use cluster::Cluster;
+pub(super) use cluster::ClusterConfig;
 use cluster::Topic;
-use connection::{Connection, Layout};
+use connection::{ClusterConnection, TopicLayout};
 pub use logs::Log;
 use partition::Partition;
 use producer::Producer;
 
 /// The interval at which the server checks for new partitions and lost brokers.
-const INTERVAL: Duration = Duration::from_secs(5);
+const LAYOUT_POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The maximum number of checks for topics that were just created. Brokers learn of a new topic one by one.
-const LOOKS: u32 = 10;
+const NEW_TOPIC_CHECKS_MAX: u32 = 10;
 /// The delay before each of these checks.
-const LOOK_PAUSE: Duration = Duration::from_millis(200);
+const NEW_TOPIC_CHECK_DELAY: Duration = Duration::from_millis(200);
 
 /// Serves the Kafka source for as long as the server runs, and reconnects after each failure.
-pub(super) async fn run(inbox: Arc<Inbox>, cluster: Cluster) {
-    let part = Part::new(&inbox, format!("use Kafka at {}", cluster.brokers.join(",")));
+pub(super) async fn run(inbox: Arc<Inbox>, cluster: ClusterConfig) {
+    let part = SourcePart::new(&inbox, format!("use Kafka at {}", cluster.brokers.join(",")));
     part.retry(|| serve(&inbox, &cluster, &part)).await;
 }
 
@@ -57,19 +57,19 @@ pub(super) async fn run(inbox: Arc<Inbox>, cluster: Cluster) {
 /// the health of the connection as a whole.
 ///
 /// Each partition that is read has a task of its own, so that a partition without a leader blocks no other.
-async fn serve(inbox: &Arc<Inbox>, cluster: &Cluster, overall: &Part) -> Result<(), Trouble> {
-    let connection = Connection::new(cluster);
+async fn serve(inbox: &Arc<Inbox>, cluster: &ClusterConfig, overall: &SourcePart) -> Result<(), TransientError> {
+    let connection = ClusterConnection::new(cluster);
     loop {
-        let layout = complete_layout(&connection).await?;
+        let layout = ensure_topics(&connection).await?;
         let mut parts = JoinSet::new();
         info!(brokers = cluster.brokers.join(","), "connected to Kafka");
-        overall.succeed();
+        overall.record_success();
 
         for (&topic, numbers) in &layout {
             let is_input = matches!(topic, Topic::Tasks | Topic::Commands);
             let partitions_per_task = if is_input { 1 } else { numbers.len() };
             for numbers in numbers.chunks(partitions_per_task) {
-                parts.spawn(serve_part(
+                parts.spawn(serve_partitions(
                     Arc::clone(inbox),
                     Arc::clone(&connection),
                     topic,
@@ -79,10 +79,10 @@ async fn serve(inbox: &Arc<Inbox>, cluster: &Cluster, overall: &Part) -> Result<
         }
 
         loop {
-            sleep(INTERVAL).await;
+            sleep(LAYOUT_POLL_INTERVAL).await;
             // These tasks retry for ever, so one can only have ended by a panic.
             parts.try_join_next().transpose()?;
-            if connection.layout().await? != layout {
+            if connection.refresh_layout().await? != layout {
                 break;
             }
         }
@@ -92,13 +92,13 @@ async fn serve(inbox: &Arc<Inbox>, cluster: &Cluster, overall: &Part) -> Result<
 }
 
 /// Reads one partition of an input topic, or writes all partitions of an output topic. It retries after each failure.
-async fn serve_part(inbox: Arc<Inbox>, connection: Arc<Connection>, topic: Topic, numbers: Vec<i32>) {
-    let name = connection.name(topic);
+async fn serve_partitions(inbox: Arc<Inbox>, connection: Arc<ClusterConnection>, topic: Topic, numbers: Vec<i32>) {
+    let name = connection.topic_name(topic);
     let what = match topic {
         Topic::Tasks | Topic::Commands => format!("read partition {} of the topic {name}", numbers[0]),
         Topic::Status | Topic::Logs => format!("write the topic {name}"),
     };
-    let part = Part::new(&inbox, what);
+    let part = SourcePart::new(&inbox, what);
 
     let producer = || Producer::new(&connection, topic, &numbers);
     let work = || async {
@@ -116,49 +116,49 @@ async fn serve_part(inbox: Arc<Inbox>, connection: Arc<Connection>, topic: Topic
 
 /// Writes a status message to the topic `status` for each event that the source's account may see, and for each of the
 /// source's own answers. Saves its position after each write.
-async fn write_status(inbox: &Arc<Inbox>, mut producer: Producer, part: &Part) -> Result<(), Trouble> {
+async fn write_status(inbox: &Arc<Inbox>, mut producer: Producer, part: &SourcePart) -> Result<(), TransientError> {
     let mut outbox = Outbox::open(inbox, "status").await?;
     loop {
-        let statuses = outbox.next(part).await?;
+        let statuses = outbox.next_statuses(part).await?;
         let messages = statuses.into_iter().map(|status| (status.job, status)).collect();
         producer.write(messages).await?;
-        inbox.save(vec![outbox.position()]).await?;
-        part.succeed();
+        inbox.save_positions(vec![outbox.position()]).await?;
+        part.record_success();
     }
 }
 
 /// Returns the partitions of all four topics, and first creates the topics that are missing. If some remain missing,
 /// the error names them.
-async fn complete_layout(connection: &Connection) -> Result<Layout, Trouble> {
-    let missing = |layout: &Layout| {
+async fn ensure_topics(connection: &ClusterConnection) -> Result<TopicLayout, TransientError> {
+    let missing = |layout: &TopicLayout| {
         Topic::ALL
             .into_iter()
             .filter(|candidate| !layout.contains_key(candidate))
             .collect::<Vec<_>>()
     };
-    let mut layout = connection.layout().await?;
+    let mut layout = connection.refresh_layout().await?;
     let mut refusal = None;
     for topic in missing(&layout) {
-        refusal = connection.create(topic).await.err().or(refusal);
+        refusal = connection.create_topic(topic).await.err().or(refusal);
     }
 
-    let checks = if refusal.is_some() { 1 } else { LOOKS };
+    let checks = if refusal.is_some() { 1 } else { NEW_TOPIC_CHECKS_MAX };
     for _ in 0..checks {
         if !missing(&layout).is_empty() {
-            sleep(LOOK_PAUSE).await;
-            layout = connection.layout().await?;
+            sleep(NEW_TOPIC_CHECK_DELAY).await;
+            layout = connection.refresh_layout().await?;
         }
     }
 
     let names: Vec<String> = missing(&layout)
         .into_iter()
-        .map(|topic| connection.name(topic))
+        .map(|topic| connection.topic_name(topic))
         .collect();
     if names.is_empty() {
         return Ok(layout);
     }
     let cause = refusal.map_or_else(|| "they have no partitions yet".to_owned(), |error| error.0);
-    Err(Trouble(format!(
+    Err(TransientError(format!(
         "create the topics {}, or allow the server to do so ({cause})",
         names.join(", ")
     )))

@@ -20,22 +20,22 @@ use serde::Serialize;
 use tokio::time::Instant;
 
 use super::cluster::Topic;
-use super::connection::{BROKER_MAX, Connection};
-use super::partition::{Partition, check_leader, left_out};
-use crate::clock::wall;
-use crate::integrations::retry::Trouble;
+use super::connection::{BROKER_TIMEOUT_MS, ClusterConnection};
+use super::partition::{Partition, check_leader, missing_partition};
+use crate::clock::wall_time;
+use crate::integrations::retry::TransientError;
 use crate::secret;
 
 /// The maximum size of the keys and values in one batch, in bytes. A broker's default limit for a batch is 1 MiB.
-const BATCH_BYTES: usize = 512 << 10;
+const BATCH_BYTES_MAX: usize = 512 << 10;
 
 /// The time for which a topic's cleanup policy is cached.
-const POLICY_AGE: Duration = Duration::from_secs(1);
+const POLICY_CACHE_TTL: Duration = Duration::from_secs(1);
 /// The time until the policy is requested again after a refusal. It is longer because the broker logs each refusal.
-const REFUSAL_AGE: Duration = Duration::from_secs(60);
+const POLICY_REFUSAL_TTL: Duration = Duration::from_secs(60);
 
 /// The topic setting that says whether the topic is compacted.
-const POLICY: &str = "cleanup.policy";
+const CLEANUP_POLICY_KEY: &str = "cleanup.policy";
 /// The protocol's resource type for a topic in `DescribeConfigs`.
 const TOPIC_RESOURCE: i8 = 2;
 
@@ -44,7 +44,7 @@ pub(super) struct Producer {
     partitions: Vec<Partition>,
     is_compacted: bool,
     /// The time from which the cleanup policy must be requested again.
-    ask_at: Instant,
+    policy_expires_at: Instant,
 }
 
 /// Returns the key of a record.
@@ -52,7 +52,7 @@ pub(super) struct Producer {
 /// A compacted topic refuses a record without a key, and keeps only the last record of each key, so there every record
 /// gets a unique key. Even a repeated message must not replace its first copy, because that would change the order of
 /// the messages.
-fn key(job: Option<JobId>, is_compacted: bool, unique: &str) -> String {
+fn record_key(job: Option<JobId>, is_compacted: bool, unique: &str) -> String {
     match job {
         Some(job) if is_compacted => format!("{job}/{unique}"),
         Some(job) => job.to_string(),
@@ -61,7 +61,7 @@ fn key(job: Option<JobId>, is_compacted: bool, unique: &str) -> String {
 }
 
 impl Producer {
-    pub(super) fn new(connection: &Arc<Connection>, topic: Topic, numbers: &[i32]) -> Self {
+    pub(super) fn new(connection: &Arc<ClusterConnection>, topic: Topic, numbers: &[i32]) -> Self {
         let partitions = numbers
             .iter()
             .map(|&number| Partition::new(connection, topic, number))
@@ -69,7 +69,7 @@ impl Producer {
         Self {
             partitions,
             is_compacted: false,
-            ask_at: Instant::now(),
+            policy_expires_at: Instant::now(),
         }
     }
 
@@ -78,45 +78,48 @@ impl Producer {
     pub(super) async fn write<T: Serialize>(
         &mut self,
         messages: Vec<(Option<JobId>, T)>,
-    ) -> Result<Option<i64>, Trouble> {
-        if Instant::now() >= self.ask_at
+    ) -> Result<Option<i64>, TransientError> {
+        if Instant::now() >= self.policy_expires_at
             && let Some(job) = messages.iter().find_map(|(job, _)| *job)
         {
-            self.learn_policy(self.index(Some(job))).await;
+            self.refresh_cleanup_policy(self.partition_index(Some(job))).await;
         }
 
-        let random = secret::text(&secret::draw().map_err(|error| Trouble(error.to_string()))?);
+        let random = secret::encode(&secret::generate().map_err(|error| TransientError(error.to_string()))?);
         let mut by_partition = BTreeMap::<usize, Vec<_>>::new();
         for (sequence, (job, message)) in messages.into_iter().enumerate() {
-            let value = serde_json::to_vec(&message).map_err(|error| Trouble(error.to_string()))?;
-            let key = key(job, self.is_compacted, &format!("{random}.{sequence}"));
-            by_partition.entry(self.index(job)).or_default().push((key, value));
+            let value = serde_json::to_vec(&message).map_err(|error| TransientError(error.to_string()))?;
+            let key = record_key(job, self.is_compacted, &format!("{random}.{sequence}"));
+            by_partition
+                .entry(self.partition_index(job))
+                .or_default()
+                .push((key, value));
         }
 
         let writes = by_partition
             .into_iter()
-            .map(|(index, records)| write(&self.partitions[index], records));
+            .map(|(index, records)| write_in_batches(&self.partitions[index], records));
         Ok(try_join_all(writes).await?.first().copied())
     }
 
     /// Returns the index in `partitions` for the messages of a job.
-    fn index(&self, job: Option<JobId>) -> usize {
+    fn partition_index(&self, job: Option<JobId>) -> usize {
         (job.unwrap_or(0) % self.partitions.len() as u64) as usize
     }
 
     /// Asks the leader of a partition whether the topic is compacted. Without an answer, the previous value is kept.
-    async fn learn_policy(&mut self, index: usize) {
+    async fn refresh_cleanup_policy(&mut self, index: usize) {
         let partition = &self.partitions[index];
         let request = || {
             let resource = DescribeConfigsResource::default()
                 .with_resource_type(TOPIC_RESOURCE)
-                .with_resource_name(partition.connection.name(partition.topic).into())
+                .with_resource_name(partition.connection.topic_name(partition.topic).into())
                 // Request all settings, because the broker tansu cannot read a list of names.
                 .with_configuration_keys(None);
             DescribeConfigsRequest::default().with_resources(vec![resource])
         };
         let result = partition
-            .ask(request, |mut response| Ok(response.results.pop()))
+            .ask_leader(request, |mut response| Ok(response.results.pop()))
             .await
             .ok()
             .flatten();
@@ -124,11 +127,16 @@ impl Producer {
         let is_refused = result
             .as_ref()
             .is_some_and(|it| it.error_code == TopicAuthorizationFailed.code());
-        self.ask_at = Instant::now() + if is_refused { REFUSAL_AGE } else { POLICY_AGE };
+        self.policy_expires_at = Instant::now()
+            + if is_refused {
+                POLICY_REFUSAL_TTL
+            } else {
+                POLICY_CACHE_TTL
+            };
         let policy = result
             .iter()
             .flat_map(|resource| &resource.configs)
-            .find(|config| config.name.as_str() == POLICY);
+            .find(|config| config.name.as_str() == CLEANUP_POLICY_KEY);
         if let Some(policy) = policy {
             self.is_compacted = policy.value.as_ref().is_some_and(|value| value.contains("compact"));
         }
@@ -136,11 +144,11 @@ impl Producer {
 }
 
 /// Writes pairs of key and value in order, split into batches. Returns the offset of the last record.
-async fn write(partition: &Partition, records: Vec<(String, Vec<u8>)>) -> Result<i64, Trouble> {
+async fn write_in_batches(partition: &Partition, records: Vec<(String, Vec<u8>)>) -> Result<i64, TransientError> {
     let mut batch = Vec::new();
     let mut bytes = 0;
     for (key, value) in records {
-        if bytes + key.len() + value.len() > BATCH_BYTES && !batch.is_empty() {
+        if bytes + key.len() + value.len() > BATCH_BYTES_MAX && !batch.is_empty() {
             produce(partition, std::mem::take(&mut batch)).await?;
             bytes = 0;
         }
@@ -152,15 +160,17 @@ async fn write(partition: &Partition, records: Vec<(String, Vec<u8>)>) -> Result
 }
 
 /// Sends one batch, and returns the offset of its last record.
-async fn produce(partition: &Partition, batch: Vec<(String, Vec<u8>)>) -> Result<i64, Trouble> {
+async fn produce(partition: &Partition, batch: Vec<(String, Vec<u8>)>) -> Result<i64, TransientError> {
     let last_offset_delta = batch.len() as i64 - 1;
-    let batch = encode(batch, i64::try_from(wall().0).unwrap_or_default())?;
+    let batch = encode_batch(batch, i64::try_from(wall_time().0).unwrap_or_default())?;
     let request = || {
         let data = PartitionProduceData::default()
             .with_index(partition.number)
             .with_records(Some(batch.clone()));
-        let topic = TopicProduceData::default().with_name(partition.connection.topic_name(partition.topic));
-        let request = ProduceRequest::default().with_acks(-1).with_timeout_ms(BROKER_MAX);
+        let topic = TopicProduceData::default().with_name(partition.connection.protocol_topic_name(partition.topic));
+        let request = ProduceRequest::default()
+            .with_acks(-1)
+            .with_timeout_ms(BROKER_TIMEOUT_MS);
         request.with_topic_data(vec![topic.with_partition_data(vec![data])])
     };
 
@@ -170,15 +180,15 @@ async fn produce(partition: &Partition, batch: Vec<(String, Vec<u8>)>) -> Result
             .iter()
             .flat_map(|it| &it.partition_responses)
             .next()
-            .ok_or_else(left_out)?;
+            .ok_or_else(missing_partition)?;
         check_leader(result.error_code, result.error_message.as_ref())
             .map(|()| result.base_offset.saturating_add(last_offset_delta))
     };
 
-    partition.ask(request, read).await
+    partition.ask_leader(request, read).await
 }
 
-fn encode(batch: Vec<(String, Vec<u8>)>, timestamp: i64) -> Result<Bytes, Trouble> {
+fn encode_batch(batch: Vec<(String, Vec<u8>)>, timestamp: i64) -> Result<Bytes, TransientError> {
     let record = |((key, value), index): ((String, Vec<u8>), i32)| Record {
         transactional: false,
         control: false,
@@ -200,6 +210,6 @@ fn encode(batch: Vec<(String, Vec<u8>)>, timestamp: i64) -> Result<Bytes, Troubl
     let records = batch.into_iter().zip(0..).map(record).collect::<Vec<_>>();
     let mut bytes = Vec::new();
     let options = RecordEncodeOptions { version: 2, compression: Compression::None };
-    RecordBatchEncoder::encode(&mut bytes, &records, &options).map_err(|error| Trouble(error.to_string()))?;
+    RecordBatchEncoder::encode(&mut bytes, &records, &options).map_err(|error| TransientError(error.to_string()))?;
     Ok(bytes.into())
 }

@@ -13,27 +13,27 @@ use ring::{digest, hmac, pbkdf2};
 const ITERATIONS_MAX: u32 = 100_000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Mechanism {
+pub(super) enum SaslMechanism {
     Plain,
     ScramSha256,
     ScramSha512,
 }
 
 #[derive(Clone)]
-pub(super) struct Login {
-    pub(super) mechanism: Mechanism,
+pub(super) struct SaslLogin {
+    pub(super) mechanism: SaslMechanism,
     pub(super) user: String,
     pub(super) password: String,
 }
 
 /// The client's second message in SCRAM, which proves that it knows the password.
-pub(super) struct Proof {
+pub(super) struct ScramProof {
     pub(super) message: String,
     /// The response expected from a broker that also knows the password.
-    signature: String,
+    server_signature: String,
 }
 
-impl Mechanism {
+impl SaslMechanism {
     pub(super) const ALL: [Self; 3] = [Self::Plain, Self::ScramSha256, Self::ScramSha512];
 
     pub(super) fn name(self) -> &'static str {
@@ -45,27 +45,27 @@ impl Mechanism {
     }
 }
 
-impl Login {
+impl SaslLogin {
     /// Returns the client's first message.
-    pub(super) fn first(&self, nonce: &str) -> String {
+    pub(super) fn first_message(&self, nonce: &str) -> String {
         match self.mechanism {
-            Mechanism::Plain => format!("\0{}\0{}", self.user, self.password),
-            Mechanism::ScramSha256 | Mechanism::ScramSha512 => format!("n,,{}", self.introduction(nonce)),
+            SaslMechanism::Plain => format!("\0{}\0{}", self.user, self.password),
+            SaslMechanism::ScramSha256 | SaslMechanism::ScramSha512 => format!("n,,{}", self.first_message_bare(nonce)),
         }
     }
 
     /// Returns SCRAM's first message without its header: the escaped user name and the nonce.
-    fn introduction(&self, nonce: &str) -> String {
+    fn first_message_bare(&self, nonce: &str) -> String {
         format!("n={},r={nonce}", self.user.replace('=', "=3D").replace(',', "=2C"))
     }
 
     /// Computes the answer to the broker's challenge, its response to the first message. Returns `None` for PLAIN,
     /// which has no second message.
-    pub(super) fn prove(&self, nonce: &str, challenge: &[u8]) -> Result<Option<Proof>, &'static str> {
+    pub(super) fn prove(&self, nonce: &str, challenge: &[u8]) -> Result<Option<ScramProof>, &'static str> {
         let (mac, kdf) = match self.mechanism {
-            Mechanism::Plain => return Ok(None),
-            Mechanism::ScramSha256 => (hmac::HMAC_SHA256, pbkdf2::PBKDF2_HMAC_SHA256),
-            Mechanism::ScramSha512 => (hmac::HMAC_SHA512, pbkdf2::PBKDF2_HMAC_SHA512),
+            SaslMechanism::Plain => return Ok(None),
+            SaslMechanism::ScramSha256 => (hmac::HMAC_SHA256, pbkdf2::PBKDF2_HMAC_SHA256),
+            SaslMechanism::ScramSha512 => (hmac::HMAC_SHA512, pbkdf2::PBKDF2_HMAC_SHA512),
         };
 
         let challenge = str::from_utf8(challenge).unwrap_or_default();
@@ -88,23 +88,23 @@ impl Login {
         // `biws` is `n,,`, the header of the first message, in base64.
         let reply = format!("c=biws,r={nonces}");
         let client_key = sign(&salted_password, "Client Key");
-        let auth_message = format!("{},{challenge},{reply}", self.introduction(nonce));
+        let auth_message = format!("{},{challenge},{reply}", self.first_message_bare(nonce));
         let stored_key = digest::digest(mac.digest_algorithm(), &client_key);
         let client_signature = sign(stored_key.as_ref(), &auth_message);
         let proof: Vec<u8> = client_key.iter().zip(client_signature).map(|(a, b)| a ^ b).collect();
         let server_key = sign(&salted_password, "Server Key");
 
-        Ok(Some(Proof {
+        Ok(Some(ScramProof {
             message: format!("{reply},p={}", STANDARD.encode(proof)),
-            signature: format!("v={}", STANDARD.encode(sign(&server_key, &auth_message))),
+            server_signature: format!("v={}", STANDARD.encode(sign(&server_key, &auth_message))),
         }))
     }
 }
 
-impl Proof {
+impl ScramProof {
     /// Returns whether the broker's final response proves that the broker knows the password too.
     pub(super) fn is_confirmed_by(&self, response: &[u8]) -> bool {
-        response.split(|&byte| byte == b',').next() == Some(self.signature.as_bytes())
+        response.split(|&byte| byte == b',').next() == Some(self.server_signature.as_bytes())
     }
 }
 
@@ -112,8 +112,8 @@ impl Proof {
 mod tests {
     use super::*;
 
-    fn login(mechanism: Mechanism, user: &str) -> Login {
-        Login {
+    fn login(mechanism: SaslMechanism, user: &str) -> SaslLogin {
+        SaslLogin {
             mechanism,
             user: user.to_owned(),
             password: "pencil".to_owned(),
@@ -125,18 +125,18 @@ mod tests {
     fn both_sides_prove_that_they_know_the_password() {
         for (mechanism, proof, signature) in [
             (
-                Mechanism::ScramSha256,
+                SaslMechanism::ScramSha256,
                 "TwBuP1bLv36zXAQgKSWL8ckp8vVn6dsADmJM1JtsyXI=",
                 "9qETYYQRQftib+GGztgtLajsWPvZzPxMrhIwIuJhYjE=",
             ),
             (
-                Mechanism::ScramSha512,
+                SaslMechanism::ScramSha512,
                 "201q0yl4/9w+EP+EDfANxr1UBEoLg+dU66Y6sQ4NeIoNKi0yKQ318I59PlAuXzP+3zxBj0ApF2z5gXxAfXYAqw==",
                 "0SVX2iDTJ++13YloGI5s64oUj82Nqe+xfVoeuefk/qn0vWpxbTKSovSA6TzMMbtjYVBHm2Cy/gAjz7KflAcfiQ==",
             ),
         ] {
             let login = login(mechanism, "a=b,c");
-            assert_eq!(login.first("ours"), "n,,n=a=3Db=2Cc,r=ours");
+            assert_eq!(login.first_message("ours"), "n,,n=a=3Db=2Cc,r=ours");
             let answer = login.prove("ours", b"r=ourstheirs,s=c2FsdA==,i=4096").unwrap().unwrap();
             assert_eq!(answer.message, format!("c=biws,r=ourstheirs,p={proof}"));
             assert!(answer.is_confirmed_by(format!("v={signature}").as_bytes()));
@@ -154,7 +154,7 @@ mod tests {
             (b"r=ours1,s=c2FsdA==,i=4000000000", "iterations"),
         ] {
             assert!(
-                login(Mechanism::ScramSha256, "ci")
+                login(SaslMechanism::ScramSha256, "ci")
                     .prove("ours", challenge)
                     .err()
                     .unwrap()

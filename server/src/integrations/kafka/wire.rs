@@ -18,28 +18,28 @@ use server_base::tls::{self, Stream};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::Instant;
 
-use super::cluster::Cluster;
-use super::sasl::Login;
-use crate::integrations::retry::Trouble;
+use super::cluster::ClusterConfig;
+use super::sasl::SaslLogin;
+use crate::integrations::retry::TransientError;
 use crate::secret;
 
 /// The maximum size of a response, in bytes. A broker sends the first batch of a fetch whatever its size, and by
 /// default accepts no request above 100 MiB.
-const FRAME_MAX: u32 = 101 << 20;
+const RESPONSE_BYTES_MAX: u32 = 101 << 20;
 
 /// The idle time after which a socket is no longer used, because a firewall may have dropped the connection.
-const IDLE_MAX: Duration = Duration::from_secs(120);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A type of request, with the versions of it that may be sent. Each range includes a version that Kafka 2.0 supports,
 /// and a version that Kafka 4.0 still supports (KIP-896).
-pub(super) trait Api: Request {
+pub(super) trait ApiRequest: Request {
     const NAME: &str;
     const USABLE: RangeInclusive<i16>;
 }
 
 macro_rules! apis {
     ($($request:ty: $versions:expr,)*) => {$(
-        impl Api for $request {
+        impl ApiRequest for $request {
             const NAME: &str = stringify!($request);
             const USABLE: RangeInclusive<i16> = $versions;
         }
@@ -60,22 +60,22 @@ apis! {
 }
 
 /// An open socket to a broker.
-pub(super) struct Wire {
+pub(super) struct BrokerSocket {
     stream: Box<dyn Stream>,
     /// The versions that the broker supports, by the API key of the request.
     versions: BTreeMap<i16, RangeInclusive<i16>>,
     /// The correlation ID of the latest request, which the response must repeat.
-    correlation: i32,
+    correlation_id: i32,
     /// False from the start of a request until its response has been read. If the request fails or is cancelled in
     /// between, the socket cannot be reused.
-    is_in_step: bool,
-    used_at: Instant,
+    is_idle: bool,
+    last_used_at: Instant,
     /// The time from which the socket must be replaced, because the broker closes it when its login expires (KIP-368).
     renew_at: Option<Instant>,
 }
 
 /// Converts the error code of a response and the broker's explanation into an error. The code 0 means success.
-pub(super) fn check(code: i16, message: Option<&StrBytes>) -> Result<(), Trouble> {
+pub(super) fn check_error_code(code: i16, message: Option<&StrBytes>) -> Result<(), TransientError> {
     let Some(error) = ResponseError::try_from_code(code) else {
         return Ok(());
     };
@@ -83,18 +83,18 @@ pub(super) fn check(code: i16, message: Option<&StrBytes>) -> Result<(), Trouble
         .filter(|text| !text.is_empty())
         .map(|text| format!(": {text}"))
         .unwrap_or_default();
-    Err(Trouble(format!("{error}{message}")))
+    Err(TransientError(format!("{error}{message}")))
 }
 
-impl Wire {
+impl BrokerSocket {
     /// Connects to `broker`, asks for its supported versions, and logs in if the cluster has a login.
-    pub(super) async fn open(cluster: &Cluster, broker: &str) -> Result<Self, Trouble> {
+    pub(super) async fn open(cluster: &ClusterConfig, broker: &str) -> Result<Self, TransientError> {
         let mut socket = Self {
             stream: tls::connect(broker, cluster.tls.as_ref()).await?,
             versions: BTreeMap::from([(ApiVersionsRequest::KEY, 0..=0)]),
-            correlation: 0,
-            is_in_step: true,
-            used_at: Instant::now(),
+            correlation_id: 0,
+            is_idle: true,
+            last_used_at: Instant::now(),
             renew_at: None,
         };
 
@@ -104,8 +104,8 @@ impl Wire {
             ""
         };
         let response = socket.call(|_| ApiVersionsRequest::default()).await;
-        let response = response.map_err(|error| Trouble(format!("{error}{hint}")))?;
-        check(response.error_code, None)?;
+        let response = response.map_err(|error| TransientError(format!("{error}{hint}")))?;
+        check_error_code(response.error_code, None)?;
         socket.versions = response
             .api_keys
             .iter()
@@ -113,7 +113,7 @@ impl Wire {
             .collect();
 
         if let Some(login) = &cluster.login {
-            let failed = |error| Trouble(format!("cannot log in with {}: {error}", login.mechanism.name()));
+            let failed = |error| TransientError(format!("cannot log in with {}: {error}", login.mechanism.name()));
             socket.log_in(login).await.map_err(failed)?;
         }
 
@@ -123,15 +123,18 @@ impl Wire {
     /// Returns whether the socket can be used for another request. Brokers close idle sockets, so `false` does not
     /// indicate a failure.
     pub(super) fn is_usable(&mut self) -> bool {
-        self.is_in_step
-            && self.used_at.elapsed() < IDLE_MAX
+        self.is_idle
+            && self.last_used_at.elapsed() < IDLE_TIMEOUT
             && self.renew_at.is_none_or(|at| Instant::now() < at)
             // No response is pending, so a read completes only if the socket is closed or has unexpected data.
             && self.stream.read(&mut [0]).now_or_never().is_none()
     }
 
     /// Sends the request that `build` returns for the highest version that both sides know.
-    pub(super) async fn call<R: Api>(&mut self, build: impl FnOnce(i16) -> R) -> Result<R::Response, Trouble> {
+    pub(super) async fn call<R: ApiRequest>(
+        &mut self,
+        build: impl FnOnce(i16) -> R,
+    ) -> Result<R::Response, TransientError> {
         let broker_versions = self.versions.get(&R::KEY);
         let Some(version) = R::USABLE
             .rev()
@@ -139,17 +142,18 @@ impl Wire {
         else {
             let name = R::NAME;
             let (min, max) = R::USABLE.into_inner();
-            return Err(Trouble(format!(
+            return Err(TransientError(format!(
                 "the broker takes no {name} of version {min} to {max}: use Kafka 2 to 4"
             )));
         };
 
-        let malformed = |error: &dyn Display| Trouble(format!("{} or its response is malformed: {error}", R::NAME));
-        self.correlation = self.correlation.wrapping_add(1);
+        let malformed =
+            |error: &dyn Display| TransientError(format!("{} or its response is malformed: {error}", R::NAME));
+        self.correlation_id = self.correlation_id.wrapping_add(1);
         let header = RequestHeader::default()
             .with_request_api_key(R::KEY)
             .with_request_api_version(version)
-            .with_correlation_id(self.correlation)
+            .with_correlation_id(self.correlation_id)
             .with_client_id(Some("hearsay".into()));
         // `exchange` fills these four bytes with the length.
         let mut frame = vec![0; 4];
@@ -160,34 +164,35 @@ impl Wire {
             .encode(&mut frame, version)
             .map_err(|error| malformed(&error))?;
 
-        self.is_in_step = false;
+        self.is_idle = false;
         let mut frame = self.exchange(frame).await?;
         let header = ResponseHeader::decode(&mut frame, R::Response::header_version(version));
-        if header.map_err(|error| malformed(&error))?.correlation_id != self.correlation {
+        if header.map_err(|error| malformed(&error))?.correlation_id != self.correlation_id {
             return Err(malformed(&"it belongs to another request"));
         }
 
-        self.is_in_step = true;
-        self.used_at = Instant::now();
+        self.is_idle = true;
+        self.last_used_at = Instant::now();
         R::Response::decode(&mut frame, version).map_err(|error| malformed(&error))
     }
 
     /// Writes the length of `frame` into its first four bytes, sends it, and returns the response without its length.
-    async fn exchange(&mut self, mut frame: Vec<u8>) -> Result<Bytes, Trouble> {
-        let length = u32::try_from(frame.len() - 4).map_err(|_| Trouble("the request is too long".to_owned()))?;
+    async fn exchange(&mut self, mut frame: Vec<u8>) -> Result<Bytes, TransientError> {
+        let length =
+            u32::try_from(frame.len() - 4).map_err(|_| TransientError("the request is too long".to_owned()))?;
         frame[..4].copy_from_slice(&length.to_be_bytes());
         self.stream.write_all(&frame).await?;
         self.stream.flush().await?;
 
-        let closed = || Trouble("the broker has closed the connection".to_owned());
+        let closed = || TransientError("the broker has closed the connection".to_owned());
         let length = match self.stream.read_u32().await {
             Err(error) if error.kind() == std::io::ErrorKind::UnexpectedEof => return Err(closed()),
             length => length?,
         };
 
-        if length > FRAME_MAX {
-            return Err(Trouble(format!(
-                "the response claims {length} bytes, more than {FRAME_MAX}"
+        if length > RESPONSE_BYTES_MAX {
+            return Err(TransientError(format!(
+                "the response claims {length} bytes, more than {RESPONSE_BYTES_MAX}"
             )));
         }
 
@@ -203,24 +208,24 @@ impl Wire {
         }
     }
 
-    async fn log_in(&mut self, login: &Login) -> Result<(), Trouble> {
+    async fn log_in(&mut self, login: &SaslLogin) -> Result<(), TransientError> {
         let handshake = self.call(|_| SaslHandshakeRequest::default().with_mechanism(login.mechanism.name().into()));
         let handshake = handshake.await?;
         let offered: Vec<&str> = handshake.mechanisms.iter().map(StrBytes::as_str).collect();
-        check(
+        check_error_code(
             handshake.error_code,
             Some(&format!("the broker offers [{}]", offered.join(", ")).into()),
         )?;
 
-        let nonce = secret::text(&secret::draw().map_err(|error| Trouble(error.to_string()))?);
-        let challenge = self.authenticate(login.first(&nonce)).await?;
+        let nonce = secret::encode(&secret::generate().map_err(|error| TransientError(error.to_string()))?);
+        let challenge = self.authenticate(login.first_message(&nonce)).await?;
         let proof = login
             .prove(&nonce, &challenge)
-            .map_err(|reason| Trouble(reason.to_owned()))?;
+            .map_err(|reason| TransientError(reason.to_owned()))?;
         if let Some(proof) = proof {
             let confirmation = self.authenticate(proof.message.clone()).await?;
             if !proof.is_confirmed_by(&confirmation) {
-                return Err(Trouble("the broker has not confirmed the password".to_owned()));
+                return Err(TransientError("the broker has not confirmed the password".to_owned()));
             }
         }
 
@@ -228,12 +233,12 @@ impl Wire {
     }
 
     /// Sends one SASL message and returns the broker's reply.
-    async fn authenticate(&mut self, message: String) -> Result<Bytes, Trouble> {
+    async fn authenticate(&mut self, message: String) -> Result<Bytes, TransientError> {
         let sent_at = Instant::now();
         let response = self
             .call(|_| SaslAuthenticateRequest::default().with_auth_bytes(message.into()))
             .await?;
-        check(response.error_code, response.error_message.as_ref())?;
+        check_error_code(response.error_code, response.error_message.as_ref())?;
 
         let lifetime = u64::try_from(response.session_lifetime_ms)
             .ok()

@@ -10,71 +10,73 @@ use gossip_node::http::Problem;
 use redis::Pipeline;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::Redis;
+use super::RedisConfig;
 use crate::integrations::inbox::Inbox;
-use crate::integrations::retry::{Part, Trouble};
-use crate::store::readers::Lane;
+use crate::integrations::retry::{SourcePart, TransientError};
+use crate::store::readers::ReadLane;
 
 /// The interval between two complete copies, which renew the expiry of all keys.
-const REFRESH: Duration = Duration::from_secs(30);
+const FULL_COPY_INTERVAL: Duration = Duration::from_secs(30);
 /// The expiry of each key, in seconds. It limits how long the keys remain after the server has stopped.
-const EXPIRY: u32 = 90;
+const KEY_TTL_SECS: u32 = 90;
 
 /// The delay after a change, so that a burst of changes is written at once.
-const GATHER: Duration = Duration::from_millis(250);
+const COALESCE_DELAY: Duration = Duration::from_millis(250);
 
 /// A snapshot of the data that is copied to Redis.
 #[derive(Debug, Default)]
-struct Mirror {
+struct MirrorSnapshot {
     /// The fields of each host's Redis hash, by host name.
     hosts: BTreeMap<String, [(&'static str, String); 4]>,
     /// The open jobs, the oldest first.
-    queue: Vec<JobId>,
+    open_jobs: Vec<JobId>,
 }
 
 /// Keeps the copy in Redis up to date. Returns only with an error.
-pub(super) async fn write(inbox: &Inbox, redis: &Redis, part: &Part) -> Result<(), Trouble> {
+pub(super) async fn write(inbox: &Inbox, redis: &RedisConfig, part: &SourcePart) -> Result<(), TransientError> {
     let feed = &inbox.app.shared.feed;
     let mut connection = redis.connect().await?;
     let mut events = feed.events.subscribe();
     let mut hosts = feed.hosts.subscribe();
-    let mut written = Mirror::default();
+    let mut written = MirrorSnapshot::default();
     let mut refresh_at = Instant::now();
 
     loop {
         // Clear the marks before reading, so that a change during the read causes another round.
         events.mark_unchanged();
         hosts.mark_unchanged();
-        let mirror = Mirror::read(inbox).await?;
+        let mirror = MirrorSnapshot::read(inbox).await?;
         let is_full_copy = Instant::now() >= refresh_at;
 
-        let commands = mirror.commands(&written, is_full_copy, &redis.prefix);
+        let commands = mirror.update_commands(&written, is_full_copy, &redis.prefix);
         if !commands.is_empty() {
             commands.exec_async(&mut connection).await?;
         }
-        part.succeed();
+        part.record_success();
 
         written = mirror;
         if is_full_copy {
-            refresh_at = Instant::now() + REFRESH;
+            refresh_at = Instant::now() + FULL_COPY_INTERVAL;
         }
 
         tokio::select! {
-            _ = events.changed() => sleep(GATHER).await,
-            _ = hosts.changed() => sleep(GATHER).await,
+            _ = events.changed() => sleep(COALESCE_DELAY).await,
+            _ = hosts.changed() => sleep(COALESCE_DELAY).await,
             () = sleep_until(refresh_at) => {}
         }
     }
 }
 
-impl Mirror {
+impl MirrorSnapshot {
     /// Takes a snapshot of the hosts and open jobs that the source's account may see.
     async fn read(inbox: &Inbox) -> Result<Self, Problem> {
         let app = &inbox.app;
         let account = inbox.account().await?;
         let name = inbox.account.clone();
         let (hosts, open_jobs) = app
-            .read_in(Lane::List, move |store| Ok((store.hosts()?, store.open_jobs(&name)?)))
+            .read_in(ReadLane::List, move |store| {
+                Ok((store.hosts()?, store.open_jobs(&name)?))
+            })
             .await?;
         let connected = app
             .shared
@@ -84,7 +86,7 @@ impl Mirror {
             .clone();
         let alive = app.shared.alive.lock().unwrap_or_else(PoisonError::into_inner);
 
-        let hosts = hosts.into_iter().filter(|host| account.sees(host)).map(|host| {
+        let hosts = hosts.into_iter().filter(|host| account.can_view(host)).map(|host| {
             let facts = if host.facts.is_empty() {
                 "{}".to_owned()
             } else {
@@ -102,11 +104,11 @@ impl Mirror {
             (host.name, fields)
         });
 
-        Ok(Self { hosts: hosts.collect(), queue: open_jobs })
+        Ok(Self { hosts: hosts.collect(), open_jobs })
     }
 
     /// Returns a transaction that turns `old` into this mirror. With `is_full_copy`, it also writes unchanged keys.
-    fn commands(&self, old: &Self, is_full_copy: bool, prefix: &str) -> Pipeline {
+    fn update_commands(&self, old: &Self, is_full_copy: bool, prefix: &str) -> Pipeline {
         let mut commands = redis::pipe();
         commands.atomic();
 
@@ -124,20 +126,20 @@ impl Mirror {
                 .arg(&key)
                 .arg(&fields[..])
                 .cmd("EXPIRE")
-                .arg((&key, EXPIRY));
+                .arg((&key, KEY_TTL_SECS));
         }
 
-        if is_full_copy || self.queue != old.queue {
+        if is_full_copy || self.open_jobs != old.open_jobs {
             let key = format!("{prefix}queue");
             commands.cmd("DEL").arg(&key);
-            if !self.queue.is_empty() {
-                let members: Vec<_> = self.queue.iter().map(|&job| (job, job)).collect();
+            if !self.open_jobs.is_empty() {
+                let members: Vec<_> = self.open_jobs.iter().map(|&job| (job, job)).collect();
                 commands
                     .cmd("ZADD")
                     .arg(&key)
                     .arg(members)
                     .cmd("EXPIRE")
-                    .arg((&key, EXPIRY));
+                    .arg((&key, KEY_TTL_SECS));
             }
         }
 
@@ -149,16 +151,16 @@ impl Mirror {
 mod tests {
     use super::*;
 
-    fn mirror(hosts: &[(&str, &str)], queue: &[JobId]) -> Mirror {
+    fn mirror(hosts: &[(&str, &str)], queue: &[JobId]) -> MirrorSnapshot {
         let host = |&(name, value): &(&str, &str)| (name.into(), ["a", "b", "c", "d"].map(|it| (it, value.into())));
-        Mirror {
+        MirrorSnapshot {
             hosts: hosts.iter().map(host).collect(),
-            queue: queue.to_vec(),
+            open_jobs: queue.to_vec(),
         }
     }
 
     /// Returns the commands as plain words, without the framing of the Redis protocol.
-    fn words(commands: &Pipeline) -> String {
+    fn command_words(commands: &Pipeline) -> String {
         let packed = String::from_utf8(commands.get_packed_pipeline()).unwrap();
         packed
             .lines()
@@ -173,12 +175,12 @@ mod tests {
         let new = mirror(&[("h1", "x"), ("h2", "y")], &[7, 8]);
 
         assert_eq!(
-            words(&new.commands(&old, false, "p:")),
+            command_words(&new.update_commands(&old, false, "p:")),
             "MULTI DEL p:host:h3 HSET p:host:h2 a y b y c y d y EXPIRE p:host:h2 90 \
              DEL p:queue ZADD p:queue 7 7 8 8 EXPIRE p:queue 90 EXEC"
         );
 
-        assert!(new.commands(&new, false, "p:").is_empty());
-        assert!(words(&new.commands(&new, true, "p:")).contains("EXPIRE p:host:h1 90"));
+        assert!(new.update_commands(&new, false, "p:").is_empty());
+        assert!(command_words(&new.update_commands(&new, true, "p:")).contains("EXPIRE p:host:h1 90"));
     }
 }

@@ -10,23 +10,23 @@ use std::time::Duration;
 
 use redis::aio::MultiplexedConnection;
 use redis::{AsyncConnectionConfig, RedisConnectionInfo, RedisError};
-use server_base::address::Address;
+use server_base::address::ServiceAddress;
 use server_base::tls;
 use tokio::time::timeout;
 use tokio_rustls::rustls::ClientConfig;
 
 use super::inbox::Inbox;
 use super::outbox::Outbox;
-use super::retry::{Part, Trouble};
+use super::retry::{SourcePart, TransientError};
 
 /// The timeout for a response from Redis. It must exceed the time for which a read of the stream `tasks` blocks.
-const RESPONSE_MAX: Duration = Duration::from_secs(15);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The approximate number of entries to which the stream `status` is trimmed.
-const STATUS_MAX: u32 = 10_000;
+const STATUS_ENTRIES_MAX: u32 = 10_000;
 
 /// The settings for connecting to a Redis server.
-pub(super) struct Redis {
+pub(super) struct RedisConfig {
     server: String,
     tls: Option<Arc<ClientConfig>>,
     login: RedisConnectionInfo,
@@ -34,15 +34,15 @@ pub(super) struct Redis {
     prefix: String,
 }
 
-impl From<RedisError> for Trouble {
+impl From<RedisError> for TransientError {
     fn from(error: RedisError) -> Self {
         Self(error.to_string())
     }
 }
 
-impl Redis {
+impl RedisConfig {
     pub(super) fn parse(url: &str) -> Result<Self, String> {
-        let address = Address::parse(url, "redis", [6379; 2], &["prefix", "ca"])?;
+        let address = ServiceAddress::parse(url, "redis", [6379; 2], &["prefix", "ca"])?;
         let [server] = &address.servers[..] else {
             return Err("name one server, the primary".to_owned());
         };
@@ -65,27 +65,27 @@ impl Redis {
             .to_owned();
         Ok(Self {
             server: server.clone(),
-            tls: tls::config(&address)?,
+            tls: tls::client_config(&address)?,
             login,
             prefix,
         })
     }
 
     /// Returns `name` with the configured prefix.
-    fn key(&self, name: &str) -> String {
+    fn prefixed_key(&self, name: &str) -> String {
         format!("{}{name}", self.prefix)
     }
 
-    async fn connect(&self) -> Result<MultiplexedConnection, Trouble> {
+    async fn connect(&self) -> Result<MultiplexedConnection, TransientError> {
         let stream = tls::connect(&self.server, self.tls.as_ref()).await?;
 
-        let config = AsyncConnectionConfig::new().set_response_timeout(Some(RESPONSE_MAX));
+        let config = AsyncConnectionConfig::new().set_response_timeout(Some(RESPONSE_TIMEOUT));
         let handshake = timeout(
-            RESPONSE_MAX,
+            RESPONSE_TIMEOUT,
             MultiplexedConnection::new_with_config(&self.login, stream, config),
         )
         .await;
-        let timeout_error = |_| Trouble("no response: does it need TLS, with rediss://?".to_owned());
+        let timeout_error = |_| TransientError("no response: does it need TLS, with rediss://?".to_owned());
         let (connection, driver) = handshake.map_err(timeout_error)??;
 
         // The task ends by itself when the connection is dropped.
@@ -98,11 +98,11 @@ impl Redis {
 ///
 /// Each part has its own connection, because reading blocks a connection, and so that a failing part leaves the others
 /// working.
-pub(super) async fn run(inbox: Arc<Inbox>, redis: Redis) {
+pub(super) async fn run(inbox: Arc<Inbox>, redis: RedisConfig) {
     let [read, write, mirror] = [("read", "tasks"), ("write", "status"), ("write", "queue")].map(|(verb, name)| {
-        Part::new(
+        SourcePart::new(
             &inbox,
-            format!("{verb} {} in Redis at {}", redis.key(name), redis.server),
+            format!("{verb} {} in Redis at {}", redis.prefixed_key(name), redis.server),
         )
     });
     tokio::join!(
@@ -113,17 +113,21 @@ pub(super) async fn run(inbox: Arc<Inbox>, redis: Redis) {
 }
 
 /// Appends the server's events to the stream `status`. Returns only with an error.
-async fn write_status(inbox: &Arc<Inbox>, redis: &Redis, part: &Part) -> Result<(), Trouble> {
+async fn write_status(inbox: &Arc<Inbox>, redis: &RedisConfig, part: &SourcePart) -> Result<(), TransientError> {
     let mut connection = redis.connect().await?;
     let mut outbox = Outbox::open(inbox, "status").await?;
     loop {
         let mut commands = redis::pipe();
-        for status in outbox.next(part).await? {
-            let json = serde_json::to_string(&status).map_err(|error| Trouble(error.to_string()))?;
-            commands
-                .cmd("XADD")
-                .arg(redis.key("status"))
-                .arg(("MAXLEN", "~", STATUS_MAX, "*", "status", json));
+        for status in outbox.next_statuses(part).await? {
+            let json = serde_json::to_string(&status).map_err(|error| TransientError(error.to_string()))?;
+            commands.cmd("XADD").arg(redis.prefixed_key("status")).arg((
+                "MAXLEN",
+                "~",
+                STATUS_ENTRIES_MAX,
+                "*",
+                "status",
+                json,
+            ));
         }
 
         if commands.exec_async(&mut connection).await.is_err() {
@@ -133,7 +137,7 @@ async fn write_status(inbox: &Arc<Inbox>, redis: &Redis, part: &Part) -> Result<
             commands.exec_async(&mut connection).await?;
         }
 
-        inbox.save(vec![outbox.position()]).await?;
-        part.succeed();
+        inbox.save_positions(vec![outbox.position()]).await?;
+        part.record_success();
     }
 }

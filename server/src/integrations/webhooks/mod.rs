@@ -17,27 +17,27 @@ use tracing::{info, warn};
 
 use super::outbox::Outbox;
 use crate::api::App;
-use crate::clock::wall;
-use crate::driver::{self, Message};
+use crate::clock::wall_time;
+use crate::driver::{self, DriverMessage};
 use crate::store::Store;
-use crate::store::webhooks::SOURCE;
-use crate::webhooks::{Failure, Receiver, Webhook};
+use crate::store::webhooks::WEBHOOK_SOURCE;
+use crate::webhooks::{DeliveryFailure, Webhook, WebhookReceiver};
 
 /// The name under which a webhook's health records deliveries. Health is tracked per part of the work, and a webhook
 /// has only this part.
-const PART: &str = "deliver";
+const HEALTH_PART: &str = "deliver";
 
-/// The first pause after a failure. It doubles with each further failure, up to `PAUSE_MAX`.
-const PAUSE: Duration = Duration::from_secs(1);
-const PAUSE_MAX: Duration = Duration::from_secs(30);
+/// The first pause after a failure. It doubles with each further failure, up to `RETRY_DELAY_MAX`.
+const RETRY_DELAY_MIN: Duration = Duration::from_secs(1);
+const RETRY_DELAY_MAX: Duration = Duration::from_secs(30);
 /// The longest pause that a receiver may request with `Retry-After`.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(600);
 
 /// The delay before new events are read, so that a burst of them is read at once.
-const GATHER: Duration = Duration::from_millis(250);
+const COALESCE_DELAY: Duration = Duration::from_millis(250);
 
 /// The maximum number of skipped events before the position is saved. A restart reads the unsaved events again.
-const UNSAVED_MAX: u64 = 10_000;
+const UNSAVED_EVENTS_MAX: u64 = 10_000;
 
 /// Keeps a task running for each webhook, for as long as the server runs.
 pub(crate) async fn run(app: Arc<App>) {
@@ -47,7 +47,7 @@ pub(crate) async fn run(app: Arc<App>) {
 
     loop {
         let Ok(stored) = app.read(Store::webhooks).await else {
-            sleep(PAUSE).await;
+            sleep(RETRY_DELAY_MIN).await;
             continue;
         };
 
@@ -55,7 +55,7 @@ pub(crate) async fn run(app: Arc<App>) {
         // Stop the tasks of removed and changed webhooks. A changed webhook gets a new task below.
         for (name, (_, task)) in running.extract_if(.., |name, (webhook, _)| wanted.get(name) != Some(webhook)) {
             task.abort();
-            app.webhooks.remove(&name);
+            app.webhook_health.remove(&name);
         }
         while tasks.try_join_next().is_some() {}
 
@@ -77,66 +77,66 @@ pub(crate) async fn run(app: Arc<App>) {
 async fn serve(app: Arc<App>, name: String, webhook: Option<Webhook>) {
     let Some(webhook) = webhook else {
         let detail = "the key that decrypts its settings is missing: see the server's log, or remove and add it";
-        app.webhooks
-            .change(&name, |health| health.on_failure(wall(), PART, detail));
+        app.webhook_health
+            .update(&name, |health| health.on_failure(wall_time(), HEALTH_PART, detail));
         return;
     };
 
-    let mut sender = Sender { app, webhook, pause: None };
+    let mut sender = WebhookSender { app, webhook, retry_delay: None };
     loop {
-        let Err(Problem { detail, .. }) = sender.follow().await;
-        sender.fail(Failure { detail, retry_after: None }).await;
+        let Err(Problem { detail, .. }) = sender.deliver_events().await;
+        sender.back_off(DeliveryFailure { detail, retry_after: None }).await;
     }
 }
 
 /// The state of the task that delivers one webhook's events.
-struct Sender {
+struct WebhookSender {
     app: Arc<App>,
     webhook: Webhook,
     /// The latest pause between attempts, or `None` while delivery works.
-    pause: Option<Duration>,
+    retry_delay: Option<Duration>,
 }
 
-impl Sender {
+impl WebhookSender {
     /// Delivers the events after the saved position. Fails only because of a problem within the server, since failed
     /// deliveries are retried.
-    async fn follow(&mut self) -> Result<std::convert::Infallible, Problem> {
-        let receiver = Receiver::new(&self.webhook).map_err(|detail| Problem::new(400, "not valid", detail))?;
-        let positions = self.app.read(|store| store.positions(SOURCE)).await?;
+    async fn deliver_events(&mut self) -> Result<std::convert::Infallible, Problem> {
+        let receiver = WebhookReceiver::new(&self.webhook).map_err(|detail| Problem::new(400, "not valid", detail))?;
+        let positions = self.app.read(|store| store.source_positions(WEBHOOK_SOURCE)).await?;
         let mut saved = positions
             .get(&self.webhook.id)
             .and_then(|number| number.parse().ok())
             .unwrap_or(0);
-        let mut outbox = Outbox::new(&self.app, SOURCE, None, &self.webhook.id, saved);
+        let mut outbox = Outbox::new(&self.app, WEBHOOK_SOURCE, None, &self.webhook.id, saved);
 
         loop {
             for event in outbox.read_events().await?.into_iter().map(|row| row.event) {
                 if self.deliver(&receiver, &event).await? {
-                    saved = self.save(&outbox, event.id).await?;
+                    saved = self.save_position(&outbox, event.id).await?;
                 }
             }
 
-            if outbox.after() - saved >= UNSAVED_MAX {
-                saved = self.save(&outbox, outbox.after()).await?;
+            if outbox.last_event() - saved >= UNSAVED_EVENTS_MAX {
+                saved = self.save_position(&outbox, outbox.last_event()).await?;
             }
 
             if outbox.is_idle() {
-                self.recover();
+                self.clear_failure();
                 outbox.wait().await;
-                sleep(GATHER).await;
+                sleep(COALESCE_DELAY).await;
             }
         }
     }
 
     /// Sends an event repeatedly until the receiver accepts it. Returns false if the event is not one for this webhook.
-    async fn deliver(&mut self, receiver: &Receiver, event: &Event) -> Result<bool, Problem> {
+    async fn deliver(&mut self, receiver: &WebhookReceiver, event: &Event) -> Result<bool, Problem> {
         let Some(kind) = notice::kind_of(event).filter(|kind| self.webhook.events.contains(kind)) else {
             return Ok(false);
         };
         let owned_event = event.clone();
         let Some(notice) = self
             .app
-            .read(move |store| notice::read(store, kind, &owned_event))
+            .read(move |store| notice::build(store, kind, &owned_event))
             .await?
         else {
             return Ok(false);
@@ -146,48 +146,52 @@ impl Sender {
         let id = format!("msg_{}_{}_{}", self.webhook.id, event.id, event.at.0);
         let body = notice.body(self.webhook.text_only);
         while let Err(failure) = receiver.send(&id, &body).await {
-            self.fail(failure).await;
+            self.back_off(failure).await;
         }
 
-        self.recover();
+        self.clear_failure();
         self.app
-            .webhooks
-            .change(&self.webhook.name, |health| health.on_success(PART));
+            .webhook_health
+            .update(&self.webhook.name, |health| health.on_success(HEALTH_PART));
         Ok(true)
     }
 
     /// Saves the position after `event`, and returns `event`.
-    async fn save(&self, outbox: &Outbox, event: u64) -> Result<u64, Problem> {
+    async fn save_position(&self, outbox: &Outbox, event: u64) -> Result<u64, Problem> {
         let positions = vec![outbox.position_at(event)];
         self.app
-            .ask(|reply| Message::Inbox(driver::inbox::Message::Save(positions, reply)))
+            .ask_driver(|reply| {
+                DriverMessage::Inbox(driver::inbox::InboxDriverMessage::SavePositions(positions, reply))
+            })
             .await
             .map(|_| event)
     }
 
     /// Reports a failure, and waits until the next attempt is due.
-    async fn fail(&mut self, Failure { detail, retry_after }: Failure) {
+    async fn back_off(&mut self, DeliveryFailure { detail, retry_after }: DeliveryFailure) {
         let name = &self.webhook.name;
-        if self.pause.is_none() {
+        if self.retry_delay.is_none() {
             warn!("the webhook {name} fails, and keeps trying: {detail}");
         }
         self.app
-            .webhooks
-            .change(name, |health| health.on_failure(wall(), PART, &detail));
+            .webhook_health
+            .update(name, |health| health.on_failure(wall_time(), HEALTH_PART, &detail));
 
-        let backoff = self.pause.map_or(PAUSE, |last| PAUSE_MAX.min(last * 2));
-        self.pause = Some(backoff);
+        let backoff = self
+            .retry_delay
+            .map_or(RETRY_DELAY_MIN, |last| RETRY_DELAY_MAX.min(last * 2));
+        self.retry_delay = Some(backoff);
         let requested = retry_after.unwrap_or_default().min(RETRY_AFTER_MAX);
         sleep(backoff.max(requested)).await;
     }
 
     /// Clears the recorded failure, if there is one, and logs the recovery.
-    fn recover(&mut self) {
-        if self.pause.take().is_some() {
+    fn clear_failure(&mut self) {
+        if self.retry_delay.take().is_some() {
             info!("the webhook {} works again", self.webhook.name);
             self.app
-                .webhooks
-                .change(&self.webhook.name, |health| health.on_end(PART));
+                .webhook_health
+                .update(&self.webhook.name, |health| health.clear_failure(HEALTH_PART));
         }
     }
 }

@@ -8,32 +8,36 @@ use control::model::action::ActionView;
 use control::model::job::{JobId, State};
 use serde_json::{Value, json};
 
-use crate::store::{BatchEnding, Ending, HOST_LOST, Result, Store};
-use crate::webhooks::{Kind, Notice};
+use crate::store::{BatchEnding, HOST_LOST, JobEnding, Result, Store};
+use crate::webhooks::{WebhookEventKind, WebhookNotice};
 
 /// The maximum number of hosts that a message lists in `data`.
-const HOSTS_MAX: usize = 100;
+const DATA_HOSTS_MAX: usize = 100;
 /// The maximum number of hosts that a message names in `text`.
-const NAMED_MAX: usize = 5;
+const TEXT_HOSTS_MAX: usize = 5;
 
 /// The length to which clients truncate a job name that they generate from a command.
 const GENERATED_NAME_MAX: usize = 60;
 
 /// Returns the kind of an event, or `None` if webhooks do not report such events.
-pub(super) fn kind_of(event: &Event) -> Option<Kind> {
+pub(super) fn kind_of(event: &Event) -> Option<WebhookEventKind> {
     match event.what.split_once('.')? {
-        ("job", "ended") if Ending::decode(&event.detail).state == Some(State::Failed) => Some(Kind::JobFailed),
-        ("batch", "ended") if BatchEnding::decode(&event.detail)?.state == State::Failed => Some(Kind::BatchFailed),
-        (_, "rolling_back") => Some(Kind::Rollback),
-        ("component" | "service", "unhealthy" | "inconsistent") => Some(Kind::Unhealthy),
-        ("schedule", "skipped") => Some(Kind::Skipped),
-        _ => (event.what == HOST_LOST).then_some(Kind::HostLost),
+        ("job", "ended") if JobEnding::decode(&event.detail).state == Some(State::Failed) => {
+            Some(WebhookEventKind::JobFailed)
+        }
+        ("batch", "ended") if BatchEnding::decode(&event.detail)?.state == State::Failed => {
+            Some(WebhookEventKind::BatchFailed)
+        }
+        (_, "rolling_back") => Some(WebhookEventKind::Rollback),
+        ("component" | "service", "unhealthy" | "inconsistent") => Some(WebhookEventKind::Unhealthy),
+        ("schedule", "skipped") => Some(WebhookEventKind::Skipped),
+        _ => (event.what == HOST_LOST).then_some(WebhookEventKind::HostLost),
     }
 }
 
 /// Builds the notice for an event. Returns `None` for the job of a batch's item, because the batch may retry the
 /// item, and has a notice of its own.
-pub(super) fn read(store: &Store, kind: Kind, event: &Event) -> Result<Option<Notice>> {
+pub(super) fn build(store: &Store, kind: WebhookEventKind, event: &Event) -> Result<Option<WebhookNotice>> {
     let job = event.job.unwrap_or(0);
     let host = event.host.as_deref().unwrap_or_default();
     let (noun, verb) = event.what.split_once('.').unwrap_or_default();
@@ -41,17 +45,17 @@ pub(super) fn read(store: &Store, kind: Kind, event: &Event) -> Result<Option<No
     let mut next_word = || words.next().unwrap_or_default();
 
     let (text, mut data) = match kind {
-        Kind::JobFailed if store.batch_of_job(job)?.is_some() => return Ok(None),
-        Kind::JobFailed => failed_job(store, job)?,
-        Kind::BatchFailed => {
+        WebhookEventKind::JobFailed if store.batch_of_job(job)?.is_some() => return Ok(None),
+        WebhookEventKind::JobFailed => describe_failed_job(store, job)?,
+        WebhookEventKind::BatchFailed => {
             let batch = BatchEnding::decode(&event.detail).map_or(0, |ending| ending.batch);
             (
                 format!("Batch {batch} failed: `hearsay batch show {batch}` has its items"),
                 json!({ "batch": batch }),
             )
         }
-        Kind::Rollback => rollback(store, noun, job, &event.who)?,
-        Kind::Unhealthy if noun == "service" => {
+        WebhookEventKind::Rollback => describe_rollback(store, noun, job, &event.who)?,
+        WebhookEventKind::Unhealthy if noun == "service" => {
             let name = next_word();
             let role = next_word();
             let text = format!("The {role} of the service {name} is {verb} on {host}");
@@ -60,7 +64,7 @@ pub(super) fn read(store: &Store, kind: Kind, event: &Event) -> Result<Option<No
                 json!({ "service": name, "role": role, "state": verb, "host": host }),
             )
         }
-        Kind::Unhealthy => {
+        WebhookEventKind::Unhealthy => {
             let (name, rest) = event.detail.split_once(' ').unwrap_or_default();
             let version = rest.split_once(": ").map_or(rest, |(version, _)| version);
             let text = format!("The component {name} {version} is {verb} on {host}");
@@ -69,22 +73,22 @@ pub(super) fn read(store: &Store, kind: Kind, event: &Event) -> Result<Option<No
                 json!({ "component": name, "version": version, "state": verb, "host": host }),
             )
         }
-        Kind::HostLost => (
+        WebhookEventKind::HostLost => (
             format!("The host {host} is lost: {}", event.detail),
             json!({ "host": host }),
         ),
-        Kind::Skipped => {
+        WebhookEventKind::Skipped => {
             let text = format!("Schedule {}", event.detail);
             (text, json!({ "schedule": next_word(), "detail": event.detail }))
         }
     };
 
     data["event"] = event.id.into();
-    Ok(Some(Notice { kind: kind.name(), at: event.at, text, data }))
+    Ok(Some(WebhookNotice { kind: kind.name(), at: event.at, text, data }))
 }
 
 /// Returns the text and the data of the notice about a failed job.
-fn failed_job(store: &Store, id: JobId) -> Result<(String, Value)> {
+fn describe_failed_job(store: &Store, id: JobId) -> Result<(String, Value)> {
     let Some(job) = store.job_row(id)? else {
         return Ok((format!("Job {id} failed"), json!({ "job": id })));
     };
@@ -94,14 +98,14 @@ fn failed_job(store: &Store, id: JobId) -> Result<(String, Value)> {
     let schedule = store.schedule_of_job(id)?.map(|schedule| schedule.name);
     let is_chosen_name = schedule.is_some()
         || store.first_action(id)?.is_some_and(|action| match action.view() {
-            ActionView::Command(exec) => !is_made_from_command(&job.name, &exec.command),
+            ActionView::Command(exec) => !is_generated_name(&job.name, &exec.command),
             ActionView::File(_) | ActionView::Reboot | ActionView::Step(..) => true,
         });
     let name = Some(job.name).filter(|name| is_chosen_name && !name.is_empty());
 
     let hosts = store.hosts_in_state(id, State::Failed)?;
     let title = name.as_ref().map(|name| format!(" ({name})")).unwrap_or_default();
-    let on_hosts = match hosts.split_at_checked(NAMED_MAX) {
+    let on_hosts = match hosts.split_at_checked(TEXT_HOSTS_MAX) {
         _ if hosts.is_empty() => String::new(),
         Some((named, more @ [_, ..])) => format!(" on {} and {} more", named.join(", "), more.len()),
         _ => format!(" on {}", hosts.join(", ")),
@@ -117,7 +121,7 @@ fn failed_job(store: &Store, id: JobId) -> Result<(String, Value)> {
         "name": name,
         "schedule": schedule,
         "author": job.author,
-        "hosts": &hosts[..hosts.len().min(HOSTS_MAX)],
+        "hosts": &hosts[..hosts.len().min(DATA_HOSTS_MAX)],
         "host_count": hosts.len(),
         "page": format!("/#/jobs/{id}"),
     });
@@ -126,7 +130,7 @@ fn failed_job(store: &Store, id: JobId) -> Result<(String, Value)> {
 
 /// Returns whether `name` is a job name that `hearsay exec` or the web UI generates from `command`. Such a name is the
 /// command's words, its shell script or the first line of that script, truncated to [`GENERATED_NAME_MAX`].
-fn is_made_from_command(name: &str, command: &[String]) -> bool {
+fn is_generated_name(name: &str, command: &[String]) -> bool {
     let words = command.join(" ");
     let shell_line = match command {
         [_, flag, line] if flag == "-c" => line.as_str(),
@@ -147,7 +151,7 @@ fn is_made_from_command(name: &str, command: &[String]) -> bool {
 
 /// Returns the text and the data of the notice about a rollback. `noun` is the first part of the event's kind, such as
 /// `service` or `patch`.
-fn rollback(store: &Store, noun: &str, id: JobId, who: &str) -> Result<(String, Value)> {
+fn describe_rollback(store: &Store, noun: &str, id: JobId, who: &str) -> Result<(String, Value)> {
     let (name, subject) = if noun == "service" {
         let name = store
             .operation(id)?
@@ -176,17 +180,17 @@ fn rollback(store: &Store, noun: &str, id: JobId, who: &str) -> Result<(String, 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::store::Place;
+    use crate::store::DatabaseLocation;
 
     #[test]
     fn a_notice_has_names_and_no_reason() {
         let data = tempfile::tempdir().unwrap();
-        let store = Store::open(&Place::new(None, data.path()).unwrap()).unwrap();
+        let store = Store::open(&DatabaseLocation::new(None, data.path()).unwrap()).unwrap();
         let text = |what: &str, detail: &str| {
             let mut event = Event::default();
             (event.what, event.detail, event.who) = (what.to_owned(), detail.to_owned(), "olga".to_owned());
             (event.job, event.host) = (Some(7), Some("h1".to_owned()));
-            let notice = read(&store, kind_of(&event)?, &event).unwrap()?;
+            let notice = build(&store, kind_of(&event)?, &event).unwrap()?;
             assert!(!notice.body(false).contains("secret"));
             Some(notice.text)
         };
@@ -227,7 +231,7 @@ mod tests {
     #[test]
     fn a_name_is_withheld_only_if_a_client_made_it_from_the_command() {
         let is_made = |name: &str, command: &[&str]| {
-            is_made_from_command(name, &Vec::from_iter(command.iter().map(|&word| word.to_owned())))
+            is_generated_name(name, &Vec::from_iter(command.iter().map(|&word| word.to_owned())))
         };
         let long = format!("curl -u admin:{} http://127.0.0.1/", "я".repeat(80));
         let cut: String = long.chars().take(GENERATED_NAME_MAX).collect();

@@ -3,32 +3,36 @@
 
 use std::fs;
 
-use super::{BROKERS, CLUSTER, Member, Node, closed_port, metadata, string, topic};
+use super::{BROKERS_REQUEST, CLUSTER_ID, Member, MockNode, closed_port, metadata_response, string, topic_description};
 
 /// Two mock brokers, of which the first runs the scripts. Its configuration files have the minimum 2, and so does
 /// `applied-minimum`, its record of the value that it last applied.
-struct Pair {
+struct BrokerPair {
     broker: Member,
     /// The port of the first broker.
-    own: Node,
+    first_node: MockNode,
     /// The port of the second broker.
-    other: Node,
+    second_node: MockNode,
 }
 
-impl Pair {
+impl BrokerPair {
     fn new() -> Self {
-        let first_node = Node::new();
-        let second_node = Node::new();
+        let first_node = MockNode::new();
+        let second_node = MockNode::new();
         for node in [&first_node, &second_node] {
             node.respond(
-                BROKERS,
-                &[&metadata(CLUSTER, &[(4, first_node.port), (5, second_node.port)], &[])],
+                BROKERS_REQUEST,
+                &[&metadata_response(
+                    CLUSTER_ID,
+                    &[(4, first_node.port), (5, second_node.port)],
+                    &[],
+                )],
             );
         }
 
         let broker = Member::broker(first_node.port);
-        broker.tool("configs", r#"echo "$*" >>"$HEARSAY_ROOT/calls""#);
-        Self { broker, own: first_node, other: second_node }
+        broker.stub_tool("configs", r#"echo "$*" >>"$HEARSAY_ROOT/calls""#);
+        Self { broker, first_node, second_node }
     }
 
     /// Simulates a start of the first broker with the value `in_file` in its configuration. `in_effect` has the values
@@ -36,7 +40,7 @@ impl Pair {
     fn start_with(&self, in_file: u32, in_effect: &[u32]) {
         self.broker
             .write("config/server.properties", &format!("min.insync.replicas={in_file}\n"));
-        report(&self.own, 4, in_file, in_effect);
+        mock_reported_minimum(&self.first_node, 4, in_file, in_effect);
     }
 
     /// Returns the values to which the default was set since the last call.
@@ -54,7 +58,7 @@ impl Pair {
 
 /// Sets a broker's responses to DescribeConfigs v1 about itself, one for each value of `in_effect`. The synonyms in a
 /// response are the cluster's default, the value in the file, and Kafka's built-in default.
-fn report(node: &Node, id: i32, in_file: u32, in_effect: &[u32]) {
+fn mock_reported_minimum(node: &MockNode, id: i32, in_file: u32, in_effect: &[u32]) {
     let key = string("min.insync.replicas");
     let id = string(&id.to_string());
     let value = |number: u32| string(&number.to_string());
@@ -76,9 +80,9 @@ fn report(node: &Node, id: i32, in_file: u32, in_effect: &[u32]) {
 
 #[test]
 fn a_higher_minimum_applies_when_the_last_broker_has_it_and_a_rollback_lowers_it_again() {
-    let pair = Pair::new();
+    let pair = BrokerPair::new();
 
-    report(&pair.other, 5, 2, &[2]);
+    mock_reported_minimum(&pair.second_node, 5, 2, &[2]);
     pair.start_with(3, &[2]);
     pair.broker.expect_in(
         "set",
@@ -90,7 +94,7 @@ fn a_higher_minimum_applies_when_the_last_broker_has_it_and_a_rollback_lowers_it
 
     // Now this broker is the last to change. It reports the new default only after a delay.
     pair.broker.write("root/applied-minimum", "2\n");
-    report(&pair.other, 5, 3, &[2]);
+    mock_reported_minimum(&pair.second_node, 5, 3, &[2]);
     pair.start_with(3, &[2, 2, 3]);
     pair.broker.expect_in("set", "check", 0, "broker");
     assert_eq!(pair.take_updates(), [3]);
@@ -102,7 +106,7 @@ fn a_higher_minimum_applies_when_the_last_broker_has_it_and_a_rollback_lowers_it
 
 #[test]
 fn a_broker_whose_files_have_not_changed_leaves_the_default_alone() {
-    let pair = Pair::new();
+    let pair = BrokerPair::new();
 
     pair.start_with(2, &[1]);
     pair.broker.expect_in(
@@ -116,8 +120,8 @@ fn a_broker_whose_files_have_not_changed_leaves_the_default_alone() {
 
 #[test]
 fn a_minimum_that_does_not_take_effect_fails_the_operation() {
-    let pair = Pair::new();
-    report(&pair.other, 5, 3, &[1]);
+    let pair = BrokerPair::new();
+    mock_reported_minimum(&pair.second_node, 5, 3, &[1]);
     pair.start_with(3, &[1]);
 
     pair.broker.expect_in(
@@ -126,25 +130,34 @@ fn a_minimum_that_does_not_take_effect_fails_the_operation() {
         124,
         "is 1 on this broker, although the cluster's default was set to 3",
     );
-    pair.broker.tool_prints("configs", "", 1);
+    pair.broker.stub_tool_output("configs", "", 1);
     pair.broker
         .expect_in("set", "check", 124, "kafka-configs.sh exited with code 1");
     pair.broker
         .expect("check", 0, "is 1 in the cluster, and 3 in its files");
 
     let (dead, _connection) = closed_port();
-    pair.own
-        .respond(BROKERS, &[&metadata(CLUSTER, &[(4, pair.own.port), (5, dead)], &[])]);
+    pair.first_node.respond(
+        BROKERS_REQUEST,
+        &[&metadata_response(
+            CLUSTER_ID,
+            &[(4, pair.first_node.port), (5, dead)],
+            &[],
+        )],
+    );
     pair.broker.expect_in("set", "check", 124, "does not respond");
 }
 
 #[test]
 fn a_lower_minimum_applies_before_the_first_broker_stops_and_ends_if_it_never_does() {
-    let pair = Pair::new();
-    report(&pair.other, 5, 3, &[3]);
+    let pair = BrokerPair::new();
+    mock_reported_minimum(&pair.second_node, 5, 3, &[3]);
     pair.broker.write("root/applied-minimum", "3\n");
-    pair.broker
-        .tool_prints("topics", &topic("a", "min.insync.replicas=2", "4,5,6", "4,5,6"), 0);
+    pair.broker.stub_tool_output(
+        "topics",
+        &topic_description("a", "min.insync.replicas=2", "4,5,6", "4,5,6"),
+        0,
+    );
 
     pair.start_with(3, &[3, 2]);
     pair.broker.expect_in("set", "safe", 0, "");
@@ -158,9 +171,9 @@ fn a_lower_minimum_applies_before_the_first_broker_stops_and_ends_if_it_never_do
 
 #[test]
 fn the_tool_verifies_the_minimum_if_the_response_is_not_understood() {
-    let pair = Pair::new();
+    let pair = BrokerPair::new();
     pair.broker.write("config/server.properties", "min.insync.replicas=3\n");
-    pair.broker.tool(
+    pair.broker.stub_tool(
         "configs",
         r#"case $* in
         *--alter*) echo "$*" >>"$HEARSAY_ROOT/calls" ;;

@@ -15,36 +15,36 @@ use std::thread;
 
 use tempfile::TempDir;
 
-const STACK: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/stacks/kafka");
+const STACK_PATH: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/stacks/kafka");
 /// The ID of the Kafka cluster.
-const CLUSTER: &str = "0123456789abcdef01234A";
+const CLUSTER_ID: &str = "0123456789abcdef01234A";
 const HOST: &str = "127.0.0.1";
 
 /// The time on the leader's clock, in milliseconds. It needs more than 32 bits.
 const NOW: i64 = 1_798_650_000_123;
 /// The end offset of the leader's log. It needs more than 32 bits too.
-const END: i64 = 5_000_000_000;
+const LOG_END: i64 = 5_000_000_000;
 
 /// The Metadata request for the brokers alone.
 ///
 /// Like all messages in these tests, it is hexadecimal with spaces between the fields, and lacks the size prefix.
-const BROKERS: &str = "0003 0002 00000001 000768656172736179 00000000";
+const BROKERS_REQUEST: &str = "0003 0002 00000001 000768656172736179 00000000";
 /// The Metadata request for all topics with their partitions.
-const PARTITIONS: &str = "0003 0002 00000001 000768656172736179 ffffffff";
+const PARTITIONS_REQUEST: &str = "0003 0002 00000001 000768656172736179 ffffffff";
 /// The DescribeConfigs request for `min.insync.replicas` of the topic `a`.
-const MINIMUM_OF_A: &str = "0020 0001 00000001 000768656172736179 \
+const MINIMUM_REQUEST: &str = "0020 0001 00000001 000768656172736179 \
     00000001 02 000161 00000001 00136d696e2e696e73796e632e7265706c69636173 00";
 /// The DescribeCluster request for the controllers.
-const CONTROLLERS: &str = "003c 0001 00000001 000768656172736179 00 00 02 00";
+const CONTROLLERS_REQUEST: &str = "003c 0001 00000001 000768656172736179 00 00 02 00";
 /// The DescribeQuorum request for the metadata log.
-const QUORUM: &str = "0037 0002 00000001 000768656172736179 00 \
+const QUORUM_REQUEST: &str = "0037 0002 00000001 000768656172736179 00 \
     02 135f5f636c75737465725f6d65746164617461 02 00000000 00 00 00";
 
 /// A script that creates a member's folders and the stubs. Each stub runs the text in `NAME.body`.
 ///
 /// A child process writes the stubs. If this process had one open for writing while another test forks, it could not be
 /// executed.
-const SETUP: &str = r#"
+const SETUP_SCRIPT: &str = r#"
 mkdir -p config next root storage path package/kafka/bin
 for program in path/{java,sleep,timeout} \
     package/kafka/bin/kafka-{server-start,storage,topics,configs,metadata-quorum,broker-api-versions}.sh; do
@@ -62,12 +62,12 @@ echo 2 >root/applied-minimum
 type Responses = Mutex<HashMap<Vec<u8>, Vec<Vec<u8>>>>;
 
 /// A mock of a Kafka node's port. It closes the connection after an unknown request, and otherwise leaves it open.
-struct Node {
+struct MockNode {
     port: u16,
     responses: Arc<Responses>,
 }
 
-impl Node {
+impl MockNode {
     fn new() -> Self {
         let listener = TcpListener::bind((HOST, 0)).unwrap();
         let node = Self {
@@ -90,7 +90,7 @@ impl Node {
         self.responses
             .lock()
             .unwrap()
-            .insert(bytes(request), responses.iter().copied().map(bytes).collect());
+            .insert(decode_hex(request), responses.iter().copied().map(decode_hex).collect());
     }
 }
 
@@ -124,17 +124,17 @@ impl Member {
     fn new(role: &'static str, port: u16, variables: &str) -> Self {
         let member = Self { folder: tempfile::tempdir().unwrap(), role };
         let status = Command::new("bash")
-            .args(["-ec", SETUP])
+            .args(["-ec", SETUP_SCRIPT])
             .current_dir(member.path(""))
             .status()
             .unwrap();
         assert!(status.success());
 
-        let common = format!("CLUSTER_ID={CLUSTER}\nHEAP=1g\nADDRESS={HOST}\nPORT={port}\nENDPOINT={HOST}:{port}");
+        let common = format!("CLUSTER_ID={CLUSTER_ID}\nHEAP=1g\nADDRESS={HOST}\nPORT={port}\nENDPOINT={HOST}:{port}");
         member.write("config/env", &format!("{common}\n{variables}\n"));
 
-        member.tool("server-start", r#"tail -n 1 "$1""#);
-        member.tool(
+        member.stub_tool("server-start", r#"tail -n 1 "$1""#);
+        member.stub_tool(
             "storage",
             r#"data=$(sed -n 's/^log.dirs=//p' "$5"); mkdir "$data"; : >"$data/meta.properties""#,
         );
@@ -170,13 +170,13 @@ impl Member {
     }
 
     /// Sets the shell code that the stub of `kafka-NAME.sh` runs.
-    fn tool(&self, name: &str, body: &str) {
+    fn stub_tool(&self, name: &str, body: &str) {
         self.write(&format!("package/kafka/bin/kafka-{name}.sh.body"), body);
     }
 
     /// Makes the stub of `kafka-NAME.sh` print `output` and exit with `code`.
-    fn tool_prints(&self, name: &str, output: &str, code: i32) {
-        self.tool(name, &format!("printf %s '{output}'; exit {code}"));
+    fn stub_tool_output(&self, name: &str, output: &str, code: i32) {
+        self.stub_tool(name, &format!("printf %s '{output}'; exit {code}"));
     }
 
     /// Runs a script, and asserts that it exits with `code` and that its output ends with `end`. The output is stdout
@@ -191,13 +191,13 @@ impl Member {
     fn expect_in(&self, operation: &str, script: &str, code: i32, end: &str) {
         let mut command = Command::new("bash");
         command.env("HEARSAY_OPERATION", operation).env("HEARSAY_USER", "");
-        command.arg(format!("{STACK}/{}/{script}.sh", self.role));
+        command.arg(format!("{STACK_PATH}/{}/{script}.sh", self.role));
         command.env(
             "PATH",
             format!("{}:{}", self.path("path").display(), std::env::var("PATH").unwrap()),
         );
         command
-            .env("HEARSAY_STACK", STACK)
+            .env("HEARSAY_STACK", STACK_PATH)
             .env("HEARSAY_SERVICE", "k")
             .env("HEARSAY_NEXT_CONFIG", self.path("next"));
         for folder in ["config", "root", "storage", "package"] {
@@ -222,7 +222,7 @@ fn closed_port() -> (u16, (TcpStream, TcpListener)) {
 }
 
 /// Decodes a hexadecimal message.
-fn bytes(message: &str) -> Vec<u8> {
+fn decode_hex(message: &str) -> Vec<u8> {
     let digits = message.replace(' ', "");
     (0..digits.len())
         .step_by(2)
@@ -243,7 +243,7 @@ fn string(text: &str) -> String {
 }
 
 /// Encodes a `COMPACT_STRING` of Kafka's protocol.
-fn compact(text: &str) -> String {
+fn compact_string(text: &str) -> String {
     format!("{:02x}{}", text.len() + 1, hex(text))
 }
 
@@ -267,7 +267,7 @@ fn compact_array<T>(items: &[T], encode: impl Fn(&T) -> String) -> String {
 type Partition<'a> = (i32, &'a [i32], &'a [i32]);
 
 /// Returns a Metadata v2 response with `brokers`, each an ID and a port, and with the topic `a`.
-fn metadata(cluster: &str, brokers: &[(i32, u16)], partitions: &[Partition<'_>]) -> String {
+fn metadata_response(cluster: &str, brokers: &[(i32, u16)], partitions: &[Partition<'_>]) -> String {
     let ids = |ids: &[i32]| array(ids, |id| format!("{id:08x}"));
     let brokers = array(brokers, |(id, port)| {
         format!("{id:08x} {} {port:08x} ffff", string(HOST))
@@ -283,26 +283,26 @@ fn metadata(cluster: &str, brokers: &[(i32, u16)], partitions: &[Partition<'_>])
 }
 
 /// Returns a DescribeConfigs v1 response with `min.insync.replicas` of the topic `a`.
-fn minimum(value: &str) -> String {
+fn minimum_response(value: &str) -> String {
     let config = format!("{} {} 00 04 00 00000000", string("min.insync.replicas"), string(value));
     format!("00000001 00000000 00000001 0000 ffff 02 000161 00000001 {config}")
 }
 
 /// Returns a DescribeCluster v1 response, which lists only controller 2.
-fn controllers(error: i16, cluster: &str, leader: i32, port: u16) -> String {
-    let node = format!("00000002 {} {port:08x} 00 00", compact(HOST));
+fn controllers_response(error: i16, cluster: &str, leader: i32, port: u16) -> String {
+    let node = format!("00000002 {} {port:08x} 00 00", compact_string(HOST));
     format!(
         "00000001 00 00000000 {error:04x} 00 02 {} {leader:08x} 02 {node} 80000000 00",
-        compact(cluster)
+        compact_string(cluster)
     )
 }
 
 /// Returns a DescribeQuorum v2 response from the leader, node 2. Each voter is an ID, the end of its log and the time
 /// of its last fetch. Node 4 is an observer.
-fn quorum(error: i16, voters: &[(i32, i64, i64)]) -> String {
+fn quorum_response(error: i16, voters: &[(i32, i64, i64)]) -> String {
     // Voters that are defined in the configuration files have no directory IDs.
     let voters: Vec<Replica> = voters.iter().map(|&(id, end, time)| (id, 0, end, time)).collect();
-    quorum_with_directories(error, &voters, &[(4, 4, END, NOW)])
+    quorum_with_directories(error, &voters, &[(4, 4, LOG_END, NOW)])
 }
 
 /// A member of the quorum: its ID, its directory ID, the end of its log, and the time of its last fetch.
@@ -315,25 +315,29 @@ fn quorum_with_directories(error: i16, voters: &[Replica], observers: &[Replica]
     let voters = compact_array(voters, state);
     let observers = compact_array(observers, state);
 
-    let partition = format!("00000000 {error:04x} 01 00000002 00000007 {END:016x} {voters} {observers} 00");
-    let node = format!("00000002 02 {} {} 23e9 00 00", compact("CONTROLLER"), compact(HOST));
+    let partition = format!("00000000 {error:04x} 01 00000002 00000007 {LOG_END:016x} {voters} {observers} 00");
+    let node = format!(
+        "00000002 02 {} {} 23e9 00 00",
+        compact_string("CONTROLLER"),
+        compact_string(HOST)
+    );
     format!(
         "00000001 00 0000 01 02 {} 02 {partition} 00 02 {node} 00",
-        compact("__cluster_metadata")
+        compact_string("__cluster_metadata")
     )
 }
 
 /// Returns the output of `kafka-topics.sh --describe` for a topic with one partition.
-fn topic(name: &str, configs: &str, replicas: &str, in_sync: &str) -> String {
+fn topic_description(name: &str, configs: &str, replicas: &str, in_sync: &str) -> String {
     format!(
-        "Topic: {name}\tTopicId: {CLUSTER}\tPartitionCount: 1\tReplicationFactor: 3\tConfigs: {configs}\n\
+        "Topic: {name}\tTopicId: {CLUSTER_ID}\tPartitionCount: 1\tReplicationFactor: 3\tConfigs: {configs}\n\
          \tTopic: {name}\tPartition: 0\tLeader: 4\tReplicas: {replicas}\tIsr: {in_sync}\tElr: \tLastKnownElr: \n"
     )
 }
 
 #[test]
 fn new_members_keep_their_data_in_a_subfolder() {
-    let node = Node::new();
+    let node = MockNode::new();
     for member in [Member::broker(node.port), Member::controller(node.port, 1)] {
         member.write("storage/lost+found/#12", "");
         member.write("storage/set-aside-1/meta.properties", "");
@@ -347,7 +351,7 @@ fn new_members_keep_their_data_in_a_subfolder() {
 
 #[test]
 fn the_data_of_version_1_stays_where_it_is() {
-    let broker = Member::broker(Node::new().port);
+    let broker = Member::broker(MockNode::new().port);
     broker.write("storage/meta.properties", "");
     fs::create_dir(broker.path("storage/lost+found")).unwrap();
     broker.expect("run", 0, "/storage");
@@ -368,22 +372,31 @@ fn the_data_of_version_1_stays_where_it_is() {
 
 #[test]
 fn a_healthy_broker_is_listed_at_its_port_in_its_cluster() {
-    let node = Node::new();
-    let other = Node::new();
+    let node = MockNode::new();
+    let other = MockNode::new();
     let broker = Member::broker(node.port);
-    node.respond(BROKERS, &[&metadata(CLUSTER, &[(5, other.port), (4, node.port)], &[])]);
+    node.respond(
+        BROKERS_REQUEST,
+        &[&metadata_response(CLUSTER_ID, &[(5, other.port), (4, node.port)], &[])],
+    );
     broker.expect("check", 0, "broker");
-    node.respond(BROKERS, &[&metadata(CLUSTER, &[(5, other.port)], &[])]);
+    node.respond(
+        BROKERS_REQUEST,
+        &[&metadata_response(CLUSTER_ID, &[(5, other.port)], &[])],
+    );
     broker.expect("check", 1, "or fenced");
-    node.respond(BROKERS, &[&metadata(CLUSTER, &[(4, other.port), (44, node.port)], &[])]);
+    node.respond(
+        BROKERS_REQUEST,
+        &[&metadata_response(CLUSTER_ID, &[(4, other.port), (44, node.port)], &[])],
+    );
     broker.expect("check", 1, "or fenced");
-    node.respond(BROKERS, &[&metadata("other", &[(4, node.port)], &[])]);
+    node.respond(BROKERS_REQUEST, &[&metadata_response("other", &[(4, node.port)], &[])]);
     broker.expect("check", 1, "another Kafka cluster");
 }
 
 #[test]
 fn writes_that_fail_for_lack_of_other_brokers_are_only_a_detail() {
-    let node = Node::new();
+    let node = MockNode::new();
     let partitions: [Partition<'_>; 5] = [
         (4, &[4, 5], &[4]),
         (-1, &[4, 5], &[5]),
@@ -391,10 +404,10 @@ fn writes_that_fail_for_lack_of_other_brokers_are_only_a_detail() {
         (4, &[4], &[4]),
         (-1, &[5], &[5]),
     ];
-    let response = metadata(CLUSTER, &[(4, node.port)], &partitions);
-    node.respond(BROKERS, &[&response]);
-    node.respond(PARTITIONS, &[&response]);
-    node.respond(MINIMUM_OF_A, &[&minimum("2")]);
+    let response = metadata_response(CLUSTER_ID, &[(4, node.port)], &partitions);
+    node.respond(BROKERS_REQUEST, &[&response]);
+    node.respond(PARTITIONS_REQUEST, &[&response]);
+    node.respond(MINIMUM_REQUEST, &[&minimum_response("2")]);
 
     let detail =
         "broker; 1 of its partitions is offline; too few replicas are in sync for writes to 1 of its partitions";
@@ -403,9 +416,9 @@ fn writes_that_fail_for_lack_of_other_brokers_are_only_a_detail() {
 
 #[test]
 fn silence_differs_from_a_closed_port() {
-    let node = Node::new();
-    node.respond(BROKERS, &[""]);
-    node.respond(CONTROLLERS, &[""]);
+    let node = MockNode::new();
+    node.respond(BROKERS_REQUEST, &[""]);
+    node.respond(CONTROLLERS_REQUEST, &[""]);
     for member in [Member::broker(node.port), Member::controller(node.port, 1)] {
         member.write("path/timeout.body", r#"PATH=${PATH#*:}; shift; exec timeout 0.2 "$@""#);
         member.expect("check", 124, "in time");
@@ -417,16 +430,16 @@ fn silence_differs_from_a_closed_port() {
 
 #[test]
 fn a_response_that_is_not_understood_is_left_to_the_tools() {
-    let node = Node::new();
+    let node = MockNode::new();
     let broker = Member::broker(node.port);
-    let good = metadata(CLUSTER, &[(4, node.port)], &[]);
+    let good = metadata_response(CLUSTER_ID, &[(4, node.port)], &[]);
     let longer = format!("{good} 00");
     for response in [&good[..good.len() - 3], longer.as_str()] {
-        node.respond(BROKERS, &[response]);
+        node.respond(BROKERS_REQUEST, &[response]);
         broker.expect("check", 1, "kafka-broker-api-versions.sh exited with code 99");
     }
 
-    broker.tool_prints(
+    broker.stub_tool_output(
         "broker-api-versions",
         &format!("{HOST}:{} (id: 4 rack: null) -> (\n", node.port),
         0,
@@ -439,24 +452,27 @@ fn a_response_that_is_not_understood_is_left_to_the_tools() {
     let rows = rows
         .map(|(id, status)| format!("{id}     \t{:A<22}\t9\t0\t{NOW}\t{NOW}\t{status}\t\n", ""))
         .concat();
-    controller.tool_prints("metadata-quorum", &format!("WARN one\n{header}{rows}WARN two\n"), 0);
+    controller.stub_tool_output("metadata-quorum", &format!("WARN one\n{header}{rows}WARN two\n"), 0);
     controller.expect("check", 0, "follower");
     controller.expect("safe", 1, "1 others keep up");
 }
 
 #[test]
 fn a_controller_asks_the_leader_who_keeps_up() {
-    let node = Node::new();
-    let leader = Node::new();
+    let node = MockNode::new();
+    let leader = MockNode::new();
     let first = Member::controller(node.port, 1);
     let second = Member::controller(node.port, 2);
-    node.respond(CONTROLLERS, &[&controllers(0, CLUSTER, 2, leader.port)]);
+    node.respond(
+        CONTROLLERS_REQUEST,
+        &[&controllers_response(0, CLUSTER_ID, 2, leader.port)],
+    );
     // The first response has the error 6 (`NOT_LEADER_OR_FOLLOWER`), as during an election.
     leader.respond(
-        QUORUM,
+        QUORUM_REQUEST,
         &[
-            &quorum(6, &[]),
-            &quorum(0, &[(1, END - 3, NOW - 400), (2, END, NOW), (3, END, NOW)]),
+            &quorum_response(6, &[]),
+            &quorum_response(0, &[(1, LOG_END - 3, NOW - 400), (2, LOG_END, NOW), (3, LOG_END, NOW)]),
         ],
     );
 
@@ -467,8 +483,11 @@ fn a_controller_asks_the_leader_who_keeps_up() {
     second.expect("leader", 0, "");
     Member::new("controller", node.port, "ID=2\nVOTERS=1").expect("leader", 1, "");
 
-    for behind in [(1, END, NOW - 6000), (1, END - 1000, NOW), (1, -1, -1)] {
-        leader.respond(QUORUM, &[&quorum(0, &[behind, (2, END, NOW), (3, END, NOW)])]);
+    for behind in [(1, LOG_END, NOW - 6000), (1, LOG_END - 1000, NOW), (1, -1, -1)] {
+        leader.respond(
+            QUORUM_REQUEST,
+            &[&quorum_response(0, &[behind, (2, LOG_END, NOW), (3, LOG_END, NOW)])],
+        );
         second.expect("safe", 1, "1 others keep up");
     }
     first.expect("check", 1, "not part of a quorum");
@@ -476,46 +495,58 @@ fn a_controller_asks_the_leader_who_keeps_up() {
 
 #[test]
 fn a_controller_does_not_pass_on_the_fetches_of_its_last_process() {
-    let node = Node::new();
+    let node = MockNode::new();
     let controller = Member::controller(node.port, 1);
-    node.respond(QUORUM, &[&quorum(0, &[(1, END, NOW), (2, END, NOW), (3, END, NOW)])]);
+    node.respond(
+        QUORUM_REQUEST,
+        &[&quorum_response(
+            0,
+            &[(1, LOG_END, NOW), (2, LOG_END, NOW), (3, LOG_END, NOW)],
+        )],
+    );
 
     for (error, cluster, leader, reason) in [
         (35, "", -1, "not part of a quorum since its start"),
-        (0, CLUSTER, -1, "not part of a quorum"),
+        (0, CLUSTER_ID, -1, "not part of a quorum"),
         (0, "other", 2, "another Kafka cluster"),
     ] {
-        node.respond(CONTROLLERS, &[&controllers(error, cluster, leader, node.port)]);
+        node.respond(
+            CONTROLLERS_REQUEST,
+            &[&controllers_response(error, cluster, leader, node.port)],
+        );
         controller.expect("check", 1, reason);
     }
 }
 
 #[test]
 fn a_broker_stops_only_if_each_partition_can_spare_it() {
-    let node = Node::new();
-    node.respond(BROKERS, &[&metadata(CLUSTER, &[(4, node.port)], &[])]);
+    let node = MockNode::new();
+    node.respond(
+        BROKERS_REQUEST,
+        &[&metadata_response(CLUSTER_ID, &[(4, node.port)], &[])],
+    );
     let broker = Member::broker(node.port);
 
     let two = "min.insync.replicas=2";
     let three = "cleanup.policy=compact,min.insync.replicas=3,segment.bytes=100";
-    let good = topic("a", two, "4,5,6", "6,4,5");
+    let good = topic_description("a", two, "4,5,6", "6,4,5");
     let remedy = "add replicas with kafka-reassign-partitions.sh";
-    let internal = topic("__consumer_offsets", three, "4,5,6", "4,5,6");
+    let internal = topic_description("__consumer_offsets", three, "4,5,6", "4,5,6");
 
     for output in [
         String::new(),
         format!("WARN something\n{good}"),
-        topic("a", "", "4,5", "4,5"),
-        topic("a", two, "14,45", "14,45"),
-        topic("a", two, "7,4,5,6", "4,5,6\tAdding Replicas: 7\tRemoving Replicas: "),
+        topic_description("a", "", "4,5", "4,5"),
+        topic_description("a", two, "14,45", "14,45"),
+        topic_description("a", two, "7,4,5,6", "4,5,6\tAdding Replicas: 7\tRemoving Replicas: "),
     ] {
-        broker.tool_prints("topics", &output, 0);
+        broker.stub_tool_output("topics", &output, 0);
         broker.expect("safe", 0, "");
     }
 
     for (output, reason) in [
         (
-            topic("a", two, "4,5", "5,4"),
+            topic_description("a", two, "4,5", "5,4"),
             format!("a has 2 replicas and {two}: lower that, or {remedy}"),
         ),
         (
@@ -523,15 +554,15 @@ fn a_broker_stops_only_if_each_partition_can_spare_it() {
             format!("3 replicas and min.insync.replicas=3: lower that, or {remedy}"),
         ),
         (
-            topic("a", "", "4", "4"),
+            topic_description("a", "", "4", "4"),
             format!("a has a partition on this broker alone: {remedy}"),
         ),
         (
-            topic("a", two, "5,6,7", "5,6"),
+            topic_description("a", two, "5,6,7", "5,6"),
             "1 partition is under-replicated".to_owned(),
         ),
         (
-            topic("a", two, "5,6", "").replace("Leader: 4", "Leader: none"),
+            topic_description("a", two, "5,6", "").replace("Leader: 4", "Leader: none"),
             "1 partition is offline".to_owned(),
         ),
         (
@@ -541,43 +572,57 @@ fn a_broker_stops_only_if_each_partition_can_spare_it() {
         (good.replace("Isr", "InSync"), "all partitions of a".to_owned()),
         ("WARN something\n".to_owned(), "printed: WARN something".to_owned()),
     ] {
-        broker.tool_prints("topics", &output, 0);
+        broker.stub_tool_output("topics", &output, 0);
         broker.expect("safe", 1, &reason);
     }
 
-    broker.tool_prints("topics", "", 1);
+    broker.stub_tool_output("topics", "", 1);
     broker.expect("safe", 1, "kafka-topics.sh exited with code 1");
 }
 
 #[test]
 fn the_minimum_of_the_broker_that_takes_over_counts() {
-    let node = Node::new();
-    let other = Node::new();
+    let node = MockNode::new();
+    let other = MockNode::new();
     let broker = Member::broker(node.port);
     let partitions: [Partition<'_>; 1] = [(4, &[4, 5], &[4, 5])];
     node.respond(
-        PARTITIONS,
-        &[&metadata(CLUSTER, &[(4, node.port), (5, other.port)], &partitions)],
+        PARTITIONS_REQUEST,
+        &[&metadata_response(
+            CLUSTER_ID,
+            &[(4, node.port), (5, other.port)],
+            &partitions,
+        )],
     );
     for asked in [&node, &other] {
-        asked.respond(BROKERS, &[&metadata(CLUSTER, &[(4, node.port), (5, other.port)], &[])]);
+        asked.respond(
+            BROKERS_REQUEST,
+            &[&metadata_response(CLUSTER_ID, &[(4, node.port), (5, other.port)], &[])],
+        );
     }
-    other.respond(MINIMUM_OF_A, &[&minimum("1"), &minimum("2")]);
+    other.respond(MINIMUM_REQUEST, &[&minimum_response("1"), &minimum_response("2")]);
 
-    broker.tool_prints("topics", &topic("a", "min.insync.replicas=1", "4,5", "4,5"), 0);
+    broker.stub_tool_output(
+        "topics",
+        &topic_description("a", "min.insync.replicas=1", "4,5", "4,5"),
+        0,
+    );
     broker.expect("safe", 0, "");
     broker.expect("safe", 1, "kafka-reassign-partitions.sh");
 
-    broker.tool_prints("topics", "", 0);
+    broker.stub_tool_output("topics", "", 0);
     broker.expect("safe", 1, "all partitions of a");
 }
 
 #[test]
 fn a_single_broker_is_exempt_until_the_service_grows() {
-    let node = Node::new();
-    node.respond(BROKERS, &[&metadata(CLUSTER, &[(4, node.port)], &[])]);
+    let node = MockNode::new();
+    node.respond(
+        BROKERS_REQUEST,
+        &[&metadata_response(CLUSTER_ID, &[(4, node.port)], &[])],
+    );
     let broker = Member::new("broker", node.port, "ID=4\nBROKERS=one");
-    broker.tool_prints("topics", &topic("a", "min.insync.replicas=1", "4", "4"), 0);
+    broker.stub_tool_output("topics", &topic_description("a", "min.insync.replicas=1", "4", "4"), 0);
     broker.expect("safe", 0, "");
 
     broker.write("next/env", "BROKERS=several\n");
@@ -586,24 +631,31 @@ fn a_single_broker_is_exempt_until_the_service_grows() {
 
 #[test]
 fn a_broker_does_not_stop_beside_a_dead_one_that_is_still_listed_as_in_sync() {
-    let node = Node::new();
+    let node = MockNode::new();
     let (dead, _connection) = closed_port();
     let broker = Member::broker(node.port);
-    broker.tool_prints("topics", &topic("a", "min.insync.replicas=2", "4,5,6", "4,5,6"), 0);
+    broker.stub_tool_output(
+        "topics",
+        &topic_description("a", "min.insync.replicas=2", "4,5,6", "4,5,6"),
+        0,
+    );
 
     let refusal = format!("the broker 5 at {HOST} port {dead} does not respond");
-    let with_dead = metadata(CLUSTER, &[(4, node.port), (5, dead)], &[]);
-    node.respond(BROKERS, &[&with_dead]);
+    let with_dead = metadata_response(CLUSTER_ID, &[(4, node.port), (5, dead)], &[]);
+    node.respond(BROKERS_REQUEST, &[&with_dead]);
     broker.expect("safe", 1, &refusal);
 
     // The second response is for the request that follows the run of kafka-topics.sh.
-    node.respond(BROKERS, &[&metadata(CLUSTER, &[(4, node.port)], &[]), &with_dead]);
+    node.respond(
+        BROKERS_REQUEST,
+        &[&metadata_response(CLUSTER_ID, &[(4, node.port)], &[]), &with_dead],
+    );
     broker.expect("safe", 1, &refusal);
 
     // If the script does not understand the response, it falls back on Kafka's own tool.
-    node.respond(BROKERS, &["00"]);
+    node.respond(BROKERS_REQUEST, &["00"]);
     let listed = format!("{HOST}:{dead} (id: 5 rack: null)");
-    broker.tool_prints(
+    broker.stub_tool_output(
         "broker-api-versions",
         &format!("{listed} -> ERROR: DisconnectException\n"),
         0,

@@ -5,8 +5,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 
 use super::{
-    CLUSTER, CONTROLLERS, END, Member, NOW, Node, QUORUM, Replica, closed_port, controllers, quorum,
-    quorum_with_directories,
+    CLUSTER_ID, CONTROLLERS_REQUEST, LOG_END, Member, MockNode, NOW, QUORUM_REQUEST, Replica, closed_port,
+    controllers_response, quorum_response, quorum_with_directories,
 };
 
 /// The ID that the controller's storage directory had before it was emptied.
@@ -14,9 +14,12 @@ const FORMER_DIRECTORY: u128 = 0xfbef_be01_2345_6789_abcd_ef00_ff10_83ff;
 const NEW_DIRECTORY: u128 = 0x0123_4567_89ab_cdef_0123_4567_89ab_cdef;
 
 /// Returns controller 1, whose storage has the ID `NEW_DIRECTORY`, and the mock node that answers for all controllers.
-fn formatted_controller() -> (Member, Node) {
-    let node = Node::new();
-    node.respond(CONTROLLERS, &[&controllers(0, CLUSTER, 2, node.port)]);
+fn formatted_controller() -> (Member, MockNode) {
+    let node = MockNode::new();
+    node.respond(
+        CONTROLLERS_REQUEST,
+        &[&controllers_response(0, CLUSTER_ID, 2, node.port)],
+    );
 
     let controller = Member::controller(node.port, 1);
     controller.write(
@@ -27,9 +30,9 @@ fn formatted_controller() -> (Member, Node) {
 }
 
 /// Makes the leader list these voters and observers, in addition to the voters 2 and 3.
-fn list(node: &Node, voters: &[Replica], observers: &[Replica]) {
-    let voters = [voters, &[(2, 2, END, NOW), (3, 3, END, NOW)]].concat();
-    node.respond(QUORUM, &[&quorum_with_directories(0, &voters, observers)]);
+fn mock_quorum(node: &MockNode, voters: &[Replica], observers: &[Replica]) {
+    let voters = [voters, &[(2, 2, LOG_END, NOW), (3, 3, LOG_END, NOW)]].concat();
+    node.respond(QUORUM_REQUEST, &[&quorum_with_directories(0, &voters, observers)]);
 }
 
 /// Formats a UUID as Kafka does.
@@ -39,11 +42,17 @@ fn uuid(value: u128) -> String {
 
 #[test]
 fn a_controller_does_not_stop_beside_a_dead_one_whose_last_fetch_is_recent() {
-    let node = Node::new();
-    node.respond(CONTROLLERS, &[&controllers(0, CLUSTER, 2, node.port)]);
+    let node = MockNode::new();
     node.respond(
-        QUORUM,
-        &[&quorum(0, &[(1, END, NOW), (2, END, NOW), (3, END, NOW - 500)])],
+        CONTROLLERS_REQUEST,
+        &[&controllers_response(0, CLUSTER_ID, 2, node.port)],
+    );
+    node.respond(
+        QUORUM_REQUEST,
+        &[&quorum_response(
+            0,
+            &[(1, LOG_END, NOW), (2, LOG_END, NOW), (3, LOG_END, NOW - 500)],
+        )],
     );
 
     let (dead, _connection) = closed_port();
@@ -58,17 +67,17 @@ fn an_emptied_controller_that_only_observes_names_the_steps_of_its_repair() {
         "--command-config {} add-controller",
         controller.path("root/server.properties").display()
     );
-    let observer = (1, NEW_DIRECTORY, END, NOW);
+    let observer = (1, NEW_DIRECTORY, LOG_END, NOW);
 
-    list(&node, &[(1, FORMER_DIRECTORY, END, NOW)], &[observer]);
+    mock_quorum(&node, &[(1, FORMER_DIRECTORY, LOG_END, NOW)], &[observer]);
     let remove = format!("remove-controller -i 1 -d {}", uuid(FORMER_DIRECTORY));
     controller.expect("check", 1, &format!("BROKER with {remove}, then here with {add}"));
 
-    list(&node, &[], &[observer]);
+    mock_quorum(&node, &[], &[observer]);
     controller.expect("check", 1, &format!("BROKER with {add}"));
 
     // The leader lists an observer for some minutes after its last fetch.
-    list(&node, &[observer], &[(1, FORMER_DIRECTORY, END, NOW)]);
+    mock_quorum(&node, &[observer], &[(1, FORMER_DIRECTORY, LOG_END, NOW)]);
     controller.expect("check", 0, "follower");
 }
 
@@ -84,7 +93,13 @@ fn the_port_of_a_controller_cannot_change_once_the_metadata_log_has_it() {
         controller.write("config/env", &files);
     };
 
-    node.respond(QUORUM, &[&quorum(0, &[(1, END, NOW), (2, END, NOW), (3, END, NOW)])]);
+    node.respond(
+        QUORUM_REQUEST,
+        &[&quorum_response(
+            0,
+            &[(1, LOG_END, NOW), (2, LOG_END, NOW), (3, LOG_END, NOW)],
+        )],
+    );
     controller.expect("check", 0, "follower");
     install_with_other_port(0, "");
 
@@ -107,7 +122,7 @@ fn the_port_of_a_controller_cannot_change_once_the_metadata_log_has_it() {
         r#"{"leaderId":2,"leaderEpoch":7,"votedId":-1,"data_version":0}"#,
     );
     install_with_other_port(0, "");
-    list(&node, &[(1, NEW_DIRECTORY, END, NOW)], &[]);
+    mock_quorum(&node, &[(1, NEW_DIRECTORY, LOG_END, NOW)], &[]);
     controller.expect("check", 0, "follower");
     install_with_other_port(1, &refusal);
     controller.expect("install", 0, "");

@@ -12,41 +12,41 @@ use std::task::Poll;
 use std::time::Duration;
 
 use futures_util::future::join3;
-use server_base::postgres::{self, Target};
+use server_base::postgres::{self, PostgresTarget};
 use tokio::runtime::{Builder, Runtime};
 use tokio::time::timeout;
 use tokio_postgres::types::{ToSql, Type};
 use tokio_postgres::{Client, Error};
 
-use super::database::{Connection, Failure, Result, Row, Value};
+use super::database::{Connection, Result, SqlRow, SqlValue, StoreError};
 
 /// The timeout for acquiring a database lock, and for the response to a check of the connection.
-const PATIENCE: Duration = Duration::from_secs(5);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The ID of the advisory lock that a server holds on its database. The number is arbitrary.
-const LOCK: i64 = 7480;
+const ADVISORY_LOCK_ID: i64 = 7480;
 
 /// The maximum number of statements that are sent together. They are pipelined because a round trip takes longer than a
 /// statement.
-const BATCH: usize = 100;
+const PIPELINE_STATEMENTS_MAX: usize = 100;
 
 /// A connection to PostgreSQL.
-pub(super) struct Postgres {
+pub(super) struct PostgresConnection {
     /// The client and the runtime that drives it, or `None` once the connection is lost.
     client: RefCell<Option<(Runtime, Client)>>,
     /// The statements of the current transaction that have not been sent yet.
-    waiting: RefCell<Vec<(String, Vec<Value>)>>,
+    queued: RefCell<Vec<(String, Vec<SqlValue>)>>,
     /// True for a read-only connection. It changes no setting of its session, and runs each statement in a read-only
     /// transaction instead.
     is_reader: bool,
     in_transaction: Cell<bool>,
 }
 
-impl Postgres {
+impl PostgresConnection {
     /// Connects as the only server that uses this database.
     pub(super) fn open(url: &str) -> Result<Self> {
         let postgres = Self::connect(url, false)?;
-        postgres.batch(&format!("SET lock_timeout = {}", PATIENCE.as_millis()))?;
+        postgres.execute_script(&format!("SET lock_timeout = {}", WAIT_TIMEOUT.as_millis()))?;
         let query_text = |sql: &str| -> Result<String> {
             let rows = postgres.query(sql, &[])?;
             rows.first().map_or_else(|| Ok(String::new()), |row| row.get(0))
@@ -54,7 +54,7 @@ impl Postgres {
 
         let encoding = query_text("SHOW server_encoding")?;
         if encoding != "UTF8" {
-            return Err(Failure::Other(format!(
+            return Err(StoreError::Other(format!(
                 "it has the encoding {encoding}: make one with `createdb --encoding UTF8 --template template0 NAME`"
             )));
         }
@@ -66,17 +66,17 @@ impl Postgres {
 
         // Keep-alives make the database release the lock soon if this machine disappears.
         let keep_alive = "SET tcp_keepalives_idle = 10; SET tcp_keepalives_interval = 5; SET tcp_keepalives_count = 3";
-        postgres.batch(keep_alive)?;
+        postgres.execute_script(keep_alive)?;
 
-        if let Err(error) = query_text(&format!("SELECT pg_advisory_lock({LOCK})::text")) {
+        if let Err(error) = query_text(&format!("SELECT pg_advisory_lock({ADVISORY_LOCK_ID})::text")) {
             let holder = query_text(&format!(
                 "SELECT application_name FROM pg_stat_activity JOIN pg_locks USING (pid) WHERE granted AND locktype = 'advisory'
-                 AND objid = {LOCK} AND database = (SELECT oid FROM pg_database WHERE datname = current_database())"
+                 AND objid = {ADVISORY_LOCK_ID} AND database = (SELECT oid FROM pg_database WHERE datname = current_database())"
             ))?;
             return Err(if holder.is_empty() {
                 error
             } else {
-                Failure::Other(format!("{holder} uses it: stop that server"))
+                StoreError::Other(format!("{holder} uses it: stop that server"))
             });
         }
 
@@ -89,14 +89,14 @@ impl Postgres {
     }
 
     fn connect(url: &str, is_reader: bool) -> Result<Self> {
-        let target = Target::parse(url)?;
+        let target = PostgresTarget::parse(url)?;
         let runtime = Builder::new_current_thread().enable_all().build();
-        let runtime = runtime.map_err(|error| Failure::Other(format!("cannot start a runtime: {error}")))?;
+        let runtime = runtime.map_err(|error| StoreError::Other(format!("cannot start a runtime: {error}")))?;
 
         let connected = runtime.block_on(async {
             let client = target.connect().await?;
             if !is_reader {
-                pooler::check(&client, &target).await?;
+                pooler::check_single_session(&client, &target).await?;
             }
             Ok(client)
         });
@@ -104,7 +104,7 @@ impl Postgres {
         match connected {
             Ok(client) => Ok(Self {
                 client: RefCell::new(Some((runtime, client))),
-                waiting: RefCell::default(),
+                queued: RefCell::default(),
                 is_reader,
                 in_transaction: Cell::new(false),
             }),
@@ -118,14 +118,14 @@ impl Postgres {
 
     /// Runs one request. On a reader outside a transaction, it wraps the request in a read-only transaction within the
     /// same round trip.
-    fn request<T>(&self, request: impl AsyncFnOnce(&Client) -> std::result::Result<T, Error>) -> Result<T> {
+    fn run_request<T>(&self, request: impl AsyncFnOnce(&Client) -> std::result::Result<T, Error>) -> Result<T> {
         if !self.is_reader || self.in_transaction.get() {
-            return self.with(request);
+            return self.with_client(request);
         }
 
-        self.with(async |client| {
+        self.with_client(async |client| {
             // Each request is sent when it is first polled, so they stay in order. After a failure, COMMIT rolls back.
-            let begin = begin_reading();
+            let begin = begin_read_only_sql();
             let (begun, answer, ended) = join3(
                 client.batch_execute(&begin),
                 request(client),
@@ -137,21 +137,21 @@ impl Postgres {
     }
 
     /// Runs `work` with the client, and blocks until it is done. Fails if the connection is lost.
-    fn with<T>(&self, work: impl AsyncFnOnce(&Client) -> std::result::Result<T, Error>) -> Result<T> {
+    fn with_client<T>(&self, work: impl AsyncFnOnce(&Client) -> std::result::Result<T, Error>) -> Result<T> {
         let client = self.client.borrow();
         let (runtime, client) = client
             .as_ref()
-            .ok_or_else(|| Failure::Other("the connection to the database is lost".to_owned()))?;
+            .ok_or_else(|| StoreError::Other("the connection to the database is lost".to_owned()))?;
         Ok(runtime.block_on(work(client))?)
     }
 
     /// Sends all queued statements, and then waits for their results. Returns the first error.
     fn flush(&self) -> Result<()> {
-        let statements = self.waiting.take();
-        self.with(async |client| {
-            let send = async |(sql, values): &(String, Vec<Value>)| {
+        let statements = self.queued.take();
+        self.with_client(async |client| {
+            let send = async |(sql, values): &(String, Vec<SqlValue>)| {
                 client
-                    .execute_typed(sql, &values.iter().map(typed).collect::<Vec<_>>())
+                    .execute_typed(sql, &values.iter().map(typed_parameter).collect::<Vec<_>>())
                     .await
             };
             let mut in_flight: Vec<Pin<Box<_>>> =
@@ -181,57 +181,58 @@ impl Postgres {
 }
 
 /// Returns the SQL that begins a reader's transaction.
-fn begin_reading() -> String {
-    format!("BEGIN READ ONLY; SET LOCAL lock_timeout = {}", PATIENCE.as_millis())
+fn begin_read_only_sql() -> String {
+    format!("BEGIN READ ONLY; SET LOCAL lock_timeout = {}", WAIT_TIMEOUT.as_millis())
 }
 
 /// Returns a value with its type.
-fn typed(value: &Value) -> (&(dyn ToSql + Sync), Type) {
+fn typed_parameter(value: &SqlValue) -> (&(dyn ToSql + Sync), Type) {
     match value {
-        Value::Text(text) => (text, Type::TEXT),
-        Value::Number(number) => (number, Type::INT8),
+        SqlValue::Text(text) => (text, Type::TEXT),
+        SqlValue::Number(number) => (number, Type::INT8),
     }
 }
 
-impl Connection for Postgres {
+impl Connection for PostgresConnection {
     fn begin(&self) -> Result<()> {
         self.in_transaction.set(true);
         let begun = if self.is_reader {
-            self.batch(&begin_reading())
+            self.execute_script(&begin_read_only_sql())
         } else {
-            self.batch("BEGIN")
+            self.execute_script("BEGIN")
         };
         begun.inspect_err(|_| self.roll_back())
     }
 
     fn commit(&self) -> Result<()> {
         self.flush()?;
-        self.batch("COMMIT").inspect(|()| self.in_transaction.set(false))
+        self.execute_script("COMMIT")
+            .inspect(|()| self.in_transaction.set(false))
     }
 
     fn roll_back(&self) {
-        self.waiting.take();
-        let _ = self.batch("ROLLBACK");
+        self.queued.take();
+        let _ = self.execute_script("ROLLBACK");
         self.in_transaction.set(false);
     }
 
-    fn batch(&self, sql: &str) -> Result<()> {
+    fn execute_script(&self, sql: &str) -> Result<()> {
         // Give text columns the collation `C`, so that they sort by bytes, as in SQLite.
         let sql = sql.replace(" TEXT", " TEXT COLLATE \"C\"");
-        self.request(async |client| client.batch_execute(&sql).await)
+        self.run_request(async |client| client.batch_execute(&sql).await)
     }
 
-    fn query(&self, sql: &str, params: &[Value]) -> Result<Vec<Row>> {
+    fn query(&self, sql: &str, params: &[SqlValue]) -> Result<Vec<SqlRow>> {
         self.flush()?;
         let sql = sql.replace('?', "$");
-        let params: Vec<_> = params.iter().map(typed).collect();
-        let rows = self.request(async |client| client.query_typed(&sql, &params).await)?;
+        let params: Vec<_> = params.iter().map(typed_parameter).collect();
+        let rows = self.run_request(async |client| client.query_typed(&sql, &params).await)?;
 
         let read = |row: &tokio_postgres::Row| {
             let value = |(i, column): (usize, &tokio_postgres::Column)| {
                 Ok(match *column.type_() {
-                    Type::INT8 => Value::Number(row.try_get(i)?),
-                    _ => Value::Text(row.try_get(i)?),
+                    Type::INT8 => SqlValue::Number(row.try_get(i)?),
+                    _ => SqlValue::Text(row.try_get(i)?),
                 })
             };
             row.columns()
@@ -239,18 +240,18 @@ impl Connection for Postgres {
                 .enumerate()
                 .map(value)
                 .collect::<Result<_>>()
-                .map(Row)
+                .map(SqlRow)
         };
         rows.iter().map(read).collect()
     }
 
-    fn execute(&self, sql: &str, params: &[Value]) -> Result<()> {
+    fn execute(&self, sql: &str, params: &[SqlValue]) -> Result<()> {
         if self.is_reader {
             return self.query(sql, params).map(drop);
         }
 
-        self.waiting.borrow_mut().push((sql.replace('?', "$"), params.to_vec()));
-        if self.waiting.borrow().len() < BATCH {
+        self.queued.borrow_mut().push((sql.replace('?', "$"), params.to_vec()));
+        if self.queued.borrow().len() < PIPELINE_STATEMENTS_MAX {
             Ok(())
         } else {
             self.flush()
@@ -258,14 +259,14 @@ impl Connection for Postgres {
     }
 
     fn compact(&self, tables: &[&str]) -> Result<()> {
-        self.batch(&format!("VACUUM FULL {}", tables.join(", ")))
+        self.execute_script(&format!("VACUUM FULL {}", tables.join(", ")))
     }
 
-    fn check(&self) -> Result<()> {
-        let ping = self.with(async |client| Ok(timeout(PATIENCE, client.simple_query("")).await));
+    fn check_connection(&self) -> Result<()> {
+        let ping = self.with_client(async |client| Ok(timeout(WAIT_TIMEOUT, client.simple_query("")).await));
         let checked = match ping {
-            Ok(Ok(answer)) => answer.map(drop).map_err(Failure::from),
-            Ok(Err(_)) => Err(Failure::Other("no answer from the database".to_owned())),
+            Ok(Ok(answer)) => answer.map(drop).map_err(StoreError::from),
+            Ok(Err(_)) => Err(StoreError::Other("no answer from the database".to_owned())),
             Err(error) => Err(error),
         };
 
@@ -277,7 +278,7 @@ impl Connection for Postgres {
     }
 }
 
-impl Drop for Postgres {
+impl Drop for PostgresConnection {
     fn drop(&mut self) {
         // Shut down in the background, because a runtime must not be dropped on a thread of another runtime.
         if let Some((runtime, client)) = self.client.take() {
@@ -287,14 +288,14 @@ impl Drop for Postgres {
     }
 }
 
-impl From<Error> for Failure {
+impl From<Error> for StoreError {
     fn from(error: Error) -> Self {
-        postgres::Failure::from(error).into()
+        postgres::PostgresError::from(error).into()
     }
 }
 
-impl From<postgres::Failure> for Failure {
-    fn from(failure: postgres::Failure) -> Self {
+impl From<postgres::PostgresError> for StoreError {
+    fn from(failure: postgres::PostgresError) -> Self {
         Self::Other(failure.to_string())
     }
 }
@@ -309,16 +310,16 @@ mod tests {
         let url = std::env::var("HEARSAY_TEST_DATABASE")
             .unwrap()
             .replacen("/?", "/postgres?", 1);
-        let reader = Postgres::open_reader(&url).unwrap();
+        let reader = PostgresConnection::open_reader(&url).unwrap();
         let write = "CREATE TABLE refused (a BIGINT)";
         let is_refused =
             |result: Result<()>| result.is_err_and(|error| error.to_string().contains("read-only transaction"));
 
-        assert!(is_refused(reader.batch(write)) && is_refused(reader.execute(write, &[])));
+        assert!(is_refused(reader.execute_script(write)) && is_refused(reader.execute(write, &[])));
         reader.begin().unwrap();
-        assert!(is_refused(reader.batch(write)));
+        assert!(is_refused(reader.execute_script(write)));
         reader.roll_back();
-        assert!(is_refused(reader.batch(write)));
+        assert!(is_refused(reader.execute_script(write)));
 
         let rows = reader.query("SHOW default_transaction_read_only", &[]).unwrap();
         assert_eq!(rows[0].get::<String>(0).unwrap(), "off");
@@ -327,7 +328,7 @@ mod tests {
     #[test]
     fn a_silent_listener_is_given_up() {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-        let error = Postgres::open(&format!("postgres://u@{}/d", listener.local_addr().unwrap()))
+        let error = PostgresConnection::open(&format!("postgres://u@{}/d", listener.local_addr().unwrap()))
             .err()
             .unwrap();
         assert!(error.to_string().starts_with("no answer within 10 s"), "{error}");

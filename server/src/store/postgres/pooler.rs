@@ -3,28 +3,28 @@
 //!
 //! The server's lock and settings belong to a session, and such a pooler would hand them to other clients.
 
-use server_base::postgres::{HANDSHAKE, Target};
+use server_base::postgres::{HANDSHAKE_TIMEOUT, PostgresTarget};
 use tokio::time::timeout;
 use tokio_postgres::{Client, Error, SimpleQueryMessage};
 
-use super::{Failure, Result};
+use super::{Result, StoreError};
 
 /// The number of rounds of the check. A single round can fail to detect a pooler that has other clients.
-const ROUNDS: usize = 3;
+const CHECK_ROUNDS: usize = 3;
 
 /// Fails if `client` shares or changes its session. The check changes nothing in the database.
-pub(super) async fn check(client: &Client, target: &Target) -> Result<()> {
+pub(super) async fn check_single_session(client: &Client, target: &PostgresTarget) -> Result<()> {
     let other = target.connect().await?;
-    match timeout(HANDSHAKE, keeps_session(client, &other)).await {
+    match timeout(HANDSHAKE_TIMEOUT, keeps_session(client, &other)).await {
         Ok(Ok(true)) => Ok(()),
         Ok(Err(error)) => Err(error.into()),
-        Ok(Ok(false)) => Err(Failure::Other(
+        Ok(Ok(false)) => Err(StoreError::Other(
             "it is behind a pooler in transaction mode: connect directly, or set pool_mode = session in PgBouncer"
                 .into(),
         )),
-        Err(_) => Err(Failure::Other(format!(
+        Err(_) => Err(StoreError::Other(format!(
             "it did not answer a statement within {} s",
-            HANDSHAKE.as_secs()
+            HANDSHAKE_TIMEOUT.as_secs()
         ))),
     }
 }
@@ -34,10 +34,10 @@ pub(super) async fn check(client: &Client, target: &Target) -> Result<()> {
 /// A pooler would either give `other` the session that `client` has just used, or give `client` a different one for its
 /// next statement.
 async fn keeps_session(client: &Client, other: &Client) -> std::result::Result<bool, Error> {
-    let first_pid = process(client).await?;
-    for _ in 0..ROUNDS {
+    let first_pid = backend_pid(client).await?;
+    for _ in 0..CHECK_ROUNDS {
         other.batch_execute("BEGIN READ ONLY").await?;
-        let is_kept = process(other).await? != first_pid && process(client).await? == first_pid;
+        let is_kept = backend_pid(other).await? != first_pid && backend_pid(client).await? == first_pid;
         other.batch_execute("ROLLBACK").await?;
         if !is_kept {
             return Ok(false);
@@ -47,7 +47,7 @@ async fn keeps_session(client: &Client, other: &Client) -> std::result::Result<b
 }
 
 /// Returns the ID of the backend process that currently serves `client`.
-async fn process(client: &Client) -> std::result::Result<Option<String>, Error> {
+async fn backend_pid(client: &Client) -> std::result::Result<Option<String>, Error> {
     let messages = client.simple_query("SELECT pg_backend_pid()").await?;
     Ok(messages.iter().find_map(|message| match message {
         SimpleQueryMessage::Row(row) => row.get(0).map(str::to_owned),

@@ -1,5 +1,5 @@
 //! A mock Kafka cluster of two brokers on loopback, which implements only the requests that the Hearsay server sends.
-//! One broker leads all topics, and each topic has one partition. Tests inject faults by changing `State`.
+//! One broker leads all topics, and each topic has one partition. Tests inject faults by changing `ClusterState`.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -28,14 +28,14 @@ use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
 
 use super::batch::Batch;
-use super::log::Log;
+use super::log::PartitionLog;
 
 /// The requests that a broker supports, each as its API key and its lowest and highest version. The keys are Produce
 /// (0), Fetch (1), ListOffsets (2), Metadata (3), SaslHandshake (17), ApiVersions (18), CreateTopics (19),
 /// DescribeConfigs (32) and SaslAuthenticate (36).
-pub(super) type Versions = [(i16, i16, i16); 9];
+pub(super) type SupportedVersions = [(i16, i16, i16); 9];
 
-pub(super) const KAFKA_2_0: Versions = [
+pub(super) const KAFKA_2_0: SupportedVersions = [
     (0, 0, 6),
     (1, 0, 8),
     (2, 0, 3),
@@ -46,7 +46,7 @@ pub(super) const KAFKA_2_0: Versions = [
     (32, 0, 2),
     (36, 0, 0),
 ];
-pub(super) const KAFKA_4_0: Versions = [
+pub(super) const KAFKA_4_0: SupportedVersions = [
     (0, 3, 12),
     (1, 4, 17),
     (2, 1, 10),
@@ -60,15 +60,15 @@ pub(super) const KAFKA_4_0: Versions = [
 
 /// The state that both brokers share.
 #[derive(Default)]
-pub(super) struct State {
-    pub(super) versions: Versions,
-    pub(super) topics: BTreeMap<String, Log>,
+pub(super) struct ClusterState {
+    pub(super) versions: SupportedVersions,
+    pub(super) topics: BTreeMap<String, PartitionLog>,
     /// The id of the broker that leads all topics, 0 or 1.
     pub(super) leader: i32,
     /// While this is true, a broker closes the connection instead of answering a request.
     pub(super) is_down: bool,
     /// The number of upcoming fetches that get an empty, throttled response, as if they exceeded a quota.
-    pub(super) throttled: u32,
+    pub(super) throttled_fetches: u32,
     /// The password of the user `ci`, and the lifetime of a login. With `None`, the brokers require no login.
     pub(super) login: Option<(&'static str, Duration)>,
     /// The number of successful logins so far.
@@ -79,10 +79,14 @@ pub(super) struct State {
 
 /// A handle to the running mock cluster.
 #[derive(Clone)]
-pub(super) struct Kafka(Arc<Mutex<State>>);
+pub(super) struct MockKafka(Arc<Mutex<ClusterState>>);
 
 /// Decodes a request, passes it to `respond`, and returns the encoded response.
-fn answer<Q: Decodable, A: Encodable>(mut request: Bytes, version: i16, respond: impl FnOnce(Q) -> A) -> Vec<u8> {
+fn handle_request<Q: Decodable, A: Encodable>(
+    mut request: Bytes,
+    version: i16,
+    respond: impl FnOnce(Q) -> A,
+) -> Vec<u8> {
     let mut response = Vec::new();
     respond(Q::decode(&mut request, version).unwrap())
         .encode(&mut response, version)
@@ -91,9 +95,12 @@ fn answer<Q: Decodable, A: Encodable>(mut request: Bytes, version: i16, respond:
     response
 }
 
-impl Kafka {
-    pub(super) async fn start(versions: Versions, tls: Option<TlsAcceptor>) -> Self {
-        let kafka = Self(Arc::new(Mutex::new(State { versions, ..State::default() })));
+impl MockKafka {
+    pub(super) async fn start(versions: SupportedVersions, tls: Option<TlsAcceptor>) -> Self {
+        let kafka = Self(Arc::new(Mutex::new(ClusterState {
+            versions,
+            ..ClusterState::default()
+        })));
 
         for node in 0..2 {
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -118,7 +125,7 @@ impl Kafka {
         kafka
     }
 
-    pub(super) fn state(&self) -> MutexGuard<'_, State> {
+    pub(super) fn state(&self) -> MutexGuard<'_, ClusterState> {
         self.0.lock().unwrap()
     }
 
@@ -128,7 +135,7 @@ impl Kafka {
     }
 
     /// Calls `work` with the log of a topic, and creates the topic first if necessary.
-    pub(super) fn topic<T>(&self, name: &str, work: impl FnOnce(&mut Log) -> T) -> T {
+    pub(super) fn with_topic<T>(&self, name: &str, work: impl FnOnce(&mut PartitionLog) -> T) -> T {
         work(self.state().topics.entry(name.to_owned()).or_default())
     }
 
@@ -158,7 +165,7 @@ impl Kafka {
     }
 }
 
-impl State {
+impl ClusterState {
     /// Returns the body of the response of the broker `node`, or `None` if it closes the connection instead. `login` is
     /// the time of the connection's last login.
     fn respond(
@@ -186,7 +193,7 @@ impl State {
         }
 
         Some(match key {
-            ApiKey::ApiVersions => answer(body, version, |_: kafka::ApiVersionsRequest| {
+            ApiKey::ApiVersions => handle_request(body, version, |_: kafka::ApiVersionsRequest| {
                 let api = |(key, min, max)| {
                     ApiVersion::default()
                         .with_api_key(key)
@@ -195,7 +202,7 @@ impl State {
                 };
                 kafka::ApiVersionsResponse::default().with_api_keys(self.versions.map(api).into())
             }),
-            ApiKey::SaslHandshake => answer(body, version, |request: kafka::SaslHandshakeRequest| {
+            ApiKey::SaslHandshake => handle_request(body, version, |request: kafka::SaslHandshakeRequest| {
                 let code = if request.mechanism.as_str() == "PLAIN" {
                     0
                 } else {
@@ -205,19 +212,19 @@ impl State {
                     .with_error_code(code)
                     .with_mechanisms(vec!["PLAIN".into()])
             }),
-            ApiKey::SaslAuthenticate => answer(body, version, |request| self.authenticate(&request, login)),
-            ApiKey::Metadata => answer(body, version, |request| self.metadata(request)),
-            ApiKey::CreateTopics => answer(body, version, |request| self.create(&request, version)),
-            ApiKey::DescribeConfigs => answer(body, version, |request| self.describe(&request)),
-            ApiKey::ListOffsets => answer(body, version, |request| self.offsets(node, &request)),
-            ApiKey::Fetch => answer(body, version, |request| self.fetch(node, &request)),
-            ApiKey::Produce => answer(body, version, |request| self.produce(node, &request)),
+            ApiKey::SaslAuthenticate => handle_request(body, version, |request| self.authenticate(&request, login)),
+            ApiKey::Metadata => handle_request(body, version, |request| self.metadata(request)),
+            ApiKey::CreateTopics => handle_request(body, version, |request| self.create_topic(&request, version)),
+            ApiKey::DescribeConfigs => handle_request(body, version, |request| self.describe_configs(&request)),
+            ApiKey::ListOffsets => handle_request(body, version, |request| self.list_offsets(node, &request)),
+            ApiKey::Fetch => handle_request(body, version, |request| self.fetch(node, &request)),
+            ApiKey::Produce => handle_request(body, version, |request| self.produce(node, &request)),
             _ => unreachable!("it has no versions"),
         })
     }
 
     /// Returns the log of a topic, or Kafka's error code if the topic is unknown or `node` is not its leader.
-    fn log(&mut self, node: i32, name: &str) -> Result<&mut Log, i16> {
+    fn leader_log(&mut self, node: i32, name: &str) -> Result<&mut PartitionLog, i16> {
         let log = self.topics.get_mut(name).ok_or(UnknownTopicOrPartition.code())?;
         if node == self.leader {
             Ok(log)
@@ -264,7 +271,7 @@ impl State {
         response.with_brokers(brokers.collect()).with_topics(topics.collect())
     }
 
-    fn create(&mut self, request: &kafka::CreateTopicsRequest, version: i16) -> kafka::CreateTopicsResponse {
+    fn create_topic(&mut self, request: &kafka::CreateTopicsRequest, version: i16) -> kafka::CreateTopicsResponse {
         let topic = &request.topics[0];
         let mut result = CreatableTopicResult::default();
         // Two brokers allow at most two replicas. The value -1, which selects the default, exists from version 4 on.
@@ -277,7 +284,7 @@ impl State {
         kafka::CreateTopicsResponse::default().with_topics(vec![result])
     }
 
-    fn describe(&self, request: &kafka::DescribeConfigsRequest) -> kafka::DescribeConfigsResponse {
+    fn describe_configs(&self, request: &kafka::DescribeConfigsRequest) -> kafka::DescribeConfigsResponse {
         let is_compacted = self.topics[request.resources[0].resource_name.as_str()].is_compacted;
         let policy = DescribeConfigsResourceResult::default().with_name("cleanup.policy".into());
         let policy = policy.with_value(Some(if is_compacted { "delete,compact" } else { "delete" }.into()));
@@ -285,12 +292,12 @@ impl State {
         kafka::DescribeConfigsResponse::default().with_results(vec![result])
     }
 
-    fn offsets(&mut self, node: i32, request: &kafka::ListOffsetsRequest) -> kafka::ListOffsetsResponse {
+    fn list_offsets(&mut self, node: i32, request: &kafka::ListOffsetsRequest) -> kafka::ListOffsetsResponse {
         let topic = &request.topics[0];
         let result = ListOffsetsPartitionResponse::default();
         // The timestamp -2 asks for the earliest offset. The isolation level 0 includes uncommitted records.
         let result = match (
-            self.log(node, &topic.name),
+            self.leader_log(node, &topic.name),
             topic.partitions[0].timestamp,
             request.isolation_level,
         ) {
@@ -307,12 +314,12 @@ impl State {
     fn fetch(&mut self, node: i32, request: &kafka::FetchRequest) -> kafka::FetchResponse {
         let topic = &request.topics[0];
         let response = kafka::FetchResponse::default();
-        if self.throttled > 0 {
-            self.throttled -= 1;
+        if self.throttled_fetches > 0 {
+            self.throttled_fetches -= 1;
             return response.with_throttle_time_ms(10);
         }
 
-        let data = match self.log(node, &topic.topic) {
+        let data = match self.leader_log(node, &topic.topic) {
             Ok(log) => log.fetch(topic.partitions[0].fetch_offset, request.isolation_level == 1),
             Err(code) => PartitionData::default().with_error_code(code),
         };
@@ -334,7 +341,7 @@ impl State {
             copy.key = record.key.clone().map(Vec::from);
         }
 
-        let result = match self.log(node, &topic.name) {
+        let result = match self.leader_log(node, &topic.name) {
             Ok(log) if log.is_compacted && records.iter().any(|record| record.key.is_none()) => {
                 result.with_error_code(InvalidRecord.code())
             }

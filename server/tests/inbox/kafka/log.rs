@@ -8,7 +8,7 @@ use kafka_protocol::messages::fetch_response::{AbortedTransaction, PartitionData
 use super::batch::{Batch, CONTROL, Record, TRANSACTIONAL};
 
 #[derive(Default)]
-pub(super) struct Log {
+pub(super) struct PartitionLog {
     /// The record batches, by their first offset.
     pub(super) batches: BTreeMap<i64, Batch>,
     /// The oldest offset that retention has kept.
@@ -20,26 +20,26 @@ pub(super) struct Log {
     /// have not fetched yet.
     pub(super) lagging_fetches: u32,
     /// The offset of the latest fetch.
-    pub(super) fetched: i64,
+    pub(super) last_fetch_offset: i64,
     /// The first offset of each producer's open transaction.
-    open: BTreeMap<i64, i64>,
+    open_transactions: BTreeMap<i64, i64>,
     /// The aborted transactions, each as its producer, its first offset and the offset of its abort marker.
-    aborted: Vec<(i64, i64, i64)>,
+    aborted_transactions: Vec<(i64, i64, i64)>,
 }
 
-impl Log {
+impl PartitionLog {
     /// Appends a batch, and returns its first offset.
     pub(super) fn append(&mut self, batch: Batch) -> i64 {
         let offset = self.end;
         if batch.attributes & CONTROL != 0 {
             // A key of four zero bytes marks an abort.
-            if let Some(first) = self.open.remove(&batch.producer)
+            if let Some(first) = self.open_transactions.remove(&batch.producer)
                 && batch.records[0].key == Some(vec![0; 4])
             {
-                self.aborted.push((batch.producer, first, offset));
+                self.aborted_transactions.push((batch.producer, first, offset));
             }
         } else if batch.attributes & TRANSACTIONAL != 0 {
-            self.open.entry(batch.producer).or_insert(offset);
+            self.open_transactions.entry(batch.producer).or_insert(offset);
         }
 
         self.end += i64::from(batch.last_delta) + 1;
@@ -49,7 +49,7 @@ impl Log {
 
     /// Returns the last stable offset: the start of the oldest open transaction, or the end of the log if none is open.
     pub(super) fn stable_end(&self) -> i64 {
-        self.open.values().copied().min().unwrap_or(self.end)
+        self.open_transactions.values().copied().min().unwrap_or(self.end)
     }
 
     pub(super) fn records(&self) -> impl Iterator<Item = &Record> {
@@ -69,7 +69,7 @@ impl Log {
     /// Answers a fetch at `offset` with at most two whole batches and the first 40 bytes of a third, as if a size limit
     /// had cut the response. `is_committed` selects the isolation level `read_committed`.
     pub(super) fn fetch(&mut self, offset: i64, is_committed: bool) -> PartitionData {
-        self.fetched = offset;
+        self.last_fetch_offset = offset;
         if !(self.start..=self.end).contains(&offset) {
             // The error code 1 is OFFSET_OUT_OF_RANGE.
             return PartitionData::default().with_error_code(1).with_high_watermark(-1);
@@ -90,7 +90,7 @@ impl Log {
         let records = parts.flat_map(|((&base, batch), length)| batch.encode(base).into_iter().take(length));
 
         let aborted = self
-            .aborted
+            .aborted_transactions
             .iter()
             .filter(|&&(_, _, marker_offset)| is_committed && marker_offset >= offset);
         let aborted = aborted.map(|&(producer, first_offset, _)| {

@@ -20,29 +20,29 @@ use test_support::{until_async, until_seen_async};
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::ServerConfig;
 
-use super::{Site, job, until_found};
+use super::{InboxServer, job, until_found};
 use batch::{Batch, LOG_APPEND_TIME};
-use broker::{KAFKA_2_0, KAFKA_4_0, Kafka};
-use log::Log;
+use broker::{KAFKA_2_0, KAFKA_4_0, MockKafka};
+use log::PartitionLog;
 
 /// Returns the current time as a Kafka timestamp, in milliseconds since the Unix epoch.
-fn now() -> i64 {
+fn now_millis() -> i64 {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis() as i64
 }
 
 /// Returns a job for h1 with this idempotency key.
-fn message(key: &str) -> Value {
+fn job_message(key: &str) -> Value {
     let mut job = job("h1");
     job["key"] = key.into();
     job
 }
 
 /// Returns a record batch with one job for each of the space-separated keys.
-fn jobs(keys: &str) -> Batch {
-    Batch::new(now(), keys.split(' ').map(|key| message(key).to_string()))
+fn job_batch(keys: &str) -> Batch {
+    Batch::new(now_millis(), keys.split(' ').map(|key| job_message(key).to_string()))
 }
 
-impl Kafka {
+impl MockKafka {
     fn url(&self) -> String {
         format!("kafka://{}", self.address())
     }
@@ -55,16 +55,16 @@ impl Kafka {
 
     /// Starts a server that uses this Kafka, and waits until the source is healthy. Also returns the server's data
     /// folder.
-    async fn site(&self) -> (Site, TempDir) {
+    async fn start_server(&self) -> (InboxServer, TempDir) {
         let data = tempfile::tempdir().unwrap();
-        let site = Site::new(data.path(), self.options()).await;
+        let site = InboxServer::new(data.path(), self.options()).await;
         site.until_source_is("kafka", "healthy").await;
         (site, data)
     }
 
     /// Appends batches to the topic `tasks`.
-    fn send(&self, batches: impl IntoIterator<Item = Batch>) {
-        self.topic("tasks", |log| {
+    fn append_tasks(&self, batches: impl IntoIterator<Item = Batch>) {
+        self.with_topic("tasks", |log| {
             for batch in batches {
                 log.append(batch);
             }
@@ -77,7 +77,7 @@ impl Kafka {
         let answers = async || {
             let parse =
                 |record: &batch::Record| serde_json::from_slice::<Value>(record.value.as_ref().unwrap()).unwrap();
-            let mut statuses: Vec<_> = self.topic("status", |log| log.records().map(parse).collect());
+            let mut statuses: Vec<_> = self.with_topic("status", |log| log.records().map(parse).collect());
             statuses.sort_by_key(|status| status["event"].as_u64());
             statuses.dedup();
 
@@ -98,7 +98,7 @@ impl Kafka {
     /// them all.
     async fn until_read(&self) {
         until_async("the fetch", async || {
-            self.topic("tasks", |log| log.fetched == log.stable_end())
+            self.with_topic("tasks", |log| log.last_fetch_offset == log.stable_end())
         })
         .await;
     }
@@ -107,12 +107,12 @@ impl Kafka {
 #[tokio::test]
 async fn headers_are_ignored_by_old_and_new_brokers() {
     for versions in [KAFKA_2_0, KAFKA_4_0] {
-        let kafka = Kafka::start(versions, None).await;
-        let (site, _data) = kafka.site().await;
+        let kafka = MockKafka::start(versions, None).await;
+        let (site, _data) = kafka.start_server().await;
 
-        let mut batch = jobs("a b");
+        let mut batch = job_batch("a b");
         batch.records[0].headers = vec![(b"trace", None), (b"\xff", Some(b"x"))];
-        kafka.send([batch]);
+        kafka.append_tasks([batch]);
         assert_eq!(kafka.answers_up_to("b").await, "a b");
 
         site.server.end().await;
@@ -121,25 +121,25 @@ async fn headers_are_ignored_by_old_and_new_brokers() {
 
 #[tokio::test]
 async fn exactly_the_committed_jobs_run_also_across_restarts() {
-    let kafka = Kafka::start(KAFKA_4_0, None).await;
-    let (site, data) = kafka.site().await;
+    let kafka = MockKafka::start(KAFKA_4_0, None).await;
+    let (site, data) = kafka.start_server().await;
 
-    let produced_by = |producer, keys| jobs(keys).in_transaction_of(producer);
-    let commit = |producer| Batch::marker(now(), producer, true);
-    let abort = |producer| Batch::marker(now(), producer, false);
+    let produced_by = |producer, keys| job_batch(keys).in_transaction_of(producer);
+    let commit = |producer| Batch::marker(now_millis(), producer, true);
+    let abort = |producer| Batch::marker(now_millis(), producer, false);
 
     // The keys `c1` to `c4` belong to committed transactions, and `no1` to `no5` to aborted ones.
-    kafka.send([
+    kafka.append_tasks([
         produced_by(1, "no1"),
         produced_by(2, "c1 c2"),
         produced_by(1, "no2 no3"),
-        jobs("plain"),
+        job_batch("plain"),
         commit(2),
         produced_by(2, "c3"),
     ]);
-    kafka.send([
+    kafka.append_tasks([
         produced_by(1, "no4"),
-        jobs("behind"),
+        job_batch("behind"),
         abort(1),
         produced_by(1, "c4"),
         produced_by(3, "no5"),
@@ -149,23 +149,25 @@ async fn exactly_the_committed_jobs_run_also_across_restarts() {
     // of producer 1.
     assert_eq!(kafka.answers_up_to("plain").await, "c1 c2 plain");
     kafka.until_read().await;
-    assert_eq!(site.jobs().await, 3);
+    assert_eq!(site.job_count().await, 3);
 
     let site = site
-        .restart(data.path(), kafka.options(), || kafka.send([commit(2), abort(3)]))
+        .restart(data.path(), kafka.options(), || {
+            kafka.append_tasks([commit(2), abort(3)])
+        })
         .await;
     assert_eq!(kafka.answers_up_to("c4").await, "c1 c2 plain c3 behind c4");
     kafka.until_read().await;
 
     // Retention deletes all records. The server has read them, so it must report no loss.
     let expire = || {
-        kafka.topic("tasks", |log| {
+        kafka.with_topic("tasks", |log| {
             log.start = log.end;
             log.batches.clear();
         });
     };
     let site = site.restart(data.path(), kafka.options(), expire).await;
-    kafka.send([jobs("last")]);
+    kafka.append_tasks([job_batch("last")]);
     assert_eq!(kafka.answers_up_to("last").await, "c1 c2 plain c3 behind c4 last");
     assert_eq!(site.until_source_is("kafka", "healthy").await["loss"], Value::Null);
 
@@ -174,14 +176,14 @@ async fn exactly_the_committed_jobs_run_also_across_restarts() {
 
 #[tokio::test]
 async fn a_transaction_from_before_the_first_start_is_skipped() {
-    let kafka = Kafka::start(KAFKA_4_0, None).await;
-    kafka.send([Batch {
-        time: now() - 1000,
-        ..jobs("early").in_transaction_of(1)
+    let kafka = MockKafka::start(KAFKA_4_0, None).await;
+    kafka.append_tasks([Batch {
+        time: now_millis() - 1000,
+        ..job_batch("early").in_transaction_of(1)
     }]);
-    let (site, _data) = kafka.site().await;
+    let (site, _data) = kafka.start_server().await;
 
-    kafka.send([Batch::marker(now(), 1, true), jobs("new")]);
+    kafka.append_tasks([Batch::marker(now_millis(), 1, true), job_batch("new")]);
     assert_eq!(kafka.answers_up_to("new").await, "new");
 
     site.server.end().await;
@@ -203,20 +205,20 @@ async fn read_all(client: &mut Client) -> Vec<Received> {
 
 #[tokio::test]
 async fn compacted_topics_take_and_keep_all_messages() {
-    let kafka = Kafka::start(KAFKA_4_0, None).await;
+    let kafka = MockKafka::start(KAFKA_4_0, None).await;
     for name in ["tasks", "admin_commands", "status", "logs"] {
-        kafka.topic(name, |log| log.is_compacted = true);
+        kafka.with_topic(name, |log| log.is_compacted = true);
     }
 
-    let (site, _data) = kafka.site().await;
-    let mut session = site.h1.session(0, &[]).await.unwrap();
+    let (site, _data) = kafka.start_server().await;
+    let mut session = site.h1.open_session(0, &[]).await.unwrap();
     let mut client = Client::new(&kafka.url()).unwrap();
 
-    for message in [json!({ "key": "wrong" }), message("k"), json!({ "cancel": 99 })] {
+    for message in [json!({ "key": "wrong" }), job_message("k"), json!({ "cancel": 99 })] {
         client.send(&message).await.unwrap();
     }
-    let order = session.order().await.number;
-    session.log(order, 0, "output").await;
+    let order = session.expect_order().await.number;
+    session.send_log(order, 0, "output").await;
     session.succeed(order, 6).await;
 
     let is_complete = |received: &Vec<Received>| {
@@ -228,7 +230,7 @@ async fn compacted_topics_take_and_keep_all_messages() {
 
     for name in ["status", "logs"] {
         // Compaction may also remove the last records, which leaves unused offsets at the end of a topic.
-        kafka.topic(name, |log| {
+        kafka.with_topic(name, |log| {
             log.compact();
             log.end += 3;
         });
@@ -242,21 +244,21 @@ async fn compacted_topics_take_and_keep_all_messages() {
 
 #[tokio::test]
 async fn the_key_is_the_job_unless_the_topic_is_compacted() {
-    let kafka = Kafka::start(KAFKA_4_0, None).await;
-    let (site, _data) = kafka.site().await;
+    let kafka = MockKafka::start(KAFKA_4_0, None).await;
+    let (site, _data) = kafka.start_server().await;
 
     let has_key = |fits: fn(&[u8]) -> bool| {
-        kafka.topic("status", |log| {
+        kafka.with_topic("status", |log| {
             log.records().any(|record| fits(record.key.as_ref().unwrap()))
         })
     };
-    kafka.send([jobs("a")]);
+    kafka.append_tasks([job_batch("a")]);
     until_async("the key 1", async || has_key(|key| key == b"1")).await;
 
-    kafka.topic("status", |log| log.is_compacted = true);
+    kafka.with_topic("status", |log| log.is_compacted = true);
     // In a compacted topic, each message needs its own key, or it would replace the job's earlier messages.
     until_async("a key of its own", async || {
-        kafka.send([jobs("a")]);
+        kafka.append_tasks([job_batch("a")]);
         has_key(|key| key.starts_with(b"1/"))
     })
     .await;
@@ -266,19 +268,19 @@ async fn the_key_is_the_job_unless_the_topic_is_compacted() {
 
 #[tokio::test]
 async fn gaps_empty_batches_and_tombstones_are_passed() {
-    let kafka = Kafka::start(KAFKA_4_0, None).await;
-    let (site, _data) = kafka.site().await;
+    let kafka = MockKafka::start(KAFKA_4_0, None).await;
+    let (site, _data) = kafka.start_server().await;
 
-    let mut thinned = jobs("a deleted gone");
-    let empty = || Batch { records: Vec::new(), ..jobs("x y") };
+    let mut thinned = job_batch("a deleted gone");
+    let empty = || Batch { records: Vec::new(), ..job_batch("x y") };
     thinned.records.pop();
     thinned.records[1].value = None;
 
-    kafka.send([empty(), empty(), empty(), thinned]);
+    kafka.append_tasks([empty(), empty(), empty(), thinned]);
     kafka.until_read().await;
 
-    kafka.topic("tasks", |log| log.end += 100);
-    kafka.send([jobs("b")]);
+    kafka.with_topic("tasks", |log| log.end += 100);
+    kafka.append_tasks([job_batch("b")]);
     assert_eq!(kafka.answers_up_to("b").await, "a b");
 
     site.server.end().await;
@@ -286,26 +288,26 @@ async fn gaps_empty_batches_and_tombstones_are_passed() {
 
 #[tokio::test]
 async fn the_brokers_time_tells_the_age_and_earlier_positions_hold() {
-    let kafka = Kafka::start(KAFKA_4_0, None).await;
-    let (site, data) = kafka.site().await;
+    let kafka = MockKafka::start(KAFKA_4_0, None).await;
+    let (site, data) = kafka.start_server().await;
 
     // Jobs older than 10 minutes are refused. Both of these have a producer's time of an hour ago, but the first also
     // has the broker's time, which is now.
-    let late = |key| Batch { time: now() - 3_600_000, ..jobs(key) };
-    kafka.send([Batch { attributes: LOG_APPEND_TIME, ..late("a") }, late("old")]);
+    let late = |key| Batch { time: now_millis() - 3_600_000, ..job_batch(key) };
+    kafka.append_tasks([Batch { attributes: LOG_APPEND_TIME, ..late("a") }, late("old")]);
     assert_eq!(kafka.answers_up_to("old").await, "a refused:old");
 
     // After this change, the saved position holds the producer's time of a record that has the broker's time. Release
     // a4a1164 saved positions in that form.
     let use_broker_time = || {
-        kafka.topic("tasks", |log| {
+        kafka.with_topic("tasks", |log| {
             log.batches
                 .values_mut()
                 .for_each(|batch| batch.attributes = LOG_APPEND_TIME)
         })
     };
     let site = site.restart(data.path(), kafka.options(), use_broker_time).await;
-    kafka.send([jobs("next")]);
+    kafka.append_tasks([job_batch("next")]);
     assert_eq!(kafka.answers_up_to("next").await, "a refused:old next");
 
     site.server.end().await;
@@ -313,25 +315,25 @@ async fn the_brokers_time_tells_the_age_and_earlier_positions_hold() {
 
 #[tokio::test]
 async fn a_new_leader_a_quota_and_a_new_topic_lose_nothing() {
-    let kafka = Kafka::start(KAFKA_4_0, None).await;
-    let (site, data) = kafka.site().await;
+    let kafka = MockKafka::start(KAFKA_4_0, None).await;
+    let (site, data) = kafka.start_server().await;
 
-    kafka.send([jobs("a1")]);
+    kafka.append_tasks([job_batch("a1")]);
     kafka.answers_up_to("a1").await;
 
     kafka.state().leader = 1;
-    kafka.state().throttled = 5;
-    kafka.send([jobs("a2")]);
+    kafka.state().throttled_fetches = 5;
+    kafka.append_tasks([job_batch("a2")]);
     assert_eq!(kafka.answers_up_to("a2").await, "a1 a2");
     assert_eq!(site.until_source_is("kafka", "healthy").await["loss"], Value::Null);
 
     // The topic is replaced by a new one, which has a transaction marker at the server's saved position.
     let replace_topic = || {
-        kafka.topic("tasks", |log| *log = Log::default());
-        kafka.send([
-            jobs("b1").in_transaction_of(1),
-            Batch::marker(now(), 1, true),
-            jobs("b2"),
+        kafka.with_topic("tasks", |log| *log = PartitionLog::default());
+        kafka.append_tasks([
+            job_batch("b1").in_transaction_of(1),
+            Batch::marker(now_millis(), 1, true),
+            job_batch("b2"),
         ]);
     };
     let site = site.restart(data.path(), kafka.options(), replace_topic).await;
@@ -345,7 +347,7 @@ async fn a_new_leader_a_quota_and_a_new_topic_lose_nothing() {
     // The server creates a deleted topic again.
     kafka.state().topics.remove("tasks");
     until_found("the topic", || kafka.state().topics.get("tasks").map(drop)).await;
-    kafka.send([jobs("c1")]);
+    kafka.append_tasks([job_batch("c1")]);
     assert_eq!(kafka.answers_up_to("c1").await, "a1 a2 b1 b2 c1");
 
     site.server.end().await;
@@ -353,20 +355,20 @@ async fn a_new_leader_a_quota_and_a_new_topic_lose_nothing() {
 
 #[tokio::test]
 async fn the_lagging_watermark_of_a_new_leader_is_no_loss() {
-    let kafka = Kafka::start(KAFKA_4_0, None).await;
-    let (site, data) = kafka.site().await;
+    let kafka = MockKafka::start(KAFKA_4_0, None).await;
+    let (site, data) = kafka.start_server().await;
 
-    kafka.send([jobs("a b")]);
+    kafka.append_tasks([job_batch("a b")]);
     kafka.answers_up_to("b").await;
 
-    let lag = || kafka.topic("tasks", |log| log.lagging_fetches = 3);
+    let lag = || kafka.with_topic("tasks", |log| log.lagging_fetches = 3);
     lag();
-    kafka.send([jobs("c")]);
+    kafka.append_tasks([job_batch("c")]);
     assert_eq!(kafka.answers_up_to("c").await, "a b c");
     assert_eq!(site.until_source_is("kafka", "healthy").await["loss"], Value::Null);
 
     let site = site.restart(data.path(), kafka.options(), lag).await;
-    kafka.send([jobs("d")]);
+    kafka.append_tasks([job_batch("d")]);
     assert_eq!(kafka.answers_up_to("d").await, "a b c d");
     assert_eq!(site.until_source_is("kafka", "healthy").await["loss"], Value::Null);
 
@@ -375,8 +377,8 @@ async fn the_lagging_watermark_of_a_new_leader_is_no_loss() {
 
 #[tokio::test]
 async fn an_outage_shows_in_the_health() {
-    let kafka = Kafka::start(KAFKA_4_0, None).await;
-    let (site, _data) = kafka.site().await;
+    let kafka = MockKafka::start(KAFKA_4_0, None).await;
+    let (site, _data) = kafka.start_server().await;
 
     kafka.state().is_down = true;
     let failing = site.until_source_is("kafka", "failing").await;
@@ -403,7 +405,7 @@ async fn an_outage_shows_in_the_health() {
 
 /// Returns a TLS acceptor with a new self-signed certificate for 127.0.0.1, and writes that certificate to the file
 /// `authority`.
-fn acceptor(authority: &Path) -> TlsAcceptor {
+fn self_signed_acceptor(authority: &Path) -> TlsAcceptor {
     let generated = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
     let text = base64::Engine::encode(&base64::engine::general_purpose::STANDARD, generated.cert.der());
     std::fs::write(
@@ -412,7 +414,7 @@ fn acceptor(authority: &Path) -> TlsAcceptor {
     )
     .unwrap();
 
-    let config = ServerConfig::builder_with_provider(server_base::certificate::provider());
+    let config = ServerConfig::builder_with_provider(server_base::certificate::crypto_provider());
     let config = config
         .with_safe_default_protocol_versions()
         .unwrap()
@@ -426,10 +428,10 @@ fn acceptor(authority: &Path) -> TlsAcceptor {
 async fn a_login_over_tls_is_renewed_before_it_expires() {
     const LIFETIME: Duration = Duration::from_secs(2);
     let authority = tempfile::NamedTempFile::new().unwrap();
-    let kafka = Kafka::start(KAFKA_4_0, Some(acceptor(authority.path()))).await;
+    let kafka = MockKafka::start(KAFKA_4_0, Some(self_signed_acceptor(authority.path()))).await;
     kafka.state().login = Some(("secret", LIFETIME));
     for name in ["tasks", "admin_commands", "status", "logs"] {
-        kafka.topic(name, |_| ());
+        kafka.with_topic(name, |_| ());
     }
 
     let address = kafka.address();
@@ -454,11 +456,11 @@ async fn a_login_over_tls_is_renewed_before_it_expires() {
     }
 
     let mut client = Client::new(&url).unwrap();
-    client.send(&message("a")).await.unwrap();
+    client.send(&job_message("a")).await.unwrap();
     let logins = kafka.state().logins;
 
     tokio::time::sleep(LIFETIME).await;
-    client.send(&message("b")).await.unwrap();
-    assert_eq!(kafka.topic("tasks", |log| log.end), 2);
+    client.send(&job_message("b")).await.unwrap();
+    assert_eq!(kafka.with_topic("tasks", |log| log.end), 2);
     assert!(kafka.state().logins > logins);
 }

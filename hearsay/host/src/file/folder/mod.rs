@@ -17,29 +17,29 @@ use base::stored;
 use control::model::step::patterns::Exclusions;
 use control::model::step::transfer::Put;
 
-use super::lock::Lock;
-use super::target::Target;
-use super::{check, wait_for_lock};
+use super::lock::TargetLock;
+use super::target::TargetPath;
+use super::{run_check, wait_for_lock};
 use crate::account::Owner;
-use crate::task::{Stop, Task};
+use crate::task::{Task, TaskStop};
 use crate::transfer;
-use crate::unpack::{self, Links};
-use plan::Plan;
+use crate::unpack::{self, LinkPolicy};
+use plan::FolderPlan;
 pub(super) use plan::create_folder;
-use surplus::Surplus;
-use survey::{Difference, Survey};
+use surplus::SurplusEntry;
+use survey::{FolderDifference, FolderSurvey};
 
 /// The most entries that the log lists of each kind: deletions, differences and warnings.
-const NAMED_MAX: usize = 200;
+const LISTED_MAX: usize = 200;
 
 /// A temporary folder, inside the task's own folder, with the downloaded archive and its unpacked content. Dropping
 /// this value deletes it.
-struct Unpacked(PathBuf);
+struct UnpackedArchive(PathBuf);
 
 /// Downloads and unpacks the archive, and applies its differences to the destination. A dry run only reports them.
-pub(super) fn run(put: &Put, task: &mut Task<'_>) -> Result<(), Stop> {
+pub(super) fn run(put: &Put, task: &mut Task<'_>) -> Result<(), TaskStop> {
     let to = &put.file.to;
-    let root = Target::find(&put.file.to)?;
+    let root = TargetPath::resolve(&put.file.to)?;
     let is_new = stored::is_missing(&root.path);
     if is_new && !root.folder().is_dir() && !(put.parents && put.file.dry_run) {
         return Err(format!(
@@ -56,21 +56,21 @@ pub(super) fn run(put: &Put, task: &mut Task<'_>) -> Result<(), Stop> {
     }
 
     let exclusions = &Exclusions::new(&put.exclude)?;
-    let owner = put.owner.as_deref().map_or(Ok(Owner::default()), Owner::find)?;
-    let unpacked = Unpacked::fetch(put, task)?;
+    let owner = put.owner.as_deref().map_or(Ok(Owner::default()), Owner::resolve)?;
+    let unpacked = UnpackedArchive::fetch(put, task)?;
     let from = unpacked.0.join("content");
-    let survey = Survey {
+    let survey = FolderSurvey {
         from: &from,
         to: &root.path,
         mode: put.file.mode_bits()?,
-        preserve: put.preserve,
+        preserves_mode: put.preserve,
         owner,
         exclusions,
         deletes: put.delete,
     };
 
     if put.file.dry_run {
-        report(&survey.differences(task)?, &survey.surplus(task)?, is_new, true, task);
+        log_changes(&survey.differences(task)?, &survey.surplus(task)?, is_new, true, task);
         return Ok(());
     }
 
@@ -79,12 +79,12 @@ pub(super) fn run(put: &Put, task: &mut Task<'_>) -> Result<(), Stop> {
             // Another host that shares the file system may have just created the folder.
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => false,
             created => created
-                .and_then(|()| root.sync())
+                .and_then(|()| root.sync_folder())
                 .map(|()| true)
                 .map_err(|error| cannot_write(to, &error))?,
         };
 
-    let result = change(put, &survey, is_created, task);
+    let result = apply_differences(put, &survey, is_created, task);
     // After a failure, a destination that was created here is removed again if it is empty.
     if result.is_err() && is_created {
         let _ = fs::remove_dir(&root.path);
@@ -96,15 +96,17 @@ pub(super) fn run(put: &Put, task: &mut Task<'_>) -> Result<(), Stop> {
 /// committed. `order_folder` is that task's folder.
 pub(super) fn recover(put: &Put, order_folder: &Path) -> Result<(), String> {
     // Dropping the value deletes the unpacked archive.
-    drop(Unpacked(order_folder.join("unpacked")));
+    drop(UnpackedArchive(order_folder.join("unpacked")));
 
-    let anchor = anchor(&Target::find(&put.file.to)?.path);
-    if put.file.dry_run || !anchor.folder().is_dir() || Lock::is_absent(&anchor) {
+    let anchor = anchor(&TargetPath::resolve(&put.file.to)?.path);
+    if put.file.dry_run || !anchor.folder().is_dir() || TargetLock::is_absent(&anchor) {
         return Ok(());
     }
 
     let mut is_new = false;
-    match Lock::clear_abandoned(&anchor, |journal| plan::end_abandoned(&anchor, journal, &mut is_new)) {
+    match TargetLock::clear_abandoned(&anchor, |journal| {
+        plan::recover_abandoned(&anchor, journal, &mut is_new)
+    }) {
         Ok(warning) => {
             if is_new {
                 let _ = fs::remove_dir(anchor.folder());
@@ -117,8 +119,8 @@ pub(super) fn recover(put: &Put, order_folder: &Path) -> Result<(), String> {
 
 /// Returns the *anchor*: a path that need not exist, beside which the lock and the plan are stored. It is inside the
 /// destination, because the folder above may be read-only.
-fn anchor(root: &Path) -> Target {
-    Target { path: root.join("hearsay-put") }
+fn anchor(root: &Path) -> TargetPath {
+    TargetPath { path: root.join("hearsay-put") }
 }
 
 fn cannot_write(path: &str, error: &io::Error) -> String {
@@ -127,29 +129,29 @@ fn cannot_write(path: &str, error: &io::Error) -> String {
 
 /// Applies all differences under the lock, and runs the user's check. Commits the change if that succeeds, and undoes
 /// it otherwise. `is_new` is true if the destination was created for this change.
-fn change(put: &Put, survey: &Survey<'_>, is_new: bool, task: &mut Task<'_>) -> Result<(), Stop> {
+fn apply_differences(put: &Put, survey: &FolderSurvey<'_>, is_new: bool, task: &mut Task<'_>) -> Result<(), TaskStop> {
     let to = &put.file.to;
     let anchor = anchor(survey.to);
     let lock = wait_for_lock(&anchor, task, |journal| {
-        plan::end_abandoned(&anchor, journal, &mut false)
+        plan::recover_abandoned(&anchor, journal, &mut false)
     })?;
     let mut lock = lock.map_err(|error| cannot_write(to, &error))?;
 
     let differences = survey.differences(task)?;
     let surplus = survey.surplus(task)?;
-    let plan =
-        Plan::begin(&anchor, &mut lock, &differences, &surplus, is_new).map_err(|error| cannot_write(to, &error))?;
+    let plan = FolderPlan::begin(&anchor, &mut lock, &differences, &surplus, is_new)
+        .map_err(|error| cannot_write(to, &error))?;
 
     let checked = plan
         .install(survey, &differences, task)
-        .and_then(|()| check(&put.file, task));
+        .and_then(|()| run_check(&put.file, task));
     if let Err(stop) = checked {
         let undone = plan.undo(&anchor).and_then(|warning| lock.release().map(|()| warning));
         let outcome = match undone {
             Ok(warning) => warning.unwrap_or_else(|| format!("{to} is as before")),
             Err(error) => format!("cannot bring back {to}: {error}"),
         };
-        return Err(Stop {
+        return Err(TaskStop {
             reason: format!("{}: {outcome}", stop.reason),
             ..stop
         });
@@ -158,35 +160,41 @@ fn change(put: &Put, survey: &Survey<'_>, is_new: bool, task: &mut Task<'_>) -> 
     let committed = plan
         .commit(&anchor)
         .and_then(|()| lock.release())
-        .and_then(|()| anchor.sync());
+        .and_then(|()| anchor.sync_folder());
     committed.map_err(|error| format!("{to} has the new content, but may lose it again: {error}"))?;
-    report(&differences, &surplus, is_new, false, task);
+    log_changes(&differences, &surplus, is_new, false, task);
     Ok(())
 }
 
 /// Logs the deleted entries, warnings about private files, and a summary. A dry run also lists each difference.
-fn report(differences: &[Difference], surplus: &[Surplus], is_new: bool, is_dry_run: bool, task: &mut Task<'_>) {
-    for Surplus { path, is_folder } in surplus.iter().take(NAMED_MAX) {
+fn log_changes(
+    differences: &[FolderDifference],
+    surplus: &[SurplusEntry],
+    is_new: bool,
+    is_dry_run: bool,
+    task: &mut Task<'_>,
+) {
+    for SurplusEntry { path, is_folder } in surplus.iter().take(LISTED_MAX) {
         let path = base::terminal::escape(&path.to_string_lossy());
         let slash = if *is_folder { "/" } else { "" };
         let verb = if is_dry_run { "delete " } else { "deleted" };
-        task.say(&format!("{verb} {path}{slash}"));
+        task.log_line(&format!("{verb} {path}{slash}"));
     }
-    if surplus.len() > NAMED_MAX {
-        task.say(&format!("and {} more", surplus.len() - NAMED_MAX));
+    if surplus.len() > LISTED_MAX {
+        task.log_line(&format!("and {} more", surplus.len() - LISTED_MAX));
     }
 
     if is_dry_run {
-        for difference in differences.iter().take(NAMED_MAX) {
-            task.say(&difference.to_string());
+        for difference in differences.iter().take(LISTED_MAX) {
+            task.log_line(&difference.to_string());
         }
-        if differences.len() > NAMED_MAX {
-            task.say(&format!("and {} more", differences.len() - NAMED_MAX));
+        if differences.len() > LISTED_MAX {
+            task.log_line(&format!("and {} more", differences.len() - LISTED_MAX));
         }
     }
 
     let exposed = differences.iter().filter(|difference| difference.is_exposed);
-    for Difference { path, mode, .. } in exposed.take(NAMED_MAX) {
+    for FolderDifference { path, mode, .. } in exposed.take(LISTED_MAX) {
         let path = base::terminal::escape(&path.to_string_lossy());
         task.warn(&format!(
             "{path} is private (mode {mode:o}), but keeps a mode here that lets others read it: add --preserve"
@@ -210,12 +218,12 @@ fn report(differences: &[Difference], surplus: &[Surplus], is_new: bool, is_dry_
         (false, true) => format!("would change ({counts})"),
         (false, false) => format!("changed ({counts})"),
     };
-    task.say(&summary);
+    task.log_line(&summary);
 }
 
-impl Unpacked {
+impl UnpackedArchive {
     /// Downloads the archive from the server, and unpacks it.
-    fn fetch(put: &Put, task: &mut Task<'_>) -> Result<Self, Stop> {
+    fn fetch(put: &Put, task: &mut Task<'_>) -> Result<Self, TaskStop> {
         let unpacked = Self(task.folder.path().join("unpacked"));
         let archive = unpacked.0.join("archive");
         let content = unpacked.0.join("content");
@@ -228,9 +236,9 @@ impl Unpacked {
 
         transfer::fetch_into(task, &put.artifact, &file, &archive)?;
         let links = if put.outside_links {
-            Links::Anywhere
+            LinkPolicy::Anywhere
         } else {
-            Links::Optional
+            LinkPolicy::InsideWithHint
         };
         unpack::unpack_with(&archive, &content, links)?;
         Ok(unpacked)
@@ -248,7 +256,7 @@ impl Unpacked {
     }
 }
 
-impl Drop for Unpacked {
+impl Drop for UnpackedArchive {
     fn drop(&mut self) {
         let _ = fs::remove_dir_all(&self.0);
     }

@@ -22,19 +22,19 @@ use rustix::fs::OFlags;
 use rustix::process::geteuid;
 use serde::{Deserialize, Serialize};
 
-use super::surplus::Surplus;
-use super::survey::{Difference, Kind, Survey};
+use super::surplus::SurplusEntry;
+use super::survey::{EntryKind, FolderDifference, FolderSurvey};
 use crate::account::Owner;
-use crate::file::change::{self, Journal, WayBack};
-use crate::file::lock::Lock;
-use crate::file::target::{Old, Target, open_plainly, remove};
+use crate::file::change::{self, Journal, UndoMethod};
+use crate::file::lock::TargetLock;
+use crate::file::target::{OldFile, TargetPath, open_no_follow, remove_if_exists};
 use crate::names;
-use crate::task::{Stop, Task};
+use crate::task::{Task, TaskStop};
 
 /// The data needed to undo a change. Paths are relative to the top, because hosts may mount a shared folder at
 /// different places.
 #[derive(Serialize, Deserialize)]
-pub(super) struct Plan {
+pub(super) struct FolderPlan {
     /// The random part of the names of the plan and of all temporary files.
     id: String,
     /// True if the top was created for this change.
@@ -49,17 +49,17 @@ pub(super) struct Plan {
 }
 
 /// Returns the paths of a plan before and after its commit.
-fn paths(anchor: &Target, id: &str) -> [PathBuf; 2] {
-    ["plan", "done"].map(|suffix| anchor.beside(&format!("{id}.{suffix}")))
+fn plan_paths(anchor: &TargetPath, id: &str) -> [PathBuf; 2] {
+    ["plan", "done"].map(|suffix| anchor.hidden_sibling(&format!("{id}.{suffix}")))
 }
 
-impl Plan {
+impl FolderPlan {
     /// Builds the plan and saves it durably, before any entry changes.
     pub(super) fn begin(
-        anchor: &Target,
-        lock: &mut Lock,
-        differences: &[Difference],
-        surplus: &[Surplus],
+        anchor: &TargetPath,
+        lock: &mut TargetLock,
+        differences: &[FolderDifference],
+        surplus: &[SurplusEntry],
         is_new: bool,
     ) -> io::Result<Self> {
         let deleted = surplus.iter().map(|entry| entry.path.clone().into()).collect();
@@ -71,35 +71,44 @@ impl Plan {
             deleted,
         };
 
-        for Difference { path, kind, exists, .. } in differences {
-            let way_back = if *exists { WayBack::Restore } else { WayBack::Remove };
+        for FolderDifference { path, kind, exists, .. } in differences {
+            let way_back = if *exists {
+                UndoMethod::Restore
+            } else {
+                UndoMethod::Remove
+            };
             match *kind {
-                Kind::Folder => plan.folders.push(path.into()),
-                Kind::File(content) | Kind::Link(content) => {
+                EntryKind::Folder => plan.folders.push(path.into()),
+                EntryKind::File(content) | EntryKind::Link(content) => {
                     plan.files
                         .push((path.into(), Journal { id: plan.id.clone(), way_back, content }));
                 }
             }
         }
 
-        lock.write(plan.id.as_bytes())?;
-        let [path, _] = paths(anchor, &plan.id);
+        lock.write_journal(plan.id.as_bytes())?;
+        let [path, _] = plan_paths(anchor, &plan.id);
         let mut file = BufWriter::new(File::options().write(true).create_new(true).mode(0o600).open(path)?);
         serde_json::to_writer(&mut file, &plan)?;
         file.into_inner()?.sync_all()?;
-        anchor.sync().map(|()| plan)
+        anchor.sync_folder().map(|()| plan)
     }
 
     /// Writes all new entries beside the old ones, and only then puts them in place.
-    pub(super) fn install(&self, survey: &Survey<'_>, differences: &[Difference], task: &Task<'_>) -> Result<(), Stop> {
+    pub(super) fn install(
+        &self,
+        survey: &FolderSurvey<'_>,
+        differences: &[FolderDifference],
+        task: &Task<'_>,
+    ) -> Result<(), TaskStop> {
         let cannot_write = |path: &Path, error| format!("cannot write {}: {error}", path.display());
         let mut journals = self.files.iter().map(|(_, journal)| journal);
 
         for difference in differences {
             task.check_stop()?;
-            let target = Target { path: survey.to.join(&difference.path) };
+            let target = TargetPath { path: survey.to.join(&difference.path) };
             let written = match difference.kind {
-                Kind::Folder => create_folder(&target.path, difference.mode, survey.owner),
+                EntryKind::Folder => create_folder(&target.path, difference.mode, survey.owner),
                 _ => journals
                     .next()
                     .map_or(Ok(()), |journal| write_beside(survey, difference, &target, journal)),
@@ -107,9 +116,10 @@ impl Plan {
             written.map_err(|error| cannot_write(&target.path, error))?;
         }
 
-        self.sync(survey.to).map_err(|error| cannot_write(survey.to, error))?;
+        self.sync_folders(survey.to)
+            .map_err(|error| cannot_write(survey.to, error))?;
         for (target, journal) in self.targets(survey.to) {
-            let [new, _] = journal.paths(&target);
+            let [new, _] = journal.temporary_paths(&target);
             change::put_in_place(&new, &target.path).map_err(|error| cannot_write(&target.path, error))?;
         }
 
@@ -126,35 +136,35 @@ impl Plan {
     }
 
     /// Makes the change final.
-    pub(super) fn commit(&self, anchor: &Target) -> io::Result<()> {
-        let [plan, done] = paths(anchor, &self.id);
-        self.sync(anchor.folder())?;
+    pub(super) fn commit(&self, anchor: &TargetPath) -> io::Result<()> {
+        let [plan, done] = plan_paths(anchor, &self.id);
+        self.sync_folders(anchor.folder())?;
         fs::rename(plan, done)?;
-        anchor.sync()?;
-        self.discard(anchor)
+        anchor.sync_folder()?;
+        self.remove_backups(anchor)
     }
 
     /// Removes the backups and the plan file of a committed change.
-    fn discard(&self, anchor: &Target) -> io::Result<()> {
+    fn remove_backups(&self, anchor: &TargetPath) -> io::Result<()> {
         self.targets(anchor.folder())
-            .try_for_each(|(target, journal)| journal.discard(&target))?;
+            .try_for_each(|(target, journal)| journal.remove_temporary_files(&target))?;
         for (_, backup) in self.deletions(anchor.folder()) {
             let is_folder = fs::symlink_metadata(&backup).is_ok_and(|found| found.is_dir());
             if is_folder {
                 fs::remove_dir_all(&backup)?;
             } else {
-                remove(&backup)?;
+                remove_if_exists(&backup)?;
             }
         }
 
-        self.sync(anchor.folder())?;
-        let [_, done] = paths(anchor, &self.id);
-        remove(&done)
+        self.sync_folders(anchor.folder())?;
+        let [_, done] = plan_paths(anchor, &self.id);
+        remove_if_exists(&done)
     }
 
     /// Restores the state before the change. Returns a warning if something had to stay: a file that somebody has
     /// written since, or a new folder that now has other files.
-    pub(super) fn undo(&self, anchor: &Target) -> io::Result<Option<String>> {
+    pub(super) fn undo(&self, anchor: &TargetPath) -> io::Result<Option<String>> {
         let mut warnings = Vec::new();
         for (target, journal) in self.targets(anchor.folder()) {
             warnings.extend(journal.undo_unless_written(&target)?);
@@ -174,7 +184,7 @@ impl Plan {
                 ));
             }
         }
-        self.sync(anchor.folder())?;
+        self.sync_folders(anchor.folder())?;
 
         let mut folder_warning = None;
         for folder in self.folders.iter().rev().map(|folder| anchor.folder().join(folder)) {
@@ -183,8 +193,8 @@ impl Plan {
             }
         }
 
-        let [plan, _] = paths(anchor, &self.id);
-        remove(&plan)?;
+        let [plan, _] = plan_paths(anchor, &self.id);
+        remove_if_exists(&plan)?;
         let more = if warnings.len() > 1 {
             format!(", as do {} other files", warnings.len() - 1)
         } else {
@@ -198,20 +208,23 @@ impl Plan {
     }
 
     /// Returns each file or link to write, with its journal. `root` is the top.
-    fn targets(&self, root: &Path) -> impl Iterator<Item = (Target, &Journal)> {
+    fn targets(&self, root: &Path) -> impl Iterator<Item = (TargetPath, &Journal)> {
         self.files
             .iter()
-            .map(move |(path, journal)| (Target { path: root.join(path) }, journal))
+            .map(move |(path, journal)| (TargetPath { path: root.join(path) }, journal))
     }
 
     /// Returns the path of each entry to delete, and the temporary path at which it is kept until the commit.
     fn deletions(&self, root: &Path) -> impl Iterator<Item = (PathBuf, PathBuf)> {
-        let targets = self.deleted.iter().map(move |path| Target { path: root.join(path) });
-        targets.map(|target| (target.path.clone(), target.beside(&format!("{}.old", self.id))))
+        let targets = self
+            .deleted
+            .iter()
+            .map(move |path| TargetPath { path: root.join(path) });
+        targets.map(|target| (target.path.clone(), target.hidden_sibling(&format!("{}.old", self.id))))
     }
 
     /// Syncs each folder whose entries the plan changes.
-    fn sync(&self, root: &Path) -> io::Result<()> {
+    fn sync_folders(&self, root: &Path) -> io::Result<()> {
         let entries = self
             .folders
             .iter()
@@ -231,22 +244,22 @@ impl Plan {
 /// lock file.
 ///
 /// Sets `is_new` if the undone change had created the top, which the caller may then remove. Returns the warning of
-/// `Plan::undo`, if there is one.
-pub(super) fn end_abandoned(anchor: &Target, journal: &[u8], is_new: &mut bool) -> io::Result<Option<String>> {
+/// `FolderPlan::undo`, if there is one.
+pub(super) fn recover_abandoned(anchor: &TargetPath, journal: &[u8], is_new: &mut bool) -> io::Result<Option<String>> {
     // An empty or zero-filled journal was never synced, and nothing is changed before that.
     if journal.iter().all(|&byte| byte == 0) {
         return Ok(None);
     }
 
-    let id = str::from_utf8(journal).ok().filter(|id| names::is_part(id));
+    let id = str::from_utf8(journal).ok().filter(|id| names::is_valid_part(id));
     let id = id.ok_or_else(|| io::Error::other("it has an unknown content"))?;
-    let [uncommitted, done] = paths(anchor, id);
-    if let Some(plan) = read(&done)? {
-        return plan.discard(anchor).map(|()| None);
+    let [uncommitted, done] = plan_paths(anchor, id);
+    if let Some(plan) = read_plan(&done)? {
+        return plan.remove_backups(anchor).map(|()| None);
     }
 
-    let Some(plan) = read(&uncommitted)? else {
-        return remove(&uncommitted).map(|()| None);
+    let Some(plan) = read_plan(&uncommitted)? else {
+        return remove_if_exists(&uncommitted).map(|()| None);
     };
     *is_new = plan.is_new;
     plan.undo(anchor)
@@ -254,8 +267,8 @@ pub(super) fn end_abandoned(anchor: &Target, journal: &[u8], is_new: &mut bool) 
 
 /// Reads a plan. Returns `None` if it is missing or incomplete, which is harmless because nothing changes before the
 /// plan is durable.
-fn read(path: &Path) -> io::Result<Option<Plan>> {
-    let file = match open_plainly(path, OFlags::RDONLY) {
+fn read_plan(path: &Path) -> io::Result<Option<FolderPlan>> {
+    let file = match open_no_follow(path, OFlags::RDONLY) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
         file => file?,
     };
@@ -272,37 +285,42 @@ fn read(path: &Path) -> io::Result<Option<Plan>> {
 }
 
 /// Backs up the old file or link and writes the new one, both under temporary names.
-fn write_beside(survey: &Survey<'_>, difference: &Difference, target: &Target, journal: &Journal) -> io::Result<()> {
+fn write_beside(
+    survey: &FolderSurvey<'_>,
+    difference: &FolderDifference,
+    target: &TargetPath,
+    journal: &Journal,
+) -> io::Result<()> {
     let from = survey.from.join(&difference.path);
-    let [new, backup] = journal.paths(target);
+    let [new, backup] = journal.temporary_paths(target);
     let is_link = target.path.is_symlink();
     let old = if difference.exists && !is_link {
-        Old::open(&target.path)?
+        OldFile::open(&target.path)?
     } else {
         None
     };
     let wanted = survey.wanted(&target.path, journal.content, difference.mode, old.is_some());
 
     if let Some(old) = &old {
-        journal.keep(target, old, &wanted)?;
+        journal.back_up(target, old, &wanted)?;
     } else if is_link {
         symlink(fs::read_link(&target.path)?, backup)?;
     }
 
-    if matches!(difference.kind, Kind::Link(_)) {
+    if matches!(difference.kind, EntryKind::Link(_)) {
         symlink(fs::read_link(from)?, &new)?;
         return lchown(&new, survey.owner.uid, survey.owner.gid);
     }
 
     let copy = |file: &mut File| io::copy(&mut File::open(from)?, file).map(drop);
-    change::create(&new, copy, old.as_ref(), &wanted).map(drop)
+    change::create_file(&new, copy, old.as_ref(), &wanted).map(drop)
 }
 
 /// Creates a folder with this mode and owner. It keeps the set-group-ID bit if it inherits that from its parent.
 pub(in crate::file) fn create_folder(path: &Path, mode: u32, owner: Owner) -> io::Result<()> {
     DirBuilder::new().mode(0o700).create(path)?;
     let set_owner_and_mode = || {
-        let folder = open_plainly(path, OFlags::RDONLY | OFlags::DIRECTORY)?;
+        let folder = open_no_follow(path, OFlags::RDONLY | OFlags::DIRECTORY)?;
         let inherited = folder.metadata()?.mode() & 0o2000;
         fchown(&folder, owner.uid, owner.gid)?;
         folder.set_permissions(Permissions::from_mode(mode | inherited))

@@ -11,18 +11,22 @@ use base::stored;
 use control::model::step::patterns::Exclusions;
 use rustix::fs::{Access, access};
 
-use super::survey::Survey;
-use crate::task::{Stop, Task};
+use super::survey::FolderSurvey;
+use crate::task::{Task, TaskStop};
 
 /// An entry to delete. A folder is deleted with all its content.
-pub(super) struct Surplus {
+pub(super) struct SurplusEntry {
     /// The path relative to the destination folder.
     pub(super) path: PathBuf,
     pub(super) is_folder: bool,
 }
 
 /// Returns the entries to delete, sorted by path. No entry lies within another.
-pub(super) fn find(survey: &Survey<'_>, exclusions: &Exclusions, task: &Task<'_>) -> Result<Vec<Surplus>, Stop> {
+pub(super) fn find(
+    survey: &FolderSurvey<'_>,
+    exclusions: &Exclusions,
+    task: &Task<'_>,
+) -> Result<Vec<SurplusEntry>, TaskStop> {
     let device = match fs::metadata(survey.to) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
         top => top
@@ -31,22 +35,22 @@ pub(super) fn find(survey: &Survey<'_>, exclusions: &Exclusions, task: &Task<'_>
     };
 
     let mut found = Vec::new();
-    Search { survey, exclusions, task }.visit(Path::new(""), device, &mut found)?;
+    SurplusSearch { survey, exclusions, task }.visit(Path::new(""), device, &mut found)?;
     found.sort_by(|one, other| one.path.cmp(&other.path));
     Ok(found)
 }
 
 /// The context of a recursive walk through the destination folder.
-struct Search<'a> {
-    survey: &'a Survey<'a>,
+struct SurplusSearch<'a> {
+    survey: &'a FolderSurvey<'a>,
     exclusions: &'a Exclusions,
     task: &'a Task<'a>,
 }
 
-impl Search<'_> {
+impl SurplusSearch<'_> {
     /// Adds the entries to delete in `folder` to `found`, and returns whether nothing would remain in the folder.
     /// `device` is the folder's device number. PATH_MAX limits the depth of the recursion.
-    fn visit(&self, folder: &Path, device: u64, found: &mut Vec<Surplus>) -> Result<bool, Stop> {
+    fn visit(&self, folder: &Path, device: u64, found: &mut Vec<SurplusEntry>) -> Result<bool, TaskStop> {
         let full_path = self.survey.to.join(folder);
         let cannot_delete = |error: io::Error| format!("cannot delete in {}: {error}", full_path.display());
         let mut is_all_surplus = true;
@@ -64,7 +68,7 @@ impl Search<'_> {
             let path = folder.join(entry.file_name());
             let is_folder = metadata.is_dir();
             let found_before = found.len();
-            if is_own(&entry.file_name()) || self.exclusions.has(&path, is_folder) {
+            if is_hearsay_file(&entry.file_name()) || self.exclusions.has(&path, is_folder) {
                 is_all_surplus = false;
                 continue;
             }
@@ -82,7 +86,7 @@ impl Search<'_> {
             if is_missing && would_be_empty {
                 // The folder as a whole replaces the entries that were found within it.
                 found.truncate(found_before);
-                found.push(Surplus { path, is_folder });
+                found.push(SurplusEntry { path, is_folder });
                 has_surplus = true;
             } else {
                 is_all_surplus = false;
@@ -98,7 +102,7 @@ impl Search<'_> {
 }
 
 /// Returns whether a name is that of a lock, a plan or a temporary file of some Hearsay task.
-fn is_own(name: &OsStr) -> bool {
+fn is_hearsay_file(name: &OsStr) -> bool {
     name.to_string_lossy()
         .strip_prefix('.')
         .is_some_and(|rest| rest.contains(".hearsay-"))

@@ -8,15 +8,15 @@ use std::path::{Path, PathBuf};
 
 use control::model::step::patterns::Exclusions;
 
-use super::surplus::{self, Surplus};
+use super::surplus::{self, SurplusEntry};
 use crate::account::Owner;
 use crate::file::attributes;
-use crate::file::change::digest;
-use crate::file::target::{Content, Old, Wanted};
-use crate::task::{Stop, Task};
+use crate::file::change::file_digest;
+use crate::file::target::{FileContent, OldFile, WantedFile};
+use crate::task::{Task, TaskStop};
 
 /// The two folders to compare, and the options of the copy.
-pub(super) struct Survey<'a> {
+pub(super) struct FolderSurvey<'a> {
     /// The unpacked archive.
     pub(super) from: &'a Path,
     /// The destination folder.
@@ -24,7 +24,7 @@ pub(super) struct Survey<'a> {
     /// The mode for all files, if the user has given one.
     pub(super) mode: Option<u32>,
     /// True if existing files get the archive's mode too, instead of keeping their own.
-    pub(super) preserve: bool,
+    pub(super) preserves_mode: bool,
     pub(super) owner: Owner,
     pub(super) exclusions: &'a Exclusions,
     /// True if entries that the archive lacks are to be deleted.
@@ -32,10 +32,10 @@ pub(super) struct Survey<'a> {
 }
 
 /// An entry that has to be written.
-pub(super) struct Difference {
+pub(super) struct FolderDifference {
     /// The path relative to the destination folder.
     pub(super) path: PathBuf,
-    pub(super) kind: Kind,
+    pub(super) kind: EntryKind,
     /// The entry's mode in the archive.
     pub(super) mode: u32,
     /// True if the entry replaces an existing file or link.
@@ -46,15 +46,15 @@ pub(super) struct Difference {
 
 /// The type of an entry. Files and links carry the SHA-256 of their new content.
 #[derive(Clone, Copy)]
-pub(super) enum Kind {
+pub(super) enum EntryKind {
     Folder,
     File([u8; 32]),
     Link([u8; 32]),
 }
 
-impl Survey<'_> {
+impl FolderSurvey<'_> {
     /// Returns the differences, each folder before its entries.
-    pub(super) fn differences(&self, task: &Task<'_>) -> Result<Vec<Difference>, Stop> {
+    pub(super) fn differences(&self, task: &Task<'_>) -> Result<Vec<FolderDifference>, TaskStop> {
         let mut differences = Vec::new();
         let mut folders = vec![PathBuf::new()];
         while let Some(folder) = folders.pop() {
@@ -74,12 +74,12 @@ impl Survey<'_> {
             }
         }
 
-        differences.sort_by(|one: &Difference, other| one.path.cmp(&other.path));
+        differences.sort_by(|one: &FolderDifference, other| one.path.cmp(&other.path));
         Ok(differences)
     }
 
     /// Returns the entries to delete.
-    pub(super) fn surplus(&self, task: &Task<'_>) -> Result<Vec<Surplus>, Stop> {
+    pub(super) fn surplus(&self, task: &Task<'_>) -> Result<Vec<SurplusEntry>, TaskStop> {
         if self.deletes {
             surplus::find(self, self.exclusions, task)
         } else {
@@ -89,7 +89,7 @@ impl Survey<'_> {
 
     /// Compares one entry of the archive with the destination, and returns `None` if nothing needs to be written. Fails
     /// if the destination has a type of entry there that cannot be replaced.
-    fn compare(&self, path: &Path, new: &Metadata) -> io::Result<Option<Difference>> {
+    fn compare(&self, path: &Path, new: &Metadata) -> io::Result<Option<FolderDifference>> {
         let to = self.to.join(path);
         let old = match fs::symlink_metadata(&to) {
             Err(error) if error.kind() == ErrorKind::NotFound => None,
@@ -104,28 +104,28 @@ impl Survey<'_> {
             _ => {}
         }
 
-        let content = || digest(&self.from.join(path))?.ok_or_else(|| io::Error::from(ErrorKind::NotFound));
+        let content = || file_digest(&self.from.join(path))?.ok_or_else(|| io::Error::from(ErrorKind::NotFound));
         let (kind, mode) = if new.is_dir() {
-            (Kind::Folder, new.mode() & 0o777)
+            (EntryKind::Folder, new.mode() & 0o777)
         } else if new.is_symlink() {
-            (Kind::Link(content()?), 0)
+            (EntryKind::Link(content()?), 0)
         } else {
-            (Kind::File(content()?), new.mode() & 0o777)
+            (EntryKind::File(content()?), new.mode() & 0o777)
         };
 
         let is_equal = match (kind, &old) {
-            (Kind::File(content), Some(old)) if old.is_file() && old.len() == new.len() => {
-                Old::open(&to)?.is_some_and(|old| old.is(&self.wanted(&to, content, mode, true)))
+            (EntryKind::File(content), Some(old)) if old.is_file() && old.len() == new.len() => {
+                OldFile::open(&to)?.is_some_and(|old| old.matches(&self.wanted(&to, content, mode, true)))
             }
-            (Kind::Link(content), Some(old)) if old.is_symlink() => digest(&to)? == Some(content),
+            (EntryKind::Link(content), Some(old)) if old.is_symlink() => file_digest(&to)? == Some(content),
             _ => false,
         };
 
-        let keeps_old_mode = self.mode.is_none() && !self.preserve;
+        let keeps_old_mode = self.mode.is_none() && !self.preserves_mode;
         let is_private = new.is_file() && mode & 0o004 == 0;
         let has_more_readers = |old: &Metadata| old.is_file() && old.mode() & 0o044 & !mode != 0;
         let is_exposed = keeps_old_mode && is_private && old.as_ref().is_some_and(has_more_readers);
-        Ok((!is_equal).then(|| Difference {
+        Ok((!is_equal).then(|| FolderDifference {
             path: path.to_owned(),
             kind,
             mode,
@@ -137,26 +137,30 @@ impl Survey<'_> {
     /// Returns the content, mode and owner that a file should get. `mode` is its mode in the archive.
     ///
     /// As with `scp`, a new file by default gets the original's mode, and an existing file keeps its own.
-    pub(super) fn wanted(&self, path: &Path, content: [u8; 32], mode: u32, has_old: bool) -> Wanted<'static> {
-        let initial = || mode & path.parent().map_or(0o777, attributes::allowed_in);
+    pub(super) fn wanted(&self, path: &Path, content: [u8; 32], mode: u32, has_old: bool) -> WantedFile<'static> {
+        let initial = || mode & path.parent().map_or(0o777, attributes::default_acl_mode);
         let mode = self
             .mode
-            .or(self.preserve.then_some(mode))
+            .or(self.preserves_mode.then_some(mode))
             .or_else(|| (!has_old).then(initial));
-        Wanted {
-            content: Content::Hashed(content),
+        WantedFile {
+            content: FileContent::Hashed(content),
             mode,
-            allowed: 0o777,
+            allowed_mode: 0o777,
             owner: self.owner,
         }
     }
 }
 
-impl fmt::Display for Difference {
+impl fmt::Display for FolderDifference {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let verb = if self.exists { "replace" } else { "create " };
         let path = self.path.display().to_string();
-        let slash = if matches!(self.kind, Kind::Folder) { "/" } else { "" };
+        let slash = if matches!(self.kind, EntryKind::Folder) {
+            "/"
+        } else {
+            ""
+        };
         write!(f, "{verb} {}{slash}", base::terminal::escape(&path))
     }
 }

@@ -10,15 +10,15 @@ use std::process::Command;
 
 use rustix::fs::{Access, access};
 
-use crate::steps::component::list;
-use crate::steps::shell::has;
+use crate::steps::component::list_names;
+use crate::steps::shell::is_on_path;
 
 pub(in crate::steps) const INSTALL: &str = "install_update.sh";
 pub(in crate::steps) const CHECK: &str = "health_check.sh";
 pub(in crate::steps) const ROLLBACK: &str = "rollback.sh";
 
 /// The first bytes of a compiled program.
-const ELF: &[u8] = b"\x7fELF";
+const ELF_MAGIC: &[u8] = b"\x7fELF";
 
 /// Returns whether a folder contains at least one hook.
 pub(in crate::steps) fn has_any(folder: &Path) -> bool {
@@ -26,11 +26,11 @@ pub(in crate::steps) fn has_any(folder: &Path) -> bool {
 }
 
 /// Fails if a hook of an unpacked archive is missing, or could not start.
-pub(in crate::steps) fn check(folder: &Path) -> Result<(), String> {
+pub(in crate::steps) fn validate_all(folder: &Path) -> Result<(), String> {
     for name in [INSTALL, CHECK, ROLLBACK] {
         let path = folder.join(name);
         let Some(file) = fs::metadata(&path).ok().filter(fs::Metadata::is_file) else {
-            return Err(missing(folder, name));
+            return Err(missing_hook_error(folder, name));
         };
 
         if file.permissions().mode() & 0o100 == 0 {
@@ -44,8 +44,8 @@ pub(in crate::steps) fn check(folder: &Path) -> Result<(), String> {
             ));
         }
 
-        let head = start(&path).map_err(|error| format!("cannot read {name}: {error}"))?;
-        if !head.starts_with(ELF) {
+        let head = read_head(&path).map_err(|error| format!("cannot read {name}: {error}"))?;
+        if !head.starts_with(ELF_MAGIC) {
             base::text::check_script(name, &head)?;
         }
         // The interpreter of the health check need not exist yet, because the installation may bring it.
@@ -59,17 +59,17 @@ pub(in crate::steps) fn check(folder: &Path) -> Result<(), String> {
 /// Returns the command that runs a hook in its folder. A script without `#!` is run by `sh`.
 pub(in crate::steps) fn command(folder: &Path, name: &str) -> Result<Command, String> {
     let path = folder.join(name);
-    let head = start(&path).map_err(|error| format!("cannot read {name}: {error}"))?;
+    let head = read_head(&path).map_err(|error| format!("cannot read {name}: {error}"))?;
     check_interpreter(name, &head)?;
 
-    let needs_shell = !head.starts_with(b"#!") && !head.starts_with(ELF);
+    let needs_shell = !head.starts_with(b"#!") && !head.starts_with(ELF_MAGIC);
     let mut command = Command::new(if needs_shell { Path::new("/bin/sh") } else { &path });
     command.args(needs_shell.then_some(&path)).current_dir(folder);
     Ok(command)
 }
 
 /// Returns the first 4096 bytes of a file.
-fn start(path: &Path) -> io::Result<Vec<u8>> {
+fn read_head(path: &Path) -> io::Result<Vec<u8>> {
     let mut head = Vec::new();
     File::open(path)?.take(4096).read_to_end(&mut head)?;
     Ok(head)
@@ -86,7 +86,7 @@ fn check_interpreter(name: &str, head: &[u8]) -> Result<(), String> {
 
     let absent = match (words.next(), words.next()) {
         (Some(program), _) if program.starts_with('/') && !Path::new(program).exists() => program,
-        (Some("/usr/bin/env"), Some(program)) if !program.contains(['-', '=', '/']) && !has(program) => program,
+        (Some("/usr/bin/env"), Some(program)) if !program.contains(['-', '=', '/']) && !is_on_path(program) => program,
         _ => return Ok(()),
     };
     Err(format!(
@@ -96,8 +96,8 @@ fn check_interpreter(name: &str, head: &[u8]) -> Result<(), String> {
 
 /// Returns the error message for a missing hook. It points out the usual mistakes: an enclosing folder, or a name in
 /// the wrong case.
-fn missing(folder: &Path, name: &str) -> String {
-    let names = list(folder).unwrap_or_default();
+fn missing_hook_error(folder: &Path, name: &str) -> String {
+    let names = list_names(folder).unwrap_or_default();
     if let Some(top) = names.iter().find(|top| folder.join(top).join(name).is_file()) {
         return format!("{name} is in the folder {top}, not at the top of the archive: use `tar -czf FILE -C {top} .`");
     }

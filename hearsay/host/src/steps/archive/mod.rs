@@ -20,45 +20,45 @@ use control::model::step::Ticket;
 use serde::{Deserialize, Serialize};
 
 use super::cannot;
-use super::component::{create_folder, delete, list};
-use super::kind::{Bench, Footprint, Kind, changed, details, findings, short};
-use crate::unpack::{Links, unpack_with};
-pub(super) use plain::Plain;
+use super::component::{create_folder, delete, list_names};
+use super::kind::{Footprint, StepContext, UpdateKind, build_findings, changed_error, read_details, short_digest};
+use crate::unpack::{LinkPolicy, unpack_with};
+pub(super) use plain::PlainArchive;
 
 /// The kind of update that installs an archive with its hooks.
-pub(super) struct Archive;
+pub(super) struct HookedArchive;
 
 /// The data that `prepare` saves in the update's record for the later steps.
 #[derive(Serialize, Deserialize)]
-struct Details {
+struct ArchiveDetails {
     /// The target of the link `current` when the update was prepared.
     link: Option<PathBuf>,
 }
 
-impl Kind for Archive {
+impl UpdateKind for HookedArchive {
     fn prepare(
         &self,
-        context: &mut Bench,
+        context: &mut StepContext,
         _: &Ticket,
         new: &Release,
         current: Option<&Record>,
     ) -> Result<Findings, String> {
-        require_link(&link_of(context))?;
+        require_link(&link_path(context))?;
 
-        let stored = folder(context, new)?;
-        if stored.exists() && hooks::check(&stored).is_ok() {
-            context.shell.say("the archive is stored already");
+        let stored = release_folder(context, new)?;
+        if stored.exists() && hooks::validate_all(&stored).is_ok() {
+            context.shell.log("the archive is stored already");
         } else {
             let partial = context.component.releases().join("unpacking");
-            store(context, new, &partial, &stored, hooks::has_any)?;
-            hooks::check(&stored).inspect_err(|_| drop(delete(&stored)))?;
+            download_and_unpack(context, new, &partial, &stored, hooks::has_any)?;
+            hooks::validate_all(&stored).inspect_err(|_| drop(delete(&stored)))?;
         }
 
         // A rollback needs the folder of the installed version.
         if let Some(old) = current.map(|record| &record.release).filter(|_| !new.no_rollback)
-            && !folder(context, old)?.exists()
+            && !release_folder(context, old)?.exists()
         {
-            let lost = folder(context, old)?;
+            let lost = release_folder(context, old)?;
             return Err(format!(
                 "version {} is gone from {}: use --no-rollback",
                 old.version,
@@ -71,32 +71,36 @@ impl Kind for Archive {
             record.phase == Phase::Installed
                 && (&record.release.version, &record.release.artifact) == (&new.version, &new.artifact)
         };
-        let is_identical = !new.force && current.is_some_and(is_same) && link == Some(target(new)?);
+        let is_identical = !new.force && current.is_some_and(is_same) && link == Some(link_target(new)?);
         let previous = current.map(|record| record.release.version.clone());
-        Ok(findings(previous, is_identical, &Details { link }))
+        Ok(build_findings(previous, is_identical, &ArchiveDetails { link }))
     }
 
-    fn confirm(&self, context: &mut Bench, record: &Record) -> Result<(), String> {
-        let is_unchanged =
-            details::<Details>(record)?.link == read_link(context) && folder(context, &record.release)?.exists();
-        if is_unchanged { Ok(()) } else { Err(changed(record)) }
+    fn confirm_unchanged(&self, context: &mut StepContext, record: &Record) -> Result<(), String> {
+        let is_unchanged = read_details::<ArchiveDetails>(record)?.link == read_link(context)
+            && release_folder(context, &record.release)?.exists();
+        if is_unchanged {
+            Ok(())
+        } else {
+            Err(changed_error(record))
+        }
     }
 
-    fn footprint(&self, context: &mut Bench, _: &Record) -> Result<Footprint, String> {
+    fn footprint(&self, context: &mut StepContext, _: &Record) -> Result<Footprint, String> {
         Ok(Footprint {
             folders: vec![context.component.root(), context.component.releases()],
             ..Footprint::default()
         })
     }
 
-    fn install(&self, context: &mut Bench, record: &Record) -> Result<(), String> {
-        switch(context, Some(&record.release))?;
-        run(context, hooks::INSTALL, record)
+    fn install(&self, context: &mut StepContext, record: &Record) -> Result<(), String> {
+        switch_release(context, Some(&record.release))?;
+        run_hook(context, hooks::INSTALL, record)
     }
 
-    fn confirm_way_back(&self, context: &mut Bench, record: &Record) -> Result<(), String> {
+    fn confirm_restorable(&self, context: &mut StepContext, record: &Record) -> Result<(), String> {
         for release in record.old_release.iter().chain([&record.release]) {
-            let stored = folder(context, release)?;
+            let stored = release_folder(context, release)?;
             if !stored.exists() {
                 return Err(format!(
                     "version {} is gone from {}: update to it again",
@@ -108,14 +112,14 @@ impl Kind for Archive {
         Ok(())
     }
 
-    fn restore(&self, context: &mut Bench, record: &Record) -> Result<(), String> {
-        switch(context, record.old_release.as_ref())?;
-        run(context, hooks::ROLLBACK, record)
+    fn restore(&self, context: &mut StepContext, record: &Record) -> Result<(), String> {
+        switch_release(context, record.old_release.as_ref())?;
+        run_hook(context, hooks::ROLLBACK, record)
     }
 
-    fn check(&self, context: &mut Bench, record: &Record, side: Side) -> Result<(), String> {
+    fn check_health(&self, context: &mut StepContext, record: &Record, side: Side) -> Result<(), String> {
         let previous = record.old_release.as_ref().filter(|_| side == Side::New);
-        let mut command = hook(context, hooks::CHECK, record.release_of(side), previous)?;
+        let mut command = hook_command(context, hooks::CHECK, record.release_of(side), previous)?;
         context.shell.probe(hooks::CHECK, &mut command)
     }
 }
@@ -124,8 +128,8 @@ impl Kind for Archive {
 /// durable.
 ///
 /// If the archive has only one top-level folder and `is_wrapper` accepts it, that folder becomes `stored`.
-fn store(
-    context: &mut Bench,
+fn download_and_unpack(
+    context: &mut StepContext,
     release: &Release,
     partial: &Path,
     stored: &Path,
@@ -134,17 +138,17 @@ fn store(
     delete(partial)?;
     let file = context.download(artifact(release)?)?;
 
-    context.shell.say("unpacking");
+    context.shell.log("unpacking");
     create_folder(partial, 0o755)?;
     let links = if release.outside_links {
-        Links::Anywhere
+        LinkPolicy::Anywhere
     } else {
-        Links::Optional
+        LinkPolicy::InsideWithHint
     };
     let unpacked = unpack_with(&file, partial, links);
 
     let moved = unpacked.and_then(|link_to_top| {
-        let names = list(partial).map_err(cannot("read", partial))?;
+        let names = list_names(partial).map_err(cannot("read", partial))?;
         let top_entries = Vec::from_iter(names.iter().filter(|name| !is_from_macos(name)));
         let wrapper = match &top_entries[..] {
             [only] => Some(partial.join(only)).filter(|top| top.is_dir() && !top.is_symlink() && is_wrapper(top)),
@@ -158,7 +162,7 @@ fn store(
         }
 
         if let Some(top) = wrapper.as_deref().and_then(Path::file_name) {
-            context.shell.say(&format!("using its folder {top:?}"));
+            context.shell.log(&format!("using its folder {top:?}"));
         }
         delete(stored)?;
         fs::rename(wrapper.as_deref().unwrap_or(partial), stored).map_err(cannot("create", stored))?;
@@ -184,22 +188,22 @@ fn artifact(release: &Release) -> Result<&Digest, String> {
 }
 
 /// Returns the folder in which a release is unpacked.
-fn folder(context: &Bench, release: &Release) -> Result<PathBuf, String> {
-    Ok(context.component.releases().join(short(artifact(release)?)))
+fn release_folder(context: &StepContext, release: &Release) -> Result<PathBuf, String> {
+    Ok(context.component.releases().join(short_digest(artifact(release)?)))
 }
 
 /// Returns the relative path to which the link `current` points for a release.
-fn target(release: &Release) -> Result<PathBuf, String> {
-    Ok(Path::new("../releases").join(short(artifact(release)?)))
+fn link_target(release: &Release) -> Result<PathBuf, String> {
+    Ok(Path::new("../releases").join(short_digest(artifact(release)?)))
 }
 
 /// Returns the present target of the link `current`, or `None` if there is no such link.
-fn read_link(context: &Bench) -> Option<PathBuf> {
-    fs::read_link(link_of(context)).ok()
+fn read_link(context: &StepContext) -> Option<PathBuf> {
+    fs::read_link(link_path(context)).ok()
 }
 
 /// Returns the path of the link `current`.
-fn link_of(context: &Bench) -> PathBuf {
+fn link_path(context: &StepContext) -> PathBuf {
     context.component.root().join("current")
 }
 
@@ -215,14 +219,14 @@ fn require_link(link: &Path) -> Result<(), String> {
 }
 
 /// Points the link `current` at a release, or deletes the link if `release` is `None`.
-fn switch(context: &Bench, release: Option<&Release>) -> Result<(), String> {
+fn switch_release(context: &StepContext, release: Option<&Release>) -> Result<(), String> {
     // A hook may have deleted the folder that contains the link.
     create_folder(&context.component.root(), 0o755)?;
-    point(&link_of(context), release.map(target).transpose()?.as_deref())
+    set_link(&link_path(context), release.map(link_target).transpose()?.as_deref())
 }
 
 /// Points a link at `target`, or deletes the link if that is `None`, atomically and durably.
-fn point(link: &Path, target: Option<&Path>) -> Result<(), String> {
+fn set_link(link: &Path, target: Option<&Path>) -> Result<(), String> {
     require_link(link)?;
 
     let new = link.with_file_name(".current");
@@ -238,16 +242,21 @@ fn point(link: &Path, target: Option<&Path>) -> Result<(), String> {
 }
 
 /// Runs a hook of the new release.
-fn run(context: &mut Bench, name: &str, record: &Record) -> Result<(), String> {
-    context.shell.say(&format!("running {name}"));
-    let mut command = hook(context, name, &record.release, record.old_release.as_ref())?;
+fn run_hook(context: &mut StepContext, name: &str, record: &Record) -> Result<(), String> {
+    context.shell.log(&format!("running {name}"));
+    let mut command = hook_command(context, name, &record.release, record.old_release.as_ref())?;
     context.shell.run(name, &mut command).map(drop)
 }
 
 /// Returns the command for a hook of `release`, with the variables that describe this release and the previous one.
-fn hook(context: &Bench, name: &str, release: &Release, previous: Option<&Release>) -> Result<Command, String> {
-    let mut command = hooks::command(&folder(context, release)?, name)?;
-    let previous_folder = previous.map(|old| folder(context, old)).transpose()?;
+fn hook_command(
+    context: &StepContext,
+    name: &str,
+    release: &Release,
+    previous: Option<&Release>,
+) -> Result<Command, String> {
+    let mut command = hooks::command(&release_folder(context, release)?, name)?;
+    let previous_folder = previous.map(|old| release_folder(context, old)).transpose()?;
     command
         .env("HEARSAY_VERSION", &release.version)
         .env("HEARSAY_ROOT", context.component.root())

@@ -15,38 +15,38 @@ use control::model::release::Release;
 use control::model::step::Ticket;
 use serde::{Deserialize, Serialize};
 
-use super::{point, require_link, store};
-use crate::steps::component::{Component, create_folder, delete, list};
-use crate::steps::kind::{Bench, Footprint, Kind, changed, details, findings};
+use super::{download_and_unpack, require_link, set_link};
+use crate::steps::component::{ComponentFolder, create_folder, delete, list_names};
+use crate::steps::kind::{Footprint, StepContext, UpdateKind, build_findings, changed_error, read_details};
 use crate::steps::{cannot, reserved};
 
 /// The folder names that belong to a release's layout. Such a folder is not stripped, even if it is the archive's only
 /// top-level entry.
-const LAYOUT: [&str; 9] = ["bin", "etc", "include", "lib", "lib64", "opt", "sbin", "share", "usr"];
+const LAYOUT_FOLDERS: [&str; 9] = ["bin", "etc", "include", "lib", "lib64", "opt", "sbin", "share", "usr"];
 
 /// The kind of update that unpacks an archive into a folder.
-pub(in crate::steps) struct Plain;
+pub(in crate::steps) struct PlainArchive;
 
 /// The data that `prepare` saves in the update's record for the later steps.
 #[derive(Serialize, Deserialize)]
-struct Details {
+struct PlainDetails {
     /// The target of the link `current` when the update was prepared.
     link: Option<PathBuf>,
     /// The unpacked folder of the new version, or `None` if that version was installed already.
-    new: Option<Identity>,
+    new: Option<FolderIdentity>,
     /// The folder that was at `releases/VERSION` before the update.
-    displaced: Option<Identity>,
+    displaced: Option<FolderIdentity>,
     /// The folder to which the link led before the update.
-    old: Option<Identity>,
+    old: Option<FolderIdentity>,
 }
 
 /// The inode number and creation time of a folder, which identify it even after a rename. They ensure that only folders
 /// that this component has created are ever deleted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-struct Identity(u64, Option<SystemTime>);
+struct FolderIdentity(u64, Option<SystemTime>);
 
-impl Identity {
-    fn of(path: &Path) -> Option<Self> {
+impl FolderIdentity {
+    fn from_path(path: &Path) -> Option<Self> {
         fs::symlink_metadata(path)
             .ok()
             .map(|folder| Self(folder.ino(), folder.created().ok()))
@@ -54,7 +54,7 @@ impl Identity {
 }
 
 /// The paths of one update.
-struct Places {
+struct ReleasePaths {
     /// The link `DIR/current`.
     link: PathBuf,
     releases: PathBuf,
@@ -68,7 +68,7 @@ struct Places {
     displaced: PathBuf,
 }
 
-impl Places {
+impl ReleasePaths {
     fn new(release: &Release, ticket: &Ticket) -> Self {
         let top = Path::new(release.into.as_deref().unwrap_or_default());
         let version = &release.version;
@@ -85,12 +85,12 @@ impl Places {
         }
     }
 
-    fn of(record: &Record) -> Self {
+    fn from_record(record: &Record) -> Self {
         Self::new(&record.release, &record.ticket)
     }
 
     /// Fails if `releases` is a link, or if `current` exists and is not a link.
-    fn check(&self) -> Result<(), String> {
+    fn check_layout(&self) -> Result<(), String> {
         if self.releases.is_symlink() {
             return Err(format!(
                 "{} is a link, through which nothing is written: replace it",
@@ -108,21 +108,25 @@ impl Places {
     }
 }
 
-impl Kind for Plain {
+impl UpdateKind for PlainArchive {
     fn prepare(
         &self,
-        context: &mut Bench,
+        context: &mut StepContext,
         ticket: &Ticket,
         new: &Release,
         current: Option<&Record>,
     ) -> Result<Findings, String> {
-        let paths = Places::new(new, ticket);
-        paths.check()?;
-        refuse_shared(context, new)?;
+        let paths = ReleasePaths::new(new, ticket);
+        paths.check_layout()?;
+        refuse_shared_folder(context, new)?;
 
         let link = fs::read_link(&paths.link).ok();
-        let displaced = Identity::of(&paths.installed);
-        let old = paths.link.canonicalize().ok().and_then(|folder| Identity::of(&folder));
+        let displaced = FolderIdentity::from_path(&paths.installed);
+        let old = paths
+            .link
+            .canonicalize()
+            .ok()
+            .and_then(|folder| FolderIdentity::from_path(&folder));
         let linked_version = link
             .as_ref()
             .and_then(|link| link.file_name())
@@ -133,14 +137,14 @@ impl Kind for Plain {
                 && (&old.version, &old.artifact, old.keep_top) == (&new.version, &new.artifact, new.keep_top)
         };
         if !new.force && current.is_some_and(is_same) && link.as_ref() == Some(&paths.target) && displaced.is_some() {
-            return Ok(findings(
+            return Ok(build_findings(
                 linked_version,
                 true,
-                &Details { link, new: None, displaced, old },
+                &PlainDetails { link, new: None, displaced, old },
             ));
         }
 
-        if displaced.is_some_and(|folder| !owned(context).contains(&folder)) {
+        if displaced.is_some_and(|folder| !owned_folders(context).contains(&folder)) {
             let folder = paths.installed.display();
             if !new.force {
                 return Err(format!(
@@ -159,62 +163,65 @@ impl Kind for Plain {
         }
 
         let partial = paths.releases.join(".unpacking");
-        let is_wrapper = |top: &Path| !new.keep_top && !LAYOUT.iter().any(|name| top.ends_with(name));
-        store(context, new, &partial, &paths.staged, is_wrapper)?;
+        let is_wrapper = |top: &Path| !new.keep_top && !LAYOUT_FOLDERS.iter().any(|name| top.ends_with(name));
+        download_and_unpack(context, new, &partial, &paths.staged, is_wrapper)?;
 
-        let staged = Identity::of(&paths.staged);
-        set_owned(context, &Vec::from_iter(owned(context).into_iter().chain(staged)))?;
-        Ok(findings(
+        let staged = FolderIdentity::from_path(&paths.staged);
+        save_owned_folders(
+            context,
+            &Vec::from_iter(owned_folders(context).into_iter().chain(staged)),
+        )?;
+        Ok(build_findings(
             linked_version,
             false,
-            &Details { link, new: staged, displaced, old },
+            &PlainDetails { link, new: staged, displaced, old },
         ))
     }
 
-    fn confirm(&self, _: &mut Bench, record: &Record) -> Result<(), String> {
-        let paths = Places::of(record);
-        let Details { link, new, displaced, .. } = details(record)?;
-        paths.check()?;
+    fn confirm_unchanged(&self, _: &mut StepContext, record: &Record) -> Result<(), String> {
+        let paths = ReleasePaths::from_record(record);
+        let PlainDetails { link, new, displaced, .. } = read_details(record)?;
+        paths.check_layout()?;
         let found = (
             fs::read_link(&paths.link).ok(),
-            Identity::of(&paths.staged),
-            Identity::of(&paths.installed),
+            FolderIdentity::from_path(&paths.staged),
+            FolderIdentity::from_path(&paths.installed),
         );
         if found == (link, new, displaced) {
             Ok(())
         } else {
-            Err(changed(record))
+            Err(changed_error(record))
         }
     }
 
-    fn footprint(&self, _: &mut Bench, record: &Record) -> Result<Footprint, String> {
-        let Places { link, releases, .. } = Places::of(record);
+    fn footprint(&self, _: &mut StepContext, record: &Record) -> Result<Footprint, String> {
+        let ReleasePaths { link, releases, .. } = ReleasePaths::from_record(record);
         Ok(Footprint {
             folders: vec![link, releases.canonicalize().unwrap_or(releases)],
             ..Footprint::default()
         })
     }
 
-    fn install(&self, context: &mut Bench, record: &Record) -> Result<(), String> {
-        let paths = Places::of(record);
-        paths.check()?;
+    fn install(&self, context: &mut StepContext, record: &Record) -> Result<(), String> {
+        let paths = ReleasePaths::from_record(record);
+        paths.check_layout()?;
 
-        if Identity::of(&paths.installed).is_some() {
+        if FolderIdentity::from_path(&paths.installed).is_some() {
             paths.rename(&paths.installed, &paths.displaced)?;
         }
         paths.rename(&paths.staged, &paths.installed)?;
 
-        context.shell.say(&format!(
+        context.shell.log(&format!(
             "pointing {} at {}",
             paths.link.display(),
             paths.target.display()
         ));
-        point(&paths.link, Some(&paths.target))
+        set_link(&paths.link, Some(&paths.target))
     }
 
-    fn confirm_way_back(&self, _: &mut Bench, record: &Record) -> Result<(), String> {
-        let paths = Places::of(record);
-        let Details { link, old, .. } = details(record)?;
+    fn confirm_restorable(&self, _: &mut StepContext, record: &Record) -> Result<(), String> {
+        let paths = ReleasePaths::from_record(record);
+        let PlainDetails { link, old, .. } = read_details(record)?;
         let (Some(link), Some(_)) = (link, old) else {
             return Ok(());
         };
@@ -227,27 +234,27 @@ impl Kind for Plain {
         Err(format!("{} is gone: update to its version again", folder.display()))
     }
 
-    fn restore(&self, _: &mut Bench, record: &Record) -> Result<(), String> {
-        let paths = Places::of(record);
-        let Details { link, new, .. } = details(record)?;
-        paths.check()?;
-        point(&paths.link, link.as_deref())?;
+    fn restore(&self, _: &mut StepContext, record: &Record) -> Result<(), String> {
+        let paths = ReleasePaths::from_record(record);
+        let PlainDetails { link, new, .. } = read_details(record)?;
+        paths.check_layout()?;
+        set_link(&paths.link, link.as_deref())?;
 
-        if new.is_some() && Identity::of(&paths.installed) == new {
+        if new.is_some() && FolderIdentity::from_path(&paths.installed) == new {
             paths.rename(&paths.installed, &paths.staged)?;
         }
-        if Identity::of(&paths.displaced).is_some() {
+        if FolderIdentity::from_path(&paths.displaced).is_some() {
             paths.rename(&paths.displaced, &paths.installed)?;
         }
         Ok(())
     }
 
-    fn check(&self, _: &mut Bench, record: &Record, side: Side) -> Result<(), String> {
-        let Places { link, target, .. } = Places::of(record);
+    fn check_health(&self, _: &mut StepContext, record: &Record, side: Side) -> Result<(), String> {
+        let ReleasePaths { link, target, .. } = ReleasePaths::from_record(record);
         let target = if side == Side::New {
             target
         } else {
-            details::<Details>(record)?.link.unwrap_or_default()
+            read_details::<PlainDetails>(record)?.link.unwrap_or_default()
         };
         if fs::read_link(&link).is_ok_and(|found| found == target) && link.is_dir() {
             return Ok(());
@@ -259,13 +266,13 @@ impl Kind for Plain {
         ))
     }
 
-    fn prune(&self, context: &mut Bench, kept: &[&Record]) -> Result<(), String> {
-        let Some(paths) = kept.first().copied().map(Places::of) else {
+    fn prune(&self, context: &mut StepContext, kept: &[&Record]) -> Result<(), String> {
+        let Some(paths) = kept.first().copied().map(ReleasePaths::from_record) else {
             return Ok(());
         };
         let kept_details = kept
             .iter()
-            .map(|record| details::<Details>(record))
+            .map(|record| read_details::<PlainDetails>(record))
             .collect::<Result<Vec<_>, _>>()?;
         let needed = Vec::from_iter(
             kept_details
@@ -274,11 +281,11 @@ impl Kind for Plain {
                 .flatten(),
         );
 
-        let owned = owned(context);
+        let owned = owned_folders(context);
         let mut staying = Vec::new();
-        for name in list(&paths.releases).map_err(cannot("read", &paths.releases))? {
+        for name in list_names(&paths.releases).map_err(cannot("read", &paths.releases))? {
             let path = paths.releases.join(name);
-            match Identity::of(&path).filter(|folder| owned.contains(folder)) {
+            match FolderIdentity::from_path(&path).filter(|folder| owned.contains(folder)) {
                 Some(folder) if needed.contains(&folder) => staying.push(folder),
                 Some(_) => {
                     // The folder is renamed first, so that a half-deleted release never keeps its version's name.
@@ -292,26 +299,26 @@ impl Kind for Plain {
             }
         }
 
-        set_owned(context, &staying)
+        save_owned_folders(context, &staying)
     }
 }
 
 /// Returns the folders that this component has created, and may therefore delete.
-fn owned(context: &Bench) -> Vec<Identity> {
-    reserved::read(&context.component.state("folders"))
+fn owned_folders(context: &StepContext) -> Vec<FolderIdentity> {
+    reserved::read(&context.component.state_file("folders"))
         .ok()
         .flatten()
         .unwrap_or_default()
 }
 
-fn set_owned(context: &Bench, folders: &[Identity]) -> Result<(), String> {
-    let path = context.component.state("folders");
+fn save_owned_folders(context: &StepContext, folders: &[FolderIdentity]) -> Result<(), String> {
+    let path = context.component.state_file("folders");
     reserved::write(&path, &folders).map_err(cannot("write", &path))
 }
 
 /// Fails if another component is installed in the same folder, or if the new folder lies among another component's
 /// releases, which get deleted.
-fn refuse_shared(context: &Bench, new: &Release) -> Result<(), String> {
+fn refuse_shared_folder(context: &StepContext, new: &Release) -> Result<(), String> {
     let folder = |release: &Release| {
         release
             .into
@@ -319,7 +326,7 @@ fn refuse_shared(context: &Bench, new: &Release) -> Result<(), String> {
             .map(|path| Path::new(path).canonicalize().unwrap_or(path.into()))
     };
 
-    let components = Component::all(context.component.data()).unwrap_or_default();
+    let components = ComponentFolder::all(context.component.data()).unwrap_or_default();
     for other in components.iter().filter(|component| component.name() != new.name) {
         let records = other.records().unwrap_or_default();
         let theirs = current(&records).and_then(|record| folder(&record.release));

@@ -8,8 +8,8 @@ use std::thread;
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::steps::kind::Bench;
-use crate::steps::shell::{Mode, Shell, tool};
+use crate::steps::kind::StepContext;
+use crate::steps::shell::{OutputMode, Shell, tool_command};
 
 /// The parts of the output of `docker container inspect` that updates need.
 #[derive(Debug, Deserialize)]
@@ -20,8 +20,8 @@ pub(in crate::steps) struct Container {
     /// The id of the container's image.
     pub(super) image: String,
     pub(super) restart_count: u64,
-    state: State,
-    config: Config,
+    state: ContainerState,
+    config: ContainerConfig,
     host_config: HostConfig,
     /// The complete JSON that Docker has printed for this container.
     #[serde(skip)]
@@ -30,29 +30,29 @@ pub(in crate::steps) struct Container {
 
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct State {
+struct ContainerState {
     status: String,
     exit_code: i64,
-    health: Option<Health>,
+    health: Option<ContainerHealth>,
 }
 
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Health {
+struct ContainerHealth {
     status: String,
-    log: Option<Vec<Probe>>,
+    log: Option<Vec<HealthProbe>>,
 }
 
 /// One run of a container's `HEALTHCHECK`.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Probe {
+struct HealthProbe {
     output: String,
 }
 
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Config {
+struct ContainerConfig {
     image: String,
 }
 
@@ -73,12 +73,16 @@ struct RestartPolicy {
 impl Container {
     /// Returns the container with exactly this name or id.
     pub(in crate::steps) fn find(shell: &mut Shell, wanted: &str) -> Result<Option<Self>, String> {
-        let ended = shell.execute("docker", &mut docker(&["container", "inspect", wanted]), Mode::Asked)?;
-        if !ended.status.success() && ended.error.to_lowercase().contains("no such container") {
+        let ended = shell.execute(
+            "docker",
+            &mut docker(&["container", "inspect", wanted]),
+            OutputMode::Captured,
+        )?;
+        if !ended.status.success() && ended.stderr.to_lowercase().contains("no such container") {
             return Ok(None);
         }
 
-        let found = Self::parse(&ended.success("docker inspect")?)?;
+        let found = Self::parse(&ended.into_result("docker inspect")?)?;
         // The match is checked, because Docker also takes a name such as `db` for the prefix of an id.
         Ok(found
             .into_iter()
@@ -87,7 +91,7 @@ impl Container {
 
     /// Returns all containers, ordered by id.
     pub(super) fn all(shell: &mut Shell) -> Result<Vec<Self>, String> {
-        let ids = ask(shell, &mut docker(&["ps", "--all", "--quiet", "--no-trunc"]))?;
+        let ids = run_docker(shell, &mut docker(&["ps", "--all", "--quiet", "--no-trunc"]))?;
         let mut ids = Vec::from_iter(ids.lines());
         ids.sort_unstable();
 
@@ -95,8 +99,12 @@ impl Container {
         for batch in ids.chunks(100) {
             // The exit status is ignored: the command fails if a container has been removed since, but still prints the
             // others.
-            let ended = shell.execute("docker", docker(&["container", "inspect"]).args(batch), Mode::Asked)?;
-            containers.extend(Self::parse(&ended.out)?);
+            let ended = shell.execute(
+                "docker",
+                docker(&["container", "inspect"]).args(batch),
+                OutputMode::Captured,
+            )?;
+            containers.extend(Self::parse(&ended.stdout)?);
         }
         Ok(containers)
     }
@@ -121,7 +129,7 @@ impl Container {
     }
 
     /// Returns whether the container was started with `--rm`, so that stopping it deletes it.
-    pub(super) fn is_temporary(&self) -> bool {
+    pub(super) fn is_auto_removed(&self) -> bool {
         self.host_config.auto_remove
     }
 
@@ -130,7 +138,7 @@ impl Container {
     }
 
     /// Returns the container's restart policy in the form that `--restart` takes.
-    pub(super) fn policy(&self) -> String {
+    pub(super) fn restart_policy(&self) -> String {
         match &self.host_config.restart_policy {
             RestartPolicy { name, .. } if name.is_empty() => "no".to_owned(),
             RestartPolicy { name, maximum_retry_count: 0 } => name.clone(),
@@ -139,10 +147,10 @@ impl Container {
     }
 
     /// Fails unless the container is running and, if it has a `HEALTHCHECK`, healthy.
-    pub(super) fn judge(&self) -> Result<(), String> {
+    pub(super) fn check_health(&self) -> Result<(), String> {
         match (&*self.state.status, &self.state.health) {
             ("exited" | "restarting", _) => Err(format!("the container exited with code {}", self.state.exit_code)),
-            ("running", Some(Health { status, log })) if !matches!(&**status, "healthy" | "none" | "") => {
+            ("running", Some(ContainerHealth { status, log })) if !matches!(&**status, "healthy" | "none" | "") => {
                 let last_probe = log.iter().flatten().last();
                 let last_line = last_probe.and_then(|probe| probe.output.trim().lines().last());
                 let detail = last_line.map(|line| format!(": {line}")).unwrap_or_default();
@@ -155,29 +163,29 @@ impl Container {
 }
 
 pub(in crate::steps) fn docker(arguments: &[&str]) -> Command {
-    tool("docker", arguments)
+    tool_command("docker", arguments)
 }
 
 /// Runs a Docker command, and returns its trimmed output. The error is Docker's message, without the usage hints.
-pub(in crate::steps) fn ask(shell: &mut Shell, command: &mut Command) -> Result<String, String> {
+pub(in crate::steps) fn run_docker(shell: &mut Shell, command: &mut Command) -> Result<String, String> {
     let name = format!("docker {}", command.get_args().next().unwrap_or_default().display());
-    let mut ended = shell.execute(&name, command, Mode::Asked)?;
+    let mut ended = shell.execute(&name, command, OutputMode::Captured)?;
 
     let is_cause = |line: &&str| !line.contains("--help'") && !line.starts_with("Usage:");
-    ended.error = ended.error.lines().filter(is_cause).collect::<Vec<_>>().join("\n");
-    Ok(ended.success(&name)?.trim().to_owned())
+    ended.stderr = ended.stderr.lines().filter(is_cause).collect::<Vec<_>>().join("\n");
+    Ok(ended.into_result(&name)?.trim().to_owned())
 }
 
 /// Sends a POST request to the engine's API, and returns the JSON of the response.
-pub(super) fn post(context: &mut Bench, path: &str, body: &Value) -> Result<Value, String> {
-    let response = send(context, "POST", path, &body.to_string())?;
+pub(super) fn post(context: &mut StepContext, path: &str, body: &Value) -> Result<Value, String> {
+    let response = send_request(context, "POST", path, &body.to_string())?;
 
     let content = response
         .split_once("\r\n\r\n")
         .and_then(|(_, content)| serde_json::from_str(content).ok());
     let content: Value = content.unwrap_or_default();
 
-    if status(&response).starts_with('2') {
+    if status_code(&response).starts_with('2') {
         return Ok(content);
     }
     let message = content["message"].as_str().or(response.lines().next());
@@ -185,11 +193,11 @@ pub(super) fn post(context: &mut Bench, path: &str, body: &Value) -> Result<Valu
 }
 
 /// Returns whether a path exists in a container, including its volumes. The container need not be running.
-pub(super) fn has_path(context: &mut Bench, id: &str, path: &str) -> Result<bool, String> {
+pub(super) fn has_path(context: &mut StepContext, id: &str, path: &str) -> Result<bool, String> {
     let url = format!("/containers/{id}/archive?path={}", percent_encode(path));
-    let response = send(context, "HEAD", &url, "")?;
+    let response = send_request(context, "HEAD", &url, "")?;
 
-    match status(&response) {
+    match status_code(&response) {
         "200" => Ok(true),
         "404" => Ok(false),
         _ => Err(format!(
@@ -210,23 +218,23 @@ pub(super) fn percent_encode(text: &str) -> String {
 /// The command's input stays open until the command exits, which it does when the engine has responded. At the end of
 /// its input, it would close its half of the connection, and an engine with the containerd image store would then
 /// cancel the request.
-fn send(context: &mut Bench, method: &str, path: &str, body: &str) -> Result<String, String> {
+fn send_request(context: &mut StepContext, method: &str, path: &str, body: &str) -> Result<String, String> {
     let head = format!("{method} {path} HTTP/1.0\r\nHost: docker\r\nContent-Type: application/json\r\n");
     let request = format!("{head}Content-Length: {}\r\n\r\n{body}", body.len());
 
     let (input, writer) = io::pipe().map_err(|error| format!("cannot write a request for Docker: {error}"))?;
-    context.shell.feed(input);
+    context.shell.set_next_input(input);
 
     thread::scope(|scope| {
         // A thread writes the request, because it may not fit into the pipe. A write error is ignored, because a
         // command that does not read its input reports the failure itself.
         scope.spawn(|| (&writer).write_all(request.as_bytes()));
-        ask(&mut context.shell, &mut docker(&["system", "dial-stdio"]))
+        run_docker(&mut context.shell, &mut docker(&["system", "dial-stdio"]))
     })
 }
 
 /// Returns the status code of an HTTP response.
-fn status(response: &str) -> &str {
+fn status_code(response: &str) -> &str {
     response.split_whitespace().nth(1).unwrap_or_default()
 }
 
@@ -249,7 +257,7 @@ mod tests {
     fn a_container_must_run_and_pass_its_own_check() {
         let judge = |status: &str, health: Value| {
             container(&json!({ "Status": status, "ExitCode": 3, "Health": health }))
-                .judge()
+                .check_health()
                 .err()
                 .unwrap_or_default()
         };
@@ -265,7 +273,7 @@ mod tests {
         assert_eq!(judge("restarting", Value::Null), "the container exited with code 3");
 
         assert_eq!(
-            container(&json!({ "Status": "paused", "ExitCode": 0 })).policy(),
+            container(&json!({ "Status": "paused", "ExitCode": 0 })).restart_policy(),
             "on-failure:7"
         );
     }

@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use super::docker::{Container, has_path};
 use super::inherit::{is_anonymous, items, text};
-use crate::steps::kind::Bench;
+use crate::steps::kind::StepContext;
 
 /// A mount that only the new container has, and that lies within an inherited mount.
 struct NestedMount<'a> {
@@ -20,7 +20,12 @@ struct NestedMount<'a> {
 
 /// Warns of each nested mount. Fails if an anonymous volume would hide an existing path, unless the update is forced.
 /// `trial` is a container that was created with the new options, but never started.
-pub(super) fn check(context: &mut Bench, new: &Release, old: &Container, trial: &Container) -> Result<(), String> {
+pub(super) fn check_nested_mounts(
+    context: &mut StepContext,
+    new: &Release,
+    old: &Container,
+    trial: &Container,
+) -> Result<(), String> {
     for NestedMount { path, inherited_path, is_anonymous } in nested_mounts(&old.whole, &trial.whole) {
         let place = format!("the new volume at {path} lies within the inherited {inherited_path}");
 

@@ -4,16 +4,16 @@
 use control::model::release::Release;
 use serde::{Deserialize, Serialize};
 
-use super::docker::{Container, ask, docker};
-use crate::steps::kind::Bench;
+use super::docker::{Container, docker, run_docker};
+use crate::steps::kind::StepContext;
 use crate::steps::{cannot, reserved};
 
 /// The most images that are remembered for a later `prune`.
-const USED_MAX: usize = 1000;
+const USED_IMAGES_MAX: usize = 1000;
 
 /// An image that the component has used.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(super) struct Used {
+pub(super) struct UsedImage {
     pub(super) name: String,
     pub(super) id: String,
 }
@@ -23,12 +23,12 @@ pub(super) fn name(release: &Release) -> &str {
 }
 
 /// Returns the id of a local image. Fails if the host has no such image.
-pub(super) fn id(context: &mut Bench, image: &str) -> Result<String, String> {
+pub(super) fn local_id(context: &mut StepContext, image: &str) -> Result<String, String> {
     inspect(context, image, "{{.Id}}")
 }
 
-fn inspect(context: &mut Bench, image: &str, format: &str) -> Result<String, String> {
-    ask(
+fn inspect(context: &mut StepContext, image: &str, format: &str) -> Result<String, String> {
+    run_docker(
         &mut context.shell,
         &mut docker(&["image", "inspect", "--format", format, image]),
     )
@@ -36,30 +36,30 @@ fn inspect(context: &mut Bench, image: &str, format: &str) -> Result<String, Str
 
 /// Loads the image from the release's file, or else pulls it, and checks its architecture. Returns the image's id.
 /// `old` is the container that will be replaced.
-pub(super) fn obtain(context: &mut Bench, new: &Release, old: Option<&Container>) -> Result<String, String> {
+pub(super) fn obtain(context: &mut StepContext, new: &Release, old: Option<&Container>) -> Result<String, String> {
     let name = name(new);
     if let Some(artifact) = &new.artifact {
         let file = context.download(artifact)?;
-        context.shell.say("loading the image");
-        let output = ask(&mut context.shell, docker(&["load", "--quiet", "--input"]).arg(file))?;
+        context.shell.log("loading the image");
+        let output = run_docker(&mut context.shell, docker(&["load", "--quiet", "--input"]).arg(file))?;
         let loaded: Vec<&str> = output
             .lines()
             .filter_map(|line| line.strip_prefix("Loaded ")?.rsplit(' ').next())
             .collect();
 
         // Check that the file really had this image, because the host may have an older image of the same name.
-        let named_id = id(context, name).ok();
-        if named_id.is_none() || !loaded.iter().any(|image| id(context, image).ok() == named_id) {
+        let named_id = local_id(context, name).ok();
+        if named_id.is_none() || !loaded.iter().any(|image| local_id(context, image).ok() == named_id) {
             return Err(format!(
                 "the file has {}, not {name}: change --image",
                 loaded.join(", ")
             ));
         }
     } else {
-        context.shell.say(&format!("pulling {name}"));
-        if let Err(error) = ask(&mut context.shell, &mut docker(&["pull", "--quiet", name])) {
+        context.shell.log(&format!("pulling {name}"));
+        if let Err(error) = run_docker(&mut context.shell, &mut docker(&["pull", "--quiet", name])) {
             let failure = format!("cannot pull {name}: {error}");
-            let fallback_id = id(context, name).map_err(|_| &failure)?;
+            let fallback_id = local_id(context, name).map_err(|_| &failure)?;
             // A local image of this name is the fallback. But if it came from a registry and is already running, an
             // update to a tag such as `latest` would succeed without changing anything.
             let is_running = old.is_some_and(|old| old.image == fallback_id);
@@ -71,7 +71,7 @@ pub(super) fn obtain(context: &mut Bench, new: &Release, old: Option<&Container>
     }
 
     let image_architecture = inspect(context, name, "{{.Architecture}}")?;
-    let host_architecture = ask(
+    let host_architecture = run_docker(
         &mut context.shell,
         &mut docker(&["version", "--format={{.Server.Arch}}"]),
     )?;
@@ -83,57 +83,57 @@ pub(super) fn obtain(context: &mut Bench, new: &Release, old: Option<&Container>
         ));
     }
 
-    id(context, name)
+    local_id(context, name)
 }
 
 /// Returns the remembered images, oldest first.
-fn used(context: &Bench) -> Vec<Used> {
-    reserved::read(&context.component.state("images"))
+fn used_images(context: &StepContext) -> Vec<UsedImage> {
+    reserved::read(&context.component.state_file("images"))
         .ok()
         .flatten()
         .unwrap_or_default()
 }
 
-fn set_used(context: &Bench, images: &[Used]) -> Result<(), String> {
-    let path = context.component.state("images");
-    let newest = &images[images.len().saturating_sub(USED_MAX)..];
+fn save_used_images(context: &StepContext, images: &[UsedImage]) -> Result<(), String> {
+    let path = context.component.state_file("images");
+    let newest = &images[images.len().saturating_sub(USED_IMAGES_MAX)..];
     reserved::write(&path, &newest).map_err(cannot("write", &path))
 }
 
 /// Adds an image to the remembered ones, unless it is there already.
-pub(super) fn note(context: &Bench, image: Used) -> Result<(), String> {
-    let known = used(context);
+pub(super) fn remember(context: &StepContext, image: UsedImage) -> Result<(), String> {
+    let known = used_images(context);
     if known.contains(&image) {
         Ok(())
     } else {
-        set_used(context, &[known, vec![image]].concat())
+        save_used_images(context, &[known, vec![image]].concat())
     }
 }
 
 /// Removes the remembered images that no container uses. Stopped containers count too, so the images that a rollback
 /// needs stay.
-pub(super) fn prune(context: &mut Bench) -> Result<(), String> {
+pub(super) fn prune(context: &mut StepContext) -> Result<(), String> {
     let mut staying = Vec::new();
-    for image in used(context) {
+    for image in used_images(context) {
         let filter = format!("--filter=ancestor={}", image.id);
-        let users = ask(&mut context.shell, &mut docker(&["ps", "--all", "--quiet", &filter]));
+        let users = run_docker(&mut context.shell, &mut docker(&["ps", "--all", "--quiet", &filter]));
         let Ok(tag_count) = inspect(context, &image.id, "{{len .RepoTags}}") else {
             continue;
         };
 
         // The remembered name may refer to another image by now. This image is then removed by its id, but only if it
         // has no tags, which would be somebody else's.
-        let has_name = id(context, &image.name).is_ok_and(|id| id == image.id);
+        let has_name = local_id(context, &image.name).is_ok_and(|id| id == image.id);
         let reference = if has_name { &image.name } else { &image.id };
 
         let is_in_use = !users?.is_empty();
         let has_foreign_tags = !has_name && tag_count != "0";
-        if is_in_use || has_foreign_tags || ask(&mut context.shell, &mut docker(&["rmi", reference])).is_err() {
+        if is_in_use || has_foreign_tags || run_docker(&mut context.shell, &mut docker(&["rmi", reference])).is_err() {
             staying.push(image);
         } else {
-            context.shell.say(&format!("removed the image {reference}"));
+            context.shell.log(&format!("removed the image {reference}"));
         }
     }
 
-    set_used(context, &staying)
+    save_used_images(context, &staying)
 }

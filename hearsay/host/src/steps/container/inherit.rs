@@ -9,11 +9,11 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::options::Options;
+use super::options::RunOptions;
 
 /// The settings that an option may set to their default value, with those options. The JSON alone would not show that
 /// the user has set them.
-const EXPLICIT: [(&str, &[&str]); 9] = [
+const EXPLICIT_SETTINGS: [(&str, &[&str]); 9] = [
     ("RestartPolicy", &["--restart"]),
     ("User", &["--user", "-u"]),
     ("WorkingDir", &["--workdir", "-w"]),
@@ -25,8 +25,9 @@ const EXPLICIT: [(&str, &[&str]); 9] = [
     ("LogConfig", &["--log-driver"]),
 ];
 
-/// The settings that `Comparison::settings` skips, because they are compared separately or apply to only one container.
-const SPECIAL: [&str; 19] = [
+/// The settings that `ContainerComparison::inherit_settings` skips, because they are compared separately or apply to
+/// only one container.
+const SKIPPED_SETTINGS: [&str; 19] = [
     "AttachStderr",
     "AttachStdin",
     "AttachStdout",
@@ -49,7 +50,7 @@ const SPECIAL: [&str; 19] = [
 ];
 
 /// The lists and maps that options add to, rather than replace, as JSON pointers within `HostConfig`.
-const CUMULATIVE: [&str; 12] = [
+const CUMULATIVE_SETTINGS: [&str; 12] = [
     "/CapAdd",
     "/CapDrop",
     "/DeviceCgroupRules",
@@ -65,11 +66,11 @@ const CUMULATIVE: [&str; 12] = [
 ];
 
 /// The prefixes of labels by which a tool recognises its own containers. These labels are not inherited.
-const FOREIGN_LABELS: [&str; 2] = ["hearsay.", "com.docker.compose."];
+const TOOL_LABEL_PREFIXES: [&str; 2] = ["hearsay.", "com.docker.compose."];
 
 /// The full configuration of a container, as request bodies for Docker's API. It may contain secrets.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct Blueprint {
+pub(super) struct ContainerBlueprint {
     /// The body of the request that creates the container.
     pub(super) create: Value,
     /// The further networks to connect afterwards, each with its endpoint settings.
@@ -78,12 +79,12 @@ pub(super) struct Blueprint {
 
 /// The output of `docker inspect` for the old and the new container. Each `_bare` field describes a container of the
 /// same image without any options, and so shows which settings are only defaults.
-pub(super) struct Comparison<'a> {
+pub(super) struct ContainerComparison<'a> {
     pub(super) old: &'a Value,
     pub(super) old_bare: &'a Value,
     pub(super) new: &'a Value,
     pub(super) new_bare: &'a Value,
-    pub(super) options: &'a Options<'a>,
+    pub(super) options: &'a RunOptions<'a>,
     /// True if the update has `--inherit`. Networks that cannot be inherited are then left out of the additions.
     pub(super) is_inheriting: bool,
 }
@@ -103,7 +104,7 @@ pub(super) fn text(value: &Value) -> &str {
 }
 
 /// Appends an item to a JSON array. Any other value counts as an empty array.
-fn push(list: &mut Value, item: Value) {
+fn push_item(list: &mut Value, item: Value) {
     *list = items(list).cloned().chain([item]).collect();
 }
 
@@ -116,11 +117,12 @@ fn is_unset(value: &Value) -> bool {
     }
 }
 
-fn is_same(a: &Value, b: &Value) -> bool {
+fn is_equivalent(a: &Value, b: &Value) -> bool {
     a == b || is_unset(a) && is_unset(b)
 }
 
-/// Returns the key of an entry in one of the `CUMULATIVE` lists. A new entry replaces an old one with the same key.
+/// Returns the key of an entry in one of the `CUMULATIVE_SETTINGS` lists. A new entry replaces an old one with the same
+/// key.
 fn entry_key(list: &str, entry: &Value) -> String {
     let whole = text(entry);
     let before = |separators: &[char]| text(entry).split(separators).next().unwrap_or_default();
@@ -135,9 +137,9 @@ fn entry_key(list: &str, entry: &Value) -> String {
     .to_owned()
 }
 
-impl Blueprint {
+impl ContainerBlueprint {
     /// Returns the configuration of an existing container, given its output of `docker inspect`.
-    pub(super) fn of(container: &Value) -> Self {
+    pub(super) fn from_inspection(container: &Value) -> Self {
         let mut create = container["Config"].clone();
         create["HostConfig"] = container["HostConfig"].clone();
         if !has_own_hostname(container) {
@@ -146,22 +148,22 @@ impl Blueprint {
 
         let mut blueprint = Self { create, networks: Vec::new() };
         for (name, _) in fields(&container["NetworkSettings"]["Networks"]) {
-            blueprint.connect(container, name);
+            blueprint.add_network(container, name);
         }
         blueprint
     }
 
-    /// Like [`of`](Self::of), but also reuses the container's anonymous volumes.
-    pub(super) fn copying(container: &Value) -> Self {
-        let mut blueprint = Self::of(container);
+    /// Like [`from_inspection`](Self::of), but also reuses the container's anonymous volumes.
+    pub(super) fn with_anonymous_volumes(container: &Value) -> Self {
+        let mut blueprint = Self::from_inspection(container);
         for mount in items(&container["Mounts"]).filter(|mount| is_anonymous(container, mount)) {
-            blueprint.mount(container, mount);
+            blueprint.add_mount(container, mount);
         }
         blueprint
     }
 
     /// Returns the network mode: the name of the first network, or `host`, `none` or `container:ID`.
-    fn mode(&self) -> &str {
+    fn network_mode(&self) -> &str {
         match text(&self.create["HostConfig"]["NetworkMode"]) {
             "default" => "bridge",
             mode => mode,
@@ -169,7 +171,7 @@ impl Blueprint {
     }
 
     /// Returns the endpoint settings for a network, or `None` if the blueprint does not have that network.
-    fn endpoint(&mut self, network: &str) -> Option<&mut Value> {
+    fn endpoint_mut(&mut self, network: &str) -> Option<&mut Value> {
         let further = self
             .networks
             .iter_mut()
@@ -183,7 +185,7 @@ impl Blueprint {
     }
 
     /// Adds one of `container`'s networks, with its aliases and other endpoint settings.
-    fn connect(&mut self, container: &Value, name: &str) {
+    fn add_network(&mut self, container: &Value, name: &str) {
         let network = &container["NetworkSettings"]["Networks"][name];
         let aliases = items(&network["Aliases"]).filter(|alias| !is_short_id(container, text(alias)));
         let mut endpoint = json!({ "Aliases": Vec::from_iter(aliases) });
@@ -191,8 +193,8 @@ impl Blueprint {
             endpoint[key] = network[key].clone();
         }
 
-        if name == self.mode() || network["NetworkID"] == self.mode() {
-            let mode = self.mode().to_owned();
+        if name == self.network_mode() || network["NetworkID"] == self.network_mode() {
+            let mode = self.network_mode().to_owned();
             self.create["NetworkingConfig"] = json!({ "EndpointsConfig": { mode: endpoint } });
         } else {
             self.networks.push((name.to_owned(), endpoint));
@@ -200,7 +202,7 @@ impl Blueprint {
     }
 
     /// Adds one of `container`'s mounts. It replaces an anonymous volume at the same destination.
-    fn mount(&mut self, container: &Value, mount: &Value) {
+    fn add_mount(&mut self, container: &Value, mount: &Value) {
         let source_config = &container["HostConfig"];
         let host_config = &mut self.create["HostConfig"];
         let destination = &mount["Destination"];
@@ -210,17 +212,17 @@ impl Blueprint {
             .collect();
 
         if let Some(bind) = items(&source_config["Binds"]).find(|bind| is_bind_at(bind, destination)) {
-            push(&mut host_config["Binds"], bind.clone());
+            push_item(&mut host_config["Binds"], bind.clone());
         } else if let Some(spec) = items(&source_config["Mounts"]).find(|spec| spec["Target"] == *destination) {
             let mut spec = spec.clone();
             if mount["Type"] == "volume" {
                 spec["Source"] = mount["Name"].clone();
             }
-            push(&mut host_config["Mounts"], spec);
+            push_item(&mut host_config["Mounts"], spec);
         } else {
             let mode = if mount["RW"] == false { ":ro" } else { "" };
-            let bind = format!("{}:{}{mode}", source(mount), text(destination));
-            push(&mut host_config["Binds"], bind.into());
+            let bind = format!("{}:{}{mode}", mount_source(mount), text(destination));
+            push_item(&mut host_config["Binds"], bind.into());
         }
     }
 }
@@ -240,7 +242,7 @@ fn has_own_hostname(container: &Value) -> bool {
 }
 
 /// Returns the name of a volume, or the host's path for any other mount.
-fn source(mount: &Value) -> &str {
+fn mount_source(mount: &Value) -> &str {
     text(&mount[if mount["Type"] == "volume" { "Name" } else { "Source" }])
 }
 
@@ -255,7 +257,7 @@ fn is_bind_at(bind: &Value, destination: &Value) -> bool {
 /// Returns whether a mount is an anonymous volume: it has a random name, and no option of the container asks for it.
 pub(super) fn is_anonymous(container: &Value, mount: &Value) -> bool {
     let settings = &container["HostConfig"];
-    let name = source(mount);
+    let name = mount_source(mount);
     let is_named = items(&settings["Binds"]).any(|bind| is_bind_at(bind, &mount["Destination"]))
         || items(&settings["Mounts"]).any(|spec| spec["Source"] == name);
     let is_random = name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit());
@@ -264,7 +266,7 @@ pub(super) fn is_anonymous(container: &Value, mount: &Value) -> bool {
 }
 
 /// Something that only the old container has. It includes no value that may be secret.
-pub(super) enum Addition {
+pub(super) enum InheritedItem {
     /// The name of an environment variable.
     Variable(String),
     /// The key of a label.
@@ -273,7 +275,7 @@ pub(super) enum Addition {
     Other(String),
 }
 
-impl fmt::Display for Addition {
+impl fmt::Display for InheritedItem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Variable(name) => write!(f, "the variable {name}"),
@@ -283,27 +285,27 @@ impl fmt::Display for Addition {
     }
 }
 
-impl Comparison<'_> {
+impl ContainerComparison<'_> {
     /// Returns the new container's configuration, completed with everything that only the old one has, and the list of
     /// these additions.
-    pub(super) fn merge(&self) -> (Blueprint, Vec<Addition>) {
-        let mut blueprint = Blueprint::of(self.new);
-        let others = |descriptions: Vec<String>| descriptions.into_iter().map(Addition::Other);
+    pub(super) fn merge(&self) -> (ContainerBlueprint, Vec<InheritedItem>) {
+        let mut blueprint = ContainerBlueprint::from_inspection(self.new);
+        let others = |descriptions: Vec<String>| descriptions.into_iter().map(InheritedItem::Other);
 
         let mut additions = Vec::new();
-        additions.extend(others(self.mounts(&mut blueprint)));
-        additions.extend(others(self.ports(&mut blueprint)));
-        additions.extend(self.variables(&mut blueprint));
-        additions.extend(others(self.networks(&mut blueprint)));
-        additions.extend(others(self.endpoints(&mut blueprint)));
-        additions.extend(others(self.settings(&mut blueprint)));
-        additions.extend(others(self.entries(&mut blueprint)));
+        additions.extend(others(self.inherit_mounts(&mut blueprint)));
+        additions.extend(others(self.inherit_ports(&mut blueprint)));
+        additions.extend(self.inherit_variables_and_labels(&mut blueprint));
+        additions.extend(others(self.inherit_networks(&mut blueprint)));
+        additions.extend(others(self.inherit_endpoints(&mut blueprint)));
+        additions.extend(others(self.inherit_settings(&mut blueprint)));
+        additions.extend(others(self.inherit_list_entries(&mut blueprint)));
 
         (blueprint, additions)
     }
 
     /// Adds the old tmpfs mounts, volumes and bind mounts whose paths the options leave free.
-    fn mounts(&self, blueprint: &mut Blueprint) -> Vec<String> {
+    fn inherit_mounts(&self, blueprint: &mut ContainerBlueprint) -> Vec<String> {
         let is_taken = |path: &str| {
             !self.new["HostConfig"]["Tmpfs"][path].is_null()
                 || items(&self.new["Mounts"])
@@ -320,16 +322,16 @@ impl Comparison<'_> {
         for mount in items(&self.old["Mounts"]) {
             let path = text(&mount["Destination"]);
             if !is_taken(path) && old_tmpfs[path].is_null() {
-                blueprint.mount(self.old, mount);
+                blueprint.add_mount(self.old, mount);
                 let what = if mount["Type"] == "volume" { "volume" } else { "mount" };
-                descriptions.push(format!("the {what} {} at {path}", source(mount)));
+                descriptions.push(format!("the {what} {} at {path}", mount_source(mount)));
             }
         }
         descriptions
     }
 
     /// Adds the old published and exposed ports, unless the options use the same container port or host port.
-    fn ports(&self, blueprint: &mut Blueprint) -> Vec<String> {
+    fn inherit_ports(&self, blueprint: &mut ContainerBlueprint) -> Vec<String> {
         let new_bindings = &self.new["HostConfig"]["PortBindings"];
         let mut descriptions = Vec::new();
         for (port, bindings) in fields(&self.old["HostConfig"]["PortBindings"]) {
@@ -346,7 +348,7 @@ impl Comparison<'_> {
                 continue;
             }
             for binding in items(bindings).filter(|binding| !taken_ports.contains(&&binding["HostPort"])) {
-                push(
+                push_item(
                     &mut blueprint.create["HostConfig"]["PortBindings"][port],
                     binding.clone(),
                 );
@@ -359,7 +361,7 @@ impl Comparison<'_> {
             let is_lacking = self.old_bare["Config"]["ExposedPorts"][port].is_null()
                 && self.old["HostConfig"]["PortBindings"][port].is_null()
                 && blueprint.create["ExposedPorts"][port].is_null();
-            if is_lacking && !blueprint.mode().starts_with("container:") {
+            if is_lacking && !blueprint.network_mode().starts_with("container:") {
                 blueprint.create["ExposedPorts"][port] = json!({});
                 descriptions.push(format!("the exposed port {port}"));
             }
@@ -368,7 +370,7 @@ impl Comparison<'_> {
     }
 
     /// Adds the old environment variables and labels, unless they came from the old image or the options set them.
-    fn variables(&self, blueprint: &mut Blueprint) -> Vec<Addition> {
+    fn inherit_variables_and_labels(&self, blueprint: &mut ContainerBlueprint) -> Vec<InheritedItem> {
         let non_default = |container: &Value, bare: &Value| -> Vec<String> {
             let is_non_default = |variable: &&Value| items(&bare["Config"]["Env"]).all(|default| default != *variable);
             items(&container["Config"]["Env"])
@@ -395,47 +397,48 @@ impl Comparison<'_> {
                 .filter(|other| name(text(other)) != name(&variable))
                 .cloned()
                 .collect();
-            additions.push(Addition::Variable(name(&variable)));
-            push(environment, variable.into());
+            additions.push(InheritedItem::Variable(name(&variable)));
+            push_item(environment, variable.into());
         }
 
         for (key, value) in fields(&self.old["Config"]["Labels"]) {
             let is_non_default = *value != self.old_bare["Config"]["Labels"][key];
             let is_given = self.new["Config"]["Labels"][key] != self.new_bare["Config"]["Labels"][key];
-            if is_non_default && !is_given && !FOREIGN_LABELS.iter().any(|prefix| key.starts_with(prefix)) {
+            if is_non_default && !is_given && !TOOL_LABEL_PREFIXES.iter().any(|prefix| key.starts_with(prefix)) {
                 blueprint.create["Labels"][key] = value.clone();
-                additions.push(Addition::Label(key.to_owned()));
+                additions.push(InheritedItem::Label(key.to_owned()));
             }
         }
         additions
     }
 
     /// Adds the old networks, and takes over the old network mode if the options name no network.
-    fn networks(&self, blueprint: &mut Blueprint) -> Vec<String> {
-        let old = Blueprint::of(self.old);
+    fn inherit_networks(&self, blueprint: &mut ContainerBlueprint) -> Vec<String> {
+        let old = ContainerBlueprint::from_inspection(self.old);
         let mut descriptions = Vec::new();
         // These modes cannot be combined with any other network.
         let is_exclusive = |mode: &str| matches!(mode, "host" | "none") || mode.starts_with("container:");
         let is_given = !self.options.networks().is_empty();
         let mut new_networks = &self.new["NetworkSettings"]["Networks"];
 
-        if !is_given && old.mode() != blueprint.mode() {
-            blueprint.create["HostConfig"]["NetworkMode"] = old.mode().into();
+        if !is_given && old.network_mode() != blueprint.network_mode() {
+            blueprint.create["HostConfig"]["NetworkMode"] = old.network_mode().into();
             blueprint.create["NetworkingConfig"] = Value::Null;
             new_networks = &Value::Null;
-            descriptions.extend(is_exclusive(old.mode()).then(|| format!("the network {}", old.mode())));
+            descriptions
+                .extend(is_exclusive(old.network_mode()).then(|| format!("the network {}", old.network_mode())));
         }
 
-        if is_exclusive(old.mode()) {
+        if is_exclusive(old.network_mode()) {
             return descriptions;
         }
         for (name, _) in
             fields(&self.old["NetworkSettings"]["Networks"]).filter(|(name, _)| new_networks[name].is_null())
         {
             // The default network is not inherited if the options now name a network, because it only stood in for one.
-            if !(is_given && name == "bridge" && old.mode() == "bridge") {
-                if !is_exclusive(blueprint.mode()) {
-                    blueprint.connect(self.old, name);
+            if !(is_given && name == "bridge" && old.network_mode() == "bridge") {
+                if !is_exclusive(blueprint.network_mode()) {
+                    blueprint.add_network(self.old, name);
                 } else if self.is_inheriting {
                     continue;
                 }
@@ -446,15 +449,15 @@ impl Comparison<'_> {
     }
 
     /// Adds the old aliases, fixed addresses, links and driver options to the networks that both containers have.
-    fn endpoints(&self, blueprint: &mut Blueprint) -> Vec<String> {
+    fn inherit_endpoints(&self, blueprint: &mut ContainerBlueprint) -> Vec<String> {
         let mut descriptions = Vec::new();
         for (network, old) in fields(&self.old["NetworkSettings"]["Networks"]) {
-            let Some(new) = blueprint.endpoint(network) else {
+            let Some(new) = blueprint.endpoint_mut(network) else {
                 continue;
             };
             for alias in items(&old["Aliases"]).filter(|alias| !is_short_id(self.old, text(alias))) {
                 if items(&new["Aliases"]).all(|other| other != alias) {
-                    push(&mut new["Aliases"], alias.clone());
+                    push_item(&mut new["Aliases"], alias.clone());
                     descriptions.push(format!("the alias {} in the network {network}", text(alias)));
                 }
             }
@@ -473,8 +476,9 @@ impl Comparison<'_> {
         descriptions
     }
 
-    /// Adds the old entries of the `CUMULATIVE` lists and maps, unless the options have an entry with the same key.
-    fn entries(&self, blueprint: &mut Blueprint) -> Vec<String> {
+    /// Adds the old entries of the `CUMULATIVE_SETTINGS` lists and maps, unless the options have an entry with the same
+    /// key.
+    fn inherit_list_entries(&self, blueprint: &mut ContainerBlueprint) -> Vec<String> {
         let old = &self.old["HostConfig"];
         let given = &self.new["HostConfig"];
         let mut descriptions = Vec::new();
@@ -489,7 +493,7 @@ impl Comparison<'_> {
         };
         let capabilities = [keys(given, "/CapAdd"), keys(given, "/CapDrop")].concat();
 
-        for list in CUMULATIVE {
+        for list in CUMULATIVE_SETTINGS {
             let settings = &mut blueprint.create["HostConfig"];
             let is_other_driver = list.starts_with("/Log") && settings["LogConfig"]["Type"] != old["LogConfig"]["Type"];
             let mut taken = keys(settings, list);
@@ -511,7 +515,7 @@ impl Comparison<'_> {
             }
 
             for entry in items(old).filter(|entry| !taken.contains(&entry_key(list, entry))) {
-                push(new, entry.clone());
+                push_item(new, entry.clone());
                 descriptions.push(format!("{} in the setting {setting}", entry_key(list, entry)));
             }
             for (key, value) in fields(old).filter(|_| !is_other_driver) {
@@ -526,19 +530,20 @@ impl Comparison<'_> {
 
     /// Adds all remaining settings in which the old container differs from its image's defaults, unless the options set
     /// them.
-    fn settings(&self, blueprint: &mut Blueprint) -> Vec<String> {
+    fn inherit_settings(&self, blueprint: &mut ContainerBlueprint) -> Vec<String> {
         let mut descriptions = Vec::new();
         let is_explicit = |key: &str| {
-            EXPLICIT
+            EXPLICIT_SETTINGS
                 .iter()
                 .any(|(setting, flags)| *setting == key && !self.options.values(flags).is_empty())
                 || key == "Cmd" && !self.options.command.is_empty()
         };
 
         for part in ["Config", "HostConfig"] {
-            for (key, value) in fields(&self.old[part]).filter(|(key, _)| !SPECIAL.contains(&key.as_str())) {
-                let is_given = is_explicit(key) || !is_same(&self.new[part][key], &self.new_bare[part][key]);
-                let is_lacking = !is_same(value, &self.old_bare[part][key]) && !is_same(value, &self.new[part][key]);
+            for (key, value) in fields(&self.old[part]).filter(|(key, _)| !SKIPPED_SETTINGS.contains(&key.as_str())) {
+                let is_given = is_explicit(key) || !is_equivalent(&self.new[part][key], &self.new_bare[part][key]);
+                let is_lacking =
+                    !is_equivalent(value, &self.old_bare[part][key]) && !is_equivalent(value, &self.new[part][key]);
                 if is_lacking && !is_given {
                     let settings = if part == "Config" {
                         &mut blueprint.create
@@ -551,7 +556,7 @@ impl Comparison<'_> {
             }
         }
 
-        let is_shared = blueprint.mode().starts_with("container:");
+        let is_shared = blueprint.network_mode().starts_with("container:");
         if has_own_hostname(self.old) && !has_own_hostname(self.new) && !is_shared {
             blueprint.create["Hostname"] = self.old["Config"]["Hostname"].clone();
             descriptions.push("the setting Hostname".to_owned());
@@ -590,8 +595,8 @@ mod tests {
 
         let merge = |arguments: &[&str]| {
             let arguments = Vec::from_iter(arguments.iter().map(ToString::to_string));
-            let options = &Options::parse(&arguments);
-            Comparison {
+            let options = &RunOptions::parse(&arguments);
+            ContainerComparison {
                 old: &old,
                 old_bare: &old_bare,
                 new: &new,
@@ -602,7 +607,7 @@ mod tests {
             .merge()
         };
 
-        let (Blueprint { create, networks }, additions) = merge(&[]);
+        let (ContainerBlueprint { create, networks }, additions) = merge(&[]);
         let names = Vec::from_iter(additions.iter().map(ToString::to_string));
         let volume = format!("the volume {} at /data", "a".repeat(64));
         let rest = [
@@ -647,8 +652,8 @@ mod tests {
         let bare = &container('c', &[], &json!({}), &json!({}));
 
         let arguments = ["--network=front".to_owned()];
-        let options = &Options::parse(&arguments);
-        let (Blueprint { create, .. }, additions) = Comparison {
+        let options = &RunOptions::parse(&arguments);
+        let (ContainerBlueprint { create, .. }, additions) = ContainerComparison {
             old: &old,
             old_bare: bare,
             new: &new,

@@ -18,45 +18,45 @@ use control::model::release::Release;
 use control::model::step::Ticket;
 use serde::{Deserialize, Serialize};
 
-use super::kind::{Bench, Kind, changed, details, findings};
-use super::services::Restarts;
-use super::shell::has;
-use docker::{Container, ask, docker};
-use images::Used;
-use inherit::{Addition, Blueprint};
-use sidecars::{Sidecar, Tied};
-use swap::{COPIED, LABEL, Old, REPLACED};
+use super::kind::{StepContext, UpdateKind, build_findings, changed_error, read_details};
+use super::services::RestartCounters;
+use super::shell::is_on_path;
+use docker::{Container, docker, run_docker};
+use images::UsedImage;
+use inherit::{ContainerBlueprint, InheritedItem};
+use sidecars::{Sidecar, TiedContainers};
+use swap::{COPIED_INFIX, OldContainer, REPLACED_INFIX, TICKET_LABEL};
 
 /// The kind of update that replaces a Docker container.
-pub(super) struct Containers;
+pub(super) struct ContainerKind;
 
 /// The data that `prepare` saves in the update's record for the later steps.
 #[derive(Serialize, Deserialize)]
-struct Details {
+struct ContainerDetails {
     /// The id of the new image.
     image: String,
     /// The container that is replaced, or `None` in a first installation.
-    old: Option<Old>,
+    old: Option<OldContainer>,
     /// The full configuration of the new container, if it inherits any settings from the old one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    blueprint: Option<Blueprint>,
+    blueprint: Option<ContainerBlueprint>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     sidecars: Vec<Sidecar>,
 }
 
-impl Kind for Containers {
+impl UpdateKind for ContainerKind {
     fn prepare(
         &self,
-        context: &mut Bench,
+        context: &mut StepContext,
         ticket: &Ticket,
         new: &Release,
         current: Option<&Record>,
     ) -> Result<Findings, String> {
-        if !has("docker") {
+        if !is_on_path("docker") {
             return Err("this host has no docker: install it".to_owned());
         }
         let old = Container::find(&mut context.shell, &new.name)?;
-        if old.as_ref().is_some_and(Container::is_temporary) {
+        if old.as_ref().is_some_and(Container::is_auto_removed) {
             let name = &new.name;
             return Err(format!(
                 "{name} runs with --rm, so stopping would delete it: start it again without --rm"
@@ -64,17 +64,17 @@ impl Kind for Containers {
         }
 
         let image = images::obtain(context, new, old.as_ref())?;
-        let used = Used {
+        let used = UsedImage {
             name: images::name(new).to_owned(),
             id: image.clone(),
         };
-        images::note(context, used)?;
-        let trial = trial::rehearse(context, ticket, new, &image)?;
+        images::remember(context, used)?;
+        let trial = trial::validate_options(context, ticket, new, &image)?;
 
         let has_image = |image: &str| old.as_ref().is_some_and(|old| old.image == image);
         // The record of the last update counts only if the existing container still has that update's image.
-        let last_update =
-            current.filter(|record| details::<Details>(record).is_ok_and(|saved| has_image(&saved.image)));
+        let last_update = current
+            .filter(|record| read_details::<ContainerDetails>(record).is_ok_and(|saved| has_image(&saved.image)));
         let is_same = |Record { phase, release, .. }: &Record| {
             let has_options = release.arguments == new.arguments || new.inherit && new.arguments.is_empty();
             *phase == Phase::Installed && release.version == new.version && has_options
@@ -89,28 +89,28 @@ impl Kind for Containers {
                 .to_owned()
         });
 
-        let mut details = Details {
+        let mut details = ContainerDetails {
             image,
-            old: old.as_ref().map(Old::of),
+            old: old.as_ref().map(OldContainer::from_container),
             blueprint: None,
             sidecars: Vec::new(),
         };
         if let Some(old) = old.as_ref().filter(|_| !is_identical) {
             if new.inherit {
-                hidden::check(context, new, old, &trial)?;
+                hidden::check_nested_mounts(context, new, old, &trial)?;
             }
 
             let (blueprint, lacking) = trial::compare(context, ticket, new, [old, &trial])?;
             details.blueprint = (new.inherit && !lacking.is_empty()).then_some(blueprint);
             let tied = sidecars::find(context, old)?;
-            explain(context, ticket, new, old, &lacking, &tied);
+            report_side_effects(context, ticket, new, old, &lacking, &tied);
             details.sidecars = tied.running;
         }
-        Ok(findings(previous, is_identical, &details))
+        Ok(build_findings(previous, is_identical, &details))
     }
 
-    fn confirm(&self, context: &mut Bench, record: &Record) -> Result<(), String> {
-        let Details { image, old, sidecars, .. } = details(record)?;
+    fn confirm_unchanged(&self, context: &mut StepContext, record: &Record) -> Result<(), String> {
+        let ContainerDetails { image, old, sidecars, .. } = read_details(record)?;
         let found = Container::find(&mut context.shell, &record.release.name)?;
 
         let ids = |sidecars: &[Sidecar]| Vec::from_iter(sidecars.iter().map(|sidecar| sidecar.old.id.clone()));
@@ -122,28 +122,34 @@ impl Kind for Containers {
 
         let is_unchanged = ids(&tied.running) == ids(&sidecars)
             && found.map(|found| found.id) == old.map(|old| old.id)
-            && images::id(context, images::name(&record.release)).is_ok_and(|id| id == image);
-        if is_unchanged { Ok(()) } else { Err(changed(record)) }
+            && images::local_id(context, images::name(&record.release)).is_ok_and(|id| id == image);
+        if is_unchanged {
+            Ok(())
+        } else {
+            Err(changed_error(record))
+        }
     }
 
-    fn install(&self, context: &mut Bench, record: &Record) -> Result<(), String> {
-        let Details { old, blueprint, sidecars, .. } = details(record)?;
+    fn install(&self, context: &mut StepContext, record: &Record) -> Result<(), String> {
+        let ContainerDetails { old, blueprint, sidecars, .. } = read_details(record)?;
         let name = &record.release.name;
 
         // Sidecars stop in reverse order, each before the containers that it depends on.
         for sidecar in sidecars.iter().rev() {
-            sidecar.old.set_aside(context, &sidecar.name, COPIED, &record.ticket)?;
+            sidecar
+                .old
+                .set_aside(context, &sidecar.name, COPIED_INFIX, &record.ticket)?;
         }
         if let Some(old) = &old {
-            old.set_aside(context, name, REPLACED, &record.ticket)?;
+            old.set_aside(context, name, REPLACED_INFIX, &record.ticket)?;
         }
 
-        context.shell.say(&format!("starting the container {name}"));
+        context.shell.log(&format!("starting the container {name}"));
         let id = match &blueprint {
-            Some(blueprint) => swap::build(context, blueprint, name, &record.ticket)?,
+            Some(blueprint) => swap::create_from_blueprint(context, blueprint, name, &record.ticket)?,
             None => swap::create(context, &record.release, name, &record.ticket).map_err(|error| error.to_string())?,
         };
-        ask(&mut context.shell, &mut docker(&["start", &id]))?;
+        run_docker(&mut context.shell, &mut docker(&["start", &id]))?;
 
         sidecars.iter().try_for_each(|sidecar| {
             sidecar
@@ -152,11 +158,11 @@ impl Kind for Containers {
         })
     }
 
-    fn keep(&self, context: &mut Bench, record: &Record) -> Result<(), String> {
+    fn adopt_installed(&self, context: &mut StepContext, record: &Record) -> Result<(), String> {
         self.commit(context, record)
     }
 
-    fn commit(&self, context: &mut Bench, record: &Record) -> Result<(), String> {
+    fn commit(&self, context: &mut StepContext, record: &Record) -> Result<(), String> {
         if record.release.prune
             && let Err(error) = images::prune(context)
         {
@@ -165,23 +171,23 @@ impl Kind for Containers {
         Ok(())
     }
 
-    fn confirm_way_back(&self, context: &mut Bench, record: &Record) -> Result<(), String> {
-        if let Some(old) = details::<Details>(record)?.old {
+    fn confirm_restorable(&self, context: &mut StepContext, record: &Record) -> Result<(), String> {
+        if let Some(old) = read_details::<ContainerDetails>(record)?.old {
             old.find(context)?;
         }
         Ok(())
     }
 
-    fn confirm_harmless(&self, context: &mut Bench, record: &Record) -> Result<(), String> {
-        let Details { old, sidecars, .. } = details(record)?;
+    fn confirm_restore_harmless(&self, context: &mut StepContext, record: &Record) -> Result<(), String> {
+        let ContainerDetails { old, sidecars, .. } = read_details(record)?;
         let name = &record.release.name;
         if let Some(old) = &old {
             let container = old.find(context)?;
-            sidecars::confirm_free(context, &container)?;
+            sidecars::confirm_dependencies(context, &container)?;
         }
 
         let main = Container::find(&mut context.shell, name)?;
-        let created_ids = labelled(context, &record.ticket)?;
+        let created_ids = labelled_containers(context, &record.ticket)?;
         let Some(main) = main else { return Ok(()) };
 
         // Apart from this update's own copies of sidecars, no running container may depend on the new container.
@@ -196,11 +202,11 @@ impl Kind for Containers {
         Err(format!("{other} has been tied to {name} since: {remedy}"))
     }
 
-    fn restore(&self, context: &mut Bench, record: &Record) -> Result<(), String> {
+    fn restore(&self, context: &mut StepContext, record: &Record) -> Result<(), String> {
         let name = &record.release.name;
-        let Details { old, image, sidecars, .. } = details(record)?;
+        let ContainerDetails { old, image, sidecars, .. } = read_details(record)?;
         // Docker lists the newest container first, so a sidecar is removed before the container that it depends on.
-        for id in labelled(context, &record.ticket)? {
+        for id in labelled_containers(context, &record.ticket)? {
             // The label is not proof enough, because `docker commit` passes it on to an image, and so to other people's
             // containers.
             let is_own =
@@ -208,15 +214,15 @@ impl Kind for Containers {
             let Some(found) = Container::find(&mut context.shell, &id)?.filter(is_own) else {
                 continue;
             };
-            context.shell.say(&format!(
+            context.shell.log(&format!(
                 "removing the new container {}, whose last output was:",
                 found.name()
             ));
             let _ = context
                 .shell
                 .run("docker logs", &mut docker(&["logs", "--tail=20", &id]));
-            let _ = ask(&mut context.shell, &mut docker(&["stop", &id]));
-            ask(&mut context.shell, &mut docker(&["rm", "--force", &id]))?;
+            let _ = run_docker(&mut context.shell, &mut docker(&["stop", &id]));
+            run_docker(&mut context.shell, &mut docker(&["rm", "--force", &id]))?;
         }
 
         if let Some(old) = &old {
@@ -230,9 +236,9 @@ impl Kind for Containers {
         })
     }
 
-    fn check(&self, context: &mut Bench, record: &Record, side: Side) -> Result<(), String> {
+    fn check_health(&self, context: &mut StepContext, record: &Record, side: Side) -> Result<(), String> {
         let name = &record.release.name;
-        let Details { image, old, sidecars, .. } = details(record)?;
+        let ContainerDetails { image, old, sidecars, .. } = read_details(record)?;
         let found =
             Container::find(&mut context.shell, name)?.ok_or_else(|| format!("there is no container {name}"))?;
         let is_expected = if side == Side::New {
@@ -247,8 +253,9 @@ impl Kind for Containers {
             ));
         }
 
-        let has_restarted = Restarts::of(&context.component).count("/container", found.restart_count);
-        found.judge()?;
+        let has_restarted =
+            RestartCounters::for_component(&context.component).observe_count("/container", found.restart_count);
+        found.check_health()?;
         if has_restarted {
             return Err("the container ended, and Docker restarted it".to_owned());
         }
@@ -260,23 +267,26 @@ impl Kind for Containers {
             .try_for_each(|sidecar| sidecar.check(context))
     }
 
-    fn prune(&self, context: &mut Bench, kept: &[&Record]) -> Result<(), String> {
-        let names = ask(&mut context.shell, &mut docker(&["ps", "--all", "--format={{.Names}}"]))?;
-        let replaced = names.lines().filter_map(|name| swap::aside(name, REPLACED));
+    fn prune(&self, context: &mut StepContext, kept: &[&Record]) -> Result<(), String> {
+        let names = run_docker(&mut context.shell, &mut docker(&["ps", "--all", "--format={{.Names}}"]))?;
+        let replaced = names
+            .lines()
+            .filter_map(|name| swap::parse_aside_name(name, REPLACED_INFIX));
         let tickets = replaced
             .filter(|(name, _)| *name == context.component.name())
             .map(|(_, ticket)| ticket);
         let obsolete = Vec::from_iter(tickets.filter(|ticket| kept.iter().all(|record| record.ticket != *ticket)));
-        let is_obsolete = |name, infix| swap::aside(name, infix).is_some_and(|(_, ticket)| obsolete.contains(&ticket));
+        let is_obsolete =
+            |name, infix| swap::parse_aside_name(name, infix).is_some_and(|(_, ticket)| obsolete.contains(&ticket));
 
         // Sidecars are removed first, because only the name of the component's own old container shows that their
         // ticket belongs to this component.
         let obsolete_with = |infix| names.lines().filter(move |name| is_obsolete(name, infix));
-        for name in obsolete_with(COPIED).chain(obsolete_with(REPLACED)) {
+        for name in obsolete_with(COPIED_INFIX).chain(obsolete_with(REPLACED_INFIX)) {
             if let Some(old) = Container::find(&mut context.shell, name)? {
-                images::note(context, Used { name: old.image_name().to_owned(), id: old.image })?;
+                images::remember(context, UsedImage { name: old.image_name().to_owned(), id: old.image })?;
             }
-            ask(&mut context.shell, &mut docker(&["rm", name]))?;
+            run_docker(&mut context.shell, &mut docker(&["rm", name]))?;
         }
         Ok(())
     }
@@ -284,7 +294,14 @@ impl Kind for Containers {
 
 /// Tells the user about the side effects of replacing a container. `lacking` names the old container's settings that
 /// the new one lacks, or inherits with `--inherit`.
-fn explain(context: &mut Bench, ticket: &Ticket, new: &Release, old: &Container, lacking: &[Addition], tied: &Tied) {
+fn report_side_effects(
+    context: &mut StepContext,
+    ticket: &Ticket,
+    new: &Release,
+    old: &Container,
+    lacking: &[InheritedItem],
+    tied: &TiedContainers,
+) {
     let name = &new.name;
 
     if let Some(project) = old.whole["Config"]["Labels"]["com.docker.compose.project"].as_str() {
@@ -306,9 +323,9 @@ fn explain(context: &mut Bench, ticket: &Ticket, new: &Release, old: &Container,
         ));
     }
 
-    for description in describe(lacking) {
+    for description in describe_additions(lacking) {
         if new.inherit {
-            context.shell.say(&format!("inheriting {description}"));
+            context.shell.log(&format!("inheriting {description}"));
         } else {
             context.warn(&format!("the new container lacks {description}: see --inherit"));
         }
@@ -316,15 +333,15 @@ fn explain(context: &mut Bench, ticket: &Ticket, new: &Release, old: &Container,
 }
 
 /// Returns the lines that describe `additions` to the user, with variables and labels last.
-fn describe(additions: &[Addition]) -> Vec<String> {
+fn describe_additions(additions: &[InheritedItem]) -> Vec<String> {
     let mut lines = Vec::new();
     let mut variables = Vec::new();
     let mut labels = Vec::new();
     for addition in additions {
         match addition {
-            Addition::Variable(name) => variables.push(name.as_str()),
-            Addition::Label(_) => labels.push(addition.to_string()),
-            Addition::Other(_) => lines.push(addition.to_string()),
+            InheritedItem::Variable(name) => variables.push(name.as_str()),
+            InheritedItem::Label(_) => labels.push(addition.to_string()),
+            InheritedItem::Other(_) => lines.push(addition.to_string()),
         }
     }
 
@@ -339,9 +356,9 @@ fn describe(additions: &[Addition]) -> Vec<String> {
 }
 
 /// Returns the ids of the containers that have the label of this update, newest first.
-fn labelled(context: &mut Bench, ticket: &Ticket) -> Result<Vec<String>, String> {
-    let filter = format!("--filter=label={LABEL}={ticket}");
+fn labelled_containers(context: &mut StepContext, ticket: &Ticket) -> Result<Vec<String>, String> {
+    let filter = format!("--filter=label={TICKET_LABEL}={ticket}");
     let mut command = docker(&["ps", "--all", "--quiet", "--no-trunc", &filter]);
-    let ids = ask(&mut context.shell, &mut command)?;
+    let ids = run_docker(&mut context.shell, &mut command)?;
     Ok(ids.lines().map(str::to_owned).collect())
 }

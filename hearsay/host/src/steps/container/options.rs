@@ -23,20 +23,20 @@ const LONG_SWITCHES: [&str; 15] = [
 ];
 
 /// The options that `docker run` has, but `docker create` lacks.
-const ATTACHING: [&str; 4] = ["-d", "--detach", "--detach-keys", "--sig-proxy"];
+const RUN_ONLY_OPTIONS: [&str; 4] = ["-d", "--detach", "--detach-keys", "--sig-proxy"];
 
-const NETWORK: [&str; 2] = ["--network", "--net"];
+const NETWORK_OPTIONS: [&str; 2] = ["--network", "--net"];
 
 /// The parsed options of a container, and its command.
 #[derive(Debug, Default)]
-pub(super) struct Options<'a> {
+pub(super) struct RunOptions<'a> {
     /// Each option with its value. A stray word is kept as if it were an option, so that Docker can judge it.
     pairs: Vec<(String, Option<&'a str>)>,
     /// The container's command, which follows `--`.
     pub(super) command: &'a [String],
 }
 
-impl<'a> Options<'a> {
+impl<'a> RunOptions<'a> {
     pub(super) fn parse(arguments: &'a [String]) -> Self {
         let mut parts = arguments.splitn(2, |argument| argument == "--");
         let mut words = parts.next().unwrap_or_default().iter();
@@ -84,16 +84,16 @@ impl<'a> Options<'a> {
     }
 
     pub(super) fn networks(&self) -> Vec<&'a str> {
-        self.values(&NETWORK)
+        self.values(&NETWORK_OPTIONS)
     }
 
     /// Returns the options for `docker create`. Only the first network is kept, because engines before version 25
     /// accept only one there.
-    pub(super) fn for_create(&self) -> Vec<String> {
+    pub(super) fn create_arguments(&self) -> Vec<String> {
         let mut networks_seen = 0;
         let mut is_kept = |name: &str| {
-            networks_seen += usize::from(NETWORK.contains(&name));
-            !ATTACHING.contains(&name) && (networks_seen == 1 || !NETWORK.contains(&name))
+            networks_seen += usize::from(NETWORK_OPTIONS.contains(&name));
+            !RUN_ONLY_OPTIONS.contains(&name) && (networks_seen == 1 || !NETWORK_OPTIONS.contains(&name))
         };
 
         let words = |(name, value): &(String, Option<&str>)| match value {
@@ -111,7 +111,7 @@ impl<'a> Options<'a> {
 
     /// Returns the arguments of `docker network connect` for each network after the first. The caller appends the
     /// container.
-    pub(super) fn for_connect(&self) -> Vec<Vec<String>> {
+    pub(super) fn connect_arguments(&self) -> Vec<Vec<String>> {
         let words = |network: &&str| {
             let fields = network
                 .split(',')
@@ -136,13 +136,16 @@ mod tests {
         let line = "-dp 80:8080 -itd -e -d -deA=b --detach --init --net a --network=name=b,alias=db \
                     --network c -- serve -d --";
         let arguments: Vec<String> = line.split(' ').map(str::to_owned).collect();
-        let options = Options::parse(&arguments);
+        let options = RunOptions::parse(&arguments);
 
         assert_eq!(
-            options.for_create(),
+            options.create_arguments(),
             ["-p=80:8080", "-i", "-t", "-e=-d", "-e=A=b", "--init", "--net=a"]
         );
-        assert_eq!(options.for_connect(), [&["--alias=db", "--", "b"][..], &["--", "c"]]);
+        assert_eq!(
+            options.connect_arguments(),
+            [&["--alias=db", "--", "b"][..], &["--", "c"]]
+        );
         assert_eq!(
             (options.values(&["-e"]), options.command.join(" ")),
             (vec!["-d", "A=b"], "serve -d --".to_owned())

@@ -7,29 +7,29 @@
 use control::model::step::Ticket;
 use serde::{Deserialize, Serialize};
 
-use super::docker::{Container, ask, docker};
-use super::inherit::Blueprint;
-use super::swap::{self, COPIED, Old, REPLACED};
-use crate::steps::kind::Bench;
+use super::docker::{Container, docker, run_docker};
+use super::inherit::ContainerBlueprint;
+use super::swap::{self, COPIED_INFIX, OldContainer, REPLACED_INFIX};
+use crate::steps::kind::StepContext;
 
 /// The settings that may have the value `container:ID`, which shares another container's namespace.
-const SHARING: [&str; 3] = ["NetworkMode", "PidMode", "IpcMode"];
+const NAMESPACE_SETTINGS: [&str; 3] = ["NetworkMode", "PidMode", "IpcMode"];
 
 /// A running sidecar, as the update's record stores it.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Sidecar {
     pub(super) name: String,
     /// The original container, which the update sets aside.
-    pub(super) old: Old,
+    pub(super) old: OldContainer,
     /// The id of the sidecar's image.
     pub(super) image: String,
     /// The configuration of the copy. It refers to the new container by name.
-    blueprint: Blueprint,
+    blueprint: ContainerBlueprint,
 }
 
 /// The containers that are tied to one container, directly or through each other.
 #[derive(Default)]
-pub(super) struct Tied {
+pub(super) struct TiedContainers {
     /// The running containers. Each comes after those that it depends on.
     pub(super) running: Vec<Sidecar>,
     /// The names of the stopped containers.
@@ -37,17 +37,17 @@ pub(super) struct Tied {
 }
 
 /// Returns the name or id of the container whose namespace a setting shares.
-fn shared<'a>(container: &'a Container, key: &str) -> Option<&'a str> {
+fn namespace_owner<'a>(container: &'a Container, key: &str) -> Option<&'a str> {
     container.whole["HostConfig"][key].as_str()?.strip_prefix("container:")
 }
 
 /// Returns the names or ids of the containers without which `container` cannot start.
-fn needed(container: &Container) -> impl Iterator<Item = &str> {
+fn dependencies(container: &Container) -> impl Iterator<Item = &str> {
     let links = container.whole["HostConfig"]["Links"].as_array().into_iter().flatten();
     let linked = links.filter_map(|link| link.as_str()?.trim_start_matches('/').split(':').next());
-    SHARING
+    NAMESPACE_SETTINGS
         .into_iter()
-        .filter_map(|key| shared(container, key))
+        .filter_map(|key| namespace_owner(container, key))
         .chain(linked)
 }
 
@@ -57,23 +57,23 @@ fn is_named(container: &Container, name: &str) -> bool {
 }
 
 /// Returns whether a container is an old one that an update has stopped and renamed.
-fn is_aside(container: &Container) -> bool {
-    [REPLACED, COPIED]
+fn is_set_aside(container: &Container) -> bool {
+    [REPLACED_INFIX, COPIED_INFIX]
         .iter()
-        .any(|infix| swap::aside(container.name(), infix).is_some())
+        .any(|infix| swap::parse_aside_name(container.name(), infix).is_some())
 }
 
 /// Returns the containers that are tied to `main`, except those that an update has set aside.
-pub(super) fn find(context: &mut Bench, main: &Container) -> Result<Tied, String> {
+pub(super) fn find(context: &mut StepContext, main: &Container) -> Result<TiedContainers, String> {
     let containers = Container::all(&mut context.shell)?;
     let needs_any = |container: &Container, others: &[&Container]| {
-        needed(container).any(|name| others.iter().any(|other| is_named(other, name)))
+        dependencies(container).any(|name| others.iter().any(|other| is_named(other, name)))
     };
 
     let mut rest = Vec::from_iter(
         containers
             .iter()
-            .filter(|candidate| candidate.id != main.id && !is_aside(candidate)),
+            .filter(|candidate| candidate.id != main.id && !is_set_aside(candidate)),
     );
     let mut reached = vec![main];
     while let Some(next) = rest.iter().position(|candidate| needs_any(candidate, &reached)) {
@@ -82,12 +82,12 @@ pub(super) fn find(context: &mut Bench, main: &Container) -> Result<Tied, String
 
     // Sort the containers so that each comes after those that it depends on.
     let mut waiting = reached[1..].to_vec();
-    let mut tied = Tied::default();
+    let mut tied = TiedContainers::default();
     while !waiting.is_empty() {
         let independent = waiting.iter().position(|candidate| !needs_any(candidate, &waiting));
         let found = waiting.remove(independent.unwrap_or_default());
         if found.is_started() {
-            tied.running.push(Sidecar::of(context, found, &reached)?);
+            tied.running.push(Sidecar::from_container(context, found, &reached)?);
         } else {
             tied.stopped.push(found.name().to_owned());
         }
@@ -96,14 +96,14 @@ pub(super) fn find(context: &mut Bench, main: &Container) -> Result<Tied, String
 }
 
 /// Fails if `container` is tied to a container that is gone, or that a later update has replaced.
-pub(super) fn confirm_free(context: &mut Bench, container: &Container) -> Result<(), String> {
-    for name in needed(container) {
+pub(super) fn confirm_dependencies(context: &mut StepContext, container: &Container) -> Result<(), String> {
+    for name in dependencies(container) {
         let Some(other) = Container::find(&mut context.shell, name)? else {
             return Err("the old container is tied to one that is gone: update to its version".to_owned());
         };
-        if let Some((name, _)) = [REPLACED, COPIED]
+        if let Some((name, _)) = [REPLACED_INFIX, COPIED_INFIX]
             .iter()
-            .find_map(|infix| swap::aside(other.name(), infix))
+            .find_map(|infix| swap::parse_aside_name(other.name(), infix))
         {
             return Err(format!(
                 "the old container is tied to {name}, which was replaced since: roll that back first"
@@ -116,56 +116,56 @@ pub(super) fn confirm_free(context: &mut Bench, container: &Container) -> Result
 impl Sidecar {
     /// Describes a running sidecar and its copy. `replaced` lists all containers that are tied together, starting with
     /// the one that is updated.
-    fn of(context: &mut Bench, found: &Container, replaced: &[&Container]) -> Result<Self, String> {
+    fn from_container(context: &mut StepContext, found: &Container, replaced: &[&Container]) -> Result<Self, String> {
         let name = found.name().to_owned();
-        if found.is_temporary() {
+        if found.is_auto_removed() {
             return Err(format!(
                 "{name} is tied to {} and runs with --rm: stop it first",
                 replaced[0].name()
             ));
         }
 
-        let mut blueprint = Blueprint::copying(&found.whole);
-        for key in SHARING {
+        let mut blueprint = ContainerBlueprint::with_anonymous_volumes(&found.whole);
+        for key in NAMESPACE_SETTINGS {
             if let Some(other) =
-                shared(found, key).and_then(|name| replaced.iter().find(|candidate| is_named(candidate, name)))
+                namespace_owner(found, key).and_then(|name| replaced.iter().find(|candidate| is_named(candidate, name)))
             {
                 blueprint.create["HostConfig"][key] = format!("container:{}", other.name()).into();
             }
         }
-        if shared(found, "NetworkMode").is_some() {
+        if namespace_owner(found, "NetworkMode").is_some() {
             // With a shared network, Docker refuses exposed ports in the request, and adds those of the image by
             // itself.
             blueprint.create["ExposedPorts"].take();
         }
 
         // The image is named by its id if its tag no longer refers to the same image.
-        if super::images::id(context, found.image_name()).ok().as_ref() != Some(&found.image) {
+        if super::images::local_id(context, found.image_name()).ok().as_ref() != Some(&found.image) {
             blueprint.create["Image"] = found.image.clone().into();
         }
 
         Ok(Self {
             name,
-            old: Old::of(found),
+            old: OldContainer::from_container(found),
             image: found.image.clone(),
             blueprint,
         })
     }
 
-    pub(super) fn start_copy(&self, context: &mut Bench, ticket: &Ticket) -> Result<(), String> {
+    pub(super) fn start_copy(&self, context: &mut StepContext, ticket: &Ticket) -> Result<(), String> {
         context
             .shell
-            .say(&format!("starting a copy of the container {}", self.name));
-        let id = swap::build(context, &self.blueprint, &self.name, ticket)?;
-        ask(&mut context.shell, &mut docker(&["start", &id])).map(drop)
+            .log(&format!("starting a copy of the container {}", self.name));
+        let id = swap::create_from_blueprint(context, &self.blueprint, &self.name, ticket)?;
+        run_docker(&mut context.shell, &mut docker(&["start", &id])).map(drop)
     }
 
     /// Fails unless the container with the sidecar's name is running and healthy.
-    pub(super) fn check(&self, context: &mut Bench) -> Result<(), String> {
+    pub(super) fn check(&self, context: &mut StepContext) -> Result<(), String> {
         let found =
             Container::find(&mut context.shell, &self.name)?.ok_or_else(|| "there is no such container".to_owned());
         found
-            .and_then(|found| found.judge())
+            .and_then(|found| found.check_health())
             .map_err(|reason| format!("{}: {reason}", self.name))
     }
 }

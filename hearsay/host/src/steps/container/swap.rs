@@ -6,86 +6,86 @@ use control::model::step::Ticket;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::docker::{Container, ask, docker, percent_encode, post};
+use super::docker::{Container, docker, percent_encode, post, run_docker};
 use super::images;
-use super::inherit::Blueprint;
-use super::options::Options;
-use crate::steps::kind::Bench;
+use super::inherit::ContainerBlueprint;
+use super::options::RunOptions;
+use crate::steps::kind::StepContext;
 
 /// The label whose value is the ticket of the update that created a container.
-pub(super) const LABEL: &str = "hearsay.update";
+pub(super) const TICKET_LABEL: &str = "hearsay.update";
 
 /// The infix in `NAME-before-TICKET`, the name under which the updated container is set aside.
-pub(super) const REPLACED: &str = "-before-";
+pub(super) const REPLACED_INFIX: &str = "-before-";
 
 /// The infix for a sidecar, a container that is copied because it depends on the updated one. It differs from
-/// `REPLACED`, because the sidecar may have updates of its own, which must not take this container for theirs.
-pub(super) const COPIED: &str = "-beside-";
+/// `REPLACED_INFIX`, because the sidecar may have updates of its own, which must not take this container for theirs.
+pub(super) const COPIED_INFIX: &str = "-beside-";
 
 /// Returns the former name of a container that an update has set aside, and the ticket of that update. Returns `None`
 /// if `name` does not have that form.
-pub(super) fn aside<'a>(name: &'a str, infix: &str) -> Option<(&'a str, Ticket)> {
+pub(super) fn parse_aside_name<'a>(name: &'a str, infix: &str) -> Option<(&'a str, Ticket)> {
     let (former, ticket) = name.rsplit_once(infix)?;
     Some((former, Ticket::try_from(ticket.to_owned()).ok()?))
 }
 
 /// The state of a container before an update, which is needed to revive it.
 #[derive(Serialize, Deserialize)]
-pub(super) struct Old {
+pub(super) struct OldContainer {
     pub(super) id: String,
     /// The restart policy, in the form that `--restart` takes.
     policy: String,
     was_started: bool,
 }
 
-impl Old {
-    pub(super) fn of(container: &Container) -> Self {
+impl OldContainer {
+    pub(super) fn from_container(container: &Container) -> Self {
         Self {
             id: container.id.clone(),
-            policy: container.policy(),
+            policy: container.restart_policy(),
             was_started: container.is_started(),
         }
     }
 
-    pub(super) fn find(&self, context: &mut Bench) -> Result<Container, String> {
+    pub(super) fn find(&self, context: &mut StepContext) -> Result<Container, String> {
         let found = Container::find(&mut context.shell, &self.id)?;
         found.ok_or_else(|| "somebody has removed the old container: update to its version".to_owned())
     }
 
-    /// Stops the container, and renames it to free its name. `infix` is [`REPLACED`] or [`COPIED`].
+    /// Stops the container, and renames it to free its name. `infix` is [`REPLACED_INFIX`] or [`COPIED_INFIX`].
     pub(super) fn set_aside(
         &self,
-        context: &mut Bench,
+        context: &mut StepContext,
         name: &str,
         infix: &str,
         ticket: &Ticket,
     ) -> Result<(), String> {
-        context.shell.say(&format!("stopping the container {name}"));
+        context.shell.log(&format!("stopping the container {name}"));
         // The restart policy is turned off, or the next start of the engine would run this container beside the new
         // one.
-        ask(&mut context.shell, &mut docker(&["update", "--restart=no", &self.id]))?;
-        ask(&mut context.shell, &mut docker(&["stop", &self.id]))?;
+        run_docker(&mut context.shell, &mut docker(&["update", "--restart=no", &self.id]))?;
+        run_docker(&mut context.shell, &mut docker(&["stop", &self.id]))?;
         let aside_name = format!("{name}{infix}{ticket}");
-        ask(&mut context.shell, &mut docker(&["rename", &self.id, &aside_name])).map(drop)
+        run_docker(&mut context.shell, &mut docker(&["rename", &self.id, &aside_name])).map(drop)
     }
 
     /// Undoes `set_aside`, even if that was interrupted: restores the name and the restart policy, and starts the
     /// container if it was running.
-    pub(super) fn revive(&self, context: &mut Bench, name: &str) -> Result<(), String> {
+    pub(super) fn revive(&self, context: &mut StepContext, name: &str) -> Result<(), String> {
         let Self { id, policy, was_started } = self;
         let found = self.find(context)?;
         if found.name() != name {
-            ask(&mut context.shell, &mut docker(&["rename", id, name]))?;
-        } else if found.policy() != *policy {
+            run_docker(&mut context.shell, &mut docker(&["rename", id, name]))?;
+        } else if found.restart_policy() != *policy {
             // `set_aside` was interrupted before the rename, and the engine may still be carrying out its stop. Let
             // that finish first.
-            ask(&mut context.shell, &mut docker(&["stop", id]))?;
+            run_docker(&mut context.shell, &mut docker(&["stop", id]))?;
         }
 
-        ask(&mut context.shell, &mut docker(&["update", "--restart", policy, id]))?;
+        run_docker(&mut context.shell, &mut docker(&["update", "--restart", policy, id]))?;
         if *was_started {
-            context.shell.say(&format!("starting the old container {name}"));
-            ask(&mut context.shell, &mut docker(&["start", id]))?;
+            context.shell.log(&format!("starting the old container {name}"));
+            run_docker(&mut context.shell, &mut docker(&["start", id]))?;
         }
         Ok(())
     }
@@ -115,21 +115,22 @@ impl CreateError {
 
 /// Creates a container with the options of a release. Returns its id.
 pub(super) fn create(
-    context: &mut Bench,
+    context: &mut StepContext,
     release: &Release,
     name: &str,
     ticket: &Ticket,
 ) -> Result<String, CreateError> {
-    let options = Options::parse(&release.arguments);
-    let mut command = docker(&["create", "--name", name, "--label", &format!("{LABEL}={ticket}")]);
+    let options = RunOptions::parse(&release.arguments);
+    let mut command = docker(&["create", "--name", name, "--label", &format!("{TICKET_LABEL}={ticket}")]);
     command
-        .args(options.for_create())
+        .args(options.create_arguments())
         .arg(images::name(release))
         .args(options.command);
-    let id = ask(&mut context.shell, &mut command).map_err(CreateError::parse)?;
+    let id = run_docker(&mut context.shell, &mut command).map_err(CreateError::parse)?;
 
-    let connect = |words| ask(&mut context.shell, docker(&["network", "connect"]).args(words).arg(&id)).map(drop);
-    let connected = options.for_connect().into_iter().try_for_each(connect);
+    let connect =
+        |words| run_docker(&mut context.shell, docker(&["network", "connect"]).args(words).arg(&id)).map(drop);
+    let connected = options.connect_arguments().into_iter().try_for_each(connect);
     connected
         .inspect_err(|_| discard(context, &id))
         .map_err(CreateError::parse)?;
@@ -138,9 +139,14 @@ pub(super) fn create(
 }
 
 /// Like [`create`], but sends a full configuration to Docker's API, so that it passes through no command line.
-pub(super) fn build(context: &mut Bench, blueprint: &Blueprint, name: &str, ticket: &Ticket) -> Result<String, String> {
+pub(super) fn create_from_blueprint(
+    context: &mut StepContext,
+    blueprint: &ContainerBlueprint,
+    name: &str,
+    ticket: &Ticket,
+) -> Result<String, String> {
     let mut body = blueprint.create.clone();
-    body["Labels"][LABEL] = ticket.as_str().into();
+    body["Labels"][TICKET_LABEL] = ticket.as_str().into();
     let created = post(context, &format!("/containers/create?name={name}"), &body)?;
     let id = created["Id"]
         .as_str()
@@ -157,8 +163,8 @@ pub(super) fn build(context: &mut Bench, blueprint: &Blueprint, name: &str, tick
 
 /// Removes a container that has never run, with its anonymous volumes. Inherited volumes are mounted by name, and so
 /// they stay.
-pub(super) fn discard(context: &mut Bench, id: &str) {
-    if let Err(error) = ask(&mut context.shell, &mut docker(&["rm", "--volumes", id])) {
-        context.shell.say(&format!("warning: {error}"));
+pub(super) fn discard(context: &mut StepContext, id: &str) {
+    if let Err(error) = run_docker(&mut context.shell, &mut docker(&["rm", "--volumes", id])) {
+        context.shell.log(&format!("warning: {error}"));
     }
 }

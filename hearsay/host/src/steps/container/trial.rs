@@ -5,18 +5,18 @@ use control::model::release::Release;
 use control::model::step::Ticket;
 use serde_json::Value;
 
-use super::docker::{Container, ask, docker};
-use super::inherit::{Addition, Blueprint, Comparison};
-use super::options::Options;
+use super::docker::{Container, docker, run_docker};
+use super::inherit::{ContainerBlueprint, ContainerComparison, InheritedItem};
+use super::options::RunOptions;
 use super::swap::{self, CreateError, discard};
-use crate::steps::kind::Bench;
+use crate::steps::kind::StepContext;
 
-fn name(release: &Release, ticket: &Ticket) -> String {
+fn trial_name(release: &Release, ticket: &Ticket) -> String {
     format!("{}-trial-{ticket}", release.name)
 }
 
 /// Inspects and removes a container.
-fn examine(context: &mut Bench, id: &str) -> Result<Container, String> {
+fn inspect_and_remove(context: &mut StepContext, id: &str) -> Result<Container, String> {
     let trial = Container::find(&mut context.shell, id);
     discard(context, id);
     trial?.ok_or_else(|| "somebody has removed the trial container: try again".to_owned())
@@ -24,8 +24,13 @@ fn examine(context: &mut Bench, id: &str) -> Result<Container, String> {
 
 /// Creates a trial container with the options of a release, and returns its description. Fails if Docker refuses the
 /// options, or they do not suit an update. `image` is the id of the expected image.
-pub(super) fn rehearse(context: &mut Bench, ticket: &Ticket, new: &Release, image: &str) -> Result<Container, String> {
-    let name = name(new, ticket);
+pub(super) fn validate_options(
+    context: &mut StepContext,
+    ticket: &Ticket,
+    new: &Release,
+    image: &str,
+) -> Result<Container, String> {
+    let name = trial_name(new, ticket);
     let id = swap::create(context, new, &name, ticket).map_err(|error| match error {
         CreateError::NeedsNetwork(message) if new.inherit => {
             format!("{message}. Name the network with --network, also with --inherit")
@@ -33,8 +38,8 @@ pub(super) fn rehearse(context: &mut Bench, ticket: &Ticket, new: &Release, imag
         error => error.to_string(),
     })?;
 
-    let problem = match examine(context, &id)? {
-        trial if trial.is_temporary() => "--rm would delete the container when the next update stops it",
+    let problem = match inspect_and_remove(context, &id)? {
+        trial if trial.is_auto_removed() => "--rm would delete the container when the next update stops it",
         trial if trial.name() != name => "--name is not possible: the container has the component's name",
         trial if trial.image == image => return Ok(trial),
         _ => "a word among the options is taken for the image: write the container's command after a second --",
@@ -45,17 +50,17 @@ pub(super) fn rehearse(context: &mut Bench, ticket: &Ticket, new: &Release, imag
 /// Returns the trial's configuration, completed with the settings that only the old container has, and the list of
 /// those settings. With `--inherit`, Docker also validates the completed configuration.
 pub(super) fn compare(
-    context: &mut Bench,
+    context: &mut StepContext,
     ticket: &Ticket,
     new: &Release,
     [old, trial]: [&Container; 2],
-) -> Result<(Blueprint, Vec<Addition>), String> {
-    let name = name(new, ticket);
-    let old_bare = &bare(context, &name, &old.image)?;
-    let new_bare = &bare(context, &name, &trial.image)?;
+) -> Result<(ContainerBlueprint, Vec<InheritedItem>), String> {
+    let name = trial_name(new, ticket);
+    let old_bare = &inspect_defaults(context, &name, &old.image)?;
+    let new_bare = &inspect_defaults(context, &name, &trial.image)?;
 
-    let options = &Options::parse(&new.arguments);
-    let comparison = Comparison {
+    let options = &RunOptions::parse(&new.arguments);
+    let comparison = ContainerComparison {
         old: &old.whole,
         old_bare,
         new: &trial.whole,
@@ -66,7 +71,7 @@ pub(super) fn compare(
     let (blueprint, additions) = comparison.merge();
 
     if new.inherit && !additions.is_empty() {
-        let id = swap::build(context, &blueprint, &name, ticket)
+        let id = swap::create_from_blueprint(context, &blueprint, &name, ticket)
             .map_err(|error| format!("with the inherited options, {error}"))?;
         discard(context, &id);
     }
@@ -74,9 +79,9 @@ pub(super) fn compare(
 }
 
 /// Returns what `docker inspect` prints for a container of this image without any options.
-fn bare(context: &mut Bench, name: &str, image: &str) -> Result<Value, String> {
+fn inspect_defaults(context: &mut StepContext, name: &str, image: &str) -> Result<Value, String> {
     let mut create = |command: &[&str]| {
-        ask(
+        run_docker(
             &mut context.shell,
             docker(&["create", "--name", name, image]).args(command),
         )
@@ -86,7 +91,7 @@ fn bare(context: &mut Bench, name: &str, image: &str) -> Result<Value, String> {
         .map(|id| (id, true))
         .or_else(|_| create(&["none"]).map(|id| (id, false)))?;
 
-    let mut container = examine(context, &id)?.whole;
+    let mut container = inspect_and_remove(context, &id)?.whole;
     if !has_command {
         container["Config"]["Cmd"].take();
     }

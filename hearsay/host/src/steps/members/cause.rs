@@ -3,14 +3,14 @@
 
 /// The number of final lines that are candidates for the cause. Stack frames, banners and lines of the level INFO do
 /// not count towards it.
-const WINDOW: usize = 6;
+const CANDIDATES_MAX: usize = 6;
 
-/// The number of final lines in which the candidates are sought. It exceeds `WINDOW`, because a Java
+/// The number of final lines in which the candidates are sought. It exceeds `CANDIDATES_MAX`, because a Java
 /// daemon logs each part that it shuts down.
 const SHUTDOWN_LINES_MAX: usize = 30;
 
 /// Fragments of lines that only announce an exit, without giving its cause.
-const FAREWELLS: [&str; 5] = [
+const EXIT_ANNOUNCEMENTS: [&str; 5] = [
     "Exiting JVM with code",
     "Could not create the Java Virtual Machine",
     "A fatal exception has occurred",
@@ -19,7 +19,7 @@ const FAREWELLS: [&str; 5] = [
 ];
 
 /// Returns whether a line is a frame of a Java stack trace.
-pub(super) fn is_frame(line: &str) -> bool {
+pub(super) fn is_stack_frame(line: &str) -> bool {
     let line = line.trim();
     line.starts_with("at ") && line.ends_with([')', ']']) || line.starts_with("... ") && line.ends_with(" more")
 }
@@ -54,7 +54,11 @@ fn is_banner(line: &str) -> bool {
 /// The newest exception is preferred, then the newest error, and then the newest line that does more than announce the
 /// exit.
 pub(super) fn find(lines: &[String]) -> Option<String> {
-    let is_informative = |line: &&String| !FAREWELLS.iter().any(|announcement| line.contains(announcement));
+    let is_informative = |line: &&String| {
+        !EXIT_ANNOUNCEMENTS
+            .iter()
+            .any(|announcement| line.contains(announcement))
+    };
     let is_routine = |line: &&String| has_word(line, &["INFO"]) && !is_error(line);
 
     // Both sequences have the newest line first.
@@ -66,7 +70,7 @@ pub(super) fn find(lines: &[String]) -> Option<String> {
     let candidates: Vec<&String> = recent
         .clone()
         .filter(|line| !is_routine(line))
-        .take(WINDOW)
+        .take(CANDIDATES_MAX)
         .filter(is_informative)
         .collect();
 
@@ -83,7 +87,7 @@ pub(super) fn find(lines: &[String]) -> Option<String> {
         .or_else(|| candidates.iter().find(|line| is_error(line)));
     let cause = found
         .copied()
-        .or_else(|| recent.take(WINDOW).find(is_informative))
+        .or_else(|| recent.take(CANDIDATES_MAX).find(is_informative))
         .or(lines.last());
     cause.map(|line| line.trim_start_matches("Caused by: ").to_owned())
 }
@@ -134,7 +138,7 @@ mod tests {
         ] {
             let lines: Vec<String> = output
                 .lines()
-                .filter(|line| !is_frame(line))
+                .filter(|line| !is_stack_frame(line))
                 .map(str::to_owned)
                 .collect();
             assert_eq!(find(&lines).unwrap(), cause);

@@ -12,44 +12,44 @@ use control::installer::Failure;
 use control::services::member::Release;
 use rustix::process::{Signal, WaitOptions, getpid, set_child_subreaper, setsid, wait};
 
-use super::folder::Folder;
-use super::site::Exit;
-use super::{STOP_TIMEOUT, SUPERVISE, scripts};
-use crate::command::environment;
+use super::folder::MemberFolder;
+use super::site::MemberExit;
+use super::{STOP_TIMEOUT, SUPERVISE_VERB, scripts};
+use crate::command::base_environment;
 use crate::processes::{self, Process, STEP_MARK};
 use crate::steps::{archive::hooks, cannot, lock, output, shell};
 
 /// The interval at which `start` and `stop` poll the member's processes.
-const LOOK: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The number of bytes at the end of the output that are returned to explain an exit.
-const TAIL_MAX: usize = 16 << 10;
+const TAIL_BYTES_MAX: usize = 16 << 10;
 
 /// Returns the mark of the member's processes: the value of the environment variable by which they are found. No step's
 /// mark begins with it, so stopping the member never kills a step's commands.
-fn mark(folder: &Folder) -> String {
+fn process_mark(folder: &MemberFolder) -> String {
     format!("{}/run/", folder.path().display())
 }
 
 /// Starts the supervisor, and waits until it holds the lock `running` or has exited.
-pub(super) fn start(folder: &Folder, release: &Release) -> Result<(), String> {
-    let log = folder.state("output.log");
+pub(super) fn start(folder: &MemberFolder, release: &Release) -> Result<(), String> {
+    let log = folder.state_file("output.log");
     let _ = fs::rename(&log, log.with_added_extension("1"));
-    let _ = fs::remove_file(folder.state("exit"));
+    let _ = fs::remove_file(folder.state_file("exit"));
 
     let mut command = Command::new("/proc/self/exe");
     command
         .arg0("hearsay")
-        .args(["step", SUPERVISE])
+        .args(["step", SUPERVISE_VERB])
         .arg(folder.path())
         .current_dir(folder.scripts(release));
     // The supervisor must not inherit the variable that marks the processes of the current task, or it would count as a
     // process that the task has left behind.
     command
         .env_clear()
-        .envs(environment())
+        .envs(base_environment())
         .envs(scripts::variables(folder, release)?)
-        .env(STEP_MARK, mark(folder));
+        .env(STEP_MARK, process_mark(folder));
 
     let failed = |error: io::Error| format!("cannot start run.sh: {error}");
     let mut child = command
@@ -58,8 +58,8 @@ pub(super) fn start(folder: &Folder, release: &Release) -> Result<(), String> {
         .stderr(Stdio::null())
         .spawn()
         .map_err(failed)?;
-    while !lock::is_held(&folder.state("running")) && child.try_wait().map_err(failed)?.is_none() {
-        std::thread::sleep(LOOK);
+    while !lock::is_held(&folder.state_file("running")) && child.try_wait().map_err(failed)?.is_none() {
+        std::thread::sleep(POLL_INTERVAL);
     }
     Ok(())
 }
@@ -67,22 +67,22 @@ pub(super) fn start(folder: &Folder, release: &Release) -> Result<(), String> {
 /// Runs as the supervisor of the member in `path`: starts `run.sh`, records how it ended, and stops the processes that
 /// it has left. The working directory must be the folder of the member's scripts.
 pub(in crate::steps) fn supervise(path: &Path) -> Result<(), Failure> {
-    let folder = Folder::at(path.to_owned());
+    let folder = MemberFolder::from_path(path.to_owned());
     let _ = setsid();
-    let _running = lock::take(&folder.state("running"))?.ok_or(Failure::Later)?;
+    let _running = lock::try_take(&folder.state_file("running"))?.ok_or(Failure::Later)?;
 
-    let reason = run(&folder).unwrap_or_else(|error| error);
-    let exit = folder.state("exit");
+    let reason = run_script(&folder).unwrap_or_else(|error| error);
+    let exit = folder.state_file("exit");
     // The last output is already in the log when this file appears, so a reader of both sees the cause of the exit.
     let written = base::atomic::write(&exit, reason.as_bytes());
 
-    signal(&processes::below(getpid()).unwrap_or_default());
+    terminate_all(&processes::descendants(getpid()).unwrap_or_default());
     while wait(WaitOptions::empty()).is_ok() {}
     Ok(written.map_err(cannot("write", &exit))?)
 }
 
 /// Runs `run.sh`, and returns how it ended.
-fn run(folder: &Folder) -> Result<String, String> {
+fn run_script(folder: &MemberFolder) -> Result<String, String> {
     let failed = |error: io::Error| format!("cannot start run.sh: {error}");
     set_child_subreaper(Some(getpid())).map_err(|error| failed(error.into()))?;
 
@@ -96,7 +96,7 @@ fn run(folder: &Folder) -> Result<String, String> {
     // The command still owns the writing ends of the pipe, which would keep the pipe from ever ending.
     drop(command);
 
-    let log = folder.state("output.log");
+    let log = folder.state_file("output.log");
     let (drained_sender, drained_receiver) = std::sync::mpsc::channel::<()>();
     std::thread::spawn(move || {
         output::drain(pipe, &log);
@@ -114,11 +114,11 @@ fn run(folder: &Folder) -> Result<String, String> {
     // The wait for the last output is limited, because another process may still have the pipe open.
     let _ = drained_receiver.recv_timeout(Duration::from_millis(200));
     let status = std::process::ExitStatus::from_raw(status.as_raw());
-    Ok(describe(status.code().ok_or(status.signal().unwrap_or_default())))
+    Ok(describe_exit(status.code().ok_or(status.signal().unwrap_or_default())))
 }
 
 /// Describes how `run.sh` ended. `end` is `Ok` with the exit code, or `Err` with the number of the signal.
-pub(super) fn describe(end: Result<i32, i32>) -> String {
+pub(super) fn describe_exit(end: Result<i32, i32>) -> String {
     match end {
         Ok(0) => "run.sh exited with code 0, but must stay in the foreground".to_owned(),
         Ok(code) => format!("run.sh exited with code {code}"),
@@ -126,23 +126,23 @@ pub(super) fn describe(end: Result<i32, i32>) -> String {
     }
 }
 
-/// Returns whether a text from `describe` reports SIGKILL, which leaves a program no time to log why it ends.
+/// Returns whether a text from `describe_exit` reports SIGKILL, which leaves a program no time to log why it ends.
 pub(super) fn was_killed(reason: &str) -> bool {
     // A shell reports the signal that killed its child as the exit code 128 plus the signal's number.
     let number = Signal::KILL.as_raw();
-    reason == describe(Err(number)) || reason == describe(Ok(128 + number))
+    reason == describe_exit(Err(number)) || reason == describe_exit(Ok(128 + number))
 }
 
 /// Sends SIGTERM to each of the processes.
-fn signal(processes: &[Process]) {
+fn terminate_all(processes: &[Process]) {
     processes.iter().for_each(|process| process.signal(Signal::TERM));
 }
 
 /// Stops the member's processes with SIGTERM, and kills those that remain after `STOP_TIMEOUT`.
-pub(super) fn stop(folder: &Folder) -> Result<(), String> {
-    let mark = mark(folder);
-    let supervisor = lock::holder(&folder.state("running"));
-    let find_marked = || processes::of_step(&mark);
+pub(super) fn stop(folder: &MemberFolder) -> Result<(), String> {
+    let mark = process_mark(folder);
+    let supervisor = lock::holder(&folder.state_file("running"));
+    let find_marked = || processes::with_step_mark(&mark);
     let mut remaining = find_marked().map_err(|error| format!("cannot list the processes: {error}"))?;
     remaining.sort();
     remaining.dedup();
@@ -153,19 +153,19 @@ pub(super) fn stop(folder: &Folder) -> Result<(), String> {
         .copied()
         .filter(|process| Some(process.pid()) != supervisor)
         .collect();
-    signal(&others);
+    terminate_all(&others);
 
     let deadline = Instant::now() + STOP_TIMEOUT;
     while remaining.iter().any(|process| process.is_alive()) && Instant::now() < deadline {
-        std::thread::sleep(LOOK);
+        std::thread::sleep(POLL_INTERVAL);
     }
     shell::kill(remaining, find_marked)
 }
 
 /// Returns why `run.sh` is not running, with its last output, or `None` if it is running.
-pub(super) fn exit(folder: &Folder) -> Option<Exit> {
-    let is_supervised = lock::is_held(&folder.state("running"));
-    let reason = match fs::read_to_string(folder.state("exit")) {
+pub(super) fn read_exit(folder: &MemberFolder) -> Option<MemberExit> {
+    let is_supervised = lock::is_held(&folder.state_file("running"));
+    let reason = match fs::read_to_string(folder.state_file("exit")) {
         Ok(reason) => reason,
         Err(_) if is_supervised => return None,
         Err(_) => {
@@ -173,13 +173,13 @@ pub(super) fn exit(folder: &Folder) -> Option<Exit> {
                 "not running: start it with `hearsay service start {}`",
                 folder.service()
             );
-            return Some(Exit { reason, output: String::new() });
+            return Some(MemberExit { reason, output: String::new() });
         }
     };
 
-    let log = fs::read(folder.state("output.log")).unwrap_or_default();
-    let tail = &log[log.len().saturating_sub(TAIL_MAX)..];
-    Some(Exit {
+    let log = fs::read(folder.state_file("output.log")).unwrap_or_default();
+    let tail = &log[log.len().saturating_sub(TAIL_BYTES_MAX)..];
+    Some(MemberExit {
         reason,
         output: String::from_utf8_lossy(tail).into_owned(),
     })

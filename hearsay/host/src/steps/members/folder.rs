@@ -30,11 +30,11 @@ use control::model::text;
 use control::services::member::{FORMAT, Record, Release, Verdict};
 use serde_json::Value;
 
-use crate::steps::component::{create_folder, delete, list};
-use crate::steps::kind::short;
+use crate::steps::component::{create_folder, delete, list_names};
+use crate::steps::kind::short_digest;
 use crate::steps::{cannot, reserved};
 
-const RECORD: &str = "record.json";
+const RECORD_FILE: &str = "record.json";
 
 /// The format version of the record of a promoted member, whose role differs from its folder's name. An agent of
 /// release 0.1.2 would run the wrong role, so this higher version makes it refuse the record.
@@ -42,21 +42,21 @@ const PROMOTED_FORMAT: u32 = 2;
 
 /// The folder of one member, `services/SERVICE/ROLE`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Folder {
+pub(super) struct MemberFolder {
     path: PathBuf,
 }
 
 /// Returns the last part of a path.
-fn name(path: &Path) -> &str {
+fn last_component(path: &Path) -> &str {
     path.file_name().and_then(|name| name.to_str()).unwrap_or_default()
 }
 
-impl Folder {
+impl MemberFolder {
     pub(super) fn new(data: &Path, service: &str, role: &str) -> Self {
-        Self::at(data.join("services").join(service).join(role))
+        Self::from_path(data.join("services").join(service).join(role))
     }
 
-    pub(super) fn at(path: PathBuf) -> Self {
+    pub(super) fn from_path(path: PathBuf) -> Self {
         Self { path }
     }
 
@@ -64,7 +64,7 @@ impl Folder {
     /// service has left, is not a member.
     pub(super) fn all(data: &Path) -> Vec<Self> {
         let names = |folder: &Path| {
-            list(folder)
+            list_names(folder)
                 .unwrap_or_default()
                 .into_iter()
                 .filter(|name| text::check_name("", name).is_ok())
@@ -79,13 +79,15 @@ impl Folder {
     /// Returns the folders of all roles of this member's service on this host, including its own and those that a
     /// removed service has left.
     pub(super) fn siblings(&self) -> Vec<Self> {
-        let roles = list(self.above(1)).unwrap_or_default().into_iter();
+        let roles = list_names(self.ancestor(1)).unwrap_or_default().into_iter();
         let roles = roles.filter(|name| text::check_name("", name).is_ok());
-        roles.map(|role| Self::at(self.path.with_file_name(role))).collect()
+        roles
+            .map(|role| Self::from_path(self.path.with_file_name(role)))
+            .collect()
     }
 
     pub(super) fn has_record(&self) -> bool {
-        self.state(RECORD).exists()
+        self.state_file(RECORD_FILE).exists()
     }
 
     pub(super) fn path(&self) -> &Path {
@@ -94,7 +96,7 @@ impl Folder {
 
     /// Returns the role in which the member joined, which is the name of its folder.
     pub(super) fn role(&self) -> &str {
-        name(&self.path)
+        last_component(&self.path)
     }
 
     /// Returns the member's role in a release, which a promotion may have changed.
@@ -113,22 +115,22 @@ impl Folder {
     }
 
     pub(super) fn service(&self) -> &str {
-        name(self.above(1))
+        last_component(self.ancestor(1))
     }
 
     /// Returns the agent's data folder.
     pub(super) fn data(&self) -> &Path {
-        self.above(3)
+        self.ancestor(3)
     }
 
     /// Returns the folder that is `levels` levels above the member's folder.
-    fn above(&self, levels: usize) -> &Path {
+    fn ancestor(&self, levels: usize) -> &Path {
         self.path.ancestors().nth(levels).unwrap_or(&self.path)
     }
 
     /// Returns whether the agent is a host of `hearsay demo`, which must not change the machine that it runs on.
     pub(super) fn is_in_demo(&self) -> bool {
-        name(self.above(4)) == "demo" && self.above(4).join("ports").exists()
+        last_component(self.ancestor(4)) == "demo" && self.ancestor(4).join("ports").exists()
     }
 
     pub(super) fn storage(&self) -> PathBuf {
@@ -141,12 +143,12 @@ impl Folder {
 
     /// Returns the folder with the rendered configuration files of a release.
     pub(super) fn config(&self, release: &Release) -> PathBuf {
-        self.path.join("config").join(short(&release.fingerprint))
+        self.path.join("config").join(short_digest(&release.fingerprint))
     }
 
     /// Returns the folder into which a stack or a package is unpacked.
     pub(super) fn archive(&self, artifact: &Digest) -> PathBuf {
-        self.archives().join(short(artifact))
+        self.archives().join(short_digest(artifact))
     }
 
     pub(super) fn archives(&self) -> PathBuf {
@@ -158,18 +160,18 @@ impl Folder {
         self.archive(&release.stack).join(self.role_in(release))
     }
 
-    /// Returns the path of a file in `state`, the folder that only the agent uses.
-    pub(super) fn state(&self, name: &str) -> PathBuf {
+    /// Returns the path of a file in `state_file`, the folder that only the agent uses.
+    pub(super) fn state_file(&self, name: &str) -> PathBuf {
         self.path.join("state").join(name)
     }
 
-    pub(super) fn lock(&self) -> PathBuf {
-        self.state("lock")
+    pub(super) fn lock_file(&self) -> PathBuf {
+        self.state_file("lock")
     }
 
     /// Creates the folders that all roles of the service share.
     pub(super) fn create_shared(&self) -> Result<(), String> {
-        [self.above(2), self.above(1), &self.archives()]
+        [self.ancestor(2), self.ancestor(1), &self.archives()]
             .into_iter()
             .try_for_each(|folder| create_folder(folder, 0o755))
     }
@@ -185,7 +187,7 @@ impl Folder {
 
     /// Reads the member's record. Returns an empty record if the member has none yet.
     pub(super) fn record(&self) -> Result<Record, String> {
-        let path = self.state(RECORD);
+        let path = self.state_file(RECORD_FILE);
         let unreadable = |error| format!("cannot read {}: {error}. Repair it, or move it away", path.display());
 
         let Some(json) = reserved::read::<Value>(&path).map_err(unreadable)? else {
@@ -205,8 +207,8 @@ impl Folder {
     }
 
     /// Saves the member's record, with the format version that its content requires.
-    pub(super) fn write(&self, record: &Record) -> Result<(), String> {
-        let path = self.state(RECORD);
+    pub(super) fn write_record(&self, record: &Record) -> Result<(), String> {
+        let path = self.state_file(RECORD_FILE);
         let is_promoted = record.releases().any(|release| release.role.is_some());
         let mut record = record.clone();
         record.format = if is_promoted { PROMOTED_FORMAT } else { FORMAT };
@@ -216,11 +218,14 @@ impl Folder {
     /// Returns the verdict of the last health check. An unreadable file gives the default verdict, and the next check
     /// replaces the file.
     pub(super) fn verdict(&self) -> Verdict {
-        reserved::read(&self.state("health")).ok().flatten().unwrap_or_default()
+        reserved::read(&self.state_file("health"))
+            .ok()
+            .flatten()
+            .unwrap_or_default()
     }
 
     pub(super) fn write_verdict(&self, verdict: &Verdict) -> Result<(), String> {
-        let path = self.state("health");
+        let path = self.state_file("health");
         reserved::write(&path, verdict).map_err(cannot("write", &path))
     }
 
@@ -229,7 +234,7 @@ impl Folder {
     /// If the record says that `init.sh` did not finish, it stays too, because the storage may be only half
     /// initialised.
     pub(super) fn remove(&self) -> Result<PathBuf, String> {
-        let renamed = Self::at(self.path.with_file_name(self.present_role()));
+        let renamed = Self::from_path(self.path.with_file_name(self.present_role()));
 
         if !self.record()?.is_initialising {
             delete(&self.path.join("state"))?;
@@ -239,7 +244,7 @@ impl Folder {
         self.prune()?;
 
         // `remove_dir` fails for a folder that is not empty, and such a folder is meant to stay.
-        for folder in [&self.storage(), &self.path, &self.archives(), self.above(1)] {
+        for folder in [&self.storage(), &self.path, &self.archives(), self.ancestor(1)] {
             let _ = fs::remove_dir(folder);
         }
 
@@ -292,7 +297,7 @@ impl Folder {
         }
 
         for folder in [self.archives(), self.path.join("config")] {
-            let paths = list(&folder)
+            let paths = list_names(&folder)
                 .map_err(cannot("read", &folder))?
                 .into_iter()
                 .map(|name| folder.join(name));

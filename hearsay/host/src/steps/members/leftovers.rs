@@ -6,13 +6,17 @@
 
 use control::model::step::service::ServiceStep;
 
-use super::folder::Folder;
+use super::folder::MemberFolder;
 use super::site::is_data;
-use crate::steps::component::list;
+use crate::steps::component::list_names;
 
 /// Fails if `member` is new and has no data, while a removed member of the same service has left data under another
 /// role. `members` are all the members that the service has on this host.
-pub(super) fn refuse_empty_start(step: &ServiceStep, member: &Folder, members: &[Folder]) -> Result<(), String> {
+pub(super) fn refuse_empty_start(
+    step: &ServiceStep,
+    member: &MemberFolder,
+    members: &[MemberFolder],
+) -> Result<(), String> {
     let may_initialise = ["add", "start", "grow", "replace"].contains(&step.operation.as_str());
     if !may_initialise || step.manner.force || member.record()?.current.is_some() || has_data(member) {
         return Ok(());
@@ -23,7 +27,7 @@ pub(super) fn refuse_empty_start(step: &ServiceStep, member: &Folder, members: &
         return Ok(());
     };
 
-    let host = super::host();
+    let host = super::host_name();
     let service = member.service();
     let remedy = match step.operation.as_str() {
         "add" => format!("`hearsay service rm {service}`, and add"),
@@ -50,7 +54,7 @@ pub(super) fn refuse_empty_start(step: &ServiceStep, member: &Folder, members: &
 ///
 /// The host cannot judge whether that is safe. It does not know the storage of other hosts, and only the stack knows
 /// how a member with data behaves beside an empty one, such as a standby beside its primary.
-pub(super) fn warn_of_old_data(member: &Folder) -> Option<String> {
+pub(super) fn old_data_warning(member: &MemberFolder) -> Option<String> {
     if member.has_record() || !has_data(member) {
         return None;
     }
@@ -63,6 +67,6 @@ pub(super) fn warn_of_old_data(member: &Folder) -> Option<String> {
     ))
 }
 
-fn has_data(folder: &Folder) -> bool {
-    list(&folder.storage()).is_ok_and(|names| names.iter().any(|name| is_data(name)))
+fn has_data(folder: &MemberFolder) -> bool {
+    list_names(&folder.storage()).is_ok_and(|names| names.iter().any(|name| is_data(name)))
 }

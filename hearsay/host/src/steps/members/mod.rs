@@ -32,20 +32,20 @@ use control::services::member::{self, Site as _};
 
 use super::{cannot, lock};
 pub(super) use detached::supervise;
-use folder::Folder;
-use site::Site;
+use folder::MemberFolder;
+use site::MemberSite;
 
 /// The verb of `hearsay step` that checks a member's health. This verb and the next two run without an order from the
 /// server, and their argument is the member's folder.
-pub(super) const CHECK: &str = "check-member";
+pub(super) const CHECK_VERB: &str = "check-member";
 /// The verb of `hearsay step` that supervises `run.sh` without systemd.
-pub(super) const SUPERVISE: &str = "run-member";
+pub(super) const SUPERVISE_VERB: &str = "run-member";
 /// The verb of `hearsay step` that systemd runs before it starts a member.
-pub(super) const GUARD: &str = "guard-member";
+pub(super) const GUARD_VERB: &str = "guard-member";
 
 /// The file in an order's folder that receives the result of a survey (how far a Redis primary's data goes) or of a
 /// promotion.
-pub(crate) const SURVEY: &str = "survey";
+pub(crate) const SURVEY_FILE: &str = "survey";
 
 /// The time that a member has to exit after SIGTERM, before it is killed.
 const STOP_TIMEOUT: Duration = Duration::from_secs(120);
@@ -57,20 +57,20 @@ pub(super) fn run(step: &ServiceStep, data: &Path, order: &Path) -> Result<(), F
         return Ok(prepare::run(step, data, order)?);
     }
 
-    let folder = Folder::new(data, &step.service, step.folder(&host()));
+    let folder = MemberFolder::new(data, &step.service, step.folder(&host_name()));
     folder.create()?;
 
     // A rollback does not wait for the lock. It asks to be repeated later instead.
     let is_rollback = matches!(step.verb, Verb::Undo | Verb::UndoFailed);
     let _lock = if is_rollback {
-        lock::take(&folder.lock())?.ok_or(Failure::Later)?
+        lock::try_take(&folder.lock_file())?.ok_or(Failure::Later)?
     } else {
-        wait_for(&folder, step)?
+        await_member_lock(&folder, step)?
     };
 
-    let mut site = Site::new(folder.clone(), Some((order, step)))?;
+    let mut site = MemberSite::new(folder.clone(), Some((order, step)))?;
     if matches!(step.verb, Verb::Survey | Verb::Compare) {
-        return Ok(compare(&mut site, &folder, step, &order.join(SURVEY))?);
+        return Ok(compare_redis_data(&mut site, &folder, step, &order.join(SURVEY_FILE))?);
     }
 
     member::run(&mut site, folder.record()?, step)?;
@@ -82,17 +82,22 @@ pub(super) fn run(step: &ServiceStep, data: &Path, order: &Path) -> Result<(), F
 }
 
 /// Returns the name of this host, which the server puts into the environment of each step that it orders.
-fn host() -> String {
+fn host_name() -> String {
     std::env::var("HEARSAY_HOST").unwrap_or_default()
 }
 
 /// Does this member's part in comparing the data of a Redis service. In a survey, the primary writes how far its data
 /// goes to the file `result`. In a comparison, a replica checks its own data against that. A member of another stack
 /// writes an empty result.
-fn compare(site: &mut Site, folder: &Folder, step: &ServiceStep, result: &Path) -> Result<(), String> {
+fn compare_redis_data(
+    site: &mut MemberSite,
+    folder: &MemberFolder,
+    step: &ServiceStep,
+    result: &Path,
+) -> Result<(), String> {
     let prepared = folder.record()?.prepared;
     let redis = match prepared {
-        Some((_, release)) => site.redis(&release)?,
+        Some((_, release)) => site.read_redis_state(&release)?,
         None => None,
     };
 
@@ -104,25 +109,25 @@ fn compare(site: &mut Site, folder: &Folder, step: &ServiceStep, result: &Path) 
 }
 
 /// Fails if starting the member in this folder could erase data. systemd runs this check before each start.
-pub(super) fn guard(path: &Path) -> Result<(), Failure> {
-    let folder = Folder::at(path.to_owned());
+pub(super) fn guard_start(path: &Path) -> Result<(), Failure> {
+    let folder = MemberFolder::from_path(path.to_owned());
     let record = folder.record().unwrap_or_default();
     // A step holds the member's lock while it runs, so a held lock means that a step has asked for this start.
-    let is_asked = lock::is_held(&folder.lock());
+    let is_asked = lock::is_held(&folder.lock_file());
     if record.current.is_none() {
         return Ok(());
     }
 
-    let mut site = Site::new(folder.clone(), None)?;
+    let mut site = MemberSite::new(folder.clone(), None)?;
     Ok(member::guard_restart(&mut site, &record, folder.service(), is_asked)?)
 }
 
 /// Takes a member's lock, and waits up to the step's `ready` time for it. An earlier step that the server has given up
 /// on may still hold the lock.
-fn wait_for(folder: &Folder, step: &ServiceStep) -> Result<File, String> {
+fn await_member_lock(folder: &MemberFolder, step: &ServiceStep) -> Result<File, String> {
     let deadline = Instant::now() + step.manner.ready;
     loop {
-        if let Some(lock) = lock::take(&folder.lock())? {
+        if let Some(lock) = lock::try_take(&folder.lock_file())? {
             return Ok(lock);
         }
         if Instant::now() >= deadline {
@@ -133,23 +138,24 @@ fn wait_for(folder: &Folder, step: &ServiceStep) -> Result<File, String> {
 }
 
 /// Checks the health of a member, and saves the verdict. It takes no lock, so that it never delays a step.
-pub(super) fn check(path: &Path) -> Result<(), Failure> {
+pub(super) fn check_health(path: &Path) -> Result<(), Failure> {
     // Leave the agent's session, so that Ctrl-C in a terminal reaches only the agent.
     let _ = rustix::process::setsid();
 
-    let folder = Folder::at(path.to_owned());
+    let folder = MemberFolder::from_path(path.to_owned());
     let record = folder.record()?;
     let old_verdict = folder.verdict();
-    let mut site = Site::new(folder.clone(), None)?;
+    let mut site = MemberSite::new(folder.clone(), None)?;
     site.add_guard();
 
     let verdict = member::track(&mut site, &record, &old_verdict);
-    if let Some(release) = record.current.as_ref().filter(|_| site.has_passed()) {
-        secrets::keep_found(&folder, release).unwrap_or_else(|error| site.say(&format!("warning: {error}")));
+    if let Some(release) = record.current.as_ref().filter(|_| site.has_passed_check()) {
+        secrets::copy_for_legacy_release(&folder, release)
+            .unwrap_or_else(|error| site.say(&format!("warning: {error}")));
     }
 
     // The verdict is discarded if a step began during the check, because that step may have caused the failure.
-    if verdict != old_verdict && !lock::is_held(&folder.lock()) && folder.record()? == record {
+    if verdict != old_verdict && !lock::is_held(&folder.lock_file()) && folder.record()? == record {
         site.conclude(&verdict);
     }
     Ok(())

@@ -11,8 +11,8 @@ use control::model::digest::Digest;
 use control::model::step::service::ServiceStep;
 use control::services::member::{Bundle, FORMAT, Rendered, Site as _};
 
-use super::folder::Folder;
-use super::site::{Site, sync};
+use super::folder::MemberFolder;
+use super::site::{MemberSite, sync_file_system};
 use super::{leftovers, redis, secrets};
 use crate::exec::CANCELLED;
 use crate::steps::cannot;
@@ -24,8 +24,8 @@ use crate::unpack::unpack;
 /// of the server's order for this step.
 pub(super) fn run(step: &ServiceStep, data: &Path, order: &Path) -> Result<(), String> {
     // Only the paths that all roles share are used, so the name of the role does not matter.
-    let shared = Folder::new(data, &step.service, "any");
-    let host = super::host();
+    let shared = MemberFolder::new(data, &step.service, "any");
+    let host = super::host_name();
     shared.create_shared()?;
     let mut members = read_bundle(&shared, &step.config)?.members;
     members.retain(|member| member.host == host);
@@ -33,31 +33,31 @@ pub(super) fn run(step: &ServiceStep, data: &Path, order: &Path) -> Result<(), S
         return Err(format!("the service has no member on {host}"));
     }
 
-    let folders: Vec<Folder> = members
+    let folders: Vec<MemberFolder> = members
         .iter()
-        .map(|member| Folder::new(data, &step.service, &member.role))
+        .map(|member| MemberFolder::new(data, &step.service, &member.role))
         .collect();
-    let lock = |folder: &Folder| folder.create().and_then(|()| super::wait_for(folder, step));
+    let lock = |folder: &MemberFolder| folder.create().and_then(|()| super::await_member_lock(folder, step));
     let _locks = folders.iter().map(lock).collect::<Result<Vec<_>, _>>()?;
 
-    store(&shared, &step.stack, "the stack", true)?;
+    store_archive(&shared, &step.stack, "the stack", true)?;
     if let Some(package) = &step.package {
-        store(&shared, package, "the package", false)?;
+        store_archive(&shared, package, "the package", false)?;
     }
 
     for (Rendered { release, files, .. }, folder) in members.iter().zip(&folders) {
-        let mut site = Site::new(folder.clone(), Some((order, step)))?;
+        let mut site = MemberSite::new(folder.clone(), Some((order, step)))?;
         let mut record = folder.record()?;
         if site.is_cancelled() {
             return Err(CANCELLED.to_owned());
         }
 
-        fill(&folder.config(release), |config| {
-            let write = |(name, content): (&String, &String)| write_file(config, Path::new(name), content);
+        fill_folder_once(&folder.config(release), |config| {
+            let write = |(name, content): (&String, &String)| write_config_file(config, Path::new(name), content);
             files
                 .iter()
                 .try_for_each(write)
-                .and_then(|()| open_up(config))
+                .and_then(|()| make_readable(config))
                 .map_err(cannot("write in", config))
         })?;
 
@@ -65,14 +65,14 @@ pub(super) fn run(step: &ServiceStep, data: &Path, order: &Path) -> Result<(), S
         // data.
         if !redis::is_redis(folder, release) {
             leftovers::refuse_empty_start(step, folder, &folders)?;
-            if let Some(warning) = leftovers::warn_of_old_data(folder) {
+            if let Some(warning) = leftovers::old_data_warning(folder) {
                 site.say(&warning);
             }
         }
 
         // A missing file of secrets must fail the operation here, before any member stops.
         let mut release = release.clone();
-        for warning in secrets::take(folder, &mut release, &mut record)? {
+        for warning in secrets::copy_for_release(folder, &mut release, &mut record)? {
             site.say(&format!("warning: {warning}"));
         }
 
@@ -88,20 +88,20 @@ pub(super) fn run(step: &ServiceStep, data: &Path, order: &Path) -> Result<(), S
     }
 
     for error in folders.iter().filter_map(|folder| folder.prune().err()) {
-        say(&format!("warning: cannot delete older releases: {error}"));
+        log(&format!("warning: cannot delete older releases: {error}"));
     }
     Ok(())
 }
 
 /// Writes a line to the task's log.
-fn say(line: &str) {
+fn log(line: &str) {
     crate::steps::output::print(format!("{line}\n").as_bytes());
 }
 
 /// Downloads and parses the bundle, in which the server has rendered the configuration files of all members.
-fn read_bundle(shared: &Folder, artifact: &Digest) -> Result<Bundle, String> {
+fn read_bundle(shared: &MemberFolder, artifact: &Digest) -> Result<Bundle, String> {
     let file = shared.archives().join("download");
-    transfer::fetch(shared.data(), artifact, &file, &mut say)?;
+    transfer::fetch(shared.data(), artifact, &file, &mut log)?;
     let content = fs::read(&file).map_err(cannot("read", &file))?;
     delete(&file)?;
 
@@ -112,15 +112,15 @@ fn read_bundle(shared: &Folder, artifact: &Digest) -> Result<Bundle, String> {
 }
 
 /// Downloads and unpacks an archive, unless it is stored already. `what` names the archive in messages.
-fn store(shared: &Folder, artifact: &Digest, what: &str, is_stack: bool) -> Result<(), String> {
-    fill(&shared.archive(artifact), |folder| {
+fn store_archive(shared: &MemberFolder, artifact: &Digest, what: &str, is_stack: bool) -> Result<(), String> {
+    fill_folder_once(&shared.archive(artifact), |folder| {
         let file = shared.archives().join("download");
-        say(&format!("downloading {what}"));
-        transfer::fetch(shared.data(), artifact, &file, &mut say)?;
+        log(&format!("downloading {what}"));
+        transfer::fetch(shared.data(), artifact, &file, &mut log)?;
         let unpacked = unpack(&file, folder).map_err(|error| format!("{what}: {error}"));
         delete(&file).and(unpacked)?;
         if is_stack {
-            open_up(folder).map_err(cannot("change modes in", folder))
+            make_readable(folder).map_err(cannot("change modes in", folder))
         } else {
             Ok(())
         }
@@ -129,7 +129,7 @@ fn store(shared: &Folder, artifact: &Digest, what: &str, is_stack: bool) -> Resu
 
 /// Creates a folder and lets `work` fill it, unless it exists. The folder gets its final name only when its content is
 /// complete and durable.
-fn fill(folder: &Path, work: impl FnOnce(&Path) -> Result<(), String>) -> Result<(), String> {
+fn fill_folder_once(folder: &Path, work: impl FnOnce(&Path) -> Result<(), String>) -> Result<(), String> {
     if folder.exists() {
         return Ok(());
     }
@@ -138,7 +138,7 @@ fn fill(folder: &Path, work: impl FnOnce(&Path) -> Result<(), String>) -> Result
     delete(&partial)?;
     create_folder(&partial, 0o755)?;
 
-    let filled = work(&partial).and_then(|()| sync(&partial));
+    let filled = work(&partial).and_then(|()| sync_file_system(&partial));
     filled
         .and_then(|()| fs::rename(&partial, folder).map_err(cannot("create", folder)))
         .inspect_err(|_| {
@@ -147,7 +147,7 @@ fn fill(folder: &Path, work: impl FnOnce(&Path) -> Result<(), String>) -> Result
 }
 
 /// Writes a configuration file below the folder `config`. Refuses a name that would lead out of that folder.
-fn write_file(config: &Path, name: &Path, content: &str) -> io::Result<()> {
+fn write_config_file(config: &Path, name: &Path, content: &str) -> io::Result<()> {
     if !name.components().all(|part| matches!(part, Component::Normal(_))) {
         return Err(io::Error::other(format!("{} leads out of it", name.display())));
     }
@@ -161,7 +161,7 @@ fn write_file(config: &Path, name: &Path, content: &str) -> io::Result<()> {
 
 /// Resets the modes of a file or tree so that the role's user can read all files and run all scripts, whatever modes
 /// they had where they were written.
-fn open_up(path: &Path) -> io::Result<()> {
+fn make_readable(path: &Path) -> io::Result<()> {
     let metadata = fs::symlink_metadata(path)?;
     if metadata.is_symlink() {
         return Ok(());
@@ -173,7 +173,7 @@ fn open_up(path: &Path) -> io::Result<()> {
     fs::set_permissions(path, Permissions::from_mode(mode))?;
 
     if metadata.is_dir() {
-        fs::read_dir(path)?.try_for_each(|entry| open_up(&entry?.path()))
+        fs::read_dir(path)?.try_for_each(|entry| make_readable(&entry?.path()))
     } else {
         Ok(())
     }

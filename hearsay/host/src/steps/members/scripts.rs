@@ -10,7 +10,7 @@ use control::model::step::service::{ServiceStep, Subject};
 use control::services::member::Release;
 use rustix::process::geteuid;
 
-use super::folder::Folder;
+use super::folder::MemberFolder;
 use super::secrets;
 use crate::account::Account;
 use crate::steps::{archive::hooks, cannot};
@@ -20,7 +20,7 @@ pub(super) type Variables = Vec<(String, OsString)>;
 
 /// Returns the user as which the role's scripts run, or `None` if they run as the agent's user. Only root can switch
 /// users. A demo never switches, because other users may not enter its folder.
-pub(super) fn user<'a>(folder: &Folder, release: &'a Release) -> Option<&'a str> {
+pub(super) fn script_user<'a>(folder: &MemberFolder, release: &'a Release) -> Option<&'a str> {
     release
         .user
         .as_deref()
@@ -28,8 +28,8 @@ pub(super) fn user<'a>(folder: &Folder, release: &'a Release) -> Option<&'a str>
 }
 
 /// Makes the role's user the owner of the folders in which it writes. The files inside them keep their owners.
-pub(super) fn hand_over(folder: &Folder, release: &Release) -> Result<(), String> {
-    let Some(user) = user(folder, release).map(Account::find).transpose()? else {
+pub(super) fn chown_folders(folder: &MemberFolder, release: &Release) -> Result<(), String> {
+    let Some(user) = script_user(folder, release).map(Account::find).transpose()? else {
         return Ok(());
     };
     let give = |path: &std::path::PathBuf| chown(path, Some(user.uid()), None).map_err(cannot("hand over", path));
@@ -38,7 +38,7 @@ pub(super) fn hand_over(folder: &Folder, release: &Release) -> Result<(), String
 
 /// Returns the environment variables that all scripts get. The secrets come first, so that a secret can never override
 /// one of the other variables.
-pub(super) fn variables(folder: &Folder, release: &Release) -> Result<Variables, String> {
+pub(super) fn variables(folder: &MemberFolder, release: &Release) -> Result<Variables, String> {
     let package = release.package.as_ref().map(|package| folder.archive(package));
     let builtin: [(&str, OsString); 11] = [
         ("HOST", std::env::var_os("HEARSAY_HOST").unwrap_or_default()),
@@ -50,7 +50,7 @@ pub(super) fn variables(folder: &Folder, release: &Release) -> Result<Variables,
         ("STORAGE", folder.storage().into()),
         ("ROOT", folder.root().into()),
         ("PACKAGE", package.unwrap_or_default().into()),
-        ("USER", user(folder, release).unwrap_or_default().into()),
+        ("USER", script_user(folder, release).unwrap_or_default().into()),
         ("DEMO", if folder.is_in_demo() { "1" } else { "" }.into()),
     ];
 
@@ -63,7 +63,7 @@ pub(super) fn variables(folder: &Folder, release: &Release) -> Result<Variables,
 }
 
 /// Returns the variables that tell scripts about the current operation, and about the member that it concerns.
-pub(super) fn of_step(step: &ServiceStep) -> Variables {
+pub(super) fn step_variables(step: &ServiceStep) -> Variables {
     let flag = |is_set: bool| if is_set { "1" } else { "" }.to_owned();
     let mut pairs = vec![
         ("OPERATION", step.operation.clone()),
@@ -86,7 +86,7 @@ pub(super) fn of_step(step: &ServiceStep) -> Variables {
 }
 
 /// Returns the command that runs a script, or `None` if the role has no such script.
-pub(super) fn command(folder: &Folder, release: &Release, name: &str) -> Result<Option<Command>, String> {
+pub(super) fn command(folder: &MemberFolder, release: &Release, name: &str) -> Result<Option<Command>, String> {
     let scripts = folder.scripts(release);
     if !scripts.is_dir() {
         return Err(format!(
@@ -115,5 +115,5 @@ pub(super) fn as_user<T: Send>(
         return start(command);
     };
     command.envs(user.variables());
-    user.act(|| start(command))
+    user.run_as(|| start(command))
 }

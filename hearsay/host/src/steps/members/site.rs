@@ -11,15 +11,15 @@ use control::model::step::service::ServiceStep;
 use control::services::Script;
 use control::services::member::{self, Record, Release, Site as _, Verdict};
 
-use super::folder::Folder;
-use super::redis::{self, Redis};
+use super::folder::MemberFolder;
+use super::redis::{self, RedisState};
 use super::scripts::Variables;
-use super::{SURVEY, cause, detached, scripts, secrets, unit};
+use super::{SURVEY_FILE, cause, detached, scripts, secrets, unit};
 use crate::machine::{self, Machine};
 use crate::steps::cannot;
-use crate::steps::component::list;
-use crate::steps::output::{Output, one_line};
-use crate::steps::shell::{Mode, Shell};
+use crate::steps::component::list_names;
+use crate::steps::output::{StepOutput, one_line};
+use crate::steps::shell::{OutputMode, Shell};
 
 /// The default time limit for `check.sh`, and the limit for asking systemd whether the member runs.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
@@ -30,57 +30,60 @@ const SAFE_TIMEOUT: Duration = Duration::from_secs(60);
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The exit code with which a check reports that it got no response. The program `timeout` uses the same code.
-const TIMED_OUT: i32 = 124;
+const TIMEOUT_EXIT_CODE: i32 = 124;
 
 /// The number of final output lines that a step copies to its log when the member has exited.
-const LINES: usize = 10;
+const QUOTED_LINES_MAX: usize = 10;
 
 /// One member, for the duration of one step or health check.
-pub(super) struct Site {
-    folder: Folder,
+pub(super) struct MemberSite {
+    folder: MemberFolder,
     shell: Shell,
     /// The folder of the server's order for this step. It is `None` for the checks that the agent starts by itself.
-    order: Option<PathBuf>,
-    begin: Instant,
+    order_folder: Option<PathBuf>,
+    started_at: Instant,
     /// True if the output of `run.sh` has been copied to the log since the last start.
-    has_quoted: bool,
+    has_logged_output: bool,
     /// The environment variables that describe the step, which all scripts get.
     variables: Variables,
     /// True if the last script ran out of time, or reported that it got no response.
     has_timed_out: bool,
     /// True if the last run of `check.sh` succeeded.
-    has_passed: bool,
+    has_passed_check: bool,
 }
 
 /// The reason why `run.sh` is not running, and its output.
-pub(super) struct Exit {
+pub(super) struct MemberExit {
     pub(super) reason: String,
     pub(super) output: String,
 }
 
 /// Makes all changes in a folder's file system durable.
-pub(super) fn sync(folder: &Path) -> Result<(), String> {
+pub(super) fn sync_file_system(folder: &Path) -> Result<(), String> {
     let opened = File::open(folder).map_err(cannot("open", folder))?;
     rustix::io::retry_on_intr(|| rustix::fs::syncfs(&opened)).map_err(cannot("sync the file system of", folder))
 }
 
-impl Site {
-    pub(super) fn new(folder: Folder, order: Option<(&Path, &ServiceStep)>) -> Result<Self, String> {
-        let shell = Shell::new(folder.path(), Output::new(folder.state("scripts.log"), order.is_some()))?;
+impl MemberSite {
+    pub(super) fn new(folder: MemberFolder, order: Option<(&Path, &ServiceStep)>) -> Result<Self, String> {
+        let shell = Shell::new(
+            folder.path(),
+            StepOutput::new(folder.state_file("scripts.log"), order.is_some()),
+        )?;
         Ok(Self {
             folder,
             shell,
-            order: order.map(|(path, _)| path.to_owned()),
-            begin: Instant::now(),
-            has_quoted: false,
-            variables: order.map(|(_, step)| scripts::of_step(step)).unwrap_or_default(),
+            order_folder: order.map(|(path, _)| path.to_owned()),
+            started_at: Instant::now(),
+            has_logged_output: false,
+            variables: order.map(|(_, step)| scripts::step_variables(step)).unwrap_or_default(),
             has_timed_out: false,
-            has_passed: false,
+            has_passed_check: false,
         })
     }
 
-    pub(super) fn has_passed(&self) -> bool {
-        self.has_passed
+    pub(super) fn has_passed_check(&self) -> bool {
+        self.has_passed_check
     }
 
     /// Runs `install.sh` if the role has it, and then gives the member's folders to the role's user.
@@ -93,51 +96,51 @@ impl Site {
             );
             command.env("HEARSAY_PREVIOUS_VERSION", old.map_or("", |old| &old.stack_version));
             command.env("HEARSAY_STARTED", if record.is_started { "1" } else { "" });
-            self.shell.allow(limit);
+            self.shell.set_time_limit(limit);
             self.shell.run("install.sh", &mut command)?;
         }
 
-        scripts::hand_over(&self.folder, new)
+        scripts::chown_folders(&self.folder, new)
     }
 
     /// Reads the state of the member's Redis data. Returns `None` if the member is not Redis.
-    pub(super) fn redis(&mut self, release: &Release) -> Result<Option<Redis>, String> {
+    pub(super) fn read_redis_state(&mut self, release: &Release) -> Result<Option<RedisState>, String> {
         if !redis::is_redis(&self.folder, release) {
             return Ok(None);
         }
 
-        let is_running = self.exit()?.is_none();
-        Redis::read(&self.folder, is_running).map(Some)
+        let is_running = self.find_exit()?.is_none();
+        RedisState::read(&self.folder, is_running).map(Some)
     }
 
     /// Saves the replication position of a Redis member that is running or has just stopped. Errors are ignored,
     /// because a missing position only makes a later comparison of the members more likely to refuse.
-    fn note_position(&self, has_stopped: bool) {
-        let _ = Redis::read(&self.folder, true).and_then(|redis| redis.save(has_stopped));
+    fn save_redis_position(&self, has_stopped: bool) {
+        let _ = RedisState::read(&self.folder, true).and_then(|redis| redis.save_position(has_stopped));
     }
 
     /// Adds the guard, a check that runs before each start, to a systemd unit that an earlier version of the agent has
     /// written without one.
     pub(super) fn add_guard(&mut self) {
-        self.shell.allow(COMMAND_TIMEOUT);
+        self.shell.set_time_limit(COMMAND_TIMEOUT);
         if let Err(error) = unit::add_guard(&mut self.shell, &self.folder) {
             self.say(&format!("warning: {error}"));
         }
     }
 
     /// Returns why `run.sh` is not running, or `None` if it is running.
-    fn exit(&mut self) -> Result<Option<Exit>, String> {
-        self.shell.allow(CHECK_TIMEOUT);
+    fn find_exit(&mut self) -> Result<Option<MemberExit>, String> {
+        self.shell.set_time_limit(CHECK_TIMEOUT);
         if unit::is_available(&self.folder) {
-            unit::exit(&mut self.shell, &self.folder)
+            unit::find_exit(&mut self.shell, &self.folder)
         } else {
-            Ok(detached::exit(&self.folder))
+            Ok(detached::read_exit(&self.folder))
         }
     }
 
     /// Runs a script as the role's user, and returns its output. If the role has no such script, it succeeds with empty
     /// output.
-    fn run(
+    fn run_script(
         &mut self,
         release: &Release,
         name: &str,
@@ -158,32 +161,36 @@ impl Site {
             .envs(extra_variables);
 
         let is_shown = matches!(name, "init.sh" | "join.sh" | "leave.sh" | "promote.sh");
-        let mode = if is_shown { Mode::Shown } else { Mode::Asked };
+        let mode = if is_shown {
+            OutputMode::Logged
+        } else {
+            OutputMode::Captured
+        };
         let shell = &mut self.shell;
         let started_at = Instant::now();
-        shell.allow(limit);
+        shell.set_time_limit(limit);
         let run = |command: &mut _| shell.execute(name, command, mode);
-        let ended = scripts::as_user(scripts::user(&self.folder, release), &mut command, run);
+        let ended = scripts::as_user(scripts::script_user(&self.folder, release), &mut command, run);
 
         let code = ended.as_ref().ok().and_then(|ended| ended.status.code());
-        self.has_timed_out = code == Some(TIMED_OUT) || ended.is_err() && started_at.elapsed() >= limit;
+        self.has_timed_out = code == Some(TIMEOUT_EXIT_CODE) || ended.is_err() && started_at.elapsed() >= limit;
 
         let mut ended = ended?;
         if code != Some(0) {
-            let output = if ended.error.trim().is_empty() {
-                &ended.out
+            let output = if ended.stderr.trim().is_empty() {
+                &ended.stdout
             } else {
-                &ended.error
+                &ended.stderr
             };
             // The last line of a Java stack trace explains nothing, so the error quotes the cause instead.
-            if output.lines().any(cause::is_frame) {
-                ended.error = cause::find(&lines(output)).unwrap_or_default();
+            if output.lines().any(cause::is_stack_frame) {
+                ended.stderr = cause::find(&clean_lines(output)).unwrap_or_default();
             }
         }
 
         // If a script fails in the ordinary way and says what is wrong, its own message is enough, without its name and
         // exit code. `init.sh` is always named.
-        let ordinary_code = if self.has_timed_out { TIMED_OUT } else { 1 };
+        let ordinary_code = if self.has_timed_out { TIMEOUT_EXIT_CODE } else { 1 };
         let prefix = format!("{name} exited with code {ordinary_code}: ");
         let shorten = |error: String| {
             error
@@ -192,7 +199,7 @@ impl Site {
                 .unwrap_or(&error)
                 .into()
         };
-        ended.success(name).map_err(shorten)
+        ended.into_result(name).map_err(shorten)
     }
 }
 
@@ -203,17 +210,17 @@ pub(super) fn is_data(name: &str) -> bool {
 }
 
 /// Splits output into cleaned lines, without empty lines and Java stack frames.
-fn lines(output: &str) -> Vec<String> {
+fn clean_lines(output: &str) -> Vec<String> {
     output
         .lines()
         .map(one_line)
-        .filter(|line| !line.is_empty() && !cause::is_frame(line))
+        .filter(|line| !line.is_empty() && !cause::is_stack_frame(line))
         .collect()
 }
 
-impl member::Site for Site {
+impl member::Site for MemberSite {
     fn now(&self) -> Duration {
-        self.begin.elapsed()
+        self.started_at.elapsed()
     }
 
     fn sleep(&mut self, time: Duration) {
@@ -221,17 +228,17 @@ impl member::Site for Site {
     }
 
     fn say(&mut self, line: &str) {
-        self.shell.say(line);
+        self.shell.log(line);
     }
 
     fn is_cancelled(&self) -> bool {
-        self.order
+        self.order_folder
             .as_ref()
-            .is_some_and(|order| machine::Folder::new(&Machine, order.clone()).is_cancelled())
+            .is_some_and(|order| machine::OrderFolder::new(&Machine, order.clone()).is_cancelled())
     }
 
     fn write(&mut self, record: &Record) -> Result<(), String> {
-        self.folder.write(record)
+        self.folder.write_record(record)
     }
 
     fn conclude(&mut self, verdict: &Verdict) {
@@ -245,25 +252,25 @@ impl member::Site for Site {
     /// Returns whether the role has `init.sh`, and whether the storage is empty.
     fn storage(&mut self, release: &Release) -> Result<(bool, bool), String> {
         let storage = self.folder.storage();
-        let names = list(&storage).map_err(cannot("read", &storage))?;
+        let names = list_names(&storage).map_err(cannot("read", &storage))?;
         let is_empty = names.iter().all(|name| !is_data(name) || redis::is_side_file(name));
         Ok((self.folder.scripts(release).join("init.sh").exists(), is_empty))
     }
 
     fn init(&mut self, release: &Release, limit: Duration) -> Result<(), String> {
         self.say("running init.sh");
-        self.run(release, "init.sh", limit, Vec::new())
-            .and_then(|_| sync(&self.folder.storage()))
+        self.run_script(release, "init.sh", limit, Vec::new())
+            .and_then(|_| sync_file_system(&self.folder.storage()))
     }
 
     fn start(&mut self, release: &Release) -> Result<(), String> {
-        self.has_quoted = false;
-        scripts::hand_over(&self.folder, release)?;
-        if let Some(redis) = self.redis(release)? {
+        self.has_logged_output = false;
+        scripts::chown_folders(&self.folder, release)?;
+        if let Some(redis) = self.read_redis_state(release)? {
             redis.before_start(self)?;
         }
 
-        self.shell.allow(COMMAND_TIMEOUT);
+        self.shell.set_time_limit(COMMAND_TIMEOUT);
         if unit::is_available(&self.folder) {
             unit::start(&mut self.shell, &self.folder, release)
         } else {
@@ -274,39 +281,39 @@ impl member::Site for Site {
     fn stop(&mut self) -> Result<(), String> {
         let current = self.folder.record()?.current;
         let redis_release = current.filter(|release| redis::is_redis(&self.folder, release));
-        let runs_redis = redis_release.is_some() && self.exit()?.is_none();
+        let runs_redis = redis_release.is_some() && self.find_exit()?.is_none();
         if runs_redis && let Some(release) = redis_release {
             // A last check saves the replication position, and the built-in stack's `check.sh` also saves Redis's
             // users.
             let _ = self.check(&release);
-            if let Ok(redis) = Redis::read(&self.folder, true) {
+            if let Ok(redis) = RedisState::read(&self.folder, true) {
                 redis.before_stop(self)?;
             }
         }
 
-        self.shell.allow(super::STOP_TIMEOUT + COMMAND_TIMEOUT);
+        self.shell.set_time_limit(super::STOP_TIMEOUT + COMMAND_TIMEOUT);
         unit::stop(&mut self.shell, &self.folder)?;
         detached::stop(&self.folder)?;
 
         if runs_redis {
-            self.note_position(true);
+            self.save_redis_position(true);
         }
         Ok(())
     }
 
     fn process(&mut self) -> Result<(), String> {
-        let Some(Exit { reason, output }) = self.exit()? else {
+        let Some(MemberExit { reason, output }) = self.find_exit()? else {
             return Ok(());
         };
-        let lines = lines(&output);
+        let lines = clean_lines(&output);
         let Some(cause) = cause::find(&lines) else {
             return Err(reason);
         };
 
-        if self.order.is_some() && !self.has_quoted {
-            self.has_quoted = true;
+        if self.order_folder.is_some() && !self.has_logged_output {
+            self.has_logged_output = true;
             self.say("last output of run.sh:");
-            for line in &lines[lines.len().saturating_sub(LINES)..] {
+            for line in &lines[lines.len().saturating_sub(QUOTED_LINES_MAX)..] {
                 self.say(&format!("  {line}"));
             }
         }
@@ -320,11 +327,11 @@ impl member::Site for Site {
 
     fn check(&mut self, release: &Release) -> Result<String, String> {
         let limit = release.check_timeout.unwrap_or(CHECK_TIMEOUT);
-        let output = self.run(release, "check.sh", limit, Vec::new());
-        self.has_passed = output.is_ok();
+        let output = self.run_script(release, "check.sh", limit, Vec::new());
+        self.has_passed_check = output.is_ok();
 
         if redis::is_redis(&self.folder, release) {
-            self.note_position(false);
+            self.save_redis_position(false);
         }
         Ok(one_line(output?.lines().next().unwrap_or_default()))
     }
@@ -332,11 +339,12 @@ impl member::Site for Site {
     fn safe(&mut self, release: &Release, next: &Release) -> Result<(), String> {
         let variables = vec![("HEARSAY_NEXT_CONFIG".to_owned(), self.folder.config(next).into())];
         let limit = SAFE_TIMEOUT.max(release.check_timeout.unwrap_or_default());
-        self.run(release, "safe.sh", limit, variables).map(drop)
+        self.run_script(release, "safe.sh", limit, variables).map(drop)
     }
 
     fn guard(&mut self, release: &Release) -> Result<(), String> {
-        self.redis(release)?.map_or(Ok(()), |redis| redis.guard())
+        self.read_redis_state(release)?
+            .map_or(Ok(()), |redis| redis.check_safe_to_start())
     }
 
     fn has_timed_out(&self) -> bool {
@@ -344,12 +352,12 @@ impl member::Site for Site {
     }
 
     fn script(&mut self, script: Script, release: &Release, limit: Duration) -> Result<String, String> {
-        let output = self.run(release, script.file(), limit, Vec::new())?;
-        let last_line = lines(&output).pop().unwrap_or_default();
+        let output = self.run_script(release, script.file(), limit, Vec::new())?;
+        let last_line = clean_lines(&output).pop().unwrap_or_default();
         if script == Script::Promote
-            && let Some(order) = &self.order
+            && let Some(order) = &self.order_folder
         {
-            std::fs::write(order.join(SURVEY), &last_line).map_err(cannot("write in", order))?;
+            std::fs::write(order.join(SURVEY_FILE), &last_line).map_err(cannot("write in", order))?;
         }
         Ok(last_line)
     }
@@ -362,12 +370,12 @@ impl member::Site for Site {
             variables.extend(secrets.map(|(name, value)| (format!("HEARSAY_{side}_{name}"), value.into())));
         }
 
-        self.run(release, Script::Rotate.file(), SAFE_TIMEOUT, variables)
+        self.run_script(release, Script::Rotate.file(), SAFE_TIMEOUT, variables)
             .map(drop)
     }
 
     fn adopt(&mut self, release: &Release) -> Result<(), String> {
-        if self.folder.state("environment").exists() {
+        if self.folder.state_file("environment").exists() {
             unit::write_environment(&self.folder, release)
         } else {
             Ok(())
@@ -376,7 +384,7 @@ impl member::Site for Site {
 
     fn set_aside(&mut self) -> Result<(), String> {
         let storage = self.folder.storage();
-        let names = list(&storage).map_err(cannot("read", &storage))?;
+        let names = list_names(&storage).map_err(cannot("read", &storage))?;
         let names: Vec<&str> = names.iter().map(String::as_str).filter(|name| is_data(name)).collect();
 
         if !names.is_empty() {

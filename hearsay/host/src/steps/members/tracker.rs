@@ -13,26 +13,26 @@ use control::services::{Facts, LEVEL, MEMBERS_PER_HOST_MAX, Report, State};
 use tokio::process::Child;
 use tracing::{info, warn};
 
-use super::CHECK;
-use super::folder::Folder;
-use crate::steps::tracker::spawn;
+use super::CHECK_VERB;
+use super::folder::MemberFolder;
+use crate::steps::tracker::spawn_step;
 
 /// Reads the facts about services from the agent's data folder: what this agent supports, and the state of each member.
-pub(crate) fn facts(data: &Path) -> Facts {
+pub(crate) fn read_facts(data: &Path) -> Facts {
     let mut facts = Facts::default();
     facts.stacks = LEVEL;
     facts.compares = true;
     facts.membership = true;
-    facts.services = Folder::all(data)
+    facts.services = MemberFolder::all(data)
         .iter()
         .take(MEMBERS_PER_HOST_MAX)
-        .map(report)
+        .map(read_report)
         .collect();
     facts
 }
 
 /// Returns a member's entry in the facts. A member whose record is unreadable is reported as inconsistent.
-fn report(folder: &Folder) -> Report {
+fn read_report(folder: &MemberFolder) -> Report {
     match folder.record() {
         Ok(record) => record.report(folder.service(), folder.role(), &folder.verdict()),
         Err(error) => Report::new(folder.service(), folder.role(), State::Inconsistent, &error),
@@ -41,73 +41,73 @@ fn report(folder: &Folder) -> Report {
 
 /// The members on this host, with the schedule of their health checks.
 #[derive(Debug)]
-pub(in crate::steps) struct Members {
+pub(in crate::steps) struct MemberTracker {
     data: PathBuf,
     host: String,
-    all: BTreeMap<Folder, Member>,
+    members: BTreeMap<MemberFolder, TrackedMember>,
     /// The time at which all members were last read from the disk.
     read_at: Option<Duration>,
 }
 
 #[derive(Debug)]
-struct Member {
+struct TrackedMember {
     /// The member's entry in the facts, as it was last read.
     report: Report,
     /// The time of the next check, or the start time of the check that is running.
-    at: Duration,
+    check_at: Duration,
     /// The process of the running check.
     check: Option<Child>,
 }
 
-impl Member {
+impl TrackedMember {
     /// Returns whether the member is waiting for its next check. Stopped and inconsistent members are not checked.
     fn is_waiting(&self) -> bool {
         self.check.is_none() && !matches!(self.report.state, State::Stopped | State::Inconsistent)
     }
 }
 
-impl Members {
+impl MemberTracker {
     pub(in crate::steps) fn new(data: &Path, host: String) -> Self {
         Self {
             data: data.to_owned(),
             host,
-            all: BTreeMap::new(),
+            members: BTreeMap::new(),
             read_at: None,
         }
     }
 
-    /// Makes the next call of [`work`](Self::work) read all members again.
-    pub(in crate::steps) fn forget(&mut self) {
+    /// Makes the next call of [`tick`](Self::work) read all members again.
+    pub(in crate::steps) fn invalidate(&mut self) {
         self.read_at = None;
     }
 
     /// Collects the checks that have ended, and starts the checks that are due. Returns whether the facts have changed.
-    pub(in crate::steps) fn work(&mut self, now: Duration) -> bool {
+    pub(in crate::steps) fn tick(&mut self, now: Duration) -> bool {
         let is_reading_all = self.read_at.is_none_or(|at| now >= at + FACTS);
         if is_reading_all {
-            let present = Folder::all(&self.data);
+            let present = MemberFolder::all(&self.data);
             self.read_at = Some(now);
-            self.all.retain(|folder, _| present.contains(folder));
+            self.members.retain(|folder, _| present.contains(folder));
             for folder in present {
-                self.all.entry(folder).or_insert_with_key(|folder| Member {
-                    report: report(folder),
-                    at: now,
+                self.members.entry(folder).or_insert_with_key(|folder| TrackedMember {
+                    report: read_report(folder),
+                    check_at: now,
                     check: None,
                 });
             }
         }
 
         let mut has_changed = false;
-        for (folder, member) in &mut self.all {
+        for (folder, member) in &mut self.members {
             let has_ended = member
                 .check
                 .take_if(|check| !matches!(check.try_wait(), Ok(None)))
                 .is_some();
             if has_ended {
-                member.at = now + folder.verdict().pause_after(now.saturating_sub(member.at));
+                member.check_at = now + folder.verdict().pause_after(now.saturating_sub(member.check_at));
             }
 
-            let new_report = (has_ended || is_reading_all).then(|| report(folder));
+            let new_report = (has_ended || is_reading_all).then(|| read_report(folder));
             if let Some(new) = new_report
                 && new != member.report
             {
@@ -122,12 +122,12 @@ impl Members {
                 has_changed = true;
             }
 
-            if member.is_waiting() && member.at <= now {
-                let started = spawn(CHECK, folder.path(), &self.host);
+            if member.is_waiting() && member.check_at <= now {
+                let started = spawn_step(CHECK_VERB, folder.path(), &self.host);
                 member.check = started
                     .inspect_err(|error| warn!("cannot start a health check: {error}"))
                     .ok();
-                member.at = if member.check.is_some() {
+                member.check_at = if member.check.is_some() {
                     now
                 } else {
                     now + Verdict::default().pause_after(Duration::ZERO)
@@ -139,17 +139,17 @@ impl Members {
     }
 
     /// Returns the time of the next check, or `None` if no member is waiting for one.
-    pub(in crate::steps) fn due(&self) -> Option<Duration> {
-        self.all
+    pub(in crate::steps) fn next_check_at(&self) -> Option<Duration> {
+        self.members
             .values()
             .filter(|member| member.is_waiting())
-            .map(|member| member.at)
+            .map(|member| member.check_at)
             .min()
     }
 
     /// Returns `Ready` when the process of a check has ended.
     pub(in crate::steps) fn poll(&mut self, context: &mut Context<'_>) -> Poll<()> {
-        let mut checks = self.all.values_mut().filter_map(|member| member.check.as_mut());
+        let mut checks = self.members.values_mut().filter_map(|member| member.check.as_mut());
         if checks.any(|check| pin!(check.wait()).poll(context).is_ready()) {
             Poll::Ready(())
         } else {

@@ -11,42 +11,42 @@ use control::services::Script;
 use control::services::member::Release;
 use rustix::process::geteuid;
 
-use super::folder::Folder;
-use super::site::Exit;
-use super::{GUARD, STOP_TIMEOUT, detached, redis, scripts};
+use super::folder::MemberFolder;
+use super::site::MemberExit;
+use super::{GUARD_VERB, STOP_TIMEOUT, detached, redis, scripts};
 use crate::steps::cannot;
-use crate::steps::component::{create_folder, delete, list};
-use crate::steps::shell::{Shell, tool};
+use crate::steps::component::{create_folder, delete, list_names};
+use crate::steps::shell::{Shell, tool_command};
 
-const UNITS: &str = "/etc/systemd/system";
+const UNIT_FOLDER: &str = "/etc/systemd/system";
 const GUARD_FILE: &str = "hearsay-guard.conf";
 
 /// The value of `ExecMainCode` after an exit that no signal caused.
-const EXITED: &str = "1";
+const CLD_EXITED: &str = "1";
 
 /// Returns whether members run as systemd units on this host. That needs systemd and root, and a demo never does it.
-pub(super) fn is_available(folder: &Folder) -> bool {
+pub(super) fn is_available(folder: &MemberFolder) -> bool {
     !folder.is_in_demo() && geteuid().is_root() && Path::new("/run/systemd/system").is_dir()
 }
 
 /// Returns the name of a member's unit. The name of a role contains no `-`, so no two members get the same unit name.
-fn name(folder: &Folder) -> String {
+fn unit_name(folder: &MemberFolder) -> String {
     format!("hearsay-service-{}-{}.service", folder.service(), folder.role())
 }
 
 /// Returns the path of a member's unit file.
-fn file(folder: &Folder) -> PathBuf {
-    Path::new(UNITS).join(name(folder))
+fn unit_path(folder: &MemberFolder) -> PathBuf {
+    Path::new(UNIT_FOLDER).join(unit_name(folder))
 }
 
 fn systemctl(shell: &mut Shell, arguments: &[&str]) -> Result<String, String> {
-    shell.ask(
+    shell.capture(
         &format!("systemctl {}", arguments.join(" ")),
-        tool("systemctl", &["--no-ask-password"]).args(arguments),
+        tool_command("systemctl", &["--no-ask-password"]).args(arguments),
     )
 }
 
-fn write(path: &Path, mode: u32, content: &str) -> Result<(), String> {
+fn write_synced(path: &Path, mode: u32, content: &str) -> Result<(), String> {
     let file = File::options()
         .write(true)
         .create(true)
@@ -58,34 +58,38 @@ fn write(path: &Path, mode: u32, content: &str) -> Result<(), String> {
 }
 
 /// Writes the member's environment file, which systemd reads at each start.
-pub(super) fn write_environment(folder: &Folder, release: &Release) -> Result<(), String> {
+pub(super) fn write_environment(folder: &MemberFolder, release: &Release) -> Result<(), String> {
     let variables = scripts::variables(folder, release)?;
-    let path = folder.state("environment");
+    let path = folder.state_file("environment");
     let lines = variables
         .iter()
         .map(|(name, value)| format!("{name}={}\n", quote(&value.to_string_lossy())));
 
     let draft = path.with_extension("new");
-    write(&draft, 0o600, &lines.collect::<String>())?;
+    write_synced(&draft, 0o600, &lines.collect::<String>())?;
     fs::rename(&draft, &path)
-        .and_then(|()| base::atomic::sync_folder(&folder.state("")))
+        .and_then(|()| base::atomic::sync_folder(&folder.state_file("")))
         .map_err(cannot("write", &path))
 }
 
 /// Writes the member's unit, and enables and starts it.
-pub(super) fn start(shell: &mut Shell, folder: &Folder, release: &Release) -> Result<(), String> {
+pub(super) fn start(shell: &mut Shell, folder: &MemberFolder, release: &Release) -> Result<(), String> {
     write_environment(folder, release)?;
-    write(&file(folder), 0o644, &describe(folder, scripts::user(folder, release)))?;
+    write_synced(
+        &unit_path(folder),
+        0o644,
+        &unit_file_content(folder, scripts::script_user(folder, release)),
+    )?;
     if needs_guard(folder, release) {
         write_guard(folder)?;
     }
 
     // Enabling a unit also loads its file, so no `daemon-reload` is needed.
-    systemctl(shell, &["enable", "--now", &name(folder)]).map(drop)
+    systemctl(shell, &["enable", "--now", &unit_name(folder)]).map(drop)
 }
 
-fn drop_ins(folder: &Folder) -> PathBuf {
-    file(folder).with_added_extension("d")
+fn drop_in_folder(folder: &MemberFolder) -> PathBuf {
+    unit_path(folder).with_added_extension("d")
 }
 
 /// Returns whether a member's unit needs the guard.
@@ -94,9 +98,9 @@ fn drop_ins(folder: &Folder) -> PathBuf {
 /// members. Other software does not get it by default, because its storage may be meant to be lost. A stack with
 /// promotions needs it, because a primary must not restart while another member takes over. A stack can also ask for it
 /// with a `guard.sh`.
-fn needs_guard(folder: &Folder, release: &Release) -> bool {
+fn needs_guard(folder: &MemberFolder, release: &Release) -> bool {
     let stack = folder.archive(&release.stack);
-    let promotes = list(&stack)
+    let promotes = list_names(&stack)
         .unwrap_or_default()
         .iter()
         .any(|role| stack.join(role).join("promote.sh").exists());
@@ -106,7 +110,7 @@ fn needs_guard(folder: &Folder, release: &Release) -> bool {
 
 /// Writes the drop-in that runs `hearsay step guard-member` as root before each start. Only the exit code 1 refuses the
 /// start, so the member still starts if the program is gone, or too old to know this step.
-fn write_guard(folder: &Folder) -> Result<(), String> {
+fn write_guard(folder: &MemberFolder) -> Result<(), String> {
     let program = std::env::current_exe().map_err(|error| format!("cannot find this program: {error}"))?;
     // The paths are escaped for a unit file. Linux appends " (deleted)" to the path of a program that was replaced.
     let [program, member] = [&*program, folder.path()].map(|path| {
@@ -118,20 +122,24 @@ fn write_guard(folder: &Folder) -> Result<(), String> {
 
     // `env -i` drops the role's variables, which must not reach a process that runs as root.
     let variables = r#"PATH=/usr/local/bin:/usr/bin:/bin HEARSAY_HOST="$$HEARSAY_HOST""#;
-    let script = format!(r#"/usr/bin/env -i {variables} "$$0" step {GUARD} "$$1"; [ $$? != 1 ]"#);
+    let script = format!(r#"/usr/bin/env -i {variables} "$$0" step {GUARD_VERB} "$$1"; [ $$? != 1 ]"#);
     let content = format!("[Service]\nExecStartPre=+/bin/sh -c '{script}' \"{program}\" \"{member}\"\n");
 
-    create_folder(&drop_ins(folder), 0o755)?;
-    write(&drop_ins(folder).join(GUARD_FILE), 0o644, &content)
+    create_folder(&drop_in_folder(folder), 0o755)?;
+    write_synced(&drop_in_folder(folder).join(GUARD_FILE), 0o644, &content)
 }
 
 /// Adds the guard to an existing unit that needs it and does not have it.
-pub(super) fn add_guard(shell: &mut Shell, folder: &Folder) -> Result<(), String> {
+pub(super) fn add_guard(shell: &mut Shell, folder: &MemberFolder) -> Result<(), String> {
     let is_needed = folder
         .record()?
         .current
         .is_some_and(|release| needs_guard(folder, &release));
-    if !is_needed || !is_available(folder) || !file(folder).exists() || drop_ins(folder).join(GUARD_FILE).exists() {
+    if !is_needed
+        || !is_available(folder)
+        || !unit_path(folder).exists()
+        || drop_in_folder(folder).join(GUARD_FILE).exists()
+    {
         return Ok(());
     }
 
@@ -152,11 +160,11 @@ fn quote(value: &str) -> String {
 }
 
 /// Returns the content of a member's unit file.
-fn describe(folder: &Folder, user: Option<&str>) -> String {
+fn unit_file_content(folder: &MemberFolder, user: Option<&str>) -> String {
     let path = |path: PathBuf| path.display().to_string().replace('%', "%%");
     let service = folder.service();
     let role = folder.role();
-    let environment = path(folder.state("environment"));
+    let environment = path(folder.state_file("environment"));
     let storage = path(folder.storage());
     let stop_seconds = STOP_TIMEOUT.as_secs();
     let user = user.map(|user| format!("User={user}\n")).unwrap_or_default();
@@ -187,26 +195,26 @@ WantedBy=multi-user.target
 }
 
 /// Stops the member's unit and deletes its files, if it has a unit.
-pub(super) fn stop(shell: &mut Shell, folder: &Folder) -> Result<(), String> {
-    if !is_available(folder) || fs::symlink_metadata(file(folder)).is_err() {
+pub(super) fn stop(shell: &mut Shell, folder: &MemberFolder) -> Result<(), String> {
+    if !is_available(folder) || fs::symlink_metadata(unit_path(folder)).is_err() {
         return Ok(());
     }
 
-    systemctl(shell, &["disable", "--now", &name(folder)])?;
+    systemctl(shell, &["disable", "--now", &unit_name(folder)])?;
     // This command fails unless the unit is in the failed state, so its error is ignored.
-    let _ = systemctl(shell, &["reset-failed", &name(folder)]);
+    let _ = systemctl(shell, &["reset-failed", &unit_name(folder)]);
 
-    delete(&file(folder))?;
-    delete(&drop_ins(folder).join(GUARD_FILE))?;
+    delete(&unit_path(folder))?;
+    delete(&drop_in_folder(folder).join(GUARD_FILE))?;
     // The folder stays if the administrator has put other drop-ins into it.
-    let _ = fs::remove_dir(drop_ins(folder));
-    delete(&folder.state("environment"))?;
+    let _ = fs::remove_dir(drop_in_folder(folder));
+    delete(&folder.state_file("environment"))?;
     systemctl(shell, &["daemon-reload"]).map(drop)
 }
 
 /// Returns why `run.sh` is not running, with its last output, or `None` if it is running.
-pub(super) fn exit(shell: &mut Shell, folder: &Folder) -> Result<Option<Exit>, String> {
-    let unit = name(folder);
+pub(super) fn find_exit(shell: &mut Shell, folder: &MemberFolder) -> Result<Option<MemberExit>, String> {
+    let unit = unit_name(folder);
     let properties = "--property=ActiveState,SubState,ExecMainCode,ExecMainStatus,ExecStartPre,InvocationID";
     let shown = systemctl(shell, &["show", properties, &unit])?;
     let field = |key: &str| {
@@ -220,7 +228,7 @@ pub(super) fn exit(shell: &mut Shell, folder: &Folder) -> Result<Option<Exit>, S
         return Ok(None);
     }
     if field("SubState=") != "auto-restart" {
-        return Ok(Some(Exit {
+        return Ok(Some(MemberExit {
             reason: format!("{unit} is {}", field("ActiveState=")),
             output: String::new(),
         }));
@@ -229,19 +237,19 @@ pub(super) fn exit(shell: &mut Shell, folder: &Folder) -> Result<Option<Exit>, S
     let status = field("ExecMainStatus=").parse().unwrap_or_default();
     let reason = if field("ExecStartPre=").contains("status=1") {
         "its restart is refused".to_owned()
-    } else if field("ExecMainCode=") == EXITED {
-        detached::describe(Ok(status))
+    } else if field("ExecMainCode=") == CLD_EXITED {
+        detached::describe_exit(Ok(status))
     } else {
-        detached::describe(Err(status))
+        detached::describe_exit(Err(status))
     };
 
     let invocation_filter = format!("_SYSTEMD_INVOCATION_ID={}", field("InvocationID="));
-    let output = shell.ask(
+    let output = shell.capture(
         "journalctl",
-        &mut tool(
+        &mut tool_command(
             "journalctl",
             &["--quiet", "--output=cat", "--lines=150", &invocation_filter],
         ),
     );
-    Ok(Some(Exit { reason, output: output.unwrap_or_default() }))
+    Ok(Some(MemberExit { reason, output: output.unwrap_or_default() }))
 }

@@ -2,39 +2,39 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::steps::container::docker::{Container, ask, docker};
+use crate::steps::container::docker::{Container, docker, run_docker};
 use crate::steps::services;
 use crate::steps::shell::Shell;
 
-pub(super) const UNIT: &str = "docker.service";
+pub(super) const DOCKER_UNIT: &str = "docker.service";
 
 /// The state of the Docker engine before a change.
 #[derive(Debug, Clone, Serialize, Deserialize)]
-pub(super) struct Engine {
+pub(super) struct EngineState {
     /// systemd's `InvocationID` of Docker's unit, which changes with each restart.
     invocation: String,
     /// The names of the containers that were running.
     containers: Vec<String>,
 }
 
-impl Engine {
+impl EngineState {
     /// Records the present state of the engine.
-    pub(super) fn note(shell: &mut Shell) -> Result<Self, String> {
-        let names = ask(shell, &mut docker(&["ps", "--format={{.Names}}"]))?;
+    pub(super) fn capture(shell: &mut Shell) -> Result<Self, String> {
+        let names = run_docker(shell, &mut docker(&["ps", "--format={{.Names}}"]))?;
         Ok(Self {
-            invocation: invocation(shell)?,
+            invocation: invocation_id(shell)?,
             containers: names.lines().map(str::to_owned).collect(),
         })
     }
 
     /// Returns the containers that a restart of the engine has stopped. If the engine has not restarted, the result is
     /// empty, because any container that stopped did so by itself.
-    pub(super) fn missing(&self, shell: &mut Shell) -> Result<Vec<&str>, String> {
-        if self.containers.is_empty() || invocation(shell)? == self.invocation {
+    pub(super) fn stopped_containers(&self, shell: &mut Shell) -> Result<Vec<&str>, String> {
+        if self.containers.is_empty() || invocation_id(shell)? == self.invocation {
             return Ok(Vec::new());
         }
 
-        let running = ask(
+        let running = run_docker(
             shell,
             &mut docker(&["ps", "--filter=status=running", "--format={{.Names}}"]),
         )?;
@@ -50,13 +50,13 @@ impl Engine {
     }
 
     /// Starts the containers that a restart of the engine has stopped.
-    pub(super) fn revive(&self, shell: &mut Shell) -> Result<(), String> {
-        let missing = self.missing(shell)?;
+    pub(super) fn restart_containers(&self, shell: &mut Shell) -> Result<(), String> {
+        let missing = self.stopped_containers(shell)?;
         if !missing.is_empty() {
-            shell.say(&format!("starting the containers {}", missing.join(", ")));
+            shell.log(&format!("starting the containers {}", missing.join(", ")));
             // The command gets a second attempt, because one container may need the network of another that starts
             // later.
-            let mut start = || ask(shell, docker(&["start"]).args(&missing));
+            let mut start = || run_docker(shell, docker(&["start"]).args(&missing));
             start().or_else(|_| start())?;
         }
         Ok(())
@@ -64,9 +64,9 @@ impl Engine {
 }
 
 /// Returns the present `InvocationID` of Docker's unit.
-fn invocation(shell: &mut Shell) -> Result<String, String> {
-    Ok(services::show(shell, &[UNIT.to_owned()])?
+fn invocation_id(shell: &mut Shell) -> Result<String, String> {
+    Ok(services::show(shell, &[DOCKER_UNIT.to_owned()])?
         .iter()
-        .flat_map(|unit| unit.list("InvocationID"))
+        .flat_map(|unit| unit.property_values("InvocationID"))
         .collect())
 }

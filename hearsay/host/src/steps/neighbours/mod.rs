@@ -15,18 +15,18 @@ use std::path::Path;
 use control::installer::{Record, Side, current};
 use serde::{Deserialize, Serialize};
 
-use super::kind::{Bench, Footprint};
-use super::services::{self, Restarts, Unit};
+use super::kind::{Footprint, StepContext};
+use super::services::{self, RestartCounters, Unit};
 use super::{cannot, own, reserved, usage};
-use engine::Engine;
-use relations::{Bond, Seeds};
+use engine::EngineState;
+use relations::{NeighbourRule, SeedUnits};
 
 /// The state of a component's neighbours before an update changed it. It is saved beside the update's record.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Neighbours {
     /// The affected units that were running, each with the rule by which it is judged afterwards.
-    units: BTreeMap<String, Bond>,
+    units: BTreeMap<String, NeighbourRule>,
     /// The affected units that began to run after the update. A rollback starts them again if it can.
     newcomers: Vec<String>,
     /// The parts of the release's services that had already failed.
@@ -40,27 +40,31 @@ pub(super) struct Neighbours {
     /// The release's services that had an unwatched daemon after the installation.
     newly_unwatched: Vec<String>,
     /// The containers that were running, if the change may restart Docker.
-    engine: Option<Engine>,
+    engine: Option<EngineState>,
 }
 
 impl Neighbours {
     /// Finds the neighbours that are running now. `footprint` has the installed files that the change replaces. The
     /// result is empty on a host without systemd.
-    pub(super) fn find(context: &mut Bench, record: &Record, footprint: &Footprint) -> Result<Self, String> {
+    pub(super) fn find(context: &mut StepContext, record: &Record, footprint: &Footprint) -> Result<Self, String> {
         let named = record.release.services.clone();
-        if !services::is_booted() {
+        if !services::has_systemd() {
             return Ok(Self::default());
         }
 
-        let uses_footprint = |user: &usage::User| user.files.iter().any(|file| footprint.contains(file));
-        let users = usage::all(true)
+        let uses_footprint = |user: &usage::ProcessUsage| user.files.iter().any(|file| footprint.contains(file));
+        let users = usage::list_processes(true)
             .into_iter()
             .filter(uses_footprint)
             .filter_map(|user| user.unit);
-        let users = users.filter(|unit| !own::is_unit(unit)).collect();
-        let seeds = Seeds {
+        let users = users.filter(|unit| !own::is_agent_unit(unit)).collect();
+        let seeds = SeedUnits {
             named,
-            shipped: footprint.files.iter().filter_map(|file| unit_in(file)).collect(),
+            shipped: footprint
+                .files
+                .iter()
+                .filter_map(|file| unit_defined_by(file))
+                .collect(),
             users,
         };
         if seeds.named.is_empty() && seeds.shipped.is_empty() && seeds.users.is_empty() {
@@ -68,33 +72,36 @@ impl Neighbours {
         }
 
         let all_units = services::show_all(&mut context.shell)?;
-        let units: BTreeMap<String, Bond> = seeds.concerned(&all_units).into_iter().collect();
+        let units: BTreeMap<String, NeighbourRule> = seeds.affected_units(&all_units).into_iter().collect();
 
         // Save the restart counters, so that the first health check notices a restart since now.
-        let restarts = Restarts::of(&context.component);
+        let restarts = RestartCounters::for_component(&context.component);
         for unit in all_units.iter().filter(|unit| units.contains_key(&unit.name)) {
-            restarts.note(unit);
+            restarts.observe_unit(unit);
         }
 
-        let is_named = |unit: &Unit| seeds.named.iter().any(|name| unit.is_called(name));
-        let must_run = |unit: &&Unit| is_named(unit) || units.get(&unit.name).is_some_and(|bond| *bond != Bond::Loose);
+        let is_named = |unit: &Unit| seeds.named.iter().any(|name| unit.has_name(name));
+        let must_run =
+            |unit: &&Unit| is_named(unit) || units.get(&unit.name).is_some_and(|bond| *bond != NeighbourRule::Loose);
         let unwatched = all_units
             .iter()
             .filter(must_run)
             .filter(|unit| unit.has_unwatched_daemon());
         let unwatched = unwatched.map(|unit| unit.name.clone()).collect();
 
-        let is_docker = |unit: &Unit| unit.is_active() && unit.name == engine::UNIT;
+        let is_docker = |unit: &Unit| unit.is_active() && unit.name == engine::DOCKER_UNIT;
         let has_engine =
-            units.contains_key(engine::UNIT) || all_units.iter().any(|unit| is_docker(unit) && is_named(unit));
-        let engine = has_engine.then(|| Engine::note(&mut context.shell).ok()).flatten();
+            units.contains_key(engine::DOCKER_UNIT) || all_units.iter().any(|unit| is_docker(unit) && is_named(unit));
+        let engine = has_engine
+            .then(|| EngineState::capture(&mut context.shell).ok())
+            .flatten();
 
         let is_plain_service = |name: &String| name.ends_with(".service") && !name.contains('@');
         let shipped = Vec::from_iter(seeds.shipped.into_iter().filter(is_plain_service));
-        let is_daemon = |unit: &Unit| !unit.is_job() && !unit.is_on_demand() && !unit.is("Type", "oneshot");
+        let is_daemon = |unit: &Unit| !unit.is_job() && !unit.is_on_demand() && !unit.has_value("Type", "oneshot");
         let idle = services::show(&mut context.shell, &shipped)?
             .into_iter()
-            .filter(|unit| !unit.is_wanted() && is_daemon(unit) && !is_named(unit))
+            .filter(|unit| !unit.is_active_or_starting() && is_daemon(unit) && !is_named(unit))
             .map(|unit| unit.name)
             .collect();
 
@@ -108,7 +115,7 @@ impl Neighbours {
             Vec::new()
         };
         let newly_unwatched = current(&records)
-            .map(|earlier| Self::load(context, earlier).daemons(Side::New))
+            .map(|earlier| Self::load(context, earlier).required_daemons(Side::New))
             .unwrap_or_default();
 
         Ok(Self {
@@ -124,16 +131,16 @@ impl Neighbours {
 
     /// Reads the neighbours that were saved for an update. The result is empty if none were saved, as with updates by
     /// an agent of release 0.1.2.
-    pub(super) fn load(context: &Bench, record: &Record) -> Self {
-        reserved::read(&context.component.neighbours(record))
+    pub(super) fn load(context: &StepContext, record: &Record) -> Self {
+        reserved::read(&context.component.neighbours_file(record))
             .ok()
             .flatten()
             .unwrap_or_default()
     }
 
     /// Saves the neighbours beside the update's record. No file is created if there is nothing to save.
-    pub(super) fn save(&self, context: &Bench, record: &Record) -> Result<(), String> {
-        let path = context.component.neighbours(record);
+    pub(super) fn save(&self, context: &StepContext, record: &Record) -> Result<(), String> {
+        let path = context.component.neighbours_file(record);
         let lists = [&self.broken, &self.idle, &self.unwatched, &self.newly_unwatched];
         let is_empty = self.units.is_empty() && lists.iter().all(|list| list.is_empty()) && self.engine.is_none();
         if is_empty && !path.exists() {
@@ -143,7 +150,7 @@ impl Neighbours {
         }
     }
 
-    pub(super) fn warn_of_broken(&self, context: &mut Bench) {
+    pub(super) fn warn_of_broken(&self, context: &mut StepContext) {
         for unit in &self.broken {
             context.warn(&format!("{unit} had failed before the update, and is not checked"));
         }
@@ -151,24 +158,29 @@ impl Neighbours {
 
     /// Returns the neighbours that the rollback of a finished update has to keep running. `self` has the neighbours
     /// from before the update, and `present` has the present ones.
-    pub(super) fn for_rollback(self, context: &mut Bench, record: &Record, present: Self) -> Result<Self, String> {
+    pub(super) fn for_rollback(
+        self,
+        context: &mut StepContext,
+        record: &Record,
+        present: Self,
+    ) -> Result<Self, String> {
         let names = Vec::from_iter(self.units.keys().chain(&record.release.services).cloned());
         // If no unit has failed, the units that no longer run were stopped on purpose, and the rollback leaves them
         // stopped.
         let has_failure = services::show(&mut context.shell, &names)?
             .iter()
             .any(Unit::has_crashed)
-            || !exited(context, &self.unwatched)?.is_empty();
+            || !units_with_exited_daemon(context, &self.unwatched)?.is_empty();
 
         let is_known = |name: &String| self.units.contains_key(name) || self.woken.contains(name);
         let newcomers = present
             .units
             .iter()
-            .filter(|(name, bond)| **bond != Bond::Loose && !is_known(name))
+            .filter(|(name, bond)| **bond != NeighbourRule::Loose && !is_known(name))
             .map(|(name, _)| name.clone())
             .collect();
 
-        let units: BTreeMap<String, Bond> = self
+        let units: BTreeMap<String, NeighbourRule> = self
             .units
             .into_iter()
             .filter(|(name, _)| has_failure || present.units.contains_key(name))
@@ -192,11 +204,11 @@ impl Neighbours {
     pub(super) fn require(&mut self, units: &[Unit]) {
         for unit in units {
             let bond = if unit.is_on_demand() {
-                Bond::Loose
+                NeighbourRule::Loose
             } else {
-                Bond::Dependent
+                NeighbourRule::Dependent
             };
-            if self.units.get(&unit.name) != Some(&Bond::Part) {
+            if self.units.get(&unit.name) != Some(&NeighbourRule::Part) {
                 self.units.insert(unit.name.clone(), bond);
             }
 
@@ -208,34 +220,35 @@ impl Neighbours {
 
     /// Starts the neighbours that the change has stopped. Errors are only logged, because [`check`](Self::check)
     /// reports each neighbour that does not run.
-    pub(super) fn revive(&self, context: &mut Bench) {
+    pub(super) fn start_stopped(&self, context: &mut StepContext) {
         let wanted = self
             .units
             .iter()
-            .filter(|(_, bond)| **bond != Bond::Loose)
+            .filter(|(_, bond)| **bond != NeighbourRule::Loose)
             .map(|(name, _)| name.clone());
         // Docker itself is started too, because its containers do not bring up an engine that waits for socket
         // activation.
-        let wanted = Vec::from_iter(wanted.chain(self.engine.iter().map(|_| engine::UNIT.to_owned())));
+        let wanted = Vec::from_iter(wanted.chain(self.engine.iter().map(|_| engine::DOCKER_UNIT.to_owned())));
 
         // Starting an active unit does nothing, so a unit whose unwatched daemon has exited is stopped first.
         let unwatched = Vec::from_iter(self.unwatched.iter().filter(|name| wanted.contains(name)).cloned());
-        let exited = exited(context, &unwatched).map(|units| Vec::from_iter(units.into_iter().map(|unit| unit.name)));
+        let exited = units_with_exited_daemon(context, &unwatched)
+            .map(|units| Vec::from_iter(units.into_iter().map(|unit| unit.name)));
         let stopped = exited.and_then(|names| services::stop(&mut context.shell, &names));
 
         let started = services::start_stopped(&mut context.shell, &wanted);
         let revived = self
             .engine
             .as_ref()
-            .map_or(Ok(()), |engine| engine.revive(&mut context.shell));
+            .map_or(Ok(()), |engine| engine.restart_containers(&mut context.shell));
         for error in [stopped, started, revived].into_iter().filter_map(Result::err) {
-            context.shell.say(&error);
+            context.shell.log(&error);
         }
     }
 
     /// Starts the units that began to run after the update, once its rollback has stopped them. A failure is only a
     /// warning.
-    pub(super) fn revive_newcomers(&self, context: &mut Bench) {
+    pub(super) fn start_newcomers(&self, context: &mut StepContext) {
         if let Err(error) = services::start_stopped(&mut context.shell, &self.newcomers) {
             context.warn(&format!(
                 "a unit that was started after the update does not run without it: {error}"
@@ -244,10 +257,10 @@ impl Neighbours {
     }
 
     /// Records the idle units that the scripts of packages have started, and warns of each.
-    pub(super) fn note_woken(&mut self, context: &mut Bench) -> Result<(), String> {
+    pub(super) fn record_woken(&mut self, context: &mut StepContext) -> Result<(), String> {
         self.woken = services::show(&mut context.shell, &self.idle)?
             .into_iter()
-            .filter(Unit::is_wanted)
+            .filter(Unit::is_active_or_starting)
             .map(|unit| unit.name)
             .collect();
         for unit in &self.woken {
@@ -257,7 +270,7 @@ impl Neighbours {
     }
 
     /// Records and saves the services whose new version has an unwatched daemon.
-    pub(super) fn note_unwatched(&mut self, context: &mut Bench, record: &Record) -> Result<(), String> {
+    pub(super) fn record_unwatched(&mut self, context: &mut StepContext, record: &Record) -> Result<(), String> {
         let units = services::show(&mut context.shell, &record.release.services)?.into_iter();
         self.newly_unwatched = units.filter(Unit::has_unwatched_daemon).map(|unit| unit.name).collect();
         if self.newly_unwatched.is_empty() {
@@ -268,7 +281,7 @@ impl Neighbours {
     }
 
     /// Returns the units that must have an unwatched daemon when the old or the new version is installed.
-    fn daemons(&self, side: Side) -> Vec<String> {
+    fn required_daemons(&self, side: Side) -> Vec<String> {
         let newly = self
             .newly_unwatched
             .iter()
@@ -277,7 +290,7 @@ impl Neighbours {
     }
 
     /// Stops the units of the changing packages that were not running before the change.
-    pub(super) fn stop_idle(&self, context: &mut Bench) -> Result<(), String> {
+    pub(super) fn stop_idle(&self, context: &mut StepContext) -> Result<(), String> {
         services::stop(&mut context.shell, &self.idle)
     }
 
@@ -285,7 +298,7 @@ impl Neighbours {
     /// only the parts of the `services` count.
     pub(super) fn check(
         &self,
-        context: &mut Bench,
+        context: &mut StepContext,
         services: &[String],
         side: Side,
         only_parts: bool,
@@ -293,17 +306,19 @@ impl Neighbours {
         let watched = self
             .units
             .iter()
-            .filter(|(_, bond)| !only_parts || **bond == Bond::Part);
-        let (names, bonds): (Vec<String>, Vec<Bond>) = watched.map(|(name, bond)| (name.clone(), *bond)).unzip();
+            .filter(|(_, bond)| !only_parts || **bond == NeighbourRule::Part);
+        let (names, bonds): (Vec<String>, Vec<NeighbourRule>) =
+            watched.map(|(name, bond)| (name.clone(), *bond)).unzip();
 
-        let restarts = Restarts::of(&context.component);
-        let find_problem = |(unit, bond): (&Unit, Bond)| {
-            let has_restarted = restarts.note(unit);
+        let restarts = RestartCounters::for_component(&context.component);
+        let find_problem = |(unit, bond): (&Unit, NeighbourRule)| {
+            let has_restarted = restarts.observe_unit(unit);
             // A unit may be gone, because the new version may no longer have it. A loosely bound unit may have exited.
-            let is_excused = !unit.exists() && !unit.is_wanted() || bond == Bond::Loose && !unit.has_crashed();
-            unit.judge(has_restarted)
+            let is_excused =
+                !unit.exists() && !unit.is_active_or_starting() || bond == NeighbourRule::Loose && !unit.has_crashed();
+            unit.check_health(has_restarted)
                 .err()
-                .filter(|_| !is_excused || has_restarted && bond != Bond::Loose)
+                .filter(|_| !is_excused || has_restarted && bond != NeighbourRule::Loose)
         };
         let mut problems: Vec<String> = services::show(&mut context.shell, &names)?
             .iter()
@@ -316,15 +331,15 @@ impl Neighbours {
             .filter(|part| !self.broken.contains(part) && !names.contains(part));
         problems.extend(failed.map(|part| format!("{part} is failed")));
 
-        let is_watched = |unit: &Unit| names.contains(&unit.name) || services.iter().any(|name| unit.is_called(name));
-        for unit in exited(context, &self.daemons(side))? {
+        let is_watched = |unit: &Unit| names.contains(&unit.name) || services.iter().any(|name| unit.has_name(name));
+        for unit in units_with_exited_daemon(context, &self.required_daemons(side))? {
             if is_watched(&unit) {
                 problems.push(format!("the daemon of {} has exited", unit.name));
             }
         }
 
         if !only_parts && let Some(engine) = &self.engine {
-            for name in engine.missing(&mut context.shell)? {
+            for name in engine.stopped_containers(&mut context.shell)? {
                 problems.push(format!("the container {name} does not run"));
             }
         }
@@ -338,19 +353,19 @@ impl Neighbours {
 }
 
 /// Returns those of the named units that are still active although their daemon has exited.
-fn exited(context: &mut Bench, names: &[String]) -> Result<Vec<Unit>, String> {
+fn units_with_exited_daemon(context: &mut StepContext, names: &[String]) -> Result<Vec<Unit>, String> {
     Ok(services::show(&mut context.shell, names)?
         .into_iter()
-        .filter(Unit::has_exited)
+        .filter(Unit::has_exited_daemon)
         .collect())
 }
 
 /// Returns the names of the failed parts of the named units. Parts that are one-off jobs are ignored.
-fn failed_parts(context: &mut Bench, names: &[String]) -> Result<Vec<String>, String> {
+fn failed_parts(context: &mut StepContext, names: &[String]) -> Result<Vec<String>, String> {
     let groups = services::show(&mut context.shell, names)?;
     let part_names: Vec<String> = groups
         .iter()
-        .flat_map(|unit| unit.list("ConsistsOf"))
+        .flat_map(|unit| unit.property_values("ConsistsOf"))
         .map(str::to_owned)
         .collect();
     let parts = services::show(&mut context.shell, &part_names)?.into_iter();
@@ -361,7 +376,7 @@ fn failed_parts(context: &mut Bench, names: &[String]) -> Result<Vec<String>, St
 }
 
 /// Returns the name of the unit that a package's file defines, or `None` if the file is no unit file or init script.
-fn unit_in(file: &str) -> Option<String> {
+fn unit_defined_by(file: &str) -> Option<String> {
     let folder = Path::new(file).parent()?;
     let name = Path::new(file).file_name()?.to_str()?;
     if folder == Path::new("/etc/init.d") {

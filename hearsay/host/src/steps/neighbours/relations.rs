@@ -9,7 +9,7 @@ use crate::steps::services::Unit;
 
 /// The component's own units, from which the search starts, grouped by the reason for which they count as its own.
 #[derive(Debug, Default)]
-pub(super) struct Seeds {
+pub(super) struct SeedUnits {
     /// The units that the release names with `--service`.
     pub(super) named: Vec<String>,
     /// The units that the changing packages contain. They may be templates.
@@ -21,7 +21,7 @@ pub(super) struct Seeds {
 /// The rule by which a unit that ran before a change is judged after it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(super) enum Bond {
+pub(super) enum NeighbourRule {
     /// The unit is a part of one of the release's services. It must run, and is also checked between updates.
     Part,
     /// The unit must run after the change.
@@ -30,7 +30,7 @@ pub(super) enum Bond {
     Loose,
 }
 
-impl Seeds {
+impl SeedUnits {
     /// Returns whether the changing packages contain a unit, or the template of which it is an instance.
     fn ships(&self, unit: &Unit) -> bool {
         let template = |name: &str| name.split_once('@').map(|(prefix, _)| format!("{prefix}@.service"));
@@ -42,25 +42,25 @@ impl Seeds {
 
     /// Returns the active units that belong to the component or depend on it, each with its bond. One-off jobs and the
     /// units that the release itself names are left out.
-    pub(super) fn concerned(&self, units: &[Unit]) -> Vec<(String, Bond)> {
+    pub(super) fn affected_units(&self, units: &[Unit]) -> Vec<(String, NeighbourRule)> {
         let named = || {
             units
                 .iter()
-                .filter(|unit| self.named.iter().any(|name| unit.is_called(name)))
+                .filter(|unit| self.named.iter().any(|name| unit.has_name(name)))
         };
-        let parts = closure(units, named(), &["ConsistsOf"]);
+        let parts = reachable_units(units, named(), &["ConsistsOf"]);
 
         let is_daemon = |unit: &Unit| {
             ["WantedBy", "RequiredBy", "PartOf"]
                 .iter()
-                .any(|property| unit.list(property).count() > 0)
+                .any(|property| unit.property_values(property).count() > 0)
         };
         let component_units = units
             .iter()
             .filter(|unit| self.ships(unit) || self.users.contains(&unit.name) && is_daemon(unit));
         // These are the dependencies along which systemd passes on a stop.
         let relations = ["RequiredBy", "RequisiteOf", "BoundBy", "ConsistsOf", "PropagatesStopTo"];
-        let bound = closure(
+        let bound = reachable_units(
             units,
             named().chain(component_units.filter(|unit| unit.is_active())),
             &relations,
@@ -68,9 +68,9 @@ impl Seeds {
 
         let bond = |unit: &Unit| match (parts.contains(&*unit.name), bound.contains(&*unit.name)) {
             _ if !unit.is_active() || unit.is_job() || named().any(|named| named.name == unit.name) => None,
-            (true, _) if !unit.is_on_demand() => Some(Bond::Part),
-            (_, true) if !unit.is_on_demand() => Some(Bond::Dependent),
-            (_, is_bound) => (is_bound || self.users.contains(&unit.name)).then_some(Bond::Loose),
+            (true, _) if !unit.is_on_demand() => Some(NeighbourRule::Part),
+            (_, true) if !unit.is_on_demand() => Some(NeighbourRule::Dependent),
+            (_, is_bound) => (is_bound || self.users.contains(&unit.name)).then_some(NeighbourRule::Loose),
         };
         units
             .iter()
@@ -80,12 +80,16 @@ impl Seeds {
 }
 
 /// Returns the names of the `roots` units, and of all units that can be reached from them through these properties.
-fn closure<'a>(units: &'a [Unit], roots: impl Iterator<Item = &'a Unit>, properties: &[&str]) -> BTreeSet<&'a str> {
+fn reachable_units<'a>(
+    units: &'a [Unit],
+    roots: impl Iterator<Item = &'a Unit>,
+    properties: &[&str],
+) -> BTreeSet<&'a str> {
     let mut reached = BTreeSet::new();
     let mut pending = Vec::from_iter(roots);
     while let Some(unit) = pending.pop() {
         if reached.insert(&*unit.name) {
-            let next = properties.iter().flat_map(|property| unit.list(property));
+            let next = properties.iter().flat_map(|property| unit.property_values(property));
             pending.extend(next.filter_map(|name| units.iter().find(|other| other.name == name)));
         }
     }
@@ -112,8 +116,8 @@ mod tests {
         ];
 
         let unit = |text: &str| Unit::parse(&format!("{text};ActiveState=active").replace(';', "\n")).unwrap();
-        let concerned = |seeds: Seeds| {
-            let found = seeds.concerned(&units.map(unit));
+        let concerned = |seeds: SeedUnits| {
+            let found = seeds.affected_units(&units.map(unit));
             found
                 .iter()
                 .map(|(name, bond)| format!("{name} {bond:?}"))
@@ -122,18 +126,18 @@ mod tests {
         };
 
         let rest = "shop.service Dependent, proxy.socket Dependent, proxy.service Loose";
-        let named = Seeds { named: vec!["sql".into()], ..Seeds::default() };
+        let named = SeedUnits { named: vec!["sql".into()], ..SeedUnits::default() };
         assert_eq!(concerned(named), format!("db@main.service Part, {rest}"));
 
-        let shipped = Seeds {
+        let shipped = SeedUnits {
             shipped: ["db@.service".into()].into(),
-            ..Seeds::default()
+            ..SeedUnits::default()
         };
         assert_eq!(concerned(shipped), format!("db@main.service Dependent, {rest}"));
 
-        let users = Seeds {
+        let users = SeedUnits {
             users: ["web.service".into(), "import.service".into()].into(),
-            ..Seeds::default()
+            ..SeedUnits::default()
         };
         assert_eq!(concerned(users), "web.service Dependent, import.service Loose");
     }

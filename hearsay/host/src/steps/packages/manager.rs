@@ -1,5 +1,5 @@
-//! Defines `Manager`, the interface through which updates and patches use apt or dnf, and the types for packages,
-//! changes and transactions that it works with.
+//! Defines `PackageManager`, the interface through which updates and patches use apt or dnf, and the types for
+//! packages, changes and transactions that it works with.
 
 use std::path::{Path, PathBuf};
 
@@ -8,8 +8,8 @@ use control::model::patch::Upgrade;
 use control::model::release::Kind;
 use serde::{Deserialize, Serialize};
 
-use super::needs::Need;
-use crate::steps::kind::Bench;
+use super::needs::KeptPackage;
+use crate::steps::kind::StepContext;
 
 /// A version of a package.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -21,7 +21,7 @@ pub(super) struct Package {
 
 /// A package in the host's database.
 #[derive(Debug, Clone, PartialEq)]
-pub(super) struct Installed {
+pub(super) struct InstalledPackage {
     pub(super) package: Package,
     /// False if its installation or removal did not finish.
     pub(super) is_complete: bool,
@@ -30,7 +30,7 @@ pub(super) struct Installed {
 
 /// The change of one package in an update or patch.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(super) struct Change {
+pub(super) struct PackageChange {
     /// The version that was installed before, or `None` if the update adds the package.
     pub(super) old: Option<Package>,
     pub(super) new: Package,
@@ -43,7 +43,7 @@ pub(super) struct Change {
 
 /// Packages that a transaction must install.
 #[derive(Debug, Default)]
-pub(super) struct Wanted {
+pub(super) struct WantedPackages {
     /// Packages with the version that a user wrote, and without an architecture. Other packages from the same source
     /// change with them where that is needed.
     pub(super) pinned: Vec<Package>,
@@ -62,24 +62,24 @@ pub(super) struct Transaction {
 }
 
 /// A package manager.
-pub(super) trait Manager {
+pub(super) trait PackageManager {
     fn kind(&self) -> Kind;
 
     /// Returns the names of the programs that this manager needs.
     fn tools(&self) -> [&'static str; 2];
 
     /// Returns the path of the package database, a file that changes whenever the installed packages do.
-    fn database(&self, context: &mut Bench) -> Result<PathBuf, String>;
+    fn database_path(&self, context: &mut StepContext) -> Result<PathBuf, String>;
 
     /// Waits until no other program changes packages.
-    fn acquire(&self, context: &mut Bench) -> Result<(), String>;
+    fn await_lock(&self, context: &mut StepContext) -> Result<(), String>;
 
     /// Returns the ways in which users may write a version. Each way has a fixed position in the list, so that the
     /// spellings of two versions can be paired.
-    fn spellings(&self, version: &str) -> Vec<String>;
+    fn version_spellings(&self, version: &str) -> Vec<String>;
 
     fn has_version(&self, package: &Package, version: &str) -> bool {
-        self.spellings(&package.version)
+        self.version_spellings(&package.version)
             .iter()
             .any(|spelling| spelling == version)
     }
@@ -87,49 +87,63 @@ pub(super) trait Manager {
     fn file_name(&self, package: &Package) -> String;
 
     /// Returns the package in a file.
-    fn inspect(&self, context: &mut Bench, file: &Path) -> Result<Package, String>;
+    fn inspect_file(&self, context: &mut StepContext, file: &Path) -> Result<Package, String>;
 
     /// Returns the installed packages with these names, or all installed packages if `names` is empty.
-    fn installed(&self, context: &mut Bench, names: &[&str]) -> Result<Vec<Installed>, String>;
+    fn installed(&self, context: &mut StepContext, names: &[&str]) -> Result<Vec<InstalledPackage>, String>;
 
     /// Returns the paths that installed packages own, one in each line.
-    fn contents(&self, context: &mut Bench, packages: &[&Package]) -> Result<String, String>;
+    fn owned_paths(&self, context: &mut StepContext, packages: &[&Package]) -> Result<String, String>;
 
     /// Downloads the package lists of the repositories again. Fails if one of the lists is unavailable.
-    fn refresh(&self, context: &mut Bench) -> Result<(), String>;
+    fn refresh(&self, context: &mut StepContext) -> Result<(), String>;
 
     /// Returns the upgrades that the repositories offer.
-    fn pending(&self, context: &mut Bench) -> Result<Vec<Upgrade>, String>;
+    fn pending_upgrades(&self, context: &mut StepContext) -> Result<Vec<Upgrade>, String>;
 
     /// Puts the files of the wanted packages and of their missing dependencies into a folder. Returns their changes,
     /// without the old versions. Fails if a package would be removed, or the disk is too small.
-    fn resolve(&self, context: &mut Bench, wanted: &Wanted, folder: &Path) -> Result<Vec<Change>, String>;
+    fn resolve(
+        &self,
+        context: &mut StepContext,
+        wanted: &WantedPackages,
+        folder: &Path,
+    ) -> Result<Vec<PackageChange>, String>;
 
     /// Puts the files of installed packages into a folder, as far as a cache or a repository has them.
-    fn fetch_installed(&self, context: &mut Bench, packages: &[&Package], folder: &Path) -> Result<(), String>;
+    fn fetch_installed(&self, context: &mut StepContext, packages: &[&Package], folder: &Path) -> Result<(), String>;
 
     /// Simulates a transaction, and fails unless it would install and remove exactly the packages that it lists.
-    fn rehearse(&self, context: &mut Bench, transaction: &Transaction) -> Result<(), String>;
+    fn simulate(&self, context: &mut StepContext, transaction: &Transaction) -> Result<(), String>;
 
     /// Runs a transaction without a repository. Edited configuration files are kept, and installed packages stay marked
     /// as requested or as dependencies. Added packages are marked as dependencies.
-    fn run(&self, context: &mut Bench, transaction: &Transaction) -> Result<(), String>;
+    fn run(&self, context: &mut StepContext, transaction: &Transaction) -> Result<(), String>;
 
     /// Undoes changes, even if the run that made them was interrupted. `plan` supplies the transaction.
-    fn undo(&self, context: &mut Bench, changes: &[Change], plan: &Planner<'_>) -> Result<(), String>;
+    fn undo(&self, context: &mut StepContext, changes: &[PackageChange], plan: &UndoPlanner<'_>) -> Result<(), String>;
 
     /// Marks installed packages as dependencies, or as requested.
-    fn mark(&self, context: &mut Bench, packages: &[&Package], is_dependency: bool) -> Result<(), String>;
+    fn mark(&self, context: &mut StepContext, packages: &[&Package], is_dependency: bool) -> Result<(), String>;
 
     /// Returns the names of the packages that were installed on request, or `None` if the manager cannot tell.
-    fn requested(&self, context: &mut Bench) -> Option<Vec<String>>;
+    fn requested_packages(&self, context: &mut StepContext) -> Option<Vec<String>>;
 
     /// Returns the packages that must be kept because something would break if these changes were undone with the `old`
     /// files.
-    fn needs(&self, context: &mut Bench, changes: &[&Change], old: &[PathBuf]) -> Result<Vec<Need>, String>;
+    fn packages_to_keep(
+        &self,
+        context: &mut StepContext,
+        changes: &[&PackageChange],
+        old: &[PathBuf],
+    ) -> Result<Vec<KeptPackage>, String>;
 
     /// Returns the installed versions of the packages that these changes concern.
-    fn state(&self, context: &mut Bench, changes: &[Change]) -> Result<Vec<Installed>, String> {
+    fn installed_versions(
+        &self,
+        context: &mut StepContext,
+        changes: &[PackageChange],
+    ) -> Result<Vec<InstalledPackage>, String> {
         let names: Vec<&str> = changes.iter().map(|change| &*change.new.name).collect();
         if names.is_empty() {
             Ok(Vec::new())
@@ -141,7 +155,7 @@ pub(super) trait Manager {
 
 /// A function that returns the transaction which undoes an update from the host's present state. If its flag is true,
 /// the transaction includes all old files, even those of packages that are at their old version already.
-pub(super) type Planner<'a> = dyn Fn(&mut Bench, bool) -> Result<Transaction, String> + 'a;
+pub(super) type UndoPlanner<'a> = dyn Fn(&mut StepContext, bool) -> Result<Transaction, String> + 'a;
 
 impl Package {
     pub(super) fn new(name: &str, version: &str, architecture: &str) -> Self {
@@ -159,7 +173,7 @@ impl Package {
     }
 
     /// Describes the upgrade from the version `old` to this version.
-    pub(super) fn upgrade(&self, old: Option<&str>) -> Upgrade {
+    pub(super) fn upgrade_from(&self, old: Option<&str>) -> Upgrade {
         let mut upgrade = Upgrade::default();
         upgrade.name = self.name.clone();
         upgrade.architecture = self.architecture.clone();
@@ -169,15 +183,15 @@ impl Package {
     }
 }
 
-impl Change {
+impl PackageChange {
     pub(super) fn adding(new: Package) -> Self {
         Self { old: None, new, is_beside: false, round: 0 }
     }
 
     /// Returns the entries of `installed` that are versions of this change's package. For a package that is installed
     /// side by side, only the new version counts.
-    pub(super) fn found(&self, installed: &[Installed]) -> Vec<Installed> {
-        let is_match = |entry: &&Installed| {
+    pub(super) fn matching_installed(&self, installed: &[InstalledPackage]) -> Vec<InstalledPackage> {
+        let is_match = |entry: &&InstalledPackage| {
             if self.is_beside {
                 entry.package == self.new
             } else {
@@ -187,7 +201,7 @@ impl Change {
         installed
             .iter()
             .filter(is_match)
-            .map(|entry| Installed {
+            .map(|entry| InstalledPackage {
                 is_complete: entry.is_complete || self.is_beside,
                 ..entry.clone()
             })
@@ -195,7 +209,7 @@ impl Change {
     }
 
     /// Returns the old or the new version of the package. An added package has no old version.
-    pub(super) fn side(&self, side: Side) -> Option<&Package> {
+    pub(super) fn package_at(&self, side: Side) -> Option<&Package> {
         if side == Side::New {
             Some(&self.new)
         } else {
@@ -204,9 +218,10 @@ impl Change {
     }
 
     /// Returns whether the host has exactly the old or exactly the new state of this package, as `side` selects.
-    pub(super) fn is_at(&self, side: Side, installed: &[Installed]) -> bool {
-        let found = self.found(installed);
-        found.iter().all(|found| found.is_complete) && found.iter().map(|found| &found.package).eq(self.side(side))
+    pub(super) fn is_at(&self, side: Side, installed: &[InstalledPackage]) -> bool {
+        let found = self.matching_installed(installed);
+        found.iter().all(|found| found.is_complete)
+            && found.iter().map(|found| &found.package).eq(self.package_at(side))
     }
 }
 
@@ -221,6 +236,6 @@ impl Transaction {
 }
 
 /// Returns the error for an update that would remove a package.
-pub(super) fn would_remove(name: &str) -> String {
+pub(super) fn removal_error(name: &str) -> String {
     format!("this update would remove the package {name}: remove that first, or choose another version")
 }

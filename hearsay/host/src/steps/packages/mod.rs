@@ -19,34 +19,36 @@ use control::model::release::Release;
 use control::model::step::Ticket;
 use serde::{Deserialize, Serialize};
 
-use super::kind::{Bench, Footprint, Kind, changed, details, findings, require};
-use super::shell::has;
+use super::kind::{
+    Footprint, StepContext, UpdateKind, build_findings, changed_error, read_details, require_programs_and_root,
+};
+use super::shell::is_on_path;
 use super::{module, own, usage};
 pub(super) use apt::has_other_root;
-use manager::{Change, Installed, Manager, Package, Transaction, Wanted};
-pub(super) use patch::{pending, scan};
-use store::Store;
+use manager::{InstalledPackage, Package, PackageChange, PackageManager, Transaction, WantedPackages};
+pub(super) use patch::{read_pending, scan};
+use store::PackageStore;
 
 pub(super) const APT: Packages = Packages(&apt::Apt);
 pub(super) const DNF: Packages = Packages(&dnf::Dnf);
 
-/// The implementation of `Kind` for one package manager.
-pub(super) struct Packages(&'static dyn Manager);
+/// The implementation of `UpdateKind` for one package manager.
+pub(super) struct Packages(&'static dyn PackageManager);
 
 /// What the prepare step saves in the update's record for the later steps.
 #[derive(Default, Serialize, Deserialize)]
-struct Details {
-    changes: Vec<Change>,
+struct PackageDetails {
+    changes: Vec<PackageChange>,
     /// The identity of the release's kernel module, if it was loaded before the update.
-    module: Option<module::Identity>,
+    module: Option<module::ModuleIdentity>,
     /// True if the release's package was only installed as a dependency before the update.
     #[serde(default)]
     was_dependency: bool,
 }
 
 /// Returns the implementation for the chosen package manager, or for this host's own if none was chosen.
-pub(super) fn of(chosen: Option<ManagerName>) -> Result<&'static Packages, String> {
-    match chosen.map_or_else(of_system, Ok)? {
+pub(super) fn for_manager(chosen: Option<ManagerName>) -> Result<&'static Packages, String> {
+    match chosen.map_or_else(system_manager, Ok)? {
         ManagerName::Apt => Ok(&APT),
         _ => Ok(&DNF),
     }
@@ -54,9 +56,9 @@ pub(super) fn of(chosen: Option<ManagerName>) -> Result<&'static Packages, Strin
 
 /// Returns the package manager of this host's system. A Debian system may have dnf installed and an RPM system apt, so
 /// if both exist, dpkg's database decides.
-pub(super) fn of_system() -> Result<ManagerName, String> {
-    let has_debs = apt::database().metadata().is_ok_and(|status| status.len() > 0);
-    match [&APT, &DNF].map(|packages| packages.0.tools().into_iter().all(has)) {
+pub(super) fn system_manager() -> Result<ManagerName, String> {
+    let has_debs = apt::database_path().metadata().is_ok_and(|status| status.len() > 0);
+    match [&APT, &DNF].map(|packages| packages.0.tools().into_iter().all(is_on_path)) {
         [true, has_dnf] if has_debs || has_other_root() || !has_dnf => Ok(ManagerName::Apt),
         [_, true] => Ok(ManagerName::Dnf),
         _ => Err("this host has neither apt nor dnf: exclude it".to_owned()),
@@ -65,24 +67,27 @@ pub(super) fn of_system() -> Result<ManagerName, String> {
 
 /// Returns whether an update replaces the agent's program.
 pub(super) fn changes_hearsay(record: &Record) -> bool {
-    let includes_hearsay = |details: Details| details.changes.iter().any(|change| change.new.name == "hearsay");
+    let includes_hearsay = |details: PackageDetails| details.changes.iter().any(|change| change.new.name == "hearsay");
     record.release.is_hearsay()
-        || record.release.is_patch() && details(record).is_ok_and(includes_hearsay) && own::is_in_unit()
+        || record.release.is_patch() && read_details(record).is_ok_and(includes_hearsay) && own::runs_in_agent_unit()
 }
 
 impl Packages {
     /// Fails unless every changed package is completely installed in its old or its new version, as `side` selects.
-    fn expect(&self, context: &mut Bench, changes: &[Change], side: Side) -> Result<(), String> {
-        let installed = self.0.state(context, changes)?;
+    fn ensure_at_side(&self, context: &mut StepContext, changes: &[PackageChange], side: Side) -> Result<(), String> {
+        let installed = self.0.installed_versions(context, changes)?;
         match changes.iter().find(|change| !change.is_at(side, &installed)) {
-            Some(change) => Err(describe(&change.new.name, &change.found(&installed))),
+            Some(change) => Err(describe_versions(
+                &change.new.name,
+                &change.matching_installed(&installed),
+            )),
             None => Ok(()),
         }
     }
 
     /// Returns the transaction that installs the stored new files of the changes.
-    fn forward(&self, context: &Bench, record: &Record, changes: &[Change]) -> Transaction {
-        let store = Store::new(self.0, context, &record.ticket);
+    fn install_transaction(&self, context: &StepContext, record: &Record, changes: &[PackageChange]) -> Transaction {
+        let store = PackageStore::new(self.0, context, &record.ticket);
         let installed = changes
             .iter()
             .map(|change| (change.new.clone(), store.file(Side::New, &change.new)))
@@ -92,26 +97,26 @@ impl Packages {
 
     /// Fills in the installed version of each change as its old version, and logs the change. Fails if a package is
     /// held.
-    fn complete(&self, context: &mut Bench, changes: &mut [Change]) -> Result<(), String> {
-        let installed = self.0.state(context, changes)?;
+    fn fill_old_versions(&self, context: &mut StepContext, changes: &mut [PackageChange]) -> Result<(), String> {
+        let installed = self.0.installed_versions(context, changes)?;
         for change in changes {
-            let found = change.found(&installed);
-            refuse_held(&found)?;
+            let found = change.matching_installed(&installed);
+            ensure_not_held(&found)?;
             change.old = found.first().map(|found| found.package.clone());
 
             let old = change.old.as_ref().map_or("absent", |old| &old.version);
             context
                 .shell
-                .say(&format!("{}: {old} -> {}", change.new.name, change.new.version));
+                .log(&format!("{}: {old} -> {}", change.new.name, change.new.version));
         }
         Ok(())
     }
 
     /// Prepares the update of a single package, as opposed to a patch.
-    fn prepare_one(
+    fn prepare_single(
         &self,
-        context: &mut Bench,
-        store: &Store,
+        context: &mut StepContext,
+        store: &PackageStore,
         new: &Release,
         current: Option<&Record>,
     ) -> Result<Findings, String> {
@@ -125,7 +130,7 @@ impl Packages {
         let is_wanted = |package: &Package| package.name == new.name && self.0.has_version(package, &new.version);
 
         // If the wanted version is installed already, there is nothing to store.
-        let is_up_to_date = |found: &Installed| found.is_complete && is_wanted(&found.package);
+        let is_up_to_date = |found: &InstalledPackage| found.is_complete && is_wanted(&found.package);
         if !new.force && !installed.is_empty() && installed.iter().all(is_up_to_date) {
             let installed_artifact = current
                 .map(|record| &record.release)
@@ -144,12 +149,16 @@ impl Packages {
                     new.name
                 ));
             }
-            return Ok(findings(previous, true, &Details { module, ..Details::default() }));
+            return Ok(build_findings(
+                previous,
+                true,
+                &PackageDetails { module, ..PackageDetails::default() },
+            ));
         }
 
-        refuse_held(&installed)?;
+        ensure_not_held(&installed)?;
         if let Some(name) = &new.module {
-            module::refuse_used(name, &new.services)?;
+            module::ensure_unused(name, &new.services)?;
         }
 
         store.create()?;
@@ -163,7 +172,7 @@ impl Packages {
                 "the file has the package {name} {version}: update to {name}={version}"
             ));
         }
-        let wanted = Wanted {
+        let wanted = WantedPackages {
             pinned: vec![Package::new(&new.name, &new.version, "")],
             file: given.map(|package| store.file(Side::New, &package)),
             offered: Vec::new(),
@@ -175,29 +184,38 @@ impl Packages {
                 new.name, new.version
             ));
         }
-        if let Some(Change { new, .. }) = changes.iter().find(|change| change.is_beside) {
+        if let Some(PackageChange { new, .. }) = changes.iter().find(|change| change.is_beside) {
             return Err(format!(
                 "{} is installed beside its other versions: use `hearsay patch apply`",
                 new.name
             ));
         }
 
-        self.complete(context, &mut changes)?;
+        self.fill_old_versions(context, &mut changes)?;
         store.fill_old(context, new, current, &changes)?;
         let was_dependency = previous.is_some() && self.was_dependency(context, new);
-        Ok(findings(previous, false, &Details { changes, module, was_dependency }))
+        Ok(build_findings(
+            previous,
+            false,
+            &PackageDetails { changes, module, was_dependency },
+        ))
     }
 
     /// Returns whether the manager tracks which packages were requested, and the release's package is not among them.
-    fn was_dependency(&self, context: &mut Bench, new: &Release) -> bool {
+    fn was_dependency(&self, context: &mut StepContext, new: &Release) -> bool {
         self.0
-            .requested(context)
+            .requested_packages(context)
             .is_some_and(|names| !names.contains(&new.name))
     }
 
     /// Marks the release's own package as a dependency, or as requested. A patch has no package of its own, so nothing
     /// is marked.
-    fn mark(&self, context: &mut Bench, release: &Release, is_dependency: bool) -> Result<(), String> {
+    fn mark_own_package(
+        &self,
+        context: &mut StepContext,
+        release: &Release,
+        is_dependency: bool,
+    ) -> Result<(), String> {
         if release.is_patch() {
             return Ok(());
         }
@@ -210,60 +228,62 @@ impl Packages {
     }
 }
 
-impl Kind for Packages {
+impl UpdateKind for Packages {
     fn prepare(
         &self,
-        context: &mut Bench,
+        context: &mut StepContext,
         ticket: &Ticket,
         new: &Release,
         current: Option<&Record>,
     ) -> Result<Findings, String> {
         if !has_other_root() {
-            require(new, &self.0.tools())?;
+            require_programs_and_root(new, &self.0.tools())?;
         }
 
-        let store = Store::new(self.0, context, ticket);
+        let store = PackageStore::new(self.0, context, ticket);
         match &new.patch {
             Some(choice) => self.prepare_patch(context, &store, new, choice),
-            None => self.prepare_one(context, &store, new, current),
+            None => self.prepare_single(context, &store, new, current),
         }
     }
 
-    fn acquire(&self, context: &mut Bench) -> Result<(), String> {
-        self.0.acquire(context)
+    fn acquire_lock(&self, context: &mut StepContext) -> Result<(), String> {
+        self.0.await_lock(context)
     }
 
-    fn confirm(&self, context: &mut Bench, record: &Record) -> Result<(), String> {
-        let Details { changes, .. } = details(record)?;
-        let installed = self.0.state(context, &changes)?;
+    fn confirm_unchanged(&self, context: &mut StepContext, record: &Record) -> Result<(), String> {
+        let PackageDetails { changes, .. } = read_details(record)?;
+        let installed = self.0.installed_versions(context, &changes)?;
         for change in &changes {
-            let found = change.found(&installed);
-            refuse_held(&found)?;
+            let found = change.matching_installed(&installed);
+            ensure_not_held(&found)?;
             if found.first().map(|first| &first.package) != change.old.as_ref() {
                 return Err(format!(
                     "{} now, so {}",
-                    describe(&change.new.name, &found),
-                    changed(record)
+                    describe_versions(&change.new.name, &found),
+                    changed_error(record)
                 ));
             }
         }
 
-        let transaction = self.forward(context, record, &changes);
+        let transaction = self.install_transaction(context, record, &changes);
         if transaction.is_empty() {
             return Ok(());
         }
         self.0
-            .rehearse(context, &transaction)
+            .simulate(context, &transaction)
             .map_err(|error| format!("the plan no longer fits this host, so start a new update: {error}"))
     }
 
-    fn footprint(&self, context: &mut Bench, record: &Record) -> Result<Footprint, String> {
-        let installed = self.0.state(context, &details::<Details>(record)?.changes)?;
+    fn footprint(&self, context: &mut StepContext, record: &Record) -> Result<Footprint, String> {
+        let installed = self
+            .0
+            .installed_versions(context, &read_details::<PackageDetails>(record)?.changes)?;
         let packages: Vec<&Package> = installed.iter().map(|found| &found.package).collect();
         let paths = if packages.is_empty() || has_other_root() {
             String::new()
         } else {
-            self.0.contents(context, &packages)?
+            self.0.owned_paths(context, &packages)?
         };
 
         // Folders are left out, because many packages own a folder such as /etc, and a process that names one in its
@@ -272,76 +292,81 @@ impl Kind for Packages {
         let files = paths
             .lines()
             .filter(is_file)
-            .map(|path| usage::merged(path).to_owned())
+            .map(|path| usage::without_usr_prefix(path).to_owned())
             .collect();
         Ok(Footprint { files, folders: Vec::new() })
     }
 
-    fn install(&self, context: &mut Bench, record: &Record) -> Result<(), String> {
-        let Details { changes, .. } = details(record)?;
+    fn install(&self, context: &mut StepContext, record: &Record) -> Result<(), String> {
+        let PackageDetails { changes, .. } = read_details(record)?;
 
-        self.0.run(context, &self.forward(context, record, &changes))?;
-        self.expect(context, &changes, Side::New)?;
+        self.0
+            .run(context, &self.install_transaction(context, record, &changes))?;
+        self.ensure_at_side(context, &changes, Side::New)?;
 
-        self.mark(context, &record.release, false)?;
+        self.mark_own_package(context, &record.release, false)?;
         // The error is ignored. Without this file, a restore with dnf removes the added packages even if somebody has
         // requested them since.
-        let _ = std::fs::write(Store::new(self.0, context, &record.ticket).marked(), "");
+        let _ = std::fs::write(PackageStore::new(self.0, context, &record.ticket).marked_file(), "");
 
-        tracked::follow(self.0, context, &changes, Side::New)?;
+        tracked::update_recorded_versions(self.0, context, &changes, Side::New)?;
         if let Some(name) = &record.release.module {
             module::reload(&mut context.shell, name)?;
         }
         Ok(())
     }
 
-    fn keep(&self, context: &mut Bench, record: &Record) -> Result<(), String> {
-        self.mark(context, &record.release, false)
+    fn adopt_installed(&self, context: &mut StepContext, record: &Record) -> Result<(), String> {
+        self.mark_own_package(context, &record.release, false)
     }
 
-    fn commit(&self, context: &mut Bench, record: &Record) -> Result<(), String> {
-        Store::new(self.0, context, &record.ticket).remember(context, &details::<Details>(record)?.changes, Side::New);
+    fn commit(&self, context: &mut StepContext, record: &Record) -> Result<(), String> {
+        PackageStore::new(self.0, context, &record.ticket).update_pool(
+            context,
+            &read_details::<PackageDetails>(record)?.changes,
+            Side::New,
+        );
         Ok(())
     }
 
-    fn confirm_way_back(&self, context: &mut Bench, record: &Record) -> Result<(), String> {
-        let Details { changes, .. } = details(record)?;
-        let store = Store::new(self.0, context, &record.ticket);
+    fn confirm_restorable(&self, context: &mut StepContext, record: &Record) -> Result<(), String> {
+        let PackageDetails { changes, .. } = read_details(record)?;
+        let store = PackageStore::new(self.0, context, &record.ticket);
         if store.old_files(&changes).iter().all(|file| file.exists()) {
             return Ok(());
         }
         Err("the old packages are not stored: install them with another update".to_owned())
     }
 
-    fn confirm_harmless(&self, context: &mut Bench, record: &Record) -> Result<(), String> {
-        self.confirm_way_back(context, record)?;
-        self.rehearse_restore(context, record)
+    fn confirm_restore_harmless(&self, context: &mut StepContext, record: &Record) -> Result<(), String> {
+        self.confirm_restorable(context, record)?;
+        self.simulate_restore(context, record)
     }
 
-    fn has_leftovers(&self, context: &mut Bench, record: &Record) -> Result<bool, String> {
+    fn has_leftovers(&self, context: &mut StepContext, record: &Record) -> Result<bool, String> {
         self.can_restore_more(context, record)
     }
 
-    fn restore(&self, context: &mut Bench, record: &Record) -> Result<(), String> {
-        let Details { module, was_dependency, .. } = details(record)?;
+    fn restore(&self, context: &mut StepContext, record: &Record) -> Result<(), String> {
+        let PackageDetails { module, was_dependency, .. } = read_details(record)?;
         let undone = self.restore_packages(context, record)?;
         if was_dependency {
-            self.mark(context, &record.release, true)?;
+            self.mark_own_package(context, &record.release, true)?;
         }
 
-        tracked::follow(self.0, context, &undone, Side::Old)?;
-        Store::new(self.0, context, &record.ticket).remember(context, &undone, Side::Old);
+        tracked::update_recorded_versions(self.0, context, &undone, Side::Old)?;
+        PackageStore::new(self.0, context, &record.ticket).update_pool(context, &undone, Side::Old);
         if let Some(name) = &record.release.module {
             module::restore(&mut context.shell, name, module.as_ref())?;
         }
         Ok(())
     }
 
-    fn check(&self, context: &mut Bench, record: &Record, side: Side) -> Result<(), String> {
+    fn check_health(&self, context: &mut StepContext, record: &Record, side: Side) -> Result<(), String> {
         if record.release.is_patch() {
             // The old side is not checked, because a restore may leave packages in place that other packages need.
             return if side == Side::New {
-                self.expect(context, &details::<Details>(record)?.changes, side)
+                self.ensure_at_side(context, &read_details::<PackageDetails>(record)?.changes, side)
             } else {
                 Ok(())
             };
@@ -353,20 +378,20 @@ impl Kind for Packages {
             _ => version,
         };
         let installed = self.0.installed(context, &[name])?;
-        let is_expected = |found: &Installed| found.is_complete && self.0.has_version(&found.package, version);
+        let is_expected = |found: &InstalledPackage| found.is_complete && self.0.has_version(&found.package, version);
         if !installed.iter().any(is_expected) {
-            return Err(describe(name, &installed));
+            return Err(describe_versions(name, &installed));
         }
 
         let Some(module) = &record.release_of(side).module else {
             return Ok(());
         };
-        let on_disk = module::Identity::of_file(&mut context.shell, module.as_ref())?;
-        module::check(module, &on_disk)
+        let on_disk = module::ModuleIdentity::from_file(&mut context.shell, module.as_ref())?;
+        module::ensure_loaded(module, &on_disk)
     }
 }
 
-fn refuse_held(installed: &[Installed]) -> Result<(), String> {
+fn ensure_not_held(installed: &[InstalledPackage]) -> Result<(), String> {
     let held = installed.iter().find(|found| found.is_held);
     match held.map(|found| &found.package.name) {
         Some(name) => Err(format!(
@@ -377,8 +402,8 @@ fn refuse_held(installed: &[Installed]) -> Result<(), String> {
 }
 
 /// Describes the installed versions of a package, for an error message.
-fn describe(name: &str, found: &[Installed]) -> String {
-    let version = |found: &Installed| {
+fn describe_versions(name: &str, found: &[InstalledPackage]) -> String {
+    let version = |found: &InstalledPackage| {
         let remark = if found.is_complete { "" } else { " (half installed)" };
         format!("{}{remark}", found.package.version)
     };

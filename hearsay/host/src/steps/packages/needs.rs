@@ -1,11 +1,11 @@
 //! Chooses the package changes of an update that a rollback can undo without breaking a package that was installed
 //! since.
 
-use super::manager::Change;
+use super::manager::PackageChange;
 
 /// A package that a rollback must leave as it is, with the dependency or conflict that is the reason.
 #[derive(Debug, PartialEq)]
-pub(super) struct Need {
+pub(super) struct KeptPackage {
     pub(super) package: String,
     pub(super) reason: String,
 }
@@ -15,12 +15,12 @@ pub(super) struct Need {
 /// `undone` starts with all candidates, and `find` returns what would break if a set of changes were undone. Keeping
 /// one package may require keeping others, so the search repeats until it finds no more. Fails if the update's own
 /// package, `name`, would have to be kept.
-pub(super) fn choose<'a>(
+pub(super) fn split_undoable<'a>(
     name: &str,
-    mut undone: Vec<&'a Change>,
-    mut find: impl FnMut(&[&Change]) -> Result<Vec<Need>, String>,
-) -> Result<(Vec<&'a Change>, Vec<Need>), String> {
-    let mut kept: Vec<Need> = Vec::new();
+    mut undone: Vec<&'a PackageChange>,
+    mut find: impl FnMut(&[&PackageChange]) -> Result<Vec<KeptPackage>, String>,
+) -> Result<(Vec<&'a PackageChange>, Vec<KeptPackage>), String> {
+    let mut kept: Vec<KeptPackage> = Vec::new();
     loop {
         let kept_before = kept.len();
         for need in find(&undone)? {

@@ -12,17 +12,17 @@ use control::model::time::Time;
 use control::model::version::is_newer;
 use serde::{Deserialize, Serialize};
 
-use super::manager::{Change, Package, Wanted};
-use super::store::Store;
-use super::{Details, Packages, has_other_root, of};
-use crate::steps::component::{Component, create_folder};
-use crate::steps::kind::{Bench, findings};
-use crate::steps::stale::Stale;
+use super::manager::{Package, PackageChange, WantedPackages};
+use super::store::PackageStore;
+use super::{PackageDetails, Packages, for_manager, has_other_root};
+use crate::steps::component::{ComponentFolder, create_folder};
+use crate::steps::kind::{StepContext, build_findings};
+use crate::steps::stale::StaleProcesses;
 use crate::steps::{cannot, reserved};
 
 /// The content of the file `.pending`, which keeps the result of the last search.
 #[derive(Serialize, Deserialize)]
-struct Stored {
+struct StoredScan {
     pending: Pending,
     /// The path of the database of installed packages.
     database: PathBuf,
@@ -30,40 +30,40 @@ struct Stored {
     modified: Option<SystemTime>,
 }
 
-fn path(data: &Path) -> PathBuf {
+fn scan_path(data: &Path) -> PathBuf {
     data.join("components/.pending")
 }
 
-fn modified(file: &Path) -> Option<SystemTime> {
+fn modification_time(file: &Path) -> Option<SystemTime> {
     fs::metadata(file).and_then(|file| file.modified()).ok()
 }
 
 /// Returns the result of the last search, marked as outdated if the installed packages have changed since.
-pub(in crate::steps) fn pending(data: &Path) -> Option<Pending> {
-    let Stored { mut pending, database, modified: modified_at_scan } = reserved::read(&path(data)).ok()??;
-    pending.outdated = modified(&database) != modified_at_scan;
+pub(in crate::steps) fn read_pending(data: &Path) -> Option<Pending> {
+    let StoredScan { mut pending, database, modified: modified_at_scan } = reserved::read(&scan_path(data)).ok()??;
+    pending.outdated = modification_time(&database) != modified_at_scan;
     Some(pending)
 }
 
 /// Searches for upgrades, and saves the result. If the list may be incomplete, it saves the result and then fails.
 pub(in crate::steps) fn scan(data: &Path, scan: &Scan) -> Result<(), String> {
-    let Packages(manager) = of(scan.manager)?;
+    let Packages(manager) = for_manager(scan.manager)?;
     create_folder(&data.join("components"), 0o755)?;
-    let context = &mut Bench::new(Component::new(data, patch::NAME), true, None)?;
-    context.shell.allow(Scan::TIMEOUT);
+    let context = &mut StepContext::new(ComponentFolder::new(data, patch::NAME), true, None)?;
+    context.shell.set_time_limit(Scan::TIMEOUT);
 
     let refreshed = if scan.no_refresh {
         Ok(())
     } else {
         manager.refresh(context)
     };
-    let database = manager.database(context)?;
-    let modified = modified(&database);
+    let database = manager.database_path(context)?;
+    let modified = modification_time(&database);
     let mut pending = Pending::default();
-    pending.packages = manager.pending(context)?;
+    pending.packages = manager.pending_upgrades(context)?;
 
     if !has_other_root() {
-        pending.staleness = Stale::find().describe().cleaned();
+        pending.staleness = StaleProcesses::find().staleness().cleaned();
     }
     pending.problem = refreshed
         .err()
@@ -79,11 +79,11 @@ pub(in crate::steps) fn scan(data: &Path, scan: &Scan) -> Result<(), String> {
 
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     pending.checked_at = Time(now.as_millis().try_into().unwrap_or_default());
-    context.shell.say(&format!("pending updates: {count}"));
+    context.shell.log(&format!("pending updates: {count}"));
 
     let problem = pending.problem.clone();
-    let path = path(data);
-    reserved::write(&path, &Stored { pending, database, modified }).map_err(cannot("write", &path))?;
+    let path = scan_path(data);
+    reserved::write(&path, &StoredScan { pending, database, modified }).map_err(cannot("write", &path))?;
     problem.map_or(Ok(()), Err)
 }
 
@@ -92,8 +92,8 @@ impl Packages {
     /// the report for the server.
     pub(super) fn prepare_patch(
         &self,
-        context: &mut Bench,
-        store: &Store,
+        context: &mut StepContext,
+        store: &PackageStore,
         new: &Release,
         choice: &Choice,
     ) -> Result<Findings, String> {
@@ -104,16 +104,16 @@ impl Packages {
                 .map_err(|error| format!("cannot refresh the package lists: {error}. Either {remedy}"))?;
         }
 
-        let pending = self.0.pending(context)?;
-        let wanted = self.choose(context, choice, &pending)?;
+        let pending = self.0.pending_upgrades(context)?;
+        let wanted = self.choose_packages(context, choice, &pending)?;
         let mut changes = Vec::new();
         if !wanted.offered.is_empty() || !wanted.pinned.is_empty() {
             store.create()?;
             changes = store.fill_new(context, &wanted, false)?;
         }
 
-        self.complete(context, &mut changes)?;
-        if let Some(Change { new, .. }) = changes.iter().find(|change| choice.excludes(&change.new.name)) {
+        self.fill_old_versions(context, &mut changes)?;
+        if let Some(PackageChange { new, .. }) = changes.iter().find(|change| choice.excludes(&change.new.name)) {
             return Err(format!(
                 "{} is excluded, and other upgrades need it: exclude those too",
                 new.name
@@ -128,28 +128,33 @@ impl Packages {
 
         store.fill_old(context, new, None, &changes)?;
 
-        let upgrade = |Change { old, new, .. }: &Change| {
-            let mut upgrade = new.upgrade(old.as_ref().map(|old| &*old.version));
+        let upgrade = |PackageChange { old, new, .. }: &PackageChange| {
+            let mut upgrade = new.upgrade_from(old.as_ref().map(|old| &*old.version));
             upgrade.security = pending
                 .iter()
                 .any(|offered| offered.security && offered.name == new.name);
             upgrade
         };
         let mut plan = Plan::default();
-        plan.system = system();
+        plan.system = os_release();
         plan.packages = changes.iter().map(upgrade).collect();
-        context.notes.change(|report| report.plan = Some(plan))?;
+        context.notes.update(|report| report.plan = Some(plan))?;
 
-        Ok(findings(
+        Ok(build_findings(
             Some("packages".to_owned()),
             changes.is_empty(),
-            &Details { changes, ..Details::default() },
+            &PackageDetails { changes, ..PackageDetails::default() },
         ))
     }
 
     /// Returns the packages that a patch should install on this host, and warns of the chosen upgrades that it has to
     /// leave out.
-    fn choose(&self, context: &mut Bench, choice: &Choice, pending: &[Upgrade]) -> Result<Wanted, String> {
+    fn choose_packages(
+        &self,
+        context: &mut StepContext,
+        choice: &Choice,
+        pending: &[Upgrade],
+    ) -> Result<WantedPackages, String> {
         let has_names = !choice.packages.is_empty() || !choice.exclude.is_empty();
         let installed = if has_names {
             self.0.installed(context, &[])?
@@ -211,7 +216,7 @@ impl Packages {
             let mut versions = installed.iter().filter(|found| found.package.name == *name).peekable();
             versions.peek().is_some() && versions.all(|found| is_newer(self.0.kind(), version, &found.package.version))
         };
-        Ok(Wanted {
+        Ok(WantedPackages {
             pinned: choice
                 .pinned()
                 .filter(is_upgrade)
@@ -228,7 +233,7 @@ impl Packages {
 
 /// Returns the name and release of the operating system. Hosts with the same value must get the same package versions
 /// in a patch.
-fn system() -> String {
+fn os_release() -> String {
     let text = fs::read_to_string("/etc/os-release").unwrap_or_default();
     let field = |key| {
         text.lines()

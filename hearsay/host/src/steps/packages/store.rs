@@ -13,21 +13,21 @@ use control::model::digest::Digest;
 use control::model::release::Release;
 use control::model::step::Ticket;
 
-use super::manager::{Change, Manager, Package, Wanted};
+use super::manager::{Package, PackageChange, PackageManager, WantedPackages};
 use crate::steps::cannot;
-use crate::steps::component::{create_folder, delete, list};
-use crate::steps::kind::Bench;
+use crate::steps::component::{create_folder, delete, list_names};
+use crate::steps::kind::StepContext;
 
 /// The most packages that an error message names. The log names all of them.
-const NAMED_MAX: usize = 4;
+const NAMED_PACKAGES_MAX: usize = 4;
 
-pub(super) struct Store {
-    manager: &'static dyn Manager,
+pub(super) struct PackageStore {
+    manager: &'static dyn PackageManager,
     path: PathBuf,
 }
 
-impl Store {
-    pub(super) fn new(manager: &'static dyn Manager, context: &Bench, ticket: &Ticket) -> Self {
+impl PackageStore {
+    pub(super) fn new(manager: &'static dyn PackageManager, context: &StepContext, ticket: &Ticket) -> Self {
         Self {
             manager,
             path: context.component.releases().join(ticket.as_str()),
@@ -43,16 +43,16 @@ impl Store {
     }
 
     /// Returns the path of a marker file, which exists once the added packages are marked as dependencies.
-    pub(super) fn marked(&self) -> PathBuf {
+    pub(super) fn marked_file(&self) -> PathBuf {
         self.path.join("marked")
     }
 
     /// Returns the path of the file that lists the packages which a finished restore has left in place.
-    pub(super) fn kept(&self) -> PathBuf {
+    pub(super) fn kept_file(&self) -> PathBuf {
         self.path.join("kept")
     }
 
-    pub(super) fn old_files<'a>(&self, changes: impl IntoIterator<Item = &'a Change>) -> Vec<PathBuf> {
+    pub(super) fn old_files<'a>(&self, changes: impl IntoIterator<Item = &'a PackageChange>) -> Vec<PathBuf> {
         changes
             .into_iter()
             .filter_map(|change| Some(self.file(Side::Old, change.old.as_ref()?)))
@@ -69,19 +69,19 @@ impl Store {
     /// tries once more, and refreshes the package lists first if `may_refresh` is true.
     pub(super) fn fill_new(
         &self,
-        context: &mut Bench,
-        wanted: &Wanted,
+        context: &mut StepContext,
+        wanted: &WantedPackages,
         may_refresh: bool,
-    ) -> Result<Vec<Change>, String> {
+    ) -> Result<Vec<PackageChange>, String> {
         let folder = self.folder(Side::New);
         self.manager.resolve(context, wanted, &folder).or_else(|error| {
-            context.shell.say(&error);
+            context.shell.log(&error);
             // Another program may be halfway through a change, so wait for its lock and release it again. The lists may
             // also be out of date.
-            self.manager.acquire(context)?;
-            context.guard = None;
+            self.manager.await_lock(context)?;
+            context.package_lock = None;
             if may_refresh {
-                self.refresh(context);
+                self.refresh_lists(context);
             }
             self.manager.resolve(context, wanted, &folder)
         })
@@ -92,19 +92,19 @@ impl Store {
     /// file is missing, unless the update has `--no-rollback`.
     pub(super) fn fill_old(
         &self,
-        context: &mut Bench,
+        context: &mut StepContext,
         new: &Release,
         current: Option<&Record>,
-        changes: &[Change],
+        changes: &[PackageChange],
     ) -> Result<(), String> {
         let mut missing: Vec<&Package> = changes.iter().filter_map(|change| change.old.as_ref()).collect();
         let is_missing = |package: &&Package| !self.file(Side::Old, package).exists();
-        missing.retain(|package| !self.reuse(context, current, package));
+        missing.retain(|package| !self.link_stored_file(context, current, package));
 
         for artifact in new.previous_files() {
             if !missing.is_empty() {
                 let Package { name, version, .. } = self.download(context, artifact, Side::Old)?;
-                context.shell.say(&format!("--previous has {name} {version}"));
+                context.shell.log(&format!("--previous has {name} {version}"));
                 missing.retain(is_missing);
             }
         }
@@ -117,11 +117,11 @@ impl Store {
                 break;
             }
             if attempt > 0 {
-                self.refresh(context);
+                self.refresh_lists(context);
             }
 
             if let Err(error) = self.manager.fetch_installed(context, &missing, &self.folder(Side::Old)) {
-                context.shell.say(&error);
+                context.shell.log(&error);
             }
             missing.retain(is_missing);
         }
@@ -138,8 +138,8 @@ impl Store {
             context.warn(&format!("no cache or repository has the file of the installed {name}"));
         }
 
-        let more = if names.len() > NAMED_MAX {
-            format!(" and {} more", names.len() - NAMED_MAX)
+        let more = if names.len() > NAMED_PACKAGES_MAX {
+            format!(" and {} more", names.len() - NAMED_PACKAGES_MAX)
         } else {
             String::new()
         };
@@ -151,17 +151,17 @@ impl Store {
         Err(format!(
             "a rollback would lack the installed {}{more}: give each file with --previous FILE, {exclude}or use \
              --no-rollback",
-            names[..names.len().min(NAMED_MAX)].join(", ")
+            names[..names.len().min(NAMED_PACKAGES_MAX)].join(", ")
         ))
     }
 
     /// Links the old or the new files of the changes into the pool for later updates, and deletes the pool's files of
     /// versions that are no longer installed. A failure is only a warning.
-    pub(super) fn remember(&self, context: &mut Bench, changes: &[Change], side: Side) {
-        let pool = pool(context);
+    pub(super) fn update_pool(&self, context: &mut StepContext, changes: &[PackageChange], side: Side) {
+        let pool = pool_folder(context);
         let mut update = || {
             create_folder(&pool, 0o755)?;
-            for package in changes.iter().filter_map(|change| change.side(side)) {
+            for package in changes.iter().filter_map(|change| change.package_at(side)) {
                 let pooled = pool.join(self.manager.file_name(package));
                 delete(&pooled)?;
                 fs::hard_link(self.file(side, package), &pooled).map_err(cannot("create", &pooled))?;
@@ -172,7 +172,7 @@ impl Store {
                 .iter()
                 .map(|found| self.manager.file_name(&found.package))
                 .collect();
-            let names = list(&pool).map_err(cannot("read", &pool))?;
+            let names = list_names(&pool).map_err(cannot("read", &pool))?;
             names
                 .iter()
                 .filter(|name| !needed.contains(*name))
@@ -182,25 +182,25 @@ impl Store {
         update().unwrap_or_else(|error| {
             context
                 .shell
-                .say(&format!("warning: a later update may lack these files: {error}"))
+                .log(&format!("warning: a later update may lack these files: {error}"))
         });
     }
 
     /// Refreshes the package lists. A failure is only a warning, because one broken repository must not fail an update
     /// from another repository.
-    fn refresh(&self, context: &mut Bench) {
-        context.shell.say("refreshing the package lists");
+    fn refresh_lists(&self, context: &mut StepContext) {
+        context.shell.log("refreshing the package lists");
         if let Err(error) = self.manager.refresh(context) {
-            context.shell.say(&format!("warning: {error}"));
+            context.shell.log(&format!("warning: {error}"));
         }
     }
 
     /// Hard-links the file of an installed package from the pool or from an earlier update. Returns whether the store
     /// has the file afterwards.
-    fn reuse(&self, context: &Bench, current: Option<&Record>, package: &Package) -> bool {
+    fn link_stored_file(&self, context: &StepContext, current: Option<&Record>, package: &Package) -> bool {
         let releases = context.component.releases();
         let file = self.file(Side::Old, package);
-        let others = list(&releases).unwrap_or_default();
+        let others = list_names(&releases).unwrap_or_default();
         let others = || {
             others
                 .iter()
@@ -214,27 +214,32 @@ impl Store {
         let others = others()
             .map(|release_folder| release_folder.join("old"))
             .chain(others().map(|release_folder| release_folder.join("new")));
-        let mut folders = [pool(context)].into_iter().chain(installed).chain(others);
+        let mut folders = [pool_folder(context)].into_iter().chain(installed).chain(others);
 
         file.exists()
             || folders.any(|folder| fs::hard_link(folder.join(self.manager.file_name(package)), &file).is_ok())
     }
 
     /// Downloads a package file from the Hearsay server into the store, and returns the package that it contains.
-    pub(super) fn download(&self, context: &mut Bench, artifact: &Digest, side: Side) -> Result<Package, String> {
+    pub(super) fn download(&self, context: &mut StepContext, artifact: &Digest, side: Side) -> Result<Package, String> {
         let file = context.download(artifact)?;
-        adopt(self.manager, context, &file, &self.folder(side))
+        move_into_folder(self.manager, context, &file, &self.folder(side))
     }
 }
 
 /// Returns the folder of the pool, which all components share.
-fn pool(context: &Bench) -> PathBuf {
+fn pool_folder(context: &StepContext) -> PathBuf {
     context.component.path().with_file_name(".packages")
 }
 
 /// Moves a package file into a folder, under the manager's usual file name. Returns the package that it contains.
-pub(super) fn adopt(manager: &dyn Manager, context: &mut Bench, file: &Path, folder: &Path) -> Result<Package, String> {
-    let package = manager.inspect(context, file)?;
+pub(super) fn move_into_folder(
+    manager: &dyn PackageManager,
+    context: &mut StepContext,
+    file: &Path,
+    folder: &Path,
+) -> Result<Package, String> {
+    let package = manager.inspect_file(context, file)?;
     let name = manager.file_name(&package);
     if name.contains('/') || name.starts_with('-') {
         return Err(format!("{name:?} is not the name of a package"));

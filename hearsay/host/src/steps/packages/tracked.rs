@@ -4,13 +4,18 @@
 use control::installer::Side;
 use control::model::release::Kind;
 
-use super::manager::{Change, Manager};
-use crate::steps::component::Component;
-use crate::steps::kind::Bench;
+use super::manager::{PackageChange, PackageManager};
+use crate::steps::component::ComponentFolder;
+use crate::steps::kind::StepContext;
 
 /// Rewrites the records of the other components whose packages are among the changes, so that they have the old or the
 /// new version, as `side` selects. It is safe to repeat.
-pub(super) fn follow(manager: &dyn Manager, context: &mut Bench, changes: &[Change], side: Side) -> Result<(), String> {
+pub(super) fn update_recorded_versions(
+    manager: &dyn PackageManager,
+    context: &mut StepContext,
+    changes: &[PackageChange],
+    side: Side,
+) -> Result<(), String> {
     for change in changes
         .iter()
         .filter(|change| change.new.name != context.component.name())
@@ -23,11 +28,11 @@ pub(super) fn follow(manager: &dyn Manager, context: &mut Bench, changes: &[Chan
         };
         // A record keeps the form in which the user wrote the version, such as without an epoch.
         let spellings = manager
-            .spellings(&from.version)
+            .version_spellings(&from.version)
             .into_iter()
-            .zip(manager.spellings(&to.version));
+            .zip(manager.version_spellings(&to.version));
 
-        let component = Component::new(context.component.data(), &change.new.name);
+        let component = ComponentFolder::new(context.component.data(), &change.new.name);
         // Unreadable records are skipped, because their component is reported as inconsistent already.
         for mut record in component.records().unwrap_or_default() {
             let is_package = record.stands() && matches!(record.release.kind, Kind::Apt | Kind::Dnf);
@@ -36,7 +41,7 @@ pub(super) fn follow(manager: &dyn Manager, context: &mut Bench, changes: &[Chan
                 .find(|(from, to)| is_package && *from == record.release.version && from != to);
             if let Some((_, version)) = found {
                 record.release.version = version;
-                component.write(&record)?;
+                component.write_record(&record)?;
             }
         }
     }

@@ -13,48 +13,48 @@ use server::kafka::{Client, Received, Sent, Start, Status};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::stream::{Filter, RECONNECT_PAUSE, RECONNECT_TIMEOUT};
-use super::{CLOSED_GRACE, Interrupts, is_plain_command};
+use super::stream::{RECONNECT_DELAY, RECONNECT_TIMEOUT, StreamFilter};
+use super::{CLOSED_STDOUT_GRACE, Interrupts, is_plain_command};
 use crate::error::Error;
 use crate::output;
-use screen::Screen;
-use track::Track;
+use screen::KafkaPrinter;
+use track::JobTracker;
 
 /// The timeout for the server's answer to a submitted job, and for the remaining output of a job that has ended.
-const ANSWER_MAX: Duration = Duration::from_secs(30);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The largest size of a message, in bytes. By default a broker accepts batches of 1 MiB, including their headers.
-const MESSAGE_MAX: usize = 1_000_000;
+const MESSAGE_BYTES_MAX: usize = 1_000_000;
 
 #[derive(Debug, Clone, clap::Args)]
-pub(crate) struct Via {
+pub(crate) struct ViaFlag {
     /// Reach the server through Kafka, without a login: kafka://b1:9092, as in its --kafka.
     #[arg(long, value_name = "URL", env = "HEARSAY_VIA", hide_env_values = true)]
     via: Option<String>,
 }
 
 /// Reads the messages about one job from Kafka, and prints them.
-struct Follower {
+struct KafkaFollower {
     client: Client,
     id: JobId,
     /// Picks the job's messages, and records its state.
-    track: Track,
-    screen: Screen,
+    tracker: JobTracker,
+    printer: KafkaPrinter,
     /// The error with which writing to standard output has failed. A job that this process has started is followed to
     /// its end nevertheless.
-    unprinted: Option<Error>,
+    print_error: Option<Error>,
     /// The message with which this process has submitted the job, if it has.
-    sent: Option<Sent>,
+    submission: Option<Sent>,
 }
 
 /// The reasons to cancel a job that this process has started.
-struct Own {
+struct CancelTriggers {
     is_interrupted: watch::Receiver<bool>,
     /// True if the job is cancelled when nobody reads its output any more.
     needs_reader: bool,
 }
 
-impl Via {
+impl ViaFlag {
     pub(crate) fn is_given(&self) -> bool {
         self.via.as_ref().is_some_and(|url| !url.is_empty())
     }
@@ -78,9 +78,9 @@ impl Via {
     ) -> Result<(), Error> {
         let mut message = json!(spec);
         message["key"] = key.as_str().into();
-        if message.to_string().len() > MESSAGE_MAX {
+        if message.to_string().len() > MESSAGE_BYTES_MAX {
             return Err(Error::Usage(format!(
-                "the job has more than {MESSAGE_MAX} bytes: submit it without --via"
+                "the job has more than {MESSAGE_BYTES_MAX} bytes: submit it without --via"
             )));
         }
 
@@ -89,8 +89,8 @@ impl Via {
         let is_command =
             matches!(&spec.job.stage[..], [stage] if stage.parallel == 0 && is_plain_command(&stage.action));
         let needs_reader = is_command && spec.options.stage(0).parallel_percent.is_none();
-        let cancel_triggers = (!detach).then_some(Own { is_interrupted, needs_reader });
-        let work = submit(client, &message, &key, cancel_triggers, json);
+        let cancel_triggers = (!detach).then_some(CancelTriggers { is_interrupted, needs_reader });
+        let work = submit_and_follow(client, &message, &key, cancel_triggers, json);
         if detach {
             return work.await;
         }
@@ -98,7 +98,7 @@ impl Via {
         let mut interrupts = Interrupts::catch()?;
         let interrupted = async {
             interrupts.next().await;
-            output::complain("cancelling the job. Ctrl-C again stops waiting for it");
+            output::warn("cancelling the job. Ctrl-C again stops waiting for it");
             cancel.send_replace(true);
             interrupts.next().await;
         };
@@ -109,27 +109,27 @@ impl Via {
     }
 
     /// Prints the output of a job, as far as the topics still have it.
-    pub(in crate::admin) async fn log(&self, id: JobId, filter: Filter, json: bool) -> Result<(), Error> {
+    pub(in crate::admin) async fn print_log(&self, id: JobId, filter: StreamFilter, json: bool) -> Result<(), Error> {
         let follow = filter.follow;
         let host = filter.host.clone();
-        let mut follower = Follower::new(self.connect(Start::Oldest).await?, id, filter, json);
-        while !follower.client.has_caught_up() && follower.unprinted.is_none() {
-            follower.step().await?;
+        let mut follower = KafkaFollower::new(self.connect(Start::Oldest).await?, id, filter, json);
+        while !follower.client.has_caught_up() && follower.print_error.is_none() {
+            follower.receive_round().await?;
         }
 
-        if follower.track.is_empty() {
+        if follower.tracker.is_empty() {
             return Err(Error::Failed(format!(
                 "{} has nothing about job {id}. It does not exist, is too old, or the server's account does not see it",
                 follower.client
             )));
         }
 
-        if follow || follower.track.end.is_some() {
+        if follow || follower.tracker.final_status.is_some() {
             follower.run(None).await?;
         }
         follower.finish()?;
 
-        match host.filter(|host| follower.track.hosts().all(|name| name != host)) {
+        match host.filter(|host| follower.tracker.hosts().all(|name| name != host)) {
             Some(host) => Err(Error::Failed(format!("job {id} has started no task on {host}"))),
             None => Ok(()),
         }
@@ -138,21 +138,25 @@ impl Via {
 
 /// Sends the job's message, and waits for the server's answer. If `cancel_triggers` is given, it then follows the job
 /// to its end.
-async fn submit(
+async fn submit_and_follow(
     mut client: Client,
     message: &Value,
     key: &str,
-    cancel_triggers: Option<Own>,
+    cancel_triggers: Option<CancelTriggers>,
     json: bool,
 ) -> Result<(), Error> {
     let mut last_error = None;
-    let answered = timeout(ANSWER_MAX, request(&mut client, message, key, &mut last_error)).await;
+    let answered = timeout(
+        ANSWER_TIMEOUT,
+        send_until_answered(&mut client, message, key, &mut last_error),
+    )
+    .await;
     let Ok((sent, answer, received)) = answered else {
         let cause = last_error.map(|error| format!(" ({error})")).unwrap_or_default();
         return Err(Error::Unanswered(format!(
             "no server has answered through {client} within {} s{cause}. The job may still start: with --key '{key}' a \
              repetition starts it once",
-            ANSWER_MAX.as_secs()
+            ANSWER_TIMEOUT.as_secs()
         )));
     };
 
@@ -161,7 +165,7 @@ async fn submit(
         .ok_or_else(|| Error::Failed(output::escape(&answer.detail)))?;
     let is_repeated = answer.what == "repeated";
     if is_repeated {
-        output::complain(format_args!("the key belongs to job {id}: nothing new starts"));
+        output::warn(format_args!("the key belongs to job {id}: nothing new starts"));
     }
 
     let Some(cancel_triggers) = cancel_triggers else {
@@ -172,17 +176,17 @@ async fn submit(
         };
     };
 
-    let mut follower = Follower::new(client, id, Filter::default(), json);
-    follower.sent = Some(sent);
+    let mut follower = KafkaFollower::new(client, id, StreamFilter::default(), json);
+    follower.submission = Some(sent);
     if is_repeated {
         follower.rewind(answer).await?;
     } else {
-        follower.show(received)?;
+        follower.on_messages(received)?;
     }
     follower.run(Some(cancel_triggers)).await?;
 
     let printed = follower.finish();
-    let summary = follower.verdict()?;
+    let summary = follower.summary()?;
     printed?;
     if json { Ok(()) } else { output::print(summary) }
 }
@@ -191,7 +195,7 @@ async fn submit(
 /// meanwhile, which may be about the job.
 ///
 /// Failures are retried without limit, and the latest one is stored in `last_error`.
-async fn request(
+async fn send_until_answered(
     client: &mut Client,
     message: &Value,
     key: &str,
@@ -203,7 +207,7 @@ async fn request(
             Ok(sent) => break sent,
             Err(error) => *last_error = Some(error),
         }
-        sleep(RECONNECT_PAUSE).await;
+        sleep(RECONNECT_DELAY).await;
     };
 
     // All messages are kept, because the job's output may arrive before the answer.
@@ -214,7 +218,7 @@ async fn request(
             Ok(more) => received.extend(more),
             Err(error) => {
                 *last_error = Some(error);
-                sleep(RECONNECT_PAUSE).await;
+                sleep(RECONNECT_DELAY).await;
             }
         }
 
@@ -240,15 +244,15 @@ fn statuses(received: &[Received]) -> impl Iterator<Item = &Status> {
     })
 }
 
-impl Follower {
-    fn new(client: Client, id: JobId, filter: Filter, json: bool) -> Self {
+impl KafkaFollower {
+    fn new(client: Client, id: JobId, filter: StreamFilter, json: bool) -> Self {
         Self {
             client,
             id,
-            track: Track::new(id),
-            screen: Screen::new(filter, json),
-            unprinted: None,
-            sent: None,
+            tracker: JobTracker::new(id),
+            printer: KafkaPrinter::new(filter, json),
+            print_error: None,
+            submission: None,
         }
     }
 
@@ -256,46 +260,46 @@ impl Follower {
     /// no longer have that job, the server's answer `repeated` supplies its final state.
     async fn rewind(&mut self, repeated: Status) -> Result<(), Error> {
         let started = self.client.start(Start::Oldest).await;
-        started.map_err(|error| self.lost(&error))?;
+        started.map_err(|error| self.connection_error(&error))?;
         while !self.client.has_caught_up() {
-            self.step().await?;
+            self.receive_round().await?;
         }
 
         let has_ended = repeated.state.is_some_and(|state| !state.is_open());
-        if has_ended && !self.track.has_beginning && self.track.end.is_none() {
-            self.track.end = Some(repeated);
+        if has_ended && !self.tracker.has_submission && self.tracker.final_status.is_none() {
+            self.tracker.final_status = Some(repeated);
         }
         Ok(())
     }
 
     /// Reads until the job has ended and its output is complete. `cancel_triggers` is given if this process has
     /// started the job, and only then may it be cancelled.
-    async fn run(&mut self, cancel_triggers: Option<Own>) -> Result<(), Error> {
+    async fn run(&mut self, cancel_triggers: Option<CancelTriggers>) -> Result<(), Error> {
         let mut last_news_at = Instant::now();
         let mut closed_at = None;
         let mut has_cancelled = false;
-        while self.track.end.is_none() || !self.track.has_all_output() {
-            if self.unprinted.is_some() && closed_at.is_none() {
-                let Some(Own { needs_reader, .. }) = cancel_triggers else {
+        while self.tracker.final_status.is_none() || !self.tracker.has_all_output() {
+            if self.print_error.is_some() && closed_at.is_none() {
+                let Some(CancelTriggers { needs_reader, .. }) = cancel_triggers else {
                     break;
                 };
                 let verb = if needs_reader { "cancelling" } else { "waiting for" };
-                output::complain(format_args!("standard output was closed: {verb} job {}", self.id));
+                output::warn(format_args!("standard output was closed: {verb} job {}", self.id));
                 closed_at = Some(Instant::now());
             }
 
-            let is_unread = closed_at.is_some_and(|at| at.elapsed() > CLOSED_GRACE);
+            let is_unread = closed_at.is_some_and(|at| at.elapsed() > CLOSED_STDOUT_GRACE);
             let must_cancel = cancel_triggers
                 .as_ref()
                 .is_some_and(|triggers| *triggers.is_interrupted.borrow() || (triggers.needs_reader && is_unread));
-            if must_cancel && !has_cancelled && self.track.end.is_none() {
+            if must_cancel && !has_cancelled && self.tracker.final_status.is_none() {
                 has_cancelled = self.client.send(&json!({ "cancel": self.id })).await.is_ok();
             }
 
-            if self.step().await? || !self.client.has_caught_up() {
+            if self.receive_round().await? || !self.client.has_caught_up() {
                 last_news_at = Instant::now();
-            } else if self.track.end.is_some() && last_news_at.elapsed() > ANSWER_MAX {
-                output::complain(format_args!(
+            } else if self.tracker.final_status.is_some() && last_news_at.elapsed() > ANSWER_TIMEOUT {
+                output::warn(format_args!(
                     "warning: part of the output of job {} has not arrived",
                     self.id
                 ));
@@ -307,34 +311,34 @@ impl Follower {
 
     /// Receives and prints one round of messages, and returns whether any had news about the job. It retries for a
     /// while if the brokers are unreachable, as during a restart.
-    async fn step(&mut self) -> Result<bool, Error> {
+    async fn receive_round(&mut self) -> Result<bool, Error> {
         let mut failing_since = None;
         loop {
             let error = match self.client.receive().await {
-                Ok(received) => return self.show(received),
+                Ok(received) => return self.on_messages(received),
                 Err(error) => error,
             };
 
             if failing_since.is_none() {
                 let seconds = RECONNECT_TIMEOUT.as_secs();
-                output::complain(format_args!(
+                output::warn(format_args!(
                     "lost {} while reading job {}: retrying for {seconds} s",
                     self.client, self.id
                 ));
             }
             if failing_since.get_or_insert_with(Instant::now).elapsed() > RECONNECT_TIMEOUT {
-                return Err(self.lost(&error));
+                return Err(self.connection_error(&error));
             }
-            sleep(RECONNECT_PAUSE).await;
+            sleep(RECONNECT_DELAY).await;
         }
     }
 
     /// Prints the news about the job in these messages, and returns whether there was any.
-    fn show(&mut self, received: Vec<Received>) -> Result<bool, Error> {
+    fn on_messages(&mut self, received: Vec<Received>) -> Result<bool, Error> {
         // The server may still refuse this process's message, because the followed job may come from an earlier message
         // with the same key.
         let is_refusal = |status: &&Status| {
-            status.job.is_none() && self.sent.as_ref().is_some_and(|sent| sent.is_answered_by(status))
+            status.job.is_none() && self.submission.as_ref().is_some_and(|sent| sent.is_answered_by(status))
         };
         if let Some(refusal) = statuses(&received).find(is_refusal) {
             return Err(Error::Failed(output::escape(&refusal.detail)));
@@ -342,11 +346,11 @@ impl Follower {
 
         let news: Vec<_> = received
             .into_iter()
-            .flat_map(|message| self.track.take(message))
+            .flat_map(|message| self.tracker.on_message(message))
             .collect();
-        self.screen.width = self.track.hosts().map(String::len).max().unwrap_or(0);
-        if self.unprinted.is_none() {
-            self.unprinted = news.iter().try_for_each(|news| self.screen.print(news)).err();
+        self.printer.host_width = self.tracker.hosts().map(String::len).max().unwrap_or(0);
+        if self.print_error.is_none() {
+            self.print_error = news.iter().try_for_each(|news| self.printer.print(news)).err();
         }
         Ok(!news.is_empty())
     }
@@ -354,16 +358,25 @@ impl Follower {
     /// Prints the unfinished lines and the failures that were held back, or returns the earlier error of standard
     /// output.
     fn finish(&mut self) -> Result<(), Error> {
-        if let Some(error) = self.unprinted.take() {
+        if let Some(error) = self.print_error.take() {
             return Err(error);
         }
-        self.screen.finish()?;
-        self.track.rest().iter().try_for_each(|news| self.screen.print(news))
+        self.printer.finish()?;
+        self.tracker
+            .take_held_failures()
+            .iter()
+            .try_for_each(|news| self.printer.print(news))
     }
 
     /// Returns the summary of a job that has ended: in `Ok` if the job succeeded, and otherwise as the error.
-    fn verdict(&self) -> Result<String, Error> {
-        let Track { succeeded, ended, has_beginning, end, .. } = &self.track;
+    fn summary(&self) -> Result<String, Error> {
+        let JobTracker {
+            succeeded,
+            ended,
+            has_submission: has_beginning,
+            final_status: end,
+            ..
+        } = &self.tracker;
         let state = end.as_ref().and_then(|end| end.state).unwrap_or(State::Failed);
         let head = format!("job {} {}", self.id, state.name());
         let end_with_detail = end
@@ -374,7 +387,7 @@ impl Follower {
         match (state, end_with_detail) {
             (State::Successful, _) if !has_beginning => Ok(head),
             (State::Successful, _) => {
-                let unit = if *ended == self.track.hosts().count() {
+                let unit = if *ended == self.tracker.hosts().count() {
                     "hosts"
                 } else {
                     "tasks"
@@ -386,7 +399,7 @@ impl Follower {
         }
     }
 
-    fn lost(&self, error: &server::Error) -> Error {
+    fn connection_error(&self, error: &server::Error) -> Error {
         Error::Unanswered(format!(
             "cannot use {}: {error}. Job {} may still be running",
             self.client, self.id

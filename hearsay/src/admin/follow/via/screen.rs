@@ -7,37 +7,37 @@ use control::model::job::State;
 use serde_json::json;
 use server::kafka::Log;
 
-use super::track::News;
-use crate::admin::follow::lines::Lines;
-use crate::admin::follow::stream::Filter;
+use super::track::JobNews;
+use crate::admin::follow::lines::LineSplitter;
+use crate::admin::follow::stream::StreamFilter;
 use crate::error::Error;
 use crate::output;
 
 /// A printer for the news about one job, as text or as JSON.
-pub(super) struct Screen {
-    filter: Filter,
+pub(super) struct KafkaPrinter {
+    filter: StreamFilter,
     json: bool,
     /// The width of the column of host names. It may grow, because Kafka's topics do not name the hosts in advance.
-    pub(super) width: usize,
+    pub(super) host_width: usize,
     /// The stage whose heading was printed last. It starts at 1, because the first stage gets no heading.
-    stage: u32,
+    last_stage: u32,
     /// The unfinished line of each host.
-    lines: BTreeMap<String, Lines>,
+    lines: BTreeMap<String, LineSplitter>,
 }
 
-impl Screen {
-    pub(super) fn new(filter: Filter, json: bool) -> Self {
+impl KafkaPrinter {
+    pub(super) fn new(filter: StreamFilter, json: bool) -> Self {
         Self {
             filter,
             json,
-            width: 0,
-            stage: 1,
+            host_width: 0,
+            last_stage: 1,
             lines: BTreeMap::new(),
         }
     }
 
-    pub(super) fn print(&mut self, news: &News) -> Result<(), Error> {
-        let Filter { host: wanted_host, stage, .. } = &self.filter;
+    pub(super) fn print(&mut self, news: &JobNews) -> Result<(), Error> {
+        let StreamFilter { host: wanted_host, stage, .. } = &self.filter;
         let is_wanted = |host: Option<&String>| {
             wanted_host
                 .as_ref()
@@ -45,8 +45,8 @@ impl Screen {
                 .is_none_or(|(wanted, host)| wanted == host)
         };
         match news {
-            News::Status(status) if self.json && is_wanted(status.host.as_ref()) => output::print(json!(status)),
-            News::Output(log, missing)
+            JobNews::Status(status) if self.json && is_wanted(status.host.as_ref()) => output::print(json!(status)),
+            JobNews::Output(log, missing)
                 if is_wanted(Some(&log.host)) && stage.is_none_or(|number| number == log.stage) =>
             {
                 if self.json {
@@ -55,7 +55,7 @@ impl Screen {
                     self.print_output(log, *missing)
                 }
             }
-            News::Failure(status) if !self.json && wanted_host.is_none() && stage.is_none() => {
+            JobNews::Failure(status) if !self.json && wanted_host.is_none() && stage.is_none() => {
                 let prefix = self.prefix(status.host.as_deref().unwrap_or_default());
                 let text = format!("{}  {}", status.state.unwrap_or(State::Failed).name(), status.detail);
                 output::print(format_args!("{prefix}{}", output::escape(text.trim_end())))
@@ -76,8 +76,8 @@ impl Screen {
             return output::write(&log.data);
         }
 
-        if self.filter.stage.is_none() && self.stage != log.stage {
-            self.stage = log.stage;
+        if self.filter.stage.is_none() && self.last_stage != log.stage {
+            self.last_stage = log.stage;
             out = format!("--- stage {}\n", log.stage);
         }
 
@@ -107,7 +107,7 @@ impl Screen {
         if self.filter.host.is_some() {
             String::new()
         } else {
-            format!("{:1$}  ", output::escape(host), self.width)
+            format!("{:1$}  ", output::escape(host), self.host_width)
         }
     }
 }

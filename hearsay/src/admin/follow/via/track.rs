@@ -8,7 +8,7 @@ use server::kafka::{Log, Received, Status};
 
 /// Something new about the job.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum News {
+pub(super) enum JobNews {
     Status(Status),
     /// A piece of output, and the number of bytes that are missing before it.
     Output(Log, u64),
@@ -18,50 +18,50 @@ pub(super) enum News {
 
 /// The state of one job, as far as the messages so far show it.
 #[derive(Debug, Default)]
-pub(super) struct Track {
+pub(super) struct JobTracker {
     job: JobId,
     /// The number of the latest status event. Events with this or a lower number are duplicates.
     last_event: u64,
-    hosts: BTreeMap<String, Host>,
+    hosts: BTreeMap<String, HostProgress>,
     /// True if the topic still has the job's submission, and therefore all of its status events.
-    pub(super) has_beginning: bool,
+    pub(super) has_submission: bool,
     /// The status with which the job has ended.
-    pub(super) end: Option<Status>,
+    pub(super) final_status: Option<Status>,
     pub(super) succeeded: usize,
     pub(super) ended: usize,
 }
 
 #[derive(Debug, Default)]
-struct Host {
+struct HostProgress {
     /// The number of the host's tasks that have started.
-    started: usize,
+    started_tasks: usize,
     /// The offset of the next expected output for each stage, or `None` after the stage's last piece.
     offsets: BTreeMap<u32, Option<u64>>,
     /// A failure that is held back until the host's output is complete.
-    failure: Option<Status>,
+    held_failure: Option<Status>,
 }
 
-impl Host {
+impl HostProgress {
     fn has_all_output(&self) -> bool {
-        self.offsets.values().filter(|offset| offset.is_none()).count() >= self.started
+        self.offsets.values().filter(|offset| offset.is_none()).count() >= self.started_tasks
     }
 }
 
-impl Track {
+impl JobTracker {
     pub(super) fn new(job: JobId) -> Self {
         Self { job, ..Self::default() }
     }
 
     /// Processes a message, and returns the news in it. Duplicates and messages about other jobs have none.
-    pub(super) fn take(&mut self, message: Received) -> Vec<News> {
+    pub(super) fn on_message(&mut self, message: Received) -> Vec<JobNews> {
         let (news, host) = match message {
             Received::Status(status) if status.job == Some(self.job) && status.event > self.last_event => {
-                self.note(&status);
-                (Some(News::Status(status.clone())), status.host)
+                self.on_status(&status);
+                (Some(JobNews::Status(status.clone())), status.host)
             }
             Received::Log(log) if log.job == self.job => {
                 let host = log.host.clone();
-                (self.output(log), Some(host))
+                (self.on_output(log), Some(host))
             }
             _ => return Vec::new(),
         };
@@ -69,23 +69,23 @@ impl Track {
         let host = host
             .and_then(|host| self.hosts.get_mut(&host))
             .filter(|host| host.has_all_output());
-        let failure = host.and_then(|host| host.failure.take()).map(News::Failure);
+        let failure = host.and_then(|host| host.held_failure.take()).map(JobNews::Failure);
         news.into_iter().chain(failure).collect()
     }
 
-    fn note(&mut self, status: &Status) {
+    fn on_status(&mut self, status: &Status) {
         self.last_event = status.event;
         let host = status.host.clone().map(|host| self.hosts.entry(host).or_default());
         match (status.what.as_str(), host) {
-            ("job.submitted", _) => self.has_beginning = true,
-            ("job.ended", _) => self.end = Some(status.clone()),
-            ("task.started", Some(host)) => host.started += 1,
+            ("job.submitted", _) => self.has_submission = true,
+            ("job.ended", _) => self.final_status = Some(status.clone()),
+            ("task.started", Some(host)) => host.started_tasks += 1,
             ("task.ended", Some(host)) => {
                 self.ended += 1;
                 if status.state == Some(State::Successful) {
                     self.succeeded += 1;
                 } else {
-                    host.failure = Some(status.clone());
+                    host.held_failure = Some(status.clone());
                 }
             }
             _ => {}
@@ -93,7 +93,7 @@ impl Track {
     }
 
     /// Returns the part of a piece of output that has not been seen yet, or `None` for a duplicate.
-    fn output(&mut self, mut log: Log) -> Option<News> {
+    fn on_output(&mut self, mut log: Log) -> Option<JobNews> {
         let host = self.hosts.entry(log.host.clone()).or_default();
         let stored_offset = host.offsets.entry(log.stage).or_insert(Some(0));
         let expected_offset = (*stored_offset)?;
@@ -107,7 +107,7 @@ impl Track {
         let repeated = expected_offset.saturating_sub(log.offset).min(log.data.len() as u64);
         log.data.drain(..repeated as usize);
         log.offset = log.offset.max(expected_offset);
-        Some(News::Output(log, missing))
+        Some(JobNews::Output(log, missing))
     }
 
     /// Returns true if no message about the job has arrived.
@@ -116,7 +116,7 @@ impl Track {
     }
 
     pub(super) fn has_all_output(&self) -> bool {
-        self.hosts.values().all(Host::has_all_output)
+        self.hosts.values().all(HostProgress::has_all_output)
     }
 
     /// Returns the names of the hosts that have appeared so far.
@@ -125,11 +125,11 @@ impl Track {
     }
 
     /// Takes the failures that are still held back because their output has not arrived.
-    pub(super) fn rest(&mut self) -> Vec<News> {
+    pub(super) fn take_held_failures(&mut self) -> Vec<JobNews> {
         self.hosts
             .values_mut()
-            .filter_map(|host| host.failure.take())
-            .map(News::Failure)
+            .filter_map(|host| host.held_failure.take())
+            .map(JobNews::Failure)
             .collect()
     }
 }
@@ -161,7 +161,7 @@ mod tests {
 
     #[test]
     fn duplicates_go_and_a_failure_follows_its_output() {
-        let mut track = Track::new(7);
+        let mut track = JobTracker::new(7);
         let started = || status(2, "task.started", State::Running);
         let states = [
             started(),
@@ -169,8 +169,11 @@ mod tests {
             started(),
             status(4, "job.ended", State::Failed),
         ];
-        let count = states.into_iter().flat_map(|message| track.take(message)).count();
-        assert_eq!((count, track.end.is_some(), track.has_all_output()), (3, true, false));
+        let count = states.into_iter().flat_map(|message| track.on_message(message)).count();
+        assert_eq!(
+            (count, track.final_status.is_some(), track.has_all_output()),
+            (3, true, false)
+        );
 
         let pieces = [
             log(7, 0, "ab"),
@@ -182,11 +185,11 @@ mod tests {
         ];
         let shown = pieces
             .into_iter()
-            .flat_map(|message| track.take(message))
+            .flat_map(|message| track.on_message(message))
             .map(|news| match news {
-                News::Output(log, missing) => format!("{missing}{}", String::from_utf8(log.data).unwrap()),
-                News::Failure(_) => "failed".to_owned(),
-                News::Status(status) => status.what,
+                JobNews::Output(log, missing) => format!("{missing}{}", String::from_utf8(log.data).unwrap()),
+                JobNews::Failure(_) => "failed".to_owned(),
+                JobNews::Status(status) => status.what,
             });
         assert_eq!(shown.collect::<Vec<_>>(), ["0ab", "0c", "2", "failed"]);
         assert_eq!((track.has_all_output(), track.succeeded, track.ended), (true, 0, 1));

@@ -1,20 +1,20 @@
 //! Parses inventories in Ansible's INI format. It is not true INI: the line of a host is split into words as a shell
 //! would split it.
 
-use super::{Inventory, Note};
+use super::{Diagnostic, Inventory};
 
 /// The kind of a section: `[GROUP]`, `[GROUP:children]` or `[GROUP:vars]`.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Section {
+enum SectionKind {
     Hosts,
     Children,
     Variables,
 }
 
 /// Adds the hosts and groups of an INI file to an inventory. An error has the number of its line.
-pub(super) fn read(text: &str, inventory: &mut Inventory) -> Result<(), Note> {
+pub(super) fn read(text: &str, inventory: &mut Inventory) -> Result<(), Diagnostic> {
     let mut group = "ungrouped";
-    let mut section = Section::Hosts;
+    let mut section = SectionKind::Hosts;
     // A group may be mentioned before its own section, so such references are collected and checked at the end.
     let mut children = Vec::new();
     let mut references = Vec::new();
@@ -25,24 +25,24 @@ pub(super) fn read(text: &str, inventory: &mut Inventory) -> Result<(), Note> {
             continue;
         }
 
-        if let Some(heading) = heading(line).map_err(at_line)? {
+        if let Some(heading) = parse_heading(line).map_err(at_line)? {
             (group, section) = heading;
             match section {
-                Section::Variables => references.push((number, group)),
-                Section::Hosts | Section::Children => inventory.add_group(group).map_err(at_line)?,
+                SectionKind::Variables => references.push((number, group)),
+                SectionKind::Hosts | SectionKind::Children => inventory.add_group(group).map_err(at_line)?,
             }
             continue;
         }
 
         match section {
-            Section::Hosts => read_host(line, group, inventory).map_err(at_line)?,
-            Section::Variables if line.contains('=') => {}
-            Section::Variables => return Err(at_line(format!("[{group}:vars] needs NAME=VALUE on each line"))),
-            Section::Children => {
+            SectionKind::Hosts => read_host(line, group, inventory).map_err(at_line)?,
+            SectionKind::Variables if line.contains('=') => {}
+            SectionKind::Variables => return Err(at_line(format!("[{group}:vars] needs NAME=VALUE on each line"))),
+            SectionKind::Children => {
                 let (child, rest) = line.split_once(char::is_whitespace).unwrap_or((line, ""));
-                if !is_end(rest) {
+                if !is_blank_or_comment(rest) {
                     return Err(at_line(format!(
-                        "[{group}:children] needs one group on each line. {COMMENT}"
+                        "[{group}:children] needs one group on each line. {COMMENT_HINT}"
                     )));
                 }
                 references.push((number, child));
@@ -68,31 +68,31 @@ pub(super) fn read(text: &str, inventory: &mut Inventory) -> Result<(), Note> {
 }
 
 /// The hint in errors whose likely cause is a comment in the wrong syntax.
-const COMMENT: &str = "A comment within a line begins with `#`";
+const COMMENT_HINT: &str = "A comment within a line begins with `#`";
 
 /// Returns whether the rest of a line is blank or a comment.
-fn is_end(rest: &str) -> bool {
+fn is_blank_or_comment(rest: &str) -> bool {
     rest.trim_start().chars().next().is_none_or(|first| first == '#')
 }
 
 /// Parses a heading `[GROUP]` or `[GROUP:KIND]`. Returns `None` for any other line, including a host's line that begins
 /// with `[`.
-fn heading(line: &str) -> Result<Option<(&str, Section)>, String> {
+fn parse_heading(line: &str) -> Result<Option<(&str, SectionKind)>, String> {
     let Some((inside, rest)) = line.strip_prefix('[').and_then(|line| line.split_once(']')) else {
         return Ok(None);
     };
     if rest.trim_start().starts_with(';') {
-        return Err(format!("[{inside}] is followed by `;`. {COMMENT}"));
+        return Err(format!("[{inside}] is followed by `;`. {COMMENT_HINT}"));
     }
-    if !is_end(rest) {
+    if !is_blank_or_comment(rest) {
         return Ok(None);
     }
 
     let (group, section) = match inside.split_once(':') {
-        None => (inside, Section::Hosts),
-        Some((group, "hosts")) => (group, Section::Hosts),
-        Some((group, "children")) => (group, Section::Children),
-        Some((group, "vars")) => (group, Section::Variables),
+        None => (inside, SectionKind::Hosts),
+        Some((group, "hosts")) => (group, SectionKind::Hosts),
+        Some((group, "children")) => (group, SectionKind::Children),
+        Some((group, "vars")) => (group, SectionKind::Variables),
         Some(_) => {
             return Err(format!(
                 "[{inside}] is no section: after `:` write `children` or `vars`, in lower case"
@@ -109,7 +109,7 @@ fn heading(line: &str) -> Result<Option<(&str, Section)>, String> {
 }
 
 fn read_host(line: &str, group: &str, inventory: &mut Inventory) -> Result<(), String> {
-    let words = words(line).ok_or("a quote is not closed, or a backslash ends the line")?;
+    let words = split_words(line).ok_or("a quote is not closed, or a backslash ends the line")?;
     let Some((pattern, variables)) = words.split_first() else {
         return Ok(());
     };
@@ -122,7 +122,11 @@ fn read_host(line: &str, group: &str, inventory: &mut Inventory) -> Result<(), S
         match variable.split_once('=') {
             Some(("ansible_host", value)) => address = Some(value.trim_matches(['"', '\''])),
             Some(_) => {}
-            None => return Err(format!("only NAME=VALUE may follow the host `{pattern}`. {COMMENT}")),
+            None => {
+                return Err(format!(
+                    "only NAME=VALUE may follow the host `{pattern}`. {COMMENT_HINT}"
+                ));
+            }
         }
     }
 
@@ -131,7 +135,7 @@ fn read_host(line: &str, group: &str, inventory: &mut Inventory) -> Result<(), S
 
 /// Splits a line into words at spaces and tabs, up to a `#`. Quotes and backslashes make these characters literal.
 /// Returns `None` if a quote is not closed or a backslash ends the line.
-fn words(line: &str) -> Option<Vec<String>> {
+fn split_words(line: &str) -> Option<Vec<String>> {
     let mut words = Vec::new();
     let mut word = None::<String>;
     let mut quote = None;

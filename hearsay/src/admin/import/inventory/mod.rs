@@ -13,36 +13,36 @@ use std::collections::{BTreeMap, BTreeSet};
 use control::model::text;
 
 /// The groups that every inventory has. They do not become labels.
-const IMPLICIT: [&str; 2] = ["all", "ungrouped"];
+const IMPLICIT_GROUPS: [&str; 2] = ["all", "ungrouped"];
 
 /// The largest number of hosts in an inventory.
 const HOSTS_MAX: usize = 100_000;
 
 /// The limit on the work for one inventory, counted in entries and group memberships. Ranges, YAML aliases and child
 /// groups let a short file stand for a huge number of them.
-const STEPS_MAX: usize = 2_000_000;
+const WORK_MAX: usize = 2_000_000;
 
 /// The largest length of the name of a host or group, in bytes.
-const NAME_MAX: usize = 255;
+const NAME_BYTES_MAX: usize = 255;
 
 /// The advice in errors about inventories that only Ansible itself can read.
-const CONVERT: &str = "pipe `ansible-inventory -i FILE --list --yaml` into `hearsay host import -`";
+const CONVERSION_ADVICE: &str = "pipe `ansible-inventory -i FILE --list --yaml` into `hearsay host import -`";
 
 /// An error or warning: its line number, counted from 1, and its message.
-pub(super) type Note = (usize, String);
+pub(super) type Diagnostic = (usize, String);
 
 /// The hosts and groups of the files that have been read so far.
 #[derive(Debug, Default)]
 pub(super) struct Inventory {
-    hosts: BTreeMap<String, Host>,
+    hosts: BTreeMap<String, InventoryHost>,
     /// The child groups of each group.
     groups: BTreeMap<String, BTreeSet<String>>,
-    /// The work done so far, which `STEPS_MAX` limits.
-    steps: usize,
+    /// The work done so far, which `WORK_MAX` limits.
+    work_done: usize,
 }
 
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Host {
+pub(super) struct InventoryHost {
     /// The value of the host's variable `ansible_host`.
     pub(super) address: Option<String>,
     pub(super) groups: BTreeSet<String>,
@@ -50,22 +50,22 @@ pub(super) struct Host {
 
 /// An inventory in which each host is also in the ancestors of its groups, and the implicit groups are gone.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Resolved {
-    pub(super) hosts: BTreeMap<String, Host>,
+pub(super) struct ResolvedInventory {
+    pub(super) hosts: BTreeMap<String, InventoryHost>,
     pub(super) groups: BTreeSet<String>,
 }
 
 impl Inventory {
     /// Adds the text of a file, whose lines end with LF, and returns the warnings. The text is read as YAML if it looks
     /// like YAML or the file's extension says so (`is_named_yaml`), and otherwise as INI.
-    pub(super) fn read(&mut self, text: &str, is_named_yaml: bool) -> Result<Vec<Note>, Note> {
+    pub(super) fn read(&mut self, text: &str, is_named_yaml: bool) -> Result<Vec<Diagnostic>, Diagnostic> {
         for (start, what) in [("#!", "a program"), ("$ANSIBLE_VAULT", "encrypted")] {
             if text.starts_with(start) {
-                return Err((1, format!("this inventory is {what}: {CONVERT}")));
+                return Err((1, format!("this inventory is {what}: {CONVERSION_ADVICE}")));
             }
         }
 
-        for name in IMPLICIT {
+        for name in IMPLICIT_GROUPS {
             self.add_group(name).map_err(|detail| (1, detail))?;
         }
 
@@ -78,7 +78,7 @@ impl Inventory {
 
     /// Adds each host to the ancestors of its groups, and drops the implicit groups. Fails if there is no host, or if
     /// the groups form a cycle.
-    pub(super) fn resolve(mut self) -> Result<Resolved, String> {
+    pub(super) fn resolve(mut self) -> Result<ResolvedInventory, String> {
         if self.hosts.is_empty() {
             return Err("the inventory has no host".to_owned());
         }
@@ -86,7 +86,7 @@ impl Inventory {
         let ancestors = self.ancestors()?;
         let mut hosts = std::mem::take(&mut self.hosts);
         for host in hosts.values_mut() {
-            self.spend(host.groups.iter().map(|group| ancestors[group].len()).sum())?;
+            self.count_work(host.groups.iter().map(|group| ancestors[group].len()).sum())?;
             let inherited: Vec<String> = host
                 .groups
                 .iter()
@@ -94,15 +94,15 @@ impl Inventory {
                 .cloned()
                 .collect();
             host.groups.extend(inherited);
-            host.groups.retain(|group| !IMPLICIT.contains(&group.as_str()));
+            host.groups.retain(|group| !IMPLICIT_GROUPS.contains(&group.as_str()));
         }
 
         let groups = self
             .groups
             .into_keys()
-            .filter(|group| !IMPLICIT.contains(&group.as_str()))
+            .filter(|group| !IMPLICIT_GROUPS.contains(&group.as_str()))
             .collect();
-        Ok(Resolved { hosts, groups })
+        Ok(ResolvedInventory { hosts, groups })
     }
 
     /// Returns the ancestors of each group, or an error if the groups form a cycle.
@@ -132,7 +132,7 @@ impl Inventory {
         while let Some(group) = ready.pop() {
             let inherited = ancestors.entry(group.to_owned()).or_default().clone();
             for child in &groups[group] {
-                self.spend(inherited.len() + 1)?;
+                self.count_work(inherited.len() + 1)?;
                 ancestors
                     .entry(child.clone())
                     .or_default()
@@ -162,9 +162,9 @@ impl Inventory {
     }
 
     fn add_group(&mut self, name: &str) -> Result<(), String> {
-        text::check("the name of the group", name, NAME_MAX)?;
+        text::check("the name of the group", name, NAME_BYTES_MAX)?;
         self.groups.entry(name.to_owned()).or_default();
-        self.spend(1)
+        self.count_work(1)
     }
 
     /// Makes one group a child of another. The caller must also add the child with `add_group`, before or afterwards.
@@ -177,13 +177,13 @@ impl Inventory {
 
     /// Adds the hosts that a pattern such as `web[1:9]` stands for to a group, which must have been added before.
     fn add_hosts(&mut self, group: &str, pattern: &str, address: Option<&str>) -> Result<(), String> {
-        text::check("the name of the host", pattern, NAME_MAX)?;
+        text::check("the name of the host", pattern, NAME_BYTES_MAX)?;
         if let Some(address) = address {
-            text::check("`ansible_host`", address, NAME_MAX)?;
+            text::check("`ansible_host`", address, NAME_BYTES_MAX)?;
         }
 
         let names = pattern::expand(pattern)?;
-        self.spend(names.len())?;
+        self.count_work(names.len())?;
         for name in names {
             let host = self.hosts.entry(name).or_default();
             host.groups.insert(group.to_owned());
@@ -198,19 +198,19 @@ impl Inventory {
         Ok(())
     }
 
-    /// Counts work against `STEPS_MAX`, and fails once the limit is exceeded.
-    fn spend(&mut self, amount: usize) -> Result<(), String> {
-        self.steps += amount;
-        if self.steps > STEPS_MAX {
+    /// Counts work against `WORK_MAX`, and fails once the limit is exceeded.
+    fn count_work(&mut self, amount: usize) -> Result<(), String> {
+        self.work_done += amount;
+        if self.work_done > WORK_MAX {
             return Err(format!(
-                "the inventory stands for more than {STEPS_MAX} entries and memberships: split it"
+                "the inventory stands for more than {WORK_MAX} entries and memberships: split it"
             ));
         }
         Ok(())
     }
 }
 
-impl Resolved {
+impl ResolvedInventory {
     /// Returns pairs of an empty group and a group with hosts whose names differ only in letter case and punctuation.
     /// In YAML, a mistyped child group creates such an empty group.
     pub(super) fn lookalikes(&self) -> impl Iterator<Item = (&String, &String)> {

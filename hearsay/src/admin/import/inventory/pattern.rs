@@ -23,7 +23,9 @@ pub(super) fn expand(pattern: &str) -> Result<Vec<String>, String> {
     let mut rest = without_port(pattern);
     while let Some((before, after)) = rest.split_once('[') {
         let (range, after) = after.split_once(']').ok_or_else(invalid)?;
-        let values = values(range).filter(|values| !values.is_empty()).ok_or_else(invalid)?;
+        let values = range_values(range)
+            .filter(|values| !values.is_empty())
+            .ok_or_else(invalid)?;
         if names.len().saturating_mul(values.len()) > HOSTS_MAX {
             return Err(format!(
                 "`{pattern}` stands for more than {HOSTS_MAX} hosts: narrow its range"
@@ -64,7 +66,7 @@ fn without_port(pattern: &str) -> &str {
 
 /// Returns the values of `FIRST:LAST` or `FIRST:LAST:STEP`, or `None` if the range is invalid. It stops after
 /// `HOSTS_MAX + 1` values, which is enough for the caller to refuse the range.
-fn values(range: &str) -> Option<Vec<String>> {
+fn range_values(range: &str) -> Option<Vec<String>> {
     let (first, last, step) = match range.split(':').collect::<Vec<_>>()[..] {
         [first, last] => (first, last, 1),
         [first, last, step] => (first, last, step.parse().ok().filter(|&step| step > 0)?),

@@ -42,7 +42,7 @@ empty:
 ";
 
 /// Parses and resolves an inventory in either format. An error from parsing begins with its line number.
-fn read(text: &str) -> Result<Resolved, String> {
+fn read(text: &str) -> Result<ResolvedInventory, String> {
     let mut inventory = Inventory::default();
     inventory
         .read(text, false)
@@ -54,7 +54,8 @@ fn read(text: &str) -> Result<Resolved, String> {
 fn both_formats_give_the_same_groups() {
     let resolved = read(INI).unwrap();
 
-    let line = |(name, host): (&String, &Host)| format!("{name}={}", Vec::from_iter(host.groups.clone()).join("+"));
+    let line =
+        |(name, host): (&String, &InventoryHost)| format!("{name}={}", Vec::from_iter(host.groups.clone()).join("+"));
     assert_eq!(
         resolved.hosts.iter().map(line).collect::<Vec<_>>().join(" "),
         "d-a=db+prod d-b=db+prod fe80::1=db+prod lone= w08.eu=prod+web w10.eu=prod+web"
@@ -119,7 +120,10 @@ fn aliases_cannot_multiply_without_limit() {
     let text = format!("g0: &g0 {{}}\n{}", (1..40).map(level).collect::<String>());
 
     // Starting close to the limit on work keeps the test fast.
-    let mut inventory = Inventory { steps: STEPS_MAX - 10_000, ..Inventory::default() };
+    let mut inventory = Inventory {
+        work_done: WORK_MAX - 10_000,
+        ..Inventory::default()
+    };
     assert!(inventory.read(&text, true).unwrap_err().1.contains("more than 2000000"));
 }
 
@@ -137,7 +141,7 @@ fn a_damaged_inventory_is_refused_or_consistent() {
         }
 
         let text = String::from_iter(text);
-        if let Ok(Resolved { hosts, groups }) = read(&text) {
+        if let Ok(ResolvedInventory { hosts, groups }) = read(&text) {
             assert!(hosts.values().all(|host| host.groups.is_subset(&groups)), "{text}");
             accepted += 1;
         }

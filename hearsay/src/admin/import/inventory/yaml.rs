@@ -6,52 +6,52 @@ use std::rc::Rc;
 use yaml_rust2::parser::{Event, Parser};
 use yaml_rust2::scanner::TScalarStyle;
 
-use super::{CONVERT, Inventory, Note};
+use super::{CONVERSION_ADVICE, Diagnostic, Inventory};
 
 /// The deepest allowed nesting of mappings and lists, including the nesting that aliases add.
 const DEPTH_MAX: usize = 100;
 
 /// A YAML value with its line number. An alias shares the content of its anchor.
 #[derive(Clone)]
-struct Node {
+struct YamlNode {
     line: usize,
     /// The number of levels of mappings and lists in the value. It is 0 for a scalar.
     depth: usize,
-    value: Value,
+    value: YamlValue,
 }
 
 #[derive(Clone)]
-enum Value {
+enum YamlValue {
     Null,
     Text(Rc<str>),
-    List(Rc<[Node]>),
-    Map(Rc<Entries>),
+    List(Rc<[YamlNode]>),
+    Map(Rc<YamlMapping>),
 }
 
 /// The entries of a mapping. Each value has the line number of its key.
-type Entries = BTreeMap<Rc<str>, Node>;
+type YamlMapping = BTreeMap<Rc<str>, YamlNode>;
 
 /// Builds nodes from the parser's events, and adds their groups to the inventory. The library's own tree is not used,
 /// because it has no line numbers and copies the content of each alias.
-struct Loader<'a> {
+struct InventoryLoader<'a> {
     parser: Parser<std::str::Chars<'a>>,
-    anchors: BTreeMap<usize, Node>,
+    anchors: BTreeMap<usize, YamlNode>,
     inventory: &'a mut Inventory,
-    warnings: Vec<Note>,
+    warnings: Vec<Diagnostic>,
 }
 
 /// Adds the hosts and groups of a YAML file to an inventory, and returns the warnings.
-pub(super) fn read(text: &str, inventory: &mut Inventory) -> Result<Vec<Note>, Note> {
-    let mut loader = Loader {
+pub(super) fn read(text: &str, inventory: &mut Inventory) -> Result<Vec<Diagnostic>, Diagnostic> {
+    let mut loader = InventoryLoader {
         parser: Parser::new_from_str(text),
         anchors: BTreeMap::new(),
         inventory,
         warnings: Vec::new(),
     };
-    let Some(root) = loader.node(0)? else {
+    let Some(root) = loader.next_node(0)? else {
         return Ok(Vec::new());
     };
-    if let Some(second) = loader.node(0)? {
+    if let Some(second) = loader.next_node(0)? {
         return Err((
             second.line,
             "this is a second YAML document: an inventory has one".to_owned(),
@@ -59,9 +59,9 @@ pub(super) fn read(text: &str, inventory: &mut Inventory) -> Result<Vec<Note>, N
     }
 
     let groups = match root.value {
-        Value::Null => return Ok(Vec::new()),
-        Value::Map(groups) => groups,
-        Value::Text(_) | Value::List(_) => {
+        YamlValue::Null => return Ok(Vec::new()),
+        YamlValue::Map(groups) => groups,
+        YamlValue::Text(_) | YamlValue::List(_) => {
             return Err((
                 root.line,
                 "an inventory in YAML begins with a group, such as `all:`".to_owned(),
@@ -69,8 +69,8 @@ pub(super) fn read(text: &str, inventory: &mut Inventory) -> Result<Vec<Note>, N
         }
     };
 
-    if let Some(Node { line, value: Value::Text(_), .. }) = groups.get("plugin") {
-        return Err((*line, format!("this configures a plugin: {CONVERT}")));
+    if let Some(YamlNode { line, value: YamlValue::Text(_), .. }) = groups.get("plugin") {
+        return Err((*line, format!("this configures a plugin: {CONVERSION_ADVICE}")));
     }
     if let Some(meta) = groups.get("_meta") {
         return Err((
@@ -79,14 +79,16 @@ pub(super) fn read(text: &str, inventory: &mut Inventory) -> Result<Vec<Note>, N
         ));
     }
 
-    groups.iter().try_for_each(|(name, group)| loader.group(name, group))?;
+    groups
+        .iter()
+        .try_for_each(|(name, group)| loader.load_group(name, group))?;
     Ok(loader.warnings)
 }
 
-impl Loader<'_> {
+impl InventoryLoader<'_> {
     /// Returns the next value, or `None` at the end of a mapping, a list or the file. `level` is the number of mappings
     /// and lists around the value.
-    fn node(&mut self, level: usize) -> Result<Option<Node>, Note> {
+    fn next_node(&mut self, level: usize) -> Result<Option<YamlNode>, Diagnostic> {
         let (event, line) = loop {
             let invalid =
                 |error: yaml_rust2::ScanError| (error.marker().line(), format!("invalid YAML: {}", error.info()));
@@ -106,27 +108,27 @@ impl Loader<'_> {
             Event::Scalar(text, TScalarStyle::Plain, anchor, _)
                 if ["", "~", "null", "Null", "NULL"].contains(&&*text) =>
             {
-                (anchor, 0, Value::Null)
+                (anchor, 0, YamlValue::Null)
             }
-            Event::Scalar(text, _, anchor, _) => (anchor, 0, Value::Text(text.into())),
+            Event::Scalar(text, _, anchor, _) => (anchor, 0, YamlValue::Text(text.into())),
             Event::Alias(anchor) => {
                 let node = self
                     .anchors
                     .get(&anchor)
                     .ok_or((line, "this alias is within its own anchor".to_owned()))?;
-                return Ok(Some(Node { line, ..node.clone() }));
+                return Ok(Some(YamlNode { line, ..node.clone() }));
             }
             Event::SequenceStart(anchor, _) | Event::MappingStart(anchor, _) => {
                 if level >= DEPTH_MAX {
                     return Err(too_deep());
                 }
-                let nodes: Vec<Node> =
-                    std::iter::from_fn(|| self.node(level + 1).transpose()).collect::<Result<_, _>>()?;
+                let nodes: Vec<YamlNode> =
+                    std::iter::from_fn(|| self.next_node(level + 1).transpose()).collect::<Result<_, _>>()?;
                 let depth = 1 + nodes.iter().map(|node| node.depth).max().unwrap_or(0);
                 let value = if matches!(event, Event::SequenceStart(..)) {
-                    Value::List(nodes.into())
+                    YamlValue::List(nodes.into())
                 } else {
-                    Value::Map(self.entries(&nodes)?.into())
+                    YamlValue::Map(self.build_mapping(&nodes)?.into())
                 };
                 (anchor, depth, value)
             }
@@ -137,7 +139,7 @@ impl Loader<'_> {
             return Err(too_deep());
         }
 
-        let node = Node { line, depth, value };
+        let node = YamlNode { line, depth, value };
         // The parser numbers anchors from 1, and gives 0 for a value without one.
         if anchor > 0 {
             self.anchors.insert(anchor, node.clone());
@@ -147,33 +149,33 @@ impl Loader<'_> {
 
     /// Builds a mapping from alternating keys and values. As in Ansible, the last of several equal keys wins, and `<<`
     /// merges other mappings into this one.
-    fn entries(&mut self, nodes: &[Node]) -> Result<Entries, Note> {
-        let mut entries = Entries::new();
-        let mut merged = Entries::new();
+    fn build_mapping(&mut self, nodes: &[YamlNode]) -> Result<YamlMapping, Diagnostic> {
+        let mut entries = YamlMapping::new();
+        let mut merged = YamlMapping::new();
         for [key, node] in nodes.as_chunks().0 {
             // A key that is not a text becomes the empty name, because variables may have any keys. As the name of a
             // host or group, it is refused later.
-            let name = if let Value::Text(name) = &key.value {
+            let name = if let YamlValue::Text(name) = &key.value {
                 Rc::clone(name)
             } else {
                 "".into()
             };
             if &*name == "<<" {
-                let sources = if let Value::List(sources) = &node.value {
+                let sources = if let YamlValue::List(sources) = &node.value {
                     sources
                 } else {
                     std::slice::from_ref(node)
                 };
                 for source in sources.iter().rev() {
-                    let Value::Map(source) = &source.value else {
+                    let YamlValue::Map(source) = &source.value else {
                         return Err((key.line, "`<<` needs a mapping".into()));
                     };
                     self.inventory
-                        .spend(source.len() + 1)
+                        .count_work(source.len() + 1)
                         .map_err(|detail| (key.line, detail))?;
-                    merged.extend(Entries::clone(source));
+                    merged.extend(YamlMapping::clone(source));
                 }
-            } else if let Some(first) = entries.insert(name, Node { line: key.line, ..node.clone() }) {
+            } else if let Some(first) = entries.insert(name, YamlNode { line: key.line, ..node.clone() }) {
                 self.warnings.push((
                     first.line,
                     format!("this key is ignored, since line {} repeats it", key.line),
@@ -186,12 +188,12 @@ impl Loader<'_> {
     }
 
     /// Adds a group to the inventory, with its hosts and, recursively, its child groups.
-    fn group(&mut self, name: &str, group: &Node) -> Result<(), Note> {
+    fn load_group(&mut self, name: &str, group: &YamlNode) -> Result<(), Diagnostic> {
         self.inventory.add_group(name).map_err(|detail| (group.line, detail))?;
         let sections = match &group.value {
-            Value::Null => return Ok(()),
-            Value::Map(sections) => sections,
-            Value::Text(_) | Value::List(_) => {
+            YamlValue::Null => return Ok(()),
+            YamlValue::Map(sections) => sections,
+            YamlValue::Text(_) | YamlValue::List(_) => {
                 return Err((
                     group.line,
                     format!("`{name}` is no group: below it write `hosts:` or `children:`"),
@@ -200,19 +202,19 @@ impl Loader<'_> {
         };
 
         for (key, section) in sections.iter() {
-            self.inventory.spend(1).map_err(|detail| (section.line, detail))?;
+            self.inventory.count_work(1).map_err(|detail| (section.line, detail))?;
             match &**key {
                 "hosts" => {
-                    for (pattern, host) in members(key, section)?.iter() {
-                        let address = address(pattern, host)?;
+                    for (pattern, host) in section_entries(key, section)?.iter() {
+                        let address = host_address(pattern, host)?;
                         self.inventory
                             .add_hosts(name, pattern, address)
                             .map_err(|detail| (host.line, detail))?;
                     }
                 }
                 "children" => {
-                    for (child, content) in members(key, section)?.iter() {
-                        self.group(child, content)?;
+                    for (child, content) in section_entries(key, section)?.iter() {
+                        self.load_group(child, content)?;
                         self.inventory.add_child(name, child);
                     }
                 }
@@ -228,12 +230,14 @@ impl Loader<'_> {
 }
 
 /// Returns the entries of a group's section `hosts` or `children`. A plain text stands for a single entry.
-fn members(key: &str, section: &Node) -> Result<Rc<Entries>, Note> {
+fn section_entries(key: &str, section: &YamlNode) -> Result<Rc<YamlMapping>, Diagnostic> {
     match &section.value {
-        Value::Null => Ok(Rc::default()),
-        Value::Text(name) => Ok(Entries::from([(Rc::clone(name), Node { value: Value::Null, ..*section })]).into()),
-        Value::Map(entries) => Ok(Rc::clone(entries)),
-        Value::List(_) => Err((
+        YamlValue::Null => Ok(Rc::default()),
+        YamlValue::Text(name) => {
+            Ok(YamlMapping::from([(Rc::clone(name), YamlNode { value: YamlValue::Null, ..*section })]).into())
+        }
+        YamlValue::Map(entries) => Ok(Rc::clone(entries)),
+        YamlValue::List(_) => Err((
             section.line,
             format!("`{key}` is a list: write `NAME:` on each line, without `-`"),
         )),
@@ -241,17 +245,19 @@ fn members(key: &str, section: &Node) -> Result<Rc<Entries>, Note> {
 }
 
 /// Returns the value of a host's variable `ansible_host`, if it has a usable one.
-fn address<'a>(pattern: &str, host: &'a Node) -> Result<Option<&'a str>, Note> {
+fn host_address<'a>(pattern: &str, host: &'a YamlNode) -> Result<Option<&'a str>, Diagnostic> {
     match &host.value {
-        Value::Null => Ok(None),
-        Value::Map(variables) => Ok(match variables.get("ansible_host") {
+        YamlValue::Null => Ok(None),
+        YamlValue::Map(variables) => Ok(match variables.get("ansible_host") {
             // A text with whitespace is not an address, but an encrypted value or a template.
-            Some(Node { value: Value::Text(address), .. }) if !address.contains(char::is_whitespace) => Some(address),
+            Some(YamlNode { value: YamlValue::Text(address), .. }) if !address.contains(char::is_whitespace) => {
+                Some(address)
+            }
             _ => None,
         }),
-        Value::Text(text) if text.is_empty() => Ok(None),
-        Value::List(list) if list.is_empty() => Ok(None),
-        Value::Text(_) | Value::List(_) => Err((
+        YamlValue::Text(text) if text.is_empty() => Ok(None),
+        YamlValue::List(list) if list.is_empty() => Ok(None),
+        YamlValue::Text(_) | YamlValue::List(_) => Err((
             host.line,
             format!("only variables may follow the host `{pattern}`, each as `NAME: VALUE`"),
         )),

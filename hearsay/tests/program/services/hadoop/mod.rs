@@ -9,15 +9,15 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
 use std::process::Command;
 
-use self::pages::Pages;
-use super::Cluster;
+use self::pages::FakePages;
+use super::ServiceCluster;
 use crate::jobs::Demo;
-use crate::support::Ended;
+use crate::support::CommandOutput;
 
 /// The stand-in for the programs `hadoop`, `hdfs` and `yarn`. It treats pid files and storage layouts (the versions of
 /// the namenode's format on disk) as Hadoop does. Each daemon records its arguments and its environment in the folder
 /// `$AT`.
-const PROGRAM: &str = r#"#!/bin/bash
+const FAKE_HADOOP: &str = r#"#!/bin/bash
 storage=${HADOOP_OPTS#*storage=} && name=${storage%% -D*}/name && pid=$HADOOP_PID_DIR/$1.pid
 ! kill -0 "$(cat "$pid")" 2>/dev/null || { echo "$1 is running"; exit 1; }
 mkdir -p "$HADOOP_LOG_DIR"
@@ -39,31 +39,31 @@ exec bash -c 'while sleep 0.2; do :; done' java $HADOOP_OPTS
 "#;
 
 /// A demo of two hosts that runs the stand-in for Hadoop.
-struct Hadoop {
-    cluster: Cluster,
-    pages: Pages,
+struct HadoopCluster {
+    cluster: ServiceCluster,
+    pages: FakePages,
 }
 
-impl Hadoop {
+impl HadoopCluster {
     /// Starts the demo, and adds an HDFS service named `fs` whose package has storage layout -66.
     fn up() -> Self {
         let hadoop = Self {
-            cluster: Cluster(Demo::up("2")),
-            pages: Pages::serve(),
+            cluster: ServiceCluster(Demo::up("2")),
+            pages: FakePages::serve(),
         };
-        hadoop.program("bin/java", "#!/bin/sh\n");
+        hadoop.write_executable("bin/java", "#!/bin/sh\n");
         hadoop.cluster.0.0.write(
             "env",
             &format!("AT={0}\nPATH={0}/bin:/usr/bin:/bin\n", hadoop.cluster.path("")),
         );
 
-        hadoop.add("fs", &["--stack", "hdfs"], ["namenode_http_port", "datanode_http_port"]);
+        hadoop.add_service("fs", &["--stack", "hdfs"], ["namenode_http_port", "datanode_http_port"]);
         hadoop
     }
 
     /// Adds a YARN service that uses the service `fs`.
     fn add_yarn(&self) {
-        self.add(
+        self.add_service(
             "yarn",
             &["--stack", "yarn", "--use", "fs"],
             ["http_port", "node_http_port"],
@@ -72,19 +72,20 @@ impl Hadoop {
 
     /// Adds a service whose two members both seem to serve their web pages at the test's port. `ports` names the two
     /// settings for that. The second member shares its address with the first, so the stack adds 10 to its setting.
-    fn add(&self, name: &str, flags: &[&str], ports: [&str; 2]) {
+    fn add_service(&self, name: &str, flags: &[&str], ports: [&str; 2]) {
         let first_port = format!("{}={}", ports[0], self.pages.port);
         let second_port = format!("{}={}", ports[1], self.pages.port - 10);
 
-        let package = self.package(-66);
+        let package = self.pack_release(-66);
         let env = self.cluster.path("env");
         let add = ["add", name, "--on", "all", "--package", &package, "--env-file", &env];
         let arguments = [&add, flags, &["--set", &first_port, "--set", &second_port]].concat();
-        self.cluster.ends(&arguments, 0, &format!("add {name} SUCCESSFUL"));
+        self.cluster
+            .run_operation(&arguments, 0, &format!("add {name} SUCCESSFUL"));
     }
 
     /// Writes an executable file below the test's folder.
-    fn program(&self, name: &str, text: &str) {
+    fn write_executable(&self, name: &str, text: &str) {
         let path = self.cluster.0.0.path(name);
         fs::create_dir_all(path.parent().unwrap()).unwrap();
         fs::write(&path, text).unwrap();
@@ -92,11 +93,11 @@ impl Hadoop {
     }
 
     /// Packs a stand-in Hadoop release with this storage layout, and returns the path of the archive.
-    fn package(&self, layout: i32) -> String {
+    fn pack_release(&self, layout: i32) -> String {
         for name in ["hadoop", "hdfs", "yarn"] {
-            self.program(
+            self.write_executable(
                 &format!("hadoop/bin/{name}"),
-                &PROGRAM.replace("$LAYOUT", &layout.to_string()),
+                &FAKE_HADOOP.replace("$LAYOUT", &layout.to_string()),
             );
         }
 
@@ -109,7 +110,7 @@ impl Hadoop {
     }
 
     /// Waits until a daemon has started, and returns the value of one of its environment variables.
-    fn variable(&self, daemon: &str, name: &str) -> String {
+    fn daemon_variable(&self, daemon: &str, name: &str) -> String {
         let find = || {
             let environment = self.cluster.read(&format!("{daemon}.env"));
             environment
@@ -121,27 +122,32 @@ impl Hadoop {
     }
 
     /// Waits until the namenode has recorded exactly these starts. Each entry has the layout and the arguments.
-    fn expect_starts(&self, starts: &[&str]) {
+    fn wait_for_starts(&self, starts: &[&str]) {
         test_support::until("the starts", || {
             self.cluster.read("namenode.starts") == starts.join("\n")
         });
     }
 
-    /// Runs the health check of a member, and returns the result in the same form as `script`.
-    fn check(&self, role: &str) -> String {
-        self.script(role, "check", &[])
+    /// Runs the health check of a member, and returns the result in the same form as `run_script`.
+    fn run_check(&self, role: &str) -> String {
+        self.run_script(role, "check", &[])
     }
 
     /// Runs a stack script of a member that has started. Returns the exit code, a space and the output, such as `0
     /// active`.
-    fn script(&self, role: &str, name: &str, variables: &[(&str, &str)]) -> String {
+    fn run_script(&self, role: &str, name: &str, variables: &[(&str, &str)]) -> String {
         let mut command = Command::new("bash");
-        command.arg(format!("{}/{role}/{name}.sh", self.variable(role, "HEARSAY_STACK")));
-        command.envs(["HEARSAY_STACK", "HEARSAY_CONFIG", "HEARSAY_STORAGE"].map(|key| (key, self.variable(role, key))));
+        command.arg(format!(
+            "{}/{role}/{name}.sh",
+            self.daemon_variable(role, "HEARSAY_STACK")
+        ));
+        command.envs(
+            ["HEARSAY_STACK", "HEARSAY_CONFIG", "HEARSAY_STORAGE"].map(|key| (key, self.daemon_variable(role, key))),
+        );
         command.envs(variables.iter().copied());
 
-        let ended = Ended::from(command.output().unwrap());
-        format!("{} {}{}", ended.code.unwrap(), ended.out, ended.error)
+        let ended = CommandOutput::from(command.output().unwrap());
+        format!("{} {}{}", ended.code.unwrap(), ended.stdout, ended.stderr)
             .trim_end()
             .to_owned()
     }
@@ -149,17 +155,18 @@ impl Hadoop {
 
 #[test]
 fn the_storage_is_converted_only_on_request_and_never_in_a_change_that_could_roll_back() {
-    let hadoop = Hadoop::up();
+    let hadoop = HadoopCluster::up();
     hadoop.pages.set_live_nodes(&[(9876, serde_json::json!({}))]);
     let cluster = &hadoop.cluster;
-    let new_package = hadoop.package(-67);
-    let name_folder = PathBuf::from(hadoop.variable("namenode", "HEARSAY_STORAGE")).join("name");
+    let new_package = hadoop.pack_release(-67);
+    let name_folder = PathBuf::from(hadoop.daemon_variable("namenode", "HEARSAY_STORAGE")).join("name");
 
     let assert_refused = |arguments: &[&str], reason: &str| {
-        let ended = cluster.ends(arguments, 1, &format!("{} fs FAILED", arguments[0]));
-        assert!(ended.out.contains(reason), "{ended:?}");
+        let ended = cluster.run_operation(arguments, 1, &format!("{} fs FAILED", arguments[0]));
+        assert!(ended.stdout.contains(reason), "{ended:?}");
     };
-    let assert_succeeds = |arguments: &[&str]| cluster.ends(arguments, 0, &format!("{} fs SUCCESSFUL", arguments[0]));
+    let assert_succeeds =
+        |arguments: &[&str]| cluster.run_operation(arguments, 0, &format!("{} fs SUCCESSFUL", arguments[0]));
 
     let remedy = "`hearsay service stop fs`, then `set` with the package and upgrade_layout=-67, then `start`";
     assert_refused(&["set", "fs", "--package", &new_package], remedy);
@@ -169,10 +176,10 @@ fn the_storage_is_converted_only_on_request_and_never_in_a_change_that_could_rol
     );
 
     // A change would restart a namenode that has crashed, so it must be refused in that state too.
-    let pid = fs::read_to_string(hadoop.variable("namenode", "HADOOP_PID_DIR") + "/namenode.pid").unwrap();
+    let pid = fs::read_to_string(hadoop.daemon_variable("namenode", "HADOOP_PID_DIR") + "/namenode.pid").unwrap();
     cluster.0.0.write("namenode.pid", &pid);
-    cluster.kill("namenode");
-    test_support::until("the crash", || !super::runs(pid.trim()));
+    cluster.kill_member("namenode");
+    test_support::until("the crash", || !super::is_running(pid.trim()));
     assert_refused(
         &["set", "fs", "--package", &new_package, "upgrade_layout=-67", "--force"],
         remedy,
@@ -181,26 +188,26 @@ fn the_storage_is_converted_only_on_request_and_never_in_a_change_that_could_rol
     assert_succeeds(&["stop", "fs"]);
     assert_refused(&["set", "fs", "--package", &new_package, "upgrade_layout=-68"], remedy);
     assert_succeeds(&["set", "fs", "--package", &new_package, "upgrade_layout=-67"]);
-    hadoop.expect_starts(&["-66 namenode"]);
+    hadoop.wait_for_starts(&["-66 namenode"]);
 
     assert_succeeds(&["start", "fs"]);
-    hadoop.expect_starts(&["-66 namenode", "-67 namenode -upgrade"]);
-    assert_eq!(hadoop.check("namenode"), "0 active, upgrade not finalized");
+    hadoop.wait_for_starts(&["-66 namenode", "-67 namenode -upgrade"]);
+    assert_eq!(hadoop.run_check("namenode"), "0 active, upgrade not finalized");
 
     assert_succeeds(&["restart", "fs"]);
     assert_refused(
         &["revert", "fs", "1"],
         "too old for the namenode's storage (layout -66, not -67)",
     );
-    let newer_package = hadoop.package(-68);
+    let newer_package = hadoop.pack_release(-68);
     assert_refused(&["set", "fs", "--package", &newer_package], "-finalizeUpgrade");
 
     // Finalising an upgrade removes this folder.
     fs::remove_dir_all(name_folder.join("previous")).unwrap();
-    assert_eq!(hadoop.check("namenode"), "0 active");
+    assert_eq!(hadoop.run_check("namenode"), "0 active");
     assert_succeeds(&["stop", "fs"]);
     assert_refused(&["set", "fs", "--package", &newer_package], "upgrade_layout=-68");
-    hadoop.expect_starts(&["-66 namenode", "-67 namenode -upgrade", "-67 namenode"]);
+    hadoop.wait_for_starts(&["-66 namenode", "-67 namenode -upgrade", "-67 namenode"]);
     assert_eq!(
         fs::read_to_string(name_folder.join("current/VERSION")).unwrap(),
         "layoutVersion=-67\n"
@@ -209,21 +216,21 @@ fn the_storage_is_converted_only_on_request_and_never_in_a_change_that_could_rol
 
 #[test]
 fn all_daemons_and_containers_get_opened_packages_in_a_way_that_java_8_ignores() {
-    let hadoop = Hadoop::up();
+    let hadoop = HadoopCluster::up();
     hadoop.add_yarn();
 
     for daemon in ["namenode", "datanode", "resourcemanager", "nodemanager"] {
-        let options = hadoop.variable(daemon, "JDK_JAVA_OPTIONS");
+        let options = hadoop.daemon_variable(daemon, "JDK_JAVA_OPTIONS");
         assert!(
             options
                 .split(' ')
                 .any(|option| option == "--add-opens=java.base/java.lang=ALL-UNNAMED"),
             "{options}"
         );
-        assert!(!hadoop.variable(daemon, "HADOOP_OPTS").contains("--add-opens"));
+        assert!(!hadoop.daemon_variable(daemon, "HADOOP_OPTS").contains("--add-opens"));
     }
 
-    let site = fs::read_to_string(hadoop.variable("nodemanager", "HADOOP_CONF_DIR") + "/yarn-site.xml").unwrap();
+    let site = fs::read_to_string(hadoop.daemon_variable("nodemanager", "HADOOP_CONF_DIR") + "/yarn-site.xml").unwrap();
     assert!(
         site.lines()
             .any(|line| line.contains("env-whitelist") && line.contains(",JDK_JAVA_OPTIONS<")),

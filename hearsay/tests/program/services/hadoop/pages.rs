@@ -19,20 +19,20 @@ const RESOURCE_MANAGER_NODE: &str = include_str!("responses/resourcemanager-node
 pub(super) const NODE_PATH: &str = "/ws/v1/cluster/nodes/10.91.0.2:8041";
 
 /// An HTTP server that serves the pages of all daemons on one port.
-pub(super) struct Pages {
+pub(super) struct FakePages {
     pub(super) port: u16,
-    content: Arc<Mutex<Content>>,
+    content: Arc<Mutex<PageContent>>,
 }
 
 #[derive(Default)]
-struct Content {
+struct PageContent {
     /// The JMX attributes of each bean, by the last part of the bean's name.
     beans: BTreeMap<String, BTreeMap<String, Value>>,
     /// The pages outside JMX, by path.
     documents: BTreeMap<String, String>,
 }
 
-impl Pages {
+impl FakePages {
     /// Starts serving the pages of a healthy cluster. The namenode lists no datanodes, since the recorded ones have
     /// addresses in another network.
     pub(super) fn serve() -> Self {
@@ -44,12 +44,12 @@ impl Pages {
 
         for (bean, recorded) in [("DataNodeInfo", DATANODE_ACTORS), ("FSNamesystem", FILE_SYSTEM)] {
             for (name, value) in recorded_bean(recorded).as_object().unwrap() {
-                pages.set(bean, name, value.clone());
+                pages.set_attribute(bean, name, value.clone());
             }
         }
-        pages.set("NameNodeStatus", "State", "active");
-        pages.set("NameNodeInfo", "Safemode", "");
-        pages.set("NameNodeInfo", "LiveNodes", "{}");
+        pages.set_attribute("NameNodeStatus", "State", "active");
+        pages.set_attribute("NameNodeInfo", "Safemode", "");
+        pages.set_attribute("NameNodeInfo", "LiveNodes", "{}");
 
         pages.set_document("/ws/v1/cluster/info", Some(r#"{"clusterInfo":{"state":"STARTED"}}"#));
         pages.set_document("/ws/v1/node/info", Some(NODE_MANAGER_INFO));
@@ -69,7 +69,7 @@ impl Pages {
     }
 
     /// Sets an attribute of a JMX bean.
-    pub(super) fn set(&self, bean: &str, attribute: &str, value: impl Into<Value>) {
+    pub(super) fn set_attribute(&self, bean: &str, attribute: &str, value: impl Into<Value>) {
         let mut content = self.content.lock().unwrap();
         content
             .beans
@@ -79,7 +79,7 @@ impl Pages {
     }
 
     /// Removes an attribute from a JMX bean.
-    pub(super) fn remove(&self, bean: &str, attribute: &str) {
+    pub(super) fn remove_attribute(&self, bean: &str, attribute: &str) {
         self.content
             .lock()
             .unwrap()
@@ -107,9 +107,9 @@ impl Pages {
     /// removes a field.
     pub(super) fn set_connection(&self, changes: &Value) {
         let mut connection = nested_json(DATANODE_ACTORS, "BPServiceActorInfo")[0].take();
-        change(&mut connection, changes);
+        merge_fields(&mut connection, changes);
 
-        self.set("DataNodeInfo", "BPServiceActorInfo", json!([connection]).to_string());
+        self.set_attribute("DataNodeInfo", "BPServiceActorInfo", json!([connection]).to_string());
     }
 
     /// Makes the namenode list these datanodes on loopback. Each entry has a data port, and the fields in which the
@@ -121,18 +121,18 @@ impl Pages {
         for (port, changes) in nodes {
             let name = format!("127.0.0.1:{port}");
             let mut node = recorded.clone();
-            change(
+            merge_fields(
                 &mut node,
                 &json!({ "xferaddr": name, "infoAddr": format!("127.0.0.1:{}", self.port) }),
             );
-            change(&mut node, changes);
+            merge_fields(&mut node, changes);
             listed[name] = node;
         }
-        self.set("NameNodeInfo", "LiveNodes", listed.to_string());
+        self.set_attribute("NameNodeInfo", "LiveNodes", listed.to_string());
     }
 }
 
-impl Content {
+impl PageContent {
     /// Returns the status and the body of the response, given the request line and the header lines.
     fn respond(&self, head: &[String]) -> (&'static str, String) {
         if !head.iter().any(|line| line.starts_with("Host: ")) {
@@ -141,7 +141,7 @@ impl Content {
 
         let path = head[0].split(' ').nth(1).unwrap();
         let body = if path.starts_with("/jmx?") {
-            self.jmx(path)
+            self.jmx_response(path)
         } else {
             self.documents.get(path).cloned()
         };
@@ -149,7 +149,7 @@ impl Content {
     }
 
     /// Returns a whole bean for `?qry=BEAN`, and one attribute for `?get=BEAN::ATTRIBUTE`.
-    fn jmx(&self, path: &str) -> Option<String> {
+    fn jmx_response(&self, path: &str) -> Option<String> {
         let (_, wanted) = path.split_once(",name=")?;
         let (bean, attribute) = wanted
             .split_once("::")
@@ -176,7 +176,7 @@ fn nested_json(response: &str, attribute: &str) -> Value {
 }
 
 /// Copies the fields of `changes` into `object`, and removes the fields that are null.
-fn change(object: &mut Value, changes: &Value) {
+fn merge_fields(object: &mut Value, changes: &Value) {
     let object = object.as_object_mut().unwrap();
 
     object.extend(changes.as_object().unwrap().clone());

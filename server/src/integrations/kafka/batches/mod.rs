@@ -24,39 +24,39 @@ use control::model::time::Time;
 use super::codecs::decompress;
 
 /// The bits of a batch's attributes. The lowest three select the compression codec.
-const CODEC: i16 = 7;
+const CODEC_MASK: i16 = 7;
 const LOG_APPEND_TIME: i16 = 1 << 3;
 const TRANSACTIONAL: i16 = 1 << 4;
 const CONTROL: i16 = 1 << 5;
 
 /// The type of a control record that aborts a transaction. In the record's key, it follows a two-byte version.
-const ABORT: [u8; 2] = [0, 0];
+const ABORT_MARKER: [u8; 2] = [0, 0];
 
 /// The maximum number of entries in a page.
-const ENTRIES_MAX: usize = 10_000;
+const PAGE_ENTRIES_MAX: usize = 10_000;
 /// A page ends after the batch with which its decompressed records reach this many bytes.
-const BYTES_MAX: usize = 8 << 20;
+const PAGE_BYTES_MAX: usize = 8 << 20;
 
 /// Consecutive entries of a partition, decoded from one fetch.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Page {
-    pub(super) entries: Vec<Entry>,
+pub(super) struct RecordPage {
+    pub(super) entries: Vec<PageEntry>,
     /// The offset of the next fetch. Compaction leaves gaps, so it may be far beyond the last entry.
-    pub(super) next: i64,
+    pub(super) next_offset: i64,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Entry {
+pub(super) struct PageEntry {
     pub(super) offset: i64,
     /// The broker's timestamp if the topic has `LogAppendTime`, and otherwise the producer's. It is 0 if there is none.
     pub(super) time: Time,
     /// The producer's timestamp.
     pub(super) created_at: Time,
-    pub(super) body: Body,
+    pub(super) body: EntryBody,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Body {
+pub(super) enum EntryBody {
     Value(Bytes),
     /// A record that is not a message: part of an aborted transaction, the marker that ends a transaction, or a
     /// tombstone.
@@ -67,12 +67,12 @@ pub(super) enum Body {
 
 /// A transaction that the broker reports as aborted. It lasts until its producer's next abort marker.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Aborted {
+pub(super) struct AbortedTransaction {
     pub(super) producer: i64,
     pub(super) first_offset: i64,
 }
 
-struct Batch {
+struct RecordBatch {
     base_offset: i64,
     last_offset: i64,
     attributes: i16,
@@ -90,37 +90,37 @@ struct Record {
     value: Option<Bytes>,
 }
 
-struct Reader {
-    page: Page,
+struct PageReader {
+    page: RecordPage,
     /// The aborted transactions that the reader has not reached yet, with the earliest last.
-    upcoming: Vec<Aborted>,
+    upcoming_aborts: Vec<AbortedTransaction>,
     /// The producers that are in an aborted transaction.
-    aborting: BTreeSet<i64>,
+    aborting_producers: BTreeSet<i64>,
     /// The total size of the decompressed records so far.
-    bytes: usize,
+    decompressed_bytes: usize,
 }
 
 /// Returns the entries from the offset `from` on. The first batch may begin before that offset, and the last batch may
 /// be truncated.
-pub(super) fn read(mut data: Bytes, from: i64, mut aborted: Vec<Aborted>) -> Page {
+pub(super) fn read_page(mut data: Bytes, from: i64, mut aborted: Vec<AbortedTransaction>) -> RecordPage {
     aborted.sort_unstable_by_key(|transaction| Reverse(transaction.first_offset));
-    let mut reader = Reader {
-        page: Page { entries: Vec::new(), next: from },
-        upcoming: aborted,
-        aborting: BTreeSet::new(),
-        bytes: 0,
+    let mut reader = PageReader {
+        page: RecordPage { entries: Vec::new(), next_offset: from },
+        upcoming_aborts: aborted,
+        aborting_producers: BTreeSet::new(),
+        decompressed_bytes: 0,
     };
 
-    while reader.page.entries.len() < ENTRIES_MAX
-        && reader.bytes < BYTES_MAX
+    while reader.page.entries.len() < PAGE_ENTRIES_MAX
+        && reader.decompressed_bytes < PAGE_BYTES_MAX
         && let Some((base_offset, bytes)) = split_batch(&mut data)
     {
-        match Batch::parse(base_offset, bytes) {
-            Ok(batch) => reader.add(&batch),
+        match RecordBatch::parse(base_offset, bytes) {
+            Ok(batch) => reader.add_batch(&batch),
             Err(error) => {
                 // Stop here, because this batch's last offset is unknown, and it may have been a transaction marker.
                 // The broker knows both when it answers the next fetch.
-                reader.add_unreadable(base_offset.max(reader.page.next), Time(0), &error);
+                reader.add_unreadable(base_offset.max(reader.page.next_offset), Time(0), &error);
                 break;
             }
         }
@@ -134,19 +134,20 @@ pub(super) fn read(mut data: Bytes, from: i64, mut aborted: Vec<Aborted>) -> Pag
 fn split_batch(data: &mut Bytes) -> Option<(i64, Bytes)> {
     let base_offset = data.try_get_i64().ok()?;
     let length = data.try_get_i32().ok()?;
-    Some((base_offset, split(data, length.max(0).into()).ok()?))
+    Some((base_offset, take_bytes(data, length.max(0).into()).ok()?))
 }
 
-impl Reader {
+impl PageReader {
     /// Adds the records of a batch to the page. If one cannot be decoded, a single unreadable entry replaces them all.
-    fn add(&mut self, batch: &Batch) {
+    fn add_batch(&mut self, batch: &RecordBatch) {
         while let Some(begun) = self
-            .upcoming
+            .upcoming_aborts
             .pop_if(|transaction| transaction.first_offset <= batch.last_offset)
         {
-            self.aborting.insert(begun.producer);
+            self.aborting_producers.insert(begun.producer);
         }
-        let is_hidden = batch.has(CONTROL) || (batch.has(TRANSACTIONAL) && self.aborting.contains(&batch.producer));
+        let is_hidden = batch.has_attribute(CONTROL)
+            || (batch.has_attribute(TRANSACTIONAL) && self.aborting_producers.contains(&batch.producer));
 
         let entries_before = self.page.entries.len();
         let mut last_offset = batch.last_offset;
@@ -155,53 +156,53 @@ impl Reader {
             Ok(None) => {}
             Err(error) => {
                 self.page.entries.truncate(entries_before);
-                if !is_hidden && last_offset >= self.page.next {
-                    self.add_unreadable(last_offset, time(batch.max_time), &error);
+                if !is_hidden && last_offset >= self.page.next_offset {
+                    self.add_unreadable(last_offset, time_from_millis(batch.max_time), &error);
                 }
             }
         }
 
-        self.page.next = self.page.next.max(last_offset.saturating_add(1));
+        self.page.next_offset = self.page.next_offset.max(last_offset.saturating_add(1));
     }
 
     /// Adds records until the page is full, and returns the first offset that did not fit, if any. The remaining
     /// records are still decoded, so that an error anywhere in the batch is found.
-    fn add_records(&mut self, batch: &Batch, is_hidden: bool) -> io::Result<Option<i64>> {
+    fn add_records(&mut self, batch: &RecordBatch, is_hidden: bool) -> io::Result<Option<i64>> {
         // Compaction keeps an empty batch in order to preserve its producer's sequence number.
         if batch.count == 0 {
             return Ok(None);
         }
 
-        let mut records = decompress(batch.attributes & CODEC, batch.records.clone())?;
-        self.bytes += records.len();
+        let mut records = decompress(batch.attributes & CODEC_MASK, batch.records.clone())?;
+        self.decompressed_bytes += records.len();
 
-        let mut next_offset = self.page.next;
+        let mut next_offset = self.page.next_offset;
         let mut first_left_out = None;
         for _ in 0..batch.count {
             let Record { offset, time: created_at, key, value } = batch.take_record(&mut records)?;
-            if batch.has(CONTROL) && key.is_some_and(|key| key.get(2..4) == Some(&ABORT)) {
-                self.aborting.remove(&batch.producer);
+            if batch.has_attribute(CONTROL) && key.is_some_and(|key| key.get(2..4) == Some(&ABORT_MARKER)) {
+                self.aborting_producers.remove(&batch.producer);
             }
 
             if offset < next_offset {
                 continue;
             }
             next_offset = offset.saturating_add(1);
-            if self.page.entries.len() == ENTRIES_MAX {
+            if self.page.entries.len() == PAGE_ENTRIES_MAX {
                 first_left_out.get_or_insert(offset);
                 continue;
             }
 
-            let timestamp = if batch.has(LOG_APPEND_TIME) {
+            let timestamp = if batch.has_attribute(LOG_APPEND_TIME) {
                 batch.max_time
             } else {
                 created_at
             };
-            self.page.entries.push(Entry {
+            self.page.entries.push(PageEntry {
                 offset,
-                time: time(timestamp),
-                created_at: time(created_at),
-                body: value.filter(|_| !is_hidden).map_or(Body::Hidden, Body::Value),
+                time: time_from_millis(timestamp),
+                created_at: time_from_millis(created_at),
+                body: value.filter(|_| !is_hidden).map_or(EntryBody::Hidden, EntryBody::Value),
             });
         }
 
@@ -209,17 +210,17 @@ impl Reader {
     }
 
     fn add_unreadable(&mut self, offset: i64, time: Time, error: &io::Error) {
-        self.page.entries.push(Entry {
+        self.page.entries.push(PageEntry {
             offset,
             time,
             created_at: time,
-            body: Body::Unreadable(error.to_string()),
+            body: EntryBody::Unreadable(error.to_string()),
         });
-        self.page.next = offset.saturating_add(1);
+        self.page.next_offset = offset.saturating_add(1);
     }
 }
 
-impl Batch {
+impl RecordBatch {
     fn parse(base_offset: i64, mut bytes: Bytes) -> io::Result<Self> {
         let _leader_epoch = bytes.try_get_i32()?;
         let magic = bytes.try_get_i8()?;
@@ -254,17 +255,17 @@ impl Batch {
         })
     }
 
-    fn has(&self, attribute: i16) -> bool {
+    fn has_attribute(&self, attribute: i16) -> bool {
         self.attributes & attribute != 0
     }
 
     /// Decodes the next record. Its headers are not read, so that a malformed header cannot cause an error.
     fn take_record(&self, records: &mut Bytes) -> io::Result<Record> {
-        let length = varint(records)?;
-        let record = &mut split(records, length)?;
+        let length = take_varint(records)?;
+        let record = &mut take_bytes(records, length)?;
         let _attributes = record.try_get_i8()?;
-        let time = self.base_time.saturating_add(varint(record)?);
-        let offset = self.base_offset.saturating_add(varint(record)?);
+        let time = self.base_time.saturating_add(take_varint(record)?);
+        let offset = self.base_offset.saturating_add(take_varint(record)?);
         if !(self.base_offset..=self.last_offset).contains(&offset) {
             return Err(io::Error::other("the offset of a record is outside of it"));
         }
@@ -272,17 +273,17 @@ impl Batch {
         Ok(Record {
             offset,
             time,
-            key: nullable(record)?,
-            value: nullable(record)?,
+            key: take_nullable_bytes(record)?,
+            value: take_nullable_bytes(record)?,
         })
     }
 }
 
-fn time(milliseconds: i64) -> Time {
+fn time_from_millis(milliseconds: i64) -> Time {
     Time(u64::try_from(milliseconds).unwrap_or(0))
 }
 
-fn split(bytes: &mut Bytes, length: i64) -> io::Result<Bytes> {
+fn take_bytes(bytes: &mut Bytes, length: i64) -> io::Result<Bytes> {
     let length = usize::try_from(length).ok().filter(|&length| length <= bytes.len());
     length
         .map(|length| bytes.split_to(length))
@@ -290,15 +291,15 @@ fn split(bytes: &mut Bytes, length: i64) -> io::Result<Bytes> {
 }
 
 /// Reads bytes with a length prefix, where the length -1 means null.
-fn nullable(bytes: &mut Bytes) -> io::Result<Option<Bytes>> {
-    match varint(bytes)? {
+fn take_nullable_bytes(bytes: &mut Bytes) -> io::Result<Option<Bytes>> {
+    match take_varint(bytes)? {
         -1 => Ok(None),
-        length => split(bytes, length).map(Some),
+        length => take_bytes(bytes, length).map(Some),
     }
 }
 
 /// Reads a zigzag varint.
-fn varint(bytes: &mut Bytes) -> io::Result<i64> {
+fn take_varint(bytes: &mut Bytes) -> io::Result<i64> {
     let mut zigzag = 0;
     for shift in (0..64).step_by(7) {
         let byte = bytes.try_get_u8()?;

@@ -9,7 +9,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
-use super::{Aborted, Body, ENTRIES_MAX, Page, read};
+use super::{AbortedTransaction, EntryBody, PAGE_ENTRIES_MAX, RecordPage, read_page};
 use batch::{Batch, LOG_APPEND_TIME, seal};
 
 type Compress = fn(&[u8]) -> Vec<u8>;
@@ -59,17 +59,17 @@ fn zstd(bytes: &[u8]) -> Vec<u8> {
 }
 
 /// Decodes encoded batches from the offset `from` on, as a fetch response without aborted transactions.
-fn page(batches: &[Vec<u8>], from: i64) -> Page {
-    read(batches.concat().into(), from, Vec::new())
+fn decode_page(batches: &[Vec<u8>], from: i64) -> RecordPage {
+    read_page(batches.concat().into(), from, Vec::new())
 }
 
 /// Returns one line for each message: its offset, followed by its text or, in brackets, the reason why it is
 /// unreadable.
-fn shown(page: &Page) -> Vec<String> {
+fn message_lines(page: &RecordPage) -> Vec<String> {
     let texts = page.entries.iter().filter_map(|entry| match &entry.body {
-        Body::Value(value) => Some(format!("{} {}", entry.offset, String::from_utf8_lossy(value))),
-        Body::Unreadable(reason) => Some(format!("{} ({reason})", entry.offset)),
-        Body::Hidden => None,
+        EntryBody::Value(value) => Some(format!("{} {}", entry.offset, String::from_utf8_lossy(value))),
+        EntryBody::Unreadable(reason) => Some(format!("{} ({reason})", entry.offset)),
+        EntryBody::Hidden => None,
     });
     texts.collect()
 }
@@ -88,14 +88,21 @@ fn no_header_is_wrong() {
 
     // This header's name is not UTF-8.
     batch.records[1].headers = vec![(b"\xff", Some(b"x"))];
-    assert_eq!(shown(&page(&[batch.encode(5)], 5)), ["5 a", "6 b", "7 c"]);
+    assert_eq!(
+        message_lines(&decode_page(&[batch.encode(5)], 5)),
+        ["5 a", "6 b", "7 c"]
+    );
 }
 
 #[test]
 fn each_compression_is_read_from_within_a_batch() {
     for (codec, compress) in CODECS {
         let batch = Batch::new(1, ["first", "second", "third"]).encode_with(5, codec, compress);
-        assert_eq!(shown(&page(&[batch], 6)), ["6 second", "7 third"], "{codec}");
+        assert_eq!(
+            message_lines(&decode_page(&[batch], 6)),
+            ["6 second", "7 third"],
+            "{codec}"
+        );
     }
 }
 
@@ -109,7 +116,7 @@ fn the_time_is_the_brokers_if_the_batch_says_so() {
     batch.records[2].time_delta = -1001;
 
     let times = |batch: &Batch| {
-        page(&[batch.encode(0)], 0)
+        decode_page(&[batch.encode(0)], 0)
             .entries
             .iter()
             .map(|entry| entry.time.0)
@@ -129,9 +136,12 @@ fn reading_passes_what_compaction_has_removed() {
     // An empty batch may still name a compression codec in its attributes.
     let empty = Batch { records: Vec::new(), ..Batch::new(1, ["x", "y"]) }.encode_with(30, 1, |_| Vec::new());
 
-    let all = page(&[thinned.encode(10), empty], 3);
-    assert_eq!((shown(&all), all.next), (vec!["11 b".to_owned()], 32));
-    assert_eq!(page(&[thinned.encode(10)], 14), Page { entries: Vec::new(), next: 15 });
+    let all = decode_page(&[thinned.encode(10), empty], 3);
+    assert_eq!((message_lines(&all), all.next_offset), (vec!["11 b".to_owned()], 32));
+    assert_eq!(
+        decode_page(&[thinned.encode(10)], 14),
+        RecordPage { entries: Vec::new(), next_offset: 15 }
+    );
 }
 
 #[test]
@@ -139,8 +149,12 @@ fn a_batch_that_is_cut_off_is_left_for_the_next_fetch() {
     let first = Batch::new(1, ["a"]).encode(0);
     let second = Batch::new(1, ["b"]).encode(1);
     for length in 0..second.len() {
-        let page = page(&[first.clone(), second[..length].to_vec()], 0);
-        assert_eq!((shown(&page), page.next), (vec!["0 a".to_owned()], 1), "{length}");
+        let page = decode_page(&[first.clone(), second[..length].to_vec()], 0);
+        assert_eq!(
+            (message_lines(&page), page.next_offset),
+            (vec!["0 a".to_owned()], 1),
+            "{length}"
+        );
     }
 }
 
@@ -148,7 +162,7 @@ fn a_batch_that_is_cut_off_is_left_for_the_next_fetch() {
 fn a_wrong_batch_costs_only_itself() {
     let good = |offset| Batch::new(1, ["good"]).encode(offset);
     let batch = Batch::new(1, ["a", "b"]);
-    let around = |wrong| shown(&page(&[good(0), wrong, good(3)], 0)).join(", ");
+    let around = |wrong| message_lines(&decode_page(&[good(0), wrong, good(3)], 0)).join(", ");
 
     let shortened = batch.encode_with(1, 0, |records| records[..records.len() - 1].to_vec());
     assert_eq!(around(shortened), "0 good, 2 (a length in it is wrong), 3 good");
@@ -173,17 +187,23 @@ fn memory_is_bounded() {
         (4, zstd(&vec![0; 1 << 20]).repeat(4096)),
         (2, vec![0xff, 0xff, 0xff, 0xff, 0x0f, 0]),
     ] {
-        let shown = shown(&page(&[batch.encode_with(0, codec, |_| bomb)], 0));
+        let shown = message_lines(&decode_page(&[batch.encode_with(0, codec, |_| bomb)], 0));
         assert!(shown[0].contains("more than 64 MiB"), "{shown:?}");
     }
 
     let many = [
-        Batch::new(1, vec![""; ENTRIES_MAX + 2]).encode_with(0, 4, zstd),
+        Batch::new(1, vec![""; PAGE_ENTRIES_MAX + 2]).encode_with(0, 4, zstd),
         batch.encode(20_000),
     ];
-    let first = page(&many, 0);
-    assert_eq!((first.entries.len(), first.next), (ENTRIES_MAX, ENTRIES_MAX as i64));
-    assert_eq!(shown(&page(&many, first.next)), ["10000 ", "10001 ", "20000 a"]);
+    let first = decode_page(&many, 0);
+    assert_eq!(
+        (first.entries.len(), first.next_offset),
+        (PAGE_ENTRIES_MAX, PAGE_ENTRIES_MAX as i64)
+    );
+    assert_eq!(
+        message_lines(&decode_page(&many, first.next_offset)),
+        ["10000 ", "10001 ", "20000 a"]
+    );
 }
 
 /// The contents of a partition with transactions, and the offsets that a consumer must see.
@@ -192,7 +212,7 @@ struct History {
     /// The last offset and the encoded bytes of each batch.
     batches: Vec<(i64, Vec<u8>)>,
     /// Each aborted transaction, with the offset of its abort marker.
-    aborted: Vec<(Aborted, i64)>,
+    aborted: Vec<(AbortedTransaction, i64)>,
     /// The offsets of the records that are committed or belong to no transaction, in ascending order.
     committed: Vec<i64>,
 }
@@ -219,7 +239,9 @@ impl History {
                 records.in_transaction_of(producer)
             } else {
                 match (action, std::mem::take(&mut open[index]).as_slice()) {
-                    (0, &[first_offset, ..]) => history.aborted.push((Aborted { producer, first_offset }, next_offset)),
+                    (0, &[first_offset, ..]) => history
+                        .aborted
+                        .push((AbortedTransaction { producer, first_offset }, next_offset)),
                     (_, offsets) => history.committed.extend(offsets),
                 }
                 Batch::marker(1, producer, action == 1)
@@ -236,7 +258,7 @@ impl History {
     }
 
     /// Decodes the response to a fetch at the offset `from`, for which the broker returns at most `batches` batches.
-    fn fetch(&self, from: i64, batches: usize) -> Page {
+    fn fetch(&self, from: i64, batches: usize) -> RecordPage {
         let data = self
             .batches
             .iter()
@@ -248,7 +270,7 @@ impl History {
             .iter()
             .filter(|(_, marker_offset)| *marker_offset >= from)
             .map(|(transaction, _)| *transaction);
-        read(data.collect(), from, aborted.collect())
+        read_page(data.collect(), from, aborted.collect())
     }
 }
 
@@ -271,9 +293,9 @@ proptest! {
 
         while next <= history.batches.last().unwrap().0 {
             let page = history.fetch(next, batches);
-            prop_assert!(page.next > next);
-            seen.extend(shown(&page));
-            next = page.next;
+            prop_assert!(page.next_offset > next);
+            seen.extend(message_lines(&page));
+            next = page.next_offset;
         }
 
         let expected = history.committed.iter().filter(|&&it| it >= from).map(|it| format!("{it} job"));
@@ -295,10 +317,10 @@ proptest! {
             rest[place] = byte;
         }
 
-        let page = page(&[seal(offset, &rest), noise], 5);
+        let page = decode_page(&[seal(offset, &rest), noise], 5);
         // The offsets must rise strictly, from above 4 up to the next position, unless they saturate.
-        let offsets = [vec![4], page.entries.iter().map(|it| it.offset).collect(), vec![page.next]].concat();
+        let offsets = [vec![4], page.entries.iter().map(|it| it.offset).collect(), vec![page.next_offset]].concat();
         prop_assert!(offsets.is_sorted_by(|a, b| a < b || *b == i64::MAX), "{:?}", page);
-        prop_assert!(page.next > 5 || offset < 5);
+        prop_assert!(page.next_offset > 5 || offset < 5);
     }
 }

@@ -9,16 +9,16 @@ use std::time::Duration;
 use control::services::lineage::{Live, Position};
 
 /// The time limit for connecting, and for each read.
-const TIMEOUT: Duration = Duration::from_secs(2);
+const IO_TIMEOUT: Duration = Duration::from_secs(2);
 /// The largest number of bytes that are read of the response.
-const RESPONSE_MAX: u64 = 1 << 20;
+const RESPONSE_BYTES_MAX: u64 = 1 << 20;
 
 /// Queries the server that was started with this configuration file. The file has the server's password even after the
 /// service's secrets have changed.
 ///
 /// Returns `None` if the server does not respond, is still loading its data, or was started with another file.
-pub(super) fn ask(file: &Path) -> Option<Live> {
-    let config = String::from_utf8(super::files::head(file).ok()?).ok()?;
+pub(super) fn query_server(file: &Path) -> Option<Live> {
+    let config = String::from_utf8(super::files::read_head(file).ok()?).ok()?;
     let setting = |name: &str| config.lines().rev().find_map(|line| line.strip_prefix(name));
 
     let host = match setting("bind ")?.split_whitespace().next()?.trim_start_matches('-') {
@@ -27,15 +27,15 @@ pub(super) fn ask(file: &Path) -> Option<Live> {
     };
 
     let mut addresses = (host, setting("port ")?.parse().ok()?).to_socket_addrs().ok()?;
-    let mut stream = addresses.find_map(|address| TcpStream::connect_timeout(&address, TIMEOUT).ok())?;
-    stream.set_read_timeout(Some(TIMEOUT)).ok()?;
+    let mut stream = addresses.find_map(|address| TcpStream::connect_timeout(&address, IO_TIMEOUT).ok())?;
+    stream.set_read_timeout(Some(IO_TIMEOUT)).ok()?;
 
     // The password can be passed as it is, because inline commands use the same quoting as the configuration file.
     let login = setting("requirepass ")
         .map(|password| format!("AUTH {password}\r\n"))
         .unwrap_or_default();
     stream.write_all(format!("{login}INFO\r\nQUIT\r\n").as_bytes()).ok()?;
-    let lines: Vec<String> = BufReader::new(stream.take(RESPONSE_MAX))
+    let lines: Vec<String> = BufReader::new(stream.take(RESPONSE_BYTES_MAX))
         .lines()
         .map_while(Result::ok)
         .collect();
@@ -50,9 +50,9 @@ pub(super) fn ask(file: &Path) -> Option<Live> {
         return None;
     }
 
-    let current = position(field("master_replid"), field("master_repl_offset"))?;
+    let current = parse_position(field("master_replid"), field("master_repl_offset"))?;
     // Until its first write, a promoted replica counts as being at the end of its former primary's stream.
-    let former = position(field("master_replid2"), field("second_repl_offset"));
+    let former = parse_position(field("master_replid2"), field("second_repl_offset"));
     let former = former
         .filter(|(_, next)| *next > current.1)
         .map(|(id, _)| (id, current.1));
@@ -67,6 +67,6 @@ pub(super) fn ask(file: &Path) -> Option<Live> {
 }
 
 /// Parses a replication id and an offset. Only the first 8 hexadecimal digits of the id are kept.
-pub(super) fn position(id: &str, offset: &str) -> Option<Position> {
+pub(super) fn parse_position(id: &str, offset: &str) -> Option<Position> {
     Some((u32::from_str_radix(id.get(..8)?, 16).ok()?, offset.parse().ok()?))
 }

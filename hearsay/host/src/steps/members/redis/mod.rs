@@ -15,22 +15,22 @@ use control::model::step::service::ServiceStep;
 use control::services::lineage::{Extent, Look, Mark, Note, Since, VARIABLE};
 use control::services::member::{Release, Site as _};
 
-use super::folder::Folder;
-use super::host;
-use super::site::Site;
+use super::folder::MemberFolder;
+use super::host_name;
+use super::site::MemberSite;
 use crate::steps::component::delete;
 use crate::steps::{cannot, reserved};
-use files::NOTE;
+use files::NOTE_FILE;
 pub(super) use files::set_aside;
 
 /// The name of the file in the member's state folder that stores its `Mark`.
-const MARK: &str = "mark";
+const MARK_FILE: &str = "mark";
 
 /// The state of a Redis member at one moment.
-pub(super) struct Redis {
-    folder: Folder,
+pub(super) struct RedisState {
+    folder: MemberFolder,
     /// The member's files and, if it is running, its response to `INFO`.
-    look: Look,
+    observed: Look,
     /// The replication history of the data, which is saved inside the storage.
     note: Note,
     /// The furthest that the log has reached since an operation started the member, and whether a replica was promoted
@@ -40,7 +40,7 @@ pub(super) struct Redis {
 
 /// Returns whether a release uses the built-in Redis stack, or a copy of that stack that keeps its data in the same
 /// files.
-pub(super) fn is_redis(folder: &Folder, release: &Release) -> bool {
+pub(super) fn is_redis(folder: &MemberFolder, release: &Release) -> bool {
     let config = fs::read_to_string(folder.config(release).join("redis.conf")).unwrap_or_default();
     let has_setting = |prefix: &str| config.lines().any(|line| line.starts_with(prefix));
     matches!(folder.role(), "primary" | "replica")
@@ -54,26 +54,29 @@ pub(super) fn is_redis(folder: &Folder, release: &Release) -> bool {
 /// Returns whether a file in the storage holds no Redis keys. Such files are the note with the replication history, and
 /// the list of users that the built-in stack saves.
 pub(super) fn is_side_file(name: &str) -> bool {
-    name.starts_with(NOTE) || name.starts_with("hearsay-users.")
+    name.starts_with(NOTE_FILE) || name.starts_with("hearsay-users.")
 }
 
-impl Redis {
+impl RedisState {
     /// Reads the member's files, and queries its server if `is_running` is true.
-    pub(super) fn read(folder: &Folder, is_running: bool) -> Result<Self, String> {
+    pub(super) fn read(folder: &MemberFolder, is_running: bool) -> Result<Self, String> {
         let storage = folder.storage();
         let is_primary = folder.present_role() == "primary";
         let note = files::read_note(&storage).map_err(cannot("read", &storage))?;
-        let mark = reserved::read(&folder.state(MARK)).ok().flatten().unwrap_or_default();
+        let mark = reserved::read(&folder.state_file(MARK_FILE))
+            .ok()
+            .flatten()
+            .unwrap_or_default();
 
         let query = || {
             is_running
-                .then(|| info::ask(&folder.root().join("redis.conf")))
+                .then(|| info::query_server(&folder.root().join("redis.conf")))
                 .flatten()
         };
         // A replica is queried before its files are read, and a primary afterwards. In this order, writes between the
         // two readings never make a replica seem ahead.
         let queried_early = (!is_primary).then(query);
-        let files = files::read(&storage).map_err(cannot("read", &storage))?;
+        let files = files::summarise(&storage).map_err(cannot("read", &storage))?;
         let look = Look {
             is_primary,
             is_running,
@@ -81,12 +84,12 @@ impl Redis {
             live: queried_early.unwrap_or_else(query),
         };
 
-        Ok(Self { folder: folder.clone(), look, note, mark })
+        Ok(Self { folder: folder.clone(), observed: look, note, mark })
     }
 
     /// Saves a note in the storage, after syncing the log that it describes. Does nothing if the note is unchanged, or
     /// if there is no log.
-    fn write(&self, note: &Note) -> Result<(), String> {
+    fn save_note(&self, note: &Note) -> Result<(), String> {
         if *note == self.note || note.log.is_none() {
             return Ok(());
         }
@@ -99,19 +102,19 @@ impl Redis {
 
     /// Saves the replication position of a member that is running, or has just stopped. Saves nothing for a primary
     /// whose files have gone back to an older state.
-    pub(super) fn save(&self, has_stopped: bool) -> Result<(), String> {
-        if self.mark.is_rewound(&self.look) {
+    pub(super) fn save_position(&self, has_stopped: bool) -> Result<(), String> {
+        if self.mark.is_rewound(&self.observed) {
             return Ok(());
         }
 
-        let mut note = self.note.after(&self.look);
+        let mut note = self.note.after(&self.observed);
         if has_stopped && note.since != Since::Unlogged {
             note.since = Since::Stopped;
         }
-        self.write(&note)?;
+        self.save_note(&note)?;
 
-        let mark = self.mark.after(&self.look);
-        let path = self.folder.state(MARK);
+        let mark = self.mark.after(&self.observed);
+        let path = self.folder.state_file(MARK_FILE);
         if mark == self.mark {
             Ok(())
         } else {
@@ -121,51 +124,51 @@ impl Redis {
 
     /// Sets aside a snapshot that somebody has restored while the server was running, because the server overwrites it
     /// as it exits.
-    pub(super) fn before_stop(&self, site: &mut Site) -> Result<(), String> {
-        let is_replaced = self.mark.is_rewound(&self.look) && self.look.files.snapshot.is_some();
-        if is_replaced || self.note.has_foreign_snapshot(&self.look) {
-            self.set_aside(site, &[files::SNAPSHOT])?;
+    pub(super) fn before_stop(&self, site: &mut MemberSite) -> Result<(), String> {
+        let is_replaced = self.mark.is_rewound(&self.observed) && self.observed.files.snapshot.is_some();
+        if is_replaced || self.note.has_foreign_snapshot(&self.observed) {
+            self.set_aside(site, &[files::SNAPSHOT_FILE])?;
         }
         Ok(())
     }
 
     /// Prepares the storage for a start: records the files as they are now, and arranges for Redis to load a restored
     /// snapshot.
-    pub(super) fn before_start(&self, site: &mut Site) -> Result<(), String> {
+    pub(super) fn before_start(&self, site: &mut MemberSite) -> Result<(), String> {
         let storage = self.folder.storage();
         let mut note = Note {
             since: Since::Unknown,
-            ..self.note.after(&self.look)
+            ..self.note.after(&self.observed)
         };
 
-        if self.note.has_foreign_snapshot(&self.look) {
-            self.set_aside(site, &[files::SNAPSHOT])?;
+        if self.note.has_foreign_snapshot(&self.observed) {
+            self.set_aside(site, &[files::SNAPSHOT_FILE])?;
         }
 
-        if self.look.files.log.is_none() {
-            delete(&storage.join(NOTE))?;
+        if self.observed.files.log.is_none() {
+            delete(&storage.join(NOTE_FILE))?;
         }
-        if self.look.files.log.is_none() && self.look.files.snapshot.is_some() {
-            site.say(&format!("loading the snapshot {}", files::SNAPSHOT));
-            files::adopt_snapshot(&storage).map_err(cannot("load", &storage.join(files::SNAPSHOT)))?;
-            note.log = files::read(&storage).map_err(cannot("read", &storage))?.log;
+        if self.observed.files.log.is_none() && self.observed.files.snapshot.is_some() {
+            site.say(&format!("loading the snapshot {}", files::SNAPSHOT_FILE));
+            files::adopt_snapshot(&storage).map_err(cannot("load", &storage.join(files::SNAPSHOT_FILE)))?;
+            note.log = files::summarise(&storage).map_err(cannot("read", &storage))?.log;
         }
 
         // A failure to save the note is only a warning, so that Redis also starts on a full disk.
-        self.write(&note)
+        self.save_note(&note)
             .unwrap_or_else(|error| site.say(&format!("warning: {error}")));
-        delete(&self.folder.state(MARK))
+        delete(&self.folder.state_file(MARK_FILE))
     }
 
     /// Fails if it is unsafe to start this member without first comparing its data with that of the other members.
-    pub(super) fn guard(&self) -> Result<(), String> {
+    pub(super) fn check_safe_to_start(&self) -> Result<(), String> {
         let remedy = format!("`hearsay service start {}` compares the members", self.folder.service());
-        if self.mark.is_rewound(&self.look) {
+        if self.mark.is_rewound(&self.observed) {
             return Err(format!(
                 "this primary has lost data, and would erase it on its replicas: {remedy}"
             ));
         }
-        if self.mark.after(&self.look).is_promoted {
+        if self.mark.after(&self.observed).is_promoted {
             return Err(format!(
                 "this replica was promoted, and the primary would erase its data: {remedy}"
             ));
@@ -177,9 +180,9 @@ impl Redis {
     /// Fails if the primary has a snapshot that Redis would ignore and overwrite.
     fn check_snapshot(&self) -> Result<(), String> {
         let storage = self.folder.storage();
-        let files = &self.look.files;
-        let runs_without_log = self.look.is_primary && self.look.live.is_some() && files.log.is_none();
-        let is_ignored = self.note.has_foreign_snapshot(&self.look) || runs_without_log && files.snapshot.is_some();
+        let files = &self.observed.files;
+        let runs_without_log = self.observed.is_primary && self.observed.live.is_some() && files.log.is_none();
+        let is_ignored = self.note.has_foreign_snapshot(&self.observed) || runs_without_log && files.snapshot.is_some();
         if !is_ignored {
             return Ok(());
         }
@@ -194,14 +197,14 @@ impl Redis {
 
     /// Writes the primary's extent (how far its data goes) to the file `result`, from which the replicas get it. Fails
     /// if the primary's data may be incomplete and a replica cannot be compared with it.
-    pub(super) fn survey(&self, site: &mut Site, step: &ServiceStep, result: &Path) -> Result<(), String> {
+    pub(super) fn survey(&self, site: &mut MemberSite, step: &ServiceStep, result: &Path) -> Result<(), String> {
         self.check_snapshot()?;
-        let extent = self.note.extent(&self.look, &self.mark);
+        let extent = self.note.extent(&self.observed, &self.mark);
         self.check_former_role(site, step, &extent)?;
 
-        let is_new = self.look.files.log.is_none() || self.folder.record()?.current.is_none();
+        let is_new = self.observed.files.log.is_none() || self.folder.record()?.current.is_none();
         if let Some(host) = step.unasked.first()
-            && (is_new || self.mark.is_rewound(&self.look))
+            && (is_new || self.mark.is_rewound(&self.observed))
         {
             return Err(format!(
                 "this primary's storage is new, empty or restored, and the replica on {host} may have newer data: \
@@ -209,8 +212,8 @@ impl Redis {
             ));
         }
 
-        if self.look.is_running {
-            self.save(false)
+        if self.observed.is_running {
+            self.save_position(false)
                 .unwrap_or_else(|error| site.say(&format!("warning: {error}")));
         }
         fs::write(result, serde_json::json!(extent).to_string()).map_err(cannot("write", result))
@@ -218,7 +221,7 @@ impl Redis {
 
     /// Fails if the primary would erase data of this replica. With `--force`, it sets the replica's files aside
     /// instead.
-    pub(super) fn compare(&self, site: &mut Site, step: &ServiceStep) -> Result<(), String> {
+    pub(super) fn compare(&self, site: &mut MemberSite, step: &ServiceStep) -> Result<(), String> {
         // The result of the primary's survey arrives in an environment variable.
         let primary: Option<Extent> = std::env::var(VARIABLE)
             .ok()
@@ -227,9 +230,9 @@ impl Redis {
             self.check_former_role(site, step, primary)?;
         }
 
-        let local_extent = self.note.extent(&self.look, &self.mark);
+        let local_extent = self.note.extent(&self.observed, &self.mark);
         let mut record = self.folder.record()?;
-        let is_follower = record.current.is_some() && !self.mark.after(&self.look).is_promoted;
+        let is_follower = record.current.is_some() && !self.mark.after(&self.observed).is_promoted;
         let problem = match primary {
             Some(primary) if primary.covers(&local_extent) => return Ok(()),
             Some(Extent { has_data: true, .. }) => {
@@ -245,7 +248,7 @@ impl Redis {
                 "the replica on {} {problem}. --force sets its files aside and uses the primary's. To use the \
                  replica's instead, stop the service, move the primary's files to a safe place (they may have writes \
                  of their own), and copy in those of {}",
-                host(),
+                host_name(),
                 self.folder.storage().display()
             ));
         }
@@ -253,8 +256,8 @@ impl Redis {
         site.stop()?;
         record.has_data = false;
         site.write(&record)?;
-        self.set_aside(site, &files::ALL)?;
-        if self.look.is_running
+        self.set_aside(site, &files::DATA_FILES)?;
+        if self.observed.is_running
             && let Some(release) = &record.current
         {
             site.start(release)?;
@@ -264,22 +267,22 @@ impl Redis {
 
     /// Refuses a new member if a removed service has left data on this host under the other role, and the primary lacks
     /// that data. With `--force`, it only logs where the data is.
-    fn check_former_role(&self, site: &mut Site, step: &ServiceStep, primary: &Extent) -> Result<(), String> {
-        let role = if self.look.is_primary { "replica" } else { "primary" };
-        let other = Folder::new(self.folder.data(), self.folder.service(), role);
+    fn check_former_role(&self, site: &mut MemberSite, step: &ServiceStep, primary: &Extent) -> Result<(), String> {
+        let role = if self.observed.is_primary { "replica" } else { "primary" };
+        let other = MemberFolder::new(self.folder.data(), self.folder.service(), role);
         let storage = other.storage();
         if self.folder.record()?.current.is_some() || other.record()?.prepared.is_some() {
             return Ok(());
         }
 
         let former = Self::read(&other, false)?;
-        if primary.covers(&former.note.extent(&former.look, &former.mark)) {
+        if primary.covers(&former.note.extent(&former.observed, &former.mark)) {
             return Ok(());
         }
 
         let problem = format!(
             "the former {role} on {} has data that the primary lacks, in {}",
-            host(),
+            host_name(),
             storage.display()
         );
         if step.manner.force {
@@ -292,7 +295,7 @@ impl Redis {
     }
 
     /// Moves the named files of the storage into a new folder `set-aside-N`, and logs its path.
-    fn set_aside(&self, site: &mut Site, names: &[&str]) -> Result<(), String> {
+    fn set_aside(&self, site: &mut MemberSite, names: &[&str]) -> Result<(), String> {
         let storage = self.folder.storage();
         let folder = files::set_aside(&storage, names).map_err(cannot("set aside the files in", &storage))?;
         site.say(&format!(

@@ -13,25 +13,27 @@ use std::path::{Path, PathBuf};
 use control::model::patch::Upgrade;
 use control::model::release::Kind;
 
-use super::manager::{Change, Installed, Manager, Package, Planner, Transaction, Wanted};
-use super::needs::Need;
-use crate::steps::kind::Bench;
+use super::manager::{
+    InstalledPackage, Package, PackageChange, PackageManager, Transaction, UndoPlanner, WantedPackages,
+};
+use super::needs::KeptPackage;
+use crate::steps::kind::StepContext;
 use crate::steps::lock;
-use crate::steps::shell::{Mode, tool};
-use relations::Entry;
+use crate::steps::shell::{OutputMode, tool_command};
+use relations::PackageRelations;
 
 /// The lock of a frontend such as apt, which holds it across several runs of dpkg.
 const FRONTEND_LOCK: &str = "var/lib/dpkg/lock-frontend";
 /// The lock of dpkg itself.
-const LOCK: &str = "var/lib/dpkg/lock";
+const DPKG_LOCK: &str = "var/lib/dpkg/lock";
 /// The lock of apt's package lists.
 const LISTS_LOCK: &str = "var/lib/apt/lists/lock";
 
-const CACHE: &str = "var/cache/apt/archives";
+const ARCHIVE_CACHE: &str = "var/cache/apt/archives";
 
 pub(super) struct Apt;
 
-impl Manager for Apt {
+impl PackageManager for Apt {
     fn kind(&self) -> Kind {
         Kind::Apt
     }
@@ -40,19 +42,19 @@ impl Manager for Apt {
         ["apt-get", "dpkg"]
     }
 
-    fn database(&self, _: &mut Bench) -> Result<PathBuf, String> {
-        Ok(database())
+    fn database_path(&self, _: &mut StepContext) -> Result<PathBuf, String> {
+        Ok(database_path())
     }
 
-    fn acquire(&self, context: &mut Bench) -> Result<(), String> {
-        if context.guard.is_none() {
-            let take = || Ok(lock::take(&in_root(FRONTEND_LOCK))?.filter(|_| !lock::is_held(&in_root(LOCK))));
-            context.guard = Some(context.shell.await_lock("dpkg", take)?);
+    fn await_lock(&self, context: &mut StepContext) -> Result<(), String> {
+        if context.package_lock.is_none() {
+            let take = || Ok(lock::try_take(&in_root(FRONTEND_LOCK))?.filter(|_| !lock::is_held(&in_root(DPKG_LOCK))));
+            context.package_lock = Some(context.shell.await_lock("dpkg", take)?);
         }
         Ok(())
     }
 
-    fn spellings(&self, version: &str) -> Vec<String> {
+    fn version_spellings(&self, version: &str) -> Vec<String> {
         vec![version.to_owned()]
     }
 
@@ -61,8 +63,8 @@ impl Manager for Apt {
         format!("{name}_{}_{architecture}.deb", version.replace(':', "%3a"))
     }
 
-    fn inspect(&self, context: &mut Bench, file: &Path) -> Result<Package, String> {
-        let fields = show(context, file, "${Package}\t${Version}\t${Architecture}");
+    fn inspect_file(&self, context: &mut StepContext, file: &Path) -> Result<Package, String> {
+        let fields = query_file(context, file, "${Package}\t${Version}\t${Architecture}");
         let fields = fields.map_err(|error| format!("the file is not a Debian package: {error}"))?;
 
         let mut fields = fields.split('\t');
@@ -70,50 +72,60 @@ impl Manager for Apt {
         Ok(Package::new(next(), next(), next()))
     }
 
-    fn installed(&self, context: &mut Bench, names: &[&str]) -> Result<Vec<Installed>, String> {
-        let text = query(context, "${Package}\t${Version}\t${Architecture}\t${Status}\n", names)?;
-        Ok(text.lines().filter_map(output::installed).collect())
+    fn installed(&self, context: &mut StepContext, names: &[&str]) -> Result<Vec<InstalledPackage>, String> {
+        let text = query_installed(context, "${Package}\t${Version}\t${Architecture}\t${Status}\n", names)?;
+        Ok(text.lines().filter_map(output::parse_installed).collect())
     }
 
-    fn contents(&self, context: &mut Bench, packages: &[&Package]) -> Result<String, String> {
+    fn owned_paths(&self, context: &mut StepContext, packages: &[&Package]) -> Result<String, String> {
         let mut paths = String::new();
         // The packages are listed in small groups, because `Shell` keeps only the end of a long output.
         for group in packages.chunks(20) {
-            let mut list = tool("dpkg-query", &["--listfiles", "--"]);
+            let mut list = tool_command("dpkg-query", &["--listfiles", "--"]);
             paths += &context
                 .shell
-                .ask("dpkg-query", list.args(group.iter().copied().map(qualified)))?;
+                .capture("dpkg-query", list.args(group.iter().copied().map(qualified_name)))?;
         }
         Ok(paths)
     }
 
-    fn refresh(&self, context: &mut Bench) -> Result<(), String> {
+    fn refresh(&self, context: &mut StepContext) -> Result<(), String> {
         context
             .shell
             .await_lock("apt", || Ok((!lock::is_held(&in_root(LISTS_LOCK))).then_some(())))?;
-        let mut update = tool(
+        let mut update = tool_command(
             "apt-get",
             &["update", "--option=quiet=1", "--option=APT::Update::Error-Mode=any"],
         );
-        output::success(context.shell.execute("apt-get update", &mut update, Mode::Shown)?).map(drop)
+        output::check_success(
+            context
+                .shell
+                .execute("apt-get update", &mut update, OutputMode::Logged)?,
+        )
+        .map(drop)
     }
 
-    fn pending(&self, context: &mut Bench) -> Result<Vec<Upgrade>, String> {
-        resolve::pending(context)
+    fn pending_upgrades(&self, context: &mut StepContext) -> Result<Vec<Upgrade>, String> {
+        resolve::pending_upgrades(context)
     }
 
-    fn resolve(&self, context: &mut Bench, wanted: &Wanted, folder: &Path) -> Result<Vec<Change>, String> {
+    fn resolve(
+        &self,
+        context: &mut StepContext,
+        wanted: &WantedPackages,
+        folder: &Path,
+    ) -> Result<Vec<PackageChange>, String> {
         Ok(resolve::fetch(context, wanted, folder)?
             .into_iter()
-            .map(Change::adding)
+            .map(PackageChange::adding)
             .collect())
     }
 
-    fn fetch_installed(&self, context: &mut Bench, packages: &[&Package], folder: &Path) -> Result<(), String> {
+    fn fetch_installed(&self, context: &mut StepContext, packages: &[&Package], folder: &Path) -> Result<(), String> {
         // Returns whether the copy has succeeded. A partial copy is removed.
         let copy_from_cache = |package: &Package| {
             let name = self.file_name(package);
-            fs::copy(in_root(CACHE).join(&name), folder.join(&name))
+            fs::copy(in_root(ARCHIVE_CACHE).join(&name), folder.join(&name))
                 .inspect_err(|_| drop(fs::remove_file(folder.join(&name))))
                 .is_ok()
         };
@@ -126,30 +138,30 @@ impl Manager for Apt {
         resolve::download_available(context, &uncached, folder)
     }
 
-    fn rehearse(&self, context: &mut Bench, transaction: &Transaction) -> Result<(), String> {
+    fn simulate(&self, context: &mut StepContext, transaction: &Transaction) -> Result<(), String> {
         transaction::rehearse(context, transaction)
     }
 
-    fn run(&self, context: &mut Bench, transaction: &Transaction) -> Result<(), String> {
+    fn run(&self, context: &mut StepContext, transaction: &Transaction) -> Result<(), String> {
         transaction::run(context, transaction)
     }
 
-    fn undo(&self, context: &mut Bench, changes: &[Change], plan: &Planner<'_>) -> Result<(), String> {
+    fn undo(&self, context: &mut StepContext, changes: &[PackageChange], plan: &UndoPlanner<'_>) -> Result<(), String> {
         transaction::undo(context, changes, plan)
     }
 
-    fn mark(&self, context: &mut Bench, packages: &[&Package], is_dependency: bool) -> Result<(), String> {
-        let mut mark = tool("apt-mark", &[if is_dependency { "auto" } else { "manual" }, "--"]);
+    fn mark(&self, context: &mut StepContext, packages: &[&Package], is_dependency: bool) -> Result<(), String> {
+        let mut mark = tool_command("apt-mark", &[if is_dependency { "auto" } else { "manual" }, "--"]);
         context
             .shell
-            .ask("apt-mark", mark.args(packages.iter().copied().map(qualified)))
+            .capture("apt-mark", mark.args(packages.iter().copied().map(qualified_name)))
             .map(drop)
     }
 
-    fn requested(&self, context: &mut Bench) -> Option<Vec<String>> {
+    fn requested_packages(&self, context: &mut StepContext) -> Option<Vec<String>> {
         let names = context
             .shell
-            .ask("apt-mark", &mut tool("apt-mark", &["showmanual"]))
+            .capture("apt-mark", &mut tool_command("apt-mark", &["showmanual"]))
             .ok()?;
         Some(
             names
@@ -159,36 +171,42 @@ impl Manager for Apt {
         )
     }
 
-    fn needs(&self, context: &mut Bench, changes: &[&Change], old: &[PathBuf]) -> Result<Vec<Need>, String> {
-        let format = format!("--showformat=${{db:Status-Status}} {}", relations::FORMAT);
+    fn packages_to_keep(
+        &self,
+        context: &mut StepContext,
+        changes: &[&PackageChange],
+        old: &[PathBuf],
+    ) -> Result<Vec<KeptPackage>, String> {
+        let format = format!("--showformat=${{db:Status-Status}} {}", relations::RELATIONS_FORMAT);
         let listing = context
             .shell
-            .ask("dpkg-query", &mut tool("dpkg-query", &["--show", &format]))?;
+            .capture("dpkg-query", &mut tool_command("dpkg-query", &["--show", &format]))?;
         let installed = listing
             .lines()
             .filter_map(|line| line.split_once(' '))
             .filter(|(state, _)| !matches!(*state, "not-installed" | "config-files"));
 
-        let (going, staying): (Vec<_>, Vec<_>) =
-            installed.filter_map(|(_, line)| Entry::parse(line)).partition(|entry| {
+        let (going, staying): (Vec<_>, Vec<_>) = installed
+            .filter_map(|(_, line)| PackageRelations::parse(line))
+            .partition(|entry| {
                 let package = Package::new(entry.name, "", entry.architecture);
                 changes.iter().any(|change| change.new.is_same(&package))
             });
 
         let old = old
             .iter()
-            .map(|file| show(context, file, relations::FORMAT))
+            .map(|file| query_file(context, file, relations::RELATIONS_FORMAT))
             .collect::<Result<String, _>>()?;
-        let coming: Vec<_> = old.lines().filter_map(Entry::parse).collect();
+        let coming: Vec<_> = old.lines().filter_map(PackageRelations::parse).collect();
 
         // Each comparison of versions runs dpkg, so the results are cached. Errors are reported afterwards.
         let mut answers = BTreeMap::new();
-        let needs = relations::needs([&staying, &going, &coming], &mut |comparison| {
-            let mut compare = tool("dpkg", &["--compare-versions"]);
+        let needs = relations::packages_to_keep([&staying, &going, &coming], &mut |comparison| {
+            let mut compare = tool_command("dpkg", &["--compare-versions"]);
             let ask = || {
                 context
                     .shell
-                    .execute("dpkg", compare.args(comparison), Mode::Asked)
+                    .execute("dpkg", compare.args(comparison), OutputMode::Captured)
                     .map(|ended| ended.status.success())
             };
             *answers.entry(comparison.join(" ")).or_insert_with(ask) == Ok(true)
@@ -211,33 +229,35 @@ fn in_root(path: &str) -> PathBuf {
 }
 
 /// Returns the path of dpkg's list of installed packages.
-pub(super) fn database() -> PathBuf {
+pub(super) fn database_path() -> PathBuf {
     in_root("var/lib/dpkg/status")
 }
 
 /// Returns fields of the known packages with these names, in a format of `dpkg-query`. Without names, it lists all
 /// packages.
-fn query(context: &mut Bench, format: &str, names: &[&str]) -> Result<String, String> {
-    let mut query = tool("dpkg-query", &["--show", "--showformat", format, "--"]);
-    let ended = context.shell.execute("dpkg-query", query.args(names), Mode::Asked)?;
+fn query_installed(context: &mut StepContext, format: &str, names: &[&str]) -> Result<String, String> {
+    let mut query = tool_command("dpkg-query", &["--show", "--showformat", format, "--"]);
+    let ended = context
+        .shell
+        .execute("dpkg-query", query.args(names), OutputMode::Captured)?;
     // The exit code 1 only says that one of the packages is unknown.
     if ended.status.code() == Some(1) {
-        Ok(ended.out)
+        Ok(ended.stdout)
     } else {
-        ended.success("dpkg-query")
+        ended.into_result("dpkg-query")
     }
 }
 
 /// Returns fields of a package file, in a format of `dpkg-deb`.
-fn show(context: &mut Bench, file: &Path, format: &str) -> Result<String, String> {
-    context.shell.ask(
+fn query_file(context: &mut StepContext, file: &Path, format: &str) -> Result<String, String> {
+    context.shell.capture(
         "dpkg-deb",
-        tool("dpkg-deb", &["--show", "--showformat", format]).arg(file),
+        tool_command("dpkg-deb", &["--show", "--showformat", format]).arg(file),
     )
 }
 
 /// Returns a package's name as `name:architecture`, or only the name if it has no specific architecture.
-fn qualified(package: &Package) -> String {
+fn qualified_name(package: &Package) -> String {
     match &*package.architecture {
         "all" | "" => package.name.clone(),
         architecture => format!("{}:{architecture}", package.name),

@@ -3,13 +3,13 @@
 
 use std::collections::BTreeMap;
 
-use crate::steps::packages::manager::{Installed, Package};
-use crate::steps::shell::Ended;
+use crate::steps::packages::manager::{InstalledPackage, Package};
+use crate::steps::shell::CommandOutput;
 
 /// The transaction that `apt-get --simulate` has printed.
 #[derive(Debug, Default)]
 pub(super) struct Simulation {
-    pub(super) installed: Vec<Unpacked>,
+    pub(super) installed: Vec<PlannedInstall>,
     pub(super) removed: Vec<String>,
     /// The upgrades that apt leaves out, as `--verbose-versions` lists them: the name, the installed version and the
     /// new version.
@@ -18,17 +18,17 @@ pub(super) struct Simulation {
 
 /// A package that a simulated transaction installs.
 #[derive(Debug)]
-pub(super) struct Unpacked {
+pub(super) struct PlannedInstall {
     pub(super) package: Package,
     /// The version that it replaces, if one is installed.
-    pub(super) old: Option<String>,
+    pub(super) old_version: Option<String>,
     /// True if a security suite has this version.
     pub(super) is_security: bool,
 }
 
 /// The versions of a package, as `apt-cache policy` lists them.
 #[derive(Debug, Default, PartialEq)]
-pub(super) struct Policy {
+pub(super) struct PackagePolicy {
     /// The versions that a repository offers.
     pub(super) available: Vec<String>,
     /// True if a security suite has a version that is newer than the installed one.
@@ -37,10 +37,10 @@ pub(super) struct Policy {
 
 /// Parses a line of `dpkg-query` with the name, version, architecture and status, separated by tabs. Returns `None` if
 /// the package is not installed.
-pub(super) fn installed(line: &str) -> Option<Installed> {
+pub(super) fn parse_installed(line: &str) -> Option<InstalledPackage> {
     let [name, version, architecture, status] = line.split('\t').collect::<Vec<_>>().try_into().ok()?;
     let [selection, flag, state] = status.split(' ').collect::<Vec<_>>().try_into().ok()?;
-    (!matches!(state, "not-installed" | "config-files")).then(|| Installed {
+    (!matches!(state, "not-installed" | "config-files")).then(|| InstalledPackage {
         package: Package::new(name, version, architecture),
         is_complete: flag == "ok" && matches!(state, "installed" | "triggers-awaited" | "triggers-pending"),
         is_held: selection == "hold",
@@ -48,12 +48,13 @@ pub(super) fn installed(line: &str) -> Option<Installed> {
 }
 
 /// Parses the output of `apt-get --simulate`.
-pub(super) fn simulation(text: &str) -> Result<Simulation, String> {
+pub(super) fn parse_simulation(text: &str) -> Result<Simulation, String> {
     let mut simulation = Simulation::default();
     for line in text.lines() {
         match line.split(' ').collect::<Vec<_>>()[..] {
             ["Inst", name, ..] => {
-                let unpacked = unpacked(name, line).ok_or_else(|| format!("cannot read apt's line {line:?}"))?;
+                let unpacked =
+                    parse_install_line(name, line).ok_or_else(|| format!("cannot read apt's line {line:?}"))?;
                 simulation.installed.push(unpacked);
             }
             ["Remv" | "Purg", name, ..] => simulation.removed.push(name.to_owned()),
@@ -76,7 +77,7 @@ pub(super) fn simulation(text: &str) -> Result<Simulation, String> {
 }
 
 /// Parses a line such as `Inst web [1.0] (2.0 Debian:12/stable [amd64])`.
-fn unpacked(name: &str, line: &str) -> Option<Unpacked> {
+fn parse_install_line(name: &str, line: &str) -> Option<PlannedInstall> {
     let (before, after) = line.split_once('(')?;
     let (version, rest) = after.split_once(' ')?;
     let (origins, architecture) = rest.split_once("])")?.0.rsplit_once('[')?;
@@ -85,17 +86,17 @@ fn unpacked(name: &str, line: &str) -> Option<Unpacked> {
         .and_then(|(_, rest)| rest.split_once(']'))
         .map(|(old, _)| old.to_owned());
     let package = Package::new(name.split(':').next()?, version, architecture);
-    Some(Unpacked {
+    Some(PlannedInstall {
         package,
-        old,
+        old_version: old,
         is_security: origins.to_lowercase().contains("-security"),
     })
 }
 
 /// Parses the output of `apt-cache policy`. The keys are the names that apt prints, which include the architecture only
 /// if it is a foreign one.
-pub(super) fn policies(text: &str) -> BTreeMap<&str, Policy> {
-    let mut policies: BTreeMap<&str, Policy> = BTreeMap::new();
+pub(super) fn parse_policies(text: &str) -> BTreeMap<&str, PackagePolicy> {
+    let mut policies: BTreeMap<&str, PackagePolicy> = BTreeMap::new();
     // apt lists the newest version first, so each version before the installed one (marked `***`) is newer.
     let mut name = "";
     let mut version = "";
@@ -118,8 +119,8 @@ pub(super) fn policies(text: &str) -> BTreeMap<&str, Policy> {
 
 /// Returns the output of apt or dpkg if the command has succeeded, and otherwise its first error. The last line of a
 /// failed command is only a summary, and does not give the cause.
-pub(super) fn success(ended: Ended) -> Result<String, String> {
-    let text = format!("{}\n{}", ended.out, ended.error);
+pub(super) fn check_success(ended: CommandOutput) -> Result<String, String> {
+    let text = format!("{}\n{}", ended.stdout, ended.stderr);
     let cause = first_error(&text).or_else(|| unmet_dependency(&text));
     let cause = cause.or_else(|| {
         Some(format!(
@@ -127,7 +128,7 @@ pub(super) fn success(ended: Ended) -> Result<String, String> {
             text.lines().find_map(|line| line.strip_prefix("E: "))?
         ))
     });
-    ended.success("apt").map_err(|error| cause.unwrap_or(error))
+    ended.into_result("apt").map_err(|error| cause.unwrap_or(error))
 }
 
 /// Returns dpkg's first error, joined with the indented line that gives its cause.
@@ -162,11 +163,11 @@ mod tests {
             Inst web-data (1:2.0~rc1 local-deb [all]) [web:amd64 ]\n\
             Inst web [1.0] (2.0 example (old) [amd64])\nRemv mail [1.0]\n";
 
-        let Simulation { installed, removed, kept_back } = simulation(text).unwrap();
+        let Simulation { installed, removed, kept_back } = parse_simulation(text).unwrap();
         let found = Vec::from_iter(
             installed
                 .iter()
-                .map(|it| (it.package.clone(), it.old.as_deref(), it.is_security)),
+                .map(|it| (it.package.clone(), it.old_version.as_deref(), it.is_security)),
         );
         let expected = [
             (Package::new("libc6", "2.36-9+u4", "i386"), Some("2.36-9"), true),
@@ -189,15 +190,16 @@ mod tests {
 
         let available = vec!["3".to_owned(), "2".to_owned()];
         assert_eq!(
-            policies(&table("    ", " ***"))["web"],
-            Policy { available, has_security_update: true }
+            parse_policies(&table("    ", " ***"))["web"],
+            PackagePolicy { available, has_security_update: true }
         );
-        assert!(!policies(&table(" ***", "    "))["web"].has_security_update);
+        assert!(!parse_policies(&table(" ***", "    "))["web"].has_security_update);
     }
 
     #[test]
     fn states_and_errors_of_dpkg_are_read() {
-        let state = |status| installed(&format!("web\t1.0\tall\t{status}")).map(|it| (it.is_complete, it.is_held));
+        let state =
+            |status| parse_installed(&format!("web\t1.0\tall\t{status}")).map(|it| (it.is_complete, it.is_held));
         assert_eq!(state("hold ok installed"), Some((true, true)));
         assert_eq!(state("install ok half-configured"), Some((false, false)));
         assert_eq!(state("install reinstreq half-installed"), Some((false, false)));

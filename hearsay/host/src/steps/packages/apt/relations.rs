@@ -1,18 +1,18 @@
 //! Finds the dependencies and conflicts between Debian packages that the rollback of an update would violate. Hearsay
 //! checks them itself, because dpkg does not check the relations of other packages when it downgrades a package.
 
-use crate::steps::packages::needs::Need;
+use crate::steps::packages::needs::KeptPackage;
 
-/// The format in which dpkg prints an [`Entry`].
-pub(super) const FORMAT: &str = "${Package}\t${Version}\t${Architecture}\t${Multi-Arch}\t${Provides}\t\
+/// The format in which dpkg prints an [`PackageRelations`].
+pub(super) const RELATIONS_FORMAT: &str = "${Package}\t${Version}\t${Architecture}\t${Multi-Arch}\t${Provides}\t\
                                  ${Pre-Depends},${Depends}\t${Breaks},${Conflicts}\n";
 
 /// A function that evaluates `[version, operator, version]`, with an operator such as `>=`.
-pub(super) type Compare<'a> = dyn FnMut([&str; 3]) -> bool + 'a;
+pub(super) type CompareVersions<'a> = dyn FnMut([&str; 3]) -> bool + 'a;
 
 /// A package with its relations.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Entry<'a> {
+pub(super) struct PackageRelations<'a> {
     pub(super) name: &'a str,
     version: &'a str,
     pub(super) architecture: &'a str,
@@ -30,7 +30,7 @@ fn clauses(list: &str) -> impl Iterator<Item = &str> {
 }
 
 /// Splits a relation such as `perl:any (>= 5.36)` into the name, and the operator and version if it has them.
-fn split(relation: &str) -> (&str, Option<(&str, &str)>) {
+fn parse_relation(relation: &str) -> (&str, Option<(&str, &str)>) {
     let (name, constraint) = relation.trim().split_once(" (").unwrap_or((relation.trim(), ""));
     (
         name.split(':').next().unwrap_or(name),
@@ -38,7 +38,7 @@ fn split(relation: &str) -> (&str, Option<(&str, &str)>) {
     )
 }
 
-impl<'a> Entry<'a> {
+impl<'a> PackageRelations<'a> {
     pub(super) fn parse(line: &'a str) -> Option<Self> {
         let [name, version, architecture, multi_arch, provides, depends, breaks] =
             line.split('\t').collect::<Vec<_>>().try_into().ok()?;
@@ -54,10 +54,10 @@ impl<'a> Entry<'a> {
     }
 
     /// Returns whether this package is, or provides, one of a clause's alternatives.
-    fn matches(&self, clause: &str, compare: &mut Compare<'_>) -> bool {
-        clause.split('|').map(split).any(|(wanted, constraint)| {
+    fn matches(&self, clause: &str, compare: &mut CompareVersions<'_>) -> bool {
+        clause.split('|').map(parse_relation).any(|(wanted, constraint)| {
             let provided = clauses(self.provides)
-                .map(split)
+                .map(parse_relation)
                 .map(|(name, exact)| (name, exact.map(|(_, version)| version)));
             let mut versions = provided
                 .chain([(self.name, Some(self.version))])
@@ -70,14 +70,14 @@ impl<'a> Entry<'a> {
     }
 
     /// Returns whether this package satisfies a dependency clause of `dependent`, with a suitable architecture.
-    fn serves(&self, dependent: &Self, clause: &str, compare: &mut Compare<'_>) -> bool {
+    fn satisfies(&self, dependent: &Self, clause: &str, compare: &mut CompareVersions<'_>) -> bool {
         let has_same_architecture =
             [dependent.architecture, "all"].contains(&self.architecture) || dependent.architecture == "all";
         (has_same_architecture || matches!(self.multi_arch, "foreign" | "allowed")) && self.matches(clause, compare)
     }
 
     /// Returns whether this package breaks or conflicts with another.
-    fn excludes(&self, other: &Self, compare: &mut Compare<'_>) -> bool {
+    fn conflicts_with(&self, other: &Self, compare: &mut CompareVersions<'_>) -> bool {
         // All installed architectures of a package must have the same version.
         if self.name == other.name {
             return self.version != other.version;
@@ -88,16 +88,22 @@ impl<'a> Entry<'a> {
 
 /// Returns the packages that must be kept because something would break if the installed packages `going` were replaced
 /// by the old versions `coming`. `staying` are all other installed packages.
-pub(super) fn needs([staying, going, coming]: [&[Entry<'_>]; 3], compare: &mut Compare<'_>) -> Vec<Need> {
+pub(super) fn packages_to_keep(
+    [staying, going, coming]: [&[PackageRelations<'_>]; 3],
+    compare: &mut CompareVersions<'_>,
+) -> Vec<KeptPackage> {
     let mut needs = Vec::new();
-    let mut keep = |entry: &Entry<'_>, reason| needs.push(Need { package: entry.name.to_owned(), reason });
+    let mut keep =
+        |entry: &PackageRelations<'_>, reason| needs.push(KeptPackage { package: entry.name.to_owned(), reason });
     let after_rollback = || coming.iter().chain(staying);
 
     // A package that stays must not lose a dependency.
     for dependent in staying {
         for clause in clauses(dependent.depends) {
-            if let Some(needed) = going.iter().find(|package| package.serves(dependent, clause, compare))
-                && !after_rollback().any(|package| package.serves(dependent, clause, compare))
+            if let Some(needed) = going
+                .iter()
+                .find(|package| package.satisfies(dependent, clause, compare))
+                && !after_rollback().any(|package| package.satisfies(dependent, clause, compare))
             {
                 keep(needed, format!("{} needs {clause}", dependent.name));
             }
@@ -106,14 +112,14 @@ pub(super) fn needs([staying, going, coming]: [&[Entry<'_>]; 3], compare: &mut C
 
     // An old version must find its dependencies, and must not conflict with a package that stays.
     for old in coming {
-        for clause in
-            clauses(old.depends).filter(|clause| !after_rollback().any(|package| package.serves(old, clause, compare)))
+        for clause in clauses(old.depends)
+            .filter(|clause| !after_rollback().any(|package| package.satisfies(old, clause, compare)))
         {
             keep(old, format!("{} {} needs {clause}", old.name, old.version));
         }
         for other in staying
             .iter()
-            .filter(|package| package.excludes(old, compare) || old.excludes(package, compare))
+            .filter(|package| package.conflicts_with(old, compare) || old.conflicts_with(package, compare))
         {
             keep(
                 old,
@@ -128,11 +134,11 @@ pub(super) fn needs([staying, going, coming]: [&[Entry<'_>]; 3], compare: &mut C
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::steps::packages::manager::{Change, Package};
-    use crate::steps::packages::needs::choose;
+    use crate::steps::packages::manager::{Package, PackageChange};
+    use crate::steps::packages::needs::split_undoable;
 
-    fn entry<'a>(name: &'a str, version: &'a str, depends: &'a str) -> Entry<'a> {
-        Entry {
+    fn entry<'a>(name: &'a str, version: &'a str, depends: &'a str) -> PackageRelations<'a> {
+        PackageRelations {
             name,
             version,
             architecture: "amd64",
@@ -144,25 +150,30 @@ mod tests {
     }
 
     /// Returns the packages that a rollback of `client` undoes after the package `later` was installed.
-    fn undone(later: Entry<'_>) -> Result<String, String> {
+    fn undone_packages(later: PackageRelations<'_>) -> Result<String, String> {
         let new = [
             entry("client", "2", "readline, perl"),
             entry("readline", "2", "common"),
             entry("common", "2", ""),
-            Entry {
+            PackageRelations {
                 provides: "digest (= 6)",
                 ..entry("perl", "2", "base (= 2)")
             },
             entry("base", "2", ""),
         ];
         let old = [entry("base", "1", "")];
-        let changes = new.map(|package| Change::adding(Package::new(package.name, "2", "all")));
+        let changes = new.map(|package| PackageChange::adding(Package::new(package.name, "2", "all")));
 
-        let (undone, _) = choose("client", changes.iter().collect(), |undone| {
-            let is_undone = |package: &Entry<'_>| undone.iter().any(|change| change.new.name == package.name);
+        let (undone, _) = split_undoable("client", changes.iter().collect(), |undone| {
+            let is_undone =
+                |package: &PackageRelations<'_>| undone.iter().any(|change| change.new.name == package.name);
             let (going, staying): (Vec<_>, Vec<_>) = new.into_iter().chain([later]).partition(is_undone);
             let coming: Vec<_> = old.into_iter().filter(is_undone).collect();
-            Ok(needs([&staying, &going, &coming], &mut |[a, operator, b]| {
+            Ok(packages_to_keep([&staying, &going, &coming], &mut |[
+                a,
+                operator,
+                b,
+            ]| {
                 if operator == "<<" { a < b } else { a >= b }
             }))
         })?;
@@ -176,7 +187,7 @@ mod tests {
 
     #[test]
     fn a_rollback_keeps_what_later_packages_need() {
-        let needing = |depends| undone(entry("later", "1", depends));
+        let needing = |depends| undone_packages(entry("later", "1", depends));
         assert_eq!(
             needing("readline | base, missing").unwrap(),
             "client readline common perl base"
@@ -185,8 +196,8 @@ mod tests {
         assert_eq!(needing("perl:any").unwrap(), "client readline common");
         assert_eq!(needing("digest (>= 5)").unwrap(), "client readline common");
 
-        let breaking = Entry { breaks: "base (<< 2),", ..entry("later", "1", "") };
-        assert_eq!(undone(breaking).unwrap(), "client readline common perl");
+        let breaking = PackageRelations { breaks: "base (<< 2),", ..entry("later", "1", "") };
+        assert_eq!(undone_packages(breaking).unwrap(), "client readline common perl");
 
         assert!(needing("client").unwrap_err().contains("since later needs client"));
     }

@@ -9,16 +9,16 @@ use std::path::Path;
 use control::model::patch::Upgrade;
 use rustix::fs::statvfs;
 
-use super::output::{self, Policy, Simulation};
-use super::{Apt, in_root, qualified, query, show};
+use super::output::{self, PackagePolicy, Simulation};
+use super::{Apt, in_root, qualified_name, query_file, query_installed};
 use crate::steps::cannot;
-use crate::steps::kind::Bench;
-use crate::steps::packages::manager::{Manager as _, Package, Wanted, would_remove};
-use crate::steps::shell::{Mode, tool};
+use crate::steps::kind::StepContext;
+use crate::steps::packages::manager::{Package, PackageManager as _, WantedPackages, removal_error};
+use crate::steps::shell::{OutputMode, tool_command};
 
 /// The options for every transaction. They override a host's settings that would hide apt's plan, or make apt remove or
 /// purge more packages.
-pub(super) const OPTIONS: [&str; 4] = [
+pub(super) const COMMON_OPTIONS: [&str; 4] = [
     "--yes",
     "--option=quiet=1",
     "--option=APT::Get::AutomaticRemove=false",
@@ -26,24 +26,26 @@ pub(super) const OPTIONS: [&str; 4] = [
 ];
 
 /// Lets apt offer the upgrades that a distribution is still phasing in.
-const WITH_PHASED: &str = "--option=APT::Get::Always-Include-Phased-Updates=true";
+const INCLUDE_PHASED_OPTION: &str = "--option=APT::Get::Always-Include-Phased-Updates=true";
 
-fn simulate_upgrade(context: &mut Bench, more_options: &[&str]) -> Result<Simulation, String> {
-    let mut upgrade = tool(
+fn simulate_upgrade(context: &mut StepContext, more_options: &[&str]) -> Result<Simulation, String> {
+    let mut upgrade = tool_command(
         "apt-get",
         &["upgrade", "--simulate", "--with-new-pkgs", "--verbose-versions"],
     );
-    let ended = context
-        .shell
-        .execute("apt-get", upgrade.args(OPTIONS).args(more_options), Mode::Asked)?;
-    output::simulation(&output::success(ended)?)
+    let ended = context.shell.execute(
+        "apt-get",
+        upgrade.args(COMMON_OPTIONS).args(more_options),
+        OutputMode::Captured,
+    )?;
+    output::parse_simulation(&output::check_success(ended)?)
 }
 
 /// Returns the upgrades that the repositories offer, including those that are kept back or still being phased in.
-pub(super) fn pending(context: &mut Bench) -> Result<Vec<Upgrade>, String> {
+pub(super) fn pending_upgrades(context: &mut StepContext) -> Result<Vec<Upgrade>, String> {
     // Depending on its version, apt lists phased upgrades as kept back, under a heading of their own, or not at all.
     // Comparing a simulation that includes them with one that does not finds them with every version.
-    let Simulation { installed, kept_back, .. } = simulate_upgrade(context, &[WITH_PHASED])?;
+    let Simulation { installed, kept_back, .. } = simulate_upgrade(context, &[INCLUDE_PHASED_OPTION])?;
     let released = if installed.is_empty() {
         Vec::new()
     } else {
@@ -51,12 +53,12 @@ pub(super) fn pending(context: &mut Bench) -> Result<Vec<Upgrade>, String> {
     };
 
     let mut pending = Vec::new();
-    for found in installed.iter().filter(|found| found.old.is_some()) {
+    for found in installed.iter().filter(|found| found.old_version.is_some()) {
         // Until this host's turn comes, an older upgrade of the same package may be released to it.
         let released_upgrade = released.iter().find(|other| other.package.is_same(&found.package));
         let found = released_upgrade.unwrap_or(found);
 
-        let mut upgrade = found.package.upgrade(found.old.as_deref());
+        let mut upgrade = found.package.upgrade_from(found.old_version.as_deref());
         upgrade.security = found.is_security;
         upgrade.phased = released_upgrade.is_none();
         pending.push((upgrade, found.package.clone()));
@@ -70,11 +72,11 @@ pub(super) fn pending(context: &mut Bench) -> Result<Vec<Upgrade>, String> {
     };
     for found in present {
         let is_same_package =
-            |[name, ..]: &&[String; 3]| *name == found.package.name || *name == qualified(&found.package);
+            |[name, ..]: &&[String; 3]| *name == found.package.name || *name == qualified_name(&found.package);
         let Some([_, old, new]) = kept_back.iter().find(is_same_package) else {
             continue;
         };
-        let mut upgrade = Package { version: new.clone(), ..found.package.clone() }.upgrade(Some(old));
+        let mut upgrade = Package { version: new.clone(), ..found.package.clone() }.upgrade_from(Some(old));
         upgrade.kept_back = true;
         pending.push((upgrade, found.package));
     }
@@ -86,7 +88,7 @@ pub(super) fn pending(context: &mut Bench) -> Result<Vec<Upgrade>, String> {
             .filter(|(upgrade, _)| !upgrade.security)
             .map(|(_, package)| package.clone()),
     );
-    let with_security_fix = with_policy(context, &Vec::from_iter(&non_security), |_, policy| {
+    let with_security_fix = filter_by_policy(context, &Vec::from_iter(&non_security), |_, policy| {
         policy.has_security_update
     })?;
     for (upgrade, package) in &mut pending {
@@ -98,24 +100,24 @@ pub(super) fn pending(context: &mut Bench) -> Result<Vec<Upgrade>, String> {
 }
 
 /// Returns the packages whose entry in `apt-cache policy` passes a test.
-fn with_policy<'a>(
-    context: &mut Bench,
+fn filter_by_policy<'a>(
+    context: &mut StepContext,
     packages: &[&'a Package],
-    test: impl Fn(&Package, &Policy) -> bool,
+    test: impl Fn(&Package, &PackagePolicy) -> bool,
 ) -> Result<Vec<&'a Package>, String> {
     if packages.is_empty() {
         return Ok(Vec::new());
     }
 
-    let mut policy = tool("apt-cache", &["policy", "--"]);
+    let mut policy = tool_command("apt-cache", &["policy", "--"]);
     let text = context
         .shell
-        .ask("apt-cache", policy.args(packages.iter().copied().map(qualified)))?;
-    let policies = output::policies(&text);
+        .capture("apt-cache", policy.args(packages.iter().copied().map(qualified_name)))?;
+    let policies = output::parse_policies(&text);
 
     let policy = |package: &Package| {
         policies
-            .get(&*qualified(package))
+            .get(&*qualified_name(package))
             .or_else(|| policies.get(&*package.name))
     };
     Ok(packages
@@ -127,14 +129,14 @@ fn with_policy<'a>(
 
 /// Downloads the wanted packages and their missing dependencies into a folder, and returns them all. If apt cannot
 /// resolve a pinned version, it tries again with the other packages of the same source pinned too.
-pub(super) fn fetch(context: &mut Bench, wanted: &Wanted, folder: &Path) -> Result<Vec<Package>, String> {
-    let packages = match simulate(context, wanted, None) {
+pub(super) fn fetch(context: &mut StepContext, wanted: &WantedPackages, folder: &Path) -> Result<Vec<Package>, String> {
+    let packages = match simulate_install(context, wanted, None) {
         Err(error) if !wanted.pinned.is_empty() => {
             let preferences = folder.with_file_name("preferences");
-            let pins = pin_sources(context, wanted).map_err(|_| &error)?;
+            let pins = sibling_pins(context, wanted).map_err(|_| &error)?;
             let host_preferences = fs::read_to_string(in_root("etc/apt/preferences")).unwrap_or_default();
             fs::write(&preferences, pins + &host_preferences).map_err(cannot("write", &preferences))?;
-            simulate(context, wanted, Some(&preferences))?
+            simulate_install(context, wanted, Some(&preferences))?
         }
         packages => packages?,
     };
@@ -142,13 +144,17 @@ pub(super) fn fetch(context: &mut Bench, wanted: &Wanted, folder: &Path) -> Resu
     let file = |package| folder.join(Apt.file_name(package));
     let missing = Vec::from_iter(packages.iter().filter(|package| !file(package).exists()));
     download(context, &missing, folder)?;
-    check_room(context, &packages, folder)?;
+    check_disk_space(context, &packages, folder)?;
     Ok(packages)
 }
 
 /// Returns the packages that apt would install for the wanted ones. `preferences` replaces the host's file of pins.
 /// Fails if apt would remove a package.
-fn simulate(context: &mut Bench, wanted: &Wanted, preferences: Option<&Path>) -> Result<Vec<Package>, String> {
+fn simulate_install(
+    context: &mut StepContext,
+    wanted: &WantedPackages,
+    preferences: Option<&Path>,
+) -> Result<Vec<Package>, String> {
     // Held packages are allowed here, because the caller refuses them with a clearer message.
     let options = [
         "install",
@@ -157,37 +163,38 @@ fn simulate(context: &mut Bench, wanted: &Wanted, preferences: Option<&Path>) ->
         "--allow-downgrades",
         "--allow-change-held-packages",
     ];
-    let mut simulate = tool("apt-get", &options);
+    let mut simulate = tool_command("apt-get", &options);
     if let Some(file) = preferences {
         let mut option = OsString::from("--option=Dir::Etc::Preferences=");
         option.push(file);
         simulate.arg(option);
     }
 
-    simulate.args(OPTIONS).arg("--");
+    simulate.args(COMMON_OPTIONS).arg("--");
     match &wanted.file {
         Some(file) => simulate.arg(file),
-        None => simulate.args(wanted.pinned.iter().chain(&wanted.offered).map(spec)),
+        None => simulate.args(wanted.pinned.iter().chain(&wanted.offered).map(package_spec)),
     };
 
-    let ended = context.shell.execute("apt-get", &mut simulate, Mode::Asked)?;
-    let Simulation { installed, removed, .. } = output::simulation(&output::success(ended)?)?;
+    let ended = context.shell.execute("apt-get", &mut simulate, OutputMode::Captured)?;
+    let Simulation { installed, removed, .. } = output::parse_simulation(&output::check_success(ended)?)?;
     if let Some(name) = removed.first() {
-        return Err(would_remove(name));
+        return Err(removal_error(name));
     }
     Ok(installed.into_iter().map(|found| found.package).collect())
 }
 
 /// Returns apt preferences that pin the siblings of each pinned package (the packages built from the same source) to
 /// its version. apt then changes the siblings too where that is needed.
-fn pin_sources(context: &mut Bench, wanted: &Wanted) -> Result<String, String> {
+fn sibling_pins(context: &mut StepContext, wanted: &WantedPackages) -> Result<String, String> {
     let mut pins = String::new();
     for package in &wanted.pinned {
         let fields = match &wanted.file {
-            Some(file) => show(context, file, "Source: ${Source}\n")?,
-            None => context
-                .shell
-                .ask("apt-cache", &mut tool("apt-cache", &["show", "--", &spec(package)]))?,
+            Some(file) => query_file(context, file, "Source: ${Source}\n")?,
+            None => context.shell.capture(
+                "apt-cache",
+                &mut tool_command("apt-cache", &["show", "--", &package_spec(package)]),
+            )?,
         };
         let source = fields
             .lines()
@@ -212,14 +219,15 @@ fn pin_sources(context: &mut Bench, wanted: &Wanted) -> Result<String, String> {
 }
 
 /// Fails unless `/usr` has room for the growth of all packages, and for the largest package beside its old version.
-fn check_room(context: &mut Bench, packages: &[Package], folder: &Path) -> Result<(), String> {
+fn check_disk_space(context: &mut StepContext, packages: &[Package], folder: &Path) -> Result<(), String> {
     let number = |text: &str| text.trim().parse::<u64>().unwrap_or(0);
-    let size =
-        |package| show(context, &folder.join(Apt.file_name(package)), "${Installed-Size}").map(|text| number(&text));
+    let size = |package| {
+        query_file(context, &folder.join(Apt.file_name(package)), "${Installed-Size}").map(|text| number(&text))
+    };
     let sizes = packages.iter().map(size).collect::<Result<Vec<_>, _>>()?;
 
     let names = Vec::from_iter(packages.iter().map(|package| &*package.name));
-    let listing = query(context, "${db:Status-Status} ${Installed-Size}\n", &names)?;
+    let listing = query_installed(context, "${db:Status-Status} ${Installed-Size}\n", &names)?;
     let old_size: u64 = listing
         .lines()
         .filter_map(|line| line.strip_prefix("installed "))
@@ -241,27 +249,31 @@ fn check_room(context: &mut Bench, packages: &[Package], folder: &Path) -> Resul
 
 /// Downloads those of the packages that a repository has. The others are filtered out first, because apt downloads
 /// nothing if it does not know one of the packages.
-pub(super) fn download_available(context: &mut Bench, packages: &[&Package], folder: &Path) -> Result<(), String> {
-    let available = with_policy(context, packages, |package, policy| {
+pub(super) fn download_available(
+    context: &mut StepContext,
+    packages: &[&Package],
+    folder: &Path,
+) -> Result<(), String> {
+    let available = filter_by_policy(context, packages, |package, policy| {
         policy.available.contains(&package.version)
     })?;
     download(context, &available, folder)
 }
 
-fn download(context: &mut Bench, packages: &[&Package], folder: &Path) -> Result<(), String> {
+fn download(context: &mut StepContext, packages: &[&Package], folder: &Path) -> Result<(), String> {
     if packages.is_empty() {
         return Ok(());
     }
 
-    let specs = Vec::from_iter(packages.iter().copied().map(spec));
-    context.shell.say(&format!("downloading {}", specs.join(" ")));
-    let mut download = tool("apt-get", &["download", "--"]);
+    let specs = Vec::from_iter(packages.iter().copied().map(package_spec));
+    context.shell.log(&format!("downloading {}", specs.join(" ")));
+    let mut download = tool_command("apt-get", &["download", "--"]);
     let ended = context.shell.execute(
         "apt-get download",
         download.args(specs).current_dir(folder),
-        Mode::Asked,
+        OutputMode::Captured,
     );
-    let downloaded = ended.and_then(output::success);
+    let downloaded = ended.and_then(output::check_success);
 
     if downloaded.is_err() {
         // apt writes each file under its final name, so a partial file would later pass as complete.
@@ -273,6 +285,6 @@ fn download(context: &mut Bench, packages: &[&Package], folder: &Path) -> Result
 }
 
 /// Returns a package as `name:architecture=version`, the form that apt takes on its command line.
-fn spec(package: &Package) -> String {
-    format!("{}={}", qualified(package), package.version)
+fn package_spec(package: &Package) -> String {
+    format!("{}={}", qualified_name(package), package.version)
 }

@@ -4,14 +4,16 @@
 use std::fs;
 use std::process::Command;
 
-use super::resolve::OPTIONS;
-use super::{Apt, in_root, output, qualified};
-use crate::steps::kind::Bench;
-use crate::steps::packages::manager::{Change, Manager as _, Package, Planner, Transaction, would_remove};
-use crate::steps::shell::{Mode, tool};
+use super::resolve::COMMON_OPTIONS;
+use super::{Apt, in_root, output, qualified_name};
+use crate::steps::kind::StepContext;
+use crate::steps::packages::manager::{
+    Package, PackageChange, PackageManager as _, Transaction, UndoPlanner, removal_error,
+};
+use crate::steps::shell::{OutputMode, tool_command};
 
 /// Settings with which apt knows only the installed packages and the given files, and leaves its caches alone.
-const OFFLINE: [&str; 10] = [
+const OFFLINE_SETTINGS: [&str; 10] = [
     "Dir::Etc::SourceList=/dev/null",
     "Dir::Etc::SourceParts=/dev/null",
     "Dir::Cache::pkgcache=",
@@ -25,13 +27,13 @@ const OFFLINE: [&str; 10] = [
     "Dpkg::Options::=--force-confold",
 ];
 
-fn command(transaction: &Transaction, options: &[&str]) -> Command {
-    let mut apt = tool(
+fn install_command(transaction: &Transaction, options: &[&str]) -> Command {
+    let mut apt = tool_command(
         "apt-get",
         &["install", "--mark-auto", "--reinstall", "--allow-downgrades"],
     );
-    apt.args(OPTIONS)
-        .args(OFFLINE.map(|setting| format!("--option={setting}")))
+    apt.args(COMMON_OPTIONS)
+        .args(OFFLINE_SETTINGS.map(|setting| format!("--option={setting}")))
         .args(options);
     // Removing an essential package is allowed, because only packages that the update has added are ever removed.
     if !transaction.removed.is_empty() {
@@ -39,25 +41,27 @@ fn command(transaction: &Transaction, options: &[&str]) -> Command {
     }
     apt.arg("--")
         .args(transaction.files())
-        .args(transaction.removed.iter().map(|package| qualified(package) + "-"));
+        .args(transaction.removed.iter().map(|package| qualified_name(package) + "-"));
     apt
 }
 
 /// Simulates a transaction, and fails if apt would remove an unexpected package or leave out a planned one.
-pub(super) fn rehearse(context: &mut Bench, transaction: &Transaction) -> Result<(), String> {
-    let ended = context
-        .shell
-        .execute("apt-get", &mut command(transaction, &["--simulate"]), Mode::Asked)?;
-    let simulation = output::simulation(&output::success(ended)?)?;
+pub(super) fn rehearse(context: &mut StepContext, transaction: &Transaction) -> Result<(), String> {
+    let ended = context.shell.execute(
+        "apt-get",
+        &mut install_command(transaction, &["--simulate"]),
+        OutputMode::Captured,
+    )?;
+    let simulation = output::parse_simulation(&output::check_success(ended)?)?;
 
     let is_planned = |name: &&String| {
         transaction
             .removed
             .iter()
-            .any(|package| package.name == **name || qualified(package) == **name)
+            .any(|package| package.name == **name || qualified_name(package) == **name)
     };
     if let Some(name) = simulation.removed.iter().find(|name| !is_planned(name)) {
-        return Err(would_remove(name));
+        return Err(removal_error(name));
     }
 
     let is_unpacked = |package: &Package| simulation.installed.iter().any(|found| found.package == *package);
@@ -67,16 +71,16 @@ pub(super) fn rehearse(context: &mut Bench, transaction: &Transaction) -> Result
     }
 }
 
-pub(super) fn run(context: &mut Bench, transaction: &Transaction) -> Result<(), String> {
-    change(context, "apt-get", &mut command(transaction, &[]))
+pub(super) fn run(context: &mut StepContext, transaction: &Transaction) -> Result<(), String> {
+    run_noninteractive(context, "apt-get", &mut install_command(transaction, &[]))
 }
 
 /// Undoes changes with apt. If that fails because an interrupted run has left packages half installed, it repairs them
 /// with dpkg first.
 ///
 /// `plan` returns the transaction that the present state needs, or with `true` a transaction with all old files.
-pub(super) fn undo(context: &mut Bench, changes: &[Change], plan: &Planner<'_>) -> Result<(), String> {
-    let undo_with_apt = |context: &mut Bench, is_whole| match plan(context, is_whole)? {
+pub(super) fn undo(context: &mut StepContext, changes: &[PackageChange], plan: &UndoPlanner<'_>) -> Result<(), String> {
+    let undo_with_apt = |context: &mut StepContext, is_whole| match plan(context, is_whole)? {
         transaction if transaction.is_empty() => Ok(()),
         transaction => rehearse(context, &transaction).and_then(|()| run(context, &transaction)),
     };
@@ -84,21 +88,25 @@ pub(super) fn undo(context: &mut Bench, changes: &[Change], plan: &Planner<'_>) 
     if fs::read_dir(in_root("var/lib/dpkg/updates")).is_ok_and(|mut journal| journal.next().is_some()) {
         // apt does not read the journal that a killed dpkg leaves. Without input, this command merges the journal into
         // the database, and changes nothing else.
-        change(context, "dpkg", &mut tool("dpkg", &["--set-selections"]))?;
+        run_noninteractive(context, "dpkg", &mut tool_command("dpkg", &["--set-selections"]))?;
     }
 
     let Err(error) = undo_with_apt(context, false) else {
         return Ok(());
     };
-    if Apt.state(context, changes)?.iter().all(|found| found.is_complete) {
+    if Apt
+        .installed_versions(context, changes)?
+        .iter()
+        .all(|found| found.is_complete)
+    {
         return Err(error);
     }
 
     context
         .shell
-        .say(&format!("{error}. Repairing the interrupted run with dpkg"));
+        .log(&format!("{error}. Repairing the interrupted run with dpkg"));
     let transaction = plan(context, true)?;
-    let install = |context: &mut Bench| {
+    let install = |context: &mut StepContext| {
         let options = [
             "--install",
             "--auto-deconfigure",
@@ -106,15 +114,23 @@ pub(super) fn undo(context: &mut Bench, changes: &[Change], plan: &Planner<'_>) 
             "--force-confold",
             "--force-downgrade",
         ];
-        change(context, "dpkg", tool("dpkg", &options).args(transaction.files()))
+        run_noninteractive(
+            context,
+            "dpkg",
+            tool_command("dpkg", &options).args(transaction.files()),
+        )
     };
 
     // The scripts of the new version may need the added packages, so those are removed last, unless they keep the old
     // version from being installed.
     let is_installed = transaction.installed.is_empty() || install(context).is_ok();
     if !transaction.removed.is_empty() {
-        let mut remove = tool("dpkg", &["--remove", "--force-remove-reinstreq", "--force-depends"]);
-        change(context, "dpkg", remove.args(transaction.removed.iter().map(qualified)))?;
+        let mut remove = tool_command("dpkg", &["--remove", "--force-remove-reinstreq", "--force-depends"]);
+        run_noninteractive(
+            context,
+            "dpkg",
+            remove.args(transaction.removed.iter().map(qualified_name)),
+        )?;
     }
     if !is_installed {
         // The first pass may fail, and yet install packages that others need while they are unpacked. So there is a
@@ -127,17 +143,17 @@ pub(super) fn undo(context: &mut Bench, changes: &[Change], plan: &Planner<'_>) 
 }
 
 /// Runs apt or dpkg without prompts, for a step that already holds dpkg's frontend lock.
-fn change(context: &mut Bench, name: &str, command: &mut Command) -> Result<(), String> {
+fn run_noninteractive(context: &mut StepContext, name: &str, command: &mut Command) -> Result<(), String> {
     command
         .env("DPKG_FRONTEND_LOCKED", "1")
         .env("DEBIAN_FRONTEND", "noninteractive")
         .env("UCF_FORCE_CONFFOLD", "1");
     // apt-listbugs is switched off, because it needs the network. `LC_ALL` is removed, because the scripts of packages
-    // may create databases, which would get the C locale that `tool` sets.
+    // may create databases, which would get the C locale that `tool_command` sets.
     command.env("APT_LISTBUGS_FRONTEND", "none").env_remove("LC_ALL");
     // sudo refuses its own removal where root has no password. It is only ever removed by the rollback of its first
     // installation, so that refusal is overridden.
     command.env("SUDO_FORCE_REMOVE", "yes");
 
-    output::success(context.shell.execute(name, command, Mode::Shown)?).map(drop)
+    output::check_success(context.shell.execute(name, command, OutputMode::Logged)?).map(drop)
 }

@@ -4,23 +4,27 @@
 use std::ffi::OsString;
 use std::path::Path;
 
-use super::output::obsoleted;
-use super::{Dnf, Frontend, UPGRADE, label, query, transaction};
+use super::output::obsoleted_package;
+use super::{Dnf, Frontend, RPM_UPGRADE_OPTIONS, full_name, query_file, transaction};
 use crate::steps::cannot;
-use crate::steps::component::{create_folder, delete, list};
-use crate::steps::kind::Bench;
-use crate::steps::packages::manager::{Change, Manager as _, Package, Wanted, would_remove};
-use crate::steps::packages::store::adopt;
-use crate::steps::shell::{Mode, tool};
+use crate::steps::component::{create_folder, delete, list_names};
+use crate::steps::kind::StepContext;
+use crate::steps::packages::manager::{Package, PackageChange, PackageManager as _, WantedPackages, removal_error};
+use crate::steps::packages::store::move_into_folder;
+use crate::steps::shell::{OutputMode, tool_command};
 
 /// Downloads the wanted packages and their missing dependencies into a folder, and returns their changes without the
 /// old versions. Fails if a package would be removed, or if rpm finds that the files cannot be installed.
-pub(super) fn resolve(context: &mut Bench, wanted: &Wanted, folder: &Path) -> Result<Vec<Change>, String> {
-    let Wanted { pinned, file, offered } = wanted;
+pub(super) fn resolve(
+    context: &mut StepContext,
+    wanted: &WantedPackages,
+    folder: &Path,
+) -> Result<Vec<PackageChange>, String> {
+    let WantedPackages { pinned, file, offered } = wanted;
     let specs = pinned
         .iter()
         .map(|package| format!("{}-{}", package.name, package.version))
-        .chain(offered.iter().map(label));
+        .chain(offered.iter().map(full_name));
     let specs: Vec<OsString> = match file {
         Some(file) => vec![file.into()],
         None => specs.map(OsString::from).collect(),
@@ -37,20 +41,20 @@ pub(super) fn resolve(context: &mut Bench, wanted: &Wanted, folder: &Path) -> Re
     let verb = if is_installed { "reinstall" } else { "install" };
     let (mut packages, mut output) = fetch(context, verb, &specs, folder)?;
     // dnf downgrades with `install`, but yum needs the verb `downgrade` for that.
-    if packages.is_empty() && Frontend::find() == Frontend::Yum && output.contains("Nothing to do") {
+    if packages.is_empty() && Frontend::detect() == Frontend::Yum && output.contains("Nothing to do") {
         (packages, output) = fetch(context, "downgrade", &specs, folder)?;
     }
 
-    let given = file.as_ref().map(|file| Dnf.inspect(context, file)).transpose()?;
+    let given = file.as_ref().map(|file| Dnf.inspect_file(context, file)).transpose()?;
     packages.extend(given.filter(|given| !packages.contains(given)));
-    if let Some(name) = obsoleted(&output, &packages) {
-        return Err(would_remove(name));
+    if let Some(name) = obsoleted_package(&output, &packages) {
+        return Err(removal_error(name));
     }
 
-    let mut changes: Vec<Change> = packages.into_iter().map(Change::adding).collect();
-    let file = |change: &Change| folder.join(Dnf.file_name(&change.new));
+    let mut changes: Vec<PackageChange> = packages.into_iter().map(PackageChange::adding).collect();
+    let file = |change: &PackageChange| folder.join(Dnf.file_name(&change.new));
     for change in &mut changes {
-        let provided = query(context, &file(change), "--provides")?;
+        let provided = query_file(context, &file(change), "--provides")?;
         change.is_beside = change.new.name == "kernel" || provided.contains("installonlypkg(");
     }
 
@@ -60,7 +64,9 @@ pub(super) fn resolve(context: &mut Bench, wanted: &Wanted, folder: &Path) -> Re
         transaction::run_checked(
             context,
             "rpm",
-            tool("rpm", &UPGRADE).arg("--test").args(changes.iter().map(file)),
+            tool_command("rpm", &RPM_UPGRADE_OPTIONS)
+                .arg("--test")
+                .args(changes.iter().map(file)),
         )?;
     }
     Ok(changes)
@@ -69,19 +75,19 @@ pub(super) fn resolve(context: &mut Bench, wanted: &Wanted, folder: &Path) -> Re
 /// Downloads the files of a transaction into a folder, without running the transaction. Returns their packages, and the
 /// frontend's output.
 pub(super) fn fetch(
-    context: &mut Bench,
+    context: &mut StepContext,
     verb: &str,
     specs: &[OsString],
     folder: &Path,
 ) -> Result<(Vec<Package>, String), String> {
     let incoming = folder.join("incoming");
-    let frontend = Frontend::find();
+    let frontend = Frontend::detect();
     delete(&incoming)?;
     create_folder(&incoming, 0o755)?;
 
-    let mut command = tool(
+    let mut command = tool_command(
         frontend.name(),
-        &[verb, "--assumeyes", "--downloadonly", transaction::KEEP_KERNELS],
+        &[verb, "--assumeyes", "--downloadonly", transaction::KEEP_KERNELS_OPTION],
     );
     let mut destination = OsString::from(destination_option(frontend));
     destination.push(&incoming);
@@ -90,7 +96,7 @@ pub(super) fn fetch(
         .run(frontend.name(), command.arg(destination).args(specs))?;
 
     let mut packages = Vec::new();
-    let names = list(&incoming).map_err(cannot("read", &incoming))?;
+    let names = list_names(&incoming).map_err(cannot("read", &incoming))?;
     for name in names.iter().filter(|name| name.ends_with(".rpm")) {
         let file = incoming.join(name);
         // yum and dnf 5 check signatures only when they install from a repository, so the check is made here. A file
@@ -98,7 +104,7 @@ pub(super) fn fetch(
         if frontend != Frontend::Dnf4 && !specs.iter().any(|spec| Path::new(spec).ends_with(name)) {
             check_signature(context, frontend, &file)?;
         }
-        packages.push(adopt(&Dnf, context, &file, folder)?);
+        packages.push(move_into_folder(&Dnf, context, &file, folder)?);
     }
 
     delete(&incoming)?;
@@ -117,21 +123,23 @@ fn destination_option(frontend: Frontend) -> &'static str {
 
 /// Fails unless a package file has a valid signature. With dnf 5, it also passes if its repositories require no
 /// signature.
-fn check_signature(context: &mut Bench, frontend: Frontend, file: &Path) -> Result<(), String> {
-    let ended = context
-        .shell
-        .execute("rpm", tool("rpm", &["--checksig"]).arg(file), Mode::Asked)?;
-    if ended.status.success() && (frontend == Frontend::Yum || ended.out.contains("signatures OK")) {
+fn check_signature(context: &mut StepContext, frontend: Frontend, file: &Path) -> Result<(), String> {
+    let ended = context.shell.execute(
+        "rpm",
+        tool_command("rpm", &["--checksig"]).arg(file),
+        OutputMode::Captured,
+    )?;
+    if ended.status.success() && (frontend == Frontend::Yum || ended.stdout.contains("signatures OK")) {
         return Ok(());
     }
 
-    let package = label(&Dnf.inspect(context, file)?);
+    let package = full_name(&Dnf.inspect_file(context, file)?);
     if frontend == Frontend::Dnf5 {
-        let mut repoquery = tool("dnf", &["repoquery", "--quiet", "--queryformat=%{repoid}\n", &package]);
-        let repositories = Vec::from_iter(context.shell.ask("dnf", &mut repoquery)?.split_whitespace()).join(",");
-        let settings = context.shell.ask(
+        let mut repoquery = tool_command("dnf", &["repoquery", "--quiet", "--queryformat=%{repoid}\n", &package]);
+        let repositories = Vec::from_iter(context.shell.capture("dnf", &mut repoquery)?.split_whitespace()).join(",");
+        let settings = context.shell.capture(
             "dnf",
-            &mut tool("dnf", &[&format!("--dump-repo-config={repositories}")]),
+            &mut tool_command("dnf", &[&format!("--dump-repo-config={repositories}")]),
         )?;
         if !repositories.is_empty() && needs_no_signature(&settings) {
             return Ok(());

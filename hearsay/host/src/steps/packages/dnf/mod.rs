@@ -11,18 +11,20 @@ use std::path::{Path, PathBuf};
 use control::model::patch::Upgrade;
 use control::model::release::Kind;
 
-use super::manager::{Change, Installed, Manager, Package, Planner, Transaction, Wanted};
-use super::needs::Need;
-use crate::steps::kind::Bench;
+use super::manager::{
+    InstalledPackage, Package, PackageChange, PackageManager, Transaction, UndoPlanner, WantedPackages,
+};
+use super::needs::KeptPackage;
+use crate::steps::kind::StepContext;
 use crate::steps::lock;
-use crate::steps::shell::{Mode, has, tool};
-use output::{FORMAT, parse, parse_problem};
+use crate::steps::shell::{OutputMode, is_on_path, tool_command};
+use output::{PACKAGE_FORMAT, parse_package, parse_problem};
 
 /// The options with which rpm installs package files over any installed version.
-const UPGRADE: [&str; 4] = ["--upgrade", "--verbose", "--oldpackage", "--replacepkgs"];
+const RPM_UPGRADE_OPTIONS: [&str; 4] = ["--upgrade", "--verbose", "--oldpackage", "--replacepkgs"];
 
 /// The exit code of `check-update` if there are upgrades.
-const HAS_UPGRADES: i32 = 100;
+const UPGRADES_EXIT_CODE: i32 = 100;
 
 pub(super) struct Dnf;
 
@@ -36,12 +38,12 @@ enum Frontend {
 
 impl Frontend {
     /// Detects the frontend on `PATH`. dnf 5 is recognised by the target of the link `dnf`.
-    fn find() -> Self {
+    fn detect() -> Self {
         let paths = std::env::var_os("PATH").unwrap_or_default();
         let dnf = std::env::split_paths(&paths).find_map(|folder| folder.join("dnf").canonicalize().ok());
         match dnf {
             Some(program) if program.ends_with("dnf5") => Self::Dnf5,
-            None if has("yum") => Self::Yum,
+            None if is_on_path("yum") => Self::Yum,
             _ => Self::Dnf4,
         }
     }
@@ -51,20 +53,20 @@ impl Frontend {
     }
 }
 
-impl Manager for Dnf {
+impl PackageManager for Dnf {
     fn kind(&self) -> Kind {
         Kind::Dnf
     }
 
     fn tools(&self) -> [&'static str; 2] {
-        [Frontend::find().name(), "rpm"]
+        [Frontend::detect().name(), "rpm"]
     }
 
-    fn database(&self, context: &mut Bench) -> Result<PathBuf, String> {
+    fn database_path(&self, context: &mut StepContext) -> Result<PathBuf, String> {
         let folder = PathBuf::from(
             context
                 .shell
-                .ask("rpm", &mut tool("rpm", &["--eval", "%{_dbpath}"]))?
+                .capture("rpm", &mut tool_command("rpm", &["--eval", "%{_dbpath}"]))?
                 .trim(),
         );
         Ok(["rpmdb.sqlite", "Packages.db", "Packages"]
@@ -76,56 +78,61 @@ impl Manager for Dnf {
 
     /// Waits until rpm's lock is free, without taking it. rpm takes the lock itself, and without a terminal it fails
     /// instead of waiting for it.
-    fn acquire(&self, context: &mut Bench) -> Result<(), String> {
+    fn await_lock(&self, context: &mut StepContext) -> Result<(), String> {
         let path = context
             .shell
-            .ask("rpm", &mut tool("rpm", &["--eval", "%{_rpmlock_path}"]))?;
+            .capture("rpm", &mut tool_command("rpm", &["--eval", "%{_rpmlock_path}"]))?;
         context
             .shell
             .await_lock("rpm", || Ok((!lock::is_held(Path::new(path.trim()))).then_some(())))
     }
 
     /// Returns a version with and without its epoch and its release, since users may leave out either.
-    fn spellings(&self, version: &str) -> Vec<String> {
+    fn version_spellings(&self, version: &str) -> Vec<String> {
         let forms = [version, version.split_once(':').map_or(version, |(_, rest)| rest)];
         let short = forms.map(|form| form.rsplit_once('-').map_or(form, |(short, _)| short));
         forms.into_iter().chain(short).map(str::to_owned).collect()
     }
 
     fn file_name(&self, package: &Package) -> String {
-        format!("{}.rpm", label(package))
+        format!("{}.rpm", full_name(package))
     }
 
-    fn inspect(&self, context: &mut Bench, file: &Path) -> Result<Package, String> {
-        let text = query(context, file, FORMAT).map_err(|error| format!("the file is not an RPM package: {error}"))?;
+    fn inspect_file(&self, context: &mut StepContext, file: &Path) -> Result<Package, String> {
+        let text = query_file(context, file, PACKAGE_FORMAT)
+            .map_err(|error| format!("the file is not an RPM package: {error}"))?;
         text.lines()
-            .find_map(parse)
+            .find_map(parse_package)
             .ok_or_else(|| "the file is not an RPM package".to_owned())
     }
 
-    fn installed(&self, context: &mut Bench, names: &[&str]) -> Result<Vec<Installed>, String> {
-        let mut query = tool(
+    fn installed(&self, context: &mut StepContext, names: &[&str]) -> Result<Vec<InstalledPackage>, String> {
+        let mut query = tool_command(
             "rpm",
-            &["--query", FORMAT, if names.is_empty() { "--all" } else { "--" }],
+            &["--query", PACKAGE_FORMAT, if names.is_empty() { "--all" } else { "--" }],
         );
         query.args(names);
-        let ended = context.shell.execute("rpm", &mut query, Mode::Asked)?;
+        let ended = context.shell.execute("rpm", &mut query, OutputMode::Captured)?;
 
         // A non-zero exit code is no failure by itself, because it is the number of packages that are not installed.
-        let is_answer = ended.status.code().is_some() && !ended.error.contains("error:");
-        let text = if is_answer { ended.out } else { ended.success("rpm")? };
+        let is_answer = ended.status.code().is_some() && !ended.stderr.contains("error:");
+        let text = if is_answer {
+            ended.stdout
+        } else {
+            ended.into_result("rpm")?
+        };
 
         let packages = text
             .lines()
-            .filter_map(parse)
+            .filter_map(parse_package)
             .filter(|package| names.is_empty() || names.contains(&&*package.name));
         let mut packages: Vec<Package> = packages.collect();
-        packages.sort_by_key(label);
+        packages.sort_by_key(full_name);
         packages.dedup();
 
         // An interrupted upgrade leaves both versions in the database.
         let is_alone = |package: &Package| packages.iter().filter(|other| other.is_same(package)).count() == 1;
-        let installed = |package: &Package| Installed {
+        let installed = |package: &Package| InstalledPackage {
             package: package.clone(),
             is_complete: is_alone(package),
             is_held: false,
@@ -133,26 +140,28 @@ impl Manager for Dnf {
         Ok(packages.iter().map(installed).collect())
     }
 
-    fn contents(&self, context: &mut Bench, packages: &[&Package]) -> Result<String, String> {
+    fn owned_paths(&self, context: &mut StepContext, packages: &[&Package]) -> Result<String, String> {
         let mut paths = String::new();
         // The packages are listed in small groups, because `Shell` keeps only the end of a long output.
         for group in packages.chunks(20) {
-            paths += &context.shell.ask(
+            paths += &context.shell.capture(
                 "rpm",
-                tool("rpm", &["--query", "--list", "--"]).args(group.iter().copied().map(label)),
+                tool_command("rpm", &["--query", "--list", "--"]).args(group.iter().copied().map(full_name)),
             )?;
         }
         Ok(paths)
     }
 
-    fn refresh(&self, context: &mut Bench) -> Result<(), String> {
-        let name = Frontend::find().name();
-        context.shell.ask(name, &mut tool(name, &["clean", "expire-cache"]))?;
-        let mut makecache = tool(name, &["--assumeyes", "--setopt=*.skip_if_unavailable=0", "makecache"]);
+    fn refresh(&self, context: &mut StepContext) -> Result<(), String> {
+        let name = Frontend::detect().name();
+        context
+            .shell
+            .capture(name, &mut tool_command(name, &["clean", "expire-cache"]))?;
+        let mut makecache = tool_command(name, &["--assumeyes", "--setopt=*.skip_if_unavailable=0", "makecache"]);
         context.shell.run(name, &mut makecache).map(drop)
     }
 
-    fn pending(&self, context: &mut Bench) -> Result<Vec<Upgrade>, String> {
+    fn pending_upgrades(&self, context: &mut StepContext) -> Result<Vec<Upgrade>, String> {
         let offered = check_update(context, &[])?;
         let installed = self.installed(context, &[])?;
         let security = if offered.is_empty() {
@@ -163,7 +172,7 @@ impl Manager for Dnf {
 
         let upgrade = |new: &Package| {
             let old = installed.iter().rfind(|found| found.package.is_same(new))?;
-            let mut upgrade = new.upgrade(Some(&old.package.version));
+            let mut upgrade = new.upgrade_from(Some(&old.package.version));
             upgrade.security = security.iter().any(|fixed| fixed.is_same(new));
             Some(upgrade)
         };
@@ -174,12 +183,17 @@ impl Manager for Dnf {
             .collect())
     }
 
-    fn resolve(&self, context: &mut Bench, wanted: &Wanted, folder: &Path) -> Result<Vec<Change>, String> {
+    fn resolve(
+        &self,
+        context: &mut StepContext,
+        wanted: &WantedPackages,
+        folder: &Path,
+    ) -> Result<Vec<PackageChange>, String> {
         download::resolve(context, wanted, folder)
     }
 
-    fn fetch_installed(&self, context: &mut Bench, packages: &[&Package], folder: &Path) -> Result<(), String> {
-        let labels: Vec<OsString> = packages.iter().map(|package| label(package).into()).collect();
+    fn fetch_installed(&self, context: &mut StepContext, packages: &[&Package], folder: &Path) -> Result<(), String> {
+        let labels: Vec<OsString> = packages.iter().map(|package| full_name(package).into()).collect();
         // Some frontends download nothing if one package is missing, so after a failure each package is tried alone.
         if download::fetch(context, "reinstall", &labels, folder).is_err() && labels.len() > 1 {
             for single in labels.chunks(1) {
@@ -189,67 +203,80 @@ impl Manager for Dnf {
         Ok(())
     }
 
-    fn rehearse(&self, context: &mut Bench, transaction: &Transaction) -> Result<(), String> {
+    fn simulate(&self, context: &mut StepContext, transaction: &Transaction) -> Result<(), String> {
         transaction::rehearse(context, transaction)
     }
 
-    fn run(&self, context: &mut Bench, transaction: &Transaction) -> Result<(), String> {
+    fn run(&self, context: &mut StepContext, transaction: &Transaction) -> Result<(), String> {
         transaction::run(context, transaction)
     }
 
-    fn undo(&self, context: &mut Bench, changes: &[Change], plan: &Planner<'_>) -> Result<(), String> {
+    fn undo(&self, context: &mut StepContext, changes: &[PackageChange], plan: &UndoPlanner<'_>) -> Result<(), String> {
         transaction::undo(context, changes, plan)
     }
 
-    fn mark(&self, context: &mut Bench, packages: &[&Package], is_dependency: bool) -> Result<(), String> {
-        let mut mark = match (Frontend::find(), is_dependency) {
-            (Frontend::Yum, _) if !has("yumdb") => return Ok(()),
-            (Frontend::Yum, _) => tool("yumdb", &["set", "reason", if is_dependency { "dep" } else { "user" }]),
-            (Frontend::Dnf4, _) => transaction::offline(&["mark", if is_dependency { "remove" } else { "install" }]),
-            (Frontend::Dnf5, _) => transaction::offline(&["mark", if is_dependency { "dependency" } else { "user" }]),
+    fn mark(&self, context: &mut StepContext, packages: &[&Package], is_dependency: bool) -> Result<(), String> {
+        let mut mark = match (Frontend::detect(), is_dependency) {
+            (Frontend::Yum, _) if !is_on_path("yumdb") => return Ok(()),
+            (Frontend::Yum, _) => tool_command("yumdb", &["set", "reason", if is_dependency { "dep" } else { "user" }]),
+            (Frontend::Dnf4, _) => {
+                transaction::offline_command(&["mark", if is_dependency { "remove" } else { "install" }])
+            }
+            (Frontend::Dnf5, _) => {
+                transaction::offline_command(&["mark", if is_dependency { "dependency" } else { "user" }])
+            }
         };
         context
             .shell
-            .ask("dnf mark", mark.args(packages.iter().copied().map(label)))
+            .capture("dnf mark", mark.args(packages.iter().copied().map(full_name)))
             .map(drop)
     }
 
-    fn requested(&self, context: &mut Bench) -> Option<Vec<String>> {
-        if Frontend::find() == Frontend::Yum {
+    fn requested_packages(&self, context: &mut StepContext) -> Option<Vec<String>> {
+        if Frontend::detect() == Frontend::Yum {
             return None;
         }
 
-        let mut query = transaction::offline(&["repoquery", "--quiet", "--userinstalled", "--queryformat=%{name}\n"]);
-        let names = context.shell.ask("dnf", &mut query).ok()?;
+        let mut query =
+            transaction::offline_command(&["repoquery", "--quiet", "--userinstalled", "--queryformat=%{name}\n"]);
+        let names = context.shell.capture("dnf", &mut query).ok()?;
         Some(names.split_whitespace().map(str::to_owned).collect())
     }
 
     /// Finds what would break by letting rpm test the removals and the downgrades. rpm cannot test both in one
     /// transaction, so complaints that the other half of the restore would resolve are ignored.
-    fn needs(&self, context: &mut Bench, changes: &[&Change], old: &[PathBuf]) -> Result<Vec<Need>, String> {
-        let added: Vec<Change> = changes
+    fn packages_to_keep(
+        &self,
+        context: &mut StepContext,
+        changes: &[&PackageChange],
+        old: &[PathBuf],
+    ) -> Result<Vec<KeptPackage>, String> {
+        let added: Vec<PackageChange> = changes
             .iter()
             .copied()
             .filter(|change| change.old.is_none())
             .cloned()
             .collect();
-        let installed = self.state(context, &added)?;
-        let added: Vec<Installed> = added.iter().flat_map(|change| change.found(&installed)).collect();
+        let installed = self.installed_versions(context, &added)?;
+        let added: Vec<InstalledPackage> = added
+            .iter()
+            .flat_map(|change| change.matching_installed(&installed))
+            .collect();
 
-        let mut erase = tool("rpm", &["--erase", "--test", "--"]);
-        let mut downgrade = tool("rpm", &UPGRADE);
+        let mut erase = tool_command("rpm", &["--erase", "--test", "--"]);
+        let mut downgrade = tool_command("rpm", &RPM_UPGRADE_OPTIONS);
         let mut errors = String::new();
         for trial in [
-            erase.args(added.iter().map(|found| label(&found.package))),
+            erase.args(added.iter().map(|found| full_name(&found.package))),
             downgrade.arg("--test").args(old),
         ] {
-            errors += &context.shell.execute("rpm", trial, Mode::Asked)?.error;
+            errors += &context.shell.execute("rpm", trial, OutputMode::Captured)?.stderr;
         }
 
         let mut needs = Vec::new();
         let is_undone = |name: &str| changes.iter().any(|change| change.new.name == name);
         for (capability, dependent, is_installed, reason) in errors.lines().filter_map(parse_problem) {
-            let mut query = tool("rpm", &["--query", "--whatprovides", FORMAT, "--"]);
+            let mut query = tool_command("rpm", &["--query", "--whatprovides", PACKAGE_FORMAT, "--"]);
             let words = capability.split(' ').map(|word| {
                 if capability.starts_with('(') {
                     word.trim_matches(['(', ')'])
@@ -257,10 +284,13 @@ impl Manager for Dnf {
                     word
                 }
             });
-            let providers = context.shell.execute("rpm", query.args(words), Mode::Asked)?.out;
+            let providers = context
+                .shell
+                .execute("rpm", query.args(words), OutputMode::Captured)?
+                .stdout;
             let providers: Vec<_> = providers
                 .lines()
-                .filter_map(parse)
+                .filter_map(parse_package)
                 .map(|package| package.name)
                 .filter(|name| is_undone(name))
                 .collect();
@@ -274,7 +304,7 @@ impl Manager for Dnf {
             };
             needs.extend(
                 kept.into_iter()
-                    .map(|package| Need { package, reason: reason.to_owned() }),
+                    .map(|package| KeptPackage { package, reason: reason.to_owned() }),
             );
         }
 
@@ -283,31 +313,31 @@ impl Manager for Dnf {
 }
 
 /// Returns the upgrades that `check-update` lists with these options.
-fn check_update(context: &mut Bench, options: &[&str]) -> Result<Vec<Package>, String> {
-    let name = Frontend::find().name();
+fn check_update(context: &mut StepContext, options: &[&str]) -> Result<Vec<Package>, String> {
+    let name = Frontend::detect().name();
     let ended = context.shell.execute(
         name,
-        tool(name, &["--quiet", "check-update"]).args(options),
-        Mode::Asked,
+        tool_command(name, &["--quiet", "check-update"]).args(options),
+        OutputMode::Captured,
     )?;
-    let text = if ended.status.code() == Some(HAS_UPGRADES) {
-        ended.out
+    let text = if ended.status.code() == Some(UPGRADES_EXIT_CODE) {
+        ended.stdout
     } else {
-        ended.success(name)?
+        ended.into_result(name)?
     };
-    Ok(output::upgrades(&text))
+    Ok(output::parse_upgrades(&text))
 }
 
 /// Queries a package file with rpm. Without `--nomanifest`, rpm would read a text file as a list of packages.
-fn query(context: &mut Bench, file: &Path, option: &str) -> Result<String, String> {
-    context.shell.ask(
+fn query_file(context: &mut StepContext, file: &Path, option: &str) -> Result<String, String> {
+    context.shell.capture(
         "rpm",
-        tool("rpm", &["--query", "--package", "--nomanifest", option]).arg(file),
+        tool_command("rpm", &["--query", "--package", "--nomanifest", option]).arg(file),
     )
 }
 
 /// Returns a package's full name, `name-version.architecture`, as rpm and dnf accept it.
-fn label(Package { name, version, architecture }: &Package) -> String {
+fn full_name(Package { name, version, architecture }: &Package) -> String {
     format!("{name}-{version}.{architecture}")
 }
 
@@ -317,7 +347,7 @@ mod tests {
 
     #[test]
     fn a_version_may_leave_out_epoch_and_release() {
-        let package = parse("web\t1:2.0-3.el9\tx86_64").unwrap();
+        let package = parse_package("web\t1:2.0-3.el9\tx86_64").unwrap();
         let has = |version| Dnf.has_version(&package, version);
         assert_eq!(["1:2.0-3.el9", "2.0-3.el9", "2.0", "1:2.0"].map(has), [true; 4]);
         assert_eq!(["2", "2.0-3", "2:2.0"].map(has), [false; 3]);

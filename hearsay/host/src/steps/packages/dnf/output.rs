@@ -3,11 +3,12 @@
 
 use crate::steps::packages::manager::Package;
 
-/// The option that makes rpm print each package as a line that [`parse`] reads.
-pub(super) const FORMAT: &str = "--queryformat=%{NAME}\t%|EPOCH?{%{EPOCH}:}:{}|%{VERSION}-%{RELEASE}\t%{ARCH}\n";
+/// The option that makes rpm print each package as a line that [`parse_package`] reads.
+pub(super) const PACKAGE_FORMAT: &str =
+    "--queryformat=%{NAME}\t%|EPOCH?{%{EPOCH}:}:{}|%{VERSION}-%{RELEASE}\t%{ARCH}\n";
 
 /// Returns the warning about a failed `%post` or `%posttrans`, after which rpm may still exit with 0.
-pub(super) fn failed_script(output: &str) -> Option<&str> {
+pub(super) fn failed_scriptlet(output: &str) -> Option<&str> {
     let is_post = |line: &str| line.contains("%post(") || line.contains("%posttrans(");
     let line = output
         .lines()
@@ -17,7 +18,7 @@ pub(super) fn failed_script(output: &str) -> Option<&str> {
 
 /// Returns the name of a package that the transaction would replace by a package with another name. `new` has the
 /// packages that the transaction installs.
-pub(super) fn obsoleted<'a>(output: &'a str, new: &[Package]) -> Option<&'a str> {
+pub(super) fn obsoleted_package<'a>(output: &'a str, new: &[Package]) -> Option<&'a str> {
     let replaced = output
         .lines()
         .filter_map(|line| line.trim_start().strip_prefix("replacing ")?.split_whitespace().next());
@@ -42,7 +43,7 @@ pub(super) fn parse_problem(line: &str) -> Option<(&str, &str, bool, &str)> {
 }
 
 /// Parses a line with a package's name, version and architecture, separated by tabs.
-pub(super) fn parse(line: &str) -> Option<Package> {
+pub(super) fn parse_package(line: &str) -> Option<Package> {
     let [name, version, architecture] = line
         .split('\t')
         .map(str::to_owned)
@@ -54,7 +55,7 @@ pub(super) fn parse(line: &str) -> Option<Package> {
 
 /// Parses the rows of `check-update`. It looks at pairs of words instead of lines, because a long name pushes the rest
 /// of its row onto the next line.
-pub(super) fn upgrades(output: &str) -> Vec<Package> {
+pub(super) fn parse_upgrades(output: &str) -> Vec<Package> {
     let rows = output.lines().take_while(|line| !line.starts_with("Obsoleting"));
     let words: Vec<&str> = rows
         .filter(|line| !line.starts_with("Security:"))
@@ -82,29 +83,29 @@ mod tests {
             Package::new("web", "1:2.0-1.el9", "noarch"),
             Package::new("python3.11-long-name", "3.11-2", "x86_64"),
         ];
-        assert_eq!(upgrades(output), expected);
-        assert_eq!(parse("package web is not installed"), None);
+        assert_eq!(parse_upgrades(output), expected);
+        assert_eq!(parse_package("package web is not installed"), None);
     }
 
     #[test]
     fn failed_scripts_and_obsoleted_packages_are_found() {
         let post = "%post(web-2.0-1.noarch) scriptlet failed, exit status 1";
         assert_eq!(
-            failed_script(&format!("web-2.0-1.noarch\nwarning: {post}\n")),
+            failed_scriptlet(&format!("web-2.0-1.noarch\nwarning: {post}\n")),
             Some(post)
         );
         assert_eq!(
-            failed_script("warning: %postun(web-1.0-1.noarch) scriptlet failed, exit status 1\n"),
+            failed_scriptlet("warning: %postun(web-1.0-1.noarch) scriptlet failed, exit status 1\n"),
             None
         );
 
-        let new = [parse("web\t2.0-1\tnoarch").unwrap()];
+        let new = [parse_package("web\t2.0-1\tnoarch").unwrap()];
         assert_eq!(
-            obsoleted(" web noarch 2.0-1\n   replacing web noarch 1.0-1\n", &new),
+            obsoleted_package(" web noarch 2.0-1\n   replacing web noarch 1.0-1\n", &new),
             None
         );
         assert_eq!(
-            obsoleted(" web noarch 2.0-1\n     replacing  site.noarch 1.0-1\n", &new),
+            obsoleted_package(" web noarch 2.0-1\n     replacing  site.noarch 1.0-1\n", &new),
             Some("site.noarch")
         );
     }

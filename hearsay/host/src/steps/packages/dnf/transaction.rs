@@ -8,29 +8,31 @@ use control::installer::Side;
 use control::model::release::Kind;
 use control::model::version::is_newer;
 
-use super::output::{failed_script, obsoleted};
-use super::{Dnf, Frontend, UPGRADE, label};
+use super::output::{failed_scriptlet, obsoleted_package};
+use super::{Dnf, Frontend, RPM_UPGRADE_OPTIONS, full_name};
 use crate::steps::cannot;
-use crate::steps::kind::Bench;
-use crate::steps::packages::manager::{Change, Manager as _, Package, Planner, Transaction, would_remove};
-use crate::steps::shell::{Mode, tool};
+use crate::steps::kind::StepContext;
+use crate::steps::packages::manager::{
+    Package, PackageChange, PackageManager as _, Transaction, UndoPlanner, removal_error,
+};
+use crate::steps::shell::{OutputMode, tool_command};
 
 /// The option that keeps dnf from removing the oldest kernel, which no rollback could bring back.
-pub(super) const KEEP_KERNELS: &str = "--setopt=installonly_limit=0";
+pub(super) const KEEP_KERNELS_OPTION: &str = "--setopt=installonly_limit=0";
 
 /// The messages with which dnf and yum end under `--assumeno`, after they have resolved a transaction.
-const DECLINED: [&str; 2] = ["Operation aborted", "Exiting on user command"];
+const DECLINED_MESSAGES: [&str; 2] = ["Operation aborted", "Exiting on user command"];
 
 /// Returns a command for dnf or yum with all repositories disabled. It removes only the packages that it is told to
 /// remove.
-pub(super) fn offline(arguments: &[&str]) -> Command {
+pub(super) fn offline_command(arguments: &[&str]) -> Command {
     let options = [
         "--assumeyes",
         "--disablerepo=*",
         "--setopt=clean_requirements_on_remove=0",
-        KEEP_KERNELS,
+        KEEP_KERNELS_OPTION,
     ];
-    let mut command = tool(Frontend::find().name(), &options);
+    let mut command = tool_command(Frontend::detect().name(), &options);
     command.args(arguments);
 
     // Without a terminal, dnf 5.2 cuts rpm's messages to 80 columns. With a long package name, that would remove the
@@ -41,23 +43,26 @@ pub(super) fn offline(arguments: &[&str]) -> Command {
 
 /// Returns the verb of dnf or yum that installs the files of a transaction, and the packages that are not installed in
 /// any version yet.
-fn examine(context: &mut Bench, transaction: &Transaction) -> Result<(&'static str, Vec<Package>), String> {
-    let changes: Vec<Change> = transaction
+fn verb_and_added_packages(
+    context: &mut StepContext,
+    transaction: &Transaction,
+) -> Result<(&'static str, Vec<Package>), String> {
+    let changes: Vec<PackageChange> = transaction
         .installed
         .iter()
-        .map(|(package, _)| Change::adding(package.clone()))
+        .map(|(package, _)| PackageChange::adding(package.clone()))
         .collect();
-    let installed = Dnf.state(context, &changes)?;
+    let installed = Dnf.installed_versions(context, &changes)?;
 
-    let is_installed = |change: &Change| installed.iter().any(|found| found.package == change.new);
-    let is_downgrade = |Change { new, .. }: &Change| {
+    let is_installed = |change: &PackageChange| installed.iter().any(|found| found.package == change.new);
+    let is_downgrade = |PackageChange { new, .. }: &PackageChange| {
         let exceeds = |version| is_newer(Kind::Dnf, version, &new.version);
         installed
             .iter()
             .any(|found| found.package.is_same(new) && exceeds(&found.package.version))
     };
 
-    let verb = match Frontend::find() {
+    let verb = match Frontend::detect() {
         _ if changes.iter().all(is_installed) => "reinstall",
         Frontend::Yum if changes.iter().any(is_downgrade) => "downgrade",
         _ => "install",
@@ -65,7 +70,7 @@ fn examine(context: &mut Bench, transaction: &Transaction) -> Result<(&'static s
 
     let added = changes
         .into_iter()
-        .filter(|change| change.found(&installed).is_empty())
+        .filter(|change| change.matching_installed(&installed).is_empty())
         .map(|change| change.new)
         .collect();
     Ok((verb, added))
@@ -73,35 +78,36 @@ fn examine(context: &mut Bench, transaction: &Transaction) -> Result<(&'static s
 
 /// Simulates a transaction, and fails if it cannot be resolved or would remove a package.
 ///
-/// A transaction with removals is not simulated. Only a restore has removals, and `Manager::needs` has already checked
-/// them together with the restore's files.
-pub(super) fn rehearse(context: &mut Bench, transaction: &Transaction) -> Result<(), String> {
+/// A transaction with removals is not simulated. Only a restore has removals, and `PackageManager::packages_to_keep`
+/// has already checked them together with the restore's files.
+pub(super) fn rehearse(context: &mut StepContext, transaction: &Transaction) -> Result<(), String> {
     if !transaction.removed.is_empty() {
         return Ok(());
     }
 
-    let name = Frontend::find().name();
-    let (verb, _) = examine(context, transaction)?;
-    let mut trial = tool(name, &["--assumeno", "--disablerepo=*", KEEP_KERNELS, verb]);
+    let name = Frontend::detect().name();
+    let (verb, _) = verb_and_added_packages(context, transaction)?;
+    let mut trial = tool_command(name, &["--assumeno", "--disablerepo=*", KEEP_KERNELS_OPTION, verb]);
     let ended = context
         .shell
-        .execute(name, trial.args(transaction.files()), Mode::Quiet)?;
+        .execute(name, trial.args(transaction.files()), OutputMode::Quiet)?;
 
     let packages: Vec<Package> = transaction
         .installed
         .iter()
         .map(|(package, _)| package.clone())
         .collect();
-    if let Some(name) = obsoleted(&ended.out, &packages) {
-        return Err(would_remove(name));
+    if let Some(name) = obsoleted_package(&ended.stdout, &packages) {
+        return Err(removal_error(name));
     }
-    if DECLINED.iter().any(|words| ended.out.contains(words)) && !ended.out.contains("Skipping packages") {
+    if DECLINED_MESSAGES.iter().any(|words| ended.stdout.contains(words)) && !ended.stdout.contains("Skipping packages")
+    {
         return Ok(());
     }
 
-    context.shell.output.write(ended.out.as_bytes());
+    context.shell.output.write(ended.stdout.as_bytes());
     let cause = ended
-        .out
+        .stdout
         .lines()
         .find(|line| line.contains("nothing provides") || line.contains("Problem"));
     Err(format!(
@@ -111,12 +117,12 @@ pub(super) fn rehearse(context: &mut Bench, transaction: &Transaction) -> Result
 }
 
 /// Runs a transaction, and marks the packages that it adds as dependencies.
-pub(super) fn run(context: &mut Bench, transaction: &Transaction) -> Result<(), String> {
-    let frontend = Frontend::find();
-    let (verb, added) = examine(context, transaction)?;
-    let removed: Vec<String> = transaction.removed.iter().map(label).collect();
-    let mut install = offline(&[verb]);
-    let mut remove = offline(&["remove"]);
+pub(super) fn run(context: &mut StepContext, transaction: &Transaction) -> Result<(), String> {
+    let frontend = Frontend::detect();
+    let (verb, added) = verb_and_added_packages(context, transaction)?;
+    let removed: Vec<String> = transaction.removed.iter().map(full_name).collect();
+    let mut install = offline_command(&[verb]);
+    let mut remove = offline_command(&["remove"]);
     install.args(transaction.files());
     remove.args(&removed);
 
@@ -130,19 +136,19 @@ pub(super) fn run(context: &mut Bench, transaction: &Transaction) -> Result<(), 
             vec![install, remove]
         }
         (false, false) => {
-            let script = context.component.state("transaction");
+            let script = context.component.state_file("transaction");
             let files = transaction.files();
             let files = Vec::from_iter(files.map(|file| format!("'{}'", file.display()))).join(" ");
             let text = format!("{verb} {files}\nremove {}\nrun\n", removed.join(" "));
             fs::write(&script, text).map_err(cannot("write", &script))?;
-            let mut shell = offline(&["shell"]);
+            let mut shell = offline_command(&["shell"]);
             shell.arg(script);
             vec![shell]
         }
     };
 
     for mut command in commands {
-        Dnf.acquire(context)?;
+        Dnf.await_lock(context)?;
         run_checked(context, frontend.name(), &mut command)?;
     }
 
@@ -156,8 +162,8 @@ pub(super) fn run(context: &mut Bench, transaction: &Transaction) -> Result<(), 
 /// Undoes changes with dnf if they were installed completely, and otherwise with rpm.
 ///
 /// `plan` returns the transaction that the present state needs, or with `true` a transaction with all old files.
-pub(super) fn undo(context: &mut Bench, changes: &[Change], plan: &Planner<'_>) -> Result<(), String> {
-    let installed = Dnf.state(context, changes)?;
+pub(super) fn undo(context: &mut StepContext, changes: &[PackageChange], plan: &UndoPlanner<'_>) -> Result<(), String> {
+    let installed = Dnf.installed_versions(context, changes)?;
     if changes.iter().all(|change| change.is_at(Side::New, &installed)) {
         let transaction = plan(context, false)?;
         return run(context, &transaction);
@@ -165,11 +171,15 @@ pub(super) fn undo(context: &mut Bench, changes: &[Change], plan: &Planner<'_>) 
 
     // After rpm was killed, its database does not show which files it has replaced, so all old packages are installed
     // again.
-    context.shell.say("repairing an interrupted transaction with rpm");
+    context.shell.log("repairing an interrupted transaction with rpm");
     let transaction = plan(context, true)?;
-    let install = |context: &mut Bench| {
-        Dnf.acquire(context)?;
-        run_checked(context, "rpm", tool("rpm", &UPGRADE).args(transaction.files()))
+    let install = |context: &mut StepContext| {
+        Dnf.await_lock(context)?;
+        run_checked(
+            context,
+            "rpm",
+            tool_command("rpm", &RPM_UPGRADE_OPTIONS).args(transaction.files()),
+        )
     };
 
     // The scripts of the new version may need the added packages, so those are removed last, unless they keep the old
@@ -183,29 +193,31 @@ pub(super) fn undo(context: &mut Bench, changes: &[Change], plan: &Planner<'_>) 
     erase(context, &remaining, &[])
 }
 
-fn erase(context: &mut Bench, packages: &[Package], options: &[&str]) -> Result<(), String> {
+fn erase(context: &mut StepContext, packages: &[Package], options: &[&str]) -> Result<(), String> {
     if packages.is_empty() {
         return Ok(());
     }
 
-    Dnf.acquire(context)?;
+    Dnf.await_lock(context)?;
     run_checked(
         context,
         "rpm",
-        tool("rpm", &["--erase", "--verbose"])
+        tool_command("rpm", &["--erase", "--verbose"])
             .args(options)
             .arg("--")
-            .args(packages.iter().map(label)),
+            .args(packages.iter().map(full_name)),
     )
 }
 
 /// Runs dnf or rpm, and also fails if a `%post` or `%posttrans` scriptlet has failed, of which rpm only warns.
-pub(super) fn run_checked(context: &mut Bench, name: &str, command: &mut Command) -> Result<(), String> {
-    // The scripts of packages may create databases, which would get the C locale that `tool` sets.
-    let ended = context.shell.execute(name, command.env_remove("LC_ALL"), Mode::Shown)?;
-    match failed_script(&ended.out) {
+pub(super) fn run_checked(context: &mut StepContext, name: &str, command: &mut Command) -> Result<(), String> {
+    // The scripts of packages may create databases, which would get the C locale that `tool_command` sets.
+    let ended = context
+        .shell
+        .execute(name, command.env_remove("LC_ALL"), OutputMode::Logged)?;
+    match failed_scriptlet(&ended.stdout) {
         Some(line) => Err(format!("{name}: {line}")),
-        None => ended.success(name).map(drop),
+        None => ended.into_result(name).map(drop),
     }
 }
 
@@ -215,7 +227,7 @@ mod tests {
 
     #[test]
     fn a_failed_scriptlet_of_a_long_package_name_survives_the_width_of_dnf_5() {
-        let command = offline(&["install"]);
+        let command = offline_command(&["install"]);
         let columns = command
             .get_envs()
             .find(|(name, _)| *name == "FORCE_COLUMNS")
@@ -226,6 +238,6 @@ mod tests {
             ">>> [RPM] %posttrans({}-1.0-1.fc41.x86_64) scriptlet failed, exit status 1",
             "a".repeat(150)
         );
-        assert!(failed_script(&message[..message.len().min(columns)]).is_some());
+        assert!(failed_scriptlet(&message[..message.len().min(columns)]).is_some());
     }
 }
