@@ -11,48 +11,48 @@ use server_base::secret;
 
 use crate::error::Error;
 
-pub(crate) const OWNER_KEY: &str = "owner-key";
-pub(crate) const MQTT_PASSWORD: &str = "mqtt-password";
+pub(crate) const OWNER_KEY_FILE: &str = "owner-key";
+pub(crate) const MQTT_PASSWORD_FILE: &str = "mqtt-password";
 /// The file with the module's TLS identity, which is its private key and its certificate.
-const IDENTITY: &str = "identity.pem";
+const IDENTITY_FILE: &str = "identity.pem";
 /// The file with the public certificate, for clients to trust.
-pub(crate) const CERTIFICATE: &str = "certificate.pem";
+pub(crate) const CERTIFICATE_FILE: &str = "certificate.pem";
 
 /// The file in a provider's folder that holds the provider's REST address on this machine.
-pub(crate) const URL: &str = "url";
+pub(crate) const URL_FILE: &str = "url";
 
 /// The files that a backup includes.
-pub(crate) const SECRETS: [&str; 3] = [OWNER_KEY, MQTT_PASSWORD, IDENTITY];
+pub(crate) const SECRET_FILES: [&str; 3] = [OWNER_KEY_FILE, MQTT_PASSWORD_FILE, IDENTITY_FILE];
 
 /// The minimum length of a key that an owner may choose. Keys must be long because their hashes have no salt, and
 /// guesses are not throttled.
-pub(crate) const MIN_KEY_LENGTH: usize = 16;
+pub(crate) const KEY_LENGTH_MIN: usize = 16;
 
 /// The secrets of a module.
-pub(crate) struct Secrets {
+pub(crate) struct ModuleSecrets {
     pub(crate) owner_key: String,
     pub(crate) mqtt_password: String,
     pub(crate) identity: Identity,
 }
 
-impl Secrets {
+impl ModuleSecrets {
     /// Reads the secrets, and creates those that are missing.
     pub(crate) fn open(data: &Path) -> Result<Self, Error> {
         let identity = Identity::open(
-            &data.join(IDENTITY),
+            &data.join(IDENTITY_FILE),
             Some("localhost"),
             "give clients the new certificate.pem",
         )?;
-        let path = data.join(CERTIFICATE);
+        let path = data.join(CERTIFICATE_FILE);
         let public = identity.public_pem();
         if fs::read_to_string(&path).ok().as_ref() != Some(&public) {
             write_secret(&path, &public)?;
         }
 
-        let owner_key = read_or_create(&data.join(OWNER_KEY), MIN_KEY_LENGTH)?;
+        let owner_key = read_or_create_secret(&data.join(OWNER_KEY_FILE), KEY_LENGTH_MIN)?;
         Ok(Self {
             owner_key,
-            mqtt_password: read_or_create(&data.join(MQTT_PASSWORD), 1)?,
+            mqtt_password: read_or_create_secret(&data.join(MQTT_PASSWORD_FILE), 1)?,
             identity,
         })
     }
@@ -61,12 +61,12 @@ impl Secrets {
 /// Returns whether no module has ever completed a start in the folder. The identity file shows this, because it is
 /// written after the database.
 pub(crate) fn is_new(data: &Path) -> bool {
-    is_missing(&data.join(IDENTITY))
+    is_missing(&data.join(IDENTITY_FILE))
 }
 
 /// Fails if the folder contains the file `database`, which shows that it belongs to the other `kind` of server (module
 /// or provider).
-pub(crate) fn refuse_other(data: &Path, database: &str, kind: &str) -> Result<(), Error> {
+pub(crate) fn refuse_foreign_folder(data: &Path, database: &str, kind: &str) -> Result<(), Error> {
     if is_missing(&data.join(database)) {
         return Ok(());
     }
@@ -78,7 +78,7 @@ pub(crate) fn refuse_other(data: &Path, database: &str, kind: &str) -> Result<()
 
 /// Saves a text that is about to be replaced in a new file `NAME.replaced-N`, unless one of those files already holds
 /// the same text. Returns the path of the file that holds it.
-pub(crate) fn keep_replaced(data: &Path, name: &str, text: &str) -> Result<PathBuf, Error> {
+pub(crate) fn save_replaced(data: &Path, name: &str, text: &str) -> Result<PathBuf, Error> {
     let mut number = 0;
     loop {
         number += 1;
@@ -94,8 +94,8 @@ pub(crate) fn keep_replaced(data: &Path, name: &str, text: &str) -> Result<PathB
 }
 
 /// Returns 128 random bits in hexadecimal, which is safe in URLs, arguments and the forms of devices.
-pub(crate) fn random_text() -> Result<String, Error> {
-    Ok(format!("{:032x}", u128::from_le_bytes(secret::draw()?)))
+pub(crate) fn random_hex() -> Result<String, Error> {
+    Ok(format!("{:032x}", u128::from_le_bytes(secret::generate()?)))
 }
 
 /// Reads a secret's file, which the owner may have written with any editor.
@@ -104,9 +104,9 @@ pub(crate) fn read_text(path: &Path) -> io::Result<String> {
 }
 
 /// Returns the secret in a file, after creating the file with a random secret if it is missing.
-pub(crate) fn read_or_create(path: &Path, min_length: usize) -> Result<String, Error> {
+pub(crate) fn read_or_create_secret(path: &Path, min_length: usize) -> Result<String, Error> {
     if is_missing(path) {
-        write_secret(path, &format!("{}\n", random_text()?))?;
+        write_secret(path, &format!("{}\n", random_hex()?))?;
     }
 
     let invalid = |problem: String| Error(format!("{}: {problem}. Delete it to get a new secret", path.display()));

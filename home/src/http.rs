@@ -30,19 +30,19 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The maximum size of a response body that `fetch` reads, in bytes.
-const RESPONSE_MAX: usize = 64 << 20;
+const RESPONSE_BYTES_MAX: usize = 64 << 20;
 
 /// The reason why a request has no response.
-pub(crate) struct Failure {
+pub(crate) struct HttpFailure {
     /// False if the request certainly did not reach the server.
     pub(crate) was_sent: bool,
     pub(crate) reason: String,
 }
 
 #[derive(Clone)]
-pub(crate) struct Http(Client<Dialer, Body>);
+pub(crate) struct HttpClient(Client<Dialer, Body>);
 
-impl Http {
+impl HttpClient {
     /// Creates a client. If a TLS connector is given, all connections are encrypted.
     pub(crate) fn new(tls: Option<Connector>) -> Self {
         Self::with_timeout(tls, CONNECT_TIMEOUT)
@@ -60,37 +60,39 @@ impl Http {
     }
 
     /// Sends a request, and returns the response as soon as its headers have arrived, which must be within `limit`.
-    pub(crate) async fn open(&self, request: Request<Body>, limit: Duration) -> Result<Response<Body>, Failure> {
-        let response = timeout(limit, self.0.request(request)).await.map_err(|_| late(limit))?;
-        response.map(|it| it.map(Body::new)).map_err(|error| Failure {
+    pub(crate) async fn send(&self, request: Request<Body>, limit: Duration) -> Result<Response<Body>, HttpFailure> {
+        let response = timeout(limit, self.0.request(request))
+            .await
+            .map_err(|_| timeout_failure(limit))?;
+        response.map(|it| it.map(Body::new)).map_err(|error| HttpFailure {
             was_sent: !error.is_connect(),
-            reason: cause(&error),
+            reason: root_cause(&error),
         })
     }
 
     /// Sends a request, and returns the response with its whole body, which must arrive within `limit`.
-    pub(crate) async fn fetch(&self, request: Request<Body>, limit: Duration) -> Result<Response<Bytes>, Failure> {
+    pub(crate) async fn fetch(&self, request: Request<Body>, limit: Duration) -> Result<Response<Bytes>, HttpFailure> {
         let fetch = async {
-            let (parts, body) = self.open(request, limit).await?.into_parts();
-            let body = to_bytes(body, RESPONSE_MAX)
+            let (parts, body) = self.send(request, limit).await?.into_parts();
+            let body = to_bytes(body, RESPONSE_BYTES_MAX)
                 .await
-                .map_err(|error| Failure { was_sent: true, reason: cause(&error) })?;
+                .map_err(|error| HttpFailure { was_sent: true, reason: root_cause(&error) })?;
             Ok(Response::from_parts(parts, body))
         };
-        timeout(limit, fetch).await.map_err(|_| late(limit))?
+        timeout(limit, fetch).await.map_err(|_| timeout_failure(limit))?
     }
 }
 
 /// Returns the failure for a request that has timed out.
-fn late(limit: Duration) -> Failure {
-    Failure {
+fn timeout_failure(limit: Duration) -> HttpFailure {
+    HttpFailure {
         was_sent: true,
         reason: format!("no response within {} s", limit.as_secs()),
     }
 }
 
 /// Returns the innermost error, which is the one that people can act on.
-fn cause(error: &(dyn std::error::Error + 'static)) -> String {
+fn root_cause(error: &(dyn std::error::Error + 'static)) -> String {
     std::iter::successors(Some(error), |&error| error.source())
         .last()
         .unwrap_or(error)
@@ -102,9 +104,9 @@ fn cause(error: &(dyn std::error::Error + 'static)) -> String {
 struct Dialer(Option<Connector>, Duration);
 
 impl Service<Uri> for Dialer {
-    type Response = Socket;
+    type Response = HyperSocket;
     type Error = io::Error;
-    type Future = BoxFuture<'static, io::Result<Socket>>;
+    type Future = BoxFuture<'static, io::Result<HyperSocket>>;
 
     fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<io::Result<()>> {
         Poll::Ready(Ok(()))
@@ -123,8 +125,8 @@ impl Service<Uri> for Dialer {
             #[cfg(target_os = "linux")]
             SockRef::from(&stream).set_tcp_user_timeout(Some(2 * limit))?;
 
-            Ok(Socket(TokioIo::new(match tls {
-                Some(tls) => tls.encrypt(host, stream).await?,
+            Ok(HyperSocket(TokioIo::new(match tls {
+                Some(tls) => tls.handshake(host, stream).await?,
                 None => Box::new(stream),
             })))
         };
@@ -133,21 +135,21 @@ impl Service<Uri> for Dialer {
 }
 
 /// A plain or encrypted connection, adapted to hyper's traits.
-struct Socket(TokioIo<Box<dyn Stream>>);
+struct HyperSocket(TokioIo<Box<dyn Stream>>);
 
-impl Connection for Socket {
+impl Connection for HyperSocket {
     fn connected(&self) -> Connected {
         Connected::new()
     }
 }
 
-impl Read for Socket {
+impl Read for HyperSocket {
     fn poll_read(mut self: Pin<&mut Self>, context: &mut Context<'_>, into: ReadBufCursor<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut self.0).poll_read(context, into)
     }
 }
 
-impl Write for Socket {
+impl Write for HyperSocket {
     fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.0).poll_write(context, bytes)
     }

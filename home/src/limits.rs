@@ -11,30 +11,30 @@ use tracing::warn;
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
-struct Counter {
+struct LimitCounter {
     count: u64,
-    logged: Option<Instant>,
+    logged_at: Option<Instant>,
 }
 
 /// The counters of all limits, by name. Clones share the same counters.
 #[derive(Clone)]
-pub(crate) struct Limits(Arc<Mutex<BTreeMap<&'static str, Counter>>>);
+pub(crate) struct LimitCounters(Arc<Mutex<BTreeMap<&'static str, LimitCounter>>>);
 
-impl Limits {
+impl LimitCounters {
     /// Creates the counters. Those in `names` exist from the start, and others are created on first use.
     pub(crate) fn new(names: &[&'static str]) -> Self {
         Self(Arc::new(Mutex::new(
-            names.iter().map(|&name| (name, Counter::default())).collect(),
+            names.iter().map(|&name| (name, LimitCounter::default())).collect(),
         )))
     }
 
     /// Counts that a limit was exceeded once more. `detail` is the message for the log.
-    pub(crate) fn exceed(&self, limit: &'static str, detail: impl Display) {
+    pub(crate) fn count_excess(&self, limit: &'static str, detail: impl Display) {
         self.update(limit, |count| count + 1, detail);
     }
 
     /// Sets a limit's counter to a total that is counted elsewhere, and logs `detail` if the total has grown.
-    pub(crate) fn set(&self, limit: &'static str, count: u64, detail: impl Display) {
+    pub(crate) fn set_total(&self, limit: &'static str, count: u64, detail: impl Display) {
         self.update(limit, |_| count, detail);
     }
 
@@ -45,8 +45,8 @@ impl Limits {
         let count = next_count(old_count);
         counter.count = count;
 
-        if count > old_count && counter.logged.is_none_or(|logged| logged.elapsed() >= LOG_INTERVAL) {
-            counter.logged = Some(Instant::now());
+        if count > old_count && counter.logged_at.is_none_or(|logged| logged.elapsed() >= LOG_INTERVAL) {
+            counter.logged_at = Some(Instant::now());
             drop(counters);
             warn!(limit, count, "{detail}");
         }
@@ -71,7 +71,7 @@ impl Limits {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<&'static str, Counter>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<&'static str, LimitCounter>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -38,10 +38,10 @@ use tracing_subscriber::util::SubscriberInitExt as _;
 
 use client::Client;
 use error::Error;
-use flags::{DATABASE_VARIABLE, DEFAULT_DATA};
+use flags::{DATABASE_VARIABLE, DEFAULT_DATA_DIR};
 
 /// The placeholder that `--database` gets if it is given without a URL.
-const FROM_VARIABLE: &str = "-";
+const URL_FROM_ENVIRONMENT: &str = "-";
 
 /// A smart home for a household or a provider: finds MQTT devices, records their readings and switches them
 #[derive(Parser)]
@@ -49,54 +49,54 @@ const FROM_VARIABLE: &str = "-";
 #[command(
     after_help = "Try it: hearsay-home module --demo\n\nExit codes: 0 done or confirmed, 1 otherwise, 2 wrong usage"
 )]
-enum Command {
+enum HomeSubcommand {
     /// Run the home: MQTT broker, database, APIs and web UI
-    Module(module::Options),
+    Module(module::ModuleOptions),
     /// Serve many homes: access from outside, and a second copy of their history
-    Provider(Box<provider::Options>),
+    Provider(Box<provider::ProviderOptions>),
     /// List and manage the homes of a provider
-    Homes(homes::Options),
+    Homes(homes::HomesOptions),
     /// List devices with their points and values
-    Devices(client::Options),
+    Devices(client::ClientOptions),
     /// Set a point, and wait until the device confirms it
     Set {
         #[command(flatten)]
-        set: client::Set,
+        set: client::SetArguments,
         #[command(flatten)]
-        options: client::Options,
+        options: client::ClientOptions,
     },
     /// Print the readings of a point
     History {
         #[command(flatten)]
-        history: client::History,
+        history: client::HistoryArguments,
         #[command(flatten)]
-        options: client::Options,
+        options: client::ClientOptions,
     },
     /// Write the database and the secrets to one new file, even while the server runs
-    Backup(Backup),
+    Backup(BackupArguments),
     /// Restore a backup into a folder that has no database, or a provider's into PostgreSQL
     Restore {
         #[command(flatten)]
-        backup: Backup,
+        backup: BackupArguments,
         /// Empty PostgreSQL database to fill in place of the folder; without a URL, that of HEARSAY_HOME_DATABASE
-        #[arg(long, value_name = "URL", num_args = 0..=1, default_missing_value = FROM_VARIABLE)]
+        #[arg(long, value_name = "URL", num_args = 0..=1, default_missing_value = URL_FROM_ENVIRONMENT)]
         database: Option<String>,
     },
     /// Measure a provider with simulated homes, which are deleted afterwards
-    Load(load::Options),
+    Load(load::LoadOptions),
 }
 
 #[derive(clap::Args)]
-struct Backup {
+struct BackupArguments {
     /// The backup
     file: PathBuf,
     /// The folder of the module or the provider
-    #[arg(long, env = "HEARSAY_HOME_DATA", value_name = "DIR", default_value = DEFAULT_DATA)]
+    #[arg(long, env = "HEARSAY_HOME_DATA", value_name = "DIR", default_value = DEFAULT_DATA_DIR)]
     data: PathBuf,
 }
 
 fn main() -> ExitCode {
-    let command = Command::parse();
+    let command = HomeSubcommand::parse();
 
     let log = tracing_subscriber::fmt()
         .with_writer(io::stderr)
@@ -111,7 +111,7 @@ fn main() -> ExitCode {
         )
         .init();
 
-    let mut builder = if matches!(command, Command::Provider(_)) {
+    let mut builder = if matches!(command, HomeSubcommand::Provider(_)) {
         Builder::new_multi_thread()
     } else {
         Builder::new_current_thread()
@@ -135,19 +135,19 @@ fn main() -> ExitCode {
     }
 }
 
-async fn run(command: Command) -> Result<(), Error> {
+async fn run(command: HomeSubcommand) -> Result<(), Error> {
     match command {
-        Command::Module(options) => module::run(options).await,
-        Command::Provider(options) => provider::run(*options).await,
-        Command::Homes(options) => homes::run(options).await,
-        Command::Load(options) => load::run(options).await,
-        Command::Devices(options) => Client::new(&options)?.devices().await,
-        Command::Set { set, options } => Client::new(&options)?.set(set).await,
-        Command::History { history, options } => Client::new(&options)?.history(history).await,
-        Command::Backup(Backup { file, data }) => store::backup::backup(&data, &file),
-        Command::Restore { backup, database: None } => store::backup::restore(&backup.file, &backup.data),
-        Command::Restore { backup, database: Some(url) } => {
-            let url = if url == FROM_VARIABLE {
+        HomeSubcommand::Module(options) => module::run(options).await,
+        HomeSubcommand::Provider(options) => provider::run(*options).await,
+        HomeSubcommand::Homes(options) => homes::run(options).await,
+        HomeSubcommand::Load(options) => load::run(options).await,
+        HomeSubcommand::Devices(options) => Client::new(&options)?.devices().await,
+        HomeSubcommand::Set { set, options } => Client::new(&options)?.set(set).await,
+        HomeSubcommand::History { history, options } => Client::new(&options)?.history(history).await,
+        HomeSubcommand::Backup(BackupArguments { file, data }) => store::backup::backup(&data, &file),
+        HomeSubcommand::Restore { backup, database: None } => store::backup::restore(&backup.file, &backup.data),
+        HomeSubcommand::Restore { backup, database: Some(url) } => {
+            let url = if url == URL_FROM_ENVIRONMENT {
                 std::env::var(DATABASE_VARIABLE).unwrap_or_default()
             } else {
                 url
@@ -161,12 +161,12 @@ async fn run(command: Command) -> Result<(), Error> {
 fn the_command_line_is_consistent() {
     use clap::CommandFactory as _;
 
-    Command::command().debug_assert();
+    HomeSubcommand::command().debug_assert();
 
     let report = |mut command: clap::Command| {
         command
             .error(clap::error::ErrorKind::ValueValidation, "wrong")
             .to_string()
     };
-    assert_eq!(report(flags::outline()), report(Command::command()));
+    assert_eq!(report(flags::command_outline()), report(HomeSubcommand::command()));
 }

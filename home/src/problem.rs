@@ -35,7 +35,7 @@ impl Problem {
     }
 
     /// Names the field that is wrong.
-    pub(crate) fn at(self, field: impl Into<String>) -> Self {
+    pub(crate) fn with_field(self, field: impl Into<String>) -> Self {
         Self { field: Some(field.into()), ..self }
     }
 }

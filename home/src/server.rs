@@ -23,7 +23,7 @@ use crate::mqtt::url::BrokerUrl;
 
 /// Options of the two APIs.
 #[derive(clap::Args)]
-pub(crate) struct Apis {
+pub(crate) struct ApiOptions {
     /// Address of the web UI and the REST API; uses TLS outside loopback
     #[arg(
         long,
@@ -57,11 +57,11 @@ pub(crate) struct Apis {
     )]
     certificate_key: Option<PathBuf>,
     /// Serve both APIs without TLS, for a reverse proxy on another machine
-    #[arg(long, env = "HEARSAY_HOME_PLAIN_HTTP", conflicts_with = "certificate", value_parser = crate::flags::switch())]
+    #[arg(long, env = "HEARSAY_HOME_PLAIN_HTTP", conflicts_with = "certificate", value_parser = crate::flags::bool_parser())]
     plain_http: bool,
 }
 
-impl Apis {
+impl ApiOptions {
     /// Serves the REST API in a task until `stop` completes. `self_signed` is the server's self-signed certificate, and
     /// `capacity` is the maximum number of connections.
     pub(crate) async fn serve_rest(
@@ -72,7 +72,7 @@ impl Apis {
         stop: impl Future<Output = ()> + Send + 'static,
         tasks: &mut JoinSet<()>,
     ) -> Result<Endpoint, Error> {
-        let certificate = self.choose(self.http, self_signed)?;
+        let certificate = self.choose_certificate(self.http, self_signed)?;
         let (socket, address) = bind(self.http, "--http").await?;
         let endpoint = Endpoint::web(address, certificate.as_ref());
         let certificate = certificate.map(|certificate| watch::channel(certificate).1);
@@ -80,7 +80,7 @@ impl Apis {
             socket,
             certificate,
             router,
-            Some(web::plain_router()),
+            Some(web::plain_http_router()),
             capacity,
             stop,
         ));
@@ -90,11 +90,11 @@ impl Apis {
     pub(crate) async fn serve_grpc(
         &self,
         self_signed: &Certificate,
-        backend: impl grpc::Backend,
+        backend: impl grpc::GrpcBackend,
         stop: impl Future<Output = ()> + Send + 'static,
         tasks: &mut JoinSet<()>,
     ) -> Result<Endpoint, Error> {
-        let certificate = self.choose(self.grpc, self_signed)?;
+        let certificate = self.choose_certificate(self.grpc, self_signed)?;
         let (socket, address) = bind(self.grpc, "--grpc").await?;
         let endpoint = Endpoint::web(address, certificate.as_ref());
         tasks.spawn(grpc::serve(socket, certificate, backend, stop));
@@ -102,7 +102,7 @@ impl Apis {
     }
 
     /// Returns the certificate for a listener at `address`, or `None` if the listener uses no TLS.
-    fn choose(&self, address: SocketAddr, self_signed: &Certificate) -> Result<Option<Certificate>, Error> {
+    fn choose_certificate(&self, address: SocketAddr, self_signed: &Certificate) -> Result<Option<Certificate>, Error> {
         let files = self.certificate.clone().zip(self.certificate_key.clone());
         Ok(Certificate::choose(
             address,
@@ -113,7 +113,7 @@ impl Apis {
     }
 
     /// Logs the fingerprint with which people can check a self-signed certificate.
-    pub(crate) fn explain_certificate(&self, http: &Endpoint) {
+    pub(crate) fn log_fingerprint(&self, http: &Endpoint) {
         if let Some(fingerprint) = http.fingerprint.as_ref().filter(|_| self.certificate.is_none()) {
             info!("browsers warn about the self-signed certificate. Its SHA-256 fingerprint is {fingerprint}");
         }
@@ -130,7 +130,7 @@ pub(crate) async fn bind(address: SocketAddr, flag: &str) -> Result<(TcpListener
 
 /// Installs signal handlers, raises the limit on open files, and makes new files private. Returns a future that
 /// completes at SIGTERM or SIGINT.
-pub(crate) fn prepare() -> Result<impl Future<Output = ()>, Error> {
+pub(crate) fn prepare_process() -> Result<impl Future<Output = ()>, Error> {
     let listen = |kind| signal(kind).map_err(|error| Error(format!("cannot start: {error}")));
     let mut terminate = listen(SignalKind::terminate())?;
     let mut interrupt = listen(SignalKind::interrupt())?;
@@ -151,7 +151,7 @@ pub(crate) fn prepare() -> Result<impl Future<Output = ()>, Error> {
 }
 
 /// Prints the line that says that the server is ready: a JSON object with the URL of each listener.
-pub(crate) fn announce(endpoints: &[(&str, &Endpoint)]) {
+pub(crate) fn print_ready_line(endpoints: &[(&str, &Endpoint)]) {
     let field =
         |(name, endpoint): &(&str, &Endpoint)| format!("\"{name}\":{}", serde_json::Value::from(&*endpoint.url));
     let fields: Vec<_> = endpoints.iter().map(field).collect();
@@ -164,7 +164,7 @@ pub(crate) struct Endpoint {
     /// The URL for clients on this machine.
     pub(crate) url: String,
     /// The URLs for clients on other machines. It is empty unless the listener is bound to all addresses.
-    pub(crate) outside: Vec<String>,
+    pub(crate) remote_urls: Vec<String>,
     /// The fingerprint of the certificate, for an API that uses TLS.
     fingerprint: Option<String>,
 }
@@ -181,7 +181,7 @@ impl Endpoint {
     pub(crate) fn external(url: &BrokerUrl) -> Self {
         Self {
             url: url.to_string(),
-            outside: Vec::new(),
+            remote_urls: Vec::new(),
             fingerprint: None,
         }
     }
@@ -194,24 +194,24 @@ impl Endpoint {
         let ips = ips.filter(|ip| address.ip().is_unspecified() && ip.is_ipv4());
         let remote_urls = ips.map(|ip| format!("{scheme}://{ip}:{}", address.port())).collect();
         Self {
-            url: format!("{scheme}://{}", local(address)),
-            outside: remote_urls,
+            url: format!("{scheme}://{}", local_address(address)),
+            remote_urls,
             fingerprint: None,
         }
     }
 
     /// Returns the URLs that other machines can use or, if there are none, the URL for this machine.
-    pub(crate) fn public(&self) -> &[String] {
-        if self.outside.is_empty() {
+    pub(crate) fn public_urls(&self) -> &[String] {
+        if self.remote_urls.is_empty() {
             std::slice::from_ref(&self.url)
         } else {
-            &self.outside
+            &self.remote_urls
         }
     }
 }
 
 /// Returns the address at which this machine reaches a listener.
-pub(crate) fn local(address: SocketAddr) -> SocketAddr {
+pub(crate) fn local_address(address: SocketAddr) -> SocketAddr {
     match address.ip() {
         IpAddr::V4(Ipv4Addr::UNSPECIFIED) => (Ipv4Addr::LOCALHOST, address.port()).into(),
         IpAddr::V6(Ipv6Addr::UNSPECIFIED) => (Ipv6Addr::LOCALHOST, address.port()).into(),

@@ -4,7 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use server_base::certificate::provider;
+use server_base::certificate::crypto_provider;
 use server_base::identity::SERVER_NAME;
 use server_base::tls::Stream;
 use tokio::net::TcpStream;
@@ -24,7 +24,7 @@ use crate::error::Error;
 /// because their addresses change. Such a certificate is pinned: it is accepted at any address, but is not an authority
 /// for other certificates.
 #[derive(Debug)]
-pub(crate) struct Trust {
+pub(crate) struct TrustStore {
     pinned: Vec<CertificateDer<'static>>,
     roots: RootCertStore,
     algorithms: WebPkiSupportedAlgorithms,
@@ -34,7 +34,7 @@ pub(crate) struct Trust {
 #[derive(Clone)]
 pub(crate) struct Connector(pub(crate) Arc<ClientConfig>);
 
-impl Trust {
+impl TrustStore {
     /// Trusts `certificates` in addition to the system's authorities. Certificates with the fixed name of a module or
     /// provider are pinned, and the others become authorities.
     pub(crate) fn new(certificates: Vec<CertificateDer<'static>>) -> Self {
@@ -51,7 +51,7 @@ impl Trust {
         Self {
             pinned,
             roots,
-            algorithms: provider().signature_verification_algorithms,
+            algorithms: crypto_provider().signature_verification_algorithms,
         }
     }
 
@@ -60,18 +60,18 @@ impl Trust {
         Self {
             pinned: vec![certificate.to_vec().into()],
             roots: RootCertStore::empty(),
-            algorithms: provider().signature_verification_algorithms,
+            algorithms: crypto_provider().signature_verification_algorithms,
         }
     }
 
     /// Trusts the certificates in the files of `--trust`, in addition to the system's authorities.
-    pub(crate) fn read(files: &[PathBuf]) -> Result<Self, Error> {
+    pub(crate) fn from_files(files: &[PathBuf]) -> Result<Self, Error> {
         let certificates: Result<Vec<_>, _> = files.iter().map(|file| read_certificates(file)).collect();
         Ok(Self::new(certificates?.concat()))
     }
 
-    pub(crate) fn connector(self) -> io::Result<Connector> {
-        let config = ClientConfig::builder_with_provider(provider()).with_safe_default_protocol_versions();
+    pub(crate) fn into_connector(self) -> io::Result<Connector> {
+        let config = ClientConfig::builder_with_provider(crypto_provider()).with_safe_default_protocol_versions();
         let config = config
             .map_err(io::Error::other)?
             .dangerous()
@@ -80,7 +80,7 @@ impl Trust {
     }
 }
 
-impl ServerCertVerifier for Trust {
+impl ServerCertVerifier for TrustStore {
     fn verify_server_cert(
         &self,
         certificate: &CertificateDer<'_>,
@@ -122,7 +122,7 @@ impl ServerCertVerifier for Trust {
 
 impl Connector {
     /// Performs the TLS handshake with `host` on an open connection.
-    pub(crate) async fn encrypt(&self, host: &str, stream: TcpStream) -> io::Result<Box<dyn Stream>> {
+    pub(crate) async fn handshake(&self, host: &str, stream: TcpStream) -> io::Result<Box<dyn Stream>> {
         let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
         Ok(Box::new(
             TlsConnector::from(Arc::clone(&self.0)).connect(name, stream).await?,

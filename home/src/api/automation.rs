@@ -1,7 +1,7 @@
 //! The REST routes for a home's rules, scenes, notification channels and place (its time zone and coordinates).
 //!
 //! The routes are the same at a module, which runs one household, and at a provider, which gives many homes access from
-//! outside. The trait `Access` hides the difference.
+//! outside. The trait `HomeAccess` hides the difference.
 
 use axum::Router;
 use axum::extract::FromRequestParts;
@@ -12,35 +12,35 @@ use home_core::model;
 use home_core::model::channel::Channel;
 use home_core::model::command::{Command, DEFAULT_LIFETIME, Order};
 use home_core::model::place::Place;
-use home_core::model::rule::{Points, Rule, Scene, Target};
+use home_core::model::rule::{PointDescriptions, PointTarget, Rule, Scene};
 use home_core::model::settings::{Role, Settings};
 use home_core::model::status::Inquiry;
-use home_core::model::{Named, check_id, invalid, named};
+use home_core::model::{Named, check_id, invalid, named_entries};
 use serde::Deserialize;
 use serde_json::Value;
 use server_base::secret;
 
-use super::web::{Later, Reply, created, deleted, json};
+use super::web::{Deferred, RestResult, delete_response, json_response, put_response};
 use crate::clock;
 use crate::problem::Problem;
 
 /// The longest id of a scene's run. The ids of the run's commands append a hash of the scene and their position in it,
 /// and must still fit into 64 characters.
-const RUN_ID_MAX: usize = 48;
+const RUN_ID_LENGTH_MAX: usize = 48;
 
 /// An authenticated caller's access to a home, at either a module or a provider.
-pub(crate) trait Access: Clone + Send + Sync + 'static {
+pub(crate) trait HomeAccess: Clone + Send + Sync + 'static {
     /// Reads the settings, if the caller's key has at least this role.
-    fn read<T>(&self, role: Role, read: impl FnOnce(&Settings) -> T) -> Result<T, Problem>;
+    fn read_settings<T>(&self, role: Role, read: impl FnOnce(&Settings) -> T) -> Result<T, Problem>;
 
     /// Commits a change of the settings, if the caller is an owner.
     ///
     /// `is_extended` says that the change needs level 2 of the settings format. A provider refuses such a change while
     /// the home's module only knows level 1.
-    fn edit<T: Send + 'static>(
+    fn edit_settings<T: Send + 'static>(
         self,
         is_extended: bool,
-        change: impl Fn(&mut Settings, &dyn Points) -> Result<T, model::Error> + Send + Sync + 'static,
+        change: impl Fn(&mut Settings, &dyn PointDescriptions) -> Result<T, model::Error> + Send + Sync + 'static,
     ) -> impl Future<Output = Result<T, Problem>> + Send;
 
     /// Passes a request about rules, channels or skipped messages to the running module, and returns its JSON answer.
@@ -54,29 +54,34 @@ pub(crate) trait Access: Clone + Send + Sync + 'static {
 /// The body of a request to run a scene.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct SceneRun {
+struct SceneRunRequest {
     /// The deadline of the scene's commands, in Unix milliseconds.
     expires_at: Option<i64>,
 }
 
 /// Returns the routes that read and change settings.
-pub(crate) fn settings<A: Access + FromRequestParts<S>, S: Clone + Send + Sync + 'static>() -> Router<S> {
+pub(crate) fn settings_routes<A: HomeAccess + FromRequestParts<S>, S: Clone + Send + Sync + 'static>() -> Router<S> {
     let remove = |remove: fn(&mut Settings, &str) -> Result<(), model::Error>| {
         move |caller: A, Segment(name): Segment| async move {
             caller
-                .edit(false, move |settings, _| remove(settings, &name))
+                .edit_settings(false, move |settings, _| remove(settings, &name))
                 .await
-                .map(deleted)
+                .map(delete_response)
         }
     };
-    let scenes = async |caller: A| json(caller.read(Role::Member, |settings| named(&settings.extended.scenes)));
-    let channels = async |caller: A| json(caller.read(Role::Owner, |settings| named(&settings.extended.channels)));
-    let place = async |caller: A| json(caller.read(Role::Member, |settings| settings.extended.place.clone()));
+    let scenes = async |caller: A| {
+        json_response(caller.read_settings(Role::Member, |settings| named_entries(&settings.extended.scenes)))
+    };
+    let channels = async |caller: A| {
+        json_response(caller.read_settings(Role::Owner, |settings| named_entries(&settings.extended.channels)))
+    };
+    let place =
+        async |caller: A| json_response(caller.read_settings(Role::Member, |settings| settings.extended.place.clone()));
 
     Router::new()
         .route(
             "/api/rules",
-            get(async |caller: A| json(caller.read(Role::Owner, Settings::list_rules))),
+            get(async |caller: A| json_response(caller.read_settings(Role::Owner, Settings::list_rules))),
         )
         .route(
             "/api/rules/{name}",
@@ -96,12 +101,13 @@ pub(crate) fn settings<A: Access + FromRequestParts<S>, S: Clone + Send + Sync +
 }
 
 /// Returns the routes that need the running module.
-pub(crate) fn operations<A: Access + FromRequestParts<S>, S: Clone + Send + Sync + 'static>() -> Router<S> {
-    let list_route = |inquiry: Inquiry| get(move |caller: A| async move { json(caller.inquire(inquiry).await) });
+pub(crate) fn operation_routes<A: HomeAccess + FromRequestParts<S>, S: Clone + Send + Sync + 'static>() -> Router<S> {
+    let list_route =
+        |inquiry: Inquiry| get(move |caller: A| async move { json_response(caller.inquire(inquiry).await) });
     // A valid name has at most 64 characters, so an overlong name is still invalid when it is cut to 65.
     let named_handler = |status: StatusCode, inquiry: fn(String) -> Inquiry| {
         move |caller: A, Segment(name): Segment| async move {
-            json(caller.inquire(inquiry(format!("{name:.65}"))).await).map(|response| (status, response))
+            json_response(caller.inquire(inquiry(format!("{name:.65}"))).await).map(|response| (status, response))
         }
     };
 
@@ -125,65 +131,65 @@ pub(crate) fn operations<A: Access + FromRequestParts<S>, S: Clone + Send + Sync
 }
 
 /// Checks that the caller is an owner, and only then returns the request's body or the error from parsing it.
-fn owners<T>(caller: &impl Access, body: Later<Body<T>>) -> Result<T, Problem> {
-    caller.read(Role::Owner, |_| ())?;
+fn require_owner_body<T>(caller: &impl HomeAccess, body: Deferred<Body<T>>) -> Result<T, Problem> {
+    caller.read_settings(Role::Owner, |_| ())?;
     Ok(body?.0)
 }
 
-async fn put_rule<A: Access>(caller: A, Segment(name): Segment, body: Later<Body<Rule>>) -> Reply {
-    let rule = owners(&caller, body)?;
+async fn put_rule<A: HomeAccess>(caller: A, Segment(name): Segment, body: Deferred<Body<Rule>>) -> RestResult {
+    let rule = require_owner_body(&caller, body)?;
     let saved = Named { name: name.clone(), entry: rule.clone() };
     let is_new = caller
-        .edit(!rule.is_basic(), move |settings, points| {
+        .edit_settings(!rule.is_basic(), move |settings, points| {
             settings.put_rule(&name, rule.clone(), points)
         })
         .await?;
-    Ok(created((saved, is_new)))
+    Ok(put_response((saved, is_new)))
 }
 
-async fn put_scene<A: Access>(caller: A, Segment(name): Segment, body: Later<Body<Scene>>) -> Reply {
-    let scene = owners(&caller, body)?;
+async fn put_scene<A: HomeAccess>(caller: A, Segment(name): Segment, body: Deferred<Body<Scene>>) -> RestResult {
+    let scene = require_owner_body(&caller, body)?;
     let saved = Named { name: name.clone(), entry: scene.clone() };
     let is_new = caller
-        .edit(true, move |settings, points| {
+        .edit_settings(true, move |settings, points| {
             settings.extended.put_scene(&name, scene.clone(), points)
         })
         .await?;
-    Ok(created((saved, is_new)))
+    Ok(put_response((saved, is_new)))
 }
 
-async fn put_channel<A: Access>(caller: A, Segment(name): Segment, body: Later<Body<Channel>>) -> Reply {
-    let channel = owners(&caller, body)?;
+async fn put_channel<A: HomeAccess>(caller: A, Segment(name): Segment, body: Deferred<Body<Channel>>) -> RestResult {
+    let channel = require_owner_body(&caller, body)?;
     let saved = Named { name: name.clone(), entry: channel.clone() };
     let is_new = caller
-        .edit(true, move |settings, _| {
+        .edit_settings(true, move |settings, _| {
             settings.extended.put_channel(&name, channel.clone())
         })
         .await?;
-    Ok(created((saved, is_new)))
+    Ok(put_response((saved, is_new)))
 }
 
-async fn put_place<A: Access>(caller: A, body: Later<Body<Place>>) -> Reply {
-    let place = owners(&caller, body)?;
+async fn put_place<A: HomeAccess>(caller: A, body: Deferred<Body<Place>>) -> RestResult {
+    let place = require_owner_body(&caller, body)?;
     let saved = caller
-        .edit(true, move |settings, _| settings.extended.set_place(place.clone()))
+        .edit_settings(true, move |settings, _| settings.extended.set_place(place.clone()))
         .await;
-    json(saved)
+    json_response(saved)
 }
 
 /// The scene's name and the run's id, as they are extracted from the URL.
-type RunPath = Result<axum::extract::Path<(String, String)>, axum::extract::rejection::PathRejection>;
+type SceneRunPath = Result<axum::extract::Path<(String, String)>, axum::extract::rejection::PathRejection>;
 
 /// Submits one command for each value of a scene, and responds with the commands and the values that failed.
 ///
 /// The ids of the commands derive from the run's id and the scene's content, so repeating a request switches nothing
 /// twice.
-async fn run_scene<A: Access>(caller: A, path: RunPath, body: Later<Body<SceneRun>>) -> Reply {
+async fn run_scene<A: HomeAccess>(caller: A, path: SceneRunPath, body: Deferred<Body<SceneRunRequest>>) -> RestResult {
     let (name, id) = path.map_err(|error| invalid("name", error))?.0;
-    let scene = caller.read(Role::Member, |settings| settings.extended.scene(&name).cloned())??;
+    let scene = caller.read_settings(Role::Member, |settings| settings.extended.scene(&name).cloned())??;
     check_id("id", &id)?;
-    if id.len() > RUN_ID_MAX {
-        return Err(invalid("id", format!("use at most {RUN_ID_MAX} characters")).into());
+    if id.len() > RUN_ID_LENGTH_MAX {
+        return Err(invalid("id", format!("use at most {RUN_ID_LENGTH_MAX} characters")).into());
     }
 
     let expires_at = body?.0.expires_at.or(Some(clock::now().wall + DEFAULT_LIFETIME));
@@ -196,7 +202,7 @@ async fn run_scene<A: Access>(caller: A, path: RunPath, body: Later<Body<SceneRu
         let mut failed = Vec::new();
         let mut is_new = false;
         let mut first_problem = None;
-        for (index, Target { device, point, value }) in scene.set.into_iter().enumerate() {
+        for (index, PointTarget { device, point, value }) in scene.set.into_iter().enumerate() {
             let order = Order {
                 device: device.clone(),
                 point: point.clone(),
@@ -221,7 +227,7 @@ async fn run_scene<A: Access>(caller: A, path: RunPath, body: Later<Body<SceneRu
             return Err(problem);
         }
         let response = serde_json::json!({ "commands": commands, "failed": failed });
-        Ok(created((response, is_new)))
+        Ok(put_response((response, is_new)))
     });
 
     run.await.map_err(|error| Problem::new(500, "internal error", error))?

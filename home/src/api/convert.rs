@@ -2,8 +2,8 @@
 
 use home_core::model::command::Command;
 use home_core::model::history::History;
-use home_core::model::point::{Group, Value};
-use home_core::model::view::{Device, DeviceList, Point};
+use home_core::model::point::{DeviceGroup, Value};
+use home_core::model::view::{DeviceList, DeviceView, PointView};
 
 use super::proto::{self, value};
 
@@ -30,12 +30,12 @@ impl From<Value> for proto::Value {
 }
 
 /// Returns the string to which an enum serialises in the REST API, or `None` for an absent value.
-fn word(value: impl serde::Serialize) -> Option<String> {
+fn serialized_name(value: impl serde::Serialize) -> Option<String> {
     serde_json::json!(value).as_str().map(str::to_owned)
 }
 
-impl From<Point> for proto::Point {
-    fn from(point: Point) -> Self {
+impl From<PointView> for proto::Point {
+    fn from(point: PointView) -> Self {
         Self {
             name: point.name,
             r#type: point.kind.name().to_owned(),
@@ -50,17 +50,17 @@ impl From<Point> for proto::Point {
             options: point.options,
             component: point.traits.component,
             class: point.traits.class,
-            category: word(point.traits.category),
-            counter: word(point.traits.counter),
-            alert: word(point.alert),
+            category: serialized_name(point.traits.category),
+            counter: serialized_name(point.traits.counter),
+            alert: serialized_name(point.alert),
             reports: point.reports,
         }
     }
 }
 
-impl From<Device> for proto::Device {
+impl From<DeviceView> for proto::Device {
     fn from(
-        Device {
+        DeviceView {
             id,
             name,
             room,
@@ -68,10 +68,10 @@ impl From<Device> for proto::Device {
             dead,
             confirm_within,
             points,
-        }: Device,
+        }: DeviceView,
     ) -> Self {
         let points = points.into_iter().map(|(id, point)| (id, point.into())).collect();
-        let group = group.map(|Group { id, name }| proto::Group { id, name });
+        let group = group.map(|DeviceGroup { id, name }| proto::Group { id, name });
         Self {
             id,
             name,

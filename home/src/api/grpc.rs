@@ -1,6 +1,6 @@
 //! Serves the smart home's gRPC API, which `proto/home.proto` defines.
 //!
-//! The service runs on a `Backend`: either the module that runs one household, or the gateway of a provider of many
+//! The service runs on a `GrpcBackend`: either the module that runs one household, or the gateway of a provider of many
 //! homes.
 
 use std::convert::Infallible;
@@ -11,7 +11,7 @@ use axum::http::header;
 use axum::middleware::{self, Next};
 use futures_util::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use home_core::model::command::{self, Order};
-use home_core::model::history::{History, Query};
+use home_core::model::history::{History, HistoryQuery};
 use home_core::model::invalid;
 use home_core::model::view;
 use server_base::certificate::Certificate;
@@ -35,49 +35,49 @@ const HANDSHAKES_MAX: usize = 256;
 /// has vanished.
 const PING_INTERVAL: Duration = Duration::from_secs(30);
 
-const CALLS_PER_CONNECTION: u32 = 200;
+const CALLS_PER_CONNECTION_MAX: u32 = 200;
 
 /// The largest request message, in bytes.
-const REQUEST_MAX: usize = 1 << 20;
+const REQUEST_BYTES_MAX: usize = 1 << 20;
 
-type Reply<T> = Result<Response<T>, Status>;
-type Items<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
+type GrpcResult<T> = Result<Response<T>, Status>;
+type GrpcStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
 /// A stream of changes, which ends after its first error.
-pub(crate) type Changes<T> = Pin<Box<dyn Stream<Item = Result<T, Problem>> + Send>>;
+pub(crate) type ChangeStream<T> = Pin<Box<dyn Stream<Item = Result<T, Problem>> + Send>>;
 
 /// The source of the API's data: a module, or the gateway of a provider. Each operation gets the value of the header
 /// `authorization`, and checks it.
 #[tonic::async_trait]
-pub(crate) trait Backend: Send + Sync + 'static {
+pub(crate) trait GrpcBackend: Send + Sync + 'static {
     async fn devices(&self, authorization: String) -> Result<view::DeviceList, Problem>;
     /// Returns a stream of the devices that change.
-    async fn watch(&self, authorization: String) -> Result<Changes<view::Device>, Problem>;
+    async fn watch(&self, authorization: String) -> Result<ChangeStream<view::DeviceView>, Problem>;
     /// Issues a command. The stream yields its present state, then its final state if that differs.
-    async fn follow(
+    async fn submit_and_follow(
         &self,
         authorization: String,
         id: String,
         order: Order,
-    ) -> Result<Changes<command::Command>, Problem>;
-    async fn history(&self, authorization: String, query: Query) -> Result<History, Problem>;
+    ) -> Result<ChangeStream<command::Command>, Problem>;
+    async fn history(&self, authorization: String, query: HistoryQuery) -> Result<History, Problem>;
 }
 
 /// Serves the API, with TLS if there is a certificate. Once `stop` completes, it finishes the open calls and returns.
 pub(crate) async fn serve(
     listener: TcpListener,
     certificate: Option<Certificate>,
-    backend: impl Backend,
+    backend: impl GrpcBackend,
     stop: impl Future<Output = ()>,
 ) {
-    let service = HomeServer::new(Service(backend)).max_decoding_message_size(REQUEST_MAX);
+    let service = HomeServer::new(GrpcService(backend)).max_decoding_message_size(REQUEST_BYTES_MAX);
     let routes = Routes::new(service)
         .into_axum_router()
-        .layer(middleware::from_fn(refuse_rest));
+        .layer(middleware::from_fn(refuse_non_grpc));
     let server = Server::builder()
         .http2_keepalive_interval(Some(PING_INTERVAL))
         .http2_keepalive_timeout(Some(PING_INTERVAL))
-        .max_concurrent_streams(CALLS_PER_CONNECTION)
+        .max_concurrent_streams(CALLS_PER_CONNECTION_MAX)
         .add_routes(routes.into());
 
     let connections = stream::unfold(listener, async |listener| {
@@ -116,7 +116,7 @@ pub(crate) async fn serve(
 
 /// Refuses requests that are not gRPC. Errors of gRPC have the HTTP status 200, which a REST client would take for a
 /// success.
-async fn refuse_rest(request: axum::extract::Request, next: Next) -> Result<axum::response::Response, Problem> {
+async fn refuse_non_grpc(request: axum::extract::Request, next: Next) -> Result<axum::response::Response, Problem> {
     let is_grpc = request
         .headers()
         .get(header::CONTENT_TYPE)
@@ -132,7 +132,7 @@ async fn refuse_rest(request: axum::extract::Request, next: Next) -> Result<axum
 }
 
 /// Converts a REST error to a gRPC status. The message for an invalid argument names the field.
-fn status(Problem { status, field, detail, .. }: Problem) -> Status {
+fn grpc_status(Problem { status, field, detail, .. }: Problem) -> Status {
     let code = match status {
         400 => Code::InvalidArgument,
         401 => Code::Unauthenticated,
@@ -151,7 +151,7 @@ fn status(Problem { status, field, detail, .. }: Problem) -> Status {
 }
 
 /// Splits a request into the value of `authorization` and its message.
-fn open<T>(request: Request<T>) -> (String, T) {
+fn split_request<T>(request: Request<T>) -> (String, T) {
     let authorization = request
         .metadata()
         .get("authorization")
@@ -160,46 +160,52 @@ fn open<T>(request: Request<T>) -> (String, T) {
 }
 
 /// Converts a backend's stream into a streaming gRPC response.
-fn items<T: Into<U> + 'static, U: 'static>(items: Changes<T>) -> Response<Items<U>> {
-    Response::new(Box::pin(items.map_ok(Into::into).map_err(status)))
+fn stream_response<T: Into<U> + 'static, U: 'static>(items: ChangeStream<T>) -> Response<GrpcStream<U>> {
+    Response::new(Box::pin(items.map_ok(Into::into).map_err(grpc_status)))
 }
 
-struct Service<B>(B);
+struct GrpcService<B>(B);
 
 #[tonic::async_trait]
-impl<B: Backend> home_server::Home for Service<B> {
-    type WatchStream = Items<Device>;
-    type SetStream = Items<Command>;
+impl<B: GrpcBackend> home_server::Home for GrpcService<B> {
+    type WatchStream = GrpcStream<Device>;
+    type SetStream = GrpcStream<Command>;
 
-    async fn devices(&self, request: Request<Empty>) -> Reply<DeviceList> {
-        let (authorization, _) = open(request);
-        let devices = self.0.devices(authorization).await.map_err(status)?;
+    async fn devices(&self, request: Request<Empty>) -> GrpcResult<DeviceList> {
+        let (authorization, _) = split_request(request);
+        let devices = self.0.devices(authorization).await.map_err(grpc_status)?;
         Ok(Response::new(devices.into()))
     }
 
-    async fn watch(&self, request: Request<Empty>) -> Reply<Items<Device>> {
-        let (authorization, _) = open(request);
-        self.0.watch(authorization).await.map(items).map_err(status)
+    async fn watch(&self, request: Request<Empty>) -> GrpcResult<GrpcStream<Device>> {
+        let (authorization, _) = split_request(request);
+        self.0
+            .watch(authorization)
+            .await
+            .map(stream_response)
+            .map_err(grpc_status)
     }
 
-    async fn set(&self, request: Request<Command>) -> Reply<Items<Command>> {
-        let (authorization, Command { id, device, point, value, expires_at, .. }) = open(request);
+    async fn set(&self, request: Request<Command>) -> GrpcResult<GrpcStream<Command>> {
+        let (authorization, Command { id, device, point, value, expires_at, .. }) = split_request(request);
         let Some(value) = value.and_then(super::proto::Value::into_model) else {
             // Check the key first, so that a wrong key is reported before a missing value.
-            self.0.devices(authorization).await.map_err(status)?;
-            return Err(status(invalid("value", "set one of bool, number and text").into()));
+            self.0.devices(authorization).await.map_err(grpc_status)?;
+            return Err(grpc_status(invalid("value", "set one of bool, number and text").into()));
         };
 
         self.0
-            .follow(authorization, id, Order { device, point, value, expires_at })
+            .submit_and_follow(authorization, id, Order { device, point, value, expires_at })
             .await
-            .map(items)
-            .map_err(status)
+            .map(stream_response)
+            .map_err(grpc_status)
     }
 
-    async fn history(&self, request: Request<Range>) -> Reply<Readings> {
-        let (authorization, Range { device, point, from, to, step }) = open(request);
-        let history = self.0.history(authorization, Query { device, point, from, to, step });
-        Ok(Response::new(history.await.map_err(status)?.into()))
+    async fn history(&self, request: Request<Range>) -> GrpcResult<Readings> {
+        let (authorization, Range { device, point, from, to, step }) = split_request(request);
+        let history = self
+            .0
+            .history(authorization, HistoryQuery { device, point, from, to, step });
+        Ok(Response::new(history.await.map_err(grpc_status)?.into()))
     }
 }

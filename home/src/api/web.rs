@@ -14,21 +14,21 @@ use axum::routing::get;
 use axum::{Json, Router};
 use futures_util::{Stream, StreamExt as _, stream};
 use gossip_node::http::page_routes;
-use home_core::model::view::Update;
+use home_core::model::view::StreamUpdate;
 use serde::Serialize;
 use server_base::listener::read_body;
 
-use crate::limits::Limits;
+use crate::limits::LimitCounters;
 use crate::page;
 use crate::problem::Problem;
 
-pub(crate) type Reply = Result<Response, Problem>;
+pub(crate) type RestResult = Result<Response, Problem>;
 
 /// An extracted argument whose error the handler reports only after it has checked the caller's rights.
-pub(crate) type Later<T> = Result<T, gossip_node::http::Problem>;
+pub(crate) type Deferred<T> = Result<T, gossip_node::http::Problem>;
 
 /// Returns the routes of the web UI and of the API's descriptions.
-pub(crate) fn files() -> Router {
+pub(crate) fn static_routes() -> Router {
     let document = |text: &'static str| get(async move || ([(header::CONTENT_TYPE, "application/json")], text));
     let router = Router::new()
         .route("/api/openapi.json", document(include_str!("openapi.json")))
@@ -41,21 +41,21 @@ pub(crate) fn no_route() -> Problem {
 }
 
 /// Adds the error responses for unknown paths and unsupported methods.
-pub(crate) fn explain_others(router: Router) -> Router {
+pub(crate) fn with_fallbacks(router: Router) -> Router {
     router
         .fallback(async || no_route())
         .method_not_allowed_fallback(async || Problem::new(405, "method not allowed", "see /api/openapi.json"))
 }
 
 /// Completes a listener's router with the fallback errors, the reading of request bodies, and the common headers.
-pub(crate) fn finish(router: Router, limits: Limits) -> Router {
-    let router = explain_others(router).layer(middleware::from_fn(read_body));
+pub(crate) fn finish_router(router: Router, limits: LimitCounters) -> Router {
+    let router = with_fallbacks(router).layer(middleware::from_fn(read_body));
     router.layer(middleware::from_fn_with_state(limits, add_headers))
 }
 
 /// Returns the routes for plain HTTP on a TLS listener. They redirect `/` to HTTPS and refuse everything else, because
 /// people type addresses without `https://`.
-pub(crate) fn plain_router() -> Router {
+pub(crate) fn plain_http_router() -> Router {
     let refusal = || {
         Problem::new(
             400,
@@ -76,7 +76,7 @@ pub(crate) fn plain_router() -> Router {
 }
 
 /// Adds the headers that all responses share, and records requests that were refused as too large.
-async fn add_headers(State(limits): State<Limits>, request: Request, next: Next) -> Response {
+async fn add_headers(State(limits): State<LimitCounters>, request: Request, next: Next) -> Response {
     let mut response = next.run(request).await;
     let status = response.status();
 
@@ -87,7 +87,7 @@ async fn add_headers(State(limits): State<Limits>, request: Request, next: Next)
     if status == StatusCode::UNAUTHORIZED {
         headers.insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
     } else if status == StatusCode::PAYLOAD_TOO_LARGE {
-        limits.exceed(
+        limits.count_excess(
             "body_size",
             "refused a request: a body may have 1 MiB, and the settings 256 KiB",
         );
@@ -100,30 +100,32 @@ pub(crate) fn authorization(headers: &HeaderMap) -> Option<&str> {
     headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok())
 }
 
-pub(crate) fn json(result: Result<impl Serialize, Problem>) -> Reply {
+pub(crate) fn json_response(result: Result<impl Serialize, Problem>) -> RestResult {
     result.map(|value| Json(value).into_response())
 }
 
 /// Responds with the value, and the status 201 if it is new or 200 if it existed.
-pub(crate) fn created((value, is_new): (impl Serialize, bool)) -> Response {
+pub(crate) fn put_response((value, is_new): (impl Serialize, bool)) -> Response {
     let status = if is_new { StatusCode::CREATED } else { StatusCode::OK };
     (status, Json(value)).into_response()
 }
 
-pub(crate) fn deleted((): ()) -> Response {
+pub(crate) fn delete_response((): ()) -> Response {
     StatusCode::NO_CONTENT.into_response()
 }
 
 /// Responds with metrics in the text format of Prometheus.
-pub(crate) fn metrics(text: String) -> Response {
+pub(crate) fn metrics_response(text: String) -> Response {
     ([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], text).into_response()
 }
 
 /// Responds with a stream of updates as server-sent events.
-pub(crate) fn events(updates: impl Stream<Item = Result<Update, Problem>> + Send + 'static) -> Response {
+pub(crate) fn event_stream_response(
+    updates: impl Stream<Item = Result<StreamUpdate, Problem>> + Send + 'static,
+) -> Response {
     let events = updates.filter_map(async |update| match update.ok()? {
-        Update::Device(device) => Event::default().event("device").json_data(device).ok(),
-        Update::Command(command) => Event::default().event("command").json_data(command).ok(),
+        StreamUpdate::Device(device) => Event::default().event("device").json_data(device).ok(),
+        StreamUpdate::Command(command) => Event::default().event("command").json_data(command).ok(),
     });
 
     // The stream opens with a comment, because some proxies and clients wait for the first bytes of the body. The

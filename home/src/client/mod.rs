@@ -12,27 +12,27 @@ use std::cell::Cell;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use home_core::model::command::MAX_LIFETIME;
+use home_core::model::command::LIFETIME_MAX;
 use home_core::model::point::Value;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::api::proto::{self, Command, DeviceList, Range};
 use crate::error::Error;
 use crate::folder;
-use output::Output;
+use output::ResultPrinter;
 pub(crate) use output::printable;
 pub(crate) use path::parse_url;
-use path::{Failure, Path};
+use path::{CallFailure, GrpcPath};
 
 /// The time without a response on the direct path after which the reserve path is tried as well.
 const RESERVE_DELAY: Duration = Duration::from_secs(1);
 
 /// The time for which the client still waits for a command's result after the command's deadline.
-const RESULT_GRACE: Duration = Duration::from_secs(5);
+const RESULT_GRACE_PERIOD: Duration = Duration::from_secs(5);
 
 /// Options of all client commands.
 #[derive(clap::Args)]
-pub(crate) struct Options {
+pub(crate) struct ClientOptions {
     /// Key of the home; the variable keeps it out of the process list
     #[arg(long, env = "HEARSAY_HOME_KEY", hide_env_values = true)]
     key: String,
@@ -46,14 +46,14 @@ pub(crate) struct Options {
     #[arg(long, env = "HEARSAY_HOME_TRUST", value_name = "PEM")]
     trust: Vec<PathBuf>,
     /// Print JSON, in the form of the REST API
-    #[arg(long, env = "HEARSAY_HOME_JSON", value_parser = crate::flags::switch())]
+    #[arg(long, env = "HEARSAY_HOME_JSON", value_parser = crate::flags::bool_parser())]
     json: bool,
 }
 
 /// Arguments of `set`.
 #[derive(clap::Args)]
 #[group(skip)]
-pub(crate) struct Set {
+pub(crate) struct SetArguments {
     /// Id of the device
     device: String,
     /// Id of the point
@@ -65,30 +65,30 @@ pub(crate) struct Set {
     #[arg(long)]
     id: Option<String>,
     /// Time after which the command must not be published; at most 60s
-    #[arg(long, value_name = "TIME", default_value = "10s", value_parser = lifetime)]
+    #[arg(long, value_name = "TIME", default_value = "10s", value_parser = parse_lifetime)]
     expires_in: i64,
 }
 
 /// Arguments of `history`.
 #[derive(clap::Args)]
 #[group(skip)]
-pub(crate) struct History {
+pub(crate) struct HistoryArguments {
     /// Id of the device
     device: String,
     /// Id of the point
     point: String,
     /// Length of the period, which ends now
-    #[arg(long, value_name = "TIME", default_value = "1d", value_parser = crate::flags::period)]
+    #[arg(long, value_name = "TIME", default_value = "1d", value_parser = crate::flags::parse_period)]
     since: i64,
     /// Print minimum, mean and maximum for periods of this length
-    #[arg(long, value_name = "TIME", value_parser = crate::flags::period)]
+    #[arg(long, value_name = "TIME", value_parser = crate::flags::parse_period)]
     step: Option<i64>,
 }
 
 /// Parses the value of `--expires-in` into milliseconds.
-fn lifetime(text: &str) -> Result<i64, String> {
-    let milliseconds = crate::flags::period(text)?;
-    if milliseconds > MAX_LIFETIME {
+fn parse_lifetime(text: &str) -> Result<i64, String> {
+    let milliseconds = crate::flags::parse_period(text)?;
+    if milliseconds > LIFETIME_MAX {
         return Err("use at most 60s".to_owned());
     }
     Ok(milliseconds)
@@ -96,23 +96,27 @@ fn lifetime(text: &str) -> Result<i64, String> {
 
 /// A client of one home, with its direct path and an optional reserve path.
 pub(crate) struct Client {
-    direct: Path,
-    reserve: Option<Path>,
-    output: Output,
+    direct: GrpcPath,
+    reserve: Option<GrpcPath>,
+    output: ResultPrinter,
 }
 
 impl Client {
-    pub(crate) fn new(options: &Options) -> Result<Self, Error> {
-        let path = |url| Path::new(url, &options.key, &options.trust);
+    pub(crate) fn new(options: &ClientOptions) -> Result<Self, Error> {
+        let path = |url| GrpcPath::new(url, &options.key, &options.trust);
         let direct = path(&options.direct)?;
         let reserve = options.reserve.as_ref().map(path).transpose()?;
-        Ok(Self { direct, reserve, output: Output::new(options.json) })
+        Ok(Self {
+            direct,
+            reserve,
+            output: ResultPrinter::new(options.json),
+        })
     }
 
     /// Makes a call on the direct path, and also on the reserve path if the direct one is slow or unreachable.
     ///
     /// Once both paths are in use, the first success is returned, and the call fails only if both fail.
-    async fn call<T>(&self, call: impl AsyncFn(&Path) -> Result<T, Failure>) -> Result<T, Failure> {
+    async fn hedged_call<T>(&self, call: impl AsyncFn(&GrpcPath) -> Result<T, CallFailure>) -> Result<T, CallFailure> {
         let mut direct = std::pin::pin!(call(&self.direct));
         let Some(reserve) = &self.reserve else {
             return direct.await;
@@ -125,7 +129,7 @@ impl Client {
         };
 
         let (first, other) = match first {
-            Some(Err(failure @ Failure::Unreachable(_))) => (Err(failure), reserve),
+            Some(Err(failure @ CallFailure::Unreachable(_))) => (Err(failure), reserve),
             Some(result) => return result,
             None => tokio::select! {
                 result = &mut direct => (result, reserve),
@@ -135,23 +139,23 @@ impl Client {
 
         match first {
             Ok(response) => Ok(response),
-            Err(first) => other.await.map_err(|second| first.and(second)),
+            Err(first) => other.await.map_err(|second| first.combine(second)),
         }
     }
 
     /// Prints all devices with their current values.
     pub(crate) async fn devices(&self) -> Result<(), Error> {
-        self.output.devices(self.call(Path::devices).await?)
+        self.output.print_devices(self.hedged_call(GrpcPath::devices).await?)
     }
 
     /// Sends a command, waits for its result and prints it. Fails unless the device has confirmed the command.
-    pub(crate) async fn set(&self, arguments: Set) -> Result<(), Error> {
-        let id = arguments.id.clone().map_or_else(folder::random_text, Ok)?;
+    pub(crate) async fn set(&self, arguments: SetArguments) -> Result<(), Error> {
+        let id = arguments.id.clone().map_or_else(folder::random_hex, Ok)?;
         let deadline = Instant::now() + Duration::from_millis(arguments.expires_in as u64);
         let submitted = Cell::new(false);
         let confirm_within = Cell::new(0);
 
-        let submit = async |path: &Path| {
+        let submit = async |path: &GrpcPath| {
             let list = path.devices().await?;
             // The deadline is given on the module's clock. `list.now` was read before this moment, so a delay can only
             // shorten the command's lifetime.
@@ -171,15 +175,16 @@ impl Client {
             path.set(command).await
         };
 
-        let mut call = std::pin::pin!(self.call(submit));
-        let mut result = timeout(deadline + RESULT_GRACE - Instant::now(), &mut call).await;
+        let mut call = std::pin::pin!(self.hedged_call(submit));
+        let mut result = timeout(deadline + RESULT_GRACE_PERIOD - Instant::now(), &mut call).await;
         // A device that is configured as slow gets its extra time to confirm.
         if result.is_err() {
             result = timeout(Duration::from_millis(confirm_within.get().max(0) as u64), call).await;
         }
 
-        let command = match result.unwrap_or_else(|_| Err(Failure::Unreachable("there is no response".to_owned()))) {
-            Err(Failure::Unreachable(reason)) if submitted.get() => {
+        let command = match result.unwrap_or_else(|_| Err(CallFailure::Unreachable("there is no response".to_owned())))
+        {
+            Err(CallFailure::Unreachable(reason)) if submitted.get() => {
                 return Err(Error(format!(
                     "{reason}. The device may have acted: repeat this with --id {id} to see"
                 )));
@@ -187,7 +192,7 @@ impl Client {
             result => result?,
         };
 
-        self.output.command(&command)?;
+        self.output.print_command(&command)?;
         match command.state.as_str() {
             "confirmed" => Ok(()),
             state => Err(Error(format!("the command is {state}: {}", command.reason()))),
@@ -195,17 +200,20 @@ impl Client {
     }
 
     /// Prints the history of a point, page by page.
-    pub(crate) async fn history(&self, History { device, point, since, step }: History) -> Result<(), Error> {
-        let from = (self.call(Path::devices).await?.now - since).max(0);
+    pub(crate) async fn history(
+        &self,
+        HistoryArguments { device, point, since, step }: HistoryArguments,
+    ) -> Result<(), Error> {
+        let from = (self.hedged_call(GrpcPath::devices).await?.now - since).max(0);
         // Round down to a multiple of the step, so that buckets start at round times.
         let from = Some(step.map_or(from, |step| from - from % step));
         let mut range = Range { device, point, from, to: None, step };
 
-        let mut printer = self.output.history(step.is_some());
+        let mut printer = self.output.history_printer(step.is_some());
         loop {
-            let page = self.call(async |path| path.history(range.clone()).await).await?;
+            let page = self.hedged_call(async |path| path.history(range.clone()).await).await?;
             range.from = page.next;
-            if !printer.page(page)? || range.from.is_none() {
+            if !printer.print_page(page)? || range.from.is_none() {
                 return Ok(());
             }
         }
@@ -214,7 +222,7 @@ impl Client {
 
 /// Parses the value of `set` according to the type of its point. It never fails, because the module itself reports an
 /// unknown point or a value of the wrong type.
-fn parse_value(list: &DeviceList, set: &Set) -> Value {
+fn parse_value(list: &DeviceList, set: &SetArguments) -> Value {
     let point = list
         .devices
         .iter()

@@ -12,16 +12,16 @@ use crate::api::proto::{self, Command, Device, DeviceList, Point, Readings};
 use crate::error::Error;
 
 /// Prints results, either as text or as JSON.
-pub(super) struct Output {
+pub(super) struct ResultPrinter {
     json: bool,
 }
 
-impl Output {
+impl ResultPrinter {
     pub(super) fn new(json: bool) -> Self {
         Self { json }
     }
 
-    pub(super) fn devices(&self, DeviceList { now, connected, devices }: DeviceList) -> Result<(), Error> {
+    pub(super) fn print_devices(&self, DeviceList { now, connected, devices }: DeviceList) -> Result<(), Error> {
         if self.json {
             let devices: Vec<_> = devices.into_iter().map(device_json).collect();
             return print_json(&json!({ "now": now, "connected": connected, "devices": devices }));
@@ -51,10 +51,10 @@ impl Output {
                 rows.push(cells.map(|cell| printable(&cell)));
             }
         }
-        print(&table(&rows)).map(drop)
+        print(&format_table(&rows)).map(drop)
     }
 
-    pub(super) fn command(&self, command: &Command) -> Result<(), Error> {
+    pub(super) fn print_command(&self, command: &Command) -> Result<(), Error> {
         let Command {
             id,
             device,
@@ -70,7 +70,7 @@ impl Output {
         }
 
         let mut json = json!({
-            "id": id, "device": device, "point": point, "value": model(value.clone()), "expires_at": expires_at,
+            "id": id, "device": device, "point": point, "value": model_value(value.clone()), "expires_at": expires_at,
             "state": state, "by": by,
         });
         if let Some(reason) = reason {
@@ -81,33 +81,37 @@ impl Output {
 
     /// Returns a printer for history. `buckets` says that its rows are a minimum, mean and maximum, not single
     /// readings.
-    pub(super) fn history(&self, buckets: bool) -> HistoryOutput {
-        HistoryOutput { json: self.json, buckets, started: false }
+    pub(super) fn history_printer(&self, buckets: bool) -> HistoryPrinter {
+        HistoryPrinter {
+            json: self.json,
+            has_buckets: buckets,
+            has_started: false,
+        }
     }
 }
 
 /// Prints history page by page, so that a long history never has to fit into memory.
-pub(super) struct HistoryOutput {
+pub(super) struct HistoryPrinter {
     json: bool,
-    buckets: bool,
+    has_buckets: bool,
     /// True once a row has been printed.
-    started: bool,
+    has_started: bool,
 }
 
-impl HistoryOutput {
+impl HistoryPrinter {
     /// Prints one page. Returns false if the reader of the standard output has closed it.
-    pub(super) fn page(&mut self, Readings { readings, buckets, next }: Readings) -> Result<bool, Error> {
+    pub(super) fn print_page(&mut self, Readings { readings, buckets, next }: Readings) -> Result<bool, Error> {
         let readings = readings
             .into_iter()
-            .map(|reading| (reading.at, vec![model(reading.value)]));
+            .map(|reading| (reading.at, vec![model_value(reading.value)]));
         let buckets = buckets.into_iter().map(|bucket| {
             let values = [bucket.min, bucket.mean, bucket.max].map(|number| Some(Value::Number(number)));
             (bucket.at, values)
         });
 
         let mut text = String::new();
-        if !self.started {
-            text += match (self.json, self.buckets) {
+        if !self.has_started {
+            text += match (self.json, self.has_buckets) {
                 (true, false) => r#"{"readings":["#,
                 (true, true) => r#"{"buckets":["#,
                 (false, false) => "TIME\tVALUE\n",
@@ -121,24 +125,32 @@ impl HistoryOutput {
                     .into_iter()
                     .chain(values.iter().map(|value| json!(value)))
                     .collect();
-                let _ = write!(text, "{}{}", if self.started { "," } else { "" }, escape_controls(&row));
+                let _ = write!(
+                    text,
+                    "{}{}",
+                    if self.has_started { "," } else { "" },
+                    escape_controls(&row)
+                );
             } else {
                 let time = humantime::format_rfc3339_millis(UNIX_EPOCH + Duration::from_millis(at.max(0) as u64));
-                let values: Vec<_> = values.iter().map(|value| printable(&show(value.as_ref()))).collect();
+                let values: Vec<_> = values
+                    .iter()
+                    .map(|value| printable(&format_value(value.as_ref())))
+                    .collect();
                 let _ = writeln!(text, "{time}\t{}", values.join("\t"));
             }
-            self.started = true;
+            self.has_started = true;
         }
 
         if self.json && next.is_none() {
-            text += if self.buckets { "]}\n" } else { "],\"next\":null}\n" };
+            text += if self.has_buckets { "]}\n" } else { "],\"next\":null}\n" };
         }
         print(&text)
     }
 }
 
 /// Converts a gRPC value to the model's value.
-fn model(value: Option<proto::Value>) -> Option<Value> {
+fn model_value(value: Option<proto::Value>) -> Option<Value> {
     value?.into_model()
 }
 
@@ -169,7 +181,7 @@ fn device_json(
 ) -> Json {
     let point_json = |point: Point| {
         let json = json!({
-            "name": point.name, "type": point.r#type, "value": model(point.value), "at": point.at,
+            "name": point.name, "type": point.r#type, "value": model_value(point.value), "at": point.at,
             "available": point.available, "writable": point.writable,
         });
         let [min, max, step] = [point.min, point.max, point.step].map(|number| number.map(Value::Number));
@@ -195,7 +207,7 @@ fn device_json(
 }
 
 /// Formats a value for people. An unknown value is `-`.
-fn show(value: Option<&Value>) -> String {
+fn format_value(value: Option<&Value>) -> String {
     match value {
         None => "-".to_owned(),
         Some(Value::Text(text)) => text.clone(),
@@ -205,15 +217,15 @@ fn show(value: Option<&Value>) -> String {
 
 /// Formats a point's value with its unit. An action has no value, and shows its options instead.
 fn value_cell(point: &Point) -> String {
-    match (model(point.value.clone()), &point.unit) {
+    match (model_value(point.value.clone()), &point.unit) {
         _ if point.r#type == "action" => format!("({})", point.options.join("|")),
-        (Some(value), Some(unit)) => format!("{} {unit}", show(Some(&value))),
-        (value, _) => show(value.as_ref()),
+        (Some(value), Some(unit)) => format!("{} {unit}", format_value(Some(&value))),
+        (value, _) => format_value(value.as_ref()),
     }
 }
 
 /// Formats an age in milliseconds as a rough text, such as `5 min ago`.
-pub(crate) fn ago(age: i64) -> String {
+pub(crate) fn format_age(age: i64) -> String {
     match age.max(0) / 1000 {
         seconds @ ..120 => format!("{seconds} s ago"),
         seconds @ ..7200 => format!("{} min ago", seconds / 60),
@@ -223,7 +235,7 @@ pub(crate) fn ago(age: i64) -> String {
 }
 
 fn age_cell(point: &Point, now: i64) -> String {
-    let age = point.at.map_or_else(|| "never".to_owned(), |at| ago(now - at));
+    let age = point.at.map_or_else(|| "never".to_owned(), |at| format_age(now - at));
     if point.available {
         age
     } else {
@@ -232,7 +244,7 @@ fn age_cell(point: &Point, now: i64) -> String {
 }
 
 /// Formats rows as aligned columns.
-pub(crate) fn table<const N: usize>(rows: &[[String; N]]) -> String {
+pub(crate) fn format_table<const N: usize>(rows: &[[String; N]]) -> String {
     // Cells of over 48 characters do not widen their column, so that one long name cannot push all other rows off the
     // screen.
     let width = |column: usize| {

@@ -14,26 +14,26 @@ use tonic::{Code, Request, Status};
 use crate::api::proto::home_client::HomeClient;
 use crate::api::proto::{Command, DeviceList, Empty, Range, Readings};
 use crate::error::Error;
-use crate::trust::Trust;
+use crate::trust::TrustStore;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const DEVICES_TIMEOUT: Duration = Duration::from_secs(10);
 const HISTORY_TIMEOUT: Duration = Duration::from_secs(60);
 /// The largest response message, in bytes.
-const RESPONSE_MAX: usize = 256 << 20;
+const RESPONSE_BYTES_MAX: usize = 256 << 20;
 
 /// The reason why a call failed.
-pub(super) enum Failure {
+pub(super) enum CallFailure {
     /// The home has refused the call, and would do the same on another path.
     Refused(String),
     /// The call got no usable answer, so the home may or may not have received it.
     Unreachable(String),
 }
 
-impl Failure {
+impl CallFailure {
     /// Combines the failures of both paths. The result is a refusal only if both refused, because an unreachable path
     /// may still have delivered the call.
-    pub(super) fn and(self, second: Self) -> Self {
+    pub(super) fn combine(self, second: Self) -> Self {
         match (self, second) {
             (refused @ Self::Refused(_), Self::Refused(_)) => refused,
             (first, second) => Self::Unreachable(format!("{}; and {}", Error::from(first), Error::from(second))),
@@ -41,8 +41,8 @@ impl Failure {
     }
 }
 
-impl From<Failure> for Error {
-    fn from((Failure::Refused(reason) | Failure::Unreachable(reason)): Failure) -> Self {
+impl From<CallFailure> for Error {
+    fn from((CallFailure::Refused(reason) | CallFailure::Unreachable(reason)): CallFailure) -> Self {
         Self(reason)
     }
 }
@@ -54,51 +54,57 @@ pub(crate) fn parse_url(text: &str) -> Result<Uri, String> {
 }
 
 /// A lazy connection to one address of a home, which the first call opens.
-pub(super) struct Path {
+pub(super) struct GrpcPath {
     url: String,
     client: HomeClient<Channel>,
     authorization: AsciiMetadataValue,
 }
 
-impl Path {
+impl GrpcPath {
     pub(super) fn new(url: &Uri, key: &str, trust: &[PathBuf]) -> Result<Self, Error> {
         let mut endpoint = Endpoint::from(url.clone()).connect_timeout(CONNECT_TIMEOUT);
         if url.scheme_str() == Some("https") {
             let tls = ClientTlsConfig::new().domain_name(url.host().unwrap_or_default().trim_matches(['[', ']']));
-            let encrypted = endpoint.tls_config_with_verifier(tls, Arc::new(Trust::read(trust)?));
+            let encrypted = endpoint.tls_config_with_verifier(tls, Arc::new(TrustStore::from_files(trust)?));
             endpoint = encrypted.map_err(|error| Error(format!("cannot use TLS for {url}: {error}")))?;
         }
 
         let authorization = format!("Bearer {}", base::text::strip_mark(key).trim()).parse();
         Ok(Self {
             url: url.to_string().trim_end_matches('/').to_owned(),
-            client: HomeClient::new(endpoint.connect_lazy()).max_decoding_message_size(RESPONSE_MAX),
+            client: HomeClient::new(endpoint.connect_lazy()).max_decoding_message_size(RESPONSE_BYTES_MAX),
             authorization: authorization.map_err(|_| Error("--key must be one line of ASCII characters".to_owned()))?,
         })
     }
 
-    pub(super) async fn devices(&self) -> Result<DeviceList, Failure> {
+    pub(super) async fn devices(&self) -> Result<DeviceList, CallFailure> {
         self.unary(DEVICES_TIMEOUT, self.client.clone().devices(self.request(Empty {})))
             .await
     }
 
-    pub(super) async fn history(&self, range: Range) -> Result<Readings, Failure> {
+    pub(super) async fn history(&self, range: Range) -> Result<Readings, CallFailure> {
         self.unary(HISTORY_TIMEOUT, self.client.clone().history(self.request(range)))
             .await
     }
 
     /// Submits a command, and waits for its final state.
-    pub(super) async fn set(&self, command: Command) -> Result<Command, Failure> {
+    pub(super) async fn set(&self, command: Command) -> Result<Command, CallFailure> {
         let states = self.client.clone().set(self.request(command)).await;
-        let mut states = states.map_err(|status| self.failure(&status))?.into_inner();
+        let mut states = states.map_err(|status| self.classify_failure(&status))?.into_inner();
 
         // The home has the command now, so no later failure is a refusal.
         loop {
             match states.message().await {
                 Ok(Some(command)) if matches!(command.state.as_str(), "accepted" | "sent") => {}
                 Ok(Some(command)) => return Ok(command),
-                Ok(None) => return Err(Failure::Unreachable(format!("{} sent no result", self.url))),
-                Err(status) => return Err(Failure::Unreachable(format!("{}: {}", self.url, cause(&status)))),
+                Ok(None) => return Err(CallFailure::Unreachable(format!("{} sent no result", self.url))),
+                Err(status) => {
+                    return Err(CallFailure::Unreachable(format!(
+                        "{}: {}",
+                        self.url,
+                        root_cause(&status)
+                    )));
+                }
             }
         }
     }
@@ -117,30 +123,32 @@ impl Path {
         &self,
         limit: Duration,
         call: impl Future<Output = Result<tonic::Response<T>, Status>>,
-    ) -> Result<T, Failure> {
-        let timed_out = |_| Failure::Unreachable(format!("{} does not respond", self.url));
+    ) -> Result<T, CallFailure> {
+        let timed_out = |_| CallFailure::Unreachable(format!("{} does not respond", self.url));
         let result = timeout(limit, call).await.map_err(timed_out)?;
-        let response = result.map_err(|status| self.failure(&status))?;
+        let response = result.map_err(|status| self.classify_failure(&status))?;
         Ok(response.into_inner())
     }
 
     /// Classifies a gRPC error, and words it for the user.
-    fn failure(&self, status: &Status) -> Failure {
+    fn classify_failure(&self, status: &Status) -> CallFailure {
         let url = &self.url;
-        let cause = cause(status);
+        let cause = root_cause(status);
         match status.code() {
-            Code::Unauthenticated => Failure::Refused("the key is unknown, revoked or expired: check --key".to_owned()),
+            Code::Unauthenticated => {
+                CallFailure::Refused("the key is unknown, revoked or expired: check --key".to_owned())
+            }
             Code::InvalidArgument
             | Code::PermissionDenied
             | Code::NotFound
             | Code::AlreadyExists
-            | Code::ResourceExhausted => Failure::Refused(cause),
+            | Code::ResourceExhausted => CallFailure::Refused(cause),
             // A status without a source was sent by the server, rather than caused by the connection.
-            Code::Unavailable if status.source().is_none() => Failure::Unreachable(format!("{url}: {cause}")),
-            _ if cause.contains("certificate") => Failure::Unreachable(format!(
+            Code::Unavailable if status.source().is_none() => CallFailure::Unreachable(format!("{url}: {cause}")),
+            _ if cause.contains("certificate") => CallFailure::Unreachable(format!(
                 "cannot trust {url}: {cause}. Name its certificate.pem with --trust"
             )),
-            _ => Failure::Unreachable(format!(
+            _ => CallFailure::Unreachable(format!(
                 "cannot reach {url}: {}. Check that the server runs, and use the `grpc` URL that it prints",
                 cause.trim_end_matches('.')
             )),
@@ -149,7 +157,7 @@ impl Path {
 }
 
 /// Returns the message of the innermost error, because people can act on that one.
-fn cause(status: &Status) -> String {
+fn root_cause(status: &Status) -> String {
     let innermost = std::iter::successors(status.source(), |&error| error.source()).last();
     innermost.map_or_else(|| status.message().to_owned(), ToString::to_string)
 }

@@ -10,38 +10,38 @@ use serde_json::Value;
 use tokio::time::timeout;
 
 use crate::error::Error;
-use crate::http::{Failure, Http};
-use crate::trust::Trust;
+use crate::http::{HttpClient, HttpFailure};
+use crate::trust::TrustStore;
 
 /// The timeout for a response. It is longer than the provider's gateway waits for the process that handles a request.
-pub(crate) const TIMEOUT: Duration = Duration::from_secs(70);
+pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(70);
 
 /// The largest JSON response, in bytes.
-const RESPONSE_MAX: usize = 64 << 20;
+const RESPONSE_BYTES_MAX: usize = 64 << 20;
 
 /// A client of one provider.
-pub(crate) struct Rest {
+pub(crate) struct RestClient {
     origin: String,
-    http: Http,
+    http: HttpClient,
 }
 
-impl Rest {
+impl RestClient {
     pub(crate) fn new(url: &Uri, trust: &[PathBuf]) -> Result<Self, Error> {
         let connector = if url.scheme_str() == Some("https") {
-            let connector = Trust::read(trust)?.connector();
+            let connector = TrustStore::from_files(trust)?.into_connector();
             Some(connector.map_err(|error| Error(error.to_string()))?)
         } else {
             None
         };
         Ok(Self {
             origin: url.to_string().trim_end_matches('/').to_owned(),
-            http: Http::new(connector),
+            http: HttpClient::new(connector),
         })
     }
 
     /// Sends a request, with `body` unless that is null. Returns a successful response without reading its body, and
     /// turns any other status into an error.
-    pub(crate) async fn open(
+    pub(crate) async fn send(
         &self,
         key: &str,
         method: Method,
@@ -61,26 +61,26 @@ impl Rest {
             .body(body)
             .map_err(|error| Error(format!("invalid --key: {error}")))?;
 
-        let response = self
-            .http
-            .open(request, TIMEOUT)
-            .await
-            .map_err(|Failure { was_sent, reason }| {
-                let may_have_acted = was_sent && !method.is_safe();
-                let remedy = if may_have_acted {
-                    "The request may have been carried out"
-                } else {
-                    "Check the URL and --trust"
-                };
-                Error(format!("no response from {}: {reason}. {remedy}", self.origin))
-            })?;
+        let response =
+            self.http
+                .send(request, RESPONSE_TIMEOUT)
+                .await
+                .map_err(|HttpFailure { was_sent, reason }| {
+                    let may_have_acted = was_sent && !method.is_safe();
+                    let remedy = if may_have_acted {
+                        "The request may have been carried out"
+                    } else {
+                        "Check the URL and --trust"
+                    };
+                    Error(format!("no response from {}: {reason}. {remedy}", self.origin))
+                })?;
 
         let status = response.status();
         if status.is_success() {
             return Ok(response);
         }
 
-        let problem = self.read(response).await.unwrap_or_default();
+        let problem = self.read_json(response).await.unwrap_or_default();
         Err(Error(format!(
             "status {}: {}",
             status.as_u16(),
@@ -90,16 +90,16 @@ impl Rest {
 
     /// Sends a request, and returns the JSON of its successful response, or null for the status 204.
     pub(crate) async fn call(&self, key: &str, method: Method, path: &str, body: &Value) -> Result<Value, Error> {
-        let response = self.open(key, method, path, body).await?;
+        let response = self.send(key, method, path, body).await?;
         if response.status() == 204 {
             Ok(Value::Null)
         } else {
-            self.read(response).await
+            self.read_json(response).await
         }
     }
 
-    async fn read(&self, response: Response<Body>) -> Result<Value, Error> {
-        let bytes = timeout(TIMEOUT, to_bytes(response.into_body(), RESPONSE_MAX))
+    async fn read_json(&self, response: Response<Body>) -> Result<Value, Error> {
+        let bytes = timeout(RESPONSE_TIMEOUT, to_bytes(response.into_body(), RESPONSE_BYTES_MAX))
             .await
             .ok()
             .and_then(Result::ok);

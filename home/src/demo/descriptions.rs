@@ -3,24 +3,24 @@
 
 use serde_json::{Value as Json, json};
 
-use super::house::{BRIDGE, KETTLE_MAC, Outgoing, retained};
+use super::house::{BRIDGE_STATE_TOPIC, DemoMessage, KETTLE_MAC, retained};
 
 /// Describes one function of a device as Zigbee2MQTT does. In `options`, `~` stands for the device's topic.
-pub(super) fn zigbee(id: &str, name: &str, kind: &str, object: &str, mut options: Json) -> Outgoing {
+pub(super) fn zigbee_description(id: &str, name: &str, kind: &str, object: &str, mut options: Json) -> DemoMessage {
     options["~"] = json!(format!("zigbee2mqtt/{name}"));
     options["device"] = json!({ "identifiers": [id], "name": name });
-    options["availability"] = json!([{ "topic": BRIDGE, "value_template": "{{ value_json.state }}" }]);
+    options["availability"] = json!([{ "topic": BRIDGE_STATE_TOPIC, "value_template": "{{ value_json.state }}" }]);
     retained(&format!("homeassistant/{kind}/{id}/{object}/config"), &options)
 }
 
-pub(super) fn zigbee_descriptions() -> Vec<Outgoing> {
+pub(super) fn zigbee_descriptions() -> Vec<DemoMessage> {
     let sensor = |id, name, field: &str, unit: &str| {
         let template = format!("{{{{ value_json.{field} }}}}");
         let options = json!({
             "state_topic": "~", "value_template": template, "unit_of_measurement": unit,
             "device_class": field, "state_class": "measurement",
         });
-        zigbee(id, name, "sensor", field, options)
+        zigbee_description(id, name, "sensor", field, options)
     };
 
     let lamp = json!({
@@ -50,23 +50,23 @@ pub(super) fn zigbee_descriptions() -> Vec<Outgoing> {
     });
 
     vec![
-        zigbee("demo-lamp", "Desk lamp", "light", "light", lamp),
+        zigbee_description("demo-lamp", "Desk lamp", "light", "light", lamp),
         sensor("demo-thermometer", "Thermometer", "temperature", "°C"),
         sensor("demo-thermometer", "Thermometer", "humidity", "%"),
-        zigbee("demo-door", "Front door", "binary_sensor", "contact", door),
-        zigbee(
+        zigbee_description("demo-door", "Front door", "binary_sensor", "contact", door),
+        zigbee_description(
             "demo-button",
             "Wall button",
             "device_automation",
             "action_single",
             button,
         ),
-        zigbee("demo-radiator", "Radiator", "climate", "climate", radiator),
-        zigbee("demo-blind", "Blind", "cover", "cover", blind),
+        zigbee_description("demo-radiator", "Radiator", "climate", "climate", radiator),
+        zigbee_description("demo-blind", "Blind", "cover", "cover", blind),
     ]
 }
 
-pub(super) fn esphome_descriptions() -> Vec<Outgoing> {
+pub(super) fn esphome_descriptions() -> Vec<DemoMessage> {
     let pump = json!({
         "name": "Pump", "stat_t": "demo-pump/switch/pump/state", "cmd_t": "demo-pump/switch/pump/command",
         "avty_t": "demo-pump/status", "dev": { "ids": "demo-pump", "name": "Garden pump" },

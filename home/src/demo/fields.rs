@@ -3,12 +3,12 @@
 
 use serde_json::{Value as Json, json};
 
-use super::descriptions::zigbee;
-use super::house::Outgoing;
+use super::descriptions::zigbee_description;
+use super::house::DemoMessage;
 
 /// A setting, diagnostic value or sensor of a simulated device.
 #[derive(Clone)]
-pub(super) struct Field {
+pub(super) struct ZigbeeField {
     /// The field's key in the device's JSON state.
     pub(super) key: &'static str,
     pub(super) value: Json,
@@ -18,13 +18,13 @@ pub(super) struct Field {
     options: Json,
 }
 
-pub(super) struct Device {
+pub(super) struct ZigbeeDevice {
     id: &'static str,
     pub(super) name: &'static str,
-    pub(super) fields: Vec<Field>,
+    pub(super) fields: Vec<ZigbeeField>,
 }
 
-impl Field {
+impl ZigbeeField {
     fn is_setting(&self) -> bool {
         self.options["entity_category"] == "config"
     }
@@ -37,9 +37,9 @@ impl Field {
     }
 }
 
-impl Device {
+impl ZigbeeDevice {
     /// Returns a discovery message for each field.
-    pub(super) fn descriptions(&self) -> impl Iterator<Item = Outgoing> {
+    pub(super) fn descriptions(&self) -> impl Iterator<Item = DemoMessage> {
         self.fields.iter().map(|field| {
             let mut options = field.options.clone();
             options["state_topic"] = json!("~");
@@ -47,17 +47,17 @@ impl Device {
             if field.is_setting() {
                 options["command_topic"] = json!(format!("~/set/{}", field.key));
             }
-            zigbee(self.id, self.name, field.kind, field.key, options)
+            zigbee_description(self.id, self.name, field.kind, field.key, options)
         })
     }
 }
 
-fn setting(kind: &'static str, key: &'static str, value: Json, mut options: Json) -> Field {
+fn setting(kind: &'static str, key: &'static str, value: Json, mut options: Json) -> ZigbeeField {
     options["entity_category"] = json!("config");
-    Field { key, value, kind, options }
+    ZigbeeField { key, value, kind, options }
 }
 
-fn number(key: &'static str, value: i32, min: i32, max: i32, unit: &str) -> Field {
+fn number(key: &'static str, value: i32, min: i32, max: i32, unit: &str) -> ZigbeeField {
     setting(
         "number",
         key,
@@ -66,23 +66,23 @@ fn number(key: &'static str, value: i32, min: i32, max: i32, unit: &str) -> Fiel
     )
 }
 
-fn select(key: &'static str, options: &[&str]) -> Field {
+fn select(key: &'static str, options: &[&str]) -> ZigbeeField {
     setting("select", key, json!(options[0]), json!({ "options": options }))
 }
 
-fn switch(key: &'static str) -> Field {
+fn switch(key: &'static str) -> ZigbeeField {
     setting("switch", key, json!("OFF"), json!({}))
 }
 
-fn diagnostic(key: &'static str, class: Option<&str>, value: i32, unit: &str) -> Field {
+fn diagnostic(key: &'static str, class: Option<&str>, value: i32, unit: &str) -> ZigbeeField {
     let options = json!({ "entity_category": "diagnostic", "device_class": class, "unit_of_measurement": unit });
-    Field { key, value: json!(value), kind: "sensor", options }
+    ZigbeeField { key, value: json!(value), kind: "sensor", options }
 }
 
 /// Returns a binary sensor of a device class, such as `motion`.
-fn detector(key: &'static str, class: &str) -> Field {
+fn binary_sensor(key: &'static str, class: &str) -> ZigbeeField {
     let options = json!({ "device_class": class, "payload_on": true, "payload_off": false });
-    Field {
+    ZigbeeField {
         key,
         value: json!(false),
         kind: "binary_sensor",
@@ -92,7 +92,7 @@ fn detector(key: &'static str, class: &str) -> Field {
 
 /// Builds a device from its `specific_fields` and the fields that all devices have. A `charge`, in percent, adds the
 /// fields of a battery.
-fn device(id: &'static str, name: &'static str, charge: Option<i32>, specific_fields: &[Field]) -> Device {
+fn device(id: &'static str, name: &'static str, charge: Option<i32>, specific_fields: &[ZigbeeField]) -> ZigbeeDevice {
     let mut fields = specific_fields.to_vec();
     fields.push(diagnostic("linkquality", None, 120, "lqi"));
     fields.push(setting(
@@ -105,10 +105,10 @@ fn device(id: &'static str, name: &'static str, charge: Option<i32>, specific_fi
         fields.push(diagnostic("battery", Some("battery"), charge, "%"));
         fields.push(diagnostic("voltage", Some("voltage"), 2500 + 5 * charge, "mV"));
     }
-    Device { id, name, fields }
+    ZigbeeDevice { id, name, fields }
 }
 
-pub(super) fn devices() -> Vec<Device> {
+pub(super) fn zigbee_devices() -> Vec<ZigbeeDevice> {
     let lamp = [
         select("power_on_behavior", &["previous", "off", "on"]),
         number("color_temp_startup", 370, 153, 454, "mired"),
@@ -138,7 +138,7 @@ pub(super) fn devices() -> Vec<Device> {
         number("travel_time", 5, 1, 120, "s"),
     ];
     let motion = [
-        detector("occupancy", "motion"),
+        binary_sensor("occupancy", "motion"),
         select("sensitivity", &["medium", "low", "high"]),
         number("occupancy_timeout", 15, 5, 600, "s"),
         number("detection_distance", 5, 1, 8, "m"),
@@ -163,7 +163,7 @@ pub(super) fn devices() -> Vec<Device> {
             "demo-leak",
             "Leak sensor",
             Some(93),
-            &[detector("water_leak", "moisture"), outages],
+            &[binary_sensor("water_leak", "moisture"), outages],
         ),
     ]
 }

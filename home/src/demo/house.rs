@@ -7,39 +7,39 @@
 use serde_json::{Value as Json, json};
 
 use super::descriptions::{esphome_descriptions, kettle_description, zigbee_descriptions};
-use super::fields::{self, Device, Field};
+use super::fields::{self, ZigbeeDevice, ZigbeeField};
 
 /// The topic on which Zigbee2MQTT reports whether it is online.
-pub(super) const BRIDGE: &str = "zigbee2mqtt/bridge/state";
+pub(super) const BRIDGE_STATE_TOPIC: &str = "zigbee2mqtt/bridge/state";
 pub(super) const KETTLE_MAC: &str = "02DE00000001";
 const WASHER_ID: &str = "shellyplus1pm-02de00000002";
 /// Seconds between two reports of a sensor.
-const PERIOD: u64 = 5;
+const REPORT_INTERVAL_SECONDS: u64 = 5;
 /// Seconds after which the kettle has boiled and turns itself off.
-const BOILING_TIME: u64 = 90;
+const BOILING_SECONDS: u64 = 90;
 
 /// A message that a device publishes.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Outgoing {
+pub(super) struct DemoMessage {
     pub(super) topic: String,
     pub(super) payload: String,
     pub(super) retain: bool,
 }
 
-fn message(topic: &str, payload: &(impl ToString + ?Sized)) -> Outgoing {
-    Outgoing {
+fn message(topic: &str, payload: &(impl ToString + ?Sized)) -> DemoMessage {
+    DemoMessage {
         topic: topic.to_owned(),
         payload: payload.to_string(),
         retain: false,
     }
 }
 
-pub(super) fn retained(topic: &str, payload: &(impl ToString + ?Sized)) -> Outgoing {
-    Outgoing { retain: true, ..message(topic, payload) }
+pub(super) fn retained(topic: &str, payload: &(impl ToString + ?Sized)) -> DemoMessage {
+    DemoMessage { retain: true, ..message(topic, payload) }
 }
 
 /// The state of all simulated devices.
-pub(super) struct House {
+pub(super) struct DemoHouse {
     /// Unix time of the last tick.
     now: u64,
     lamp_on: bool,
@@ -50,24 +50,24 @@ pub(super) struct House {
     /// The xy coordinates of the lamp's colour, or `None` while it shows white.
     color: Option<(f64, f64)>,
     /// The Zigbee devices, with their settings, diagnostics and simple sensors.
-    zigbee: Vec<Device>,
+    zigbee_devices: Vec<ZigbeeDevice>,
     door_closed: bool,
     heating: bool,
     /// The radiator's target temperature, in °C.
-    target: f64,
+    target_temperature: f64,
     radiator_temperature: f64,
     /// The blind's position, in percent open.
-    blind: u64,
+    blind_position: u64,
     /// The position to which the blind is moving.
-    blind_goal: u64,
+    blind_target: u64,
     /// Seconds until the kettle boils, or 0 if it is off.
-    kettle_left: u64,
+    kettle_seconds_left: u64,
     kettle_kwh: f64,
     washer_on: bool,
     washer_wh: f64,
 }
 
-impl House {
+impl DemoHouse {
     pub(super) fn new() -> Self {
         Self {
             now: 0,
@@ -75,14 +75,14 @@ impl House {
             brightness: 178,
             mireds: 320,
             color: None,
-            zigbee: fields::devices(),
+            zigbee_devices: fields::zigbee_devices(),
             door_closed: true,
             heating: true,
-            target: 21.0,
+            target_temperature: 21.0,
             radiator_temperature: 19.5,
-            blind: 100,
-            blind_goal: 100,
-            kettle_left: 0,
+            blind_position: 100,
+            blind_target: 100,
+            kettle_seconds_left: 0,
             kettle_kwh: 12.4,
             washer_on: true,
             washer_wh: 48_200.0,
@@ -90,9 +90,9 @@ impl House {
     }
 
     /// Returns the messages that the devices publish on connecting: their descriptions, availability and first states.
-    pub(super) fn announce(&self) -> Vec<Outgoing> {
+    pub(super) fn initial_messages(&self) -> Vec<DemoMessage> {
         let mut messages = [zigbee_descriptions(), esphome_descriptions()].concat();
-        messages.extend(self.zigbee.iter().flat_map(Device::descriptions));
+        messages.extend(self.zigbee_devices.iter().flat_map(ZigbeeDevice::descriptions));
 
         messages.extend([
             retained(&format!("tasmota/discovery/{KETTLE_MAC}/config"), &kettle_description()),
@@ -100,7 +100,7 @@ impl House {
                 &format!("tasmota/discovery/{KETTLE_MAC}/sensors"),
                 &json!({ "sn": self.kettle_sensors() }),
             ),
-            retained(BRIDGE, &json!({ "state": "online" })),
+            retained(BRIDGE_STATE_TOPIC, &json!({ "state": "online" })),
             retained("demo-pump/status", "online"),
             retained("demo-pump/switch/pump/state", "OFF"),
             retained("demo-shed/sensor/temperature/state", "6.5"),
@@ -113,28 +113,28 @@ impl House {
         ]);
 
         messages.extend([
-            self.lamp(),
-            self.thermometer(),
-            self.door(),
-            self.radiator(),
-            self.blind(),
+            self.lamp_report(),
+            self.thermometer_report(),
+            self.door_report(),
+            self.radiator_report(),
+            self.blind_report(),
         ]);
-        messages.extend(["Wall button", "Hall motion", "Leak sensor"].map(|name| self.report(name, json!({}))));
+        messages.extend(["Wall button", "Hall motion", "Leak sensor"].map(|name| self.zigbee_report(name, json!({}))));
         messages
     }
 
     /// Advances the simulation by one second, and returns the messages to publish. `seconds` is the Unix time.
-    pub(super) fn tick(&mut self, seconds: u64) -> Vec<Outgoing> {
+    pub(super) fn tick(&mut self, seconds: u64) -> Vec<DemoMessage> {
         self.now = seconds;
         self.kettle_kwh += self.kettle_watts() / 3.6e6;
         self.washer_wh += self.washer_watts() / 3600.0;
-        let goal = if self.heating { self.target } else { 16.0 };
+        let goal = if self.heating { self.target_temperature } else { 16.0 };
         self.radiator_temperature += (goal - self.radiator_temperature) / 120.0;
 
         let mut messages = Vec::new();
-        match seconds % PERIOD {
-            0 => messages.push(self.thermometer()),
-            1 => messages.push(self.radiator()),
+        match seconds % REPORT_INTERVAL_SECONDS {
+            0 => messages.push(self.thermometer_report()),
+            1 => messages.push(self.radiator_report()),
             2 => messages.push(message("tele/demo-kettle/SENSOR", &self.kettle_sensors())),
             3 => messages.push(self.washer_notification("NotifyStatus")),
             _ => {}
@@ -143,30 +143,32 @@ impl House {
         // The door is open for 8 of every 97 seconds.
         if self.door_closed != (seconds % 97 >= 8) {
             self.door_closed = !self.door_closed;
-            messages.push(self.door());
+            messages.push(self.door_report());
         }
 
         let has_motion = seconds % 73 < 15;
         if let Some(field) = self
-            .field("Hall motion", "occupancy")
+            .field_mut("Hall motion", "occupancy")
             .filter(|field| field.value != has_motion)
         {
             field.value = json!(has_motion);
-            messages.push(self.report("Hall motion", json!({})));
+            messages.push(self.zigbee_report("Hall motion", json!({})));
         }
 
         if seconds.is_multiple_of(41) {
             messages.push(message("zigbee2mqtt/Wall button/action", "single"));
         }
 
-        if self.blind != self.blind_goal {
-            self.blind = self.blind_goal.clamp(self.blind.saturating_sub(20), self.blind + 20);
-            messages.push(self.blind());
+        if self.blind_position != self.blind_target {
+            self.blind_position = self
+                .blind_target
+                .clamp(self.blind_position.saturating_sub(20), self.blind_position + 20);
+            messages.push(self.blind_report());
         }
 
-        if self.kettle_left > 0 {
-            self.kettle_left -= 1;
-            if self.kettle_left == 0 {
+        if self.kettle_seconds_left > 0 {
+            self.kettle_seconds_left -= 1;
+            if self.kettle_seconds_left == 0 {
                 messages.extend(self.kettle_result());
             }
         }
@@ -176,7 +178,7 @@ impl House {
 
     /// Passes a message to the devices, and returns their answers. The garden pump never answers, so that the demo
     /// shows a failing command.
-    pub(super) fn receive(&mut self, topic: &str, payload: &[u8]) -> Vec<Outgoing> {
+    pub(super) fn receive(&mut self, topic: &str, payload: &[u8]) -> Vec<DemoMessage> {
         let Ok(text) = str::from_utf8(payload) else {
             return Vec::new();
         };
@@ -187,35 +189,35 @@ impl House {
             ("zigbee2mqtt/Desk lamp/set", _) => self.set_lamp(&json()),
             ("zigbee2mqtt/Radiator/set/system_mode", "heat" | "off") => {
                 self.heating = text == "heat";
-                vec![self.radiator()]
+                vec![self.radiator_report()]
             }
             ("zigbee2mqtt/Radiator/set/occupied_heating_setpoint", _) => {
-                self.target = number().map_or(self.target, |target| target.clamp(5.0, 30.0));
-                vec![self.radiator()]
+                self.target_temperature = number().map_or(self.target_temperature, |target| target.clamp(5.0, 30.0));
+                vec![self.radiator_report()]
             }
             ("zigbee2mqtt/Blind/set", _) => {
-                self.blind_goal = match text {
+                self.blind_target = match text {
                     "OPEN" => 100,
                     "CLOSE" => 0,
                     _ => json()["position"]
                         .as_u64()
-                        .map_or(self.blind, |position| position.min(100)),
+                        .map_or(self.blind_position, |position| position.min(100)),
                 };
-                vec![self.blind()]
+                vec![self.blind_report()]
             }
             ("cmnd/demo-kettle/Power1", "ON" | "OFF") => {
-                self.kettle_left = if text == "ON" { BOILING_TIME } else { 0 };
+                self.kettle_seconds_left = if text == "ON" { BOILING_SECONDS } else { 0 };
                 self.kettle_result()
             }
             ("cmnd/demo-kettle/STATE", _) => vec![message("stat/demo-kettle/RESULT", &self.kettle_state())],
-            ("demo/washer/rpc", _) => self.call_washer(&json()),
+            ("demo/washer/rpc", _) => self.on_washer_rpc(&json()),
             _ => self.set_field(topic, text).into_iter().collect(),
         }
     }
 
     /// Returns the field `key` of the Zigbee device `name`.
-    fn field(&mut self, name: &str, key: &str) -> Option<&mut Field> {
-        self.zigbee
+    fn field_mut(&mut self, name: &str, key: &str) -> Option<&mut ZigbeeField> {
+        self.zigbee_devices
             .iter_mut()
             .find(|device| device.name == name)?
             .fields
@@ -225,16 +227,16 @@ impl House {
 
     /// Handles a command for a field of a Zigbee device, and returns the device's report. Returns `None` if the topic
     /// names no such field.
-    fn set_field(&mut self, topic: &str, payload: &str) -> Option<Outgoing> {
+    fn set_field(&mut self, topic: &str, payload: &str) -> Option<DemoMessage> {
         let (name, key) = topic.strip_prefix("zigbee2mqtt/")?.split_once("/set/")?;
-        self.field(name, key)?.set(payload);
-        Some(self.report(name, json!({})))
+        self.field_mut(name, key)?.set(payload);
+        Some(self.zigbee_report(name, json!({})))
     }
 
     /// Returns the report of a Zigbee device: the state of its main function, and all its other fields.
-    fn report(&self, name: &str, mut state: Json) -> Outgoing {
+    fn zigbee_report(&self, name: &str, mut state: Json) -> DemoMessage {
         for field in self
-            .zigbee
+            .zigbee_devices
             .iter()
             .filter(|device| device.name == name)
             .flat_map(|device| &device.fields)
@@ -249,7 +251,7 @@ impl House {
         ((self.now % period) as f64 / period as f64 * std::f64::consts::TAU).sin()
     }
 
-    fn set_lamp(&mut self, command: &Json) -> Vec<Outgoing> {
+    fn set_lamp(&mut self, command: &Json) -> Vec<DemoMessage> {
         self.lamp_on = command["state"].as_str().map_or(self.lamp_on, |state| state == "ON");
         self.brightness = command["brightness"]
             .as_u64()
@@ -260,44 +262,44 @@ impl House {
         let color = command["color"]["x"].as_f64().zip(command["color"]["y"].as_f64());
         // Setting a colour temperature returns the lamp to white.
         self.color = color.or(self.color.filter(|_| command["color_temp"].is_null()));
-        vec![self.lamp()]
+        vec![self.lamp_report()]
     }
 
-    fn lamp(&self) -> Outgoing {
+    fn lamp_report(&self) -> DemoMessage {
         let state = json!({
             "state": on_off(self.lamp_on), "brightness": self.brightness,
             "color_mode": if self.color.is_some() { "xy" } else { "color_temp" }, "color_temp": self.mireds,
             "color": self.color.map(|(x, y)| json!({ "x": x, "y": y })),
         });
-        self.report("Desk lamp", state)
+        self.zigbee_report("Desk lamp", state)
     }
 
-    fn thermometer(&self) -> Outgoing {
+    fn thermometer_report(&self) -> DemoMessage {
         let temperature = 21.0 + 1.2 * self.wave(3600) + 0.4 * self.wave(130) + 0.1 * self.wave(23);
         let humidity = 47.0 - 4.0 * self.wave(2900) + 1.5 * self.wave(170);
         let state = json!({ "temperature": rounded(temperature, 2), "humidity": rounded(humidity, 1) });
-        self.report("Thermometer", state)
+        self.zigbee_report("Thermometer", state)
     }
 
-    fn door(&self) -> Outgoing {
-        self.report("Front door", json!({ "contact": self.door_closed }))
+    fn door_report(&self) -> DemoMessage {
+        self.zigbee_report("Front door", json!({ "contact": self.door_closed }))
     }
 
-    fn radiator(&self) -> Outgoing {
+    fn radiator_report(&self) -> DemoMessage {
         let state = json!({
             "system_mode": if self.heating { "heat" } else { "off" },
-            "occupied_heating_setpoint": self.target,
+            "occupied_heating_setpoint": self.target_temperature,
             "local_temperature": rounded(self.radiator_temperature + 0.2 * self.wave(210), 1),
         });
-        self.report("Radiator", state)
+        self.zigbee_report("Radiator", state)
     }
 
-    fn blind(&self) -> Outgoing {
-        self.report("Blind", json!({ "position": self.blind }))
+    fn blind_report(&self) -> DemoMessage {
+        self.zigbee_report("Blind", json!({ "position": self.blind_position }))
     }
 
     fn kettle_watts(&self) -> f64 {
-        if self.kettle_left > 0 {
+        if self.kettle_seconds_left > 0 {
             (1950.0 + 25.0 * self.wave(17)).round()
         } else {
             0.0
@@ -305,7 +307,7 @@ impl House {
     }
 
     fn kettle_state(&self) -> Json {
-        json!({ "POWER": on_off(self.kettle_left > 0) })
+        json!({ "POWER": on_off(self.kettle_seconds_left > 0) })
     }
 
     fn kettle_sensors(&self) -> Json {
@@ -317,7 +319,7 @@ impl House {
     }
 
     /// Returns the messages that the kettle publishes after it has switched.
-    fn kettle_result(&self) -> Vec<Outgoing> {
+    fn kettle_result(&self) -> Vec<DemoMessage> {
         vec![
             message("stat/demo-kettle/RESULT", &self.kettle_state()),
             message("tele/demo-kettle/SENSOR", &self.kettle_sensors()),
@@ -339,13 +341,13 @@ impl House {
         } })
     }
 
-    fn washer_notification(&self, method: &str) -> Outgoing {
+    fn washer_notification(&self, method: &str) -> DemoMessage {
         let frame = json!({ "src": WASHER_ID, "method": method, "params": self.washer_status() });
         message("demo/washer/events/rpc", &frame)
     }
 
     /// Handles an RPC request to the washer, which is a Shelly.
-    fn call_washer(&mut self, request: &Json) -> Vec<Outgoing> {
+    fn on_washer_rpc(&mut self, request: &Json) -> Vec<DemoMessage> {
         // The caller's name becomes part of a topic, which must not contain these characters.
         let Some(caller) = request["src"]
             .as_str()
@@ -385,20 +387,24 @@ fn rounded(number: f64, digits: i32) -> f64 {
 mod tests {
     use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-    use super::{House, Outgoing, message};
-    use home_core::devices::{Change, Devices};
-    use home_core::model::point::{Kind, Value};
+    use super::{DemoHouse, DemoMessage, message};
+    use home_core::devices::{DeviceChange, DeviceTranslator};
+    use home_core::model::point::{PointKind, Value};
 
     /// Delivers messages, and all messages that they cause, both to the simulated devices and to the decoder `devices`.
     /// Returns the changes that the decoder reports.
-    fn exchange(house: &mut House, devices: &mut Devices, messages: Vec<Outgoing>) -> Vec<Change> {
+    fn exchange(
+        house: &mut DemoHouse,
+        devices: &mut DeviceTranslator,
+        messages: Vec<DemoMessage>,
+    ) -> Vec<DeviceChange> {
         let mut queue = VecDeque::from(messages);
         let mut changes = Vec::new();
-        while let Some(Outgoing { topic, payload, .. }) = queue.pop_front() {
+        while let Some(DemoMessage { topic, payload, .. }) = queue.pop_front() {
             let earlier_count = changes.len();
             devices.receive(&topic, payload.as_bytes(), true, &mut changes);
             for change in &changes[earlier_count..] {
-                if let Change::Ask(request) = change {
+                if let DeviceChange::RequestState(request) = change {
                     queue.push_back(message(&request.topic, &request.payload));
                 }
             }
@@ -410,17 +416,17 @@ mod tests {
 
     #[test]
     fn all_devices_report_and_all_but_the_pump_obey() {
-        let mut house = House::new();
-        let mut devices = Devices::default();
-        let mut messages = house.announce();
+        let mut house = DemoHouse::new();
+        let mut devices = DeviceTranslator::default();
+        let mut messages = house.initial_messages();
         messages.extend((1000..1100).flat_map(|seconds| house.tick(seconds)));
 
         let mut points = BTreeMap::new();
         let mut reported = BTreeSet::new();
         for change in exchange(&mut house, &mut devices, messages) {
             match change {
-                Change::Described(handle, description) => drop(points.insert(handle, description)),
-                Change::Report { point, .. } => drop(reported.insert(point)),
+                DeviceChange::Described(handle, description) => drop(points.insert(handle, description)),
+                DeviceChange::Report { point, .. } => drop(reported.insert(point)),
                 _ => {}
             }
         }
@@ -437,11 +443,11 @@ mod tests {
         assert!(
             points
                 .iter()
-                .all(|(handle, point)| reported.contains(handle) || point.kind == Kind::Action)
+                .all(|(handle, point)| reported.contains(handle) || point.kind == PointKind::Action)
         );
 
         for (&handle, point) in points.iter().filter(|(_, point)| point.writable && point.reports) {
-            let color = (point.kind == Kind::Text).then(|| "#ff0000".to_owned());
+            let color = (point.kind == PointKind::Text).then(|| "#ff0000".to_owned());
             let option = point.options.first().cloned().or(color).map(Value::Text);
             let value = option.or(point.min.map(Value::Number)).unwrap_or(Value::Bool(true));
 
@@ -455,7 +461,7 @@ mod tests {
             let later = (1100..1105).flat_map(|seconds| house.tick(seconds)).collect();
             changes.extend(exchange(&mut house, &mut devices, later));
 
-            let confirmed = changes.contains(&Change::Report {
+            let confirmed = changes.contains(&DeviceChange::Report {
                 point: handle,
                 value: Some(encoded.expected),
                 fresh: true,

@@ -11,17 +11,22 @@ use futures_util::StreamExt as _;
 use serde_json::Value;
 use tokio::time::timeout;
 
-use super::Operator;
-use crate::client::rest::TIMEOUT;
+use super::OperatorClient;
+use crate::client::rest::RESPONSE_TIMEOUT;
 use crate::error::Error;
 use crate::server;
-use crate::store::backup::Draft;
+use crate::store::backup::DraftFile;
 
 /// The number of bytes that are kept from the end of the download. The last line is shorter than this.
-const TAIL: usize = 1024;
+const TAIL_BYTES: usize = 1024;
 
 /// Writes the export of the home `name` to a new file, or to standard output if `file` is missing or `-`.
-pub(super) async fn save(operator: &Operator, name: &str, partial: bool, file: Option<&Path>) -> Result<(), Error> {
+pub(super) async fn export_home(
+    operator: &OperatorClient,
+    name: &str,
+    partial: bool,
+    file: Option<&Path>,
+) -> Result<(), Error> {
     let path = format!("/api/homes/{name}/export?partial={partial}");
     let Some(file) = file.filter(|file| file.as_os_str() != "-") else {
         return download(operator, &path, io::stdout()).await.map(drop);
@@ -32,8 +37,8 @@ pub(super) async fn save(operator: &Operator, name: &str, partial: bool, file: O
         return Err(write_error(&"the file exists. Name another, or delete it"));
     }
 
-    let signalled = server::prepare()?;
-    let (draft, output) = Draft::create(file).map_err(|error| write_error(&error))?;
+    let signalled = server::prepare_process()?;
+    let (draft, output) = DraftFile::create(file).map_err(|error| write_error(&error))?;
     let closing_line = tokio::select! {
         closing_line = download(operator, &path, output) => closing_line?,
         () = signalled => return Err(Error("interrupted".to_owned())),
@@ -42,26 +47,29 @@ pub(super) async fn save(operator: &Operator, name: &str, partial: bool, file: O
 
     let [readings, hours, commands] = ["readings", "hours", "commands"].map(|field| &closing_line[field]);
     let result = format!("exported {readings} readings, {hours} hourly summaries and {commands} commands");
-    operator.done(&Value::Null, name, &result)
+    operator.print_result(&Value::Null, name, &result)
 }
 
 /// Copies the export to `output`, and returns its last line, which counts the exported items. Fails if that closing
 /// line is missing.
-async fn download(operator: &Operator, path: &str, mut output: impl Write) -> Result<Value, Error> {
+async fn download(operator: &OperatorClient, path: &str, mut output: impl Write) -> Result<Value, Error> {
     let response = operator
         .rest
-        .open(&operator.key, Method::GET, path, &Value::Null)
+        .send(&operator.key, Method::GET, path, &Value::Null)
         .await?;
     let incomplete = || Error("the export is incomplete: see the provider's log, and repeat it".to_owned());
 
     let mut chunks = response.into_body().into_data_stream();
     let mut tail = Vec::new();
-    while let Some(chunk) = timeout(TIMEOUT, chunks.next()).await.map_err(|_| incomplete())? {
+    while let Some(chunk) = timeout(RESPONSE_TIMEOUT, chunks.next())
+        .await
+        .map_err(|_| incomplete())?
+    {
         let chunk = chunk.map_err(|_| incomplete())?;
         let written = output.write_all(&chunk).and_then(|()| output.flush());
         written.map_err(|error| Error(format!("cannot write the export: {error}")))?;
         tail.extend_from_slice(&chunk);
-        tail.drain(..tail.len().saturating_sub(TAIL));
+        tail.drain(..tail.len().saturating_sub(TAIL_BYTES));
     }
 
     let last = String::from_utf8_lossy(&tail)

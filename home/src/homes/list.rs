@@ -4,7 +4,7 @@
 
 use serde_json::Value;
 
-use crate::client::output::{ago, print, print_json, table};
+use crate::client::output::{format_age, format_table, print, print_json};
 use crate::client::printable;
 use crate::clock;
 use crate::error::Error;
@@ -14,7 +14,7 @@ const COLUMNS: [&str; 10] = [
 ];
 
 #[derive(Clone, Copy, clap::ValueEnum)]
-pub(super) enum Order {
+pub(super) enum SortColumn {
     Name,
     Contact,
     Rate,
@@ -22,7 +22,7 @@ pub(super) enum Order {
     Size,
 }
 
-impl Order {
+impl SortColumn {
     /// Returns the sort key of a home. Homes with a higher rank come first, and equal ranks keep the provider's order.
     fn rank(self, home: &Value) -> f64 {
         let rank = match self {
@@ -37,28 +37,28 @@ impl Order {
 }
 
 /// Sorts the provider's list of homes, and prints it as a table or as JSON.
-pub(super) fn show(homes: Value, order: Option<Order>, json: bool) -> Result<(), Error> {
+pub(super) fn print_homes(homes: Value, order: Option<SortColumn>, json: bool) -> Result<(), Error> {
     let Value::Array(mut homes) = homes else {
-        return Err(super::unexpected());
+        return Err(super::unexpected_response());
     };
-    let order = order.unwrap_or(Order::Name);
+    let order = order.unwrap_or(SortColumn::Name);
     homes.sort_by(|one, other| order.rank(other).total_cmp(&order.rank(one)));
 
     if json {
         return print_json(&homes.into());
     }
     if homes.is_empty() {
-        super::say("No homes. Create one with: hearsay-home homes add NAME");
+        super::print_notice("No homes. Create one with: hearsay-home homes add NAME");
         return Ok(());
     }
 
     let mut rows = vec![COLUMNS.map(str::to_owned)];
     let now = clock::now().wall;
-    rows.extend(homes.iter().map(|home| row(home, now)));
-    print(&table(&rows)).map(drop)
+    rows.extend(homes.iter().map(|home| home_row(home, now)));
+    print(&format_table(&rows)).map(drop)
 }
 
-fn row(home: &Value, now: i64) -> [String; 10] {
+fn home_row(home: &Value, now: i64) -> [String; 10] {
     let text = |field: &str| home[field].as_str().map(str::to_owned);
     let state = match home["connected"].as_bool() {
         _ if home["deleting"] == true => "deleting",
@@ -76,19 +76,21 @@ fn row(home: &Value, now: i64) -> [String; 10] {
         text("name"),
         text("region"),
         Some(state.to_owned()),
-        home["last_contact"].as_i64().map(|at| ago(now.saturating_sub(at))),
+        home["last_contact"]
+            .as_i64()
+            .map(|at| format_age(now.saturating_sub(at))),
         text("version"),
         home["rate"].as_f64().map(|rate| format!("{rate:.1}/s")),
         home["backlog"].as_i64().map(|count| count.to_string()),
         home["size"]["readings"].as_i64().map(|count| count.to_string()),
-        home["size"]["bytes"].as_f64().map(bytes),
+        home["size"]["bytes"].as_f64().map(format_bytes),
         Some(note.unwrap_or_default()),
     ];
     cells.map(|cell| printable(cell.as_deref().unwrap_or("-")))
 }
 
 /// Formats a number of bytes with a decimal unit.
-fn bytes(count: f64) -> String {
+fn format_bytes(count: f64) -> String {
     let unit = [(1e9, "GB"), (1e6, "MB"), (1e3, "kB")]
         .into_iter()
         .find(|&(size, _)| count >= size);

@@ -16,14 +16,14 @@ use serde_json::{Value, json};
 
 use crate::client::output::{escape_controls, print, print_json};
 use crate::client::printable;
-use crate::client::rest::Rest;
+use crate::client::rest::RestClient;
 use crate::error::Error;
 use crate::flags::usage_error;
-pub(crate) use options::Options;
-use options::{Action, Deletion};
+pub(crate) use options::HomesOptions;
+use options::{DeleteArguments, HomesAction};
 
 /// Phrases in the API's error messages that name a parameter, each with a replacement that names the matching flag.
-const FLAGS: [(&str, &str); 4] = [
+const FLAG_REPLACEMENTS: [(&str, &str); 4] = [
     ("with partial", "with --partial"),
     ("add ?retire=", "add --retire "),
     ("with without_history", "with --without-history"),
@@ -31,21 +31,21 @@ const FLAGS: [(&str, &str); 4] = [
 ];
 
 /// A client of the provider's API that authenticates with the operator's key.
-struct Operator {
-    rest: Rest,
+struct OperatorClient {
+    rest: RestClient,
     key: String,
     json: bool,
 }
 
-pub(crate) async fn run(options: Options) -> Result<(), Error> {
+pub(crate) async fn run(options: HomesOptions) -> Result<(), Error> {
     let (rest, key) = options.connect()?;
-    let operator = Operator { rest, key, json: options.json };
+    let operator = OperatorClient { rest, key, json: options.json };
     let result = operator
-        .act(options.action.unwrap_or(Action::List { sort: None }), options.sort)
+        .run_action(options.action.unwrap_or(HomesAction::List { sort: None }), options.sort)
         .await;
     result.map_err(|Error(text)| {
         Error(
-            FLAGS
+            FLAG_REPLACEMENTS
                 .iter()
                 .fold(text, |text, (phrase, flag)| text.replace(phrase, flag)),
         )
@@ -53,11 +53,11 @@ pub(crate) async fn run(options: Options) -> Result<(), Error> {
 }
 
 /// Prints a line to standard error, so that it does not mix with the result.
-fn say(text: &str) {
+fn print_notice(text: &str) {
     let _ = writeln!(io::stderr(), "{}", printable(text));
 }
 
-impl Operator {
+impl OperatorClient {
     /// Sends a request to `path` below `/api/homes`, and returns the JSON response.
     async fn call(&self, method: Method, path: &str, body: &Value) -> Result<Value, Error> {
         self.rest
@@ -66,29 +66,33 @@ impl Operator {
     }
 
     /// Carries out a subcommand. `order` is the `--sort` that was given outside the subcommand.
-    async fn act(&self, action: Action, order: Option<list::Order>) -> Result<(), Error> {
+    async fn run_action(&self, action: HomesAction, order: Option<list::SortColumn>) -> Result<(), Error> {
         let post =
             async |name: &str, verb: &str| self.call(Method::POST, &format!("/{name}/{verb}"), &Value::Null).await;
 
         match action {
-            Action::List { sort } => {
+            HomesAction::List { sort } => {
                 let homes = self.call(Method::GET, "", &Value::Null).await?;
-                list::show(homes, sort.or(order), self.json)
+                list::print_homes(homes, sort.or(order), self.json)
             }
-            Action::Add { home, region } => {
+            HomesAction::Add { home, region } => {
                 let body = json!({ "name": home.name, "region": region });
-                self.token(&self.call(Method::POST, "", &body).await?)
+                self.print_token(&self.call(Method::POST, "", &body).await?)
             }
-            Action::Token(home) => self.token(&post(&home.name, "token").await?),
-            Action::Suspend(home) => self.done(&post(&home.name, "suspend").await?, &home.name, "suspended"),
-            Action::Resume(home) => self.done(&post(&home.name, "resume").await?, &home.name, "resumed"),
-            Action::Resync(home) => self.done(
+            HomesAction::Token(home) => self.print_token(&post(&home.name, "token").await?),
+            HomesAction::Suspend(home) => {
+                self.print_result(&post(&home.name, "suspend").await?, &home.name, "suspended")
+            }
+            HomesAction::Resume(home) => self.print_result(&post(&home.name, "resume").await?, &home.name, "resumed"),
+            HomesAction::Resync(home) => self.print_result(
                 &post(&home.name, "resync").await?,
                 &home.name,
                 "asked to send everything again",
             ),
-            Action::Export { home, file, partial } => export::save(self, &home.name, partial, file.as_deref()).await,
-            Action::Move { home, region, without_history, overwrite, partial } => {
+            HomesAction::Export { home, file, partial } => {
+                export::export_home(self, &home.name, partial, file.as_deref()).await
+            }
+            HomesAction::Move { home, region, without_history, overwrite, partial } => {
                 let body = json!({
                     "region": region, "without_history": without_history, "overwrite": overwrite, "partial": partial,
                 });
@@ -97,21 +101,21 @@ impl Operator {
                 loop {
                     let response = self.call(Method::POST, &format!("/{}/move", home.name), &body).await?;
                     let Some(readings) = response["readings"].as_i64() else {
-                        return self.done(&response, &home.name, &format!("in the region {region}"));
+                        return self.print_result(&response, &home.name, &format!("in the region {region}"));
                     };
-                    say(&format!(
+                    print_notice(&format!(
                         "Copied {readings} readings. The move goes on if you interrupt this."
                     ));
-                    self.follow(&home.name, &region).await?;
+                    self.check_move_continues(&home.name, &region).await?;
                 }
             }
-            Action::Delete(deletion) => self.delete(deletion).await,
+            HomesAction::Delete(deletion) => self.delete(deletion).await,
         }
     }
 
     /// Pauses briefly, and then fails if the move has been cancelled, because repeating the request would start it
     /// again.
-    async fn follow(&self, name: &str, region: &str) -> Result<(), Error> {
+    async fn check_move_continues(&self, name: &str, region: &str) -> Result<(), Error> {
         tokio::time::sleep(Duration::from_millis(200)).await;
 
         let homes = self.call(Method::GET, "", &Value::Null).await?;
@@ -126,10 +130,12 @@ impl Operator {
     }
 
     /// Prints a home's new token. Fails if standard output is closed, because the token cannot be shown again.
-    fn token(&self, credentials: &Value) -> Result<(), Error> {
-        let token = credentials["token"].as_str().ok_or_else(unexpected)?;
+    fn print_token(&self, credentials: &Value) -> Result<(), Error> {
+        let token = credentials["token"].as_str().ok_or_else(unexpected_response)?;
         if !self.json {
-            say("Start the module with --provider and this token. It is shown only once, and replaces any other.");
+            print_notice(
+                "Start the module with --provider and this token. It is shown only once, and replaces any other.",
+            );
         }
 
         let text = if self.json {
@@ -146,20 +152,23 @@ impl Operator {
     }
 
     /// Prints `result` for the home `name`, after checking that the provider's response is empty as expected.
-    fn done(&self, response: &Value, name: &str, result: &str) -> Result<(), Error> {
+    fn print_result(&self, response: &Value, name: &str, result: &str) -> Result<(), Error> {
         match response {
             Value::Null if self.json => print_json(&json!({ "name": name, "result": result })),
             Value::Null => print(&format!("{name}: {}\n", printable(result))).map(drop),
-            _ => Err(unexpected()),
+            _ => Err(unexpected_response()),
         }
     }
 
-    async fn delete(&self, Deletion { home, device, yes, retire, rewrite }: Deletion) -> Result<(), Error> {
+    async fn delete(
+        &self,
+        DeleteArguments { home, device, yes, retire, rewrite }: DeleteArguments,
+    ) -> Result<(), Error> {
         let history = device
             .as_ref()
             .map(|device| format!("the history of the device {device:?}"));
         if !yes {
-            confirm(
+            confirm_deletion(
                 &home.name,
                 history.as_deref().unwrap_or("the token, the settings and the history"),
             )?;
@@ -179,16 +188,16 @@ impl Operator {
 
         let result = history.map_or_else(|| "deleted".to_owned(), |history| format!("deleted {history}"));
         let response = self.call(Method::DELETE, &path, &Value::Null).await?;
-        self.done(&response, &home.name, &result)
+        self.print_result(&response, &home.name, &result)
     }
 }
 
-fn unexpected() -> Error {
+fn unexpected_response() -> Error {
     Error("the response is not that of a provider: check --url".to_owned())
 }
 
 /// Asks the user to confirm the deletion of `data` by typing the home's name. Exits if there is no terminal.
-fn confirm(name: &str, data: &str) -> Result<(), Error> {
+fn confirm_deletion(name: &str, data: &str) -> Result<(), Error> {
     let warning = format!("This deletes {data} of the home {name} for good");
     if !io::stdin().is_terminal() {
         usage_error(&format!("{warning}: confirm it with --yes"));

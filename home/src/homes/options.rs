@@ -5,27 +5,27 @@ use std::path::PathBuf;
 use axum::http::Uri;
 use home_core::model::check_id;
 
-use super::list::Order;
+use super::list::SortColumn;
 use crate::client::parse_url;
-use crate::client::rest::Rest;
+use crate::client::rest::RestClient;
 use crate::error::Error;
-use crate::flags::DEFAULT_DATA;
-use crate::folder::{CERTIFICATE, URL, read_text};
+use crate::flags::DEFAULT_DATA_DIR;
+use crate::folder::{CERTIFICATE_FILE, URL_FILE, read_text};
 use crate::provider::OPERATOR_KEY;
 
 /// Options of `hearsay-home homes`.
 #[derive(clap::Args)]
-pub(crate) struct Options {
+pub(crate) struct HomesOptions {
     #[command(subcommand)]
-    pub(super) action: Option<Action>,
+    pub(super) action: Option<HomesAction>,
     /// Order of the list: the largest number or the oldest contact comes first [default: name]
     #[arg(long, value_name = "COLUMN", ignore_case = true)]
-    pub(super) sort: Option<Order>,
+    pub(super) sort: Option<SortColumn>,
     /// Print JSON
-    #[arg(long, global = true, env = "HEARSAY_HOME_JSON", value_parser = crate::flags::switch())]
+    #[arg(long, global = true, env = "HEARSAY_HOME_JSON", value_parser = crate::flags::bool_parser())]
     pub(super) json: bool,
     /// Folder of a provider on this machine, which has the defaults for --url, --key and --trust
-    #[arg(long, global = true, env = "HEARSAY_HOME_DATA", value_name = "DIR", default_value = DEFAULT_DATA)]
+    #[arg(long, global = true, env = "HEARSAY_HOME_DATA", value_name = "DIR", default_value = DEFAULT_DATA_DIR)]
     #[arg(help_heading = "Provider")]
     data: PathBuf,
     /// REST address of the provider, such as https://127.0.0.1:7490
@@ -52,31 +52,31 @@ pub(crate) struct Options {
 }
 
 #[derive(clap::Subcommand)]
-pub(super) enum Action {
+pub(super) enum HomesAction {
     /// List the homes; this is the default
     List {
         /// Order: the largest number or the oldest contact comes first [default: name]
         #[arg(long, value_name = "COLUMN", ignore_case = true)]
-        sort: Option<Order>,
+        sort: Option<SortColumn>,
     },
     /// Create a home, and print the token for its module
     Add {
         #[command(flatten)]
-        home: Home,
+        home: HomeArgument,
         /// Region of its history [default: default]
         #[arg(long)]
         region: Option<String>,
     },
     /// Print a new token, which locks out the module that has the old one
-    Token(Home),
+    Token(HomeArgument),
     /// Refuse a home's keys and its module, which keeps its readings
-    Suspend(Home),
+    Suspend(HomeArgument),
     /// End a suspension
-    Resume(Home),
+    Resume(HomeArgument),
     /// Write settings, descriptions, commands and history as JSON Lines
     Export {
         #[command(flatten)]
-        home: Home,
+        home: HomeArgument,
         /// New file, which appears only when it is complete [default: standard output]
         file: Option<PathBuf>,
         /// Go on although a former store of the home's region may have history too
@@ -84,11 +84,11 @@ pub(super) enum Action {
         partial: bool,
     },
     /// Ask the module to send all its readings, descriptions and values again
-    Resync(Home),
+    Resync(HomeArgument),
     /// Move the history to another region, and wait for the end
     Move {
         #[command(flatten)]
-        home: Home,
+        home: HomeArgument,
         /// The new region; the present one cancels a move
         region: String,
         /// Change only the region, such as after its store was lost
@@ -102,20 +102,20 @@ pub(super) enum Action {
         partial: bool,
     },
     /// Delete a home, or the history of one device
-    Delete(Deletion),
+    Delete(DeleteArguments),
 }
 
 #[derive(clap::Args)]
-pub(super) struct Home {
+pub(super) struct HomeArgument {
     /// Name of the home
-    #[arg(value_parser = name)]
+    #[arg(value_parser = parse_home_name)]
     pub(super) name: String,
 }
 
 #[derive(clap::Args)]
-pub(super) struct Deletion {
+pub(super) struct DeleteArguments {
     #[command(flatten)]
-    pub(super) home: Home,
+    pub(super) home: HomeArgument,
     /// Delete only the history of the device with this id
     #[arg(long, value_name = "ID")]
     pub(super) device: Option<String>,
@@ -131,17 +131,17 @@ pub(super) struct Deletion {
 }
 
 /// Validates the name of a home. It also accepts the id of a history that has no home, which contains a dot.
-fn name(text: &str) -> Result<String, String> {
+fn parse_home_name(text: &str) -> Result<String, String> {
     text.splitn(2, '.')
         .try_for_each(|part| check_id("", part))
         .map(|()| text.to_owned())
         .map_err(|error| error.to_string())
 }
 
-impl Options {
+impl HomesOptions {
     /// Returns a client for the provider, and the operator's key. Whatever the flags do not give is read from the
     /// provider's data folder.
-    pub(super) fn connect(&self) -> Result<(Rest, String), Error> {
+    pub(super) fn connect(&self) -> Result<(RestClient, String), Error> {
         let read = |name: &str, flag: &str| {
             let file = self.data.join(name);
             read_text(&file).map_err(|error| {
@@ -158,15 +158,15 @@ impl Options {
         };
         let url = match &self.url {
             Some(url) => url.clone(),
-            None => parse_url(&read(URL, "--url")?).map_err(Error)?,
+            None => parse_url(&read(URL_FILE, "--url")?).map_err(Error)?,
         };
 
-        let certificate = self.data.join(CERTIFICATE);
+        let certificate = self.data.join(CERTIFICATE_FILE);
         let trust = if self.trust.is_empty() && read_text(&certificate).is_ok() {
             vec![certificate]
         } else {
             self.trust.clone()
         };
-        Ok((Rest::new(&url, &trust)?, key))
+        Ok((RestClient::new(&url, &trust)?, key))
     }
 }

@@ -7,8 +7,8 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use home_core::model::command::{Command, Order, Remote, State};
-use home_core::model::point::{Description, Kind, Value};
+use home_core::model::command::{Command, CommandState, Order, RemoteCommand};
+use home_core::model::point::{Description, PointKind, Value};
 use home_core::model::settings::Settings;
 use server_base::secret;
 use tokio::sync::mpsc;
@@ -16,17 +16,17 @@ use tokio::time::{Instant, timeout};
 
 use crate::clock;
 use crate::mutex::lock;
-use crate::uplink::Down;
-use crate::uplink::dial::{self, Event};
-use crate::uplink::sender::{Batch, Item, Sender, Source, Status};
+use crate::uplink::DownMessage;
+use crate::uplink::dial::{self, UplinkEvent};
+use crate::uplink::sender::{BatchBuilder, LiveItem, ModuleStatus, UplinkSender, UplinkSource};
 use crate::uplink::token::Token;
 
 /// The device id and point id of the switch.
-pub(super) const SWITCH: (&str, &str) = ("lamp", "switch.power");
+pub(super) const SWITCH_IDS: (&str, &str) = ("lamp", "switch.power");
 
 /// The state of a simulated home. Its readings are numbered from 1, and the value of each reading is its number.
 #[derive(Default)]
-pub(super) struct Home {
+pub(super) struct SimulatedHome {
     /// The owner's key.
     pub(super) key: String,
     pub(super) sensors: i64,
@@ -45,27 +45,27 @@ pub(super) struct Home {
     /// The Unix time from which readings are dated: reading `n` is `n` milliseconds later.
     epoch: i64,
     /// The number of the last reading that has been sent as a sensor's latest value.
-    shown: i64,
+    last_shown: i64,
     /// The results of commands that have not been sent to the provider yet.
-    reports: Vec<Command>,
+    unsent_results: Vec<Command>,
 }
 
 /// Returns the device id and point id of a sensor. Each device has five sensors.
-pub(super) fn sensor(index: i64) -> (String, String) {
+pub(super) fn sensor_ids(index: i64) -> (String, String) {
     (
         format!("0x00158d00{:08x}", index / 5),
         format!("sensor.value_{}", index % 5),
     )
 }
 
-fn description((device, point): (String, String), kind: Kind) -> Item {
-    Item::Described(Box::new(Description {
+fn description_item((device, point): (String, String), kind: PointKind) -> LiveItem {
+    LiveItem::Described(Box::new(Description {
         device_name: Some(device.clone()),
         name: point.clone(),
         device,
         point,
         kind,
-        writable: kind == Kind::Bool,
+        writable: kind == PointKind::Bool,
         reports: true,
         unit: None,
         min: None,
@@ -79,7 +79,7 @@ fn description((device, point): (String, String), kind: Kind) -> Item {
     }))
 }
 
-impl Home {
+impl SimulatedHome {
     pub(super) fn new(key: String, sensors: i64) -> Self {
         Self {
             key,
@@ -90,18 +90,18 @@ impl Home {
     }
 
     /// Advances `produced` to the number of readings that are due at the configured rate.
-    pub(super) fn produce(&mut self) {
+    pub(super) fn update_produced(&mut self) {
         if let Some((start, Some(rate))) = self.running {
             self.produced = (start.elapsed().as_secs_f64() * rate) as i64;
         }
     }
 
     /// Handles a message from the provider. A command is confirmed at once if it has arrived in time.
-    fn take(&mut self, Down { seen, command, error, .. }: Down) {
+    fn on_message(&mut self, DownMessage { seen, command, error, .. }: DownMessage) {
         self.is_joined |= seen.is_some_and(|seen| seen.version > 0);
         self.errors.extend(error);
 
-        let Some(Remote { id, device, point, value, by, deadline, .. }) = command else {
+        let Some(RemoteCommand { id, device, point, value, by, deadline, .. }) = command else {
             return;
         };
         let now = clock::now();
@@ -109,18 +109,18 @@ impl Home {
             self.arrivals.entry(id.clone()).or_insert_with(Instant::now);
         }
         let state = if self.arrivals.contains_key(&id) {
-            State::Confirmed
+            CommandState::Confirmed
         } else {
-            State::Expired
+            CommandState::Expired
         };
         let order = Order { device, point, value, expires_at: None };
-        self.reports.push(order.into_command(id, state, by, now.wall));
+        self.unsent_results.push(order.into_command(id, state, by, now.wall));
     }
 }
 
-impl Source for Home {
-    fn status(&self) -> Status {
-        Status { version: 1, connected: true, writable: true }
+impl UplinkSource for SimulatedHome {
+    fn status(&self) -> ModuleStatus {
+        ModuleStatus { version: 1, connected: true, writable: true }
     }
 
     fn settings(&self) -> Settings {
@@ -130,27 +130,34 @@ impl Source for Home {
     }
 
     fn is_urgent(&self) -> bool {
-        !self.reports.is_empty()
+        !self.unsent_results.is_empty()
     }
 
-    fn changes(&mut self, full: bool) -> Vec<Item> {
-        self.produce();
+    fn changes(&mut self, full: bool) -> Vec<LiveItem> {
+        self.update_produced();
         let mut items = Vec::new();
         if full {
-            items.push(description((SWITCH.0.to_owned(), SWITCH.1.to_owned()), Kind::Bool));
-            items.extend((0..self.sensors).map(|index| description(sensor(index), Kind::Number)));
-            self.shown = 0;
+            items.push(description_item(
+                (SWITCH_IDS.0.to_owned(), SWITCH_IDS.1.to_owned()),
+                PointKind::Bool,
+            ));
+            items.extend((0..self.sensors).map(|index| description_item(sensor_ids(index), PointKind::Number)));
+            self.last_shown = 0;
         }
 
         // Only the latest reading of each sensor is sent as a value.
-        let first = self.shown.max(self.produced - self.sensors) + 1;
-        self.shown = self.produced;
+        let first = self.last_shown.max(self.produced - self.sensors) + 1;
+        self.last_shown = self.produced;
         items.extend((first..=self.produced).map(|n| {
-            let (device, point) = sensor(n % self.sensors);
-            Item::Value((device, point, Some(Value::Number(n as f64)), Some(self.epoch + n), true))
+            let (device, point) = sensor_ids(n % self.sensors);
+            LiveItem::Value((device, point, Some(Value::Number(n as f64)), Some(self.epoch + n), true))
         }));
 
-        items.extend(self.reports.drain(..).map(|command| Item::Command(Box::new(command))));
+        items.extend(
+            self.unsent_results
+                .drain(..)
+                .map(|command| LiveItem::Command(Box::new(command))),
+        );
         items
     }
 
@@ -158,11 +165,11 @@ impl Source for Home {
         Some(self.produced - after)
     }
 
-    fn fill(&mut self, batch: &mut Batch) {
-        self.produce();
+    fn fill(&mut self, batch: &mut BatchBuilder) {
+        self.update_produced();
         while !batch.is_full() && (batch.last() < self.produced || matches!(self.running, Some((_, None)))) {
             let n = batch.last() + 1;
-            let (device, point) = sensor(n % self.sensors);
+            let (device, point) = sensor_ids(n % self.sensors);
             batch.push(n, (device, point, self.epoch + n, Value::Number(n as f64)));
             self.produced = self.produced.max(n);
         }
@@ -170,10 +177,10 @@ impl Source for Home {
 }
 
 /// Acts as the module of a home: keeps its uplink connected, and exchanges messages with the provider.
-pub(super) async fn run(home: Arc<Mutex<Home>>, token: Token) {
+pub(super) async fn run(home: Arc<Mutex<SimulatedHome>>, token: Token) {
     let (sender, mut events) = mpsc::channel(64);
     let drive = async {
-        let mut uplink = Sender::new("load".to_owned(), "0".to_owned(), 0);
+        let mut uplink = UplinkSender::new("load".to_owned(), "0".to_owned(), 0);
         let mut link = None;
         loop {
             let now = clock::now().ticks;
@@ -183,23 +190,23 @@ pub(super) async fn run(home: Arc<Mutex<Home>>, token: Token) {
                     .poll(&mut *lock(&home), now)
                     .into_iter()
                     .for_each(|up| drop(mpsc::UnboundedSender::send(link, up)));
-                wait = (uplink.due(now) - now).max(0) as u64;
+                wait = (uplink.next_poll_at(now) - now).max(0) as u64;
             }
 
             match timeout(Duration::from_millis(wait), events.recv()).await.ok().flatten() {
-                Some(Event::Connected(_, new_link)) => {
+                Some(UplinkEvent::Connected(_, new_link)) => {
                     link = Some(new_link);
-                    uplink.connected();
+                    uplink.on_connected();
                 }
-                Some(Event::Failed(reason, _)) => {
+                Some(UplinkEvent::Failed(reason, _)) => {
                     link = None;
                     lock(&home).errors.push(reason);
                 }
-                Some(Event::Message(down)) => {
+                Some(UplinkEvent::Message(down)) => {
                     uplink.receive(&down, clock::now().ticks);
                     let mut home = lock(&home);
                     home.stored = uplink.position();
-                    home.take(*down);
+                    home.on_message(*down);
                 }
                 None => {}
             }

@@ -20,13 +20,13 @@ use tokio::time::{Instant, sleep, sleep_until};
 use tracing::info;
 
 use crate::client;
-use crate::client::rest::Rest;
+use crate::client::rest::RestClient;
 use crate::error::Error;
-use crate::folder::random_text;
+use crate::folder::random_hex;
 use crate::mutex::lock;
 use crate::server;
-use home::{Home, SWITCH, sensor};
-use report::Report;
+use home::{SWITCH_IDS, SimulatedHome, sensor_ids};
+use report::LoadReport;
 
 /// The timeout for the homes to join, and also for the provider to catch up after the run.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(120);
@@ -34,11 +34,11 @@ const SETTLE_TIMEOUT: Duration = Duration::from_secs(120);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The maximum number of concurrent requests that create or delete homes.
-const PARALLEL: usize = 4;
+const PARALLEL_REQUESTS_MAX: usize = 4;
 
 /// Options of `hearsay-home load`.
 #[derive(clap::Args)]
-pub(crate) struct Options {
+pub(crate) struct LoadOptions {
     /// REST address of the provider, such as https://127.0.0.1:7490
     #[arg(value_parser = client::parse_url)]
     url: Uri,
@@ -70,31 +70,31 @@ pub(crate) struct Options {
     #[arg(long, env = "HEARSAY_HOME_TRUST", value_name = "PEM")]
     trust: Vec<PathBuf>,
     /// Print JSON
-    #[arg(long, env = "HEARSAY_HOME_JSON", value_parser = crate::flags::switch())]
+    #[arg(long, env = "HEARSAY_HOME_JSON", value_parser = crate::flags::bool_parser())]
     json: bool,
 }
 
-struct Test {
-    options: Options,
-    rest: Rest,
+struct LoadTest {
+    options: LoadOptions,
+    rest: RestClient,
     /// The prefix of the names of this run's homes.
     prefix: String,
 }
 
-type Homes = [Arc<Mutex<Home>>];
+type SharedHomes = [Arc<Mutex<SimulatedHome>>];
 
 /// Runs a test, and deletes its homes even after a failure or a signal.
-pub(crate) async fn run(options: Options) -> Result<(), Error> {
-    let signalled = server::prepare()?;
-    let rest = Rest::new(&options.url, &options.trust)?;
-    let test = Test {
+pub(crate) async fn run(options: LoadOptions) -> Result<(), Error> {
+    let signalled = server::prepare_process()?;
+    let rest = RestClient::new(&options.url, &options.trust)?;
+    let test = LoadTest {
         options,
         rest,
-        prefix: format!("load-{:.8}-", random_text()?),
+        prefix: format!("load-{:.8}-", random_hex()?),
     };
 
     let list_error = |error| Error(format!("cannot list the homes with this URL and --key: {error}"));
-    test.operate(Method::GET, "/api/homes", &Value::Null)
+    test.call_as_operator(Method::GET, "/api/homes", &Value::Null)
         .await
         .map_err(list_error)?;
 
@@ -105,11 +105,11 @@ pub(crate) async fn run(options: Options) -> Result<(), Error> {
 
     info!("deleting the homes");
     let delete_error = |error| Error(format!("cannot delete the homes {}*: {error}", test.prefix));
-    test.clean().await.map_err(delete_error).and(result)
+    test.delete_homes().await.map_err(delete_error).and(result)
 }
 
 /// Waits until `is_done` holds for all homes. Returns false after a timeout.
-async fn settle(homes: &Homes, is_done: impl Fn(&Home) -> bool) -> bool {
+async fn wait_for_all(homes: &SharedHomes, is_done: impl Fn(&SimulatedHome) -> bool) -> bool {
     let end = Instant::now() + SETTLE_TIMEOUT;
     while !homes.iter().all(|home| is_done(&lock(home))) {
         if Instant::now() >= end {
@@ -120,21 +120,21 @@ async fn settle(homes: &Homes, is_done: impl Fn(&Home) -> bool) -> bool {
     true
 }
 
-impl Test {
+impl LoadTest {
     /// Sends a request with the operator's key.
-    async fn operate(&self, method: Method, path: &str, body: &Value) -> Result<Value, Error> {
+    async fn call_as_operator(&self, method: Method, path: &str, body: &Value) -> Result<Value, Error> {
         self.rest.call(&self.options.key, method, path, body).await
     }
 
     /// Creates the homes, runs the test, and returns its results.
-    async fn measure(&self) -> Result<Report, Error> {
-        let Options {
+    async fn measure(&self) -> Result<LoadReport, Error> {
+        let LoadOptions {
             homes: count, points, rate, seconds, ref region, ..
         } = self.options;
 
         let create = async |index| {
             let home = json!({ "name": format!("{}{index}", self.prefix), "region": region });
-            let created = self.operate(Method::POST, "/api/homes", &home).await?;
+            let created = self.call_as_operator(Method::POST, "/api/homes", &home).await?;
             created["token"]
                 .as_str()
                 .unwrap_or_default()
@@ -143,21 +143,21 @@ impl Test {
         };
         let tokens: Vec<_> = stream::iter(0..count)
             .map(create)
-            .buffered(PARALLEL)
+            .buffered(PARALLEL_REQUESTS_MAX)
             .try_collect()
             .await?;
 
         let mut homes = Vec::new();
         let mut modules = JoinSet::new();
         for token in tokens {
-            let home = Arc::new(Mutex::new(Home::new(random_text()?, points - 1)));
+            let home = Arc::new(Mutex::new(SimulatedHome::new(random_hex()?, points - 1)));
             modules.spawn(home::run(Arc::clone(&home), token));
             homes.push(home);
             // The pause staggers the homes, so that they do not all report at the same moment.
             sleep(Duration::from_secs(1) / count.max(50)).await;
         }
 
-        if !settle(&homes, |home| home.is_joined).await {
+        if !wait_for_all(&homes, |home| home.is_joined).await {
             let reason = homes
                 .iter()
                 .find_map(|home| lock(home).errors.pop())
@@ -171,39 +171,39 @@ impl Test {
         let start = Instant::now();
         let rate = (rate > 0).then(|| f64::from(rate) / f64::from(count));
         homes.iter().for_each(|home| lock(home).running = Some((start, rate)));
-        let mut report = Report {
+        let mut report = LoadReport {
             homes: homes.len(),
             points,
             seconds: seconds as f64,
-            ..Report::default()
+            ..LoadReport::default()
         };
         let end = start + Duration::from_secs(seconds);
-        let (stored, ()) = tokio::join!(stop_at(&homes, end), self.command(&homes, end, &mut report));
+        let (stored, ()) = tokio::join!(stop_at(&homes, end), self.send_commands(&homes, end, &mut report));
         report.stored_per_second = stored as f64 / report.seconds;
 
         info!("waiting for the last readings");
-        settle(&homes, |home| home.stored == home.produced).await;
+        wait_for_all(&homes, |home| home.stored == home.produced).await;
         for mut home in homes.iter().map(|home| lock(home)) {
             report.readings += home.produced;
             report.unstored += home.produced - home.stored;
             home.errors.drain(..).for_each(|error| report.count_error(error));
         }
 
-        self.verify(&homes, &mut report).await?;
+        self.verify_history(&homes, &mut report).await?;
         Ok(report)
     }
 
     /// Sends commands to the homes in turn, on a schedule that slow responses do not delay, and records their
     /// latencies.
-    async fn command(&self, homes: &Homes, end: Instant, report: &mut Report) {
+    async fn send_commands(&self, homes: &SharedHomes, end: Instant, report: &mut LoadReport) {
         let start = Instant::now();
-        let order = json!({ "device": SWITCH.0, "point": SWITCH.1, "value": true });
+        let order = json!({ "device": SWITCH_IDS.0, "point": SWITCH_IDS.1, "value": true });
         let interval = Duration::from_secs(1).checked_div(self.options.commands);
         let times = (0..)
             .map_while(|index| Some(start + interval? * index))
             .take_while(|time| *time < end);
 
-        let send = async |(index, (time, home)): (usize, (Instant, &Arc<Mutex<Home>>))| {
+        let send = async |(index, (time, home)): (usize, (Instant, &Arc<Mutex<SimulatedHome>>))| {
             sleep_until(time).await;
             let id = format!("c{index}");
             let key = lock(home).key.clone();
@@ -238,7 +238,7 @@ impl Test {
     }
 
     /// Compares the history of some sensors with their acknowledged readings.
-    async fn verify(&self, homes: &Homes, report: &mut Report) -> Result<(), Error> {
+    async fn verify_history(&self, homes: &SharedHomes, report: &mut LoadReport) -> Result<(), Error> {
         let sensors = self.options.points - 1;
         // Each round takes one sensor from every home.
         let all_sensors =
@@ -247,7 +247,7 @@ impl Test {
             let key = lock(home).key.clone();
             let stored = lock(home).stored;
 
-            let (device, point) = sensor(index);
+            let (device, point) = sensor_ids(index);
             let mut from = json!(0);
             let mut found = HashSet::new();
             while !from.is_null() {
@@ -273,30 +273,33 @@ impl Test {
     }
 
     /// Deletes the homes of this run.
-    async fn clean(&self) -> Result<(), Error> {
-        let homes = self.operate(Method::GET, "/api/homes", &Value::Null).await?;
+    async fn delete_homes(&self) -> Result<(), Error> {
+        let homes = self.call_as_operator(Method::GET, "/api/homes", &Value::Null).await?;
         let names = homes
             .as_array()
             .into_iter()
             .flatten()
             .filter_map(|home| home["name"].as_str());
         let delete = async |name| {
-            self.operate(Method::DELETE, &format!("/api/homes/{name}"), &Value::Null)
+            self.call_as_operator(Method::DELETE, &format!("/api/homes/{name}"), &Value::Null)
                 .await
                 .map(drop)
         };
         let ours = stream::iter(names.filter(|name| name.starts_with(&self.prefix)));
-        ours.map(delete).buffer_unordered(PARALLEL).try_collect().await
+        ours.map(delete)
+            .buffer_unordered(PARALLEL_REQUESTS_MAX)
+            .try_collect()
+            .await
     }
 }
 
 /// Stops the production of readings at the time `end`. Returns how many readings the provider had acknowledged by then.
-async fn stop_at(homes: &Homes, end: Instant) -> i64 {
+async fn stop_at(homes: &SharedHomes, end: Instant) -> i64 {
     sleep_until(end).await;
 
-    let stop = |home: &Arc<Mutex<Home>>| {
+    let stop = |home: &Arc<Mutex<SimulatedHome>>| {
         let mut home = lock(home);
-        home.produce();
+        home.update_produced();
         home.running = None;
         home.stored
     };

@@ -9,7 +9,7 @@ use crate::client::printable;
 use crate::error::Error;
 
 #[derive(Default, Serialize)]
-pub(super) struct Report {
+pub(super) struct LoadReport {
     pub(super) homes: usize,
     pub(super) points: i64,
     pub(super) seconds: f64,
@@ -35,7 +35,7 @@ pub(super) struct Report {
     pub(super) errors: BTreeMap<String, usize>,
 }
 
-impl Report {
+impl LoadReport {
     pub(super) fn count_error(&mut self, error: String) {
         *self.errors.entry(error).or_default() += 1;
     }
@@ -59,7 +59,7 @@ impl Report {
         let text = if as_json {
             format!("{}\n", serde_json::json!(self))
         } else {
-            self.table()
+            self.format_table()
         };
         io::stdout()
             .write_all(text.as_bytes())
@@ -73,7 +73,7 @@ impl Report {
         Ok(())
     }
 
-    fn table(&self) -> String {
+    fn format_table(&self) -> String {
         let format_latency =
             |latency: Option<f64>| latency.map_or_else(|| "-".to_owned(), |latency| format!("{latency:.1} ms"));
         let rows = [

@@ -7,36 +7,36 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use home_core::house::{House, Outgoing};
+use home_core::house::{House, OutgoingMessage};
 use home_core::model;
 use home_core::model::Now;
-use home_core::model::command::{Command, Order, State};
-use home_core::model::rule::Points;
+use home_core::model::command::{Command, CommandState, Order};
+use home_core::model::rule::PointDescriptions;
 use home_core::model::settings::{Key, Settings};
 use tokio::sync::{Notify, broadcast, mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout_at};
 use tracing::{info, warn};
 
-use super::joined::Joined;
+use super::joined::ProviderSession;
 use super::notify::Notifier;
 use crate::client::printable;
 use crate::clock;
 use crate::error::Error;
-use crate::limits::Limits;
-use crate::mqtt::{Event, Kept, Message};
+use crate::limits::LimitCounters;
+use crate::mqtt::{IncomingMessage, LinkEvent, RetainedMessage};
 use crate::problem::Problem;
 use crate::store::{Retention, Store};
 use crate::uplink::dial;
 
 /// The capacity of the driver's queue, and the maximum number of inputs handled between two checks of its timers.
-pub(super) const QUEUE: usize = 512;
+pub(super) const QUEUE_CAPACITY: usize = 512;
 
 /// Milliseconds for which changes may stay uncommitted if nobody waits for them.
 const COMMIT_DELAY: i64 = 700;
 
 /// The number of uncommitted readings that causes an immediate commit. It limits the delay of a command, which has to
 /// wait until the readings before it are committed.
-const COMMIT_READINGS: usize = 3000;
+const UNCOMMITTED_READINGS_MAX: usize = 3000;
 
 /// Milliseconds after the previous commit until which a command's commit waits during a flood of messages. A commit
 /// costs as much as hundreds of readings, so commands and readings then share one.
@@ -46,52 +46,52 @@ const FLOOD_COMMIT_SPACING: i64 = 40;
 const FLOOD_READINGS_MIN: usize = 100;
 
 /// The number of uncommitted bytes that causes an immediate commit.
-const COMMIT_SIZE: usize = 1 << 20;
+const UNCOMMITTED_BYTES_MAX: usize = 1 << 20;
 
 /// The number of uncommitted bytes beyond which messages with QoS 0 are dropped. It is reached only while the database
 /// fails.
-const BACKLOG_MAX: usize = 16 << 20;
+const BACKLOG_BYTES_MAX: usize = 16 << 20;
 
 /// Milliseconds between checks for silent points, and between attempts to write to a failing database.
-const TICK: i64 = 1000;
+const TICK_INTERVAL: i64 = 1000;
 
 /// The time for which a steady flow of messages is left to collect in the queue. Waking up for each message would cost
 /// more than handling it.
-const GATHER: Duration = Duration::from_millis(25);
+const BATCH_DELAY: Duration = Duration::from_millis(25);
 
 /// An input of the driver.
-pub(crate) enum Input {
+pub(crate) enum QueuedInput {
     /// An event from the link to the devices' MQTT broker.
-    Link(Event),
+    Link(LinkEvent),
     /// An event from the connection to the provider.
-    Uplink(dial::Event),
+    Uplink(dial::UplinkEvent),
     /// A function to run on the driver's thread.
     Request(Box<dyn FnOnce(&mut Driver) + Send>),
     Stop,
 }
 
-impl From<Event> for Input {
-    fn from(event: Event) -> Self {
+impl From<LinkEvent> for QueuedInput {
+    fn from(event: LinkEvent) -> Self {
         Self::Link(event)
     }
 }
 
-impl From<dial::Event> for Input {
-    fn from(event: dial::Event) -> Self {
+impl From<dial::UplinkEvent> for QueuedInput {
+    fn from(event: dial::UplinkEvent) -> Self {
         Self::Uplink(event)
     }
 }
 
 /// Signals between the driver and the API, apart from requests and their responses.
 #[derive(Clone)]
-pub(crate) struct Notices {
+pub(crate) struct DriverSignals {
     pub(crate) settings: watch::Sender<Arc<Settings>>,
     /// A counter that changes whenever a device changes.
     pub(crate) revision: watch::Sender<u64>,
     /// Each new state of a command.
     pub(crate) commands: broadcast::Sender<Command>,
     /// Wakes the driver while it lets messages collect, because a request is in its queue.
-    pub(super) request: Arc<Notify>,
+    pub(super) request_queued: Arc<Notify>,
 }
 
 /// The state of the driver's thread.
@@ -99,23 +99,23 @@ pub(crate) struct Driver {
     pub(crate) house: House,
     pub(crate) store: Store,
     /// The number of MQTT messages received.
-    pub(crate) messages: u64,
+    pub(crate) messages_received: u64,
     /// The number of readings committed.
-    pub(crate) readings: u64,
+    pub(crate) readings_committed: u64,
     /// The state of the exchange with the provider, if the module has one.
-    pub(super) joined: Option<Joined>,
-    pub(super) limits: Limits,
+    pub(super) joined: Option<ProviderSession>,
+    pub(super) limits: LimitCounters,
     pub(super) notifier: Notifier,
     retention: Retention,
-    notices: Notices,
+    signals: DriverSignals,
     /// The queue of messages to publish to devices, while the broker is connected.
-    link: Option<mpsc::UnboundedSender<Outgoing>>,
+    broker_link: Option<mpsc::UnboundedSender<OutgoingMessage>>,
     /// One channel for each message whose acknowledgement waits for the next commit.
-    waiting: Vec<oneshot::Sender<()>>,
+    pending_acks: Vec<oneshot::Sender<()>>,
     /// The error of the last write, if it failed.
-    failure: Option<String>,
+    write_error: Option<String>,
     /// The number of uncommitted command states that have already been sent to the event streams.
-    announced: usize,
+    commands_announced: usize,
     commit_due: Option<i64>,
     committed_at: i64,
     tick_due: i64,
@@ -123,27 +123,33 @@ pub(crate) struct Driver {
 }
 
 impl Driver {
-    pub(super) fn new(house: House, store: Store, retention: Retention, limits: Limits, notifier: Notifier) -> Self {
-        let notices = Notices {
+    pub(super) fn new(
+        house: House,
+        store: Store,
+        retention: Retention,
+        limits: LimitCounters,
+        notifier: Notifier,
+    ) -> Self {
+        let notices = DriverSignals {
             settings: watch::Sender::new(Arc::clone(house.settings())),
             revision: watch::Sender::new(0),
             commands: broadcast::Sender::new(1024),
-            request: Arc::default(),
+            request_queued: Arc::default(),
         };
         Self {
             house,
             store,
-            messages: 0,
-            readings: 0,
+            messages_received: 0,
+            readings_committed: 0,
             joined: None,
             retention,
             limits,
             notifier,
-            notices,
-            link: None,
-            waiting: Vec::new(),
-            failure: None,
-            announced: 0,
+            signals: notices,
+            broker_link: None,
+            pending_acks: Vec::new(),
+            write_error: None,
+            commands_announced: 0,
             commit_due: None,
             committed_at: 0,
             tick_due: 0,
@@ -152,40 +158,45 @@ impl Driver {
     }
 
     /// Sets up the state with which the module reports to a provider.
-    pub(super) fn join(&mut self) -> Result<(), Problem> {
-        let joined = Joined::new(&self.house, &self.store);
-        self.joined = Some(self.check(joined)?);
+    pub(super) fn join_provider(&mut self) -> Result<(), Problem> {
+        let joined = ProviderSession::new(&self.house, &self.store);
+        self.joined = Some(self.check_write(joined)?);
         Ok(())
     }
 
-    pub(super) fn notices(&self) -> Notices {
-        self.notices.clone()
+    pub(super) fn signals(&self) -> DriverSignals {
+        self.signals.clone()
     }
 
-    /// Runs until [`Input::Stop`]. Fails if the last changes cannot be saved.
-    pub(super) async fn run(mut self, mut inputs: mpsc::Receiver<Input>) -> Result<(), Error> {
+    /// Runs until [`QueuedInput::Stop`]. Fails if the last changes cannot be saved.
+    pub(super) async fn run(mut self, mut inputs: mpsc::Receiver<QueuedInput>) -> Result<(), Error> {
         let mut batch = Vec::new();
         let mut is_steady = false;
         loop {
             let due = Instant::now() + Duration::from_millis(self.advance(clock::now()).max(0) as u64);
             if is_steady && inputs.is_empty() {
-                let _ = timeout_at(due.min(Instant::now() + GATHER), self.notices.request.notified()).await;
+                let _ = timeout_at(
+                    due.min(Instant::now() + BATCH_DELAY),
+                    self.signals.request_queued.notified(),
+                )
+                .await;
             }
 
             let start = Instant::now();
-            let mut stop = timeout_at(due, inputs.recv_many(&mut batch, QUEUE)).await == Ok(0);
+            let mut stop = timeout_at(due, inputs.recv_many(&mut batch, QUEUE_CAPACITY)).await == Ok(0);
 
             // The flow is steady if a small batch arrived promptly, and nobody waits for any input in it.
-            let can_wait =
-                |input: &Input| matches!(input, Input::Link(Event::Message(message)) if message.committed.is_none());
-            is_steady = start.elapsed() < GATHER && (1..QUEUE / 2).contains(&batch.len()) && batch.iter().all(can_wait);
+            let can_wait = |input: &QueuedInput| matches!(input, QueuedInput::Link(LinkEvent::Message(message)) if message.commit_signal.is_none());
+            is_steady = start.elapsed() < BATCH_DELAY
+                && (1..QUEUE_CAPACITY / 2).contains(&batch.len())
+                && batch.iter().all(can_wait);
 
             for input in batch.drain(..) {
                 match input {
-                    Input::Link(event) => self.handle(event),
-                    Input::Uplink(event) => self.handle_uplink(event),
-                    Input::Request(request) => request(&mut self),
-                    Input::Stop => stop = true,
+                    QueuedInput::Link(event) => self.handle_broker_event(event),
+                    QueuedInput::Uplink(event) => self.handle_uplink(event),
+                    QueuedInput::Request(request) => request(&mut self),
+                    QueuedInput::Stop => stop = true,
                 }
             }
 
@@ -198,38 +209,52 @@ impl Driver {
         }
     }
 
-    fn handle(&mut self, event: Event) {
+    fn handle_broker_event(&mut self, event: LinkEvent) {
         match event {
-            Event::Message(message) => self.receive(message),
-            Event::Connected(link) => {
-                self.link = Some(link);
+            LinkEvent::Message(message) => self.on_message(message),
+            LinkEvent::Connected(link) => {
+                self.broker_link = Some(link);
                 self.house.set_connected(true);
             }
-            Event::Replayed => self.house.replayed(clock::now()),
-            Event::Disconnected => {
-                self.link = None;
+            LinkEvent::Replayed => self.house.on_retained_replayed(clock::now()),
+            LinkEvent::Disconnected => {
+                self.broker_link = None;
                 self.house.set_connected(false);
             }
-            Event::Will { client, will } => self.house.pending().set_will(client, will),
+            LinkEvent::Will { client, will } => self.house.unsaved_mut().set_will(client, will),
         }
     }
 
-    fn receive(&mut self, Message { publish, fresh, arrival, retained, committed }: Message) {
-        self.messages += 1;
-        if committed.is_none() && self.failure.is_some() && self.house.pending().size() > BACKLOG_MAX {
-            return self.limits.exceed(
+    fn on_message(
+        &mut self,
+        IncomingMessage {
+            publish,
+            is_fresh: fresh,
+            arrival,
+            retained,
+            commit_signal: committed,
+        }: IncomingMessage,
+    ) {
+        self.messages_received += 1;
+        if committed.is_none()
+            && self.write_error.is_some()
+            && self.house.unsaved_mut().estimated_bytes() > BACKLOG_BYTES_MAX
+        {
+            return self.limits.count_excess(
                 "backlog",
                 "dropped a message with QoS 0, because the database cannot write",
             );
         }
 
-        if let Some(Kept { payload, properties }) = retained {
+        if let Some(RetainedMessage { payload, properties }) = retained {
             self.store.set_properties(&publish.topic, properties);
-            self.house.pending().retain(publish.topic.to_string(), payload);
+            self.house
+                .unsaved_mut()
+                .add_retained(publish.topic.to_string(), payload);
         }
 
         self.house.receive(&publish.topic, &publish.payload, fresh, arrival);
-        self.waiting.extend(committed);
+        self.pending_acks.extend(committed);
     }
 
     /// Does the work that is due: timers, commits, notifications, pruning and messages to the provider. Returns the
@@ -240,19 +265,20 @@ impl Driver {
             self.tick(now);
         }
 
-        let pending = self.house.pending();
-        let is_large = pending.readings.len() >= COMMIT_READINGS || pending.size() >= COMMIT_SIZE;
+        let pending = self.house.unsaved_mut();
+        let is_large =
+            pending.readings.len() >= UNCOMMITTED_READINGS_MAX || pending.estimated_bytes() >= UNCOMMITTED_BYTES_MAX;
         if !pending.commands.is_empty() {
             let is_flood = pending.readings.len() >= FLOOD_READINGS_MIN;
             let spacing = if is_flood { FLOOD_COMMIT_SPACING } else { 0 };
             self.commit_due = Some(self.committed_at + spacing);
         }
 
-        let is_urgent = is_large || !self.waiting.is_empty() || self.house.channels.has_unsaved();
-        if self.failure.is_some() {
+        let is_urgent = is_large || !self.pending_acks.is_empty() || self.house.channels.has_unsaved();
+        if self.write_error.is_some() {
             // The next tick tries again.
             self.commit_due = None;
-            self.house.not_saved();
+            self.house.on_save_failed();
         } else if is_urgent || self.commit_due.is_some_and(|due| now.ticks >= due) {
             // A failure is recorded in `self.write_error`.
             let _ = self.commit();
@@ -260,8 +286,8 @@ impl Driver {
             self.commit_due.get_or_insert(now.ticks + COMMIT_DELAY);
         }
 
-        if self.failure.is_some() || self.house.pending().commands.is_empty() {
-            self.announce();
+        if self.write_error.is_some() || self.house.unsaved_mut().commands.is_empty() {
+            self.publish_changes();
         }
 
         // An alarm is sent even if the database cannot write.
@@ -273,7 +299,7 @@ impl Driver {
 
         if now.ticks >= self.prune_due {
             let pruned = self.store.prune(&mut self.retention, now);
-            let has_more = self.check(pruned) == Ok(true);
+            let has_more = self.check_write(pruned) == Ok(true);
             // A pause between batches leaves time for messages.
             let pause = if has_more { 50 } else { self.retention.interval() };
             self.prune_due = now.ticks + pause;
@@ -290,36 +316,36 @@ impl Driver {
 
     /// Does the periodic work: expires silent points, updates the counters of limits, and retries a failing database.
     fn tick(&mut self, now: Now) {
-        self.tick_due = now.ticks + TICK;
+        self.tick_due = now.ticks + TICK_INTERVAL;
         self.house.expire_points(now);
 
-        for (limit, count) in self.house.exceeded() {
-            self.limits.set(
+        for (limit, count) in self.house.exceeded_limits() {
+            self.limits.set_total(
                 limit,
                 count,
                 "a limit was exceeded: see `skipped` in /api/devices, and the guide",
             );
         }
-        self.limits.set(
+        self.limits.set_total(
             "notification_dropped",
             self.house.channels.dropped,
             "dropped a notification: check the channels",
         );
-        let (count, rule) = self.house.suppressed();
-        self.limits.set(
+        let (count, rule) = self.house.suppressed_triggers();
+        self.limits.set_total(
             "rule_rate",
             count,
             format_args!("the rule {rule} did not run: it runs at most once a second"),
         );
 
-        if self.failure.is_some() {
-            let probed = self.store.probe();
-            if self.check(probed).is_ok() && self.commit().is_ok() {
-                self.failure = None;
+        if self.write_error.is_some() {
+            let probed = self.store.probe_write();
+            if self.check_write(probed).is_ok() && self.commit().is_ok() {
+                self.write_error = None;
                 info!("the database can write again");
             }
             // The attempt may have taken as long as the interval, so the next tick is counted from its end.
-            self.tick_due = clock::now().ticks + TICK;
+            self.tick_due = clock::now().ticks + TICK_INTERVAL;
         }
     }
 
@@ -327,98 +353,98 @@ impl Driver {
     pub(crate) fn commit(&mut self) -> Result<(), Problem> {
         self.commit_due = None;
         while self.house.has_unsaved() {
-            let saved = self.store.save(self.house.unsaved());
-            let is_disk_low = self.check(saved).inspect_err(|_| self.house.not_saved())?;
+            let saved = self.store.save(self.house.collect_unsaved());
+            let is_disk_low = self.check_write(saved).inspect_err(|_| self.house.on_save_failed())?;
             if is_disk_low {
                 self.limits
-                    .exceed("disk", "the disk has under 100 MB free: deleting the oldest readings");
+                    .count_excess("disk", "the disk has under 100 MB free: deleting the oldest readings");
             }
 
-            self.announce();
-            self.announced = 0;
-            self.readings += self.house.saved(clock::now()).readings.len() as u64;
-            self.announce();
+            self.publish_changes();
+            self.commands_announced = 0;
+            self.readings_committed += self.house.on_saved(clock::now()).readings.len() as u64;
+            self.publish_changes();
         }
 
         self.committed_at = clock::now().ticks;
-        for sender in self.waiting.drain(..) {
+        for sender in self.pending_acks.drain(..) {
             let _ = sender.send(());
         }
         Ok(())
     }
 
     /// Publishes the house's queued messages to devices, and notifies event streams and the provider of changes.
-    fn announce(&mut self) {
+    fn publish_changes(&mut self) {
         for outgoing in self.house.take_outbox() {
-            if let Some(link) = &self.link {
+            if let Some(link) = &self.broker_link {
                 let _ = link.send(outgoing);
             }
         }
 
-        let commands = &self.house.pending().commands;
-        let first_new = std::mem::replace(&mut self.announced, commands.len());
+        let commands = &self.house.unsaved_mut().commands;
+        let first_new = std::mem::replace(&mut self.commands_announced, commands.len());
         for command in &commands[first_new..] {
-            let _ = self.notices.commands.send(command.clone());
+            let _ = self.signals.commands.send(command.clone());
             if let Some(joined) = &mut self.joined {
-                joined.report(command.clone());
+                joined.report_command(command.clone());
             }
         }
 
         let revision = self.house.revision();
-        self.notices
+        self.signals
             .revision
             .send_if_modified(|old| std::mem::replace(old, revision) != revision);
     }
 
     /// Converts the result of a database write. An error is recorded, so that the database counts as failing.
-    fn check<T>(&mut self, result: rusqlite::Result<T>) -> Result<T, Problem> {
+    fn check_write<T>(&mut self, result: rusqlite::Result<T>) -> Result<T, Problem> {
         result.map_err(|error| {
             let failure = self
-                .failure
+                .write_error
                 .insert(format!("the database cannot write: {error}. Check the module's disk"));
-            self.limits.exceed("database", &failure);
+            self.limits.count_excess("database", &failure);
             Problem::new(503, "database failure", failure)
         })
     }
 
     /// Fails while the database cannot write.
-    pub(crate) fn writable(&self) -> Result<(), Problem> {
-        self.failure
+    pub(crate) fn require_writable(&self) -> Result<(), Problem> {
+        self.write_error
             .as_ref()
             .map_or(Ok(()), |failure| Err(Problem::new(503, "database failure", failure)))
     }
 
     /// Returns the latest state of the command with `id`, whether or not that state is committed.
-    pub(crate) fn command(&self, id: &str) -> Result<Option<Command>, Problem> {
+    pub(crate) fn find_command(&self, id: &str) -> Result<Option<Command>, Problem> {
         if let Some(command) = self.house.unsaved_command(id) {
             return Ok(Some(command.clone()));
         }
 
-        let stored = self.store.command(id).map_err(unreadable)?;
-        Ok(stored.map(|command| self.house.settings().timed(command)))
+        let stored = self.store.command(id).map_err(read_failure)?;
+        Ok(stored.map(|command| self.house.settings().with_confirm_by(command)))
     }
 
     /// Handles a request for a command (an *order*). Returns the command, and whether this request created it.
-    pub(crate) fn order(&mut self, id: &str, order: Order, key: &Key) -> Result<(Command, bool), Problem> {
-        self.writable()?;
+    pub(crate) fn submit_order(&mut self, id: &str, order: Order, key: &Key) -> Result<(Command, bool), Problem> {
+        self.require_writable()?;
 
-        let stored = self.store.command(id).map_err(unreadable)?;
+        let stored = self.store.command(id).map_err(read_failure)?;
         let is_new = self
             .house
-            .order(id, order, key, stored.as_ref(), clock::now())
+            .submit_order(id, order, key, stored.as_ref(), clock::now())
             .inspect_err(|error| {
                 if *error == model::Error::TooManyCommands {
-                    self.limits.exceed("open_commands", error);
+                    self.limits.count_excess("open_commands", error);
                 }
             })?;
 
         let committed = self.commit();
         let command = self
-            .command(id)?
-            .ok_or_else(|| unreadable(rusqlite::Error::QueryReturnedNoRows))?;
+            .find_command(id)?
+            .ok_or_else(|| read_failure(rusqlite::Error::QueryReturnedNoRows))?;
         // A command that could not be saved is refused. If only a later transaction failed, the command has been
         // published, and the error is not reported.
-        if command.state == State::Refused {
+        if command.state == CommandState::Refused {
             committed?;
         }
         Ok((command, is_new))
@@ -426,14 +452,14 @@ impl Driver {
 
     /// Applies `change` to the settings, which take effect once they are committed. Fails if the module has a provider,
     /// because settings are then edited there.
-    pub(crate) fn configure<T>(
+    pub(crate) fn edit_settings<T>(
         &mut self,
-        change: impl FnOnce(&mut Settings, &dyn Points) -> Result<T, model::Error>,
+        change: impl FnOnce(&mut Settings, &dyn PointDescriptions) -> Result<T, model::Error>,
     ) -> Result<T, Problem> {
         if let Some(joined) = &self.joined {
             let detail = "this home has a provider: change names, rooms, rules and keys there, with the same key";
             let upgrade_hint = joined
-                .outdated()
+                .outdated_side()
                 .map(|side| format!("; {}", model::Error::OlderRelease { side }))
                 .unwrap_or_default();
             return Err(Problem::new(
@@ -445,13 +471,13 @@ impl Driver {
 
         let mut settings = Settings::clone(self.house.settings());
         let result = settings.edit(clock::now().wall, |settings| change(settings, &self.house))?;
-        self.install(settings)?;
+        self.install_settings(settings)?;
         Ok(result)
     }
 
-    /// Installs the key with `hash` as the key named `owner`, unless it is that already.
+    /// Installs the key with `hash` as the key named `owner_hash`, unless it is that already.
     pub(super) fn set_owner(&mut self, hash: String) -> Result<(), Problem> {
-        if self.house.settings().owner() == Some(&hash) {
+        if self.house.settings().owner_hash() == Some(&hash) {
             return Ok(());
         }
 
@@ -460,25 +486,25 @@ impl Driver {
         // This does not count as an edit, so the version is not set to the current time. A provider gets the key when
         // the two sides compare their settings.
         settings.version = settings.version.max(1);
-        self.install(settings)
+        self.install_settings(settings)
     }
 
     /// Commits the settings, and then puts them into effect.
-    pub(super) fn install(&mut self, settings: Settings) -> Result<(), Problem> {
+    pub(super) fn install_settings(&mut self, settings: Settings) -> Result<(), Problem> {
         let json = settings
-            .json()
-            .inspect_err(|error| self.limits.exceed("settings_size", error))?;
+            .to_json()
+            .inspect_err(|error| self.limits.count_excess("settings_size", error))?;
         let saved = self.store.save_settings(&json);
-        self.check(saved)?;
+        self.check_write(saved)?;
 
         self.house.set_settings(settings, clock::now());
-        self.notices.settings.send_replace(Arc::clone(self.house.settings()));
+        self.signals.settings.send_replace(Arc::clone(self.house.settings()));
         Ok(())
     }
 }
 
 /// Returns the API's error for a failed read of the database.
-pub(super) fn unreadable(error: impl std::fmt::Display) -> Problem {
+pub(super) fn read_failure(error: impl std::fmt::Display) -> Problem {
     Problem::new(
         503,
         "database failure",

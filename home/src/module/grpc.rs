@@ -2,32 +2,41 @@
 
 use futures_util::TryStreamExt as _;
 use home_core::model::command::{Command, Order};
-use home_core::model::history::{History, Query};
-use home_core::model::view::{Device, DeviceList, Update};
+use home_core::model::history::{History, HistoryQuery};
+use home_core::model::view::{DeviceList, DeviceView, StreamUpdate};
 
-use super::service::Home;
-use crate::api::grpc::{Backend, Changes};
+use super::service::HomeHandle;
+use crate::api::grpc::{ChangeStream, GrpcBackend};
 use crate::problem::Problem;
 
 #[tonic::async_trait]
-impl Backend for Home {
+impl GrpcBackend for HomeHandle {
     async fn devices(&self, authorization: String) -> Result<DeviceList, Problem> {
-        self.admit(Some(&authorization))?.devices().await
+        self.authenticate(Some(&authorization))?.devices().await
     }
 
-    async fn watch(&self, authorization: String) -> Result<Changes<Device>, Problem> {
-        let updates = self.admit(Some(&authorization))?.watch()?;
+    async fn watch(&self, authorization: String) -> Result<ChangeStream<DeviceView>, Problem> {
+        let updates = self.authenticate(Some(&authorization))?.watch()?;
         Ok(Box::pin(updates.try_filter_map(async |update| match update {
-            Update::Device(device) => Ok(Some(device)),
-            Update::Command(_) => Ok(None),
+            StreamUpdate::Device(device) => Ok(Some(device)),
+            StreamUpdate::Command(_) => Ok(None),
         })))
     }
 
-    async fn follow(&self, authorization: String, id: String, order: Order) -> Result<Changes<Command>, Problem> {
-        Ok(Box::pin(self.admit(Some(&authorization))?.follow(id, order).await?))
+    async fn submit_and_follow(
+        &self,
+        authorization: String,
+        id: String,
+        order: Order,
+    ) -> Result<ChangeStream<Command>, Problem> {
+        Ok(Box::pin(
+            self.authenticate(Some(&authorization))?
+                .submit_and_follow(id, order)
+                .await?,
+        ))
     }
 
-    async fn history(&self, authorization: String, query: Query) -> Result<History, Problem> {
-        self.admit(Some(&authorization))?.history(query).await
+    async fn history(&self, authorization: String, query: HistoryQuery) -> Result<History, Problem> {
+        self.authenticate(Some(&authorization))?.history(query).await
     }
 }

@@ -18,8 +18,8 @@ use std::path::PathBuf;
 use std::thread;
 use std::time::Duration;
 
-use home_core::house::{House, Saved};
-use server_base::folder::lock;
+use home_core::house::{House, SavedHouse};
+use server_base::folder::lock_folder;
 use server_base::listener::CONNECTIONS_MAX;
 use server_base::secret;
 use tokio::sync::{mpsc, oneshot};
@@ -30,26 +30,26 @@ use tracing::info;
 use crate::clock;
 use crate::demo;
 use crate::error::Error;
-use crate::flags::DEFAULT_DATA;
-use crate::folder::{self, MQTT_PASSWORD, OWNER_KEY, Secrets};
-use crate::keep::Keep;
-use crate::limits::Limits;
+use crate::flags::DEFAULT_DATA_DIR;
+use crate::folder::{self, MQTT_PASSWORD_FILE, ModuleSecrets, OWNER_KEY_FILE};
+use crate::keep::RetentionOptions;
+use crate::limits::LimitCounters;
 use crate::mqtt::url::BrokerUrl;
-use crate::mqtt::{Kept, embedded, external};
-use crate::server::{self, Apis, Endpoint};
+use crate::mqtt::{RetainedMessage, embedded, external};
+use crate::server::{self, ApiOptions, Endpoint};
 use crate::store::{PROVIDER_FILE, Retention, Store};
 use crate::uplink::dial;
 use crate::uplink::token::Token;
-use driver::{Driver, Input};
+use driver::{Driver, QueuedInput};
 use notify::Notifier;
-use service::Home;
+use service::HomeHandle;
 
 /// The time for which startup waits for an existing broker. After that, the module runs without it.
-const BROKER_WAIT: Duration = Duration::from_secs(5);
+const BROKER_STARTUP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The names of the limits whose counters exist from the start. The driver adds those that the `House` counts itself,
 /// such as the limits on devices.
-const LIMITS: [&str; 16] = [
+const LIMIT_NAMES: [&str; 16] = [
     "backlog",
     "body_size",
     "client_id",
@@ -70,15 +70,15 @@ const LIMITS: [&str; 16] = [
 
 /// Options of `hearsay-home module`.
 #[derive(clap::Args)]
-pub(crate) struct Options {
+pub(crate) struct ModuleOptions {
     /// Folder for the database and the secrets
-    #[arg(long, env = "HEARSAY_HOME_DATA", value_name = "DIR", default_value = DEFAULT_DATA)]
+    #[arg(long, env = "HEARSAY_HOME_DATA", value_name = "DIR", default_value = DEFAULT_DATA_DIR)]
     data: PathBuf,
     /// Token from a provider, which adds access from outside; the variable keeps it out of the process list
     #[arg(long, env = "HEARSAY_HOME_PROVIDER", value_name = "TOKEN", hide_env_values = true)]
     provider: Option<String>,
     #[command(flatten)]
-    apis: Apis,
+    apis: ApiOptions,
     /// Address of the embedded MQTT broker [default: 0.0.0.0:1883]
     #[arg(long, env = "HEARSAY_HOME_MQTT", value_name = "IP:PORT", conflicts_with = "broker")]
     mqtt: Option<SocketAddr>,
@@ -86,7 +86,7 @@ pub(crate) struct Options {
     #[arg(long, env = "HEARSAY_HOME_BROKER", value_name = "URL", hide_env_values = true)]
     broker: Option<String>,
     #[command(flatten)]
-    keep: Keep,
+    keep: RetentionOptions,
     /// Another prefix of discovery topics, besides homeassistant; can be repeated
     #[arg(long, env = "HEARSAY_HOME_DISCOVERY_PREFIX", value_name = "PREFIX")]
     #[arg(value_delimiter = ',', value_parser = parse_prefix)]
@@ -96,7 +96,7 @@ pub(crate) struct Options {
     #[arg(long, env = "HEARSAY_HOME_NTFY_DAILY_LIMIT", value_name = "COUNT")]
     ntfy_daily_limit: Option<u32>,
     /// Add simulated MQTT devices
-    #[arg(long, env = "HEARSAY_HOME_DEMO", value_parser = crate::flags::switch())]
+    #[arg(long, env = "HEARSAY_HOME_DEMO", value_parser = crate::flags::bool_parser())]
     demo: bool,
 }
 
@@ -110,30 +110,30 @@ fn parse_prefix(text: &str) -> Result<String, &'static str> {
 }
 
 /// Runs a module until SIGTERM or SIGINT.
-pub(crate) async fn run(options: Options) -> Result<(), Error> {
+pub(crate) async fn run(options: ModuleOptions) -> Result<(), Error> {
     let broker = options
         .broker
         .as_deref()
-        .map(|url| crate::flags::secret_flag::<BrokerUrl>("--broker", url));
+        .map(|url| crate::flags::parse_secret_flag::<BrokerUrl>("--broker", url));
     let token = options
         .provider
         .as_deref()
-        .map(|token| crate::flags::secret_flag::<Token>("--provider", token));
+        .map(|token| crate::flags::parse_secret_flag::<Token>("--provider", token));
     options.keep.check();
 
-    let signalled = server::prepare()?;
-    let _lock = lock(&options.data)?;
-    folder::refuse_other(&options.data, PROVIDER_FILE, "provider")?;
+    let signalled = server::prepare_process()?;
+    let _lock = lock_folder(&options.data)?;
+    folder::refuse_foreign_folder(&options.data, PROVIDER_FILE, "provider")?;
 
-    let limits = Limits::new(&LIMITS);
-    let (sender, inputs) = mpsc::channel(driver::QUEUE);
+    let limits = LimitCounters::new(&LIMIT_NAMES);
+    let (sender, inputs) = mpsc::channel(driver::QUEUE_CAPACITY);
     let notifier = Notifier {
         runtime: tokio::runtime::Handle::current(),
         driver: sender.downgrade(),
     };
-    let (driver, secrets, retained) = open(&options, broker.is_none(), &limits, notifier)?;
-    let home = Home::new(sender.clone(), driver.notices(), limits);
-    let mut stopped = spawn(driver, inputs).map_err(|error| Error(format!("cannot start: {error}")))?;
+    let (driver, secrets, retained) = open_data_folder(&options, broker.is_none(), &limits, notifier)?;
+    let home = HomeHandle::new(sender.clone(), driver.signals(), limits);
+    let mut stopped = spawn_driver(driver, inputs).map_err(|error| Error(format!("cannot start: {error}")))?;
 
     let mut tasks = JoinSet::new();
     let serve = async {
@@ -148,12 +148,12 @@ pub(crate) async fn run(options: Options) -> Result<(), Error> {
             .serve_grpc(certificate, home.clone(), pending(), &mut tasks)
             .await?;
         let mqtt = match broker {
-            Some(url) => use_broker(url, &options, &home, &sender, &mut tasks).await?,
-            None => embed_broker(&options, &secrets, retained, &home, &sender, &mut tasks).await?,
+            Some(url) => start_broker_link(url, &options, &home, &sender, &mut tasks).await?,
+            None => start_embedded_broker(&options, &secrets, retained, &home, &sender, &mut tasks).await?,
         };
 
-        explain(&options, &secrets, &http, &mqtt);
-        server::announce(&[("http", &http), ("grpc", &grpc), ("mqtt", &mqtt)]);
+        log_access_hints(&options, &secrets, &http, &mqtt);
+        server::print_ready_line(&[("http", &http), ("grpc", &grpc), ("mqtt", &mqtt)]);
 
         if let Some(token) = token {
             let module_id = secret::hash(&secrets.identity.public_pem());
@@ -172,7 +172,7 @@ pub(crate) async fn run(options: Options) -> Result<(), Error> {
     };
 
     // The driver commits its last changes before it stops.
-    let _ = sender.send(Input::Stop).await;
+    let _ = sender.send(QueuedInput::Stop).await;
     stopped
         .await
         .unwrap_or_else(|_| Err(Error("internal error while stopping".to_owned())))
@@ -180,30 +180,30 @@ pub(crate) async fn run(options: Options) -> Result<(), Error> {
 }
 
 /// The embedded broker's saved retained messages, each with its topic.
-type RetainedMessages = Vec<(String, Kept)>;
+type RetainedMessages = Vec<(String, RetainedMessage)>;
 
 /// Opens the database and the secrets in the data folder, and builds the driver from them. Retained messages are loaded
 /// only if `embedded` says that the module runs its own broker.
-fn open(
-    options: &Options,
+fn open_data_folder(
+    options: &ModuleOptions,
     embedded: bool,
-    limits: &Limits,
+    limits: &LimitCounters,
     notifier: Notifier,
-) -> Result<(Driver, Secrets, RetainedMessages), Error> {
+) -> Result<(Driver, ModuleSecrets, RetainedMessages), Error> {
     let store = Store::open(&options.data, folder::is_new(&options.data))?;
-    let secrets = Secrets::open(&options.data)?;
-    let saved = Saved {
+    let secrets = ModuleSecrets::open(&options.data)?;
+    let saved = SavedHouse {
         prefixes: options.discovery_prefix.clone(),
         ..store.load(embedded)?
     };
     let retained = store.with_properties(&saved.retained)?;
 
-    let boot_id = u128::from_le_bytes(secret::draw()?) as u64;
+    let boot_id = u128::from_le_bytes(secret::generate()?) as u64;
     let mut house = House::new(saved, boot_id, clock::now());
     house.channels.set_ntfy_daily_limit(options.ntfy_daily_limit);
     let mut driver = Driver::new(house, store, Retention::new(options.keep), limits.clone(), notifier);
     if options.provider.is_some() {
-        driver.join()?;
+        driver.join_provider()?;
     }
 
     driver
@@ -214,7 +214,10 @@ fn open(
 }
 
 /// Starts the driver's thread. The returned receiver gets the driver's result when it stops.
-fn spawn(driver: Driver, inputs: mpsc::Receiver<Input>) -> io::Result<oneshot::Receiver<Result<(), Error>>> {
+fn spawn_driver(
+    driver: Driver,
+    inputs: mpsc::Receiver<QueuedInput>,
+) -> io::Result<oneshot::Receiver<Result<(), Error>>> {
     let (result, stopped) = oneshot::channel();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
     let thread = thread::Builder::new().name("driver".to_owned()).stack_size(8 << 20);
@@ -223,21 +226,21 @@ fn spawn(driver: Driver, inputs: mpsc::Receiver<Input>) -> io::Result<oneshot::R
 }
 
 /// Logs where the web UI and the broker can be reached, and how to log in.
-fn explain(options: &Options, secrets: &Secrets, http: &Endpoint, mqtt: &Endpoint) {
+fn log_access_hints(options: &ModuleOptions, secrets: &ModuleSecrets, http: &Endpoint, mqtt: &Endpoint) {
     // Logs are kept and copied, so only a person at a terminal sees the key.
     let shows_key = io::stderr().is_terminal();
     let key = if shows_key { &secrets.owner_key } else { "KEY" };
-    for url in [&http.url].into_iter().chain(&http.outside) {
+    for url in [&http.url].into_iter().chain(&http.remote_urls) {
         info!("web UI: {url}/#{key}");
     }
     if !shows_key {
-        info!("KEY is in {}", options.data.join(OWNER_KEY).display());
+        info!("KEY is in {}", options.data.join(OWNER_KEY_FILE).display());
     }
 
-    options.apis.explain_certificate(http);
+    options.apis.log_fingerprint(http);
     if options.broker.is_none() {
-        let urls = mqtt.public().join(" or ");
-        let file = options.data.join(MQTT_PASSWORD);
+        let urls = mqtt.public_urls().join(" or ");
+        let file = options.data.join(MQTT_PASSWORD_FILE);
         info!(
             "devices connect to {urls} as user `{}`, with the password in {}",
             embedded::USER,
@@ -247,12 +250,12 @@ fn explain(options: &Options, secrets: &Secrets, http: &Endpoint, mqtt: &Endpoin
 }
 
 /// Starts the embedded broker, and the simulated devices of `--demo`. Returns the broker's endpoint.
-async fn embed_broker(
-    options: &Options,
-    secrets: &Secrets,
+async fn start_embedded_broker(
+    options: &ModuleOptions,
+    secrets: &ModuleSecrets,
     retained: RetainedMessages,
-    home: &Home,
-    driver: &mpsc::Sender<Input>,
+    home: &HomeHandle,
+    driver: &mpsc::Sender<QueuedInput>,
     tasks: &mut JoinSet<()>,
 ) -> Result<Endpoint, Error> {
     let address = options.mqtt.unwrap_or(([0, 0, 0, 0], 1883).into());
@@ -264,7 +267,7 @@ async fn embed_broker(
     if options.demo {
         let url = BrokerUrl {
             tls: false,
-            host: server::local(address).ip().to_string(),
+            host: server::local_address(address).ip().to_string(),
             port: address.port(),
             user: Some(embedded::USER.to_owned()),
             password: Some(password.into()),
@@ -276,15 +279,15 @@ async fn embed_broker(
 }
 
 /// Starts the link to an existing broker, and the simulated devices of `--demo`. Returns the broker's endpoint.
-async fn use_broker(
+async fn start_broker_link(
     url: BrokerUrl,
-    options: &Options,
-    home: &Home,
-    driver: &mpsc::Sender<Input>,
+    options: &ModuleOptions,
+    home: &HomeHandle,
+    driver: &mpsc::Sender<QueuedInput>,
     tasks: &mut JoinSet<()>,
 ) -> Result<Endpoint, Error> {
     // Brokers need not accept ids of over 23 characters.
-    let client_id = format!("hearsayhome{}", &folder::random_text()?[..12]);
+    let client_id = format!("hearsayhome{}", &folder::random_hex()?[..12]);
     tasks.spawn(external::run(
         url.clone(),
         client_id,
@@ -297,7 +300,7 @@ async fn use_broker(
             sleep(Duration::from_millis(10)).await;
         }
     };
-    let _ = timeout(BROKER_WAIT, connected).await;
+    let _ = timeout(BROKER_STARTUP_TIMEOUT, connected).await;
 
     if options.demo {
         tasks.spawn(demo::run(url.clone(), false));

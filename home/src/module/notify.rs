@@ -9,29 +9,29 @@ use axum::body::Body;
 use axum::http::{Request, header};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use home_core::house::{Delivery, Undelivered};
+use home_core::house::{ChannelDelivery, DeliveryError};
 use home_core::model::Now;
-use home_core::model::channel::{Alert, Cause, Notification};
+use home_core::model::channel::{Alert, Notification, NotificationCause};
 use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
-use super::driver::{Driver, Input};
+use super::driver::{Driver, QueuedInput};
 use crate::clock;
-use crate::http::Http;
-use crate::trust::Trust;
+use crate::http::HttpClient;
+use crate::trust::TrustStore;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(12);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The delay, in milliseconds, from which a message for ntfy states the time of its event.
-const LATE: i64 = 60_000;
+const LATE_AFTER_MS: i64 = 60_000;
 
 /// Runs deliveries outside the driver's thread, and returns their results to it.
 pub(super) struct Notifier {
     pub(super) runtime: Handle,
-    pub(super) driver: mpsc::WeakSender<Input>,
+    pub(super) driver: mpsc::WeakSender<QueuedInput>,
 }
 
 impl Driver {
@@ -40,37 +40,37 @@ impl Driver {
         for delivery in self.house.channels.poll(now) {
             let at = delivery.notification.at;
             let driver = self.notifier.driver.upgrade();
-            let time = (now.wall - at >= LATE).then(|| self.house.show_time(at));
+            let time = (now.wall - at >= LATE_AFTER_MS).then(|| self.house.format_time(at));
 
             self.notifier.runtime.spawn(async move {
-                let result = send(&delivery, time).await;
+                let result = attempt_delivery(&delivery, time).await;
                 let report = move |driver: &mut Self| {
                     if let Some(error) = driver.house.channels.on_result(&delivery, result, clock::now()) {
                         driver
                             .limits
-                            .exceed("notification", format_args!("the channel {}: {error}", delivery.name));
+                            .count_excess("notification", format_args!("the channel {}: {error}", delivery.name));
                     }
                 };
-                driver?.send(Input::Request(Box::new(report))).await.ok()
+                driver?.send(QueuedInput::Request(Box::new(report))).await.ok()
             });
         }
     }
 }
 
 /// Makes one attempt at a delivery. `time` is the formatted time of the event, if the delivery is late.
-async fn send(delivery: &Delivery, time: Option<String>) -> Result<(), Undelivered> {
-    let request = request(delivery, time).map_err(Undelivered::NoResponse)?;
+async fn attempt_delivery(delivery: &ChannelDelivery, time: Option<String>) -> Result<(), DeliveryError> {
+    let request = build_request(delivery, time).map_err(DeliveryError::NoResponse)?;
     let is_https = request.uri().scheme_str() == Some("https");
     let tls = is_https
-        .then(|| Trust::new(Vec::new()).connector())
+        .then(|| TrustStore::new(Vec::new()).into_connector())
         .transpose()
-        .map_err(|error| Undelivered::NoResponse(error.to_string()))?;
-    let http = Http::with_timeout(tls, CONNECT_TIMEOUT);
+        .map_err(|error| DeliveryError::NoResponse(error.to_string()))?;
+    let http = HttpClient::with_timeout(tls, CONNECT_TIMEOUT);
 
     let response = http
-        .open(request, RESPONSE_TIMEOUT)
+        .send(request, RESPONSE_TIMEOUT)
         .await
-        .map_err(|failure| Undelivered::NoResponse(failure.reason))?;
+        .map_err(|failure| DeliveryError::NoResponse(failure.reason))?;
     if response.status().is_success() {
         return Ok(());
     }
@@ -80,10 +80,13 @@ async fn send(delivery: &Delivery, time: Option<String>) -> Result<(), Undeliver
         .get(header::RETRY_AFTER)
         .and_then(|value| value.to_str().ok()?.parse::<u32>().ok())
         .map(|seconds| i64::from(seconds) * 1000);
-    Err(Undelivered::Status(response.status().as_u16(), retry_after_ms))
+    Err(DeliveryError::Status(response.status().as_u16(), retry_after_ms))
 }
 
-fn request(Delivery { channel, notification, .. }: &Delivery, time: Option<String>) -> Result<Request<Body>, String> {
+fn build_request(
+    ChannelDelivery { channel, notification, .. }: &ChannelDelivery,
+    time: Option<String>,
+) -> Result<Request<Body>, String> {
     let url = channel.url().map_err(|error| error.to_string())?;
     let authority = url.authority().map_or("", |it| it.as_str());
     let (login, host) = authority
@@ -94,7 +97,7 @@ fn request(Delivery { channel, notification, .. }: &Delivery, time: Option<Strin
     // need the title in a header.
     let root_and_topic = url.path().trim_end_matches('/').rsplit_once('/');
     let (path, body) = match root_and_topic.filter(|_| channel.ntfy.is_some()) {
-        Some((root, topic)) => (format!("{root}/"), for_ntfy(notification, topic, time)),
+        Some((root, topic)) => (format!("{root}/"), ntfy_body(notification, topic, time)),
         None => (url.path().to_owned(), json!(notification)),
     };
 
@@ -116,7 +119,7 @@ fn request(Delivery { channel, notification, .. }: &Delivery, time: Option<Strin
 }
 
 /// Returns the JSON body of a message for ntfy.
-fn for_ntfy(Notification { kind, title, text, times, .. }: &Notification, topic: &str, time: Option<String>) -> Value {
+fn ntfy_body(Notification { kind, title, text, times, .. }: &Notification, topic: &str, time: Option<String>) -> Value {
     let repeats = (*times > 1).then(|| format!("{times} times"));
     let notes: Vec<_> = repeats.into_iter().chain(time).collect();
     let message = if notes.is_empty() {
@@ -125,6 +128,10 @@ fn for_ntfy(Notification { kind, title, text, times, .. }: &Notification, topic:
         format!("{text} ({})", notes.join(", last at "))
     };
     // In ntfy, 5 is the highest priority and 3 is the default.
-    let priority = if *kind == Cause::Alert(Alert::Alarm) { 5 } else { 3 };
+    let priority = if *kind == NotificationCause::Alert(Alert::Alarm) {
+        5
+    } else {
+        3
+    };
     json!({ "topic": topic, "title": title, "message": message, "priority": priority })
 }

@@ -1,6 +1,6 @@
 //! The REST API of a module, the process that runs one household. `api/openapi.json` describes the routes.
 //!
-//! A handler that takes a `Later` argument checks the caller's rights before it reports a malformed request.
+//! A handler that takes a `Deferred` argument checks the caller's rights before it reports a malformed request.
 
 use axum::Router;
 use axum::extract::{FromRequestParts, State};
@@ -8,114 +8,123 @@ use axum::http::request::Parts;
 use axum::routing::{delete, get};
 use gossip_node::http::{Body, Parameters, Segment};
 use home_core::model::command::Order;
-use home_core::model::history::Query;
-use home_core::model::reconcile::Replaced;
-use home_core::model::settings::{Key, Relabel, Role};
+use home_core::model::history::HistoryQuery;
+use home_core::model::reconcile::ReplacedSettings;
+use home_core::model::settings::{DevicePatch, Key, Role};
 use home_core::model::summary::consumption;
 
-use super::service::{Caller, Home};
+use super::service::{Caller, HomeHandle};
 use crate::api::automation;
-use crate::api::web::{self, Later, Reply, created, deleted, json};
+use crate::api::web::{self, Deferred, RestResult, delete_response, json_response, put_response};
 use crate::problem::Problem;
 
-pub(super) fn router(home: Home) -> Router {
+pub(super) fn router(home: HomeHandle) -> Router {
     let router = Router::new()
-        .route("/api/session", get(async |caller: Caller| json(caller.session().await)))
-        .route("/api/devices", get(async |caller: Caller| json(caller.devices().await)))
-        .route("/api/devices/{device}", get(device).patch(relabel).delete(forget))
+        .route(
+            "/api/session",
+            get(async |caller: Caller| json_response(caller.session().await)),
+        )
+        .route(
+            "/api/devices",
+            get(async |caller: Caller| json_response(caller.devices().await)),
+        )
+        .route(
+            "/api/devices/{device}",
+            get(get_device).patch(relabel_device).delete(delete_device),
+        )
         .route(
             "/api/commands",
-            get(async |caller: Caller| json(caller.commands().await)),
+            get(async |caller: Caller| json_response(caller.commands().await)),
         )
-        .route("/api/commands/{id}", get(command).put(order))
+        .route("/api/commands/{id}", get(get_command).put(submit_order))
         .route("/api/history", get(history))
         .route("/api/consumption", get(consumption))
-        .route("/api/stream", get(watch))
-        .merge(automation::settings::<Caller, _>())
-        .merge(automation::operations::<Caller, _>())
+        .route("/api/stream", get(stream_updates))
+        .merge(automation::settings_routes::<Caller, _>())
+        .merge(automation::operation_routes::<Caller, _>())
         .route(
             "/api/keys",
-            get(async |caller: Caller| json(caller.keys().await)).post(add_key),
+            get(async |caller: Caller| json_response(caller.keys().await)).post(add_key),
         )
         .route("/api/keys/{name}", delete(delete_key))
         .route(
             "/api/settings/replaced",
-            get(async |caller: Caller| json(caller.replaced().await)).post(recover),
+            get(async |caller: Caller| json_response(caller.replaced_settings().await)).post(recover_settings),
         )
         .route("/health", get(health))
         .route("/metrics", get(metrics));
 
     let limits = home.limits.clone();
-    web::finish(router.with_state(home).merge(web::files()), limits)
+    web::finish_router(router.with_state(home).merge(web::static_routes()), limits)
 }
 
-impl FromRequestParts<Home> for Caller {
+impl FromRequestParts<HomeHandle> for Caller {
     type Rejection = Problem;
 
-    async fn from_request_parts(parts: &mut Parts, home: &Home) -> Result<Self, Problem> {
-        home.admit(web::authorization(&parts.headers))
+    async fn from_request_parts(parts: &mut Parts, home: &HomeHandle) -> Result<Self, Problem> {
+        home.authenticate(web::authorization(&parts.headers))
     }
 }
 
-async fn device(caller: Caller, Segment(id): Segment) -> Reply {
-    json(caller.device(id).await)
+async fn get_device(caller: Caller, Segment(id): Segment) -> RestResult {
+    json_response(caller.device(id).await)
 }
 
 /// Changes the owner's settings for a device, such as its name and room.
-async fn relabel(caller: Caller, Segment(id): Segment, change: Later<Body<Relabel>>) -> Reply {
+async fn relabel_device(caller: Caller, Segment(id): Segment, change: Deferred<Body<DevicePatch>>) -> RestResult {
     caller.key.require_owner_of(&id)?;
-    json(caller.relabel(id, change?.0).await)
+    json_response(caller.relabel_device(id, change?.0).await)
 }
 
 /// Removes a device from the home.
-async fn forget(caller: Caller, Segment(id): Segment) -> Reply {
+async fn delete_device(caller: Caller, Segment(id): Segment) -> RestResult {
     caller.key.require_owner_of(&id)?;
-    caller.forget(id).await.map(deleted)
+    caller.delete_device(id).await.map(delete_response)
 }
 
-async fn command(caller: Caller, Segment(id): Segment) -> Reply {
-    json(caller.command(id).await)
+async fn get_command(caller: Caller, Segment(id): Segment) -> RestResult {
+    json_response(caller.command(id).await)
 }
 
 /// Submits a command under the id that the caller has chosen.
-async fn order(caller: Caller, Segment(id): Segment, Body(order): Body<Order>) -> Reply {
-    caller.order(id, order).await.map(created)
+async fn submit_order(caller: Caller, Segment(id): Segment, Body(order): Body<Order>) -> RestResult {
+    caller.submit_order(id, order).await.map(put_response)
 }
 
-async fn history(caller: Caller, query: Later<Parameters<Query>>) -> Reply {
+async fn history(caller: Caller, query: Deferred<Parameters<HistoryQuery>>) -> RestResult {
     caller.key.require(Role::Member)?;
-    json(caller.history(query?.0).await)
+    json_response(caller.history(query?.0).await)
 }
 
-async fn consumption(caller: Caller, query: Later<Parameters<consumption::Query>>) -> Reply {
+async fn consumption(caller: Caller, query: Deferred<Parameters<consumption::ConsumptionQuery>>) -> RestResult {
     caller.key.require(Role::Member)?;
-    json(caller.consumption(query?.0).await)
+    json_response(caller.consumption(query?.0).await)
 }
 
-async fn watch(caller: Caller) -> Reply {
-    caller.watch().map(web::events)
+async fn stream_updates(caller: Caller) -> RestResult {
+    caller.watch().map(web::event_stream_response)
 }
 
-async fn add_key(caller: Caller, key: Later<Body<Key>>) -> Reply {
+async fn add_key(caller: Caller, key: Deferred<Body<Key>>) -> RestResult {
     caller.key.require(Role::Owner)?;
-    caller.add_key(key?.0).await.map(|key| created((key, true)))
+    caller.add_key(key?.0).await.map(|key| put_response((key, true)))
 }
 
-async fn delete_key(caller: Caller, Segment(name): Segment) -> Reply {
-    caller.delete_key(name).await.map(deleted)
+async fn delete_key(caller: Caller, Segment(name): Segment) -> RestResult {
+    caller.delete_key(name).await.map(delete_response)
 }
 
 /// Puts back settings that were replaced when the copies of module and provider differed.
-async fn recover(caller: Caller, replaced: Later<Body<Replaced>>) -> Reply {
+async fn recover_settings(caller: Caller, replaced: Deferred<Body<ReplacedSettings>>) -> RestResult {
     caller.key.require(Role::Owner)?;
-    caller.recover(replaced?.0).await.map(deleted)
+    caller.recover_settings(replaced?.0).await.map(delete_response)
 }
 
-async fn health(State(home): State<Home>) -> Reply {
+async fn health(State(home): State<HomeHandle>) -> RestResult {
     let health = home.health().await;
-    json(health.map(|connected| serde_json::json!({ "connected": connected })))
+    json_response(health.map(|connected| serde_json::json!({ "connected": connected })))
 }
 
-async fn metrics(State(home): State<Home>) -> Reply {
-    home.metrics().await.map(web::metrics)
+async fn metrics(State(home): State<HomeHandle>) -> RestResult {
+    home.metrics().await.map(web::metrics_response)
 }

@@ -9,64 +9,64 @@ use gossip_node::http::gauge;
 use home_core::house::House;
 use home_core::model;
 use home_core::model::command::{Command, Order};
-use home_core::model::history::{History, Query};
-use home_core::model::reconcile::Replaced;
-use home_core::model::rule::Points;
-use home_core::model::settings::{Key, NewKey, Relabel, Role, Settings};
+use home_core::model::history::{History, HistoryQuery};
+use home_core::model::reconcile::ReplacedSettings;
+use home_core::model::rule::PointDescriptions;
+use home_core::model::settings::{DevicePatch, Key, NewKey, Role, Settings};
 use home_core::model::status::Inquiry;
 use home_core::model::summary::consumption::{self, Consumption};
-use home_core::model::view::{Device, DeviceList, STREAMS_MAX, Session};
+use home_core::model::view::{DeviceList, DeviceView, STREAMS_MAX, Session};
 use server_base::secret;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::task::spawn_blocking;
 
-use super::driver::{Driver, Input, Notices, unreadable};
-use super::joined::Joined;
-use crate::api::automation::Access;
+use super::driver::{Driver, DriverSignals, QueuedInput, read_failure};
+use super::joined::ProviderSession;
+use crate::api::automation::HomeAccess;
 use crate::api::key_hash;
 use crate::clock;
 use crate::folder;
-use crate::limits::Limits;
+use crate::limits::LimitCounters;
 use crate::problem::Problem;
-use crate::store::history::Reader;
+use crate::store::history::HistoryReader;
 
 /// The maximum number of history queries that run at a time. Further queries wait.
 const READERS_MAX: usize = 2;
 
 /// A handle through which the API reaches the running home.
 #[derive(Clone)]
-pub(crate) struct Home {
-    driver: mpsc::Sender<Input>,
-    pub(super) notices: Notices,
-    pub(crate) limits: Limits,
+pub(crate) struct HomeHandle {
+    driver: mpsc::Sender<QueuedInput>,
+    pub(super) notices: DriverSignals,
+    pub(crate) limits: LimitCounters,
     /// One permit for each event stream that may be open.
-    pub(super) streams: Arc<Semaphore>,
+    pub(super) stream_permits: Arc<Semaphore>,
     /// One permit for each history query that may run.
-    readers: Arc<Semaphore>,
+    reader_permits: Arc<Semaphore>,
 }
 
 /// The holder of a valid key.
 #[derive(Clone)]
 pub(crate) struct Caller {
-    pub(super) home: Home,
+    pub(super) home: HomeHandle,
     pub(crate) key: Key,
     /// The hash of the key's secret, with which the key is checked again later.
-    hash: String,
+    key_hash: String,
 }
 
-impl Home {
-    pub(super) fn new(driver: mpsc::Sender<Input>, notices: Notices, limits: Limits) -> Self {
+impl HomeHandle {
+    pub(super) fn new(driver: mpsc::Sender<QueuedInput>, notices: DriverSignals, limits: LimitCounters) -> Self {
         Self {
             driver,
             notices,
             limits,
-            streams: Arc::new(Semaphore::new(STREAMS_MAX)),
-            readers: Arc::new(Semaphore::new(READERS_MAX)),
+            stream_permits: Arc::new(Semaphore::new(STREAMS_MAX)),
+            reader_permits: Arc::new(Semaphore::new(READERS_MAX)),
         }
     }
 
     /// Runs `work` on the driver's thread, and returns its result.
-    pub(super) async fn ask<T: Send + 'static>(
+    pub(super) async fn run_on_driver<T: Send + 'static>(
         &self,
         work: impl FnOnce(&mut Driver) -> Result<T, Problem> + Send + 'static,
     ) -> Result<T, Problem> {
@@ -74,31 +74,36 @@ impl Home {
         // If the driver has stopped, `sender` is dropped, and waiting for the response fails below.
         let _ = self
             .driver
-            .send(Input::Request(Box::new(|driver| drop(sender.send(work(driver))))))
+            .send(QueuedInput::Request(Box::new(|driver| drop(sender.send(work(driver))))))
             .await;
-        self.notices.request.notify_one();
+        self.notices.request_queued.notify_one();
         response
             .await
             .map_err(|_| Problem::new(503, "stopping", "the module is stopping: try again later"))?
     }
 
     /// Authenticates a caller by the value of the `authorization` header.
-    pub(crate) fn admit(&self, authorization: Option<&str>) -> Result<Caller, Problem> {
+    pub(crate) fn authenticate(&self, authorization: Option<&str>) -> Result<Caller, Problem> {
         let hash = key_hash(authorization);
-        let key = self.notices.settings.borrow().admit(&hash, clock::now().wall)?.clone();
-        Ok(Caller { home: self.clone(), key, hash })
+        let key = self
+            .notices
+            .settings
+            .borrow()
+            .authenticate(&hash, clock::now().wall)?
+            .clone();
+        Ok(Caller { home: self.clone(), key, key_hash: hash })
     }
 
     /// Fails while the database cannot write. Returns whether the broker is connected.
     pub(crate) async fn health(&self) -> Result<bool, Problem> {
-        self.ask(|driver| driver.writable().map(|()| driver.house.is_connected()))
+        self.run_on_driver(|driver| driver.require_writable().map(|()| driver.house.is_connected()))
             .await
     }
 
     /// Returns totals in the text format of Prometheus.
     pub(crate) async fn metrics(&self) -> Result<String, Problem> {
-        let streams = STREAMS_MAX - self.streams.available_permits();
-        self.ask(move |driver| {
+        let streams = STREAMS_MAX - self.stream_permits.available_permits();
+        self.run_on_driver(move |driver| {
             let mut text = String::new();
             let connected = driver.house.is_connected();
             gauge(
@@ -116,12 +121,15 @@ impl Home {
             gauge(&mut text, "home_streams", "Open streams.", [("", streams)]);
 
             if let Some(joined) = &driver.joined {
-                let backlog = driver.store.readings_after(joined.position()).map_err(unreadable)? as usize;
+                let backlog = driver
+                    .store
+                    .count_readings_after(joined.position())
+                    .map_err(read_failure)? as usize;
                 gauge(
                     &mut text,
                     "home_uplink",
                     "Whether the provider responds.",
-                    [("", joined.is_heard().into())],
+                    [("", joined.has_responded().into())],
                 );
                 gauge(
                     &mut text,
@@ -132,8 +140,8 @@ impl Home {
             }
 
             let counters = [
-                ("messages", "MQTT messages received.", driver.messages),
-                ("readings", "Readings committed.", driver.readings),
+                ("messages", "MQTT messages received.", driver.messages_received),
+                ("readings", "Readings committed.", driver.readings_committed),
             ];
             driver.limits.write_metrics(&mut text, &counters);
             Ok(text)
@@ -144,14 +152,14 @@ impl Home {
 
 impl Caller {
     /// Fails if the key has been revoked or has expired.
-    pub(super) fn recheck(&self) -> Result<(), Problem> {
+    pub(super) fn recheck_key(&self) -> Result<(), Problem> {
         let settings = self.home.notices.settings.borrow();
-        settings.admit(&self.hash, clock::now().wall)?;
+        settings.authenticate(&self.key_hash, clock::now().wall)?;
         Ok(())
     }
 
     /// Runs `work` on the driver's thread, if the key has at least `role` and is still valid by then.
-    pub(super) async fn ask<T: Send + 'static>(
+    pub(super) async fn run_with_role<T: Send + 'static>(
         &self,
         role: Role,
         work: impl FnOnce(&mut Driver, &Key) -> Result<T, Problem> + Send + 'static,
@@ -159,14 +167,14 @@ impl Caller {
         self.key.require(role)?;
         let caller = self.clone();
         self.home
-            .ask(move |driver| caller.recheck().and_then(|()| work(driver, &caller.key)))
+            .run_on_driver(move |driver| caller.recheck_key().and_then(|()| work(driver, &caller.key)))
             .await
     }
 
     pub(crate) async fn session(&self) -> Result<Session, Problem> {
-        self.ask(Role::Guest, |driver, key| {
+        self.run_with_role(Role::Guest, |driver, key| {
             let connected = driver.house.is_connected();
-            let writable = driver.writable().is_ok();
+            let writable = driver.require_writable().is_ok();
             Ok(Session {
                 name: key.name.clone(),
                 role: key.role,
@@ -174,49 +182,51 @@ impl Caller {
                 connected,
                 writable,
                 server: "module",
-                uplink: driver.joined.as_ref().map(Joined::is_heard),
-                outdated: driver.joined.as_ref().and_then(Joined::outdated),
+                uplink: driver.joined.as_ref().map(ProviderSession::has_responded),
+                outdated: driver.joined.as_ref().and_then(ProviderSession::outdated_side),
             })
         })
         .await
     }
 
     pub(crate) async fn devices(&self) -> Result<DeviceList, Problem> {
-        self.ask(Role::Guest, |driver, key| Ok(driver.house.list(key, clock::now())))
-            .await
+        self.run_with_role(Role::Guest, |driver, key| {
+            Ok(driver.house.list_devices(key, clock::now()))
+        })
+        .await
     }
 
-    pub(crate) async fn device(&self, id: String) -> Result<Device, Problem> {
-        self.ask(Role::Guest, move |driver, key| {
+    pub(crate) async fn device(&self, id: String) -> Result<DeviceView, Problem> {
+        self.run_with_role(Role::Guest, move |driver, key| {
             Ok(driver.house.device(&id, key, clock::now())?)
         })
         .await
     }
 
     /// Changes the name, room or other overrides of a device, and returns the changed device.
-    pub(crate) async fn relabel(&self, id: String, change: Relabel) -> Result<Device, Problem> {
-        self.ask(Role::Owner, move |driver, key| {
+    pub(crate) async fn relabel_device(&self, id: String, change: DevicePatch) -> Result<DeviceView, Problem> {
+        self.run_with_role(Role::Owner, move |driver, key| {
             // This fails if the device does not exist.
             driver.house.device(&id, key, clock::now())?;
-            driver.configure(|settings, points| settings.relabel(&id, change, points))?;
+            driver.edit_settings(|settings, points| settings.patch_device(&id, change, points))?;
             Ok(driver.house.device(&id, key, clock::now())?)
         })
         .await
     }
 
     /// Deletes a device.
-    pub(crate) async fn forget(&self, id: String) -> Result<(), Problem> {
-        self.ask(Role::Owner, move |driver, _| {
-            driver.writable()?;
-            driver.house.forget(&id, clock::now())?;
+    pub(crate) async fn delete_device(&self, id: String) -> Result<(), Problem> {
+        self.run_with_role(Role::Owner, move |driver, _| {
+            driver.require_writable()?;
+            driver.house.forget_device(&id, clock::now())?;
             driver.commit()?;
 
             // A module with a provider cannot edit its settings, so the device's name and room stay.
             if driver.joined.is_some() {
                 return Ok(());
             }
-            driver.configure(|settings, _| {
-                settings.forget(&id);
+            driver.edit_settings(|settings, _| {
+                settings.forget_device(&id);
                 Ok(())
             })
         })
@@ -224,14 +234,14 @@ impl Caller {
     }
 
     /// Submits a command under `id`. Returns the command, and whether this call created it.
-    pub(crate) async fn order(&self, id: String, order: Order) -> Result<(Command, bool), Problem> {
-        self.ask(Role::Guest, move |driver, key| driver.order(&id, order, key))
+    pub(crate) async fn submit_order(&self, id: String, order: Order) -> Result<(Command, bool), Problem> {
+        self.run_with_role(Role::Guest, move |driver, key| driver.submit_order(&id, order, key))
             .await
     }
 
     pub(crate) async fn command(&self, id: String) -> Result<Command, Problem> {
-        self.ask(Role::Guest, move |driver, key| {
-            let command = driver.command(&id)?.filter(|command| key.sees(&command.device));
+        self.run_with_role(Role::Guest, move |driver, key| {
+            let command = driver.find_command(&id)?.filter(|command| key.can_see(&command.device));
             Ok(command.ok_or(model::Error::NoCommand)?)
         })
         .await
@@ -239,32 +249,35 @@ impl Caller {
 
     /// Returns the recent commands that the key may see, each in its latest state.
     pub(crate) async fn commands(&self) -> Result<Vec<Command>, Problem> {
-        self.ask(Role::Guest, |driver, key| {
-            let stored = driver.store.recent_commands(key.devices.as_ref()).map_err(unreadable)?;
+        self.run_with_role(Role::Guest, |driver, key| {
+            let stored = driver
+                .store
+                .recent_commands(key.devices.as_ref())
+                .map_err(read_failure)?;
             Ok(stored
                 .into_iter()
-                .map(|stored| driver.house.settings().timed(stored))
+                .map(|stored| driver.house.settings().with_confirm_by(stored))
                 .map(|stored| driver.house.unsaved_command(&stored.id).cloned().unwrap_or(stored))
                 .collect())
         })
         .await
     }
 
-    pub(crate) async fn history(&self, query: Query) -> Result<History, Problem> {
+    pub(crate) async fn history(&self, query: HistoryQuery) -> Result<History, Problem> {
         let prepare = move |house: &House| {
             let period = query.period(clock::now().wall + 1)?;
-            Ok((period, house.series(&query.device, &query.point)?))
+            Ok((period, house.series_id(&query.device, &query.point)?))
         };
-        self.query_history(prepare, Reader::history).await
+        self.query_history(prepare, HistoryReader::history).await
     }
 
-    pub(crate) async fn consumption(&self, query: consumption::Query) -> Result<Consumption, Problem> {
+    pub(crate) async fn consumption(&self, query: consumption::ConsumptionQuery) -> Result<Consumption, Problem> {
         let prepare = move |house: &House| {
             let description = house.description(&query.device, &query.point).ok();
             let periods = query.prepare(description, house.settings().extended.place.zone(), clock::now().wall)?;
-            Ok((periods, house.series(&query.device, &query.point)?))
+            Ok((periods, house.series_id(&query.device, &query.point)?))
         };
-        self.query_history(prepare, Reader::consumption).await
+        self.query_history(prepare, HistoryReader::consumption).await
     }
 
     /// Runs a history query. `prepare` validates it on the driver's thread, and finds the database id of its point.
@@ -272,85 +285,89 @@ impl Caller {
     async fn query_history<Q: Send + 'static, T: Send + 'static>(
         &self,
         prepare: impl FnOnce(&House) -> Result<(Q, Option<i64>), Problem> + Send + 'static,
-        run: fn(&Reader, Q) -> rusqlite::Result<T>,
+        run: fn(&HistoryReader, Q) -> rusqlite::Result<T>,
     ) -> Result<T, Problem> {
         let (reader, query) = self
-            .ask(Role::Member, move |driver, _| {
+            .run_with_role(Role::Member, move |driver, _| {
                 let (query, series) = prepare(&driver.house)?;
                 // Commit first, because a caller who has seen a value expects its reading in the history. A failure is
                 // ignored, since older readings can still be read.
-                let _ = driver.writable().and_then(|()| driver.commit());
-                Ok((driver.store.reader(series), query))
+                let _ = driver.require_writable().and_then(|()| driver.commit());
+                Ok((driver.store.history_reader(series), query))
             })
             .await?;
 
-        let permit = Arc::clone(&self.home.readers).acquire_owned().await;
+        let permit = Arc::clone(&self.home.reader_permits).acquire_owned().await;
         // The permit moves into the closure, so that it is held until the query ends even if the caller leaves.
         let read = spawn_blocking(move || {
             let _permit = permit;
             run(&reader, query)
         });
-        read.await.map_err(unreadable)?.map_err(unreadable)
+        read.await.map_err(read_failure)?.map_err(read_failure)
     }
 
     /// Returns the entries that this module has lost when the provider's settings replaced its own.
-    pub(crate) async fn replaced(&self) -> Result<Vec<Replaced>, Problem> {
-        self.ask(Role::Owner, |driver, _| driver.store.replaced().map_err(unreadable))
-            .await
+    pub(crate) async fn replaced_settings(&self) -> Result<Vec<ReplacedSettings>, Problem> {
+        self.run_with_role(Role::Owner, |driver, _| {
+            driver.store.load_replaced().map_err(read_failure)
+        })
+        .await
     }
 
     /// Puts replaced entries back into the settings.
-    pub(crate) async fn recover(&self, replaced: Replaced) -> Result<(), Problem> {
-        self.ask(Role::Owner, |driver, _| {
-            driver.configure(|settings, _| settings.recover(replaced, clock::now().wall))
+    pub(crate) async fn recover_settings(&self, replaced: ReplacedSettings) -> Result<(), Problem> {
+        self.run_with_role(Role::Owner, |driver, _| {
+            driver.edit_settings(|settings, _| settings.recover(replaced, clock::now().wall))
         })
         .await
     }
 
     pub(crate) async fn keys(&self) -> Result<Vec<Key>, Problem> {
-        self.ask(Role::Owner, |driver, _| Ok(driver.house.settings().list_keys()))
+        self.run_with_role(Role::Owner, |driver, _| Ok(driver.house.settings().list_keys()))
             .await
     }
 
     pub(crate) async fn add_key(&self, rights: Key) -> Result<NewKey, Problem> {
-        self.ask(Role::Owner, move |driver, _| {
-            let key = folder::random_text()?;
-            driver.configure(|settings, _| settings.add_key(secret::hash(&key), rights.clone(), clock::now().wall))?;
+        self.run_with_role(Role::Owner, move |driver, _| {
+            let key = folder::random_hex()?;
+            driver
+                .edit_settings(|settings, _| settings.add_key(secret::hash(&key), rights.clone(), clock::now().wall))?;
             Ok(NewKey { key, rights })
         })
         .await
     }
 
     pub(crate) async fn delete_key(&self, name: String) -> Result<(), Problem> {
-        self.ask(Role::Owner, move |driver, _| {
-            driver.configure(|settings, _| settings.remove_key(&name))
+        self.run_with_role(Role::Owner, move |driver, _| {
+            driver.edit_settings(|settings, _| settings.remove_key(&name))
         })
         .await
     }
 }
 
-impl Access for Caller {
-    fn read<T>(&self, role: Role, read: impl FnOnce(&Settings) -> T) -> Result<T, Problem> {
+impl HomeAccess for Caller {
+    fn read_settings<T>(&self, role: Role, read: impl FnOnce(&Settings) -> T) -> Result<T, Problem> {
         self.key.require(role)?;
         Ok(read(&self.home.notices.settings.borrow()))
     }
 
-    async fn edit<T: Send + 'static>(
+    async fn edit_settings<T: Send + 'static>(
         self,
         _: bool,
-        change: impl Fn(&mut Settings, &dyn Points) -> Result<T, model::Error> + Send + Sync + 'static,
+        change: impl Fn(&mut Settings, &dyn PointDescriptions) -> Result<T, model::Error> + Send + Sync + 'static,
     ) -> Result<T, Problem> {
-        self.ask(Role::Owner, |driver, _| driver.configure(change)).await
+        self.run_with_role(Role::Owner, |driver, _| driver.edit_settings(change))
+            .await
     }
 
     async fn inquire(self, inquiry: Inquiry) -> Result<serde_json::Value, Problem> {
-        self.ask(inquiry.role(), move |driver, _| {
+        self.run_with_role(inquiry.required_role(), move |driver, _| {
             Ok(driver.house.inquire(&inquiry, clock::now())?)
         })
         .await
     }
 
     async fn submit(self, id: String, order: Order) -> Result<(Command, bool), Problem> {
-        self.order(id, order).await
+        self.submit_order(id, order).await
     }
 }

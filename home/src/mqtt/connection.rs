@@ -20,9 +20,9 @@ use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::codec::{Decoder as _, Encoder as _};
 
-use super::PACKET_MAX;
+use super::PACKET_BYTES_MAX;
 use super::url::BrokerUrl;
-use crate::trust::Trust;
+use crate::trust::TrustStore;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -30,27 +30,27 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const PING_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Seconds of silence after which the broker may close the connection.
-const KEEP_ALIVE: u16 = 60;
+const KEEP_ALIVE_SECONDS: u16 = 60;
 
-const READ_SIZE: usize = 16 << 10;
+const READ_BYTES: usize = 16 << 10;
 
 /// The settings of a connection: how to reach the broker, and which topics to subscribe to.
-pub(crate) struct Target<'a> {
+pub(crate) struct BrokerTarget<'a> {
     pub(crate) url: &'a BrokerUrl,
     pub(crate) client_id: &'a str,
     pub(crate) filters: Vec<String>,
     /// A resolved address of the URL's host to connect to. Without it, the host is resolved when connecting.
     pub(crate) address: Option<SocketAddr>,
     /// A shorter timeout for the TCP handshake with `address`, for callers that have another address to try.
-    pub(crate) reach_timeout: Option<Duration>,
+    pub(crate) tcp_connect_timeout: Option<Duration>,
     /// The only certificate to trust, in place of the system's authorities.
-    pub(crate) pinned: Option<&'a [u8]>,
+    pub(crate) pinned_certificate: Option<&'a [u8]>,
     /// The time for which the broker may leave a write unacknowledged. The kernel then drops the data instead of
     /// delivering it late.
     pub(crate) write_timeout: Duration,
 }
 
-impl<'a> Target<'a> {
+impl<'a> BrokerTarget<'a> {
     /// Returns a target that subscribes to all topics, with a write timeout that suits a local network.
     pub(crate) fn new(url: &'a BrokerUrl, client_id: &'a str) -> Self {
         Self {
@@ -58,49 +58,49 @@ impl<'a> Target<'a> {
             client_id,
             filters: vec!["#".to_owned()],
             address: None,
-            reach_timeout: None,
-            pinned: None,
+            tcp_connect_timeout: None,
+            pinned_certificate: None,
             write_timeout: Duration::from_secs(3),
         }
     }
 }
 
 /// An input from a connection.
-pub(crate) enum Incoming {
+pub(crate) enum ConnectionEvent {
     Message(Box<Publish>),
     /// A packet of this size in bytes exceeded the limit, and was skipped.
     Oversized(u32),
-    /// The owner must call [`Connection::ping`].
+    /// The owner must call [`BrokerConnection::ping`].
     PingDue,
 }
 
 /// A subscribed connection.
-pub(crate) struct Connection {
+pub(crate) struct BrokerConnection {
     stream: Box<dyn Stream>,
     codec: Codec,
     input: BytesMut,
     /// The number of bytes of an oversized packet that remain to be skipped.
-    skip: usize,
+    bytes_to_skip: usize,
     next_ping: Instant,
     /// True if anything arrived since the last ping.
-    heard: bool,
+    received_since_ping: bool,
     /// A message that arrived before the subscription was acknowledged.
-    early: Option<Incoming>,
+    early_message: Option<ConnectionEvent>,
     write_timeout: Duration,
 }
 
-impl Connection {
+impl BrokerConnection {
     /// Connects with a clean session, and subscribes.
-    pub(crate) async fn open(target: &Target<'_>) -> io::Result<Self> {
+    pub(crate) async fn open(target: &BrokerTarget<'_>) -> io::Result<Self> {
         let open = async {
             let mut connection = Self {
-                stream: connect(target).await?,
-                codec: Codec::new(PACKET_MAX),
+                stream: open_stream(target).await?,
+                codec: Codec::new(PACKET_BYTES_MAX),
                 input: BytesMut::new(),
-                skip: 0,
+                bytes_to_skip: 0,
                 next_ping: Instant::now() + PING_INTERVAL,
-                heard: true,
-                early: None,
+                received_since_ping: true,
+                early_message: None,
                 write_timeout: target.write_timeout,
             };
 
@@ -116,15 +116,15 @@ impl Connection {
     async fn log_in(&mut self, url: &BrokerUrl, client_id: &str) -> io::Result<()> {
         let connect = Connect {
             clean_session: true,
-            keep_alive: KEEP_ALIVE,
+            keep_alive: KEEP_ALIVE_SECONDS,
             client_id: client_id.into(),
             username: url.user.as_deref().map(Into::into),
             password: url.password.clone().map(Into::into),
             ..Connect::default()
         };
-        self.send(connect.into()).await?;
+        self.send_packet(connect.into()).await?;
 
-        let Ok(Packet::ConnectAck(ack)) = self.read().await? else {
+        let Ok(Packet::ConnectAck(ack)) = self.read_packet().await? else {
             return Err(io::Error::other("it is no broker"));
         };
         match ack.return_code {
@@ -148,13 +148,13 @@ impl Connection {
             .iter()
             .map(|filter| (filter.as_str().into(), QoS::AtMostOnce))
             .collect();
-        self.send(Packet::Subscribe { packet_id: NonZeroU16::MIN, topic_filters })
+        self.send_packet(Packet::Subscribe { packet_id: NonZeroU16::MIN, topic_filters })
             .await?;
 
-        match self.read().await? {
+        match self.read_packet().await? {
             Ok(Packet::SubscribeAck { status, .. }) if !status.contains(&SubscribeReturnCode::Failure) => {}
-            Ok(Packet::Publish(publish)) => self.early = Some(Incoming::Message(publish)),
-            Err(size) => self.early = Some(Incoming::Oversized(size)),
+            Ok(Packet::Publish(publish)) => self.early_message = Some(ConnectionEvent::Message(publish)),
+            Err(size) => self.early_message = Some(ConnectionEvent::Oversized(size)),
             Ok(_) => {
                 let filters = filters.join("`, `");
                 return Err(io::Error::other(format!(
@@ -167,53 +167,53 @@ impl Connection {
 
     pub(crate) async fn unsubscribe(&mut self, filters: &[String]) -> io::Result<()> {
         let topic_filters = filters.iter().map(|filter| filter.as_str().into()).collect();
-        self.send(Packet::Unsubscribe { packet_id: NonZeroU16::MAX, topic_filters })
+        self.send_packet(Packet::Unsubscribe { packet_id: NonZeroU16::MAX, topic_filters })
             .await
     }
 
     /// Waits for the next input. It is cancel-safe: dropping the future loses nothing.
-    pub(crate) async fn receive(&mut self) -> io::Result<Incoming> {
-        if let Some(early) = self.early.take() {
+    pub(crate) async fn receive(&mut self) -> io::Result<ConnectionEvent> {
+        if let Some(early) = self.early_message.take() {
             return Ok(early);
         }
 
         loop {
-            if self.heard && Instant::now() >= self.next_ping {
-                return Ok(Incoming::PingDue);
+            if self.received_since_ping && Instant::now() >= self.next_ping {
+                return Ok(ConnectionEvent::PingDue);
             }
-            match timeout_at(self.next_ping, self.read()).await {
+            match timeout_at(self.next_ping, self.read_packet()).await {
                 Ok(packet) => match packet? {
-                    Ok(Packet::Publish(publish)) => return Ok(Incoming::Message(publish)),
+                    Ok(Packet::Publish(publish)) => return Ok(ConnectionEvent::Message(publish)),
                     Ok(_) => {}
-                    Err(size) => return Ok(Incoming::Oversized(size)),
+                    Err(size) => return Ok(ConnectionEvent::Oversized(size)),
                 },
-                Err(_) if self.heard => {}
+                Err(_) if self.received_since_ping => {}
                 Err(_) => return Err(io::Error::other("it no longer responds")),
             }
         }
     }
 
     /// Returns the next packet as `Ok(Ok(packet))`, or the size of an oversized packet as `Ok(Err(size))`.
-    async fn read(&mut self) -> io::Result<Result<Packet, u32>> {
+    async fn read_packet(&mut self) -> io::Result<Result<Packet, u32>> {
         loop {
-            let skipped = self.skip.min(self.input.len());
+            let skipped = self.bytes_to_skip.min(self.input.len());
             self.input.advance(skipped);
-            self.skip -= skipped;
+            self.bytes_to_skip -= skipped;
 
             match self.codec.decode(&mut self.input) {
                 Ok(Some((packet, _))) => return Ok(Ok(packet)),
                 Ok(None) => {}
                 Err(DecodeError::MaxSizeExceeded { size, .. }) => {
                     // The fixed header has five bytes: one for the type, and four for a length of at least 2 MiB.
-                    self.skip = 5 + size as usize;
+                    self.bytes_to_skip = 5 + size as usize;
                     return Ok(Err(size));
                 }
                 Err(error) => return Err(io::Error::other(format!("it does not speak MQTT 3.1.1: {error}"))),
             }
 
-            self.input.reserve(READ_SIZE);
+            self.input.reserve(READ_BYTES);
             match self.stream.read_buf(&mut self.input).await {
-                Ok(1..) => self.heard = true,
+                Ok(1..) => self.received_since_ping = true,
                 Err(error) if error.kind() != ErrorKind::UnexpectedEof => return Err(error),
                 _ => return Err(io::Error::new(ErrorKind::UnexpectedEof, "it closed the connection")),
             }
@@ -221,16 +221,16 @@ impl Connection {
     }
 
     pub(crate) async fn ping(&mut self) -> io::Result<()> {
-        self.heard = false;
+        self.received_since_ping = false;
         self.next_ping = Instant::now() + PING_INTERVAL;
-        self.send(Packet::PingRequest).await
+        self.send_packet(Packet::PingRequest).await
     }
 
     pub(crate) async fn publish(&mut self, publish: Box<Publish>) -> io::Result<()> {
-        self.send(Packet::Publish(publish)).await
+        self.send_packet(Packet::Publish(publish)).await
     }
 
-    async fn send(&mut self, packet: Packet) -> io::Result<()> {
+    async fn send_packet(&mut self, packet: Packet) -> io::Result<()> {
         let mut bytes = BytesMut::new();
         self.codec.encode(packet, &mut bytes).map_err(io::Error::other)?;
 
@@ -245,11 +245,11 @@ impl Connection {
 }
 
 /// Opens the TCP connection to the broker, with TLS if the URL asks for it.
-async fn connect(target: &Target<'_>) -> io::Result<Box<dyn Stream>> {
+async fn open_stream(target: &BrokerTarget<'_>) -> io::Result<Box<dyn Stream>> {
     let url = target.url;
     let stream = match target.address {
         Some(address) => {
-            let limit = target.reach_timeout.unwrap_or(CONNECT_TIMEOUT);
+            let limit = target.tcp_connect_timeout.unwrap_or(CONNECT_TIMEOUT);
             timeout(limit, TcpStream::connect(address))
                 .await
                 .map_err(|_| io::Error::other("it does not respond"))??
@@ -266,13 +266,13 @@ async fn connect(target: &Target<'_>) -> io::Result<Box<dyn Stream>> {
     if !url.tls {
         return Ok(Box::new(stream));
     }
-    let (trust, remedy) = match target.pinned {
+    let (trust, remedy) = match target.pinned_certificate {
         Some(certificate) => (
-            Trust::pinned(certificate),
+            TrustStore::pinned(certificate),
             "The server must be the one that issued the token",
         ),
-        None => (Trust::new(Vec::new()), "SSL_CERT_FILE can name a private CA"),
+        None => (TrustStore::new(Vec::new()), "SSL_CERT_FILE can name a private CA"),
     };
-    let encrypted = trust.connector()?.encrypt(&url.host, stream).await;
+    let encrypted = trust.into_connector()?.handshake(&url.host, stream).await;
     encrypted.map_err(|error| io::Error::other(format!("TLS failed: {error}. {remedy}")))
 }

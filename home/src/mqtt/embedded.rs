@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use home_core::house::Outgoing;
+use home_core::house::OutgoingMessage;
 use rmqtt::codec::types::QoS;
 use rmqtt::codec::v5::{DisconnectReasonCode, PublishProperties, SubscribeAckReason};
 use rmqtt::context::ServerContext;
@@ -27,11 +27,14 @@ use rmqtt::types::{
 use subtle::ConstantTimeEq as _;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
-use super::retained::{COUNT_MAX, Retained};
-use super::{BIRTH, DriverInput, Event, Kept, LARGE, Message, PACKET_MAX, Properties, packet, size};
+use super::retained::{RETAINED_COUNT_MAX, RetainedStore};
+use super::{
+    BIRTH_MESSAGE, DriverInput, IncomingMessage, LARGE_MESSAGE_BYTES, LinkEvent, PACKET_BYTES_MAX, RetainedMessage,
+    RetainedProperties, message_size, publish_packet,
+};
 use crate::clock;
 use crate::error::Error;
-use crate::limits::Limits;
+use crate::limits::LimitCounters;
 use crate::mutex::lock;
 
 /// The user name with which all clients log in.
@@ -41,20 +44,20 @@ const CONNECTIONS_MAX: usize = 1000;
 
 /// The maximum number of bytes in messages that wait for subscribers. This limit is needed because rmqtt's queues only
 /// count messages, and because new messages wait in an unbounded channel while a write to a subscriber blocks.
-const QUEUED_MAX: usize = 64 << 20;
+const QUEUED_BYTES_MAX: usize = 64 << 20;
 
 /// The estimated memory of a waiting message without its topic and payload, in bytes.
-const QUEUED_OVERHEAD: usize = 512;
+const QUEUED_OVERHEAD_BYTES: usize = 512;
 
 /// The time after which a subscriber that does not read is disconnected.
 const SEND_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The topic to which discarded messages are redirected. Wildcards do not match it, so they reach no subscriber.
-const DISCARD: &str = "$hearsay/discard";
+const DISCARD_TOPIC: &str = "$hearsay/discard";
 
 /// The expiry interval, in seconds, of every message that has a deadline. The message's creation time is shifted so
 /// that the interval ends at the deadline.
-const LIFETIME: NonZeroU32 = NonZeroU32::new(60).unwrap();
+const EXPIRY_SECONDS: NonZeroU32 = NonZeroU32::new(60).unwrap();
 
 const HOOKS: [Type; 7] = [
     Type::ClientAuthenticate,
@@ -67,25 +70,25 @@ const HOOKS: [Type; 7] = [
 ];
 
 /// A handle on the broker's state, which rmqtt calls for its hooks and for retained messages.
-struct Broker<I>(Arc<Shared<I>>);
+struct BrokerHooks<I>(Arc<BrokerState<I>>);
 
 // A derived `Clone` would require the same of `I`.
-impl<I> Clone for Broker<I> {
+impl<I> Clone for BrokerHooks<I> {
     fn clone(&self) -> Self {
         Self(Arc::clone(&self.0))
     }
 }
 
 /// The state that the hooks share.
-struct Shared<I> {
+struct BrokerState<I> {
     password: String,
     driver: mpsc::Sender<I>,
-    limits: Limits,
-    retained: Mutex<Retained>,
+    limits: LimitCounters,
+    retained: Mutex<RetainedStore>,
     /// The id of each client's latest connection, by client id.
     clients: Mutex<HashMap<String, Id>>,
     /// One permit for each byte that may wait for subscribers.
-    queued: Arc<Semaphore>,
+    queue_permits: Arc<Semaphore>,
     /// The identity under which retained messages and the module's own messages are published.
     origin: From,
 }
@@ -95,32 +98,35 @@ struct Shared<I> {
 pub(crate) async fn start<I: DriverInput>(
     address: SocketAddr,
     password: String,
-    saved: Vec<(String, Kept)>,
+    saved: Vec<(String, RetainedMessage)>,
     driver: mpsc::Sender<I>,
-    limits: Limits,
+    limits: LimitCounters,
 ) -> Result<(SocketAddr, impl Future<Output = ()> + use<I>), Error> {
     let failed = |error| {
         Error(format!(
             "cannot listen for MQTT at {address}: {error}. Use the broker there with --broker, or change --mqtt"
         ))
     };
-    let listener = listener(address).bind().map_err(failed)?;
+    let listener = listener_builder(address).bind().map_err(failed)?;
     let address = listener.local_addr().map_err(failed)?;
 
-    let mut retained = Retained::default();
-    for (topic, message) in saved.into_iter().chain([(BIRTH.0.to_owned(), Kept::plain(BIRTH.1))]) {
+    let mut retained = RetainedStore::default();
+    for (topic, message) in saved
+        .into_iter()
+        .chain([(BIRTH_MESSAGE.0.to_owned(), RetainedMessage::plain(BIRTH_MESSAGE.1))])
+    {
         retained.set(&topic, message);
     }
 
     let (sender, outbox) = mpsc::unbounded_channel();
-    let _ = driver.send(I::from(Event::Connected(sender))).await;
-    let broker = Broker(Arc::new(Shared {
+    let _ = driver.send(I::from(LinkEvent::Connected(sender))).await;
+    let broker = BrokerHooks(Arc::new(BrokerState {
         password,
         driver,
         limits,
         retained: Mutex::new(retained),
         clients: Mutex::default(),
-        queued: Arc::new(Semaphore::new(QUEUED_MAX)),
+        queue_permits: Arc::new(Semaphore::new(QUEUED_BYTES_MAX)),
         origin: From::from_system(Id::new(0, 0, None, None, "hearsay-home".into(), None)),
     }));
 
@@ -136,21 +142,21 @@ pub(crate) async fn start<I: DriverInput>(
     Ok((address, async move {
         tokio::select! {
             _ = server.run() => {}
-            () = broker.0.publish(&context, outbox) => {}
+            () = broker.0.publish_outbox(&context, outbox) => {}
         }
     }))
 }
 
-fn listener(address: SocketAddr) -> rmqtt::net::Builder {
+fn listener_builder(address: SocketAddr) -> rmqtt::net::Builder {
     rmqtt::net::Builder::new()
         .laddr(address)
         .reuseaddr(Some(true))
         .nodelay(true)
         .backlog(1024)
         .allow_anonymous(false)
-        .max_packet_size(PACKET_MAX)
+        .max_packet_size(PACKET_BYTES_MAX)
         // A new subscriber must be able to get every retained message.
-        .max_mqueue_len(COUNT_MAX)
+        .max_mqueue_len(RETAINED_COUNT_MAX)
         .send_timeout(SEND_TIMEOUT)
         // Limit the depth of topics, because rmqtt's tree of subscriptions is recursive.
         .max_topic_levels(128)
@@ -161,20 +167,20 @@ fn listener(address: SocketAddr) -> rmqtt::net::Builder {
         .max_session_expiry_interval(Duration::from_secs(1))
 }
 
-impl<I: DriverInput> Shared<I> {
+impl<I: DriverInput> BrokerState<I> {
     /// Publishes the module's own messages from `outbox`. They do not pass through the hooks.
-    async fn publish(&self, context: &ServerContext, mut outbox: mpsc::UnboundedReceiver<Outgoing>) {
-        while let Some(Outgoing { message, retain, deadline }) = outbox.recv().await {
-            let mut publish = Publish::from(packet(&message.topic, message.payload.into(), retain));
+    async fn publish_outbox(&self, context: &ServerContext, mut outbox: mpsc::UnboundedReceiver<OutgoingMessage>) {
+        while let Some(OutgoingMessage { message, retain, deadline }) = outbox.recv().await {
+            let mut publish = Publish::from(publish_packet(&message.topic, message.payload.into(), retain));
             if retain {
-                lock(&self.retained).set(&message.topic, Kept::plain(publish.payload.clone()));
+                lock(&self.retained).set(&message.topic, RetainedMessage::plain(publish.payload.clone()));
             }
 
             if let Some(deadline) = deadline {
                 // rmqtt checks the expiry when the message leaves a subscriber's queue.
                 let now = clock::now();
-                publish.create_time = Some(now.wall + now.until(deadline) - i64::from(LIFETIME.get()) * 1000);
-                let message_expiry_interval = Some(LIFETIME);
+                publish.create_time = Some(now.wall + now.until(deadline) - i64::from(EXPIRY_SECONDS.get()) * 1000);
+                let message_expiry_interval = Some(EXPIRY_SECONDS);
                 publish.properties = Some(PublishProperties { message_expiry_interval, ..Default::default() });
             }
 
@@ -192,7 +198,7 @@ impl<I: DriverInput> Shared<I> {
                 .map(|address| address.ip().to_string())
                 .unwrap_or_default();
             let remedy = "it needs the user `devices` and the password in the file mqtt-password";
-            self.limits.exceed(
+            self.limits.count_excess(
                 "mqtt_login",
                 format_args!("refused the MQTT client at {client_ip}: {remedy}"),
             );
@@ -201,7 +207,7 @@ impl<I: DriverInput> Shared<I> {
 
         let clients = lock(&self.clients);
         if clients.len() >= CONNECTIONS_MAX && !clients.contains_key(&**client.client_id()) {
-            self.limits.exceed(
+            self.limits.count_excess(
                 "connections",
                 format_args!("refused an MQTT client: {CONNECTIONS_MAX} are connected"),
             );
@@ -216,7 +222,7 @@ impl<I: DriverInput> Shared<I> {
             && old != new
         {
             let remedy = "if they are two devices, give each its own id";
-            self.limits.exceed(
+            self.limits.count_excess(
                 "client_id",
                 format_args!("{new} took the MQTT client id {id:?} from {old}: {remedy}"),
             );
@@ -227,7 +233,7 @@ impl<I: DriverInput> Shared<I> {
 
     /// Records a new connection, and has the driver save its retained will. A device that does not return after a
     /// restart of the module thus becomes unavailable.
-    async fn connected(&self, session: &Session) {
+    async fn on_connected(&self, session: &Session) {
         let client = session.id.client_id.to_string();
         lock(&self.clients).insert(client.clone(), session.id.clone());
 
@@ -235,10 +241,10 @@ impl<I: DriverInput> Shared<I> {
             .await
             .filter(|will| will.retain)
             .map(|will| (will.topic.to_string(), will.payload.clone()));
-        let _ = self.driver.send(I::from(Event::Will { client, will })).await;
+        let _ = self.driver.send(I::from(LinkEvent::Will { client, will })).await;
     }
 
-    async fn disconnected(&self, session: &Session, reason: &Reason) {
+    async fn on_disconnected(&self, session: &Session, reason: &Reason) {
         let id = &session.id;
         let code = session
             .disconnect()
@@ -252,7 +258,7 @@ impl<I: DriverInput> Shared<I> {
             && let Some(will) = will_of(session).await
         {
             let from = From::from_lastwill(id.clone());
-            let will = self.receive(&from, &will).await;
+            let will = self.on_publish(&from, &will).await;
             let _ = SessionState::forwards(&session.scx, from, will, false, None).await;
         }
 
@@ -260,7 +266,7 @@ impl<I: DriverInput> Shared<I> {
         let reason_text = reason.to_string().replace(' ', "").to_lowercase();
         if reason_text.contains("maxsizeexceeded") {
             let client = &*id.client_id;
-            self.limits.exceed(
+            self.limits.count_excess(
                 "packet_size",
                 format_args!("disconnected {client:?}: it sent a packet over 4 MiB"),
             );
@@ -269,7 +275,7 @@ impl<I: DriverInput> Shared<I> {
         if !self.is_replaced(id) {
             lock(&self.clients).remove(&*id.client_id);
             let client = id.client_id.to_string();
-            let _ = self.driver.send(I::from(Event::Will { client, will: None })).await;
+            let _ = self.driver.send(I::from(LinkEvent::Will { client, will: None })).await;
         }
     }
 
@@ -282,7 +288,7 @@ impl<I: DriverInput> Shared<I> {
 
     /// Hands a message to the driver. Unless it is a will or a small message with QoS 0, waits until its effects are
     /// committed, which delays its acknowledgement. Returns the message to forward to subscribers in its place.
-    async fn receive(&self, from: &From, publish: &Publish) -> Publish {
+    async fn on_publish(&self, from: &From, publish: &Publish) -> Publish {
         let is_will = matches!(from.typ(), FromType::LastWill);
         let Ok(slot) = self.driver.reserve().await else {
             return pending().await;
@@ -291,21 +297,21 @@ impl<I: DriverInput> Shared<I> {
         // The will of a replaced connection would mark a device as offline after it has returned. MQTT forbids
         // wildcards in the topic of a message.
         if (is_will && self.is_replaced(&from.id)) || publish.topic.contains(['+', '#']) {
-            return discarded();
+            return discarded_message();
         }
 
-        let size = size(publish);
-        let awaits_commit = !is_will && (publish.qos != QoS::AtMostOnce || size >= LARGE);
+        let size = message_size(publish);
+        let awaits_commit = !is_will && (publish.qos != QoS::AtMostOnce || size >= LARGE_MESSAGE_BYTES);
         let (committed, done) = awaits_commit.then(oneshot::channel).unzip();
         let retained = publish.retain.then(|| self.retain(publish));
-        let message = Message {
+        let message = IncomingMessage {
             publish: publish.inner.clone(),
-            fresh: true,
+            is_fresh: true,
             arrival: clock::now(),
             retained,
-            committed,
+            commit_signal: committed,
         };
-        slot.send(I::from(Event::Message(message)));
+        slot.send(I::from(LinkEvent::Message(message)));
 
         if let Some(done) = done
             && done.await.is_err()
@@ -314,49 +320,51 @@ impl<I: DriverInput> Shared<I> {
             return pending().await;
         }
 
-        self.count(publish, QUEUED_OVERHEAD + size)
+        self.reserve_queue_space(publish, QUEUED_OVERHEAD_BYTES + size)
     }
 
     /// Retains a message. Returns the message that its topic has now, which is empty if a limit was exceeded.
-    fn retain(&self, publish: &Publish) -> Kept {
+    fn retain(&self, publish: &Publish) -> RetainedMessage {
         // The payload is copied, because a slice would keep the connection's whole buffer alive.
         let payload = Bytes::copy_from_slice(&publish.payload);
         let sent = publish.properties.as_ref().filter(|_| !payload.is_empty());
-        let kept = Kept {
+        let kept = RetainedMessage {
             payload,
-            properties: sent.and_then(|it| Properties::of(it, clock::now().wall)).map(Arc::new),
+            properties: sent
+                .and_then(|it| RetainedProperties::from_publish(it, clock::now().wall))
+                .map(Arc::new),
         };
 
-        if self.retained(clock::now().wall).set(&publish.topic, kept.clone()) {
+        if self.lock_retained(clock::now().wall).set(&publish.topic, kept.clone()) {
             return kept;
         }
-        self.limits.exceed(
+        self.limits.count_excess(
             "retained",
             "a retained message was not kept: the limits are 20,000 messages and 64 MiB",
         );
-        Kept::default()
+        RetainedMessage::default()
     }
 
     /// Locks the retained messages, and removes the expired ones.
-    fn retained(&self, now: i64) -> MutexGuard<'_, Retained> {
+    fn lock_retained(&self, now: i64) -> MutexGuard<'_, RetainedStore> {
         let mut retained = lock(&self.retained);
         retained.expire(now);
         retained
     }
 
-    /// Returns a copy of the message that counts `size` bytes against [`QUEUED_MAX`] until every subscriber has it. If
-    /// the limit is reached, returns a discarded message instead.
-    fn count(&self, publish: &Publish, size: usize) -> Publish {
-        let Ok(permit) = Arc::clone(&self.queued).try_acquire_many_owned(size as u32) else {
-            self.limits.exceed(
+    /// Returns a copy of the message that counts `size` bytes against [`QUEUED_BYTES_MAX`] until every subscriber has
+    /// it. If the limit is reached, returns a discarded message instead.
+    fn reserve_queue_space(&self, publish: &Publish, size: usize) -> Publish {
+        let Ok(permit) = Arc::clone(&self.queue_permits).try_acquire_many_owned(size as u32) else {
+            self.limits.count_excess(
                 "subscriber_queue",
                 "a message was not forwarded: 64 MiB wait for subscribers",
             );
-            return discarded();
+            return discarded_message();
         };
 
         let mut counted = publish.clone();
-        counted.payload = Bytes::from_owner(Counted { payload: publish.payload.clone(), _permit: permit });
+        counted.payload = Bytes::from_owner(CountedPayload { payload: publish.payload.clone(), _permit: permit });
         counted
     }
 }
@@ -371,24 +379,24 @@ fn has_alias(publish: &Publish) -> bool {
 }
 
 /// Returns an empty message that reaches no subscriber.
-fn discarded() -> Publish {
-    packet(DISCARD, Bytes::new(), false).into()
+fn discarded_message() -> Publish {
+    publish_packet(DISCARD_TOPIC, Bytes::new(), false).into()
 }
 
-/// A payload that holds its share of `QUEUED_MAX` until its last clone is dropped.
-struct Counted {
+/// A payload that holds its share of `QUEUED_BYTES_MAX` until its last clone is dropped.
+struct CountedPayload {
     payload: Bytes,
     _permit: OwnedSemaphorePermit,
 }
 
-impl AsRef<[u8]> for Counted {
+impl AsRef<[u8]> for CountedPayload {
     fn as_ref(&self) -> &[u8] {
         &self.payload
     }
 }
 
 #[async_trait]
-impl<I: DriverInput> Handler for Broker<I> {
+impl<I: DriverInput> Handler for BrokerHooks<I> {
     #[allow(elided_lifetimes_in_paths, reason = "the signature must be that of the trait")]
     async fn hook(&self, parameter: &Parameter, _: Option<HookResult>) -> ReturnType {
         // The first element of the result says whether rmqtt should go on to further handlers of the hook.
@@ -405,13 +413,13 @@ impl<I: DriverInput> Handler for Broker<I> {
                 return (false, Some(HookResult::PublishAclResult(refusal)));
             }
             Parameter::MessagePublish(_, from, publish) if !has_alias(publish) => {
-                return (false, Some(HookResult::Publish(self.0.receive(from, publish).await)));
+                return (false, Some(HookResult::Publish(self.0.on_publish(from, publish).await)));
             }
-            Parameter::ClientConnected(session) => self.0.connected(session).await,
-            Parameter::ClientDisconnected(session, reason) => self.0.disconnected(session, reason).await,
+            Parameter::ClientConnected(session) => self.0.on_connected(session).await,
+            Parameter::ClientDisconnected(session, reason) => self.0.on_disconnected(session, reason).await,
             Parameter::MessageDropped(Some(to), _, _, Reason::MessageQueueFull) => {
                 let client = &*to.client_id;
-                self.0.limits.exceed(
+                self.0.limits.count_excess(
                     "subscriber_queue",
                     format_args!("dropped a message: {client:?} reads too slowly"),
                 );
@@ -423,7 +431,7 @@ impl<I: DriverInput> Handler for Broker<I> {
 }
 
 #[async_trait]
-impl<I: DriverInput> RetainStorage for Broker<I> {
+impl<I: DriverInput> RetainStorage for BrokerHooks<I> {
     fn enable(&self) -> bool {
         true
     }
@@ -436,13 +444,19 @@ impl<I: DriverInput> RetainStorage for Broker<I> {
 
     async fn get(&self, filter: &TopicFilter) -> rmqtt::Result<Vec<(TopicName, Retain)>> {
         let now = clock::now().wall;
-        let retain = |(topic, Kept { payload, properties }): (&str, &Kept)| {
-            let mut publish = Publish::from(packet(topic, payload.clone(), true));
-            publish.properties = properties.as_ref().map(|it| it.at(now));
+        let retain = |(topic, RetainedMessage { payload, properties }): (&str, &RetainedMessage)| {
+            let mut publish = Publish::from(publish_packet(topic, payload.clone(), true));
+            publish.properties = properties.as_ref().map(|it| it.for_subscriber(now));
             let from = self.0.origin.clone();
             (topic.into(), Retain { msg_id: None, from, publish })
         };
-        Ok(self.0.retained(now).matching(filter).into_iter().map(retain).collect())
+        Ok(self
+            .0
+            .lock_retained(now)
+            .matching(filter)
+            .into_iter()
+            .map(retain)
+            .collect())
     }
 
     async fn count(&self) -> isize {
@@ -450,6 +464,6 @@ impl<I: DriverInput> RetainStorage for Broker<I> {
     }
 
     async fn max(&self) -> isize {
-        COUNT_MAX as isize
+        RETAINED_COUNT_MAX as isize
     }
 }

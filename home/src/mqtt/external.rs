@@ -8,17 +8,19 @@ use std::convert::Infallible;
 use std::io;
 use std::time::Duration;
 
-use home_core::house::Outgoing;
+use home_core::house::OutgoingMessage;
 use rmqtt::codec::types::Publish;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
-use super::connection::{Connection, Incoming, Target};
+use super::connection::{BrokerConnection, BrokerTarget, ConnectionEvent};
 use super::url::BrokerUrl;
-use super::{BIRTH, DriverInput, Event, LARGE, Message, packet, size};
+use super::{
+    BIRTH_MESSAGE, DriverInput, IncomingMessage, LARGE_MESSAGE_BYTES, LinkEvent, message_size, publish_packet,
+};
 use crate::clock;
-use crate::limits::Limits;
+use crate::limits::LimitCounters;
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -29,20 +31,25 @@ const LOG_INTERVAL: Duration = Duration::from_secs(60);
 const ECHOES_MAX: usize = 4096;
 
 /// Keeps a connection to the broker open, and reconnects after every failure. Never returns.
-pub(crate) async fn run<I: DriverInput>(url: BrokerUrl, client_id: String, driver: mpsc::Sender<I>, limits: Limits) {
+pub(crate) async fn run<I: DriverInput>(
+    url: BrokerUrl,
+    client_id: String,
+    driver: mpsc::Sender<I>,
+    limits: LimitCounters,
+) {
     let mut logged_at: Option<Instant> = None;
     loop {
-        let error = match Connection::open(&Target::new(&url, &client_id)).await {
+        let error = match BrokerConnection::open(&BrokerTarget::new(&url, &client_id)).await {
             Ok(connection) => {
                 let opened_at = Instant::now();
-                let mut link = Link::new(connection, &driver, &limits);
+                let mut link = BrokerLink::new(connection, &driver, &limits);
                 info!("connected to the broker {url}");
                 let Err(error) = link.serve().await;
 
                 // The loss of a connection that lasted is a new failure, which is logged at once.
                 logged_at = logged_at.filter(|_| opened_at.elapsed() < RETRY_INTERVAL);
                 drop(link);
-                let _ = driver.send(I::from(Event::Disconnected)).await;
+                let _ = driver.send(I::from(LinkEvent::Disconnected)).await;
                 error
             }
             Err(error) => error,
@@ -57,48 +64,49 @@ pub(crate) async fn run<I: DriverInput>(url: BrokerUrl, client_id: String, drive
 }
 
 /// The state of one connection to the broker.
-struct Link<'a, I> {
-    connection: Connection,
+struct BrokerLink<'a, I> {
+    connection: BrokerConnection,
     driver: &'a mpsc::Sender<I>,
-    limits: &'a Limits,
+    limits: &'a LimitCounters,
     /// The published messages that the broker has not echoed back yet. Echoes must be ignored: if a device used one
     /// topic for commands and state, the echo of a command would confirm that command.
-    echoes: VecDeque<Box<Publish>>,
+    pending_echoes: VecDeque<Box<Publish>>,
     /// True until the first echo or the first ping.
-    awaits_echo: bool,
+    awaits_first_echo: bool,
 }
 
-impl<'a, I: DriverInput> Link<'a, I> {
-    fn new(connection: Connection, driver: &'a mpsc::Sender<I>, limits: &'a Limits) -> Self {
+impl<'a, I: DriverInput> BrokerLink<'a, I> {
+    fn new(connection: BrokerConnection, driver: &'a mpsc::Sender<I>, limits: &'a LimitCounters) -> Self {
         Self {
             connection,
             driver,
             limits,
-            echoes: VecDeque::new(),
-            awaits_echo: true,
+            pending_echoes: VecDeque::new(),
+            awaits_first_echo: true,
         }
     }
 
     /// Passes messages in both directions until the connection fails.
     async fn serve(&mut self) -> io::Result<Infallible> {
         // Ask devices to describe themselves. The message is not retained, because the broker outlives the module.
-        self.publish(packet(BIRTH.0, BIRTH.1.into(), false)).await?;
+        self.publish(publish_packet(BIRTH_MESSAGE.0, BIRTH_MESSAGE.1.into(), false))
+            .await?;
         let (sender, mut outbox) = mpsc::unbounded_channel();
-        self.tell(Event::Connected(sender)).await?;
+        self.send_event(LinkEvent::Connected(sender)).await?;
 
         loop {
             tokio::select! {
                 biased;
-                Some(Outgoing { message, retain, deadline }) = outbox.recv() => {
+                Some(OutgoingMessage { message, retain, deadline }) = outbox.recv() => {
                     if deadline.is_none_or(|deadline| clock::now().until(deadline) > 0) {
-                        self.publish(packet(&message.topic, message.payload.into(), retain)).await?;
+                        self.publish(publish_packet(&message.topic, message.payload.into(), retain)).await?;
                     }
                 }
                 incoming = self.connection.receive() => match incoming? {
-                    Incoming::Message(publish) => self.receive(publish).await?,
-                    Incoming::PingDue => self.ping().await?,
-                    Incoming::Oversized(size) => {
-                        self.limits.exceed("packet_size", format_args!("dropped a message over 4 MiB: {size} bytes"));
+                    ConnectionEvent::Message(publish) => self.on_message(publish).await?,
+                    ConnectionEvent::PingDue => self.ping().await?,
+                    ConnectionEvent::Oversized(size) => {
+                        self.limits.count_excess("packet_size", format_args!("dropped a message over 4 MiB: {size} bytes"));
                     }
                 },
             }
@@ -107,45 +115,47 @@ impl<'a, I: DriverInput> Link<'a, I> {
 
     async fn ping(&mut self) -> io::Result<()> {
         // Mosquitto accepts a subscription or a message that its rules forbid, and then delivers nothing.
-        if std::mem::take(&mut self.awaits_echo) {
+        if std::mem::take(&mut self.awaits_first_echo) {
             warn!("the broker has not returned the module's own message: allow its user to read and write all topics");
         }
         self.connection.ping().await
     }
 
     async fn publish(&mut self, publish: Box<Publish>) -> io::Result<()> {
-        if self.echoes.len() == ECHOES_MAX {
-            self.echoes.pop_front();
+        if self.pending_echoes.len() == ECHOES_MAX {
+            self.pending_echoes.pop_front();
         }
-        self.echoes.push_back(publish.clone());
+        self.pending_echoes.push_back(publish.clone());
         self.connection.publish(publish).await
     }
 
-    async fn receive(&mut self, publish: Box<Publish>) -> io::Result<()> {
+    async fn on_message(&mut self, publish: Box<Publish>) -> io::Result<()> {
         // MQTT 3.1.1 sets the retain flag only on stored messages that are sent because of a new subscription.
         let fresh = !publish.retain;
         let is_echo = |sent: &Publish| fresh && sent.topic == publish.topic && sent.payload == publish.payload;
 
-        if let Some(index) = self.echoes.iter().position(|sent| is_echo(sent)) {
+        if let Some(index) = self.pending_echoes.iter().position(|sent| is_echo(sent)) {
             // The broker keeps messages in order, so it has dropped any earlier ones that are still awaited.
-            self.echoes.drain(..=index);
+            self.pending_echoes.drain(..=index);
             // The first echo follows the retained messages of the new subscription, so it marks their end.
-            if std::mem::take(&mut self.awaits_echo) {
-                self.tell(Event::Replayed).await?;
+            if std::mem::take(&mut self.awaits_first_echo) {
+                self.send_event(LinkEvent::Replayed).await?;
             }
             return Ok(());
         }
 
         // Waiting until a large message is committed bounds the memory of the driver's queue.
-        let (committed, done) = (size(&publish) >= LARGE).then(oneshot::channel).unzip();
-        let message = Message {
+        let (committed, done) = (message_size(&publish) >= LARGE_MESSAGE_BYTES)
+            .then(oneshot::channel)
+            .unzip();
+        let message = IncomingMessage {
             publish,
-            fresh,
+            is_fresh: fresh,
             arrival: clock::now(),
             retained: None,
-            committed,
+            commit_signal: committed,
         };
-        self.tell(Event::Message(message)).await?;
+        self.send_event(LinkEvent::Message(message)).await?;
         if let Some(done) = done {
             let _ = done.await;
         }
@@ -153,7 +163,7 @@ impl<'a, I: DriverInput> Link<'a, I> {
     }
 
     /// Sends an event to the driver.
-    async fn tell(&mut self, event: Event) -> io::Result<()> {
+    async fn send_event(&mut self, event: LinkEvent) -> io::Result<()> {
         self.driver
             .send(I::from(event))
             .await

@@ -1,7 +1,7 @@
 //! The MQTT link between a module (the process in a household) and its devices: either the embedded broker, or a
 //! connection to an existing broker.
 //!
-//! Both kinds of link send the same `Event`s to the *driver*, the thread that owns the home's state and database.
+//! Both kinds of link send the same `LinkEvent`s to the *driver*, the thread that owns the home's state and database.
 
 pub(crate) mod connection;
 pub(crate) mod embedded;
@@ -11,31 +11,31 @@ mod retained;
 pub(crate) mod url;
 
 use bytes::Bytes;
-use home_core::house::Outgoing;
+use home_core::house::OutgoingMessage;
 use home_core::model::Now;
 use rmqtt::codec::types::{Publish, QoS};
 use tokio::sync::{mpsc, oneshot};
 
-pub(crate) use properties::Properties;
-pub(crate) use retained::Kept;
+pub(crate) use properties::RetainedProperties;
+pub(crate) use retained::RetainedMessage;
 
 /// The maximum size of an MQTT packet, in bytes.
-const PACKET_MAX: u32 = 4 << 20;
+const PACKET_BYTES_MAX: u32 = 4 << 20;
 
 /// The size in bytes from which a message's sender waits until the driver has committed the message. This bounds the
 /// memory of the driver's queue.
-const LARGE: usize = 16 << 10;
+const LARGE_MESSAGE_BYTES: usize = 16 << 10;
 
 /// The topic and payload of Home Assistant's birth message. Devices that follow its convention describe themselves
 /// again when they see it.
-const BIRTH: (&str, &str) = ("homeassistant/status", "online");
+const BIRTH_MESSAGE: (&str, &str) = ("homeassistant/status", "online");
 
 /// A notification from a link to the driver.
-pub(crate) enum Event {
-    Message(Message),
+pub(crate) enum LinkEvent {
+    Message(IncomingMessage),
     /// The link has a new connection. The driver publishes through this queue, which starts empty and belongs to that
     /// connection alone.
-    Connected(mpsc::UnboundedSender<Outgoing>),
+    Connected(mpsc::UnboundedSender<OutgoingMessage>),
     /// An existing broker has sent the retained messages for a new connection.
     Replayed,
     Disconnected,
@@ -48,24 +48,24 @@ pub(crate) enum Event {
 }
 
 /// An item of the driver's queue, which holds other inputs besides the events of a link.
-pub(crate) trait DriverInput: From<Event> + Send + 'static {}
+pub(crate) trait DriverInput: From<LinkEvent> + Send + 'static {}
 
-impl<I: From<Event> + Send + 'static> DriverInput for I {}
+impl<I: From<LinkEvent> + Send + 'static> DriverInput for I {}
 
 /// A message from a device.
-pub(crate) struct Message {
+pub(crate) struct IncomingMessage {
     pub(crate) publish: Box<Publish>,
     /// False for a replay, such as a retained message that an existing broker sends for a new subscription.
-    pub(crate) fresh: bool,
+    pub(crate) is_fresh: bool,
     pub(crate) arrival: Now,
     /// The new retained message of the topic, which the driver saves in the database.
-    pub(crate) retained: Option<Kept>,
+    pub(crate) retained: Option<RetainedMessage>,
     /// The channel on which the driver signals that the message's effects are committed, if the link waits for that.
-    pub(crate) committed: Option<oneshot::Sender<()>>,
+    pub(crate) commit_signal: Option<oneshot::Sender<()>>,
 }
 
 /// Returns a message with QoS 0.
-pub(crate) fn packet(topic: &str, payload: Bytes, retain: bool) -> Box<Publish> {
+pub(crate) fn publish_packet(topic: &str, payload: Bytes, retain: bool) -> Box<Publish> {
     Box::new(Publish {
         dup: false,
         retain,
@@ -78,7 +78,7 @@ pub(crate) fn packet(topic: &str, payload: Bytes, retain: bool) -> Box<Publish> 
 }
 
 /// Returns the size of a message's topic, payload and properties, in bytes.
-fn size(publish: &Publish) -> usize {
+fn message_size(publish: &Publish) -> usize {
     let properties_size = publish.properties.as_ref().map_or(0, |properties| {
         let texts = [properties.content_type.as_deref(), properties.response_topic.as_deref()]
             .into_iter()

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 /// The properties of a retained message. The database stores them as JSON.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Properties {
+pub(crate) struct RetainedProperties {
     pub(super) expires_at: Option<i64>,
     is_utf8: bool,
     content_type: Option<String>,
@@ -16,9 +16,9 @@ pub(crate) struct Properties {
     user: Vec<(String, String)>,
 }
 
-impl Properties {
+impl RetainedProperties {
     /// Returns the properties to keep of a message that arrives at `now`, or `None` if it has none.
-    pub(super) fn of(sent: &PublishProperties, now: i64) -> Option<Self> {
+    pub(super) fn from_publish(sent: &PublishProperties, now: i64) -> Option<Self> {
         let kept = Self {
             expires_at: sent
                 .message_expiry_interval
@@ -37,7 +37,7 @@ impl Properties {
     }
 
     /// Returns the properties to send to a subscriber at `now`, with the remaining lifetime as the expiry interval.
-    pub(super) fn at(&self, now: i64) -> PublishProperties {
+    pub(super) fn for_subscriber(&self, now: i64) -> PublishProperties {
         let seconds_left = |end: i64| NonZeroU32::new(u32::try_from((end - now + 999) / 1000).unwrap_or(u32::MAX));
         PublishProperties {
             message_expiry_interval: self.expires_at.and_then(seconds_left),

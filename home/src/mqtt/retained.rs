@@ -8,22 +8,22 @@ use std::sync::Arc;
 use bytes::Bytes;
 use rmqtt::topic::Topic;
 
-use super::Properties;
+use super::RetainedProperties;
 
 /// The maximum number of retained messages.
-pub(super) const COUNT_MAX: usize = 20_000;
+pub(super) const RETAINED_COUNT_MAX: usize = 20_000;
 
 /// The maximum total size of all topics, payloads and properties, in bytes.
-const SIZE_MAX: usize = 64 << 20;
+const RETAINED_BYTES_MAX: usize = 64 << 20;
 
 /// A retained message. An empty payload means that the topic has no retained message.
 #[derive(Clone, Default)]
-pub(crate) struct Kept {
+pub(crate) struct RetainedMessage {
     pub(crate) payload: Bytes,
-    pub(crate) properties: Option<Arc<Properties>>,
+    pub(crate) properties: Option<Arc<RetainedProperties>>,
 }
 
-impl Kept {
+impl RetainedMessage {
     /// Returns a message without properties.
     pub(super) fn plain(payload: impl Into<Bytes>) -> Self {
         Self { payload: payload.into(), properties: None }
@@ -33,7 +33,7 @@ impl Kept {
         topic.len() + self.payload.len() + self.properties.as_ref().map_or(0, |it| it.size())
     }
 
-    /// Returns the message's entry for `Retained::expiries`, or `None` if it never expires.
+    /// Returns the message's entry for `RetainedStore::expiries`, or `None` if it never expires.
     fn expiry(&self, topic: &str) -> Option<(i64, String)> {
         Some((self.properties.as_ref()?.expires_at?, topic.to_owned()))
     }
@@ -41,19 +41,19 @@ impl Kept {
 
 /// The retained messages, by topic.
 #[derive(Default)]
-pub(super) struct Retained {
-    messages: BTreeMap<String, Kept>,
+pub(super) struct RetainedStore {
+    messages: BTreeMap<String, RetainedMessage>,
     /// The expiry time and topic of each message that expires, earliest first.
     expiries: BTreeSet<(i64, String)>,
-    size: usize,
+    total_bytes: usize,
 }
 
-impl Retained {
+impl RetainedStore {
     /// Replaces the message of a topic; an empty payload deletes it. Returns whether the new message is within the
     /// limits. If it is not, the topic is left without a message, because the old one is out of date.
-    pub(super) fn set(&mut self, topic: &str, message: Kept) -> bool {
+    pub(super) fn set(&mut self, topic: &str, message: RetainedMessage) -> bool {
         if let Some(old) = self.messages.remove(topic) {
-            self.size -= old.size(topic);
+            self.total_bytes -= old.size(topic);
             if let Some(expiry) = old.expiry(topic) {
                 self.expiries.remove(&expiry);
             }
@@ -63,10 +63,10 @@ impl Retained {
             return true;
         }
 
-        let size = self.size + message.size(topic);
-        let fits = size <= SIZE_MAX && self.messages.len() < COUNT_MAX;
+        let size = self.total_bytes + message.size(topic);
+        let fits = size <= RETAINED_BYTES_MAX && self.messages.len() < RETAINED_COUNT_MAX;
         if fits {
-            self.size = size;
+            self.total_bytes = size;
             self.expiries.extend(message.expiry(topic));
             self.messages.insert(topic.to_owned(), message);
         }
@@ -75,7 +75,7 @@ impl Retained {
 
     pub(super) fn expire(&mut self, now: i64) {
         while let Some((_, topic)) = self.expiries.first().filter(|(end, _)| *end <= now).cloned() {
-            self.set(&topic, Kept::default());
+            self.set(&topic, RetainedMessage::default());
         }
     }
 
@@ -84,7 +84,7 @@ impl Retained {
     }
 
     /// Returns the messages that match a topic filter.
-    pub(super) fn matching(&self, filter: &str) -> Vec<(&str, &Kept)> {
+    pub(super) fn matching(&self, filter: &str) -> Vec<(&str, &RetainedMessage)> {
         let Ok(parsed) = filter.parse::<Topic>() else {
             return Vec::new();
         };
@@ -114,9 +114,9 @@ mod tests {
 
     #[test]
     fn filters_match_as_mqtt_says() {
-        let mut retained = Retained::default();
+        let mut retained = RetainedStore::default();
         for topic in ["a", "a/b", "a/b/c", "ab", "/a", "$SYS/a", "a//c"] {
-            assert!(retained.set(topic, Kept::plain("x")));
+            assert!(retained.set(topic, RetainedMessage::plain("x")));
         }
 
         for (filter, expected) in [
@@ -135,13 +135,13 @@ mod tests {
 
     #[test]
     fn a_message_beyond_a_limit_is_not_kept_and_removes_the_old_one() {
-        let mut retained = Retained::default();
-        assert!((0..COUNT_MAX).all(|n| retained.set(&n.to_string(), Kept::plain("x"))));
+        let mut retained = RetainedStore::default();
+        assert!((0..RETAINED_COUNT_MAX).all(|n| retained.set(&n.to_string(), RetainedMessage::plain("x"))));
 
-        assert!(!retained.set("more", Kept::plain("x")));
-        assert!(retained.set("7", Kept::plain("y")));
-        assert!(!retained.set("7", Kept::plain(vec![0; SIZE_MAX])));
+        assert!(!retained.set("more", RetainedMessage::plain("x")));
+        assert!(retained.set("7", RetainedMessage::plain("y")));
+        assert!(!retained.set("7", RetainedMessage::plain(vec![0; RETAINED_BYTES_MAX])));
         assert!(retained.matching("7").is_empty());
-        assert!(retained.set("more", Kept::plain("x")));
+        assert!(retained.set("more", RetainedMessage::plain("x")));
     }
 }

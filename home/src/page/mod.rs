@@ -80,7 +80,7 @@ const OPERATOR_FILES: &[PageFile] = &[
 ];
 
 /// Returns the routes of the operator's page, which a provider serves beside [`FILES`].
-pub(crate) fn operator() -> Router {
+pub(crate) fn operator_router() -> Router {
     let routes = page_routes::<()>(OPERATOR_FILES).filter(|(path, _)| path.starts_with("/operator"));
     routes.fold(Router::new(), |router, (path, route)| router.route(path, route))
 }

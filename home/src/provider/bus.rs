@@ -19,15 +19,15 @@ use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use super::unavailable;
-use crate::limits::Limits;
+use super::report_unavailable;
+use crate::limits::LimitCounters;
 use crate::mutex::lock;
 use crate::problem::Problem;
 use crate::uplink::question::Answer;
 use crate::uplink::{decode, encode};
 
 /// The maximum number of requests that one subscriber handles at a time.
-const REQUESTS_MAX: usize = 64;
+const CONCURRENT_REQUESTS_MAX: usize = 64;
 
 /// The time for which a failure response on NATS is held back, so that a success from another site arrives first. It
 /// also limits the waits for publishing and flushing.
@@ -35,7 +35,7 @@ const FAILURE_DELAY: Duration = Duration::from_millis(500);
 
 /// The header that identifies the provider of a message. It is needed because providers on one NATS use the same
 /// subjects.
-const MARK: &str = "Hearsay-Provider";
+const MARK_HEADER: &str = "Hearsay-Provider";
 
 /// The kind of a message, which is the second word of its NATS subject `hearsay.SUBJECT.HOME`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -57,7 +57,7 @@ pub(super) enum Subject {
 }
 
 impl Subject {
-    fn of(self, home: &str) -> String {
+    fn for_home(self, home: &str) -> String {
         format!("hearsay.{}.{home}", format!("{self:?}").to_lowercase())
     }
 
@@ -86,7 +86,7 @@ impl Subject {
 
 /// Notifies event streams that a home has changed, so that they read its state again.
 #[derive(Default, Serialize, Deserialize)]
-pub(super) struct Changed {
+pub(super) struct ChangeNotice {
     /// The commands that have a new state.
     pub(super) commands: Vec<Command>,
     /// True if the home has been deleted.
@@ -98,24 +98,24 @@ pub(super) struct Changed {
 
 /// Asks for the deletion of a home's history.
 #[derive(Serialize, Deserialize)]
-pub(super) struct Erase {
+pub(super) struct EraseRequest {
     pub(super) id: String,
     pub(super) region: String,
 }
 
 /// Asks a site to delete a home's values from its cache.
 #[derive(Serialize, Deserialize)]
-pub(super) struct Forget {
+pub(super) struct ForgetRequest {
     pub(super) home: String,
 }
 
 /// Asks whether any collector is running.
 #[derive(Serialize, Deserialize)]
-pub(super) struct Probe {}
+pub(super) struct ProbeRequest {}
 
 /// The response to a request.
 #[derive(Default, Serialize, Deserialize)]
-struct Response {
+struct BusResponse {
     /// The reason why the request failed. The request should then be repeated.
     failure: Option<String>,
     /// The reason why a part of the request was refused for good.
@@ -123,40 +123,40 @@ struct Response {
 }
 
 /// A message received from the bus.
-pub(super) struct Message {
+pub(super) struct BusMessage {
     pub(super) home: String,
     pub(super) payload: Bytes,
-    reply: Option<Reply>,
+    reply: Option<ReplyRoute>,
 }
 
 /// The way to respond to a request.
-enum Reply {
+enum ReplyRoute {
     Channel(oneshot::Sender<Bytes>),
     Nats(Box<Client>, async_nats::Subject, HeaderMap),
 }
 
 pub(super) enum Bus {
     /// The bus within one process, with the queue of each subscriber.
-    Channels(Mutex<Vec<(Subject, mpsc::Sender<Message>)>>),
+    Channels(Mutex<Vec<(Subject, mpsc::Sender<BusMessage>)>>),
     /// The NATS client, the counters of limits, the last reason why the client is not connected, and the provider's id.
-    Nats(Client, Limits, Arc<Mutex<String>>, OnceLock<String>),
+    Nats(Client, LimitCounters, Arc<Mutex<String>>, OnceLock<String>),
 }
 
 impl Bus {
     /// Returns a bus on NATS. It connects in the background, and reconnects after each loss.
-    pub(super) async fn nats(url: &str, limits: Limits) -> Result<Self, String> {
+    pub(super) async fn nats(url: &str, limits: LimitCounters) -> Result<Self, String> {
         let (client, last_error) = super::nats::connect(url, &limits).await?;
         Ok(Self::Nats(client, limits, last_error, OnceLock::new()))
     }
 
     /// Sets the provider's id. This must precede any message or subscription.
-    pub(super) fn identify(&self, provider: String) {
+    pub(super) fn set_provider_id(&self, provider: String) {
         if let Self::Nats(.., id) = self {
             id.get_or_init(|| provider);
         }
     }
 
-    fn id(&self) -> &str {
+    fn provider_id(&self) -> &str {
         if let Self::Nats(.., id) = self {
             id.get().map_or("", String::as_str)
         } else {
@@ -176,16 +176,16 @@ impl Bus {
     }
 
     /// Fails while NATS is not connected.
-    pub(super) fn check(&self) -> Result<(), Problem> {
+    pub(super) fn check_connected(&self) -> Result<(), Problem> {
         match self {
-            Self::Nats(_, _, last_error, _) if !self.is_connected() => Err(self.failure(lock(last_error))),
+            Self::Nats(_, _, last_error, _) if !self.is_connected() => Err(self.report_failure(lock(last_error))),
             _ => Ok(()),
         }
     }
 
-    fn failure(&self, reason: impl std::fmt::Display) -> Problem {
+    fn report_failure(&self, reason: impl std::fmt::Display) -> Problem {
         match self {
-            Self::Nats(_, limits, ..) => unavailable(limits, "bus", "the message bus (NATS)", reason),
+            Self::Nats(_, limits, ..) => report_unavailable(limits, "bus", "the message bus (NATS)", reason),
             Self::Channels(_) => Problem::new(503, "stopping", reason),
         }
     }
@@ -199,9 +199,9 @@ impl Bus {
         subject: Subject,
         group: Option<String>,
         stop: impl Future<Output = ()> + Send + 'static,
-    ) -> Result<BoxStream<'static, Message>, Problem> {
+    ) -> Result<BoxStream<'static, BusMessage>, Problem> {
         let (client, limits, id) = match self {
-            Self::Nats(client, limits, ..) => (client.clone(), limits.clone(), self.id().to_owned()),
+            Self::Nats(client, limits, ..) => (client.clone(), limits.clone(), self.provider_id().to_owned()),
             Self::Channels(subscribers) => {
                 let (sender, mut messages) = mpsc::channel(1024);
                 lock(subscribers).push((subject, sender));
@@ -217,48 +217,56 @@ impl Bus {
         };
 
         let messages = match group {
-            Some(group) => client.queue_subscribe(subject.of("*"), format!("{group}-{id}")).await,
-            None => client.subscribe(subject.of("*")).await,
+            Some(group) => {
+                client
+                    .queue_subscribe(subject.for_home("*"), format!("{group}-{id}"))
+                    .await
+            }
+            None => client.subscribe(subject.for_home("*")).await,
         };
 
         let accept = move |message: async_nats::Message| {
-            if let Some(other) = sender(&message).filter(|other| *other != id) {
+            if let Some(other) = sending_provider(&message).filter(|other| *other != id) {
                 let remedy = "give each provider a NATS account of its own, or check --database";
-                limits.exceed(
+                limits.count_excess(
                     "other_provider",
                     format_args!("ignored a message of another provider ({other:.32}) on NATS: {remedy}"),
                 );
                 return None;
             }
 
-            Some(Message {
+            Some(BusMessage {
                 home: message.subject.rsplit('.').next().unwrap_or_default().to_owned(),
                 payload: message.payload,
                 reply: message
                     .reply
-                    .map(|subject| Reply::Nats(Box::new(client.clone()), subject, mark(&id))),
+                    .map(|subject| ReplyRoute::Nats(Box::new(client.clone()), subject, mark_headers(&id))),
             })
         };
 
-        let messages = drain_after(messages.map_err(|error| self.failure(error))?, stop);
+        let messages = drain_after(messages.map_err(|error| self.report_failure(error))?, stop);
         Ok(messages.map(accept).filter_map(std::future::ready).boxed())
     }
 
     /// Sends a message that may be lost.
     pub(super) async fn publish(&self, subject: Subject, home: &str, message: &(impl Serialize + Sync)) {
         match self {
-            Self::Channels(_) => self.deliver(subject, home, encode(message), None).await,
+            Self::Channels(_) => self.deliver_locally(subject, home, encode(message), None).await,
             // Drop the message while disconnected, because the client would keep it until the next connection.
-            Self::Nats(..) if self.check().is_err() => {}
+            Self::Nats(..) if self.check_connected().is_err() => {}
             Self::Nats(client, ..) => {
-                let sent = client.publish_with_headers(subject.of(home), mark(self.id()), encode(message));
+                let sent = client.publish_with_headers(
+                    subject.for_home(home),
+                    mark_headers(self.provider_id()),
+                    encode(message),
+                );
                 let _ = timeout(FAILURE_DELAY, sent).await;
             }
         }
     }
 
     /// Passes a message to its subscriber within this process. Does nothing on NATS.
-    async fn deliver(&self, subject: Subject, home: &str, payload: Bytes, reply: Option<Reply>) {
+    async fn deliver_locally(&self, subject: Subject, home: &str, payload: Bytes, reply: Option<ReplyRoute>) {
         let Self::Channels(subscribers) = self else { return };
         // A process has each role only once, so a subject has at most one subscriber.
         let subscriber = lock(subscribers)
@@ -266,7 +274,9 @@ impl Bus {
             .find(|(subscribed, _)| *subscribed == subject)
             .map(|(_, sender)| sender.clone());
         if let Some(subscriber) = subscriber {
-            let _ = subscriber.send(Message { home: home.to_owned(), payload, reply }).await;
+            let _ = subscriber
+                .send(BusMessage { home: home.to_owned(), payload, reply })
+                .await;
         }
     }
 
@@ -277,40 +287,47 @@ impl Bus {
         home: &str,
         message: &(impl Serialize + Sync),
     ) -> Result<Option<String>, Problem> {
-        self.exchange(subject, home, message).await.map(|(refusal, _)| refusal)
+        self.request_with_origin(subject, home, message)
+            .await
+            .map(|(refusal, _)| refusal)
     }
 
     /// Returns whether a collector of release 0.1.2 responds to a probe. It is recognised by its response having no
     /// mark.
     pub(super) async fn has_old_collector(&self, home: &str) -> Result<bool, Problem> {
         let Self::Nats(client, ..) = self else { return Ok(false) };
-        self.check()?;
+        self.check_connected()?;
 
         let inbox = client.new_inbox();
-        let subject = Subject::Probe.of(home);
+        let subject = Subject::Probe.for_home(home);
         let responses = client
             .subscribe(inbox.clone())
             .await
-            .map_err(|error| self.failure(error))?;
+            .map_err(|error| self.report_failure(error))?;
         let sent = client
-            .publish_with_reply_and_headers(subject, inbox, mark(self.id()), encode(&Probe {}))
+            .publish_with_reply_and_headers(
+                subject,
+                inbox,
+                mark_headers(self.provider_id()),
+                encode(&ProbeRequest {}),
+            )
             .await;
-        sent.map_err(|error| self.failure(error))?;
+        sent.map_err(|error| self.report_failure(error))?;
 
         let is_old = |response: async_nats::Message| {
-            std::future::ready(response.status.is_none() && sender(&response).is_none())
+            std::future::ready(response.status.is_none() && sending_provider(&response).is_none())
         };
         Ok(responses.take_until(sleep(FAILURE_DELAY)).any(is_old).await)
     }
 
     /// Like [`Self::request`], and also returns whether the response is known to come from this provider.
-    pub(super) async fn exchange(
+    pub(super) async fn request_with_origin(
         &self,
         subject: Subject,
         home: &str,
         message: &(impl Serialize + Sync),
     ) -> Result<(Option<String>, bool), Problem> {
-        self.check()?;
+        self.check_connected()?;
         let (role, response_timeout) = subject.responder();
         let role_problem =
             |state: &str| Problem::new(503, "part unavailable", format!("{role} {state}: try again later"));
@@ -318,7 +335,7 @@ impl Bus {
         let exchange = async {
             let Self::Nats(client, limits, ..) = self else {
                 let (sender, response) = oneshot::channel();
-                self.deliver(subject, home, encode(message), Some(Reply::Channel(sender)))
+                self.deliver_locally(subject, home, encode(message), Some(ReplyRoute::Channel(sender)))
                     .await;
                 return response
                     .await
@@ -329,25 +346,32 @@ impl Bus {
             let request = || {
                 Request::new()
                     .timeout(None)
-                    .headers(mark(self.id()))
+                    .headers(mark_headers(self.provider_id()))
                     .payload(encode(message))
             };
-            super::nats::hedge(subject.hedging(), || client.send_request(subject.of(home), request()))
-                .await
-                .map(|response| (sender(&response) == Some(self.id()), response.payload))
-                .map_err(|error| match error.kind() {
-                    RequestErrorKind::NoResponders => {
-                        limits.exceed("replicas", format_args!("{role} is not running, or has another --nats"));
-                        role_problem("is not running")
-                    }
-                    _ => self.failure(error),
-                })
+            super::nats::hedge(subject.hedging(), || {
+                client.send_request(subject.for_home(home), request())
+            })
+            .await
+            .map(|response| {
+                (
+                    sending_provider(&response) == Some(self.provider_id()),
+                    response.payload,
+                )
+            })
+            .map_err(|error| match error.kind() {
+                RequestErrorKind::NoResponders => {
+                    limits.count_excess("replicas", format_args!("{role} is not running, or has another --nats"));
+                    role_problem("is not running")
+                }
+                _ => self.report_failure(error),
+            })
         };
 
         let (is_ours, payload) = timeout(response_timeout, exchange)
             .await
             .map_err(|_| role_problem("does not respond"))??;
-        let Response { failure, refusal } = decode(&payload).map_err(|error| self.failure(error))?;
+        let BusResponse { failure, refusal } = decode(&payload).map_err(|error| self.report_failure(error))?;
         match failure {
             Some(detail) => Err(Problem::new(503, "part unavailable", detail)),
             None => Ok((refusal, is_ours)),
@@ -372,27 +396,27 @@ fn drain_after(subscriber: Subscriber, stop: impl Future<Output = ()>) -> impl S
 }
 
 /// Returns the headers that mark a message as sent by the provider `id`.
-fn mark(id: &str) -> HeaderMap {
+fn mark_headers(id: &str) -> HeaderMap {
     let mut headers = HeaderMap::new();
-    headers.insert(MARK, id);
+    headers.insert(MARK_HEADER, id);
     headers
 }
 
 /// Returns the id of the provider that sent a message, or `None` if the message has no mark.
-fn sender(message: &async_nats::Message) -> Option<&str> {
-    Some(message.headers.as_ref()?.get(MARK)?.as_str())
+fn sending_provider(message: &async_nats::Message) -> Option<&str> {
+    Some(message.headers.as_ref()?.get(MARK_HEADER)?.as_str())
 }
 
 /// Responds to `requests` until the stream ends, and then waits for those in progress. `handle` gets the home's name
 /// and the decoded message.
-pub(super) async fn serve<T, F>(mut requests: BoxStream<'static, Message>, handle: impl Fn(String, T) -> F)
+pub(super) async fn serve<T, F>(mut requests: BoxStream<'static, BusMessage>, handle: impl Fn(String, T) -> F)
 where
     T: DeserializeOwned,
     F: Future<Output = Result<Option<String>, Problem>> + Send + 'static,
 {
-    let permits = Arc::new(Semaphore::new(REQUESTS_MAX));
+    let permits = Arc::new(Semaphore::new(CONCURRENT_REQUESTS_MAX));
     let mut tasks = JoinSet::new();
-    while let Some(Message { home, payload, reply }) = requests.next().await {
+    while let Some(BusMessage { home, payload, reply }) = requests.next().await {
         let permit = Arc::clone(&permits).acquire_owned().await;
         let work = decode(&payload).map(|message| handle(home, message));
 
@@ -406,12 +430,12 @@ where
             drop(permit);
 
             let response = match result {
-                Ok(refusal) => Response { failure: None, refusal },
-                Err(failure) => Response { failure: Some(failure), refusal: None },
+                Ok(refusal) => BusResponse { failure: None, refusal },
+                Err(failure) => BusResponse { failure: Some(failure), refusal: None },
             };
             match reply {
-                Some(Reply::Channel(sender)) => drop(sender.send(encode(&response))),
-                Some(Reply::Nats(client, subject, headers)) => {
+                Some(ReplyRoute::Channel(sender)) => drop(sender.send(encode(&response))),
+                Some(ReplyRoute::Nats(client, subject, headers)) => {
                     if response.failure.is_some() {
                         sleep(FAILURE_DELAY).await;
                     }
@@ -430,10 +454,13 @@ async fn only_marks_of_other_providers_are_ignored() {
     use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 
     let server = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let bus = Bus::nats(&format!("nats://{}", server.local_addr().unwrap()), Limits::new(&[]))
-        .await
-        .unwrap();
-    bus.identify("ours".to_owned());
+    let bus = Bus::nats(
+        &format!("nats://{}", server.local_addr().unwrap()),
+        LimitCounters::new(&[]),
+    )
+    .await
+    .unwrap();
+    bus.set_provider_id("ours".to_owned());
     let messages = bus
         .subscribe(Subject::Down, Some("group".to_owned()), std::future::pending())
         .await
@@ -457,7 +484,7 @@ async fn only_marks_of_other_providers_are_ignored() {
     assert_eq!(expect("SUB").await, "SUB hearsay.down.* group-ours 1");
 
     for id in ["theirs", "ours"] {
-        let headers = format!("NATS/1.0\r\n{MARK}: {id}\r\n\r\n");
+        let headers = format!("NATS/1.0\r\n{MARK_HEADER}: {id}\r\n\r\n");
         let message = format!("HMSG hearsay.down.{id} 1 {0} {0}\r\n{headers}\r\n", headers.len());
         writer.write_all(message.as_bytes()).await.unwrap();
     }
@@ -470,6 +497,6 @@ async fn only_marks_of_other_providers_are_ignored() {
         ["ours", "unmarked"]
     );
 
-    bus.publish(Subject::Probe, "a", &Probe {}).await;
-    assert_eq!(expect(MARK).await, format!("{MARK}: ours"));
+    bus.publish(Subject::Probe, "a", &ProbeRequest {}).await;
+    assert_eq!(expect(MARK_HEADER).await, format!("{MARK_HEADER}: ours"));
 }

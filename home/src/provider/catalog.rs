@@ -1,33 +1,33 @@
 //! The provider's catalogue of a home: the descriptions of its points (the values of its devices), as its module has
 //! reported them.
 //!
-//! A module sends changes in numbered *live messages*, and a `Marker` detects repeats and gaps among them. This file
-//! does no IO.
+//! A module sends changes in numbered *live messages*, and a `LiveMarker` detects repeats and gaps among them. This
+//! file does no IO.
 
 use std::collections::{BTreeMap, HashMap};
 
 use home_core::model;
-use home_core::model::point::{Description, Sample};
-use home_core::model::rule::Points;
+use home_core::model::point::{Description, PointSample};
+use home_core::model::rule::PointDescriptions;
 use home_core::model::settings::{Key, Settings};
-use home_core::model::view::Device;
+use home_core::model::view::DeviceView;
 use home_core::model::{check_text, no_device, no_point};
 use serde::{Deserialize, Serialize};
 
-use crate::uplink::Live;
+use crate::uplink::LiveMessage;
 
 /// Identifies the last live message that has been applied to a copy of a home's state.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Marker {
+pub(super) struct LiveMarker {
     /// An id that differs at each start of the module.
-    pub(super) boot: String,
+    pub(super) boot_id: String,
     /// The message's sequence number since that start.
-    pub(super) n: i64,
+    pub(super) sequence: i64,
 }
 
 /// The position of a message relative to a marker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Place {
+pub(super) enum MessagePosition {
     /// The message has been applied already.
     Past,
     /// The message can be applied next.
@@ -36,20 +36,20 @@ pub(super) enum Place {
     Gap,
 }
 
-impl Marker {
-    pub(super) fn of(live: &Live) -> Self {
-        Self { boot: live.boot.clone(), n: live.n }
+impl LiveMarker {
+    pub(super) fn from_live(live: &LiveMessage) -> Self {
+        Self { boot_id: live.boot.clone(), sequence: live.n }
     }
 
     /// Returns the position of `live`. `previous` is the number of the message that must have been applied before it.
-    pub(super) fn place(&self, live: &Live, previous: i64) -> Place {
-        let is_same_boot = self.boot == live.boot;
-        if is_same_boot && self.n >= live.n {
-            Place::Past
-        } else if live.full || (is_same_boot && self.n == previous) {
-            Place::Next
+    pub(super) fn position_of(&self, live: &LiveMessage, previous: i64) -> MessagePosition {
+        let is_same_boot = self.boot_id == live.boot;
+        if is_same_boot && self.sequence >= live.n {
+            MessagePosition::Past
+        } else if live.full || (is_same_boot && self.sequence == previous) {
+            MessagePosition::Next
         } else {
-            Place::Gap
+            MessagePosition::Gap
         }
     }
 }
@@ -60,7 +60,7 @@ pub(super) struct Catalog(BTreeMap<String, BTreeMap<String, Description>>);
 
 impl Catalog {
     /// Applies the removed and described points of a live message. A full message replaces the whole catalogue.
-    pub(super) fn apply(&mut self, live: Live) {
+    pub(super) fn apply(&mut self, live: LiveMessage) {
         if live.full {
             self.0.clear();
         }
@@ -80,7 +80,7 @@ impl Catalog {
 
     /// Returns the devices that `key` may see, with the latest values in `samples`. A point without a sample is
     /// unavailable.
-    pub(super) fn devices(&self, samples: &[Sample], settings: &Settings, key: &Key, now: i64) -> Vec<Device> {
+    pub(super) fn devices(&self, samples: &[PointSample], settings: &Settings, key: &Key, now: i64) -> Vec<DeviceView> {
         let samples: HashMap<_, _> = samples.iter().map(|sample| ((&sample.0, &sample.1), sample)).collect();
 
         let device = |(id, points): (&String, &BTreeMap<String, Description>)| {
@@ -88,17 +88,17 @@ impl Catalog {
                 Some((.., value, at, available)) => (it, value.as_ref(), *at, *available),
                 None => (it, None, None, false),
             });
-            let device = Device::new(id, points.values().find_map(|it| it.device_name.as_ref()), settings);
+            let device = DeviceView::new(id, points.values().find_map(|it| it.device_name.as_ref()), settings);
             let device = device.with_points(&Vec::from_iter(states), settings, now);
             // Without any samples the cache is empty, which is no evidence that a device is dead.
-            Device { dead: device.dead && !samples.is_empty(), ..device }
+            DeviceView { dead: device.dead && !samples.is_empty(), ..device }
         };
 
-        self.0.iter().filter(|(id, _)| key.sees(id)).map(device).collect()
+        self.0.iter().filter(|(id, _)| key.can_see(id)).map(device).collect()
     }
 }
 
-impl Points for Catalog {
+impl PointDescriptions for Catalog {
     fn description(&self, device: &str, point: &str) -> Result<&Description, model::Error> {
         check_text("device", device)?;
         check_text("point", point)?;

@@ -13,7 +13,7 @@ use super::Role;
 use crate::error::Error;
 
 /// The tag of a process that is stopping.
-const DRAINING: &str = "draining";
+const DRAINING_TAG: &str = "draining";
 
 /// Another live process.
 #[derive(Clone)]
@@ -26,7 +26,7 @@ pub(super) struct Peer {
 }
 
 impl Peer {
-    pub(super) fn has(&self, role: Role) -> bool {
+    pub(super) fn has_role(&self, role: Role) -> bool {
         self.roles.split(',').any(|name| name == role.name())
     }
 }
@@ -65,12 +65,12 @@ pub(super) async fn announce_drain(agent: &Agent) -> Result<(), gossip_node::Err
         .find(|member| member.address == agent.address() && member.state == State::Alive);
 
     let mut tags = local_member.map(|member| member.tags).unwrap_or_default();
-    tags.insert(DRAINING.to_owned(), "1".to_owned());
+    tags.insert(DRAINING_TAG.to_owned(), "1".to_owned());
     agent.set_tags(tags).await
 }
 
 /// Keeps `peers` up to date with the other live processes, until the agent stops.
-pub(super) async fn follow(agent: Agent, mut events: Events, peers: watch::Sender<Vec<Peer>>) {
+pub(super) async fn track_peers(agent: Agent, mut events: Events, peers: watch::Sender<Vec<Peer>>) {
     while let Ok(members) = agent.members().await {
         let others = members
             .into_iter()
@@ -79,7 +79,7 @@ pub(super) async fn follow(agent: Agent, mut events: Events, peers: watch::Sende
             Some(Peer {
                 address: member.address,
                 site: member.tags.remove("site")?,
-                is_draining: member.tags.contains_key(DRAINING),
+                is_draining: member.tags.contains_key(DRAINING_TAG),
                 roles: member.tags.remove("roles")?,
             })
         };

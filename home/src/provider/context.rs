@@ -10,59 +10,59 @@ use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use home_core::model;
 use home_core::model::command::{Command, Order};
-use home_core::model::extended::LEVEL;
-use home_core::model::rule::Points;
+use home_core::model::extended::SETTINGS_LEVEL;
+use home_core::model::rule::PointDescriptions;
 use home_core::model::settings::{Key, Role, Settings};
 use home_core::model::status::Inquiry;
 use server_base::secret;
 
-use super::activity::Activity;
+use super::activity::ModuleActivity;
 use super::bus::Bus;
 use super::cache::Cache;
-use super::commander::Hub;
+use super::commander::NoticeHub;
 use super::database::{Database, Home};
 use super::drain::Drain;
-use super::health::Health;
-use super::place::Place;
-use super::registry::configure;
+use super::health::HealthState;
+use super::place::DataPlace;
+use super::registry::edit_settings;
 use super::secrets::OPERATOR_KEY;
-use super::series::{Shard, Store};
-use super::shares::{Company, Reserve, Streams};
-use crate::api::automation::Access;
+use super::series::{HistoryStore, Shard};
+use super::shares::{ActiveHomes, DiskReserve, StreamLimiter};
+use crate::api::automation::HomeAccess;
 use crate::api::{key_hash, web};
 use crate::clock;
-use crate::limits::Limits;
+use crate::limits::LimitCounters;
 use crate::problem::Problem;
 
-pub(super) struct Context {
+pub(super) struct ProviderContext {
     pub(super) site: String,
     pub(super) database: Database,
     pub(super) bus: Bus,
     /// Distributes notices of changes to event streams. It runs only in a process with the commander role.
-    pub(super) hub: Arc<Hub>,
+    pub(super) hub: Arc<NoticeHub>,
     pub(super) cache: Cache,
     /// The identity under which the cache is recorded for deletions, or `None` if the cache is in memory.
-    pub(super) cache_place: Option<Place>,
+    pub(super) cache_place: Option<DataPlace>,
     /// The history stores, by region.
     pub(super) shards: BTreeMap<String, Shard>,
     /// The history that remains in the database, if `--series` names another store for the default region.
-    pub(super) displaced: Option<Arc<dyn Store>>,
-    pub(super) limits: Limits,
-    pub(super) totals: Totals,
-    pub(super) activity: Activity,
-    pub(super) health: Health,
+    pub(super) displaced_store: Option<Arc<dyn HistoryStore>>,
+    pub(super) limits: LimitCounters,
+    pub(super) totals: ProcessTotals,
+    pub(super) activity: ModuleActivity,
+    pub(super) health: HealthState,
     pub(super) drain: Drain,
     /// The homes that have recently made requests. Heavy work for one home pauses while others are active.
-    pub(super) company: Company,
+    pub(super) active_homes: ActiveHomes,
     /// The guard that keeps a part of the database's space free of readings.
-    pub(super) reserve: Reserve,
+    pub(super) disk_reserve: DiskReserve,
     /// The limit on the event streams of this process.
-    pub(super) streams: Streams,
+    pub(super) stream_limit: StreamLimiter,
 }
 
 /// The metrics of a process.
 #[derive(Default)]
-pub(super) struct Totals {
+pub(super) struct ProcessTotals {
     pub(super) messages: AtomicU64,
     pub(super) readings: AtomicU64,
     pub(super) commands: AtomicU64,
@@ -75,26 +75,26 @@ pub(super) struct Totals {
 /// The holder of a valid key. The key determines the home, so requests do not name one.
 #[derive(Clone)]
 pub(super) struct Caller {
-    pub(super) context: Arc<Context>,
+    pub(super) context: Arc<ProviderContext>,
     pub(super) home: Home,
     pub(super) settings: Settings,
     pub(super) key: Key,
     /// The hash of the key's secret, with which the key is checked again later.
-    hash: String,
+    key_hash: String,
 }
 
-impl Context {
+impl ProviderContext {
     /// Returns the history store of `region`.
     pub(super) fn shard(&self, region: &str) -> Result<&Shard, Problem> {
         self.shards.get(region).ok_or_else(|| {
             let part = format!("the history of {region}");
-            super::unavailable(&self.limits, "database", &part, "--series does not name it")
+            super::report_unavailable(&self.limits, "database", &part, "--series does not name it")
         })
     }
 
     /// Authenticates a caller by the hash of its key. It reads the database each time, so that every process refuses a
     /// revoked key at once.
-    async fn admit(self: &Arc<Self>, hash: String) -> Result<Caller, Problem> {
+    async fn authenticate(self: &Arc<Self>, hash: String) -> Result<Caller, Problem> {
         let Some((home, settings)) = self.database.home_of_key(&hash).await? else {
             if self.is_operator(&hash).await? {
                 return Err(Problem::new(
@@ -106,14 +106,14 @@ impl Context {
             return Err(model::Error::UnknownKey.into());
         };
 
-        let key = settings.admit(&hash, clock::now().wall)?.clone();
+        let key = settings.authenticate(&hash, clock::now().wall)?.clone();
         home.check_active()?;
         Ok(Caller {
             context: Arc::clone(self),
             home,
             settings,
             key,
-            hash,
+            key_hash: hash,
         })
     }
 
@@ -123,14 +123,14 @@ impl Context {
     }
 
     /// Fails unless the request has the operator's key.
-    pub(super) async fn admit_operator(self: &Arc<Self>, parts: &Parts) -> Result<(), Problem> {
+    pub(super) async fn require_operator(self: &Arc<Self>, parts: &Parts) -> Result<(), Problem> {
         let hash = key_hash(web::authorization(&parts.headers));
         if self.is_operator(&hash).await? {
             return Ok(());
         }
 
         // An invalid key gets its usual error, and only a home's valid key gets the one below.
-        self.admit(hash).await?;
+        self.authenticate(hash).await?;
         Err(Problem::new(403, "not allowed", "this needs the operator's key"))
     }
 }
@@ -138,8 +138,8 @@ impl Context {
 impl Caller {
     /// Fails if the home's module is too old for the extended settings and for inquiries (protocol level 1, release
     /// 0.1.2).
-    pub(super) fn require_level(&self) -> Result<(), Problem> {
-        if self.home.level >= LEVEL {
+    pub(super) fn require_current_module(&self) -> Result<(), Problem> {
+        if self.home.level >= SETTINGS_LEVEL {
             Ok(())
         } else {
             Err(model::Error::OlderRelease { side: "module" }.into())
@@ -147,8 +147,8 @@ impl Caller {
     }
 
     /// Reloads the home, its settings and the key. Fails if the key has been revoked or has expired.
-    pub(super) async fn renew(&mut self) -> Result<(), Problem> {
-        let renewed = self.context.admit(self.hash.clone()).await?;
+    pub(super) async fn reload(&mut self) -> Result<(), Problem> {
+        let renewed = self.context.authenticate(self.key_hash.clone()).await?;
         // The key may have moved to another home with its module.
         if renewed.home.id != self.home.id {
             return Err(model::Error::UnknownKey.into());
@@ -158,42 +158,46 @@ impl Caller {
     }
 }
 
-impl FromRequestParts<Arc<Context>> for Caller {
+impl FromRequestParts<Arc<ProviderContext>> for Caller {
     type Rejection = Problem;
 
-    async fn from_request_parts(parts: &mut Parts, context: &Arc<Context>) -> Result<Self, Problem> {
-        let caller = context.admit(key_hash(web::authorization(&parts.headers))).await;
-        caller.inspect(|caller| context.company.note(&caller.home.name, clock::now().ticks))
+    async fn from_request_parts(parts: &mut Parts, context: &Arc<ProviderContext>) -> Result<Self, Problem> {
+        let caller = context.authenticate(key_hash(web::authorization(&parts.headers))).await;
+        caller.inspect(|caller| {
+            context
+                .active_homes
+                .record_request(&caller.home.name, clock::now().ticks)
+        })
     }
 }
 
-impl Access for Caller {
-    fn read<T>(&self, role: Role, read: impl FnOnce(&Settings) -> T) -> Result<T, Problem> {
+impl HomeAccess for Caller {
+    fn read_settings<T>(&self, role: Role, read: impl FnOnce(&Settings) -> T) -> Result<T, Problem> {
         self.key.require(role)?;
         Ok(read(&self.settings))
     }
 
-    async fn edit<T: Send + 'static>(
+    async fn edit_settings<T: Send + 'static>(
         mut self,
         is_extended: bool,
-        change: impl Fn(&mut Settings, &dyn Points) -> Result<T, model::Error> + Send + Sync + 'static,
+        change: impl Fn(&mut Settings, &dyn PointDescriptions) -> Result<T, model::Error> + Send + Sync + 'static,
     ) -> Result<T, Problem> {
         self.key.require(Role::Owner)?;
         if is_extended {
-            self.require_level()?;
+            self.require_current_module()?;
         }
 
         let (_, catalog) = self.context.database.catalog(&self.home.name).await?;
-        configure(&mut self, |settings| change(settings, &catalog)).await
+        edit_settings(&mut self, |settings| change(settings, &catalog)).await
     }
 
     async fn inquire(self, inquiry: Inquiry) -> Result<serde_json::Value, Problem> {
-        self.key.require(inquiry.role())?;
-        self.require_level()?;
-        self.context.hub.ask(&self, inquiry).await
+        self.key.require(inquiry.required_role())?;
+        self.require_current_module()?;
+        self.context.hub.forward_inquiry(&self, inquiry).await
     }
 
     async fn submit(self, id: String, order: Order) -> Result<(Command, bool), Problem> {
-        self.order(id, order).await
+        self.submit_order(id, order).await
     }
 }

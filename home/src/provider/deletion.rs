@@ -9,24 +9,28 @@ use std::sync::Arc;
 
 use tracing::{info, warn};
 
-use super::bus::{Bus, Changed, Erase, Forget, Subject};
-use super::context::Context;
+use super::bus::{Bus, ChangeNotice, EraseRequest, ForgetRequest, Subject};
+use super::context::ProviderContext;
 use super::database::Home;
-use super::database::notes::{Left, Move};
-use super::place::{Place, Use, is_linked};
-use super::series::{Keeper, Shard, SqlStore};
-use super::sql::Rewrite;
+use super::database::notes::{FormerRegions, Move};
+use super::place::{DataPlace, PlaceUsage, is_linked};
+use super::series::{HistoryKeeper, Shard, SqlStore};
+use super::sql::VacuumPolicy;
 use super::{Role, moving};
 use crate::problem::Problem;
 
 /// The advice for a former history store that `--series` no longer names.
-const REMEDY: &str = "name it again, if need be as another region";
+const FORMER_STORE_REMEDY: &str = "name it again, if need be as another region";
 
 /// Records the site of a starting process as a place, and warns about history that its flags hide.
-pub(super) async fn register(context: &Context, roles: &[Role]) -> Result<(), Problem> {
-    let Context { database, displaced, bus, site, .. } = context;
+pub(super) async fn register_site(context: &ProviderContext, roles: &[Role]) -> Result<(), Problem> {
+    let ProviderContext {
+        database, displaced_store: displaced, bus, site, ..
+    } = context;
     if roles.contains(&Role::Commander) && matches!(bus, Bus::Nats(..)) {
-        Place::new(Use::Site(site), String::new()).record(database).await?;
+        DataPlace::new(PlaceUsage::Site(site), String::new())
+            .record(database)
+            .await?;
     }
 
     if !roles.contains(&Role::Collector) && !roles.contains(&Role::Telemetry) {
@@ -44,12 +48,12 @@ pub(super) async fn register(context: &Context, roles: &[Role]) -> Result<(), Pr
 
     let places = database.places().await?;
     for place in &places {
-        if let Some(Use::Series(region)) = place.usage()
+        if let Some(PlaceUsage::Series(region)) = place.usage()
             && shard_at(context, place, &places).is_none()
             && !is_database(context, place, &places)
         {
             warn!(
-                "the former --series {region} at {} is not shown, pruned or deleted: {REMEDY}",
+                "the former --series {region} at {} is not shown, pruned or deleted: {FORMER_STORE_REMEDY}",
                 place.address
             );
         }
@@ -59,8 +63,8 @@ pub(super) async fn register(context: &Context, roles: &[Role]) -> Result<(), Pr
 
 /// Deletes a home whose token has already been invalidated. Its row is deleted last, so that the home stays listed
 /// after a failure.
-pub(super) async fn delete(context: &Context, home: &Home, rewrite: Rewrite) -> Result<(), Problem> {
-    let Context { bus, cache, database, site, .. } = context;
+pub(super) async fn delete_home(context: &ProviderContext, home: &Home, rewrite: VacuumPolicy) -> Result<(), Problem> {
+    let ProviderContext { bus, cache, database, site, .. } = context;
 
     // Read the home again between the steps of any move. The move takes no further step, but its last one may have
     // changed the region.
@@ -70,9 +74,9 @@ pub(super) async fn delete(context: &Context, home: &Home, rewrite: Rewrite) -> 
 
     // All regions are tried, and the first failure is returned.
     let mut erased = Ok(());
-    for region in regions(context, current).await? {
-        let request = Erase { id: home.id.clone(), region };
-        let result = match bus.exchange(Subject::Erase, &home.name, &request).await {
+    for region in regions_with_history(context, current).await? {
+        let request = EraseRequest { id: home.id.clone(), region };
+        let result = match bus.request_with_origin(Subject::Erase, &home.name, &request).await {
             // A response without this provider's id may come from another provider, so the history is also erased from
             // here.
             Ok((_, false)) => erase_history(context, &request).await,
@@ -84,13 +88,18 @@ pub(super) async fn delete(context: &Context, home: &Home, rewrite: Rewrite) -> 
 
     cache.erase(&home.name).await?;
     let places = database.places().await?;
-    let is_remote = |other: &str| other != site && places.iter().any(|place| place.usage() == Some(Use::Site(other)));
+    let is_remote = |other: &str| {
+        other != site
+            && places
+                .iter()
+                .any(|place| place.usage() == Some(PlaceUsage::Site(other)))
+    };
     for place in &places {
         match place.usage() {
-            Some(Use::Cache(cache_site)) if !is_remote(cache_site) => require_cache(context, place, &places)?,
-            Some(Use::Site(other)) if other != site => {
+            Some(PlaceUsage::Cache(cache_site)) if !is_remote(cache_site) => require_cache(context, place, &places)?,
+            Some(PlaceUsage::Site(other)) if other != site => {
                 let forgotten = bus
-                    .request(Subject::Forget, other, &Forget { home: home.name.clone() })
+                    .request(Subject::Forget, other, &ForgetRequest { home: home.name.clone() })
                     .await;
                 let unreachable_site =
                     |problem: Problem| out_of_reach(&place.name, &format!("at the site {other}, {}", problem.detail));
@@ -103,17 +112,17 @@ pub(super) async fn delete(context: &Context, home: &Home, rewrite: Rewrite) -> 
     }
 
     database.delete_home(home).await?;
-    let notice = Changed { deleted: true, ..Changed::default() };
+    let notice = ChangeNotice { deleted: true, ..ChangeNotice::default() };
     bus.publish(Subject::Changed, &home.name, &notice).await;
     database.finish_deletion(&home.name, rewrite).await
 }
 
 /// Deletes the history that is stored under `id`, if no home has that id. Returns whether any was found.
-pub(super) async fn delete_stranger(context: &Context, id: &str) -> Result<bool, Problem> {
+pub(super) async fn delete_orphaned_history(context: &ProviderContext, id: &str) -> Result<bool, Problem> {
     let Some((name, _)) = id.split_once('.') else {
         return Ok(false);
     };
-    if is_known(context, name, id).await? {
+    if home_exists(context, name, id).await? {
         return Ok(false);
     }
 
@@ -124,7 +133,7 @@ pub(super) async fn delete_stranger(context: &Context, id: &str) -> Result<bool,
             is_found = true;
         }
     }
-    if let Some(store) = &context.displaced
+    if let Some(store) = &context.displaced_store
         && store.homes().await?.contains(id)
     {
         store.erase(id).await?;
@@ -138,15 +147,18 @@ pub(super) async fn delete_stranger(context: &Context, id: &str) -> Result<bool,
 ///
 /// `site:NAME` also retires the site's caches. `region:NAME` retires the region's stores, provided that `--series` does
 /// not name the region.
-pub(super) async fn retire(context: &Context, names: &str) -> Result<(), Problem> {
+pub(super) async fn retire_places(context: &ProviderContext, names: &str) -> Result<(), Problem> {
     let mut usages = Vec::new();
     for name in names.split(',') {
-        usages.extend(name.strip_prefix("site:").map(Use::Cache));
+        usages.extend(name.strip_prefix("site:").map(PlaceUsage::Cache));
         if let Some(region) = name.strip_prefix("region:")
             && !context.shards.contains_key(region)
         {
-            context.database.save_secret(&retired(region), "", true).await?;
-            usages.push(Use::Series(region));
+            context
+                .database
+                .save_secret(&retired_note_name(region), "", true)
+                .await?;
+            usages.push(PlaceUsage::Series(region));
         }
     }
 
@@ -161,10 +173,14 @@ pub(super) async fn retire(context: &Context, names: &str) -> Result<(), Problem
 }
 
 /// Handles an `Erase` request in the telemetry role, by deleting the home's history in one region.
-pub(super) async fn erase(context: Arc<Context>, name: String, request: Erase) -> Result<Option<String>, Problem> {
+pub(super) async fn on_erase(
+    context: Arc<ProviderContext>,
+    name: String,
+    request: EraseRequest,
+) -> Result<Option<String>, Problem> {
     // A request without a provider's id may come from another provider, which must not mistake this response for the
     // success of its own deletion.
-    if !is_known(&context, &name, &request.id).await? {
+    if !home_exists(&context, &name, &request.id).await? {
         let stored_homes = context.shard(&request.region)?.store.homes().await?;
         if !stored_homes.contains(&request.id) {
             let detail = "the telemetry that responded has no such home";
@@ -177,25 +193,28 @@ pub(super) async fn erase(context: Arc<Context>, name: String, request: Erase) -
 
 /// Handles a `Forget` request in the commander role, by deleting the home's values from this site's cache. Returns a
 /// reason for refusal if the site has had another cache that may still have them.
-pub(super) async fn forget(context: Arc<Context>, Forget { home }: Forget) -> Result<Option<String>, Problem> {
+pub(super) async fn on_forget(
+    context: Arc<ProviderContext>,
+    ForgetRequest { home }: ForgetRequest,
+) -> Result<Option<String>, Problem> {
     context.cache.erase(&home).await?;
     let places = context.database.places().await?;
     let mut caches = places
         .iter()
-        .filter(|place| place.usage() == Some(Use::Cache(&context.site)));
+        .filter(|place| place.usage() == Some(PlaceUsage::Cache(&context.site)));
     Ok(caches
         .find_map(|place| require_cache(&context, place, &places).err())
         .map(|problem| problem.detail))
 }
 
 /// Returns whether a home with this name and id exists.
-async fn is_known(context: &Context, name: &str, id: &str) -> Result<bool, Problem> {
+async fn home_exists(context: &ProviderContext, name: &str, id: &str) -> Result<bool, Problem> {
     Ok(context.database.home(name).await?.is_some_and(|home| home.id == id))
 }
 
 /// Deletes a home's history from all reachable stores of a region, and then fails if any store was out of reach.
-async fn erase_history(context: &Context, Erase { id, region }: &Erase) -> Result<(), Problem> {
-    let (keepers, reachability) = stores(context, region).await?;
+async fn erase_history(context: &ProviderContext, EraseRequest { id, region }: &EraseRequest) -> Result<(), Problem> {
+    let (keepers, reachability) = reachable_stores(context, region).await?;
     for keeper in keepers {
         keeper.erase(id).await?;
     }
@@ -203,8 +222,8 @@ async fn erase_history(context: &Context, Erase { id, region }: &Erase) -> Resul
 }
 
 /// Returns the regions that may have history of a home.
-pub(super) async fn regions(context: &Context, home: &Home) -> Result<BTreeSet<String>, Problem> {
-    let Left(mut regions) = context.database.note(home).await?.unwrap_or_default();
+pub(super) async fn regions_with_history(context: &ProviderContext, home: &Home) -> Result<BTreeSet<String>, Problem> {
+    let FormerRegions(mut regions) = context.database.note(home).await?.unwrap_or_default();
     if let Some(Move { from, to, .. }) = context.database.note::<Move>(home).await? {
         regions.extend([from, to]);
     }
@@ -214,13 +233,20 @@ pub(super) async fn regions(context: &Context, home: &Home) -> Result<BTreeSet<S
 
 /// Returns the reachable present and former stores of a region. The second element is an error if a further store is
 /// out of reach.
-pub(super) async fn stores(context: &Context, region: &str) -> Result<(Vec<Keeper>, Result<(), Problem>), Problem> {
-    let Context { database, displaced, shards, .. } = context;
+pub(super) async fn reachable_stores(
+    context: &ProviderContext,
+    region: &str,
+) -> Result<(Vec<HistoryKeeper>, Result<(), Problem>), Problem> {
+    let ProviderContext { database, displaced_store: displaced, shards, .. } = context;
     let places = context.database.places().await?;
     let present_shard = shards.get(region);
     let former = former_places(context, region, &places);
     let mut keepers = Vec::from_iter(present_shard.map(|shard| shard.keeper.clone()));
-    keepers.extend(displaced.iter().map(|store| Keeper::new(Arc::clone(store), database)));
+    keepers.extend(
+        displaced
+            .iter()
+            .map(|store| HistoryKeeper::new(Arc::clone(store), database)),
+    );
 
     let unnamed_region_error = || {
         let reason = format!("the region {region} may have its history, but --series lacks it: name it again");
@@ -228,19 +254,20 @@ pub(super) async fn stores(context: &Context, region: &str) -> Result<(Vec<Keepe
     };
     // Release 0.1.2 recorded no places, so a region without any known store may still have history, unless it has been
     // retired.
-    let is_unknown = present_shard.is_none() && former.is_empty() && database.secret(&retired(region)).await?.is_none();
+    let is_unknown =
+        present_shard.is_none() && former.is_empty() && database.secret(&retired_note_name(region)).await?.is_none();
     let mut reachability = if is_unknown { unnamed_region_error() } else { Ok(()) };
 
     for place in former {
         if let Some(shard) = shard_at(context, place, &places) {
             keepers.push(shard.keeper.clone());
         } else if is_database(context, place, &places) {
-            keepers.push(Keeper::new(Arc::new(SqlStore::new(&database.0)), database));
+            keepers.push(HistoryKeeper::new(Arc::new(SqlStore::new(&database.0)), database));
         } else if present_shard.is_none() {
             reachability = unnamed_region_error();
         } else {
             let reason = format!(
-                "the former --series {region} at {} may have its history: {REMEDY}",
+                "the former --series {region} at {} may have its history: {FORMER_STORE_REMEDY}",
                 place.address
             );
             reachability = reachability.and(Err(out_of_reach(&place.name, &reason)));
@@ -252,18 +279,18 @@ pub(super) async fn stores(context: &Context, region: &str) -> Result<(Vec<Keepe
 
 /// Fails if a former store of the home's region may have some of its history, which an export or a move would leave
 /// out.
-pub(super) async fn require_whole(context: &Context, home: &Home) -> Result<(), Problem> {
+pub(super) async fn require_undivided_history(context: &ProviderContext, home: &Home) -> Result<(), Problem> {
     let Some(present_shard) = context.shards.get(&home.region) else {
         return Ok(());
     };
 
-    let (keepers, reachability) = stores(context, &home.region).await?;
+    let (keepers, reachability) = reachable_stores(context, &home.region).await?;
     let mut is_divided = reachability.is_err();
     for other in keepers
         .iter()
         .filter(|keeper| !Arc::ptr_eq(&keeper.store, &present_shard.store))
     {
-        is_divided |= !other.store.names(&home.id).await?.is_empty();
+        is_divided |= !other.store.series_names(&home.id).await?.is_empty();
     }
 
     let detail = format!(
@@ -279,26 +306,30 @@ pub(super) async fn require_whole(context: &Context, home: &Home) -> Result<(), 
 }
 
 /// Returns the stores that a region has had besides its present one.
-pub(super) fn former_places<'a>(context: &Context, region: &str, places: &'a [Place]) -> Vec<&'a Place> {
+pub(super) fn former_places<'a>(
+    context: &ProviderContext,
+    region: &str,
+    places: &'a [DataPlace],
+) -> Vec<&'a DataPlace> {
     let is_present = |place| {
         context
             .shards
             .get(region)
-            .is_some_and(|shard| is_at(shard, place, places))
+            .is_some_and(|shard| is_shard_at(shard, place, places))
     };
     places
         .iter()
-        .filter(|place| place.usage() == Some(Use::Series(region)) && !is_present(place))
+        .filter(|place| place.usage() == Some(PlaceUsage::Series(region)) && !is_present(place))
         .collect()
 }
 
 /// Returns the name of the database entry which records that a region is gone for good.
-fn retired(region: &str) -> String {
+fn retired_note_name(region: &str) -> String {
     format!("retired/{region}")
 }
 
 /// Returns whether the store of `shard` is the server that `place` names.
-fn is_at(shard: &Shard, place: &Place, places: &[Place]) -> bool {
+fn is_shard_at(shard: &Shard, place: &DataPlace, places: &[DataPlace]) -> bool {
     shard
         .place
         .as_ref()
@@ -306,12 +337,12 @@ fn is_at(shard: &Shard, place: &Place, places: &[Place]) -> bool {
 }
 
 /// Returns this process's shard for the store at `place`, in whichever region.
-fn shard_at<'a>(context: &'a Context, place: &Place, places: &[Place]) -> Option<&'a Shard> {
-    context.shards.values().find(|shard| is_at(shard, place, places))
+fn shard_at<'a>(context: &'a ProviderContext, place: &DataPlace, places: &[DataPlace]) -> Option<&'a Shard> {
+    context.shards.values().find(|shard| is_shard_at(shard, place, places))
 }
 
 /// Returns whether `place` names the provider's own database.
-fn is_database(context: &Context, place: &Place, places: &[Place]) -> bool {
+fn is_database(context: &ProviderContext, place: &DataPlace, places: &[DataPlace]) -> bool {
     context
         .database
         .0
@@ -320,7 +351,7 @@ fn is_database(context: &Context, place: &Place, places: &[Place]) -> bool {
 }
 
 /// Fails unless `place` is the cache that this process uses.
-fn require_cache(context: &Context, place: &Place, places: &[Place]) -> Result<(), Problem> {
+fn require_cache(context: &ProviderContext, place: &DataPlace, places: &[DataPlace]) -> Result<(), Problem> {
     if context
         .cache_place
         .as_ref()

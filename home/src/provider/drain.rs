@@ -17,7 +17,7 @@ const REQUESTS_TIMEOUT: Duration = Duration::from_secs(14);
 const MESSAGES_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Phase {
+pub(super) enum DrainPhase {
     #[default]
     Serving,
     /// The process still serves everything, but load balancers and gateways turn to other processes.
@@ -30,22 +30,22 @@ pub(super) enum Phase {
 
 /// The phase of this process. Clones share it.
 #[derive(Clone, Default)]
-pub(super) struct Drain(watch::Sender<Phase>);
+pub(super) struct Drain(watch::Sender<DrainPhase>);
 
 impl Drain {
     pub(super) fn has_begun(&self) -> bool {
-        *self.0.borrow() > Phase::Serving
+        *self.0.borrow() > DrainPhase::Serving
     }
 
     /// Returns a future that completes once the process is in `phase` or a later one.
-    pub(super) fn reached(&self, phase: Phase) -> impl Future<Output = ()> + Send + use<> {
+    pub(super) fn reached(&self, phase: DrainPhase) -> impl Future<Output = ()> + Send + use<> {
         let mut phases = self.0.subscribe();
         async move { drop(phases.wait_for(|current| *current >= phase).await) }
     }
 
     /// Adds `Connection: close` to each response while the process drains, so that clients open a new connection.
     /// Closing an idle connection later could race with a client's next request.
-    pub(super) fn release_clients(&self, routes: Router) -> Router {
+    pub(super) fn with_connection_close(&self, routes: Router) -> Router {
         let drain = self.clone();
         routes.layer(map_response(move |mut response: Response| {
             if drain.has_begun() {
@@ -60,13 +60,13 @@ impl Drain {
     /// Goes through the phases, starting with `delay` in `Announced`. The listeners finish before the workers, because
     /// the commands in open requests need the workers.
     pub(super) async fn run(&self, delay: Duration, listeners: JoinSet<()>, workers: JoinSet<()>) {
-        self.0.send_replace(Phase::Announced);
+        self.0.send_replace(DrainPhase::Announced);
         sleep(delay).await;
 
         let steps = [
-            (Phase::Closing, listeners, REQUESTS_TIMEOUT, "requests"),
+            (DrainPhase::Closing, listeners, REQUESTS_TIMEOUT, "requests"),
             (
-                Phase::Leaving,
+                DrainPhase::Leaving,
                 workers,
                 MESSAGES_TIMEOUT,
                 "messages, which modules repeat,",

@@ -27,7 +27,8 @@ async fn metrics(State(Gateway { context, roles, peers, .. }): State<Gateway>) -
         [("", totals.modules.load(Ordering::Relaxed))],
     );
 
-    let count = |role| usize::from(roles.contains(&role)) + peers.borrow().iter().filter(|peer| peer.has(role)).count();
+    let count =
+        |role| usize::from(roles.contains(&role)) + peers.borrow().iter().filter(|peer| peer.has_role(role)).count();
     let replicas = Role::ALL.map(|role| (format!("role=\"{}\"", role.name()), count(role)));
     gauge(
         &mut text,
@@ -44,5 +45,5 @@ async fn metrics(State(Gateway { context, roles, peers, .. }): State<Gateway>) -
     let values = counters.map(|(name, help, counter)| (name, help, counter.load(Ordering::Relaxed)));
     context.limits.write_metrics(&mut text, &values);
 
-    web::metrics(text)
+    web::metrics_response(text)
 }

@@ -45,7 +45,7 @@ use futures_util::stream::BoxStream;
 use gossip_node::Agent;
 use serde::de::DeserializeOwned;
 use server_base::certificate::Certificate;
-use server_base::folder::{lock, write_secret};
+use server_base::folder::{lock_folder, write_secret};
 use server_base::{listener, secret};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -55,20 +55,20 @@ use crate::api::web;
 use crate::clock;
 use crate::error::Error;
 use crate::folder;
-use crate::http::Http;
-use crate::limits::Limits;
+use crate::http::HttpClient;
+use crate::limits::LimitCounters;
 use crate::mqtt::url::BrokerUrl;
 use crate::problem::Problem;
 use crate::server::{self, Endpoint};
 use crate::store;
-use crate::trust::Trust;
-use bus::{Bus, Message, Probe, Subject};
+use crate::trust::TrustStore;
+use bus::{Bus, BusMessage, ProbeRequest, Subject};
 use collector::{Collector, embedded, external};
-use context::Context;
-use drain::Phase;
+use context::ProviderContext;
+use drain::DrainPhase;
 use gateway::Gateway;
 use operator::Operator;
-pub(crate) use options::Options;
+pub(crate) use options::ProviderOptions;
 pub(crate) use restore::restore;
 pub(crate) use secrets::OPERATOR_KEY;
 
@@ -109,23 +109,23 @@ impl Role {
 }
 
 /// Counts and logs the failure of a part of the provider under `counter`, and returns a 503 error that names the part.
-fn unavailable(limits: &Limits, counter: &'static str, part: &str, reason: impl Display) -> Problem {
+fn report_unavailable(limits: &LimitCounters, counter: &'static str, part: &str, reason: impl Display) -> Problem {
     let detail = format!("{part} is not available: {reason}");
-    limits.exceed(counter, &detail);
+    limits.count_excess(counter, &detail);
     Problem::new(503, "part unavailable", detail)
 }
 
 /// A running provider process with its tasks.
-struct Process {
-    options: Options,
+struct ProviderProcess {
+    options: ProviderOptions,
     roles: Vec<Role>,
-    context: Arc<Context>,
+    context: Arc<ProviderContext>,
     certificate: Certificate,
     /// The name of the collectors' shared subscription at an existing broker. It is the same in all processes.
-    share: String,
-    /// The REST and gRPC servers. They end in the phase [`Phase::Closing`].
+    subscription_group: String,
+    /// The REST and gRPC servers. They end in the phase [`DrainPhase::Closing`].
     listeners: JoinSet<()>,
-    /// The tasks that handle messages from modules and from the bus. They end in the phase [`Phase::Leaving`].
+    /// The tasks that handle messages from modules and from the bus. They end in the phase [`DrainPhase::Leaving`].
     workers: JoinSet<()>,
     /// The other background tasks, which run until the process exits.
     tasks: JoinSet<()>,
@@ -135,33 +135,33 @@ struct Process {
 
 /// Runs a provider until SIGTERM or SIGINT. Even a kill loses nothing, because modules repeat every message that has
 /// had no response.
-pub(crate) async fn run(options: Options) -> Result<(), Error> {
+pub(crate) async fn run(options: ProviderOptions) -> Result<(), Error> {
     let broker = options
         .broker
         .as_deref()
-        .map(|url| crate::flags::secret_flag::<BrokerUrl>("--broker", url));
+        .map(|url| crate::flags::parse_secret_flag::<BrokerUrl>("--broker", url));
     options.keep.check();
     let roles = options.roles();
-    let context = Arc::new(options.context().await);
-    let signalled = server::prepare()?;
-    let _lock = lock(&options.data)?;
-    folder::refuse_other(&options.data, store::FILE, "module")?;
+    let context = Arc::new(options.build_context().await);
+    let signalled = server::prepare_process()?;
+    let _lock = lock_folder(&options.data)?;
+    folder::refuse_foreign_folder(&options.data, store::MODULE_FILE, "module")?;
 
     let identity = secrets::open(&options.data, &context.database, options.database.is_some()).await?;
     let provider_id = format!("{:.16}", secret::hash(&identity.public_pem()));
-    context.cache.identify(provider_id.clone());
-    context.bus.identify(provider_id);
+    context.cache.set_provider_id(provider_id.clone());
+    context.bus.set_provider_id(provider_id);
 
-    activity::prepare(&context.database).await?;
-    deletion::register(&context, &roles).await?;
+    activity::create_table(&context.database).await?;
+    deletion::register_site(&context, &roles).await?;
 
     let subscription_group = format!("{:.32}", secret::hash(&identity.pem));
-    let mut process = Process {
+    let mut process = ProviderProcess {
         options,
         roles,
         context,
         certificate: identity.certificate,
-        share: subscription_group,
+        subscription_group,
         listeners: JoinSet::new(),
         workers: JoinSet::new(),
         tasks: JoinSet::new(),
@@ -178,7 +178,7 @@ pub(crate) async fn run(options: Options) -> Result<(), Error> {
 
     if is_signalled {
         info!("draining. A second signal stops the process at once");
-        let second_signal = server::prepare()?;
+        let second_signal = server::prepare_process()?;
         tokio::select! {
             () = process.drain() => {}
             () = second_signal => {}
@@ -196,7 +196,7 @@ pub(crate) async fn run(options: Options) -> Result<(), Error> {
     }
 }
 
-impl Process {
+impl ProviderProcess {
     /// Stops the process in an orderly way, after announcing that to the other processes.
     async fn drain(&mut self) {
         let mut delay = self.options.drain_delay;
@@ -212,16 +212,20 @@ impl Process {
     }
 
     /// Adds the fallbacks and middleware that every listener has, including the closing of connections during a drain.
-    fn finish(&self, routes: Router) -> Router {
+    fn finish_routes(&self, routes: Router) -> Router {
         self.context
             .drain
-            .release_clients(web::finish(routes, self.context.limits.clone()))
+            .with_connection_close(web::finish_router(routes, self.context.limits.clone()))
     }
 
     /// Subscribes to a subject of the bus until the phase `Leaving`. Subscribers with the same `group` share the
     /// messages.
-    async fn subscribe(&self, subject: Subject, group: Option<&str>) -> Result<BoxStream<'static, Message>, Problem> {
-        let leaving = self.context.drain.reached(Phase::Leaving);
+    async fn subscribe(
+        &self,
+        subject: Subject,
+        group: Option<&str>,
+    ) -> Result<BoxStream<'static, BusMessage>, Problem> {
+        let leaving = self.context.drain.reached(DrainPhase::Leaving);
         self.context
             .bus
             .subscribe(subject, group.map(str::to_owned), leaving)
@@ -230,8 +234,11 @@ impl Process {
 
     /// Spawns a worker that responds to `requests` from the bus with `handle`, which gets the home's name and the
     /// request.
-    fn respond<T, F>(&mut self, requests: BoxStream<'static, Message>, handle: fn(Arc<Context>, String, T) -> F)
-    where
+    fn spawn_responder<T, F>(
+        &mut self,
+        requests: BoxStream<'static, BusMessage>,
+        handle: fn(Arc<ProviderContext>, String, T) -> F,
+    ) where
         T: DeserializeOwned + 'static,
         F: Future<Output = Result<Option<String>, Problem>> + Send + 'static,
     {
@@ -244,20 +251,20 @@ impl Process {
     /// Starts the roles and listeners of this process, and announces their addresses.
     async fn start(&mut self, broker: Option<BrokerUrl>) -> Result<(), Error> {
         let mqtt = self.start_collector(broker).await?;
-        let local = web::explain_others(self.start_services(mqtt.as_ref()).await?);
+        let local = web::with_fallbacks(self.start_services(mqtt.as_ref()).await?);
         let (peers, known_peers) = watch::channel(Vec::new());
         let internal = self.start_cluster(local.clone(), peers).await?;
 
-        let tls = Trust::pinned(&self.certificate.der)
-            .connector()
+        let tls = TrustStore::pinned(&self.certificate.der)
+            .into_connector()
             .map_err(|error| Error(error.to_string()))?;
         let gateway = Gateway {
             context: Arc::clone(&self.context),
             roles: self.roles.as_slice().into(),
-            local,
+            local_routes: local,
             peers: known_peers,
-            http: Http::new(Some(tls)),
-            turn: Arc::default(),
+            http: HttpClient::new(Some(tls)),
+            round_robin: Arc::default(),
         };
 
         let apis = &self.options.apis;
@@ -267,18 +274,18 @@ impl Process {
         if let Some(address) = self.options.metrics {
             let (socket, address) = server::bind(address, "--metrics").await?;
             self.tasks
-                .spawn(listener::serve(socket, None, self.finish(with_metrics)));
+                .spawn(listener::serve(socket, None, self.finish_routes(with_metrics)));
             metrics = Some(Endpoint::new("http", address));
         } else {
             routes = with_metrics;
         }
 
-        let closing = || self.context.drain.reached(Phase::Closing);
+        let closing = || self.context.drain.reached(DrainPhase::Closing);
         let mut grpc = None;
         if self.roles.contains(&Role::Gateway) {
             routes = routes
-                .merge(web::files())
-                .merge(crate::page::operator())
+                .merge(web::static_routes())
+                .merge(crate::page::operator_router())
                 .merge(gateway.clone().router());
             grpc = Some(
                 apis.serve_grpc(&self.certificate, gateway, closing(), &mut self.listeners)
@@ -289,17 +296,17 @@ impl Process {
             routes = routes.route("/api/{*path}", any(refuse));
         }
 
-        let routes = self.finish(routes);
-        let capacity = self.options.shares.connections();
+        let routes = self.finish_routes(routes);
+        let capacity = self.options.shares.connection_limit();
         let http = apis
             .serve_rest(&self.certificate, routes, capacity, closing(), &mut self.listeners)
             .await?;
 
         if grpc.is_some() {
-            info!("web UI and REST API: {}", http.public().join(" or "));
+            info!("web UI and REST API: {}", http.public_urls().join(" or "));
             info!("the operator's page is at /operator");
-            apis.explain_certificate(&http);
-            write_secret(&self.options.data.join(folder::URL), &format!("{}\n", http.url))?;
+            apis.log_fingerprint(&http);
+            write_secret(&self.options.data.join(folder::URL_FILE), &format!("{}\n", http.url))?;
         }
         info!(
             "the operator's key is in {}",
@@ -317,7 +324,7 @@ impl Process {
             .iter()
             .filter_map(|(name, endpoint)| Some((*name, endpoint.as_ref()?)))
             .collect();
-        server::announce(&present);
+        server::print_ready_line(&present);
         Ok(())
     }
 
@@ -334,21 +341,26 @@ impl Process {
         let down = self.subscribe(Subject::Down, group.as_deref()).await?;
 
         let probes = self.subscribe(Subject::Probe, None).await?;
-        self.respond(probes, |context, home, Probe {}| {
+        self.spawn_responder(probes, |context, home, ProbeRequest {}| {
             // A probe precedes each command, so it shows that the home is in use.
             if home != health::NO_HOME {
-                context.company.note(&home, clock::now().ticks);
+                context.active_homes.record_request(&home, clock::now().ticks);
             }
             ready(health::check_broker(&context).map(|()| None))
         });
 
-        self.tasks.spawn(activity::record(Arc::clone(&self.context)));
+        self.tasks.spawn(activity::run_reporter(Arc::clone(&self.context)));
         let collector = Collector::new(Arc::clone(&self.context), self.options.shares);
         if let Some(url) = broker {
             let endpoint = Endpoint::external(&url);
-            let client_id = format!("hearsayhome{:.12}", folder::random_text()?);
-            self.workers
-                .spawn(external::run(collector, url, client_id, self.share.clone(), down));
+            let client_id = format!("hearsayhome{:.12}", folder::random_hex()?);
+            self.workers.spawn(external::run(
+                collector,
+                url,
+                client_id,
+                self.subscription_group.clone(),
+                down,
+            ));
             return Ok(Some(endpoint));
         }
 
@@ -364,7 +376,7 @@ impl Process {
     fn uplinks(&self, mqtt: Option<&Endpoint>) -> Vec<String> {
         let configured = &self.options.uplink;
         let uplinks = match mqtt {
-            Some(endpoint) if configured.is_empty() => endpoint.public().to_vec(),
+            Some(endpoint) if configured.is_empty() => endpoint.public_urls().to_vec(),
             _ => configured.clone(),
         };
         info!(
@@ -398,12 +410,13 @@ impl Process {
                 context: context(),
                 uplinks,
                 certificate,
-                moves: Arc::default(),
+                move_started: Arc::default(),
             };
-            self.tasks.spawn(moving::run(context(), Arc::clone(&operator.moves)));
+            self.tasks
+                .spawn(moving::run(context(), Arc::clone(&operator.move_started)));
             routes = routes.merge(registry::router(context())).merge(operator.router());
             let requests = self.subscribe(Subject::Devices, Some("registry")).await?;
-            self.respond(requests, registry::take);
+            self.spawn_responder(requests, registry::on_live);
         }
 
         if self.roles.contains(&Role::Commander) {
@@ -411,7 +424,7 @@ impl Process {
             let group = format!("commanders-{}", self.context.site);
             routes = routes
                 .merge(commander::router(context(), Arc::clone(&hub)))
-                .merge(health::commander(context()));
+                .merge(health::commander_router(context()));
             let notices = self.subscribe(Subject::Changed, None).await?;
             self.workers.spawn(hub.run(context(), notices));
             if matches!(shared.bus, Bus::Nats(..)) {
@@ -419,21 +432,21 @@ impl Process {
                 let for_all_sites = self.subscribe(Subject::Forget, Some(&group)).await?;
                 let site = shared.site.clone();
                 let requests = for_all_sites.filter(move |request| ready(request.home == site)).boxed();
-                self.respond(requests, |context, _, forget| deletion::forget(context, forget));
+                self.spawn_responder(requests, |context, _, forget| deletion::on_forget(context, forget));
             }
             let requests = self.subscribe(Subject::Live, Some(&group)).await?;
-            self.respond(requests, commander::take);
+            self.spawn_responder(requests, commander::on_live);
         }
 
         if self.roles.contains(&Role::Telemetry) {
             routes = routes.merge(telemetry::router(context()));
-            self.tasks.spawn(retention::prune(context(), self.options.keep));
+            self.tasks.spawn(retention::run_passes(context(), self.options.keep));
             for region in shared.shards.keys() {
                 self.tasks
                     .spawn(sizes::run(context(), self.options.keep, region.clone()));
             }
             let requests = self.subscribe(Subject::Erase, Some("telemetry")).await?;
-            self.respond(requests, deletion::erase);
+            self.spawn_responder(requests, deletion::on_erase);
         }
 
         Ok(routes)
@@ -446,7 +459,7 @@ impl Process {
         routes: Router,
         peers: watch::Sender<Vec<cluster::Peer>>,
     ) -> Result<Option<Endpoint>, Error> {
-        let Options {
+        let ProviderOptions {
             internal: Some(address),
             keyring: Some(keyring),
             join,
@@ -459,19 +472,19 @@ impl Process {
 
         let (socket, address) = server::bind(*address, "--internal").await?;
         let tls = Some(watch::channel(self.certificate.clone()).1);
-        let capacity = self.options.shares.connections();
-        let closing = self.context.drain.reached(Phase::Closing);
+        let capacity = self.options.shares.connection_limit();
+        let closing = self.context.drain.reached(DrainPhase::Closing);
         self.listeners.spawn(listener::serve_until(
             socket,
             tls,
-            self.finish(routes),
+            self.finish_routes(routes),
             None,
             capacity,
             closing,
         ));
 
         let (agent, events) = cluster::join(address, join, keyring, site, &self.roles).await?;
-        self.tasks.spawn(cluster::follow(agent.clone(), events, peers));
+        self.tasks.spawn(cluster::track_peers(agent.clone(), events, peers));
         self.agent = Some(agent);
         Ok(Some(Endpoint::new("https", address)))
     }

@@ -8,12 +8,12 @@ use async_nats::{Auth, AuthError, Client, ConnectOptions, Event, ServerAddr};
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use nkeys::KeyPair;
-use server_base::address::{self, Address};
+use server_base::address::{self, ServiceAddress};
 use server_base::tls;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
-use crate::limits::Limits;
+use crate::limits::LimitCounters;
 use crate::mutex::lock;
 
 /// The interval between pings. The client leaves a server that has sent nothing for three intervals.
@@ -21,7 +21,7 @@ const PING_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The timeout for a handshake. After a loss, the client may first retry the server that it has just left, both by name
 /// and by address, so a failover can spend this time twice.
-const HANDSHAKE: Duration = Duration::from_secs(2);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The interval between the repeats of a request. Two of three copies may be lost, so a request needs dozens of repeats
 /// within its timeout of 4 s.
@@ -29,24 +29,24 @@ const REPEAT_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Returns a client that connects in the background, and reconnects after each loss. The shared string holds the latest
 /// reason why the client was not connected.
-pub(super) async fn connect(url: &str, limits: &Limits) -> Result<(Client, Arc<Mutex<String>>), String> {
-    let address = parse(url)?;
+pub(super) async fn connect(url: &str, limits: &LimitCounters) -> Result<(Client, Arc<Mutex<String>>), String> {
+    let address = parse_urls(url)?;
     let servers: Result<Vec<ServerAddr>, _> = address.servers.iter().map(|server| server.parse()).collect();
 
     let last_error = Arc::new(Mutex::new("no connection".to_owned()));
     let is_tls = address.is_tls;
     let counters = limits.clone();
     let callback_error = Arc::clone(&last_error);
-    let mut options = login(&address)?
+    let mut options = auth_options(&address)?
         .name("hearsay-home")
         .retry_on_initial_connect()
         .ping_interval(PING_INTERVAL)
-        .connection_timeout(HANDSHAKE)
+        .connection_timeout(HANDSHAKE_TIMEOUT)
         .reconnect_delay_callback(|attempts| Duration::from_millis(100 * attempts.saturating_sub(1).min(10) as u64))
         .event_callback(move |event| {
             if !matches!(event, Event::Connected | Event::Draining | Event::Closed) {
-                let reason = explain(&event, is_tls);
-                counters.exceed(
+                let reason = describe_event(&event, is_tls);
+                counters.count_excess(
                     "bus",
                     format_args!("the message bus (NATS): {reason}. Check it and --nats"),
                 );
@@ -54,7 +54,7 @@ pub(super) async fn connect(url: &str, limits: &Limits) -> Result<(Client, Arc<M
             }
             async {}
         });
-    if let Some(config) = tls::config(&address)? {
+    if let Some(config) = tls::client_config(&address)? {
         options = options
             .require_tls(true)
             .tls_client_config(Arc::unwrap_or_clone(config));
@@ -91,7 +91,7 @@ pub(super) async fn hedge<F: Future>(repeats: Option<(Duration, &Semaphore)>, se
 
 /// Parses a list of NATS URLs, after rewriting two conventions of NATS for the common address parser: the scheme for
 /// TLS is `tls`, and a login without a colon is a token.
-fn parse(list: &str) -> Result<Address, String> {
+fn parse_urls(list: &str) -> Result<ServiceAddress, String> {
     let normalise = |url: &str| {
         let Some((scheme, rest)) = url.split_once("://") else {
             return url.to_owned();
@@ -110,22 +110,22 @@ fn parse(list: &str) -> Result<Address, String> {
         format!("{scheme}://{}{rest}", if is_token { ":" } else { "" })
     };
 
-    let list = Vec::from_iter(address::split(list).into_iter().map(normalise)).join(",");
-    Address::parse(&list, "nats", [4222; 2], &["ca", "cert", "key", "creds"])
+    let list = Vec::from_iter(address::split_urls(list).into_iter().map(normalise)).join(",");
+    ServiceAddress::parse(&list, "nats", [4222; 2], &["ca", "cert", "key", "creds"])
         .map_err(|reason| reason.replace("natss:", "tls:"))
 }
 
 /// Returns the options that authenticate with a token, a password or a credentials file, as the address specifies.
-fn login(address: &Address) -> Result<ConnectOptions, String> {
+fn auth_options(address: &ServiceAddress) -> Result<ConnectOptions, String> {
     Ok(match (address.login.clone(), address.options.get("creds").cloned()) {
         (Some(_), Some(_)) => return Err("give either a login or creds=FILE".to_owned()),
         (Some((user, token)), None) if user.is_empty() => ConnectOptions::with_token(token),
         (Some((user, password)), None) => ConnectOptions::with_user_and_password(user, password),
         (None, Some(file)) => {
             // A trial signature reports an unusable file now, before the first connection.
-            sign(&file, &[])?;
+            sign_challenge(&file, &[])?;
             ConnectOptions::with_auth_callback(move |nonce| {
-                std::future::ready(sign(&file, &nonce).map_err(AuthError::new))
+                std::future::ready(sign_challenge(&file, &nonce).map_err(AuthError::new))
             })
         }
         (None, None) => ConnectOptions::new(),
@@ -134,7 +134,7 @@ fn login(address: &Address) -> Result<ConnectOptions, String> {
 
 /// Signs a server's challenge with the seed in a credentials file. The file is read each time, because the JWT in it
 /// expires and is renewed.
-fn sign(file: &str, nonce: &[u8]) -> Result<Auth, String> {
+fn sign_challenge(file: &str, nonce: &[u8]) -> Result<Auth, String> {
     let creds_error =
         |problem: String| format!("creds={file}: {problem}. Name a credentials file, or one with an NKey seed");
     let text = std::fs::read_to_string(file).map_err(|error| creds_error(error.to_string()))?;
@@ -158,7 +158,7 @@ fn sign(file: &str, nonce: &[u8]) -> Result<Auth, String> {
 
 /// Describes an event of the client for the operator. The client reports both a refused connection and an untrusted
 /// certificate as "IO error".
-fn explain(event: &Event, is_tls: bool) -> String {
+fn describe_event(event: &Event, is_tls: bool) -> String {
     match event
         .to_string()
         .trim_start_matches("client error: ")
@@ -183,7 +183,7 @@ mod tests {
             ("nats://t@a:4222,t@b", Some(":t")),
             ("nats://:t@a,b", Some(":t")),
         ] {
-            let address = parse(url).unwrap();
+            let address = parse_urls(url).unwrap();
             assert_eq!(address.servers, ["a:4222", "b:4222"], "{url}");
             assert_eq!(
                 address
@@ -195,7 +195,7 @@ mod tests {
             );
         }
 
-        assert!(parse("a:4222").err().unwrap().ends_with("tls://"));
+        assert!(parse_urls("a:4222").err().unwrap().ends_with("tls://"));
     }
 
     #[tokio::test]
@@ -225,7 +225,7 @@ mod tests {
         let key = KeyPair::new_user();
         let answer = |text: &str| {
             std::fs::write(&file, text).unwrap();
-            sign(file.path().to_str().unwrap(), b"nonce")
+            sign_challenge(file.path().to_str().unwrap(), b"nonce")
         };
 
         let auth = answer(&format!("---\r\neyJ.a.b\r\n---\r\n{}\r\n", key.seed().unwrap())).unwrap();

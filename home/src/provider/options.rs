@@ -9,25 +9,25 @@ use std::time::Duration;
 
 use home_core::model::check_id;
 
-use super::activity::Activity;
+use super::activity::ModuleActivity;
 use super::bus::Bus;
 use super::cache::{Cache, Valkey};
-use super::context::Context;
+use super::context::ProviderContext;
 use super::database::Database;
-use super::place::{Place, Use};
-use super::series::{Influx, Shard, SqlStore, Store};
-use super::shares::{Reserve, Shares};
+use super::place::{DataPlace, PlaceUsage};
+use super::series::{HistoryStore, InfluxStore, Shard, SqlStore};
+use super::shares::{DiskReserve, FairShareOptions};
 use super::sql::Sql;
 use super::{DEFAULT_REGION, Role};
-use crate::flags::{DEFAULT_DATA, usage_error};
-use crate::keep::Keep;
-use crate::limits::Limits;
+use crate::flags::{DEFAULT_DATA_DIR, usage_error};
+use crate::keep::RetentionOptions;
+use crate::limits::LimitCounters;
 use crate::mqtt::url::BrokerUrl;
-use crate::server::Apis;
+use crate::server::ApiOptions;
 use crate::store::PROVIDER_FILE;
 
 /// The names of the counters of exceeded limits and failures that appear in the metrics from the start.
-const LIMITS: &[&str] = &[
+const LIMIT_NAMES: &[&str] = &[
     "all_streams",
     "body_size",
     "broker",
@@ -54,12 +54,12 @@ const LIMITS: &[&str] = &[
 
 /// Options of `hearsay-home provider`.
 #[derive(clap::Args)]
-pub(crate) struct Options {
+pub(crate) struct ProviderOptions {
     /// Folder for the operator's key and the certificate, and for the database unless --database names one
-    #[arg(long, env = "HEARSAY_HOME_DATA", value_name = "DIR", default_value = DEFAULT_DATA)]
+    #[arg(long, env = "HEARSAY_HOME_DATA", value_name = "DIR", default_value = DEFAULT_DATA_DIR)]
     pub(super) data: PathBuf,
     #[command(flatten)]
-    pub(super) apis: Apis,
+    pub(super) apis: ApiOptions,
     /// Serve /metrics at this address instead of --http, without TLS; it has /health and /ready too
     #[arg(long, env = "HEARSAY_HOME_METRICS", value_name = "IP:PORT")]
     pub(super) metrics: Option<SocketAddr>,
@@ -77,7 +77,7 @@ pub(crate) struct Options {
     #[arg(long, env = "HEARSAY_HOME_UPLINK", value_name = "URL", value_delimiter = ',', value_parser = parse_uplink)]
     pub(super) uplink: Vec<String>,
     #[command(flatten)]
-    pub(super) keep: Keep,
+    pub(super) keep: RetentionOptions,
     /// PostgreSQL in place of SQLite: postgres://USER:PASSWORD@HOST/NAME
     #[arg(long, env = "HEARSAY_HOME_DATABASE", value_name = "URL", hide_env_values = true)]
     pub(super) database: Option<String>,
@@ -91,7 +91,7 @@ pub(crate) struct Options {
     )]
     series: Vec<String>,
     #[command(flatten)]
-    pub(super) shares: Shares,
+    pub(super) shares: FairShareOptions,
     /// Roles of this process [default: all]
     #[arg(
         long,
@@ -196,11 +196,11 @@ fn parse_uplink(text: &str) -> Result<String, &'static str> {
 }
 
 /// Returns the parsed value of a flag, or exits with a usage error.
-fn valid<T>(flag: &str, result: Result<T, String>) -> T {
+fn valid_or_exit<T>(flag: &str, result: Result<T, String>) -> T {
     result.unwrap_or_else(|reason| usage_error(&format!("invalid {flag}: {reason}")))
 }
 
-impl Options {
+impl ProviderOptions {
     /// Returns the roles of this process. Exits with a usage error if a flag that these roles need is missing.
     pub(super) fn roles(&self) -> Vec<Role> {
         let roles: Vec<_> = Role::ALL
@@ -225,10 +225,10 @@ impl Options {
 
     /// Builds the state that the roles of this process share. Its clients do not wait for a connection here. Exits with
     /// a usage error if a URL is not valid.
-    pub(super) async fn context(&self) -> Context {
-        let limits = Limits::new(LIMITS);
+    pub(super) async fn build_context(&self) -> ProviderContext {
+        let limits = LimitCounters::new(LIMIT_NAMES);
         let sql = match &self.database {
-            Some(url) => valid("--database", Sql::postgres(url.trim(), "the database", limits.clone())),
+            Some(url) => valid_or_exit("--database", Sql::postgres(url.trim(), "the database", limits.clone())),
             None => Sql::sqlite(&self.data.join(PROVIDER_FILE), "the database", limits.clone()),
         };
 
@@ -242,15 +242,15 @@ impl Options {
             .map(|text| text.trim())
             .filter(|text| !text.is_empty())
         {
-            let (region, store, address) = valid("--series", store(text, &limits));
+            let (region, store, address) = valid_or_exit("--series", parse_series(text, &limits));
             let url = text.split_once('=').map(|(_, url)| url);
             let is_database = region == DEFAULT_REGION && url == self.database.as_deref().map(str::trim);
-            let place = (!is_database).then(|| Place::new(Use::Series(&region), address));
+            let place = (!is_database).then(|| DataPlace::new(PlaceUsage::Series(&region), address));
 
             // The database may still hold earlier history of the default region, which must still be pruned and
             // deleted.
             if region == DEFAULT_REGION && !is_database {
-                displaced = Some(database_store() as Arc<dyn Store>);
+                displaced = Some(database_store() as Arc<dyn HistoryStore>);
             }
             if shards.insert(region, Shard::start(store, place, &database)).is_some() {
                 usage_error("invalid --series: a region is named twice");
@@ -263,32 +263,32 @@ impl Options {
         let cache = self
             .cache
             .as_ref()
-            .map(|url| Box::new(valid("--cache", Valkey::new(url, limits.clone()))));
+            .map(|url| Box::new(valid_or_exit("--cache", Valkey::new(url, limits.clone()))));
         let cache_place = cache
             .as_ref()
-            .map(|valkey| Place::new(Use::Cache(&self.site), valkey.location()));
+            .map(|valkey| DataPlace::new(PlaceUsage::Cache(&self.site), valkey.location()));
         let cache = cache.map_or_else(|| Cache::Memory(std::sync::Mutex::default()), Cache::Valkey);
 
         let bus = match &self.nats {
-            Some(url) => valid("--nats", Bus::nats(url, limits.clone()).await),
+            Some(url) => valid_or_exit("--nats", Bus::nats(url, limits.clone()).await),
             None => Bus::Channels(std::sync::Mutex::default()),
         };
 
-        Context {
+        ProviderContext {
             site: self.site.clone(),
-            activity: Activity::new(self.nats.is_some()),
-            reserve: Reserve::new(self.shares, self.database.is_none().then(|| self.data.clone())),
-            streams: self.shares.streams(),
+            activity: ModuleActivity::new(self.nats.is_some()),
+            disk_reserve: DiskReserve::new(self.shares, self.database.is_none().then(|| self.data.clone())),
+            stream_limit: self.shares.stream_limiter(),
             health: Default::default(),
             drain: Default::default(),
-            company: Default::default(),
+            active_homes: Default::default(),
             database,
             bus,
             hub: Arc::default(),
             cache,
             cache_place,
             shards,
-            displaced,
+            displaced_store: displaced,
             limits,
             totals: Default::default(),
         }
@@ -296,7 +296,7 @@ impl Options {
 }
 
 /// Parses one `REGION=URL` of `--series`. Returns the region, its history store, and the store's address.
-fn store(text: &str, limits: &Limits) -> Result<(String, Arc<dyn Store>, String), String> {
+fn parse_series(text: &str, limits: &LimitCounters) -> Result<(String, Arc<dyn HistoryStore>, String), String> {
     let parts = text
         .split_once('=')
         .and_then(|(region, url)| Some((parse_name(region).ok()?, url)));
@@ -304,7 +304,7 @@ fn store(text: &str, limits: &Limits) -> Result<(String, Arc<dyn Store>, String)
     let name = format!("the history store of the region {region}");
 
     if url.to_lowercase().starts_with("http") {
-        let influx = Influx::new(url, &name, limits.clone())?;
+        let influx = InfluxStore::new(url, &name, limits.clone())?;
         let address = influx.location();
         return Ok((region, Arc::new(influx), address));
     }

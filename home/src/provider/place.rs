@@ -11,7 +11,7 @@ use crate::problem::Problem;
 
 /// The kind of a place, with the region or the site that uses it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Use<'a> {
+pub(super) enum PlaceUsage<'a> {
     /// A history store, with the name of its region.
     Series(&'a str),
     /// A cache, with the name of its site.
@@ -22,7 +22,7 @@ pub(super) enum Use<'a> {
 
 /// A history store, cache or site that may hold data of homes.
 #[derive(Debug)]
-pub(super) struct Place {
+pub(super) struct DataPlace {
     /// `series:REGION:HASH`, `cache:SITE:HASH` or `site:SITE`. The name has a hash in place of the address, so that it
     /// needs no escaping in the query string of a URL.
     pub(super) name: String,
@@ -32,12 +32,12 @@ pub(super) struct Place {
     is_recorded: AtomicBool,
 }
 
-impl Place {
-    pub(super) fn new(usage: Use<'_>, address: String) -> Self {
+impl DataPlace {
+    pub(super) fn new(usage: PlaceUsage<'_>, address: String) -> Self {
         let name = match usage {
-            Use::Series(region) => format!("series:{region}:{:.8}", secret::hash(&address)),
-            Use::Cache(site) => format!("cache:{site}:{:.8}", secret::hash(&address)),
-            Use::Site(site) => format!("site:{site}"),
+            PlaceUsage::Series(region) => format!("series:{region}:{:.8}", secret::hash(&address)),
+            PlaceUsage::Cache(site) => format!("cache:{site}:{:.8}", secret::hash(&address)),
+            PlaceUsage::Site(site) => format!("site:{site}"),
         };
         Self::named(name, address)
     }
@@ -47,12 +47,12 @@ impl Place {
     }
 
     /// Returns the kind of the place as its name encodes it, or `None` if the kind is unknown.
-    pub(super) fn usage(&self) -> Option<Use<'_>> {
+    pub(super) fn usage(&self) -> Option<PlaceUsage<'_>> {
         let mut parts = self.name.split(':');
         match (parts.next()?, parts.next()?) {
-            ("series", region) => Some(Use::Series(region)),
-            ("cache", site) => Some(Use::Cache(site)),
-            ("site", site) => Some(Use::Site(site)),
+            ("series", region) => Some(PlaceUsage::Series(region)),
+            ("cache", site) => Some(PlaceUsage::Cache(site)),
+            ("site", site) => Some(PlaceUsage::Site(site)),
             _ => None,
         }
     }
@@ -76,25 +76,27 @@ impl Place {
 
 /// Returns whether two addresses lead to the same database. A URL may gain and lose hosts over time, so the addresses
 /// may also be linked through a chain of `recorded` addresses.
-pub(super) fn is_linked(one: &str, other: &str, recorded: &[Place]) -> bool {
+pub(super) fn is_linked(one: &str, other: &str, recorded: &[DataPlace]) -> bool {
     let mut reached = vec![one];
     let mut unvisited = Vec::from_iter(recorded.iter().map(|place| place.address.as_str()));
     while let Some(address) = reached.pop() {
-        if overlap(address, other) {
+        if addresses_overlap(address, other) {
             return true;
         }
-        reached.extend(unvisited.extract_if(.., |next| overlap(address, next)));
+        reached.extend(unvisited.extract_if(.., |next| addresses_overlap(address, next)));
     }
     false
 }
 
 /// Returns whether two addresses are equal, or name the same database and have a host in common.
-fn overlap(one: &str, other: &str) -> bool {
+fn addresses_overlap(one: &str, other: &str) -> bool {
     if one == other {
         return true;
     }
 
-    let (Some((hosts, database)), Some((other_hosts, other_database))) = (split(one), split(other)) else {
+    let (Some((hosts, database)), Some((other_hosts, other_database))) =
+        (split_hosts_and_database(one), split_hosts_and_database(other))
+    else {
         return false;
     };
     let is_common = |host: &str| other_hosts.split(',').any(|other_host| other_host == host);
@@ -103,7 +105,7 @@ fn overlap(one: &str, other: &str) -> bool {
 
 /// Splits `HOST:PORT,HOST:PORT/DATABASE` after its last port. The first slash will not do, because the path of a Unix
 /// socket can take the place of a host.
-fn split(address: &str) -> Option<(&str, &str)> {
+fn split_hosts_and_database(address: &str) -> Option<(&str, &str)> {
     let mut parts = address.match_indices('/').map(|(index, _)| address.split_at(index));
     parts.find(|(hosts, _)| {
         hosts
@@ -114,7 +116,7 @@ fn split(address: &str) -> Option<(&str, &str)> {
 
 #[test]
 fn addresses_with_a_common_host_are_one_place() {
-    let recorded = [Place::named(String::new(), "/run/a:1,b:1/d".to_owned())];
+    let recorded = [DataPlace::named(String::new(), "/run/a:1,b:1/d".to_owned())];
     let others = ["/run/a:1/d", "b:1,c:1/d", "b:1/e", "b:2/d", "c:1/d"];
     assert_eq!(
         others.map(|other| is_linked("/run/a:1/d", other, &recorded)),

@@ -11,39 +11,42 @@ use axum::routing::{delete, get, patch};
 use gossip_node::http::{Body, Segment};
 use home_core::model;
 use home_core::model::no_device;
-use home_core::model::reconcile::{Replaced, reconcile};
-use home_core::model::settings::{Key, NewKey, Relabel, Role, Settings};
+use home_core::model::reconcile::{ReplacedSettings, reconcile};
+use home_core::model::settings::{DevicePatch, Key, NewKey, Role, Settings};
 use server_base::secret;
 use tracing::warn;
 
-use super::bus::{Changed, Subject};
-use super::catalog::{Marker, Place};
-use super::context::{Caller, Context};
-use super::sql::Failure;
+use super::bus::{ChangeNotice, Subject};
+use super::catalog::{LiveMarker, MessagePosition};
+use super::context::{Caller, ProviderContext};
+use super::sql::SqlError;
 use crate::api::automation;
-use crate::api::web::{Later, Reply, created, deleted, json};
+use crate::api::web::{Deferred, RestResult, delete_response, json_response, put_response};
 use crate::clock;
-use crate::folder::random_text;
+use crate::folder::random_hex;
 use crate::problem::Problem;
-use crate::uplink::{Down, Live, TIME_MAX};
+use crate::uplink::{DownMessage, LiveMessage, READING_TIME_MAX};
 
 /// The maximum size of a home's catalog, in bytes of JSON.
-const CATALOG_MAX: usize = 16 << 20;
+const CATALOG_BYTES_MAX: usize = 16 << 20;
 
 /// The milliseconds for which a change of the settings is retried while it conflicts with concurrent changes.
-const CONFLICT_TIMEOUT: i64 = 5000;
+const CONFLICT_TIMEOUT_MS: i64 = 5000;
 
-pub(super) fn router(context: Arc<Context>) -> Router {
+pub(super) fn router(context: Arc<ProviderContext>) -> Router {
     let keys = async |caller: Caller| {
         caller.key.require(Role::Owner)?;
-        json(Ok(caller.settings.list_keys()))
+        json_response(Ok(caller.settings.list_keys()))
     };
     Router::new()
-        .route("/api/devices/{device}", patch(relabel).delete(forget))
-        .merge(automation::settings::<Caller, _>())
+        .route(
+            "/api/devices/{device}",
+            patch(relabel_device).delete(refuse_device_deletion),
+        )
+        .merge(automation::settings_routes::<Caller, _>())
         .route("/api/keys", get(keys).post(add_key))
         .route("/api/keys/{name}", delete(delete_key))
-        .route("/api/settings/replaced", get(replaced).post(recover))
+        .route("/api/settings/replaced", get(list_replaced).post(recover_settings))
         .with_state(context)
 }
 
@@ -51,12 +54,12 @@ pub(super) fn router(context: Arc<Context>) -> Router {
 /// again on the newer settings.
 ///
 /// A module that misses the message gets the settings with the response to its next live message.
-pub(super) async fn configure<T>(
+pub(super) async fn edit_settings<T>(
     caller: &mut Caller,
     change: impl Fn(&mut Settings) -> Result<T, model::Error>,
 ) -> Result<T, Problem> {
     let context = Arc::clone(&caller.context);
-    let deadline = clock::now().ticks + CONFLICT_TIMEOUT;
+    let deadline = clock::now().ticks + CONFLICT_TIMEOUT_MS;
     loop {
         caller.key.require(Role::Owner)?;
         // A module of release 0.1.2 does not understand the extended settings, so they may change only for a newer
@@ -64,44 +67,44 @@ pub(super) async fn configure<T>(
         let extended_before = caller.settings.extended.clone();
         let result = caller.settings.edit(clock::now().wall, &change)?;
         if caller.settings.extended != extended_before {
-            caller.require_level()?;
+            caller.require_current_module()?;
         }
 
         let home = &caller.home;
         let settings = &caller.settings;
         match context
             .database
-            .save_settings(home, settings, &settings.json()?, None)
+            .save_settings(home, settings, &settings.to_json()?, None)
             .await
         {
             Ok(()) => {
-                let down = Down {
+                let down = DownMessage {
                     settings: Some(settings.clone().for_level(home.level)),
-                    ..Down::default()
+                    ..DownMessage::default()
                 };
                 context.bus.publish(Subject::Down, &home.name, &down).await;
                 context
                     .bus
-                    .publish(Subject::Changed, &home.name, &Changed::default())
+                    .publish(Subject::Changed, &home.name, &ChangeNotice::default())
                     .await;
                 return Ok(result);
             }
-            Err(Failure::Taken) => {
+            Err(SqlError::Duplicate) => {
                 return Err(Problem::new(
                     409,
                     "key taken",
                     "another home has one of the keys: omit it",
                 ));
             }
-            Err(Failure::Conflict) if clock::now().ticks < deadline => caller.renew().await?,
-            Err(failure) => return Err(context.database.0.problem(failure)),
+            Err(SqlError::Conflict) if clock::now().ticks < deadline => caller.reload().await?,
+            Err(failure) => return Err(context.database.0.report_failure(failure)),
         }
     }
 }
 
 /// Changes the settings of one device, such as its name and room, and returns the device. The body is checked only
 /// after the caller's rights.
-async fn relabel(mut caller: Caller, Segment(id): Segment, change: Later<Body<Relabel>>) -> Reply {
+async fn relabel_device(mut caller: Caller, Segment(id): Segment, change: Deferred<Body<DevicePatch>>) -> RestResult {
     caller.key.require_owner_of(&id)?;
     let change = change?.0;
     let context = Arc::clone(&caller.context);
@@ -116,12 +119,15 @@ async fn relabel(mut caller: Caller, Segment(id): Segment, change: Later<Body<Re
     };
 
     find_device(&caller)?;
-    configure(&mut caller, |settings| settings.relabel(&id, change.clone(), &catalog)).await?;
-    json(Ok(find_device(&caller)?))
+    edit_settings(&mut caller, |settings| {
+        settings.patch_device(&id, change.clone(), &catalog)
+    })
+    .await?;
+    json_response(Ok(find_device(&caller)?))
 }
 
 /// Refuses to delete a device, which is possible only at the module.
-async fn forget(caller: Caller, Segment(id): Segment) -> Reply {
+async fn refuse_device_deletion(caller: Caller, Segment(id): Segment) -> RestResult {
     caller.key.require_owner_of(&id)?;
     Err(Problem::new(
         409,
@@ -130,46 +136,50 @@ async fn forget(caller: Caller, Segment(id): Segment) -> Reply {
     ))
 }
 
-async fn add_key(mut caller: Caller, rights: Later<Body<Key>>) -> Reply {
+async fn add_key(mut caller: Caller, rights: Deferred<Body<Key>>) -> RestResult {
     caller.key.require(Role::Owner)?;
-    let key = random_text()?;
+    let key = random_hex()?;
     let rights = rights?.0;
-    configure(&mut caller, |settings| {
+    edit_settings(&mut caller, |settings| {
         settings.add_key(secret::hash(&key), rights.clone(), clock::now().wall)
     })
     .await?;
-    Ok(created((NewKey { key, rights }, true)))
+    Ok(put_response((NewKey { key, rights }, true)))
 }
 
-async fn delete_key(mut caller: Caller, Segment(name): Segment) -> Reply {
-    configure(&mut caller, |settings| settings.remove_key(&name))
+async fn delete_key(mut caller: Caller, Segment(name): Segment) -> RestResult {
+    edit_settings(&mut caller, |settings| settings.remove_key(&name))
         .await
-        .map(deleted)
+        .map(delete_response)
 }
 
 /// Lists the entries of the settings that were lost when the module's later copy replaced the provider's.
-async fn replaced(caller: Caller) -> Reply {
+async fn list_replaced(caller: Caller) -> RestResult {
     caller.key.require(Role::Owner)?;
-    json(caller.context.database.replaced(&caller.home).await)
+    json_response(caller.context.database.replaced_settings(&caller.home).await)
 }
 
 /// Puts lost entries back into the settings.
-async fn recover(mut caller: Caller, replaced: Later<Body<Replaced>>) -> Reply {
+async fn recover_settings(mut caller: Caller, replaced: Deferred<Body<ReplacedSettings>>) -> RestResult {
     caller.key.require(Role::Owner)?;
     let replaced = replaced?.0;
-    configure(&mut caller, |settings| {
+    edit_settings(&mut caller, |settings| {
         settings.recover(replaced.clone(), clock::now().wall)
     })
     .await
-    .map(deleted)
+    .map(delete_response)
 }
 
 /// Saves the settings and the descriptions in a module's live message. Returns `Some` with the reason if the registry
 /// refuses either.
-pub(super) async fn take(context: Arc<Context>, home: String, mut live: Live) -> Result<Option<String>, Problem> {
+pub(super) async fn on_live(
+    context: Arc<ProviderContext>,
+    home: String,
+    mut live: LiveMessage,
+) -> Result<Option<String>, Problem> {
     let mut refusal = None;
     if let Some(settings) = live.settings.take() {
-        refusal = take_settings(&context, &home, settings)
+        refusal = reconcile_settings(&context, &home, settings)
             .await?
             .map(|reason| format!("it refuses the settings: {reason}"));
     }
@@ -180,16 +190,16 @@ pub(super) async fn take(context: Arc<Context>, home: String, mut live: Live) ->
 
     let (old_marker, mut catalog) = context.database.catalog(&home).await?;
     // Changes apply only in order. A repeat is ignored, and after a gap the collector asks the module for everything.
-    if old_marker.place(&live, live.catalog) != Place::Next {
+    if old_marker.position_of(&live, live.catalog) != MessagePosition::Next {
         return Ok(refusal);
     }
 
-    let new_marker = Marker::of(&live);
+    let new_marker = LiveMarker::from_live(&live);
     let old_json = serde_json::json!(catalog).to_string();
     catalog.apply(live);
     let mut json = serde_json::json!(catalog).to_string();
-    if json.len() > CATALOG_MAX {
-        context.limits.exceed(
+    if json.len() > CATALOG_BYTES_MAX {
+        context.limits.count_excess(
             "catalog_size",
             format_args!("the points of the home {home} have over 16 MiB"),
         );
@@ -206,7 +216,11 @@ pub(super) async fn take(context: Arc<Context>, home: String, mut live: Live) ->
 
 /// Reconciles the settings that a module has offered with the provider's copy, and saves the result. Returns `Some`
 /// with the reason if it refuses them.
-async fn take_settings(context: &Context, name: &str, offered: Settings) -> Result<Option<String>, Problem> {
+async fn reconcile_settings(
+    context: &ProviderContext,
+    name: &str,
+    offered: Settings,
+) -> Result<Option<String>, Problem> {
     let Some(home) = context.database.home(name).await? else {
         return Ok(None);
     };
@@ -218,11 +232,11 @@ async fn take_settings(context: &Context, name: &str, offered: Settings) -> Resu
     let settings = reconcile(&offered, &stored, home.level);
     // Settings that cannot be read back would lock the home out.
     let json = settings
-        .json()
+        .to_json()
         .ok()
         .filter(|json| serde_json::from_str::<Settings>(json).is_ok());
     // Keys are stored as hashes of 64 hexadecimal digits.
-    let is_valid = settings.version < TIME_MAX && settings.keys.keys().all(|hash| hash.len() == 64);
+    let is_valid = settings.version < READING_TIME_MAX && settings.keys.keys().all(|hash| hash.len() == 64);
     let Some(json) = json.filter(|_| is_valid) else {
         return Ok(Some("they are not valid".to_owned()));
     };
@@ -240,20 +254,23 @@ async fn take_settings(context: &Context, name: &str, offered: Settings) -> Resu
                     Its owner can recover them at /api/settings/replaced"
                 );
             }
-            context.bus.publish(Subject::Changed, name, &Changed::default()).await;
+            context
+                .bus
+                .publish(Subject::Changed, name, &ChangeNotice::default())
+                .await;
             Ok(None)
         }
 
-        Err(Failure::Taken) => {
-            let owner_hash = settings.owner().map_or("", String::as_str);
+        Err(SqlError::Duplicate) => {
+            let owner_hash = settings.owner_hash().map_or("", String::as_str);
             let holder = context.database.home_of_key(owner_hash).await?;
             let other = holder.map(|(home, _)| home.name).filter(|other| other != name);
             let other = other.map_or_else(|| "another home".to_owned(), |other| format!("the home {other}"));
             let detail = format!("refused the keys of the home {name}: {other} has one. Delete it if its module moved");
-            context.limits.exceed("key_taken", detail);
+            context.limits.count_excess("key_taken", detail);
             let remedy = "Ask the operator to delete it. They are offered again every minute";
             Ok(Some(format!("another home has one of their keys. {remedy}")))
         }
-        Err(failure) => Err(context.database.0.problem(failure)),
+        Err(failure) => Err(context.database.0.report_failure(failure)),
     }
 }

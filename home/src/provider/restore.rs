@@ -8,22 +8,22 @@ use std::time::Duration;
 use rusqlite::Connection;
 use tracing::info;
 
-use super::sql::{Cell, Failure, Sql, Statement, Transaction, VERSIONS, cells};
+use super::sql::{CREATE_VERSIONS_TABLE, Sql, SqlCell, SqlError, Statement, Transaction, cells};
 use crate::error::Error;
 use crate::flags::usage_error;
-use crate::limits::Limits;
+use crate::limits::LimitCounters;
 use crate::store::PROVIDER_FILE;
 use crate::store::backup::open_backup;
 
 /// The timeout for one statement. Some take long, such as the count of all readings.
-const TIMEOUT: Duration = Duration::from_secs(3600);
+const STATEMENT_TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// The approximate number of bytes of rows that are held in memory at a time.
-const BATCH: usize = 2 << 20;
+const BATCH_BYTES: usize = 2 << 20;
 
 /// The separately versioned parts of the database, each with its name, schema and tables. A table comes after the
 /// tables that it refers to.
-const PARTS: [(&str, &str, &[&str]); 3] = [
+const SCHEMA_PARTS: [(&str, &str, &[&str]); 3] = [
     (
         "registry",
         include_str!("database/schema.sql"),
@@ -42,16 +42,16 @@ const PARTS: [(&str, &str, &[&str]); 3] = [
 ];
 
 /// The part that is not restored, because the provider's collectors fill it again.
-const DISPOSABLE: &str = "activity";
+const DISPOSABLE_PART: &str = "activity";
 
-/// The query that counts the rows of each table in [`PARTS`], in the same order.
-const COUNTS: &str = "SELECT
+/// The query that counts the rows of each table in [`SCHEMA_PARTS`], in the same order.
+const COUNT_ROWS_QUERY: &str = "SELECT
     (SELECT count(*) FROM home_secrets), (SELECT count(*) FROM home_homes), (SELECT count(*) FROM home_keys),
     (SELECT count(*) FROM home_commands), (SELECT count(*) FROM home_cursors), (SELECT count(*) FROM home_series),
     (SELECT count(*) FROM home_readings), (SELECT count(*) FROM home_summaries), (SELECT count(*) FROM home_progress)";
 
 pub(crate) async fn restore(file: &Path, url: &str) -> Result<(), Error> {
-    let sql = Sql::postgres(url.trim(), "the database", Limits::new(&[]));
+    let sql = Sql::postgres(url.trim(), "the database", LimitCounters::new(&[]));
     let sql = sql.unwrap_or_else(|reason| usage_error(&format!("invalid --database: {reason}")));
 
     let failed = |Error(reason)| {
@@ -66,14 +66,14 @@ pub(crate) async fn restore(file: &Path, url: &str) -> Result<(), Error> {
             "it is a module's backup, so use --data in place of --database".to_owned(),
         )));
     }
-    let counts = survey(&source).map_err(failed)?;
+    let counts = count_backup_rows(&source).map_err(failed)?;
 
     let mut target = sql
-        .with_timeout(TIMEOUT)
+        .with_timeout(STATEMENT_TIMEOUT)
         .begin()
         .await
         .map_err(|failure| failed(failure.into()))?;
-    fill(&source, &counts, &mut target).await.map_err(failed)?;
+    fill_database(&source, &counts, &mut target).await.map_err(failed)?;
     target.commit().await.map_err(|failure| {
         Error(format!(
             "the commit failed at {}. Repeat this: if the database is not empty then, it is whole",
@@ -93,9 +93,9 @@ pub(crate) async fn restore(file: &Path, url: &str) -> Result<(), Error> {
     Ok(())
 }
 
-impl From<Failure> for Error {
-    fn from(failure: Failure) -> Self {
-        Self(format!("PostgreSQL: {}", failure.reason()))
+impl From<SqlError> for Error {
+    fn from(failure: SqlError) -> Self {
+        Self(format!("PostgreSQL: {}", failure.into_reason()))
     }
 }
 
@@ -105,7 +105,7 @@ fn unreadable(error: impl Display) -> Error {
 
 /// Returns the number of rows in each table of the backup. Fails if the backup has an unknown part or version, whose
 /// data would be lost.
-fn survey(source: &Connection) -> Result<Vec<(&'static str, i64)>, Error> {
+fn count_backup_rows(source: &Connection) -> Result<Vec<(&'static str, i64)>, Error> {
     let read_versions = || {
         source
             .prepare("SELECT part, version FROM home_versions")?
@@ -114,8 +114,8 @@ fn survey(source: &Connection) -> Result<Vec<(&'static str, i64)>, Error> {
     };
     let versions: rusqlite::Result<Vec<(String, i64)>> = read_versions();
     let versions = versions.map_err(unreadable)?;
-    for (part, version) in versions.iter().filter(|(part, _)| part != DISPOSABLE) {
-        if *version != 1 || !PARTS.iter().any(|(known, ..)| known == part) {
+    for (part, version) in versions.iter().filter(|(part, _)| part != DISPOSABLE_PART) {
+        if *version != 1 || !SCHEMA_PARTS.iter().any(|(known, ..)| known == part) {
             return Err(Error(format!(
                 "it has version {version} of the part {part:?}, so use a newer hearsay-home"
             )));
@@ -123,7 +123,7 @@ fn survey(source: &Connection) -> Result<Vec<(&'static str, i64)>, Error> {
     }
 
     let mut counts = Vec::new();
-    for (part, _, tables) in PARTS {
+    for (part, _, tables) in SCHEMA_PARTS {
         for &table in tables {
             let count = || source.query_row(&format!("SELECT count(*) FROM {table}"), [], |row| row.get(0));
             let is_present = part == "registry" || versions.iter().any(|(present, _)| present == part);
@@ -134,7 +134,11 @@ fn survey(source: &Connection) -> Result<Vec<(&'static str, i64)>, Error> {
 }
 
 /// Creates the tables in an empty database, copies all rows, and checks their numbers against `counts`.
-async fn fill(source: &Connection, counts: &[(&'static str, i64)], target: &mut Transaction) -> Result<(), Error> {
+async fn fill_database(
+    source: &Connection,
+    counts: &[(&'static str, i64)],
+    target: &mut Transaction,
+) -> Result<(), Error> {
     // Any `Schema` statement takes the lock under which processes create tables, so no process can create one after the
     // check below.
     target
@@ -152,8 +156,8 @@ async fn fill(source: &Connection, counts: &[(&'static str, i64)], target: &mut 
         )));
     }
 
-    target.execute(Statement::Schema(VERSIONS)).await?;
-    for (part, schema, _) in PARTS {
+    target.execute(Statement::Schema(CREATE_VERSIONS_TABLE)).await?;
+    for (part, schema, _) in SCHEMA_PARTS {
         target.execute(Statement::Schema(schema)).await?;
         target
             .execute(Statement::One("INSERT INTO home_versions VALUES (?1, 1)", cells![part]))
@@ -161,7 +165,7 @@ async fn fill(source: &Connection, counts: &[(&'static str, i64)], target: &mut 
     }
 
     for &(table, _) in counts.iter().filter(|&&(_, count)| count > 0) {
-        copy(source, table, target)
+        copy_table(source, table, target)
             .await
             .map_err(|error| Error(format!("in {table}, {error}")))?;
     }
@@ -177,7 +181,7 @@ async fn fill(source: &Connection, counts: &[(&'static str, i64)], target: &mut 
             .await?;
     }
 
-    let found = target.execute(Statement::One(COUNTS, cells![])).await?;
+    let found = target.execute(Statement::One(COUNT_ROWS_QUERY, cells![])).await?;
     for (column, (table, count)) in counts.iter().enumerate() {
         let found = found.first().map_or(0, |row| row.int(column));
         if found != *count {
@@ -194,7 +198,7 @@ async fn fill(source: &Connection, counts: &[(&'static str, i64)], target: &mut 
 }
 
 /// Copies all rows of one table in batches.
-async fn copy(source: &Connection, table: &'static str, target: &mut Transaction) -> Result<(), Error> {
+async fn copy_table(source: &Connection, table: &'static str, target: &mut Transaction) -> Result<(), Error> {
     let read_types = || {
         source
             .prepare("SELECT type FROM pragma_table_info(?1)")?
@@ -215,20 +219,20 @@ async fn copy(source: &Connection, table: &'static str, target: &mut Transaction
     }
 }
 
-/// Reads about `BATCH` bytes of rows, whose columns have the declared `column_types`. An empty batch marks the
+/// Reads about `BATCH_BYTES` bytes of rows, whose columns have the declared `column_types`. An empty batch marks the
 /// end.
-fn next_batch(rows: &mut rusqlite::Rows<'_>, column_types: &[String]) -> rusqlite::Result<Vec<Vec<Cell>>> {
+fn next_batch(rows: &mut rusqlite::Rows<'_>, column_types: &[String]) -> rusqlite::Result<Vec<Vec<SqlCell>>> {
     let mut batch = Vec::new();
     let mut size = 0;
-    while size < BATCH
+    while size < BATCH_BYTES
         && let Some(row) = rows.next()?
     {
         let read_cell = |(column, column_type): (usize, &String)| {
-            size += size_of::<Cell>() + row.get_ref(column)?.as_bytes().map_or(0, <[u8]>::len);
+            size += size_of::<SqlCell>() + row.get_ref(column)?.as_bytes().map_or(0, <[u8]>::len);
             match column_type.as_str() {
-                "TEXT" => row.get(column).map(Cell::Text),
-                "DOUBLE PRECISION" => row.get(column).map(Cell::Float),
-                _ => row.get(column).map(Cell::Int),
+                "TEXT" => row.get(column).map(SqlCell::Text),
+                "DOUBLE PRECISION" => row.get(column).map(SqlCell::Float),
+                _ => row.get(column).map(SqlCell::Int),
             }
         };
         batch.push(

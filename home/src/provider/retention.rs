@@ -8,18 +8,18 @@ use std::time::Duration;
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
 use tracing::{info, warn};
 
-use super::context::Context;
-use super::place::Place;
-use super::series::{Keeper, Pass, Store};
-use super::sql::Rewrite;
+use super::context::ProviderContext;
+use super::place::DataPlace;
+use super::series::{HistoryKeeper, HistoryStore, RetentionPass};
+use super::sql::VacuumPolicy;
 use crate::clock;
-use crate::keep::Keep;
+use crate::keep::RetentionOptions;
 use crate::problem::Problem;
 
 /// Periodically updates the summaries, and deletes old history and commands. Errors are ignored here, because they are
 /// logged where they occur.
-pub(super) async fn prune(context: Arc<Context>, keep: Keep) {
-    let interval = Duration::from_millis(keep.readings().clamp(1000, 3_600_000) as u64);
+pub(super) async fn run_passes(context: Arc<ProviderContext>, keep: RetentionOptions) {
+    let interval = Duration::from_millis(keep.reading_age_max().clamp(1000, 3_600_000) as u64);
     // The first pass runs within a minute, because a process may not live for a whole interval.
     let mut passes = interval_at(Instant::now() + interval.min(Duration::from_secs(60)), interval);
     passes.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -30,13 +30,13 @@ pub(super) async fn prune(context: Arc<Context>, keep: Keep) {
         .map(|shard| (shard.keeper.clone(), shard.place.as_deref()));
     // The database's own history is `displaced` if `--series` names another store for the default region.
     let displaced = context
-        .displaced
+        .displaced_store
         .iter()
-        .map(|store| (Keeper::new(Arc::clone(store), &context.database), None));
+        .map(|store| (HistoryKeeper::new(Arc::clone(store), &context.database), None));
     let stores: Vec<_> = displaced.chain(shards).collect();
 
     for (keeper, place) in &stores {
-        let unknown_homes = sweep(&context, &*keeper.store, *place).await.unwrap_or_default();
+        let unknown_homes = sweep_store(&context, &*keeper.store, *place).await.unwrap_or_default();
         if !unknown_homes.is_empty() {
             warn!(
                 "a store has the history of {} homes that the database lacks, such as {:?}. --keep spares \
@@ -50,15 +50,22 @@ pub(super) async fn prune(context: Arc<Context>, keep: Keep) {
     loop {
         passes.tick().await;
         let now = clock::now().wall;
-        let [readings, summaries] = [keep.readings(), keep.summaries()].map(|age| now.saturating_sub(age));
+        let [readings, summaries] = [keep.reading_age_max(), keep.summary_age_max()].map(|age| now.saturating_sub(age));
         for (keeper, place) in &stores {
-            if sweep(&context, &*keeper.store, *place).await.is_ok() {
+            if sweep_store(&context, &*keeper.store, *place).await.is_ok() {
                 let store = place.map_or("", |place| &place.address);
-                let _ = keeper.pass(Pass { store, now, readings, summaries }).await;
+                let _ = keeper
+                    .run_pass(RetentionPass {
+                        store_address: store,
+                        now,
+                        readings_cutoff: readings,
+                        summaries_cutoff: summaries,
+                    })
+                    .await;
             }
         }
 
-        let _ = context.database.sweep_notes().await;
+        let _ = context.database.delete_orphaned_notes().await;
         for home in context.database.homes().await.unwrap_or_default() {
             let _ = context.database.prune_commands(&home.name, now).await;
         }
@@ -69,9 +76,13 @@ pub(super) async fn prune(context: Arc<Context>, keep: Keep) {
 /// that have history in the store but are not in the database.
 ///
 /// `place` is `None` if the store is the provider's own database.
-async fn sweep(context: &Context, store: &dyn Store, place: Option<&Place>) -> Result<BTreeSet<String>, Problem> {
+async fn sweep_store(
+    context: &ProviderContext,
+    store: &dyn HistoryStore,
+    place: Option<&DataPlace>,
+) -> Result<BTreeSet<String>, Problem> {
     // A failure of this cleanup must not stop the deletion by age.
-    let _ = store.sweep().await;
+    let _ = store.delete_orphans().await;
 
     // The store is read before the database, so that a home created in between is not mistaken for a deleted one.
     let mut unknown_homes = store.homes().await?;
@@ -92,7 +103,7 @@ async fn sweep(context: &Context, store: &dyn Store, place: Option<&Place>) -> R
             store.erase(&id).await?;
             info!("deleted the history that was left of the deleted home {id}");
         }
-        context.database.0.scrub(Rewrite::IfSmall).await?;
+        context.database.0.scrub(VacuumPolicy::IfSmall).await?;
     }
 
     Ok(unknown_homes)

@@ -15,17 +15,17 @@ use tracing::warn;
 
 use super::database::{Database, Home};
 use crate::error::Error;
-use crate::folder::{CERTIFICATE, MIN_KEY_LENGTH, random_text, read_or_create};
+use crate::folder::{CERTIFICATE_FILE, KEY_LENGTH_MIN, random_hex, read_or_create_secret};
 use crate::problem::Problem;
 use crate::store::PROVIDER_FILE;
 
 /// The name of the operator's key, both as a file in the data folder and as a secret in the database.
 pub(crate) const OPERATOR_KEY: &str = "operator-key";
 /// The name of the secret that holds the private key and the certificate.
-const IDENTITY: &str = "identity";
+const IDENTITY_SECRET: &str = "identity";
 
 /// The name that SQLite's file gets once PostgreSQL has taken over.
-const FORMER_FILE: &str = "provider.db.replaced";
+const REPLACED_SQLITE_FILE: &str = "provider.db.replaced";
 
 /// Creates the database's tables if needed, writes the certificate and the operator's key to the folder `data`, and
 /// returns the identity. `is_shared` is true if the database is PostgreSQL, which other processes may share.
@@ -33,23 +33,23 @@ const FORMER_FILE: &str = "provider.db.replaced";
 /// Deleting the key's file replaces the operator's key with a new one. An existing file overrides the database only in
 /// a new folder or if the database is not shared, because otherwise the file may be outdated.
 pub(super) async fn open(data: &Path, database: &Database, is_shared: bool) -> Result<Identity, Error> {
-    let certificate = data.join(CERTIFICATE);
+    let certificate = data.join(CERTIFICATE_FILE);
     let key_file = data.join(OPERATOR_KEY);
     let is_new = is_missing(&certificate);
     let has_sqlite = !is_missing(&data.join(PROVIDER_FILE));
     let folder = data.display();
 
     if is_shared && has_sqlite {
-        leave_sqlite(data, database).await.map_err(|reason| {
+        set_sqlite_aside(data, database).await.map_err(|reason| {
             let remedy = "Move them with `backup` and `restore --database`, or name a new folder with --data";
             Error(format!(
                 "--database would ignore the homes in {folder}: {reason}. {remedy}"
             ))
         })?;
     }
-    if !is_missing(&data.join(FORMER_FILE)) {
+    if !is_missing(&data.join(REPLACED_SQLITE_FILE)) {
         warn!(
-            "{FORMER_FILE} in {folder} has the homes as they were before --database, and no deletion reaches it. \
+            "{REPLACED_SQLITE_FILE} in {folder} has the homes as they were before --database, and no deletion reaches it. \
             Delete it, or rename it to {PROVIDER_FILE} to return to that state"
         );
     }
@@ -70,13 +70,13 @@ pub(super) async fn open(data: &Path, database: &Database, is_shared: bool) -> R
     if !(is_new || has_sqlite || (is_shared && database.exists_in_postgres().await.map_err(unavailable)?)) {
         return Err(empty_database_error());
     }
-    database.prepare().await.map_err(unavailable)?;
+    database.create_tables().await.map_err(unavailable)?;
 
-    let pem = match database.secret(IDENTITY).await? {
+    let pem = match database.secret(IDENTITY_SECRET).await? {
         Some(pem) => pem,
         None if is_new => {
             let new_pem = Identity::generate(Some("localhost"))?.pem;
-            database.save_secret(IDENTITY, &new_pem, false).await?
+            database.save_secret(IDENTITY_SECRET, &new_pem, false).await?
         }
         None => return Err(empty_database_error()),
     };
@@ -85,9 +85,9 @@ pub(super) async fn open(data: &Path, database: &Database, is_shared: bool) -> R
     let has_key_file = !is_missing(&key_file);
     let replaces = if has_key_file { is_new || !is_shared } else { !is_new };
     let key = if has_key_file {
-        read_or_create(&key_file, MIN_KEY_LENGTH)?
+        read_or_create_secret(&key_file, KEY_LENGTH_MIN)?
     } else {
-        random_text()?
+        random_hex()?
     };
     let key_in_force = database.save_secret(OPERATOR_KEY, &key, replaces).await?;
     if has_key_file && key_in_force != key {
@@ -106,16 +106,16 @@ pub(super) async fn open(data: &Path, database: &Database, is_shared: bool) -> R
 
 /// Renames the folder's SQLite database, provided that PostgreSQL has the same identity and the same homes. Without the
 /// rename, a later start or backup without `--database` would use outdated data.
-async fn leave_sqlite(data: &Path, database: &Database) -> Result<(), Error> {
+async fn set_sqlite_aside(data: &Path, database: &Database) -> Result<(), Error> {
     let file = data.join(PROVIDER_FILE);
-    let former = data.join(FORMER_FILE);
+    let former = data.join(REPLACED_SQLITE_FILE);
     if !database.exists_in_postgres().await? {
         return Err(Error("PostgreSQL is empty".to_owned()));
     }
 
     let (identity, homes) =
         read_sqlite(&file).map_err(|error| Error(format!("cannot read {PROVIDER_FILE}: {error}")))?;
-    if identity != database.secret(IDENTITY).await? {
+    if identity != database.secret(IDENTITY_SECRET).await? {
         return Err(Error("PostgreSQL has another provider".to_owned()));
     }
 
@@ -128,7 +128,7 @@ async fn leave_sqlite(data: &Path, database: &Database) -> Result<(), Error> {
             home.is_suspended,
         )
     };
-    let restored: Homes = database.homes().await?.into_iter().map(state).collect();
+    let restored: HomeStates = database.homes().await?.into_iter().map(state).collect();
     if let Some((name, ..)) = homes.symmetric_difference(&restored).next() {
         let changes = "added, deleted, moved, suspended, resumed, or given other settings or a new token";
         return Err(Error(format!("the home {name} was {changes} after the backup")));
@@ -139,7 +139,7 @@ async fn leave_sqlite(data: &Path, database: &Database) -> Result<(), Error> {
         return Err(Error(format!("another program has {PROVIDER_FILE} open")));
     }
     if !is_missing(&former) {
-        return Err(Error(format!("an earlier {FORMER_FILE} is in the way")));
+        return Err(Error(format!("an earlier {REPLACED_SQLITE_FILE} is in the way")));
     }
 
     std::fs::rename(file, former).map_err(|error| Error(format!("cannot rename {PROVIDER_FILE}: {error}")))
@@ -147,14 +147,16 @@ async fn leave_sqlite(data: &Path, database: &Database) -> Result<(), Error> {
 
 /// For each home: its name, the hash of its password, its region, the version of its settings, and whether it is
 /// suspended.
-type Homes = BTreeSet<(String, String, String, i64, bool)>;
+type HomeStates = BTreeSet<(String, String, String, i64, bool)>;
 
 /// Reads the identity, if there is one, and the homes from an SQLite file.
-fn read_sqlite(file: &Path) -> rusqlite::Result<(Option<String>, Homes)> {
+fn read_sqlite(file: &Path) -> rusqlite::Result<(Option<String>, HomeStates)> {
     let connection = Connection::open(file)?;
-    let identity = connection.query_row("SELECT secret FROM home_secrets WHERE name = ?1", [IDENTITY], |row| {
-        row.get(0)
-    });
+    let identity = connection.query_row(
+        "SELECT secret FROM home_secrets WHERE name = ?1",
+        [IDENTITY_SECRET],
+        |row| row.get(0),
+    );
     let mut select = connection.prepare(
         "SELECT name, password_hash, region, version, 'suspended/' || id IN (SELECT name FROM home_secrets)
         FROM home_homes",

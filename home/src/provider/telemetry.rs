@@ -7,59 +7,69 @@ use std::sync::Arc;
 use axum::routing::get;
 use axum::{Extension, Router};
 use gossip_node::http::Parameters;
-use home_core::model::history::{History, Query};
-use home_core::model::rule::Points as _;
+use home_core::model::history::{History, HistoryQuery};
+use home_core::model::rule::PointDescriptions as _;
 use home_core::model::settings::Role;
 use home_core::model::summary::consumption::{self, Consumption};
 
-use super::context::{Caller, Context};
-use super::series::Reader;
-use super::shares::Turns;
-use crate::api::web::{Later, json};
+use super::context::{Caller, ProviderContext};
+use super::series::SeriesReader;
+use super::shares::QueryScheduler;
+use crate::api::web::{Deferred, json_response};
 use crate::clock;
 use crate::problem::Problem;
 
 /// The scheduler of queries for each region (a named history store), by the region's name.
-type Regions = Extension<Arc<BTreeMap<String, Turns>>>;
+type RegionSchedulers = Extension<Arc<BTreeMap<String, QueryScheduler>>>;
 
-pub(super) fn router(context: Arc<Context>) -> Router {
+pub(super) fn router(context: Arc<ProviderContext>) -> Router {
     let regions = context
         .shards
         .keys()
-        .map(|region| (region.clone(), Turns::default()))
+        .map(|region| (region.clone(), QueryScheduler::default()))
         .collect();
 
-    let history = async |caller: Caller, regions: Regions, query: Later<Parameters<Query>>| {
-        let scheduler = turns(&regions, &caller)?;
-        let work = history(&caller, query?.0);
-        json(scheduler.take(&caller.home.name, &caller.context.company, work).await)
+    let history = async |caller: Caller, regions: RegionSchedulers, query: Deferred<Parameters<HistoryQuery>>| {
+        let scheduler = authorized_scheduler(&regions, &caller)?;
+        let work = query_history(&caller, query?.0);
+        json_response(
+            scheduler
+                .run_query(&caller.home.name, &caller.context.active_homes, work)
+                .await,
+        )
     };
-    let consumption = async |caller: Caller, regions: Regions, query: Later<Parameters<consumption::Query>>| {
-        let scheduler = turns(&regions, &caller)?;
-        let work = consumption(&caller, query?.0);
-        json(scheduler.take(&caller.home.name, &caller.context.company, work).await)
+    let consumption = async |caller: Caller,
+                             regions: RegionSchedulers,
+                             query: Deferred<Parameters<consumption::ConsumptionQuery>>| {
+        let scheduler = authorized_scheduler(&regions, &caller)?;
+        let work = query_consumption(&caller, query?.0);
+        json_response(
+            scheduler
+                .run_query(&caller.home.name, &caller.context.active_homes, work)
+                .await,
+        )
     };
 
     let routes = Router::new()
         .route("/api/history", get(history))
         .route("/api/consumption", get(consumption));
     routes
-        .layer::<Regions>(Extension(Arc::new(regions)))
+        .layer::<RegionSchedulers>(Extension(Arc::new(regions)))
         .with_state(context)
 }
 
 /// Checks that the caller has at least a member's rights, and returns the scheduler of the caller's region.
-fn turns<'a>(regions: &'a Regions, caller: &Caller) -> Result<&'a Turns, Problem> {
+fn authorized_scheduler<'a>(regions: &'a RegionSchedulers, caller: &Caller) -> Result<&'a QueryScheduler, Problem> {
     caller.key.require(Role::Member)?;
     // This fails if the process does not know the region.
     caller.context.shard(&caller.home.region)?;
     Ok(&regions[&caller.home.region])
 }
 
-async fn history(Caller { context, home, .. }: &Caller, query: Query) -> Result<History, Problem> {
+async fn query_history(Caller { context, home, .. }: &Caller, query: HistoryQuery) -> Result<History, Problem> {
     let period = query.period(clock::now().wall + 1)?;
     let name = (query.device, query.point);
-    let reader = Reader {
+    let reader = SeriesReader {
         store: &*context.shard(&home.region)?.store,
         home: &home.id,
         name: &name,
@@ -74,7 +84,7 @@ async fn history(Caller { context, home, .. }: &Caller, query: Query) -> Result<
     Ok(history)
 }
 
-async fn consumption(caller: &Caller, query: consumption::Query) -> Result<Consumption, Problem> {
+async fn query_consumption(caller: &Caller, query: consumption::ConsumptionQuery) -> Result<Consumption, Problem> {
     let Caller { context, home, .. } = caller;
     let (_, catalog) = context.database.catalog(&home.name).await?;
     let description = catalog.description(&query.device, &query.point);
@@ -85,7 +95,7 @@ async fn consumption(caller: &Caller, query: consumption::Query) -> Result<Consu
     )?;
 
     let name = (query.device, query.point);
-    let reader = Reader {
+    let reader = SeriesReader {
         store: &*context.shard(&home.region)?.store,
         home: &home.id,
         name: &name,

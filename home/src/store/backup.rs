@@ -13,18 +13,18 @@ use std::path::{Path, PathBuf};
 use base::atomic::{folder_of, sync_folder};
 use base::stored::is_missing;
 use rusqlite::{Connection, OptionalExtension as _};
-use server_base::folder::{lock, write_secret};
+use server_base::folder::{lock_folder, write_secret};
 use tracing::warn;
 
-use super::{FILE, PROVIDER_FILE, open_reader, version};
+use super::{MODULE_FILE, PROVIDER_FILE, open_reader, schema_version};
 use crate::error::Error;
 use crate::flags::DATABASE_VARIABLE;
-use crate::folder::{SECRETS, keep_replaced, read_text};
+use crate::folder::{SECRET_FILES, read_text, save_replaced};
 
 /// Writes a backup of a data folder, whether or not a server is running there.
 pub(crate) fn backup(data: &Path, file: &Path) -> Result<(), Error> {
     let name = if is_missing(&data.join(PROVIDER_FILE)) {
-        FILE
+        MODULE_FILE
     } else {
         PROVIDER_FILE
     };
@@ -46,7 +46,7 @@ pub(crate) fn backup(data: &Path, file: &Path) -> Result<(), Error> {
     }
 
     let mut secrets = Vec::new();
-    for name in SECRETS {
+    for name in SECRET_FILES {
         match read_text(&data.join(name)) {
             Ok(text) => secrets.push((name, text)),
             Err(error) if error.kind() == ErrorKind::NotFound => {}
@@ -54,7 +54,7 @@ pub(crate) fn backup(data: &Path, file: &Path) -> Result<(), Error> {
         }
     }
 
-    let draft = Draft::copy(&source, file).map_err(|error| failed(&error))?;
+    let draft = DraftFile::copy_database(&source, file).map_err(|error| failed(&error))?;
     let add_secrets = || {
         let copy = Connection::open(&draft.0)?;
         copy.execute_batch("CREATE TABLE files (name TEXT PRIMARY KEY, text TEXT NOT NULL)")?;
@@ -78,19 +78,19 @@ pub(crate) fn restore(file: &Path, data: &Path) -> Result<(), Error> {
         );
     }
 
-    let _lock = lock(data)?;
+    let _lock = lock_folder(data)?;
     let database = data.join(name);
     let failed = |error: &dyn Display| Error(format!("cannot restore into {}: {error}", data.display()));
 
     // A leftover write-ahead log counts too, because SQLite would apply it to the restored file.
-    let database_files = [FILE, "home.db-wal", PROVIDER_FILE, "provider.db-wal"];
+    let database_files = [MODULE_FILE, "home.db-wal", PROVIDER_FILE, "provider.db-wal"];
     if let Some(name) = database_files.into_iter().find(|name| !is_missing(&data.join(name))) {
         return Err(failed(&format!(
             "it has a database ({name}). Move the folder away, or name another with --data"
         )));
     }
 
-    let draft = Draft::copy(&source, &database).map_err(|error| failed(&error))?;
+    let draft = DraftFile::copy_database(&source, &database).map_err(|error| failed(&error))?;
     let prepare_copy = || {
         let copy = Connection::open(&draft.0)?;
         // New readings will reuse numbers that a provider has already seen, so they need a new journal, which is the id
@@ -122,7 +122,7 @@ fn restore_secret(data: &Path, name: &str, text: &str) -> Result<(), Error> {
         // The text is decoded for the comparison, because earlier releases stored a secret with its byte order mark and
         // its original line endings.
         if base::text::decode(text.as_bytes()).as_ref() != Ok(&existing) {
-            let kept = keep_replaced(data, name, &existing)?;
+            let kept = save_replaced(data, name, &existing)?;
             warn!(
                 "the backup has another {name}: the folder's own is now {}",
                 kept.display()
@@ -134,7 +134,7 @@ fn restore_secret(data: &Path, name: &str, text: &str) -> Result<(), Error> {
 }
 
 /// The name and the content of each secret file.
-type Secrets = Vec<(&'static str, String)>;
+type SecretFiles = Vec<(&'static str, String)>;
 
 /// Returns the file name that the database has in a data folder, which differs between module and provider. Returns
 /// `None` if the database is empty.
@@ -142,11 +142,11 @@ fn database_name(database: &Connection, path: &Path) -> Result<Option<&'static s
     if database.table_exists(None, "home_versions").unwrap_or_default() {
         return Ok(Some(PROVIDER_FILE));
     }
-    Ok((version(database, path)? > 0).then_some(FILE))
+    Ok((schema_version(database, path)? > 0).then_some(MODULE_FILE))
 }
 
 /// Opens a backup and checks its integrity. Returns the connection, the file name of its database, and its secrets.
-pub(crate) fn open_backup(file: &Path) -> Result<(Connection, &'static str, Secrets), Error> {
+pub(crate) fn open_backup(file: &Path) -> Result<(Connection, &'static str, SecretFiles), Error> {
     let invalid = |error: &dyn Display| {
         Error(format!(
             "cannot restore {}: {error}. Name a file that `hearsay-home backup` wrote",
@@ -167,7 +167,7 @@ pub(crate) fn open_backup(file: &Path) -> Result<(Connection, &'static str, Secr
         .ok_or_else(|| invalid(&"it is not a backup"))?;
 
     let mut secrets = Vec::new();
-    for name in SECRETS {
+    for name in SECRET_FILES {
         let text = source
             .query_row("SELECT text FROM files WHERE name = ?1", [name], |row| row.get(0))
             .optional();
@@ -178,9 +178,9 @@ pub(crate) fn open_backup(file: &Path) -> Result<(Connection, &'static str, Secr
 
 /// A temporary file in the folder of its final path. It is deleted when dropped, so its content survives only if it was
 /// published.
-pub(crate) struct Draft(PathBuf);
+pub(crate) struct DraftFile(PathBuf);
 
-impl Draft {
+impl DraftFile {
     pub(crate) fn create(target: &Path) -> io::Result<(Self, File)> {
         // The path is made absolute, because SQLite could mistake a relative name for a URI.
         let mut path = std::path::absolute(target)?.into_os_string();
@@ -194,7 +194,7 @@ impl Draft {
     }
 
     /// Creates a draft that holds a consistent copy of a database.
-    fn copy(source: &Connection, target: &Path) -> io::Result<Self> {
+    fn copy_database(source: &Connection, target: &Path) -> io::Result<Self> {
         let (draft, _) = Self::create(target)?;
         let name = draft
             .0
@@ -220,7 +220,7 @@ impl Draft {
     }
 }
 
-impl Drop for Draft {
+impl Drop for DraftFile {
     fn drop(&mut self) {
         let _ = fs::remove_file(&self.0);
     }

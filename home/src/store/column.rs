@@ -1,6 +1,6 @@
 //! Converts the values of points and the states of commands to and from SQLite's columns.
 
-use home_core::model::command::State;
+use home_core::model::command::CommandState;
 use home_core::model::point::Value;
 use rusqlite::types::{Assign, FromSql, FromSqlError, FromSqlResult, ValueRef};
 use rusqlite::{Result, Row, ToSql};
@@ -44,8 +44,10 @@ impl FromSql for Column<Value> {
     }
 }
 
-impl FromSql for Column<State> {
+impl FromSql for Column<CommandState> {
     fn column_result(value: ValueRef<'_>) -> FromSqlResult<Self> {
-        State::parse(value.as_str()?).map(Self).ok_or(FromSqlError::InvalidType)
+        CommandState::parse(value.as_str()?)
+            .map(Self)
+            .ok_or(FromSqlError::InvalidType)
     }
 }

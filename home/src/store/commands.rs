@@ -4,38 +4,41 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use home_core::model::command::{Command, RECENT};
+use home_core::model::command::{Command, RECENT_COMMANDS_MAX};
 use rusqlite::{Connection, OptionalExtension as _, Result, Row, params};
 
 use super::Store;
 use super::column::{self, Column};
 
-const SELECT: &str = "SELECT id, device, point, value, at, expires_at, state, issuer, reason, n FROM commands";
+const SELECT_COMMANDS: &str = "SELECT id, device, point, value, at, expires_at, state, issuer, reason, n FROM commands";
 
 impl Store {
     pub(crate) fn command(&self, id: &str) -> Result<Option<Command>> {
         self.connection
-            .prepare_cached(&format!("{SELECT} WHERE id = ?1"))?
-            .query_row([id], read)
+            .prepare_cached(&format!("{SELECT_COMMANDS} WHERE id = ?1"))?
+            .query_row([id], read_command)
             .optional()
     }
 
     /// Returns the latest commands, newest first, for the given devices or, with `None`, for all devices.
     pub(crate) fn recent_commands(&self, devices: Option<&BTreeSet<String>>) -> Result<Vec<Command>> {
         let Some(devices) = devices else {
-            return self.all(&format!("{SELECT} ORDER BY n DESC LIMIT {RECENT}"), read);
+            return self.query_all(
+                &format!("{SELECT_COMMANDS} ORDER BY n DESC LIMIT {RECENT_COMMANDS_MAX}"),
+                read_command,
+            );
         };
 
-        let mut select = self
-            .connection
-            .prepare(&format!("{SELECT} WHERE device = ?1 ORDER BY n DESC LIMIT {RECENT}"))?;
+        let mut select = self.connection.prepare(&format!(
+            "{SELECT_COMMANDS} WHERE device = ?1 ORDER BY n DESC LIMIT {RECENT_COMMANDS_MAX}"
+        ))?;
         let mut found: Vec<(i64, Command)> = Vec::new();
         for device in devices {
-            for row in select.query_map([device], |row| Ok((row.get(9)?, read(row)?)))? {
+            for row in select.query_map([device], |row| Ok((row.get(9)?, read_command(row)?)))? {
                 found.push(row?);
             }
             found.sort_by_key(|(n, _)| Reverse(*n));
-            found.truncate(RECENT);
+            found.truncate(RECENT_COMMANDS_MAX);
         }
 
         Ok(found.into_iter().map(|(_, command)| command).collect())
@@ -74,7 +77,7 @@ pub(super) fn save(connection: &Connection, command: &Command) -> Result<()> {
     .map(drop)
 }
 
-fn read(row: &Row<'_>) -> Result<Command> {
+fn read_command(row: &Row<'_>) -> Result<Command> {
     Ok(Command {
         id: row.get(0)?,
         device: row.get(1)?,

@@ -3,40 +3,40 @@
 
 use std::path::PathBuf;
 
-use home_core::model::history::{History, PAGE_MAX, Period};
+use home_core::model::history::{History, HistoryPeriod, PAGE_ITEMS_MAX};
 use home_core::model::summary::consumption::Consumption;
 use home_core::model::summary::{Chart, Totals};
 use rusqlite::{Connection, Params, Result};
 
 use super::column;
-use super::{FILE, Store, open_reader, summaries};
+use super::{MODULE_FILE, Store, open_reader, summaries};
 
-const SELECT: &str = "SELECT at, value FROM readings WHERE point = ?1 AND at >= ?2 AND at < ?3 ORDER BY at";
+const SELECT_READINGS: &str = "SELECT at, value FROM readings WHERE point = ?1 AND at >= ?2 AND at < ?3 ORDER BY at";
 
 /// Reads the history of one point. Its methods block.
-pub(crate) struct Reader {
+pub(crate) struct HistoryReader {
     file: PathBuf,
     /// The point's id in the database.
     point: i64,
     /// All readings before this time are in the summaries.
-    summarised: i64,
+    summarised_until: i64,
 }
 
 impl Store {
     /// Returns a reader for the point with the id `series`. A point that has never reported has no id, and its reader
     /// finds nothing.
-    pub(crate) fn reader(&self, series: Option<i64>) -> Reader {
-        Reader {
-            file: self.folder.join(FILE),
+    pub(crate) fn history_reader(&self, series: Option<i64>) -> HistoryReader {
+        HistoryReader {
+            file: self.folder.join(MODULE_FILE),
             point: series.unwrap_or(-1),
-            summarised: self.backlog.since,
+            summarised_until: self.backlog.earliest,
         }
     }
 }
 
-impl Reader {
+impl HistoryReader {
     /// Returns a connection whose queries all see the same commit.
-    fn open(&self) -> Result<Connection> {
+    fn open_snapshot(&self) -> Result<Connection> {
         let connection = open_reader(&self.file)?;
         // A query reads most pages once, so a large cache would only cost its allocation.
         connection
@@ -46,13 +46,16 @@ impl Reader {
 
     /// Returns a page of raw readings or, if the period has a step, a chart. The chart is built from the hourly
     /// summaries where possible, and from readings elsewhere.
-    pub(crate) fn history(&self, Period { from, to, step }: Period) -> Result<History> {
-        let connection = self.open()?;
+    pub(crate) fn history(&self, HistoryPeriod { from, to, step }: HistoryPeriod) -> Result<History> {
+        let connection = self.open_snapshot()?;
         let point = self.point;
         let Some(step) = step else {
-            let mut select = connection.prepare(SELECT)?;
+            let mut select = connection.prepare(SELECT_READINGS)?;
             let readings = select.query_map((point, from, to), |row| Ok((row.get(0)?, column::get(row, 1)?)))?;
-            return readings.take(PAGE_MAX + 1).collect::<Result<_>>().map(History::page);
+            return readings
+                .take(PAGE_ITEMS_MAX + 1)
+                .collect::<Result<_>>()
+                .map(History::page);
         };
 
         let mut chart = Chart::new(from..to, step);
@@ -62,10 +65,10 @@ impl Reader {
             // The readings that are not summarised yet are added in memory.
             let backlog = "SELECT at, value FROM readings
                 WHERE point = ?1 AND at >= ?2 AND at < ?3 AND +n > (SELECT n FROM summarised)";
-            numbers(
+            for_each_number(
                 &connection,
                 backlog,
-                (point, from.max(self.summarised), to),
+                (point, from.max(self.summarised_until), to),
                 |at, number| summaries.add(at, number),
             )?;
             let oldest = connection.query_row("SELECT min(at) FROM readings WHERE point = ?1", [point], |row| {
@@ -75,9 +78,12 @@ impl Reader {
         }
 
         for range in ranges {
-            numbers(&connection, SELECT, (point, range.start, range.end), |at, number| {
-                chart.add(at, Totals::of(number))
-            })?;
+            for_each_number(
+                &connection,
+                SELECT_READINGS,
+                (point, range.start, range.end),
+                |at, number| chart.add(at, Totals::from_reading(number)),
+            )?;
         }
         Ok(chart.finish())
     }
@@ -85,11 +91,11 @@ impl Reader {
     /// Fills in a meter's consumption for each period, from the summaries and from the readings that are not yet
     /// summarised.
     pub(crate) fn consumption(&self, periods: Consumption) -> Result<Consumption> {
-        let connection = self.open()?;
+        let connection = self.open_snapshot()?;
         let mut summaries = summaries::load(&connection, self.point, Some(periods.days()), usize::MAX)?;
         // The unary plus keeps SQLite from using the index on `point`, which would need a sort in memory.
         let backlog = "SELECT at, value FROM readings WHERE +point = ?1 AND n > (SELECT n FROM summarised) ORDER BY n";
-        numbers(&connection, backlog, [self.point], |at, number| {
+        for_each_number(&connection, backlog, [self.point], |at, number| {
             summaries.add(at, number)
         })?;
         Ok(periods.fill(&summaries))
@@ -97,7 +103,7 @@ impl Reader {
 }
 
 /// Runs a query for the times and values of readings, and passes each reading that is not a text to `visit`.
-pub(super) fn numbers(
+pub(super) fn for_each_number(
     connection: &Connection,
     sql: &str,
     parameters: impl Params,
@@ -106,7 +112,7 @@ pub(super) fn numbers(
     let mut select = connection.prepare_cached(sql)?;
     let mut rows = select.query(parameters)?;
     while let Some(row) = rows.next()? {
-        if let Some(number) = summaries::number(row.get_ref(1)?) {
+        if let Some(number) = summaries::numeric_value(row.get_ref(1)?) {
             visit(row.get(0)?, number);
         }
     }

@@ -8,7 +8,7 @@ use rusqlite::Result;
 
 use super::Store;
 use super::column;
-use crate::uplink::sender::Batch;
+use crate::uplink::sender::BatchBuilder;
 
 impl Store {
     /// Returns the id of the journal and the position. Creates the journal if there is none.
@@ -26,18 +26,18 @@ impl Store {
     /// Sets the position that the next transaction saves. If it is lost in a crash, some readings are merely sent
     /// again.
     pub(crate) fn set_position(&mut self, position: i64) {
-        self.position = Some(position);
+        self.pending_position = Some(position);
     }
 
     /// Returns how many readings follow the number `n`. Deleted readings between the remaining ones are counted too.
-    pub(crate) fn readings_after(&self, n: i64) -> Result<i64> {
+    pub(crate) fn count_readings_after(&self, n: i64) -> Result<i64> {
         let select =
             "SELECT coalesce((SELECT max(n) FROM readings) - (SELECT min(n) FROM readings WHERE n > ?1) + 1, 0)";
         self.connection.prepare_cached(select)?.query_row([n], |row| row.get(0))
     }
 
     /// Appends the committed readings that follow the batch's last reading, until the batch is full.
-    pub(crate) fn fill(&self, batch: &mut Batch) -> Result<()> {
+    pub(crate) fn fill_batch(&self, batch: &mut BatchBuilder) -> Result<()> {
         let mut select = self.connection.prepare_cached(
             "SELECT n, device, points.point, readings.at, readings.value
             FROM readings CROSS JOIN points ON points.id = readings.point WHERE n > ?1 ORDER BY n",

@@ -1,8 +1,8 @@
 //! The SQLite database of the smart home's module, the process that runs one household.
 //!
 //! It holds the settings, readings, commands and MQTT messages that must survive a restart. The module's logic,
-//! the *house*, starts from a `Saved` and hands its changes over as an `Unsaved`. A change is durable once its
-//! transaction commits.
+//! the *house*, starts from a `SavedHouse` and hands its changes over as an `UnsavedChanges`. A change is durable once
+//! its transaction commits.
 
 pub(crate) mod backup;
 mod column;
@@ -19,23 +19,23 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bytes::Bytes;
-use home_core::house::{Saved, SavedPoint, Series, Unsaved};
+use home_core::house::{SavedHouse, SavedPoint, Series, UnsavedChanges};
 use rusqlite::types::Type;
 use rusqlite::{Connection, OpenFlags, OptionalExtension as _, Result, Row, TransactionBehavior, params};
 
 use crate::error::Error;
 use column::Column;
 pub(crate) use prune::Retention;
-use summaries::Backlog;
+use summaries::SummaryBacklog;
 
 /// Name of the database in the data folder.
-pub(crate) const FILE: &str = "home.db";
+pub(crate) const MODULE_FILE: &str = "home.db";
 
 /// Name of a provider's SQLite database in its data folder.
 pub(crate) const PROVIDER_FILE: &str = "provider.db";
 
 /// The current schema version, which the database stores in `PRAGMA user_version`.
-const VERSION: i64 = MIGRATIONS.len() as i64;
+const SCHEMA_VERSION: i64 = MIGRATIONS.len() as i64;
 
 /// The statements that upgrade the schema to each version from the previous one.
 const MIGRATIONS: [&str; 3] = [
@@ -52,19 +52,19 @@ pub(crate) struct Store {
     connection: Connection,
     folder: PathBuf,
     /// The number of the last reading that the provider has stored, if it has changed. The next transaction saves it.
-    position: Option<i64>,
+    pending_position: Option<i64>,
     /// The readings that are not in the hourly summaries yet.
-    backlog: Backlog,
+    backlog: SummaryBacklog,
     /// The MQTT properties of the retained messages that the next transaction saves.
-    properties: retained::Pending,
+    pending_properties: retained::PropertiesByTopic,
 }
 
 impl Store {
     /// Opens the database in a data folder, and upgrades its schema. A missing or empty database is an error unless the
     /// folder `is_new`.
     pub(crate) fn open(folder: &Path, is_new: bool) -> Result<Self, Error> {
-        let path = folder.join(FILE);
-        let failed = |error| unusable(&path, &error);
+        let path = folder.join(MODULE_FILE);
+        let failed = |error| unusable_database(&path, &error);
         let missing = || {
             let path = path.display();
             Error(format!(
@@ -78,7 +78,7 @@ impl Store {
 
         let connection = Connection::open(&path).map_err(failed)?;
         connection.busy_timeout(BUSY_TIMEOUT).map_err(failed)?;
-        let version = version(&connection, &path)?;
+        let version = schema_version(&connection, &path)?;
         if version == 0 && !is_new {
             return Err(missing());
         }
@@ -86,9 +86,9 @@ impl Store {
         let pragmas = "PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; PRAGMA journal_size_limit = 8388608;
             PRAGMA temp_store = MEMORY; PRAGMA cache_size = -8192;";
         connection.execute_batch(pragmas).map_err(failed)?;
-        if version < VERSION {
+        if version < SCHEMA_VERSION {
             let statements = MIGRATIONS[version as usize..].concat();
-            let schema = format!("BEGIN; {statements} PRAGMA user_version = {VERSION}; COMMIT;");
+            let schema = format!("BEGIN; {statements} PRAGMA user_version = {SCHEMA_VERSION}; COMMIT;");
             connection.execute_batch(&schema).map_err(failed)?;
         }
 
@@ -96,15 +96,15 @@ impl Store {
         Ok(Self {
             connection,
             folder: folder.to_owned(),
-            position: None,
-            backlog: Backlog::UNKNOWN,
-            properties: retained::Pending::new(),
+            pending_position: None,
+            backlog: SummaryBacklog::UNKNOWN,
+            pending_properties: retained::PropertiesByTopic::new(),
         })
     }
 
     /// Settles the commands and MQTT wills that the previous process left open, and reads the initial state of the
     /// house. Retained messages are read only if the module uses its `embedded` broker.
-    pub(crate) fn load(&self, embedded: bool) -> Result<Saved, Error> {
+    pub(crate) fn load(&self, embedded: bool) -> Result<SavedHouse, Error> {
         let load = || {
             // Every MQTT client lost its connection when the previous process ended, so its will is due.
             self.connection.execute_batch(
@@ -124,31 +124,31 @@ impl Store {
                 serde_json::from_str(row.get_ref(0)?.as_str()?)
                     .map_err(|error| rusqlite::Error::FromSqlConversionFailure(0, Type::Text, error.into()))
             });
-            Ok(Saved {
+            Ok(SavedHouse {
                 settings: settings.optional()?.unwrap_or_default(),
-                points: self.all(
+                points: self.query_all(
                     "SELECT id, device, point, value, at, stored_value, stored_at FROM points",
-                    point,
+                    read_point,
                 )?,
-                descriptions: self.all("SELECT topic, payload FROM descriptions ORDER BY n", read_message)?,
+                descriptions: self.query_all("SELECT topic, payload FROM descriptions ORDER BY n", read_message)?,
                 prefixes: Vec::new(),
                 states: self
-                    .all("SELECT name, json FROM states", |row| row.try_into())?
+                    .query_all("SELECT name, json FROM states", |row| row.try_into())?
                     .into_iter()
                     .collect(),
                 retained: if embedded {
-                    self.all("SELECT topic, payload FROM retained", read_message)?
+                    self.query_all("SELECT topic, payload FROM retained", read_message)?
                 } else {
                     Vec::new()
                 },
             })
         };
 
-        load().map_err(|error| unusable(&self.folder.join(FILE), &error))
+        load().map_err(|error| unusable_database(&self.folder.join(MODULE_FILE), &error))
     }
 
     /// Runs a query without parameters, and converts each row with `read`.
-    fn all<T>(&self, sql: &str, read: impl Fn(&Row<'_>) -> Result<T>) -> Result<Vec<T>> {
+    fn query_all<T>(&self, sql: &str, read: impl Fn(&Row<'_>) -> Result<T>) -> Result<Vec<T>> {
         self.connection.prepare(sql)?.query_map([], read)?.collect()
     }
 
@@ -159,12 +159,12 @@ impl Store {
     }
 
     /// Writes to the database without changing it, to find out whether that works.
-    pub(crate) fn probe(&self) -> Result<()> {
-        self.connection.pragma_update(None, "user_version", VERSION)
+    pub(crate) fn probe_write(&self) -> Result<()> {
+        self.connection.pragma_update(None, "user_version", SCHEMA_VERSION)
     }
 
     /// Commits changes in one transaction. Returns whether old readings were deleted to make room on the disk.
-    pub(crate) fn save(&mut self, unsaved: &Unsaved) -> Result<bool> {
+    pub(crate) fn save(&mut self, unsaved: &UnsavedChanges) -> Result<bool> {
         let transaction = self
             .connection
             .transaction_with_behavior(TransactionBehavior::Immediate)?;
@@ -173,12 +173,12 @@ impl Store {
         save_readings(&transaction, unsaved)?;
         save_messages(&transaction, unsaved)?;
         save_states(&transaction, unsaved)?;
-        retained::save(&transaction, &unsaved.retained, &self.properties)?;
+        retained::save(&transaction, &unsaved.retained, &self.pending_properties)?;
         unsaved
             .commands
             .iter()
             .try_for_each(|command| commands::save(&transaction, command))?;
-        if let Some(position) = self.position.take() {
+        if let Some(position) = self.pending_position.take() {
             transaction
                 .prepare_cached("UPDATE journal SET position = ?1")?
                 .execute([position])?;
@@ -187,19 +187,19 @@ impl Store {
         let mut backlog = unsaved
             .readings
             .iter()
-            .fold(self.backlog, |backlog, &(_, at, _)| backlog.with(at));
-        if backlog.count >= summaries::BATCH {
-            backlog = backlog.reduce(&transaction)?;
+            .fold(self.backlog, |backlog, &(_, at, _)| backlog.with_reading(at));
+        if backlog.count >= summaries::BATCH_SIZE {
+            backlog = backlog.summarise_batch(&transaction)?;
         }
 
         transaction.commit()?;
         self.backlog = backlog;
-        self.properties.clear();
+        self.pending_properties.clear();
         Ok(made_room)
     }
 }
 
-fn save_readings(connection: &Connection, unsaved: &Unsaved) -> Result<()> {
+fn save_readings(connection: &Connection, unsaved: &UnsavedChanges) -> Result<()> {
     let mut save = connection.prepare_cached(
         "INSERT INTO points VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7)
         ON CONFLICT (id) DO UPDATE SET value = ?4, at = ?5, stored_value = ?6, stored_at = ?7",
@@ -219,7 +219,7 @@ fn save_readings(connection: &Connection, unsaved: &Unsaved) -> Result<()> {
 }
 
 /// Saves the devices' descriptions and the clients' wills. An empty description or an absent will deletes its row.
-fn save_messages(connection: &Connection, unsaved: &Unsaved) -> Result<()> {
+fn save_messages(connection: &Connection, unsaved: &UnsavedChanges) -> Result<()> {
     for (topic, payload) in &unsaved.descriptions {
         if payload.is_empty() {
             connection
@@ -245,7 +245,7 @@ fn save_messages(connection: &Connection, unsaved: &Unsaved) -> Result<()> {
 }
 
 /// Saves the progress of rules and notification channels. `None` deletes a row.
-fn save_states(connection: &Connection, unsaved: &Unsaved) -> Result<()> {
+fn save_states(connection: &Connection, unsaved: &UnsavedChanges) -> Result<()> {
     for (name, json) in &unsaved.states {
         let sql = "INSERT INTO states VALUES (?1, ?2) ON CONFLICT (name) DO UPDATE SET json = ?2";
         match json {
@@ -256,7 +256,7 @@ fn save_states(connection: &Connection, unsaved: &Unsaved) -> Result<()> {
     Ok(())
 }
 
-fn point(row: &Row<'_>) -> Result<SavedPoint> {
+fn read_point(row: &Row<'_>) -> Result<SavedPoint> {
     let series = Series {
         id: row.get(0)?,
         value: column::get_optional(row, 3)?,
@@ -276,18 +276,18 @@ fn open_reader(path: &Path) -> Result<Connection> {
 
 /// Returns the schema version of a database, which is 0 if the database is empty. Fails if this release cannot use the
 /// database.
-fn version(connection: &Connection, path: &Path) -> Result<i64, Error> {
+fn schema_version(connection: &Connection, path: &Path) -> Result<i64, Error> {
     let sql = "SELECT user_version, (SELECT count(*) FROM sqlite_schema),
         EXISTS (SELECT 1 FROM sqlite_schema WHERE name = 'readings') FROM pragma_user_version";
     let found = connection.query_row(sql, [], |row| Ok((row.get(0)?, row.get::<_, i64>(1)?, row.get(2)?)));
-    let found = found.map_err(|error| unusable(path, &error))?;
+    let found = found.map_err(|error| unusable_database(path, &error))?;
     let path = path.display();
 
     match found {
         (0, 0, _) => Ok(0),
-        (version @ 1..=VERSION, _, true) => Ok(version),
-        (version, _, true) if version > VERSION => Err(Error(format!(
-            "{path} has version {version}, and this release reads up to version {VERSION}: use a newer hearsay-home"
+        (version @ 1..=SCHEMA_VERSION, _, true) => Ok(version),
+        (version, _, true) if version > SCHEMA_VERSION => Err(Error(format!(
+            "{path} has version {version}, and this release reads up to version {SCHEMA_VERSION}: use a newer hearsay-home"
         ))),
         _ => Err(Error(format!(
             "{path} is not a database of hearsay-home: name another file or folder"
@@ -295,7 +295,7 @@ fn version(connection: &Connection, path: &Path) -> Result<i64, Error> {
     }
 }
 
-fn unusable(path: &Path, error: &rusqlite::Error) -> Error {
+fn unusable_database(path: &Path, error: &rusqlite::Error) -> Error {
     Error(format!(
         "cannot use {}: {error}. Check its permissions and the disk, or use a backup",
         path.display()

@@ -5,21 +5,21 @@ use std::path::Path;
 
 use home_core::model::command::ID_LIFETIME;
 use home_core::model::summary::HOUR;
-use home_core::model::summary::ahead::Ahead;
+use home_core::model::summary::ahead::FutureHistory;
 use home_core::model::{DAY, Now};
 use rusqlite::{Connection, OptionalExtension as _, Result, TransactionBehavior};
 
 use super::{Store, retained, summaries};
-use crate::keep::Keep;
+use crate::keep::RetentionOptions;
 
 /// The maximum number of rows that one deletion removes. It is small because commands wait for the transaction.
-const BATCH: usize = 2000;
+const DELETE_ROWS_MAX: usize = 2000;
 
 /// The free bytes on the disk below which the database stops growing.
 const DISK_RESERVE: u64 = 100_000_000;
 
 /// The number of latest readings that are kept even on a full disk.
-const MIN_READINGS: i64 = 10_000;
+const KEPT_READINGS_MIN: i64 = 10_000;
 
 /// The number of free pages in the database that is enough for the next transactions.
 const SPARE_PAGES: i64 = 64;
@@ -29,9 +29,9 @@ const SPARE_PAGES: i64 = 64;
 /// At most the oldest day of rows is deleted per hour, so that a clock that jumps ahead does not erase everything.
 /// A *ceiling* for each kind of row enforces this.
 pub(crate) struct Retention {
-    keep: Keep,
+    keep: RetentionOptions,
     /// When the ceilings were set, in milliseconds of the monotonic clock.
-    since: Option<i64>,
+    ceilings_set_at: Option<i64>,
     /// Readings from this time on are not deleted during the current hour.
     readings_ceiling: i64,
     summaries_ceiling: i64,
@@ -39,10 +39,10 @@ pub(crate) struct Retention {
 }
 
 impl Retention {
-    pub(crate) fn new(keep: Keep) -> Self {
+    pub(crate) fn new(keep: RetentionOptions) -> Self {
         Self {
             keep,
-            since: None,
+            ceilings_set_at: None,
             readings_ceiling: 0,
             summaries_ceiling: 0,
             commands_ceiling: 0,
@@ -51,7 +51,7 @@ impl Retention {
 
     /// Returns the milliseconds between two passes.
     pub(crate) fn interval(&self) -> i64 {
-        self.keep.readings().clamp(1000, 600_000)
+        self.keep.reading_age_max().clamp(1000, 600_000)
     }
 }
 
@@ -63,9 +63,13 @@ impl Store {
             let transaction = self
                 .connection
                 .transaction_with_behavior(TransactionBehavior::Immediate)?;
-            let backlog = self.backlog.reduce(&transaction)?;
+            let backlog = self.backlog.summarise_batch(&transaction)?;
             // Catching up on months of summaries must not fill the disk.
-            let room_needed = if backlog.is_empty() { 0 } else { summaries::BATCH / 4 };
+            let room_needed = if backlog.is_empty() {
+                0
+            } else {
+                summaries::BATCH_SIZE / 4
+            };
             make_room(&transaction, &self.folder, room_needed)?;
             transaction.commit()?;
             self.backlog = backlog;
@@ -83,7 +87,7 @@ impl Store {
         let transaction = self.connection.transaction()?;
         summaries::repair(&transaction)?;
 
-        if retention.since.is_none_or(|since| now.ticks - since >= HOUR) {
+        if retention.ceilings_set_at.is_none_or(|since| now.ticks - since >= HOUR) {
             let ceiling = |sql| {
                 let oldest = transaction.query_row(sql, [], |row| row.get::<_, Option<i64>>(0));
                 oldest.map(|oldest| oldest.unwrap_or(now.wall).saturating_add(DAY))
@@ -92,39 +96,39 @@ impl Store {
                 ceiling("SELECT min((SELECT min(at) FROM readings WHERE point = points.id)) FROM points")?;
             retention.summaries_ceiling = ceiling("SELECT min(json ->> 'oldest') FROM progress")?;
             retention.commands_ceiling = ceiling("SELECT min(at) FROM commands")?;
-            retention.since = Some(now.ticks);
+            retention.ceilings_set_at = Some(now.ticks);
         }
 
         retained::expire(&transaction, now.wall)?;
         let mut deleted = transaction.execute(
-            &format!("DELETE FROM commands WHERE n IN (SELECT n FROM commands WHERE at < ?1 LIMIT {BATCH})"),
+            &format!("DELETE FROM commands WHERE n IN (SELECT n FROM commands WHERE at < ?1 LIMIT {DELETE_ROWS_MAX})"),
             [retention.commands_ceiling.min(now.wall - ID_LIFETIME)],
         )?;
 
         let readings_before = retention
             .readings_ceiling
-            .min(now.wall.saturating_sub(retention.keep.readings()));
+            .min(now.wall.saturating_sub(retention.keep.reading_age_max()));
         deleted += transaction.execute(
             "DELETE FROM readings WHERE n IN (
                 SELECT n FROM points CROSS JOIN readings ON readings.point = points.id
                 WHERE readings.at < ?1 LIMIT ?2)",
-            (readings_before, BATCH as i64),
+            (readings_before, DELETE_ROWS_MAX as i64),
         )?;
 
         let summaries_before = retention
             .summaries_ceiling
-            .min(now.wall.saturating_sub(retention.keep.summaries()));
-        deleted += summaries::expire(&transaction, summaries_before, BATCH)?;
+            .min(now.wall.saturating_sub(retention.keep.summary_age_max()));
+        deleted += summaries::expire(&transaction, summaries_before, DELETE_ROWS_MAX)?;
         let has_more = expire_ahead(&transaction, retention.keep, now.wall)?;
 
         transaction.commit()?;
-        Ok(has_more || deleted >= BATCH)
+        Ok(has_more || deleted >= DELETE_ROWS_MAX)
     }
 }
 
 /// Deletes a batch of the history that a wrong clock has dated far ahead, once it has been seen for as long as history
 /// is kept. Returns whether more is due.
-fn expire_ahead(connection: &Connection, keep: Keep, now: i64) -> Result<bool> {
+fn expire_ahead(connection: &Connection, keep: RetentionOptions, now: i64) -> Result<bool> {
     let query_int = |sql| {
         connection
             .query_row(sql, [], |row| row.get::<_, Option<i64>>(0))
@@ -133,12 +137,12 @@ fn expire_ahead(connection: &Connection, keep: Keep, now: i64) -> Result<bool> {
     let stored = connection
         .query_row("SELECT json FROM states WHERE name = 'ahead'", [], |row| row.get(0))
         .optional()?;
-    let mut ahead: Ahead = stored
+    let mut ahead: FutureHistory = stored
         .and_then(|json: String| serde_json::from_str(&json).ok())
         .unwrap_or_default();
 
     let end = query_int("SELECT max((SELECT max(at) FROM readings WHERE point = points.id)) + 1 FROM points")?;
-    ahead.look(now, end, query_int("SELECT max(json ->> 'until') FROM progress")?);
+    ahead.update_watches(now, end, query_int("SELECT max(json ->> 'until') FROM progress")?);
 
     let select_in_range = "SELECT n FROM points CROSS JOIN readings ON readings.point = points.id
         WHERE readings.at >= ?1 AND readings.at < ?2";
@@ -146,27 +150,31 @@ fn expire_ahead(connection: &Connection, keep: Keep, now: i64) -> Result<bool> {
     if let Some(watch) = &mut ahead.readings {
         // Readings that arrived after the watch began have higher numbers, and are spared.
         let last = *watch.tally.get_or_insert(query_int("SELECT n FROM summarised")?);
-        if watch.age >= keep.readings() {
-            let delete = format!("DELETE FROM readings WHERE n IN ({select_in_range} AND +n <= ?3 LIMIT {BATCH})");
-            has_more = connection.execute(&delete, (watch.range.start, watch.range.end, last))? == BATCH;
+        if watch.age >= keep.reading_age_max() {
+            let delete =
+                format!("DELETE FROM readings WHERE n IN ({select_in_range} AND +n <= ?3 LIMIT {DELETE_ROWS_MAX})");
+            has_more = connection.execute(&delete, (watch.range.start, watch.range.end, last))? == DELETE_ROWS_MAX;
             if !has_more {
                 ahead.readings = None;
             }
         }
     }
 
-    if let Some(watch) = ahead.summaries.as_ref().filter(|watch| watch.age >= keep.summaries())
+    if let Some(watch) = ahead
+        .summaries
+        .as_ref()
+        .filter(|watch| watch.age >= keep.summary_age_max())
         && !connection
             .prepare(select_in_range)?
             .exists((watch.range.start, watch.range.end))?
     {
-        has_more |= !summaries::discard(connection, &watch.range, BATCH)?;
+        has_more |= !summaries::discard(connection, &watch.range, DELETE_ROWS_MAX)?;
         if !has_more {
             ahead.summaries = None;
         }
     }
 
-    if ahead == Ahead::default() {
+    if ahead == FutureHistory::default() {
         connection.execute("DELETE FROM states WHERE name = 'ahead'", [])?;
     } else {
         connection.execute(
@@ -192,7 +200,7 @@ pub(super) fn make_room(connection: &Connection, folder: &Path, new_readings: us
         "SELECT max(n), (SELECT n FROM summarised) FROM (
             SELECT n FROM readings WHERE n <= (SELECT max(n) FROM readings) - ?1 ORDER BY n LIMIT ?2)",
     )?;
-    let found: (Option<i64>, i64) = select.query_row((MIN_READINGS, 2 * new_readings as i64), |row| {
+    let found: (Option<i64>, i64) = select.query_row((KEPT_READINGS_MIN, 2 * new_readings as i64), |row| {
         Ok((row.get(0)?, row.get(1)?))
     })?;
     let (Some(last), summarised) = found else {
@@ -201,7 +209,7 @@ pub(super) fn make_room(connection: &Connection, folder: &Path, new_readings: us
 
     // Readings must be in the summaries before they are deleted.
     if summarised < last {
-        summaries::add_batch(connection, summaries::BATCH.max(2 * new_readings))?;
+        summaries::add_batch(connection, summaries::BATCH_SIZE.max(2 * new_readings))?;
     }
     connection
         .prepare_cached("DELETE FROM readings WHERE n <= ?1")?

@@ -6,24 +6,24 @@ use rusqlite::{Connection, ErrorCode, Result, ToSql, params_from_iter};
 use super::column::Column;
 
 /// The number of readings in one statement. Much of the time of a single insert goes into starting the statement.
-const GROUP: usize = 32;
+const GROUP_SIZE: usize = 32;
 
 /// The id of the reading's point, its time in Unix milliseconds, and its value.
-type Reading = (i64, i64, Value);
+type ReadingRow = (i64, i64, Value);
 
 /// Inserts readings in order. After the clock has stepped back, a point may already have a reading at the same time.
 /// The new reading then gets the next free millisecond.
-pub(super) fn insert(connection: &Connection, readings: &[Reading]) -> Result<()> {
+pub(super) fn insert(connection: &Connection, readings: &[ReadingRow]) -> Result<()> {
     let mut insert_one =
         connection.prepare_cached("INSERT OR IGNORE INTO readings (point, at, value) VALUES (?, ?, ?)")?;
-    let rows = ["(?, ?, ?)"; GROUP].join(", ");
+    let rows = ["(?, ?, ?)"; GROUP_SIZE].join(", ");
     let mut insert_group = connection.prepare_cached(&format!(
         "INSERT OR FAIL INTO readings (point, at, value) VALUES {rows}"
     ))?;
 
-    for mut group in readings.chunks(GROUP) {
-        if group.len() == GROUP {
-            let values: [_; GROUP] = std::array::from_fn(|index| Column(&group[index].2));
+    for mut group in readings.chunks(GROUP_SIZE) {
+        if group.len() == GROUP_SIZE {
+            let values: [_; GROUP_SIZE] = std::array::from_fn(|index| Column(&group[index].2));
             let cells = group
                 .iter()
                 .zip(&values)
@@ -60,7 +60,7 @@ fn a_taken_time_neither_loses_nor_repeats_a_reading() {
             .prepare("SELECT point, at, value FROM readings ORDER BY n")
             .unwrap();
         let read = |row: &rusqlite::Row<'_>| Ok((row.get(0)?, row.get(1)?, super::column::get(row, 2)?));
-        let stored: Result<Vec<Reading>> = select.query_map([], read).unwrap().collect();
+        let stored: Result<Vec<ReadingRow>> = select.query_map([], read).unwrap().collect();
         assert_eq!(stored.unwrap(), readings(1));
     }
 }

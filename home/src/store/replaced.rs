@@ -6,7 +6,7 @@ use std::cmp::Reverse;
 use std::path::PathBuf;
 use std::{fs, io};
 
-use home_core::model::reconcile::{REPLACED_MAX, Replaced};
+use home_core::model::reconcile::{REPLACED_MAX, ReplacedSettings};
 
 use super::Store;
 use crate::error::Error;
@@ -14,8 +14,8 @@ use crate::folder;
 
 impl Store {
     /// Saves lost entries in a file, and returns its path.
-    pub(crate) fn save_replaced(&self, replaced: &Replaced) -> Result<PathBuf, Error> {
-        folder::keep_replaced(
+    pub(crate) fn save_replaced(&self, replaced: &ReplacedSettings) -> Result<PathBuf, Error> {
+        folder::save_replaced(
             &self.folder,
             "settings",
             &format!("{:#}\n", serde_json::json!(replaced)),
@@ -23,7 +23,7 @@ impl Store {
     }
 
     /// Returns the latest losses, newest first.
-    pub(crate) fn replaced(&self) -> io::Result<Vec<Replaced>> {
+    pub(crate) fn load_replaced(&self) -> io::Result<Vec<ReplacedSettings>> {
         let mut files = Vec::new();
         for entry in fs::read_dir(&self.folder)? {
             let (name, path) = entry.map(|entry| (entry.file_name(), entry.path()))?;

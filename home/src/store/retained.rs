@@ -8,39 +8,44 @@ use bytes::Bytes;
 use rusqlite::types::Type;
 use rusqlite::{Connection, Result, Row};
 
-use super::{FILE, Store, unusable};
+use super::{MODULE_FILE, Store, unusable_database};
 use crate::error::Error;
-use crate::mqtt::{Kept, Properties};
+use crate::mqtt::{RetainedMessage, RetainedProperties};
 
 /// The properties of the retained messages that the next transaction saves, by topic.
-pub(super) type Pending = BTreeMap<String, Arc<Properties>>;
+pub(super) type PropertiesByTopic = BTreeMap<String, Arc<RetainedProperties>>;
 
 impl Store {
     /// Notes the properties of a new retained message for the transaction that saves it.
-    pub(crate) fn set_properties(&mut self, topic: &str, properties: Option<Arc<Properties>>) {
+    pub(crate) fn set_properties(&mut self, topic: &str, properties: Option<Arc<RetainedProperties>>) {
         match properties {
-            Some(properties) => self.properties.insert(topic.to_owned(), properties),
-            None => self.properties.remove(topic),
+            Some(properties) => self.pending_properties.insert(topic.to_owned(), properties),
+            None => self.pending_properties.remove(topic),
         };
     }
 
     /// Pairs each of the given messages (topic and payload) with its stored properties, if it has any.
-    pub(crate) fn with_properties(&self, messages: &[(String, Bytes)]) -> Result<Vec<(String, Kept)>, Error> {
+    pub(crate) fn with_properties(
+        &self,
+        messages: &[(String, Bytes)],
+    ) -> Result<Vec<(String, RetainedMessage)>, Error> {
         let read = |row: &Row<'_>| {
             let properties = serde_json::from_str(row.get_ref(1)?.as_str()?)
                 .map_err(|error| rusqlite::Error::FromSqlConversionFailure(1, Type::Text, error.into()))?;
             Ok((row.get(0)?, Arc::new(properties)))
         };
-        let rows = self.all(
+        let rows = self.query_all(
             "SELECT topic, properties FROM retained WHERE properties IS NOT NULL",
             read,
         );
-        let mut stored = Pending::from_iter(rows.map_err(|error| unusable(&self.folder.join(FILE), &error))?);
+        let mut stored = PropertiesByTopic::from_iter(
+            rows.map_err(|error| unusable_database(&self.folder.join(MODULE_FILE), &error))?,
+        );
 
         let attach_properties = |(topic, payload): &(String, Bytes)| {
             (
                 topic.clone(),
-                Kept {
+                RetainedMessage {
                     payload: payload.clone(),
                     properties: stored.remove(topic),
                 },
@@ -51,7 +56,11 @@ impl Store {
 }
 
 /// Saves retained messages by topic. An empty payload deletes the topic's message.
-pub(super) fn save(connection: &Connection, messages: &BTreeMap<String, Bytes>, properties: &Pending) -> Result<()> {
+pub(super) fn save(
+    connection: &Connection,
+    messages: &BTreeMap<String, Bytes>,
+    properties: &PropertiesByTopic,
+) -> Result<()> {
     for (topic, payload) in messages {
         if payload.is_empty() {
             connection

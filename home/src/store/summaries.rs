@@ -11,46 +11,49 @@ use std::path::Path;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use home_core::model::DAY;
-use home_core::model::summary::{DAYS_MAX, Progress, Summaries, day_of, spans};
+use home_core::model::summary::{BATCH_DAYS_MAX, Summaries, SummaryProgress, covering_ranges, day_of};
 use rusqlite::types::ValueRef;
 use rusqlite::{Connection, OptionalExtension as _, Result};
 use tracing::warn;
 
-use super::history::numbers;
-use crate::folder::keep_replaced;
+use super::history::for_each_number;
+use crate::folder::save_replaced;
 
 /// The number of readings that one transaction adds to the summaries. It is limited because commands wait for the
 /// transaction.
-pub(super) const BATCH: usize = 50_000;
+pub(super) const BATCH_SIZE: usize = 50_000;
 
 /// The readings that are in no summary yet.
 #[derive(Clone, Copy)]
-pub(super) struct Backlog {
+pub(super) struct SummaryBacklog {
     /// The number of readings that were saved since the last batch was summarised.
     pub(super) count: usize,
     /// A lower bound for the times of all readings in the backlog.
-    pub(super) since: i64,
+    pub(super) earliest: i64,
 }
 
-impl Backlog {
+impl SummaryBacklog {
     /// The state after a start, when any reading may still be missing from the summaries.
-    pub(super) const UNKNOWN: Self = Self { count: 0, since: i64::MIN };
-    const EMPTY: Self = Self { count: 0, since: i64::MAX };
+    pub(super) const UNKNOWN: Self = Self { count: 0, earliest: i64::MIN };
+    const EMPTY: Self = Self { count: 0, earliest: i64::MAX };
 
     /// Returns the backlog with one more reading, which has the time `at`.
-    pub(super) fn with(self, at: i64) -> Self {
-        Self { count: self.count + 1, since: self.since.min(at) }
+    pub(super) fn with_reading(self, at: i64) -> Self {
+        Self {
+            count: self.count + 1,
+            earliest: self.earliest.min(at),
+        }
     }
 
     pub(super) fn is_empty(self) -> bool {
-        self.since == Self::EMPTY.since
+        self.earliest == Self::EMPTY.earliest
     }
 
     /// Adds one batch of readings to the summaries. Returns the backlog that remains once the transaction is committed.
-    pub(super) fn reduce(self, connection: &Connection) -> Result<Self> {
+    pub(super) fn summarise_batch(self, connection: &Connection) -> Result<Self> {
         // The batch is larger than the count, because otherwise the readings of the last commit would be left over
         // behind a full batch each time.
-        let has_more = add_batch(connection, BATCH.max(self.count + 1))?;
+        let has_more = add_batch(connection, BATCH_SIZE.max(self.count + 1))?;
         Ok(if has_more {
             Self { count: 0, ..self }
         } else {
@@ -71,13 +74,13 @@ pub(super) fn add_batch(connection: &Connection, readings_max: usize) -> Result<
     while let Some(row) = rows.next()? {
         count += 1;
         last = row.get(0)?;
-        if let Some(number) = number(row.get_ref(3)?) {
+        if let Some(number) = numeric_value(row.get_ref(3)?) {
             points.entry(row.get(1)?).or_default().push((row.get(2)?, number));
         }
     }
 
     for (point, numbers) in points {
-        let days = spans(numbers.iter().map(|&(at, _)| at), DAY);
+        let days = covering_ranges(numbers.iter().map(|&(at, _)| at), DAY);
         let mut summaries = load(connection, point, days, usize::MAX)?;
         numbers.into_iter().for_each(|(at, number)| summaries.add(at, number));
         save(connection, point, &summaries)?;
@@ -115,7 +118,7 @@ pub(super) fn discard(connection: &Connection, range: &Range<i64>, mut days_max:
         .collect::<Result<_>>()?;
 
     for point in points {
-        let mut summaries = load(connection, point, Some(range.clone()), DAYS_MAX)?;
+        let mut summaries = load(connection, point, Some(range.clone()), BATCH_DAYS_MAX)?;
         let is_done = summaries.discard(range);
         save(connection, point, &summaries)?;
 
@@ -151,7 +154,9 @@ pub(super) fn load(
 ) -> Result<Summaries> {
     let mut select = connection.prepare_cached("SELECT json FROM progress WHERE point = ?1")?;
     let progress = select.query_row([point], |row| {
-        Ok(Progress::parse(&String::from_utf8_lossy(bytes(row.get_ref(0)?))))
+        Ok(SummaryProgress::parse(&String::from_utf8_lossy(stored_bytes(
+            row.get_ref(0)?,
+        ))))
     });
     let mut summaries = Summaries::new(progress.optional()?.unwrap_or_default());
 
@@ -165,9 +170,9 @@ pub(super) fn load(
     {
         let rows = select.query((point, start, end))?.mapped(|row| {
             let day = row.get(0)?;
-            let hours = bytes(row.get_ref(1)?);
-            if summaries.load(day, hours).is_err() {
-                summaries.rebuild(day, STANDARD.encode(hours), recompute(connection, point, day)?);
+            let hours = stored_bytes(row.get_ref(1)?);
+            if summaries.load_day(day, hours).is_err() {
+                summaries.rebuild_day(day, STANDARD.encode(hours), recompute_day(connection, point, day)?);
             }
             Ok(())
         });
@@ -178,13 +183,13 @@ pub(super) fn load(
 }
 
 /// Returns the bytes of a text or a blob. A value of any other type yields bytes that are treated as damaged.
-fn bytes(value: ValueRef<'_>) -> &[u8] {
+fn stored_bytes(value: ValueRef<'_>) -> &[u8] {
     value.as_bytes().unwrap_or(b"?")
 }
 
 /// Recomputes the summaries of a day from its readings. The previous day is read too, because a meter's consumption
 /// needs the value that it started from.
-fn recompute(connection: &Connection, point: i64, day: i64) -> Result<Summaries> {
+fn recompute_day(connection: &Connection, point: i64, day: i64) -> Result<Summaries> {
     warn!(
         point,
         day, "the hourly summaries of a day are damaged: its remaining readings take their place"
@@ -192,7 +197,7 @@ fn recompute(connection: &Connection, point: i64, day: i64) -> Result<Summaries>
     let select = "SELECT at, value FROM readings
         WHERE point = ?1 AND at >= ?2 AND at < ?3 AND +n <= (SELECT n FROM summarised) ORDER BY at";
     let mut summaries = Summaries::default();
-    numbers(connection, select, (point, day - DAY, day + DAY), |at, number| {
+    for_each_number(connection, select, (point, day - DAY, day + DAY), |at, number| {
         summaries.add(at, number)
     })?;
     Ok(summaries)
@@ -200,12 +205,12 @@ fn recompute(connection: &Connection, point: i64, day: i64) -> Result<Summaries>
 
 /// Saves damaged rows in a file beside the database. A failure is only logged, because a full disk must not stop the
 /// deletion that frees space.
-fn set_aside(connection: &Connection, point: i64, summaries: &Summaries) {
+fn save_damaged_rows(connection: &Connection, point: i64, summaries: &Summaries) {
     let Some(folder) = connection.path().and_then(|file| Path::new(file).parent()) else {
         return;
     };
     let text = serde_json::json!({ "point": point, "rows": summaries.damaged }).to_string();
-    match keep_replaced(folder, "summary", &text) {
+    match save_replaced(folder, "summary", &text) {
         Ok(file) => warn!("set a damaged hourly summary aside in {}", file.display()),
         Err(error) => warn!("dropped a damaged hourly summary: {error}"),
     }
@@ -214,7 +219,7 @@ fn set_aside(connection: &Connection, point: i64, summaries: &Summaries) {
 /// Saves the loaded days and the progress of a point. A day without summaries is deleted.
 fn save(connection: &Connection, point: i64, summaries: &Summaries) -> Result<()> {
     if !summaries.damaged.is_empty() {
-        set_aside(connection, point, summaries);
+        save_damaged_rows(connection, point, summaries);
     }
 
     for (day, hours) in summaries.rows() {
@@ -229,11 +234,11 @@ fn save(connection: &Connection, point: i64, summaries: &Summaries) -> Result<()
     }
 
     let mut save = connection.prepare_cached("INSERT OR REPLACE INTO progress VALUES (?1, ?2)")?;
-    save.execute((point, summaries.progress.json())).map(drop)
+    save.execute((point, summaries.progress.to_json())).map(drop)
 }
 
 /// Returns a stored value as a number, with a boolean as 0 or 1. Returns `None` for a text.
-pub(super) fn number(value: ValueRef<'_>) -> Option<f64> {
+pub(super) fn numeric_value(value: ValueRef<'_>) -> Option<f64> {
     match value {
         ValueRef::Integer(flag) => Some(flag as f64),
         ValueRef::Real(number) => Some(number),

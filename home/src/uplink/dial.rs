@@ -1,5 +1,6 @@
 //! Keeps a smart home's module connected to its provider over MQTT, and fails over between the provider's sites. The
-//! task here only carries messages: it reports to the module through `Event`s, and publishes what the module queues.
+//! task here only carries messages: it reports to the module through `UplinkEvent`s, and publishes what the module
+//! queues.
 
 use std::convert::Infallible;
 use std::io::{self, ErrorKind};
@@ -11,16 +12,16 @@ use tokio::net::lookup_host;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use super::sender::{HEARTBEAT, Up};
+use super::sender::{HEARTBEAT_INTERVAL, UpMessage};
 use super::token::Token;
-use super::{Down, Topic, decode, down_topic, encode};
-use crate::mqtt::connection::{Connection, Incoming, Target};
-use crate::mqtt::packet;
+use super::{DownMessage, UplinkTopic, decode, down_topic, encode};
+use crate::mqtt::connection::{BrokerConnection, BrokerTarget, ConnectionEvent};
+use crate::mqtt::publish_packet;
 use crate::mqtt::url::BrokerUrl;
 
 /// How long the provider may go without acknowledging a live message (the module's report of its state) before the next
 /// site is tried.
-const SILENCE_MAX: Duration = Duration::from_millis(HEARTBEAT as u64 + 12_000);
+const ACK_TIMEOUT: Duration = Duration::from_millis(HEARTBEAT_INTERVAL as u64 + 12_000);
 
 const WRITE_TIMEOUT: Duration = Duration::from_secs(20);
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
@@ -30,7 +31,7 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 const REACH_TIMEOUT: Duration = Duration::from_millis(2500);
 
 /// The length of an outage after which `REACH_TIMEOUT` no longer applies, because the cause may be a slow line.
-const FAILOVER_MAX: Duration = Duration::from_secs(90);
+const FAST_FAILOVER_PERIOD: Duration = Duration::from_secs(90);
 
 /// The shortest and the longest pause after all addresses have failed. The pause is then shortened at random by up to
 /// half, so that the modules of a provider do not all reconnect at once.
@@ -41,23 +42,23 @@ const PAUSE_MAX: Duration = Duration::from_secs(8);
 const PAUSE_DIVISOR: u32 = 16;
 
 /// A notification from the connection.
-pub(crate) enum Event {
+pub(crate) enum UplinkEvent {
     /// A connection to the URL has been opened. The sender feeds a new, empty queue of messages to publish on it.
-    Connected(String, mpsc::UnboundedSender<Up>),
+    Connected(String, mpsc::UnboundedSender<UpMessage>),
     /// The provider has sent a message.
-    Message(Box<Down>),
+    Message(Box<DownMessage>),
     /// A connection has ended or could not be opened. The fields are the reason and a remedy for the log.
     Failed(String, &'static str),
 }
 
 /// Connects to each address of each URL in the token in turn, starting with the first, and moves on whenever a
 /// connection fails. It never returns.
-pub(crate) async fn run<T: From<Event>>(token: Token, events: mpsc::Sender<T>) {
+pub(crate) async fn run<T: From<UplinkEvent>>(token: Token, events: mpsc::Sender<T>) {
     let mut outage_start = Instant::now();
     loop {
         for url in token.urls() {
             let report_failure = async |error: io::Error| {
-                let event = Event::Failed(format!("{url}: {error}"), remedy(&error));
+                let event = UplinkEvent::Failed(format!("{url}: {error}"), remedy(&error));
                 let _ = events.send(event.into()).await;
             };
 
@@ -71,18 +72,19 @@ pub(crate) async fn run<T: From<Event>>(token: Token, events: mpsc::Sender<T>) {
 
             let has_choice = token.uplinks.len() > 1 || addresses.len() > 1;
             for address in addresses {
-                let reach_timeout = (has_choice && outage_start.elapsed() < FAILOVER_MAX).then_some(REACH_TIMEOUT);
+                let reach_timeout =
+                    (has_choice && outage_start.elapsed() < FAST_FAILOVER_PERIOD).then_some(REACH_TIMEOUT);
                 let started = Instant::now();
-                let Err(error) = serve(&token, &url, address, reach_timeout, &events).await;
+                let Err(error) = run_connection(&token, &url, address, reach_timeout, &events).await;
                 // An attempt that lasted this long counts as a working connection, so a new outage begins.
-                if started.elapsed() > SILENCE_MAX {
+                if started.elapsed() > ACK_TIMEOUT {
                     outage_start = Instant::now();
                 }
                 report_failure(error).await;
             }
         }
 
-        let random = secret::draw().map_or(0, |bytes| bytes[0]);
+        let random = secret::generate().map_or(0, |bytes| bytes[0]);
         let pause = (outage_start.elapsed() / PAUSE_DIVISOR).clamp(PAUSE_MIN, PAUSE_MAX);
         let jitter = 0.5 + f64::from(random) / 510.0;
         sleep(pause.mul_f64(jitter)).await;
@@ -107,7 +109,7 @@ async fn resolve(url: &BrokerUrl) -> io::Result<Vec<SocketAddr>> {
 }
 
 /// Opens a connection to one address, and passes messages in both directions until the connection fails.
-async fn serve<T: From<Event>>(
+async fn run_connection<T: From<UplinkEvent>>(
     token: &Token,
     url: &BrokerUrl,
     address: SocketAddr,
@@ -115,25 +117,25 @@ async fn serve<T: From<Event>>(
     events: &mpsc::Sender<T>,
 ) -> io::Result<Infallible> {
     let home = token.home.as_str();
-    let target = Target {
+    let target = BrokerTarget {
         url,
         client_id: home,
         filters: vec![down_topic(home)],
         address: Some(address),
-        reach_timeout,
-        pinned: token.certificate.as_deref(),
+        tcp_connect_timeout: reach_timeout,
+        pinned_certificate: token.certificate.as_deref(),
         write_timeout: WRITE_TIMEOUT,
     };
-    let mut connection = Connection::open(&target).await?;
+    let mut connection = BrokerConnection::open(&target).await?;
 
-    let send_event = async |event: Event| {
+    let send_event = async |event: UplinkEvent| {
         events
             .send(event.into())
             .await
             .map_err(|_| io::Error::other("it is stopping"))
     };
     let (sender, mut outbox) = mpsc::unbounded_channel();
-    send_event(Event::Connected(url.to_string(), sender)).await?;
+    send_event(UplinkEvent::Connected(url.to_string(), sender)).await?;
 
     let mut last_ack = Instant::now();
     loop {
@@ -141,25 +143,25 @@ async fn serve<T: From<Event>>(
             biased;
             Some(up) = outbox.recv() => {
                 let (topic, payload) = match up {
-                    Up::Live(live) => (Topic::Live, encode(&live)),
-                    Up::Readings(readings) => (Topic::Readings, encode(&readings)),
+                    UpMessage::Live(live) => (UplinkTopic::Live, encode(&live)),
+                    UpMessage::Readings(readings) => (UplinkTopic::Readings, encode(&readings)),
                 };
-                connection.publish(packet(&topic.of(home), payload, false)).await?;
+                connection.publish(publish_packet(&topic.name_for(home), payload, false)).await?;
             }
             incoming = connection.receive() => match incoming? {
                 // Retained messages are ignored, because they are out of date.
-                Incoming::Message(publish) if !publish.retain => {
-                    let unreadable = |error| Down::error(format!("it sent a message that cannot be read: {error}"));
+                ConnectionEvent::Message(publish) if !publish.retain => {
+                    let unreadable = |error| DownMessage::error(format!("it sent a message that cannot be read: {error}"));
                     let down = decode(&publish.payload).unwrap_or_else(unreadable);
                     if down.seen.is_some() {
                         last_ack = Instant::now();
                     }
-                    send_event(Event::Message(Box::new(down))).await?;
+                    send_event(UplinkEvent::Message(Box::new(down))).await?;
                 }
-                Incoming::PingDue => connection.ping().await?,
-                Incoming::Message(_) | Incoming::Oversized(_) => {}
+                ConnectionEvent::PingDue => connection.ping().await?,
+                ConnectionEvent::Message(_) | ConnectionEvent::Oversized(_) => {}
             },
-            () = sleep_until(last_ack + SILENCE_MAX) => {
+            () = sleep_until(last_ack + ACK_TIMEOUT) => {
                 return Err(io::Error::other("it does not take the home's state"));
             }
         }

@@ -13,8 +13,8 @@ mod tests;
 pub(crate) mod token;
 
 use bytes::Bytes;
-use home_core::model::command::{Command, Remote, State};
-use home_core::model::point::{Description, Sample, TEXT_MAX, Value};
+use home_core::model::command::{Command, CommandState, RemoteCommand};
+use home_core::model::point::{Description, PointSample, TEXT_BYTES_MAX, Value};
 use home_core::model::settings::Settings;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -22,14 +22,14 @@ use serde::{Deserialize, Serialize};
 use question::{Answer, Question};
 
 /// The maximum size of a message, in bytes.
-pub(crate) const MESSAGE_MAX: usize = 512 << 10;
+pub(crate) const MESSAGE_BYTES_MAX: usize = 512 << 10;
 
 /// The maximum number of readings in a batch.
-pub(crate) const BATCH_MAX: usize = 5000;
+pub(crate) const BATCH_READINGS_MAX: usize = 5000;
 
 /// The upper limit for the time of a reading: the start of the year 2251, in Unix milliseconds. InfluxDB cannot store
 /// much later times.
-pub(crate) const TIME_MAX: i64 = 8_867_491_200_000;
+pub(crate) const READING_TIME_MAX: i64 = 8_867_491_200_000;
 
 /// The maximum nesting depth of a message.
 const DEPTH_MAX: usize = 16;
@@ -39,14 +39,14 @@ pub(crate) type Reading = (String, String, i64, Value);
 
 /// A topic on which a module publishes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(crate) enum Topic {
+pub(crate) enum UplinkTopic {
     Live,
     Readings,
 }
 
-impl Topic {
+impl UplinkTopic {
     /// Returns the name of this topic for a home.
-    pub(crate) fn of(self, home: &str) -> String {
+    pub(crate) fn name_for(self, home: &str) -> String {
         format!(
             "hearsay/{home}/{}",
             if self == Self::Live { "live" } else { "readings" }
@@ -71,7 +71,7 @@ pub(crate) fn down_topic(home: &str) -> String {
 /// A batch of history: the readings with the numbers `after + 1..=last`, except for any that the module has already
 /// deleted.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Readings {
+pub(crate) struct ReadingsBatch {
     /// The id of the module's numbering of its readings. It changes when the module is restored from a backup.
     pub(crate) journal: String,
     pub(crate) after: i64,
@@ -81,7 +81,7 @@ pub(crate) struct Readings {
 
 /// A live message: the changes in a home since the previous live message.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Live {
+pub(crate) struct LiveMessage {
     /// An id that differs at each start of the module.
     pub(crate) boot: String,
     /// The sequence number of the message within its boot. A repeated message keeps its number.
@@ -114,7 +114,7 @@ pub(crate) struct Live {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) points: Vec<Description>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) values: Vec<Sample>,
+    pub(crate) values: Vec<PointSample>,
     /// The commands that are new or whose state has changed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) commands: Vec<Command>,
@@ -128,18 +128,18 @@ pub(crate) struct Live {
 
 /// A message from the provider to a module. Each part is optional.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Down {
+pub(crate) struct DownMessage {
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) stored: Option<Stored>,
+    pub(crate) stored: Option<BatchAck>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) seen: Option<Seen>,
+    pub(crate) seen: Option<LiveAck>,
     /// If true, the module is asked for a full live message, with all points and values.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) resend: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) settings: Option<Settings>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) command: Option<Remote>,
+    pub(crate) command: Option<RemoteCommand>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) question: Option<Question>,
     /// A problem at the provider, for the module's log.
@@ -150,7 +150,7 @@ pub(crate) struct Down {
 /// The provider's response to a batch of readings. `journal` and `after` identify the batch, and the readings up to
 /// `last` are durable at the provider.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Stored {
+pub(crate) struct BatchAck {
     pub(crate) journal: String,
     pub(crate) after: i64,
     pub(crate) last: i64,
@@ -158,7 +158,7 @@ pub(crate) struct Stored {
 
 /// The provider's response to a live message, which `boot` and `n` identify.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Seen {
+pub(crate) struct LiveAck {
     pub(crate) boot: String,
     pub(crate) n: i64,
     /// Version of the provider's settings.
@@ -170,7 +170,7 @@ pub(crate) struct Seen {
     pub(crate) level: u32,
 }
 
-impl Down {
+impl DownMessage {
     pub(crate) fn resend() -> Self {
         Self { resend: true, ..Self::default() }
     }
@@ -182,7 +182,7 @@ impl Down {
     /// Returns the message that carries a command. `issued` and `deadline` are in the ticks of the module's boot.
     pub(crate) fn command(command: Command, boot: String, issued: i64, deadline: i64) -> Self {
         let Command { id, device, point, value, by, at, .. } = command;
-        let remote = Remote {
+        let remote = RemoteCommand {
             id,
             device,
             point,
@@ -197,13 +197,13 @@ impl Down {
     }
 }
 
-impl Readings {
+impl ReadingsBatch {
     /// Returns the provider's response to this batch. `cursor` is the journal and the number of the last reading that
     /// the provider has stored.
     ///
     /// If there is a gap before the batch, the response points back to the cursor. Otherwise it covers the batch, which
     /// the provider must then save before it responds.
-    pub(crate) fn response(&self, cursor: Option<&(String, i64)>) -> Stored {
+    pub(crate) fn response(&self, cursor: Option<&(String, i64)>) -> BatchAck {
         let last_stored = cursor
             .filter(|(journal, _)| *journal == self.journal)
             .map_or(0, |(_, last)| *last);
@@ -212,7 +212,7 @@ impl Readings {
         } else {
             last_stored
         };
-        Stored {
+        BatchAck {
             journal: self.journal.clone(),
             after: self.after,
             last,
@@ -220,15 +220,16 @@ impl Readings {
     }
 
     /// Validates a batch at the provider, which does not trust modules.
-    pub(crate) fn check(&self) -> Result<(), &'static str> {
-        let is_valid_reading = |(device, point, _, value): &Reading| are_short(&[device, point]) && is_valid(value);
+    pub(crate) fn validate(&self) -> Result<(), &'static str> {
+        let is_valid_reading =
+            |(device, point, _, value): &Reading| are_valid_ids(&[device, point]) && is_valid_value(value);
         let is_valid_journal =
             (1..=64).contains(&self.journal.len()) && self.journal.bytes().all(|byte| byte.is_ascii_hexdigit());
 
         if !is_valid_journal || !(0..=self.last).contains(&self.after) {
             return Err("`journal`, `after` or `last` is not valid");
         }
-        if self.readings.len() > BATCH_MAX || !self.readings.iter().all(is_valid_reading) {
+        if self.readings.len() > BATCH_READINGS_MAX || !self.readings.iter().all(is_valid_reading) {
             return Err(
                 "it has over 5,000 readings, an empty id, a text of over 255 bytes, or a number that is not finite",
             );
@@ -237,14 +238,14 @@ impl Readings {
     }
 }
 
-impl Live {
+impl LiveMessage {
     /// Returns whether the message changes the descriptions of points.
     pub(crate) fn changes_points(&self) -> bool {
         self.full || !self.points.is_empty() || !self.removed.is_empty()
     }
 
     /// Validates a live message at the provider, which does not trust modules.
-    pub(crate) fn check(&self) -> Result<(), &'static str> {
+    pub(crate) fn validate(&self) -> Result<(), &'static str> {
         // The numbers are limited because the scripts in the provider's cache, Valkey, compute with floats.
         let are_numbers_in_range = [self.n, self.ticks, self.catalog]
             .iter()
@@ -255,15 +256,16 @@ impl Live {
 
         let is_valid_point = |description: &Description| {
             let numbers = [description.min, description.max, description.step];
-            are_short(&[&description.device, &description.point])
+            are_valid_ids(&[&description.device, &description.point])
                 && numbers.iter().flatten().all(|number| number.is_finite())
         };
-        let is_valid_sample =
-            |(device, point, value, ..): &Sample| are_short(&[device, point]) && value.iter().all(is_valid);
+        let is_valid_sample = |(device, point, value, ..): &PointSample| {
+            are_valid_ids(&[device, point]) && value.iter().all(is_valid_value)
+        };
         let is_valid_command = |command: &Command| {
-            are_short(&[&command.id, &command.device, &command.point, &command.by])
-                && is_valid(&command.value)
-                && !matches!(command.state, State::Accepted | State::Unknown)
+            are_valid_ids(&[&command.id, &command.device, &command.point, &command.by])
+                && is_valid_value(&command.value)
+                && !matches!(command.state, CommandState::Accepted | CommandState::Unknown)
         };
 
         if self.points.iter().all(is_valid_point)
@@ -281,16 +283,16 @@ pub(crate) fn first_level() -> u32 {
     1
 }
 
-/// Returns whether each text has between 1 and `TEXT_MAX` bytes.
-fn are_short(texts: &[&String]) -> bool {
-    texts.iter().all(|text| (1..=TEXT_MAX).contains(&text.len()))
+/// Returns whether each text has between 1 and `TEXT_BYTES_MAX` bytes.
+fn are_valid_ids(texts: &[&String]) -> bool {
+    texts.iter().all(|text| (1..=TEXT_BYTES_MAX).contains(&text.len()))
 }
 
-fn is_valid(value: &Value) -> bool {
+fn is_valid_value(value: &Value) -> bool {
     match value {
         Value::Bool(_) => true,
         Value::Number(number) => number.is_finite(),
-        Value::Text(text) => text.len() <= TEXT_MAX,
+        Value::Text(text) => text.len() <= TEXT_BYTES_MAX,
     }
 }
 

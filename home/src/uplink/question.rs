@@ -9,7 +9,7 @@ use serde_json::Value;
 use crate::problem::Problem;
 
 /// The maximum size of an answer's body, in bytes. An answer must still fit into a message that is almost full.
-const BODY_MAX: usize = 240 << 10;
+const BODY_BYTES_MAX: usize = 240 << 10;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Question {
@@ -31,7 +31,7 @@ pub(crate) struct Answer {
 impl Answer {
     pub(crate) fn new(id: String, result: Result<Value, Problem>) -> Self {
         let (status, body) = match result.map(|json| json.to_string()) {
-            Ok(json) if json.len() <= BODY_MAX => (200, json),
+            Ok(json) if json.len() <= BODY_BYTES_MAX => (200, json),
             Ok(_) => (
                 409,
                 "the response has over 240 KiB: request it at the module".to_owned(),

@@ -9,30 +9,30 @@
 use std::collections::VecDeque;
 use std::mem;
 
-use home_core::house::Difference;
+use home_core::house::PointDifference;
 use home_core::model::command::Command;
-use home_core::model::extended::LEVEL;
-use home_core::model::point::{Description, Sample, Value};
+use home_core::model::extended::SETTINGS_LEVEL;
+use home_core::model::point::{Description, PointSample, Value};
 use home_core::model::settings::Settings;
 
 use super::question::Answer;
-use super::{BATCH_MAX, Down, Live, Reading, Readings, Seen, Stored, encode};
+use super::{BATCH_READINGS_MAX, BatchAck, DownMessage, LiveAck, LiveMessage, Reading, ReadingsBatch, encode};
 
 /// The time after which a message without a response is sent again.
-const RETRY: i64 = 5000;
+const RETRY_DELAY: i64 = 5000;
 
 /// The longest time between two live messages.
-pub(crate) const HEARTBEAT: i64 = 10_000;
+pub(crate) const HEARTBEAT_INTERVAL: i64 = 10_000;
 
 /// The shortest time between two live messages with changes, unless the changes include commands or answers.
 const LIVE_INTERVAL: i64 = 250;
 
 /// The shortest time between two full live messages, and between two batches while there is no backlog of readings.
-const INTERVAL: i64 = 1000;
+const BULK_INTERVAL: i64 = 1000;
 
 /// The time after which an idle module checks that the provider still has its readings, and after which it offers
 /// refused settings again.
-const RECHECK: i64 = 60_000;
+const RECHECK_INTERVAL: i64 = 60_000;
 
 /// The minimum, initial and maximum *budget*: the size in bytes at which a message takes no further item. A message
 /// that exceeds the budget by one item still fits the protocol's limit.
@@ -42,34 +42,34 @@ const BUDGET_MAX: usize = 240 << 10;
 
 /// If the response to a batch takes this long, messages get smaller, so that a large message on a slow line does not
 /// delay the result of a command.
-const SLOW: i64 = 2000;
+const SLOW_RESPONSE_TIME: i64 = 2000;
 
 /// A time long before any other.
 const NEVER: i64 = i64::MIN / 2;
 
 /// One change that a live message reports.
-pub(crate) enum Item {
+pub(crate) enum LiveItem {
     /// The device and the id of a point that was removed.
     Removed(String, String),
     Described(Box<Description>),
-    Value(Sample),
+    Value(PointSample),
     Command(Box<Command>),
     Answer(Answer),
 }
 
-impl From<Difference> for Item {
-    fn from(difference: Difference) -> Self {
+impl From<PointDifference> for LiveItem {
+    fn from(difference: PointDifference) -> Self {
         match difference {
-            Difference::Removed(device, point) => Self::Removed(device, point),
-            Difference::Described(description) => Self::Described(description),
-            Difference::Value(sample) => Self::Value(sample),
+            PointDifference::Removed(device, point) => Self::Removed(device, point),
+            PointDifference::Described(description) => Self::Described(description),
+            PointDifference::Value(sample) => Self::Value(sample),
         }
     }
 }
 
 /// The fields that every live message carries.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct Status {
+pub(crate) struct ModuleStatus {
     /// The version of the module's settings.
     pub(crate) version: i64,
     /// True if the module is connected to its MQTT broker.
@@ -79,8 +79,8 @@ pub(crate) struct Status {
 }
 
 /// The sender's view of the home whose state and readings it reports.
-pub(crate) trait Source {
-    fn status(&self) -> Status;
+pub(crate) trait UplinkSource {
+    fn status(&self) -> ModuleStatus;
 
     fn settings(&self) -> Settings;
 
@@ -89,30 +89,30 @@ pub(crate) trait Source {
 
     /// Returns the changes since the last call or, with `full`, the whole state. Each point and each command appears at
     /// most once.
-    fn changes(&mut self, full: bool) -> Vec<Item>;
+    fn changes(&mut self, full: bool) -> Vec<LiveItem>;
 
     /// Returns how many readings follow the reading with the number `after`, or `None` if that is unknown.
     fn backlog(&self, after: i64) -> Option<i64>;
 
     /// Appends the readings that follow the batch's last reading, until the batch is full.
-    fn fill(&mut self, batch: &mut Batch);
+    fn fill(&mut self, batch: &mut BatchBuilder);
 }
 
 /// A batch of readings that is being filled.
-pub(crate) struct Batch {
-    message: Readings,
+pub(crate) struct BatchBuilder {
+    message: ReadingsBatch,
     /// The bytes that are left of the budget.
-    room: usize,
+    bytes_left: usize,
 }
 
-impl Batch {
+impl BatchBuilder {
     /// Returns the number of the last reading in the batch or, if it is empty, of the reading that it follows.
     pub(crate) fn last(&self) -> i64 {
         self.message.last
     }
 
     pub(crate) fn is_full(&self) -> bool {
-        self.room == 0 || self.message.readings.len() == BATCH_MAX
+        self.bytes_left == 0 || self.message.readings.len() == BATCH_READINGS_MAX
     }
 
     /// Adds the reading with the number `n`.
@@ -123,8 +123,8 @@ impl Batch {
             0
         };
         // The 24 bytes are an allowance for the time, a number and the framing.
-        self.room = self
-            .room
+        self.bytes_left = self
+            .bytes_left
             .saturating_sub(reading.0.len() + reading.1.len() + text_bytes + 24);
         self.message.last = n;
         self.message.readings.push(reading);
@@ -133,36 +133,36 @@ impl Batch {
 
 /// A message for the provider.
 #[derive(Debug, Clone)]
-pub(crate) enum Up {
-    Live(Box<Live>),
-    Readings(Readings),
+pub(crate) enum UpMessage {
+    Live(Box<LiveMessage>),
+    Readings(ReadingsBatch),
 }
 
 /// The sending state of a module's connection to its provider. It outlasts reconnections.
-pub(crate) struct Sender {
+pub(crate) struct UplinkSender {
     /// An id that differs at each start of the module.
     boot: String,
     /// The current size, in bytes, at which a message is full.
     budget: usize,
 
     /// The sequence number of the last live message.
-    n: i64,
+    sequence: i64,
     /// The sequence number of the last live message that changed the descriptions of points.
-    catalog: i64,
+    catalog_sequence: i64,
     /// Changes that did not fit into the last message.
-    queue: VecDeque<Item>,
+    queue: VecDeque<LiveItem>,
     /// The live message that awaits its response.
-    unseen: Option<Live>,
+    unacked_live: Option<LiveMessage>,
     /// The status in the last live message.
-    status: Status,
+    status: ModuleStatus,
     /// True if a full live message, with all points and values, is due.
     wants_full: bool,
     /// True if the module's settings should be offered, because the provider's are older.
     wants_settings: bool,
     /// The time at which a live message was last sent.
-    live_sent: i64,
+    live_sent_at: i64,
     /// The time at which the last full live message was composed.
-    full_sent: i64,
+    full_sent_at: i64,
     /// The time of the last offer of the settings.
     settings_offered_at: i64,
     /// The version of the settings in that offer.
@@ -173,40 +173,40 @@ pub(crate) struct Sender {
     /// The number of the last reading that the provider has stored.
     position: i64,
     /// The number of the last reading in the batch that awaits its response, if there is such a batch.
-    unstored: Option<i64>,
+    unacked_last_reading: Option<i64>,
     /// How often the unanswered batch has been repeated.
-    repeats: u32,
+    batch_repeats: u32,
     /// True if more readings may be waiting, so that the next batch follows without a pause.
     has_backlog: bool,
     /// The time at which a batch was last sent.
-    batch_sent: i64,
+    batch_sent_at: i64,
     /// The time of the last check for new readings.
-    searched: i64,
+    readings_checked_at: i64,
 }
 
-impl Sender {
+impl UplinkSender {
     pub(crate) fn new(boot: String, journal: String, position: i64) -> Self {
         Self {
             boot,
             budget: BUDGET_INITIAL,
-            n: 0,
-            catalog: 0,
+            sequence: 0,
+            catalog_sequence: 0,
             queue: VecDeque::new(),
-            unseen: None,
-            status: Status::default(),
+            unacked_live: None,
+            status: ModuleStatus::default(),
             wants_full: true,
             wants_settings: false,
-            live_sent: NEVER,
-            full_sent: NEVER,
+            live_sent_at: NEVER,
+            full_sent_at: NEVER,
             settings_offered_at: NEVER,
             offered_version: 0,
             journal,
             position,
-            unstored: None,
-            repeats: 0,
+            unacked_last_reading: None,
+            batch_repeats: 0,
             has_backlog: false,
-            batch_sent: NEVER,
-            searched: NEVER,
+            batch_sent_at: NEVER,
+            readings_checked_at: NEVER,
         }
     }
 
@@ -216,198 +216,211 @@ impl Sender {
 
     /// Returns whether a batch has had no response for half a minute.
     pub(crate) fn is_stuck(&self) -> bool {
-        self.unstored.is_some() && self.repeats >= 6
+        self.unacked_last_reading.is_some() && self.batch_repeats >= 6
     }
 
     /// Records that a new connection is open. Messages on the previous connection may have been lost, so they are sent
     /// again at once.
-    pub(crate) fn connected(&mut self) {
-        self.live_sent = NEVER;
-        self.batch_sent = NEVER;
-        self.searched = NEVER;
-        self.unstored = None;
+    pub(crate) fn on_connected(&mut self) {
+        self.live_sent_at = NEVER;
+        self.batch_sent_at = NEVER;
+        self.readings_checked_at = NEVER;
+        self.unacked_last_reading = None;
         self.settings_offered_at = NEVER;
     }
 
     /// Processes the acknowledgements in a message from the provider, and any request to resend everything.
-    pub(crate) fn receive(&mut self, down: &Down, now: i64) {
-        if let Some(Seen { boot, n, version, .. }) = &down.seen
-            && self.unseen.take_if(|live| (&live.boot, live.n) == (boot, *n)).is_some()
+    pub(crate) fn receive(&mut self, down: &DownMessage, now: i64) {
+        if let Some(LiveAck { boot, n, version, .. }) = &down.seen
+            && self
+                .unacked_live
+                .take_if(|live| (&live.boot, live.n) == (boot, *n))
+                .is_some()
         {
             self.wants_settings = *version < self.status.version
-                && (self.offered_version != self.status.version || now - self.settings_offered_at >= RECHECK);
+                && (self.offered_version != self.status.version || now - self.settings_offered_at >= RECHECK_INTERVAL);
         }
 
-        if down.resend && !self.unseen.as_ref().is_some_and(|live| live.full) {
+        if down.resend && !self.unacked_live.as_ref().is_some_and(|live| live.full) {
             self.wants_full = true;
         }
         // A provider that has lost the home's state may lack readings too, so the next batch is sent even if it is
         // empty.
-        if down.resend && self.unstored.is_none() {
-            self.batch_sent = NEVER;
+        if down.resend && self.unacked_last_reading.is_none() {
+            self.batch_sent_at = NEVER;
         }
 
-        if let Some(Stored { journal, after, last }) = &down.stored
+        if let Some(BatchAck { journal, after, last }) = &down.stored
             && (journal, *after) == (&self.journal, self.position)
-            && let Some(sent) = self.unstored.take()
+            && let Some(sent) = self.unacked_last_reading.take()
         {
             // The position moves back if the provider lacks earlier readings, but never beyond what was sent.
             self.position = (*last).clamp(0, sent);
             self.has_backlog |= self.position < sent;
-            self.adapt(now - self.batch_sent);
+            self.adapt_budget(now - self.batch_sent_at);
         }
     }
 
     /// Halves the budget after a slow response, and doubles it after a fast one while there is a backlog.
-    fn adapt(&mut self, delay: i64) {
-        if delay >= SLOW {
+    fn adapt_budget(&mut self, delay: i64) {
+        if delay >= SLOW_RESPONSE_TIME {
             self.budget = (self.budget / 2).max(BUDGET_MIN);
         } else if self.has_backlog {
             self.budget = (self.budget * 2).min(BUDGET_MAX);
         }
     }
 
-    /// Returns the messages to publish now. Call it after each input while connected, and when [`Self::due`] says so.
-    pub(crate) fn poll(&mut self, source: &mut impl Source, now: i64) -> Vec<Up> {
-        let live = self.live(source, now).map(|live| Up::Live(Box::new(live)));
-        let batch = self.batch(source, now).map(Up::Readings);
+    /// Returns the messages to publish now. Call it after each input while connected, and when [`Self::next_poll_at`]
+    /// says so.
+    pub(crate) fn poll(&mut self, source: &mut impl UplinkSource, now: i64) -> Vec<UpMessage> {
+        let live = self.poll_live(source, now).map(|live| UpMessage::Live(Box::new(live)));
+        let batch = self.poll_batch(source, now).map(UpMessage::Readings);
         live.into_iter().chain(batch).collect()
     }
 
     /// Returns the time of the next poll, unless an input comes first.
-    pub(crate) fn due(&self, now: i64) -> i64 {
-        let batch_due = if self.unstored.is_some() {
-            self.batch_sent + RETRY
+    pub(crate) fn next_poll_at(&self, now: i64) -> i64 {
+        let batch_due = if self.unacked_last_reading.is_some() {
+            self.batch_sent_at + RETRY_DELAY
         } else {
-            self.searched + INTERVAL
+            self.readings_checked_at + BULK_INTERVAL
         };
-        let pause_ends = [self.live_sent + LIVE_INTERVAL, self.full_sent + INTERVAL]
+        let pause_ends = [self.live_sent_at + LIVE_INTERVAL, self.full_sent_at + BULK_INTERVAL]
             .into_iter()
             .filter(|&end| end > now);
-        let live_due = self.live_sent + if self.unseen.is_some() { RETRY } else { HEARTBEAT };
+        let live_due = self.live_sent_at
+            + if self.unacked_live.is_some() {
+                RETRY_DELAY
+            } else {
+                HEARTBEAT_INTERVAL
+            };
         pause_ends.fold(batch_due.min(live_due), i64::min)
     }
 
     /// Returns the live message to send now, if any. In order of priority, that is a full message, the repeat of an
     /// unanswered message, an offer of the settings, or the latest changes or a heartbeat.
-    fn live(&mut self, source: &mut impl Source, now: i64) -> Option<Live> {
-        let waited = now - self.live_sent;
-        if self.wants_full && now - self.full_sent >= INTERVAL {
+    fn poll_live(&mut self, source: &mut impl UplinkSource, now: i64) -> Option<LiveMessage> {
+        let waited = now - self.live_sent_at;
+        if self.wants_full && now - self.full_sent_at >= BULK_INTERVAL {
             self.queue = source.changes(true).into();
             self.wants_full = false;
-            self.full_sent = now;
-            self.unseen = Some(self.compose(true, None));
-        } else if self.unseen.is_some() {
-            if waited < RETRY {
+            self.full_sent_at = now;
+            self.unacked_live = Some(self.compose_live(true, None));
+        } else if self.unacked_live.is_some() {
+            if waited < RETRY_DELAY {
                 return None;
             }
         } else if mem::take(&mut self.wants_settings) {
             let settings = source.settings();
             self.settings_offered_at = now;
             self.offered_version = settings.version;
-            self.unseen = Some(self.compose(false, Some(settings)));
+            self.unacked_live = Some(self.compose_live(false, Some(settings)));
         } else {
             let may_send_changes = waited >= LIVE_INTERVAL || source.is_urgent();
             if self.queue.is_empty() && may_send_changes {
                 self.queue = source.changes(false).into();
             }
-            if self.queue.is_empty() && waited < HEARTBEAT && source.status() == self.status {
+            if self.queue.is_empty() && waited < HEARTBEAT_INTERVAL && source.status() == self.status {
                 return None;
             }
-            self.unseen = Some(self.compose(false, None));
+            self.unacked_live = Some(self.compose_live(false, None));
         }
 
-        self.live_sent = now;
+        self.live_sent_at = now;
         self.status = source.status();
-        let Status { version, connected, writable } = self.status;
-        Some(Live {
+        let ModuleStatus { version, connected, writable } = self.status;
+        Some(LiveMessage {
             ticks: now,
-            level: LEVEL,
+            level: SETTINGS_LEVEL,
             program: Some(env!("CARGO_PKG_VERSION").to_owned()),
             backlog: source.backlog(self.position),
             version,
             connected,
             writable,
-            ..self.unseen.clone()?
+            ..self.unacked_live.clone()?
         })
     }
 
     /// Builds the next live message from as many queued changes as the budget allows. A message with settings takes no
     /// changes.
-    fn compose(&mut self, full: bool, settings: Option<Settings>) -> Live {
-        self.n += 1;
+    fn compose_live(&mut self, full: bool, settings: Option<Settings>) -> LiveMessage {
+        self.sequence += 1;
         let mut size = if settings.is_some() { self.budget } else { 0 };
-        let mut live = Live {
+        let mut live = LiveMessage {
             boot: self.boot.clone(),
-            n: self.n,
+            n: self.sequence,
             full,
-            catalog: self.catalog,
+            catalog: self.catalog_sequence,
             settings,
-            ..Live::default()
+            ..LiveMessage::default()
         };
 
         while size < self.budget
             && let Some(item) = self.queue.pop_front()
         {
             size += match item {
-                Item::Removed(device, point) => add(&mut live.removed, (device, point)),
-                Item::Described(description) => add(&mut live.points, *description),
-                Item::Value(sample) => add(&mut live.values, sample),
-                Item::Command(command) => add(&mut live.commands, *command),
-                Item::Answer(answer) => add(&mut live.answers, answer),
+                LiveItem::Removed(device, point) => push_and_measure(&mut live.removed, (device, point)),
+                LiveItem::Described(description) => push_and_measure(&mut live.points, *description),
+                LiveItem::Value(sample) => push_and_measure(&mut live.values, sample),
+                LiveItem::Command(command) => push_and_measure(&mut live.commands, *command),
+                LiveItem::Answer(answer) => push_and_measure(&mut live.answers, answer),
             };
         }
 
         if live.changes_points() {
-            self.catalog = self.n;
+            self.catalog_sequence = self.sequence;
         }
         live
     }
 
     /// Returns the batch of readings to send now, if any.
-    fn batch(&mut self, source: &mut impl Source, now: i64) -> Option<Readings> {
-        let waited = now - self.batch_sent;
-        let is_retry = self.unstored.is_some();
+    fn poll_batch(&mut self, source: &mut impl UplinkSource, now: i64) -> Option<ReadingsBatch> {
+        let waited = now - self.batch_sent_at;
+        let is_retry = self.unacked_last_reading.is_some();
         let is_due = if is_retry {
-            waited >= RETRY
+            waited >= RETRY_DELAY
         } else {
-            self.has_backlog || now - self.searched >= INTERVAL
+            self.has_backlog || now - self.readings_checked_at >= BULK_INTERVAL
         };
         if !is_due {
             return None;
         }
 
-        self.repeats = if is_retry { self.repeats.saturating_add(1) } else { 0 };
+        self.batch_repeats = if is_retry {
+            self.batch_repeats.saturating_add(1)
+        } else {
+            0
+        };
         if is_retry {
-            self.adapt(waited);
+            self.adapt_budget(waited);
         }
 
-        let mut batch = Batch {
-            message: Readings {
+        let mut batch = BatchBuilder {
+            message: ReadingsBatch {
                 journal: self.journal.clone(),
                 after: self.position,
                 last: self.position,
                 readings: Vec::new(),
             },
-            room: self.budget,
+            bytes_left: self.budget,
         };
         source.fill(&mut batch);
-        self.searched = now;
+        self.readings_checked_at = now;
         self.has_backlog = batch.is_full();
 
         // An occasional empty batch checks that the provider still has the readings up to the position.
-        if batch.message.readings.is_empty() && !is_retry && waited < RECHECK {
+        if batch.message.readings.is_empty() && !is_retry && waited < RECHECK_INTERVAL {
             return None;
         }
 
-        self.batch_sent = now;
-        self.unstored = Some(batch.last());
+        self.batch_sent_at = now;
+        self.unacked_last_reading = Some(batch.last());
         Some(batch.message)
     }
 }
 
 /// Adds an item to a list, and returns the item's encoded size in bytes.
-fn add<T: serde::Serialize>(list: &mut Vec<T>, item: T) -> usize {
+fn push_and_measure<T: serde::Serialize>(list: &mut Vec<T>, item: T) -> usize {
     let size = encode(&item).len();
     list.push(item);
     size

@@ -8,16 +8,16 @@ use home_core::model::settings::Settings;
 use rand::{RngExt as _, SeedableRng as _};
 use rand_xoshiro::Xoshiro256PlusPlus;
 
-use super::sender::{Batch, Item, Sender, Source, Status, Up};
+use super::sender::{BatchBuilder, LiveItem, ModuleStatus, UpMessage, UplinkSender, UplinkSource};
 use super::token::Token;
-use super::{Down, Live, Readings, Stored, decode, encode};
+use super::{BatchAck, DownMessage, LiveMessage, ReadingsBatch, decode, encode};
 
 /// A fake module that has this many readings. The time of each reading equals its number.
-struct Module(i64);
+struct FakeModule(i64);
 
-impl Source for Module {
-    fn status(&self) -> Status {
-        Status::default()
+impl UplinkSource for FakeModule {
+    fn status(&self) -> ModuleStatus {
+        ModuleStatus::default()
     }
 
     fn settings(&self) -> Settings {
@@ -28,7 +28,7 @@ impl Source for Module {
         false
     }
 
-    fn changes(&mut self, _: bool) -> Vec<Item> {
+    fn changes(&mut self, _: bool) -> Vec<LiveItem> {
         Vec::new()
     }
 
@@ -36,7 +36,7 @@ impl Source for Module {
         Some(self.0 - after)
     }
 
-    fn fill(&mut self, batch: &mut Batch) {
+    fn fill(&mut self, batch: &mut BatchBuilder) {
         while batch.last() < self.0 && !batch.is_full() {
             batch.push(
                 batch.last() + 1,
@@ -48,21 +48,21 @@ impl Source for Module {
 
 /// A fake provider, which stores the times of readings.
 #[derive(Clone, Default)]
-struct Provider {
+struct FakeProvider {
     times: BTreeSet<i64>,
     /// The journal (the id of the module's numbering) and the number of the last stored reading.
     cursor: Option<(String, i64)>,
 }
 
-impl Provider {
+impl FakeProvider {
     /// Stores a batch unless it follows a gap, and returns the response.
-    fn take(&mut self, batch: &Readings) -> Down {
+    fn receive_batch(&mut self, batch: &ReadingsBatch) -> DownMessage {
         let stored = batch.response(self.cursor.as_ref());
         if stored.last > batch.after {
             self.times.extend(batch.readings.iter().map(|reading| reading.2));
             self.cursor = Some((stored.journal.clone(), stored.last));
         }
-        Down { stored: Some(stored), ..Down::default() }
+        DownMessage { stored: Some(stored), ..DownMessage::default() }
     }
 }
 
@@ -70,10 +70,10 @@ impl Provider {
 fn no_reading_is_lost_by_faults_restarts_and_restores() {
     for seed in 0..50 {
         let mut random = Xoshiro256PlusPlus::seed_from_u64(seed);
-        let mut module = Module(0);
-        let mut provider = Provider::default();
-        let mut backup = Provider::default();
-        let mut sender = Sender::new("b".into(), "1".into(), 0);
+        let mut module = FakeModule(0);
+        let mut provider = FakeProvider::default();
+        let mut backup = FakeProvider::default();
+        let mut sender = UplinkSender::new("b".into(), "1".into(), 0);
         let mut ups = Vec::new();
         let mut downs = Vec::new();
 
@@ -84,8 +84,8 @@ fn no_reading_is_lost_by_faults_restarts_and_restores() {
             match random.random_range(0..40) {
                 0 if is_faulty => backup = provider.clone(),
                 1 if is_faulty => provider = backup.clone(),
-                2 if is_faulty => sender = Sender::new("b".into(), "1".into(), sender.position() / 2),
-                3 if is_faulty => sender.connected(),
+                2 if is_faulty => sender = UplinkSender::new("b".into(), "1".into(), sender.position() / 2),
+                3 if is_faulty => sender.on_connected(),
                 4..10 if is_faulty => module.0 += random.random_range(0..30),
                 _ => {}
             }
@@ -102,11 +102,11 @@ fn no_reading_is_lost_by_faults_restarts_and_restores() {
             };
 
             for up in sender.poll(&mut module, now) {
-                let Up::Readings(batch) = up else { continue };
+                let UpMessage::Readings(batch) = up else { continue };
                 ups.extend(delays().into_iter().map(|delay| (now + delay, batch.clone())));
             }
             for (_, batch) in ups.extract_if(.., |(due, _)| *due <= now) {
-                let down = provider.take(&batch);
+                let down = provider.receive_batch(&batch);
                 downs.extend(delays().into_iter().map(|delay| (now + delay, down.clone())));
             }
             downs
@@ -124,8 +124,8 @@ fn no_reading_is_lost_by_faults_restarts_and_restores() {
 
 #[test]
 fn a_batch_without_a_response_is_stuck_after_half_a_minute() {
-    let mut sender = Sender::new("b".into(), "1".into(), 0);
-    let mut module = Module(1);
+    let mut sender = UplinkSender::new("b".into(), "1".into(), 0);
+    let mut module = FakeModule(1);
     let stuck = (0..60_000).step_by(500).find(|&now| {
         sender.poll(&mut module, now);
         sender.is_stuck()
@@ -133,24 +133,24 @@ fn a_batch_without_a_response_is_stuck_after_half_a_minute() {
 
     assert_eq!(stuck, Some(30_000));
 
-    let stored = Stored { journal: "1".into(), after: 0, last: 1 };
-    sender.receive(&Down { stored: Some(stored), ..Down::default() }, 30_000);
+    let stored = BatchAck { journal: "1".into(), after: 0, last: 1 };
+    sender.receive(&DownMessage { stored: Some(stored), ..DownMessage::default() }, 30_000);
     assert!(!sender.is_stuck());
 }
 
 #[test]
 fn damaged_and_deep_messages_are_errors() {
-    let live = Live {
+    let live = LiveMessage {
         boot: "b".into(),
         values: vec![("d".into(), "p".into(), None, None, true)],
-        ..Live::default()
+        ..LiveMessage::default()
     };
     let bytes = encode(&live);
     assert_eq!(decode(&bytes), Ok(live));
 
-    assert!((0..bytes.len()).all(|length| decode::<Live>(&bytes[..length]).is_err()));
+    assert!((0..bytes.len()).all(|length| decode::<LiveMessage>(&bytes[..length]).is_err()));
     // In MessagePack, this is a map whose field `x` holds 100,000 nested arrays.
-    assert!(decode::<Live>(&[&b"\x81\xa1x"[..], &[0x91; 100_000]].concat()).is_err());
+    assert!(decode::<LiveMessage>(&[&b"\x81\xa1x"[..], &[0x91; 100_000]].concat()).is_err());
 }
 
 #[test]

@@ -6,13 +6,13 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 use test_support::until_seen;
 
-use crate::support::house::{LEVEL, POWER, house, switch, switch_on};
-use crate::support::http::Api;
+use crate::support::house::{LEVEL, POWER, start_house, switch_command, switch_on};
+use crate::support::http::ApiClient;
 use crate::support::module::Module;
-use crate::support::{assert_fits, becomes, column, items};
+use crate::support::{assert_fits, await_match, column, items};
 
 /// Returns a copy of an object with one field replaced.
-fn with(object: &Value, field: &str, value: Value) -> Value {
+fn with_field(object: &Value, field: &str, value: Value) -> Value {
     let mut object = object.clone();
     object[field] = value;
     object
@@ -20,7 +20,7 @@ fn with(object: &Value, field: &str, value: Value) -> Value {
 
 #[test]
 fn bad_commands_name_their_field() {
-    let (module, mut devices) = house();
+    let (module, mut devices) = start_house();
     let api = &module.api;
     devices.describe(
         "oven",
@@ -33,44 +33,49 @@ fn bad_commands_name_their_field() {
         json!({ "cmd_t": "oven/mode/set", "options": ["bake", "grill"] }),
     );
 
-    let on = switch("lamp", true);
+    let on = switch_command("lamp", true);
     let oven = |point: &str, value: Value| json!({ "device": "oven", "point": point, "value": value });
     let wrong = [
-        ("value", with(&on, "value", json!("true"))),
-        ("value", with(&on, "value", json!(1))),
-        ("value", with(&on, "value", Value::Null)),
-        ("value", with(&on, "value", json!([true]))),
+        ("value", with_field(&on, "value", json!("true"))),
+        ("value", with_field(&on, "value", json!(1))),
+        ("value", with_field(&on, "value", Value::Null)),
+        ("value", with_field(&on, "value", json!([true]))),
         ("value", json!({ "device": "lamp", "point": POWER })),
         ("value", oven("number.heat", json!(49.5))),
         ("value", oven("number.heat", json!(251))),
         ("value", oven("number.heat", json!("100"))),
         ("value", oven("select.mode", json!("steam"))),
-        ("device", with(&on, "device", json!(7))),
+        ("device", with_field(&on, "device", json!(7))),
         ("point", json!({ "device": "meter", "point": LEVEL, "value": 1 })),
-        ("expires_at", with(&on, "expires_at", json!(api.now() + 600_000))),
-        ("expires_at", with(&on, "expires_at", json!(i64::MAX))),
-        ("expires_at", with(&on, "expires_at", json!("soon"))),
-        ("expires", with(&on, "expires", json!(1))),
+        ("expires_at", with_field(&on, "expires_at", json!(api.now() + 600_000))),
+        ("expires_at", with_field(&on, "expires_at", json!(i64::MAX))),
+        ("expires_at", with_field(&on, "expires_at", json!("soon"))),
+        ("expires", with_field(&on, "expires", json!(1))),
     ];
 
     for (field, command) in wrong {
-        api.refuses(field, "PUT", "/api/commands/c1", &command);
+        api.assert_refuses(field, "PUT", "/api/commands/c1", &command);
     }
     for id in ["Upper", "a.b", "a%20b", &"a".repeat(65)] {
-        api.refuses("id", "PUT", &format!("/api/commands/{id}"), &on);
+        api.assert_refuses("id", "PUT", &format!("/api/commands/{id}"), &on);
     }
     for body in ["", "{", "[]", "null"] {
-        assert_eq!(api.text("PUT", "/api/commands/c1", body).0, 400, "{body:?}");
+        assert_eq!(api.send_text("PUT", "/api/commands/c1", body).0, 400, "{body:?}");
     }
     api.expect(
         404,
         "PUT",
         "/api/commands/c1",
-        &with(&on, "point", json!("switch.absent")),
+        &with_field(&on, "point", json!("switch.absent")),
     );
     assert_eq!(api.get("/api/commands"), json!([]));
 
-    let past = api.expect(201, "PUT", "/api/commands/past", &with(&on, "expires_at", json!(0)));
+    let past = api.expect(
+        201,
+        "PUT",
+        "/api/commands/past",
+        &with_field(&on, "expires_at", json!(0)),
+    );
     assert!(past["state"] == "expired" && past["reason"].is_string(), "{past}");
     api.expect(201, "PUT", "/api/commands/c1", &oven("number.heat", json!(250)));
     let command = api.expect(
@@ -81,21 +86,21 @@ fn bad_commands_name_their_field() {
     );
     // The default deadline is 10 s ahead.
     assert_eq!(command["expires_at"], command["at"].as_i64().unwrap() + 10_000);
-    assert_eq!(devices.commands(2), ["oven/heat/set 250", "oven/mode/set bake"]);
+    assert_eq!(devices.await_commands(2), ["oven/heat/set 250", "oven/mode/set bake"]);
 }
 
 #[test]
 fn bad_settings_name_their_field() {
-    let (module, _devices) = house();
+    let (module, _devices) = start_house();
     let api = &module.api;
-    let before = api.everything();
+    let before = api.snapshot();
 
     for field in ["name", "room"] {
         // 256 bytes, one more than a text may have.
-        api.refuses(field, "PATCH", "/api/devices/lamp", &json!({ field: "ä".repeat(128) }));
-        api.refuses(field, "PATCH", "/api/devices/lamp", &json!({ field: 5 }));
+        api.assert_refuses(field, "PATCH", "/api/devices/lamp", &json!({ field: "ä".repeat(128) }));
+        api.assert_refuses(field, "PATCH", "/api/devices/lamp", &json!({ field: 5 }));
     }
-    api.refuses(
+    api.assert_refuses(
         "floor",
         "PATCH",
         "/api/devices/lamp",
@@ -118,43 +123,46 @@ fn bad_settings_name_their_field() {
         ),
     ];
     for (field, key) in keys {
-        api.refuses(field, "POST", "/api/keys", &key);
+        api.assert_refuses(field, "POST", "/api/keys", &key);
     }
 
     let point = json!({ "device": "meter", "point": LEVEL });
-    let then = switch("lamp", true);
-    let when = with(&point, "above", json!(5));
+    let then = switch_command("lamp", true);
+    let when = with_field(&point, "above", json!(5));
     let rule = |when: &Value, then: &Value| json!({ "when": when, "then": then });
     let rules = [
         ("when", rule(&point, &then)),
-        ("when", rule(&with(&when, "is", json!(1)), &then)),
-        ("when.above", rule(&with(&point, "above", json!("5")), &then)),
+        ("when", rule(&with_field(&when, "is", json!(1)), &then)),
+        ("when.above", rule(&with_field(&point, "above", json!("5")), &then)),
         (
             "when.above",
             rule(&json!({ "device": "lamp", "point": POWER, "above": 0 }), &then),
         ),
-        ("when.is", rule(&with(&point, "is", json!(true)), &then)),
+        ("when.is", rule(&with_field(&point, "is", json!(true)), &then)),
         ("then", json!({ "when": when })),
-        ("then.value", rule(&when, &with(&then, "value", json!(3)))),
-        ("then.point", rule(&when, &with(&point, "value", json!(3)))),
+        ("then.value", rule(&when, &with_field(&then, "value", json!(3)))),
+        ("then.point", rule(&when, &with_field(&point, "value", json!(3)))),
     ];
 
     for (field, rule) in rules {
-        api.refuses(field, "PUT", "/api/rules/r", &rule);
+        api.assert_refuses(field, "PUT", "/api/rules/r", &rule);
     }
-    api.refuses("name", "PUT", "/api/rules/Night%20light", &rule(&when, &then));
+    api.assert_refuses("name", "PUT", "/api/rules/Night%20light", &rule(&when, &then));
 
-    assert_eq!(api.everything(), before);
+    assert_eq!(api.snapshot(), before);
 }
 
 #[test]
 fn large_bodies_and_settings_are_refused() {
-    let (module, _devices) = house();
+    let (module, _devices) = start_house();
     let api = &module.api;
 
     let padded = |bytes: usize| format!("{{}}{}", " ".repeat(bytes - 2));
-    assert_eq!(api.text("PATCH", "/api/devices/lamp", &padded(1 << 20)).0, 200);
-    assert_eq!(api.text("PATCH", "/api/devices/lamp", &padded((1 << 20) + 1)).0, 413);
+    assert_eq!(api.send_text("PATCH", "/api/devices/lamp", &padded(1 << 20)).0, 200);
+    assert_eq!(
+        api.send_text("PATCH", "/api/devices/lamp", &padded((1 << 20) + 1)).0,
+        413
+    );
 
     // Each key has about 100 kB, so the third exceeds the 256 KiB of all settings.
     let devices: Vec<String> = (0..400).map(|n| format!("{n:0250}")).collect();
@@ -169,29 +177,29 @@ fn large_bodies_and_settings_are_refused() {
 }
 
 /// Returns how often the module has counted a limit as exceeded.
-fn exceeded(api: &Api, limit: &str) -> f64 {
+fn times_exceeded(api: &ApiClient, limit: &str) -> f64 {
     api.metric(&format!("hearsay_home_limit_exceeded_total{{limit=\"{limit}\"}}"))
 }
 
 #[test]
 fn at_most_100_commands_are_open() {
-    let (module, mut devices) = house();
+    let (module, mut devices) = start_house();
     let api = &module.api;
 
     for n in 0..100 {
         assert_eq!(switch_on(api, &format!("c{n}"), "lamp")["state"], "sent");
     }
 
-    api.expect(429, "PUT", "/api/commands/more", &switch("lamp", false));
-    assert_eq!(exceeded(api, "open_commands"), 1.0);
+    api.expect(429, "PUT", "/api/commands/more", &switch_command("lamp", false));
+    assert_eq!(times_exceeded(api, "open_commands"), 1.0);
     // Repeating an open command is still allowed.
-    api.expect(200, "PUT", "/api/commands/c0", &switch("lamp", true));
+    api.expect(200, "PUT", "/api/commands/c0", &switch_command("lamp", true));
     assert_eq!(api.status("GET", "/api/commands/more"), 404);
-    assert_eq!(devices.commands(100), ["lamp/power/set ON"; 100]);
+    assert_eq!(devices.await_commands(100), ["lamp/power/set ON"; 100]);
 
     devices.0.publish("lamp/power", "ON");
     api.await_state("c99", "confirmed");
-    api.expect(201, "PUT", "/api/commands/more", &switch("lamp", false));
+    api.expect(201, "PUT", "/api/commands/more", &switch_command("lamp", false));
 
     let listed = column(&api.get("/api/commands"), "id");
     // The list has only the latest 100 commands, but `c0` can still be read by its id.
@@ -205,20 +213,20 @@ fn at_most_100_commands_are_open() {
 
 #[test]
 fn at_most_32_streams_are_open() {
-    let (module, _devices) = house();
+    let (module, _devices) = start_house();
     let api = &module.api;
 
-    let mut streams: Vec<_> = (0..32).map(|_| api.stream().unwrap()).collect();
-    assert_eq!(api.stream().err(), Some(429));
-    assert_eq!(exceeded(api, "streams"), 1.0);
+    let mut streams: Vec<_> = (0..32).map(|_| api.open_stream().unwrap()).collect();
+    assert_eq!(api.open_stream().err(), Some(429));
+    assert_eq!(times_exceeded(api, "streams"), 1.0);
 
     api.expect(200, "PATCH", "/api/devices/lamp", &json!({ "room": "Hall" }));
     for stream in &mut streams {
-        stream.through(&json!({ "device": { "room": "Hall" } }));
+        stream.read_until(&json!({ "device": { "room": "Hall" } }));
     }
 
     streams.pop();
-    until_seen("room for a stream", || api.stream().err(), Option::is_none);
+    until_seen("room for a stream", || api.open_stream().err(), Option::is_none);
 }
 
 const METHODS: [&str; 5] = ["DELETE", "GET", "PATCH", "POST", "PUT"];
@@ -320,7 +328,7 @@ fn openapi_lists_exactly_the_routes_that_respond() {
         for method in METHODS {
             // The stream never ends, so its body cannot be read like the others.
             if (method, path) == ("GET", "/api/stream") {
-                assert!(api.stream().is_ok());
+                assert!(api.open_stream().is_ok());
                 continue;
             }
             let (status, body) = api.send(method, &path.replace('*', "x"), &Value::Null);
@@ -351,24 +359,24 @@ fn check_references(document: &Value, part: &Value) {
 
 #[test]
 fn health_metrics_and_the_page_need_no_key_and_name_no_device() {
-    let (module, mut devices) = house();
+    let (module, mut devices) = start_house();
     let anonymous = module.api.with_key(None);
     let messages = anonymous.metric("hearsay_home_messages_total");
 
-    devices.levels("meter", [1, 1, 2]);
+    devices.report_levels("meter", [1, 1, 2]);
     devices.0.publish("unrelated", "");
     let names = ["messages_total", "readings_total", "points"];
     // Four messages were published. The repeated level makes no reading, and the points are the lamp's and the meter's.
-    becomes(&json!([messages + 4.0, 2, 2]), || {
+    await_match(&json!([messages + 4.0, 2, 2]), || {
         json!(names.map(|name| anonymous.metric(&format!("hearsay_home_{name}"))))
     });
 
     for path in ["/health", "/metrics"] {
-        let (status, text) = anonymous.text("GET", path, "");
+        let (status, text) = anonymous.send_text("GET", path, "");
         assert!(status == 200 && !text.contains("lamp"), "{path}: {status} {text}");
     }
 
-    let (status, page) = anonymous.text("GET", "/", "");
+    let (status, page) = anonymous.send_text("GET", "/", "");
     assert!(
         status == 200 && page.contains("<title>") && !page.contains(module.api.key.as_ref().unwrap()),
         "{page}"

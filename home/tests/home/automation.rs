@@ -7,17 +7,17 @@ use std::net::TcpListener;
 use serde_json::{Value, json};
 use test_support::until_seen;
 
-use crate::support::house::{Devices, LEVEL, POWER, PRESS, house, switch};
-use crate::support::http::Api;
+use crate::support::house::{FakeDevices, LEVEL, POWER, PRESS, start_house, switch_command};
+use crate::support::http::ApiClient;
 use crate::support::module::Module;
 use crate::support::process::{program, run};
 use crate::support::provider::Provider;
-use crate::support::{assert_fits, becomes, column};
+use crate::support::{assert_fits, await_match, column};
 
 /// An HTTP server for notifications, which responds only when the test calls `take`.
-struct Receiver(TcpListener);
+struct NotificationServer(TcpListener);
 
-impl Receiver {
+impl NotificationServer {
     fn start() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         listener.set_nonblocking(true).unwrap();
@@ -29,7 +29,7 @@ impl Receiver {
     }
 
     /// Waits for the next request, and responds with `status`. Returns the head and the body of the request.
-    fn take(&self, status: u16) -> (String, Value) {
+    fn answer_next(&self, status: u16) -> (String, Value) {
         let (stream, _) = until_seen("a notification", || self.0.accept(), Result::is_ok).unwrap();
         stream.set_nonblocking(false).unwrap();
         let mut reader = BufReader::new(&stream);
@@ -53,15 +53,15 @@ impl Receiver {
 }
 
 /// Returns the rule condition that the meter is above 5.
-fn high() -> Value {
+fn meter_above_5() -> Value {
     json!({ "device": "meter", "point": LEVEL, "above": 5 })
 }
 
 /// Uses each kind of setting (place, channel, scene and rule) through `api`, checks who may access it, and then removes
 /// the rule, the scene and the channel.
-fn automate(api: &Api, module: &Module, devices: &mut Devices) {
-    let receiver = Receiver::start();
-    devices.levels("meter", [9]);
+fn exercise_automation(api: &ApiClient, module: &Module, devices: &mut FakeDevices) {
+    let receiver = NotificationServer::start();
+    devices.report_levels("meter", [9]);
     let place = api.expect(200, "PUT", "/api/place", &json!({ "zone": "asia/kathmandu" }));
     assert_eq!(place, json!({ "zone": "Asia/Kathmandu" }));
     api.expect(
@@ -74,21 +74,21 @@ fn automate(api: &Api, module: &Module, devices: &mut Devices) {
         201,
         "PUT",
         "/api/scenes/bright",
-        &json!({ "set": [switch("lamp", true)] }),
+        &json!({ "set": [switch_command("lamp", true)] }),
     );
 
-    let mut when = high();
+    let mut when = meter_above_5();
     let text = "Voll \"ü\"\r\nX: 1";
     when["for"] = json!(1000);
     let then = json!([{ "scene": "bright" }, { "notify": text }]);
     let rule = json!({ "name": "full", "when": when, "if": [{ "after": "00:00" }], "then": then, "keep": true });
     assert_eq!(api.expect(201, "PUT", "/api/rules/full", &rule), rule);
 
-    assert_eq!(devices.commands(1), ["lamp/power/set ON"]);
+    assert_eq!(devices.await_commands(1), ["lamp/power/set ON"]);
     devices.0.publish("lamp/power", "ON");
     assert_eq!(module.api.get("/api/rules"), json!([rule]));
 
-    let (head, body) = receiver.take(204);
+    let (head, body) = receiver.answer_next(204);
     assert!(
         head.starts_with("POST /hook?a=1 ") && head.contains("authorization: Bearer t0"),
         "{head}"
@@ -98,14 +98,14 @@ fn automate(api: &Api, module: &Module, devices: &mut Devices) {
         &json!({ "kind": "message", "rule": "full", "title": "The meter", "text": text, "value": 9 }),
     );
 
-    becomes(
+    await_match(
         &json!({ "full": { "state": "done", "runs": [{ "result": "done" }] } }),
         || api.get("/api/status/rules"),
     );
     assert_eq!(api.status("GET", "/api/status/rules/other"), 404);
 
     api.expect(202, "POST", "/api/status/channels/phone/test", &Value::Null);
-    assert_eq!(receiver.take(200).1["kind"], "test");
+    assert_eq!(receiver.answer_next(200).1["kind"], "test");
 
     let member = api.create_key(&json!({ "name": "member", "role": "member" }));
     let guest = api.create_key(&json!({ "name": "guest", "role": "guest", "devices": ["lamp"] }));
@@ -114,13 +114,13 @@ fn automate(api: &Api, module: &Module, devices: &mut Devices) {
         let run = member.expect(status, "PUT", "/api/scenes/bright/runs/r", &json!({}));
         assert_fits(&run, &json!({ "commands": [{ "by": "member" }], "failed": [] }));
     }
-    assert_eq!(devices.commands(2), ["lamp/power/set ON"; 2]);
+    assert_eq!(devices.await_commands(2), ["lamp/power/set ON"; 2]);
 
     api.expect(
         201,
         "PUT",
         "/api/scenes/other",
-        &json!({ "set": [switch("lamp", true)] }),
+        &json!({ "set": [switch_command("lamp", true)] }),
     );
     api.expect(201, "PUT", "/api/scenes/other/runs/r", &json!({}));
 
@@ -165,8 +165,8 @@ fn automate(api: &Api, module: &Module, devices: &mut Devices) {
 
 #[test]
 fn an_automation_works_at_a_module() {
-    let (module, mut devices) = house();
-    automate(&module.api, &module, &mut devices);
+    let (module, mut devices) = start_house();
+    exercise_automation(&module.api, &module, &mut devices);
 }
 
 #[test]
@@ -180,17 +180,17 @@ fn an_automation_works_through_a_provider_and_stays_in_its_home() {
         201,
         "PUT",
         "/api/scenes/bright",
-        &json!({ "set": [switch("b-lamp", false)] }),
+        &json!({ "set": [switch_command("b-lamp", false)] }),
     );
 
-    home.devices.lamp("lamp");
-    home.devices.meter("meter");
+    home.devices.add_lamp("lamp");
+    home.devices.add_meter("meter");
     api.await_point("meter", LEVEL, &json!({ "available": true }));
 
-    automate(&api, &home.module, &mut home.devices);
+    exercise_automation(&api, &home.module, &mut home.devices);
     assert_eq!(
         column(&other.get("/api/scenes"), "set"),
-        json!([[switch("b-lamp", false)]])
+        json!([[switch_command("b-lamp", false)]])
     );
     assert_eq!(
         [other.get("/api/commands"), other.get("/api/place")],
@@ -200,8 +200,8 @@ fn an_automation_works_through_a_provider_and_stays_in_its_home() {
 
 #[test]
 fn a_notification_and_a_timer_survive_a_kill() {
-    let (mut module, mut devices) = house();
-    let receiver = Receiver::start();
+    let (mut module, mut devices) = start_house();
+    let receiver = NotificationServer::start();
     let url = receiver.url("/ntfy/secret-topic/").replace("//", "//me:p%40ss@");
     module
         .api
@@ -211,17 +211,17 @@ fn a_notification_and_a_timer_survive_a_kill() {
         201,
         "PUT",
         "/api/rules/r",
-        &json!({ "when": when, "then": switch("lamp", true) }),
+        &json!({ "when": when, "then": switch_command("lamp", true) }),
     );
 
-    devices.levels("meter", [9]);
+    devices.report_levels("meter", [9]);
     devices.describe("sink", "binary_sensor.leak", json!({ "dev_cla": "moisture" }));
     devices.0.publish("sink/leak", "ON");
     assert_eq!(module.api.point("sink", "binary_sensor.leak")["alert"], "alarm");
 
-    let first = receiver.take(401);
+    let first = receiver.answer_next(401);
     let error = "the server responded with the status 401: check the token";
-    becomes(&json!({ "phone": { "queued": 1, "error": error } }), || {
+    await_match(&json!({ "phone": { "queued": 1, "error": error } }), || {
         module.api.get("/api/status/channels")
     });
 
@@ -231,7 +231,7 @@ fn a_notification_and_a_timer_survive_a_kill() {
     module.resume();
     assert!((next(&module) - before).abs() < 500);
 
-    assert_eq!(receiver.take(200), first);
+    assert_eq!(receiver.answer_next(200), first);
     // The Base64 text is `me:p@ss`.
     assert!(
         first.0.starts_with("POST /ntfy/ ") && first.0.contains("Basic bWU6cEBzcw=="),
@@ -242,7 +242,7 @@ fn a_notification_and_a_timer_survive_a_kill() {
         &first.1,
         &json!({ "topic": "secret-topic", "message": "Leak: The sink", "priority": 5 }),
     );
-    becomes(&json!({ "phone": { "queued": 0 } }), || {
+    await_match(&json!({ "phone": { "queued": 0 } }), || {
         module.api.get("/api/status/channels")
     });
     assert!(module.log().contains(error) && !module.log().contains("secret-topic"));
@@ -250,14 +250,14 @@ fn a_notification_and_a_timer_survive_a_kill() {
 
 #[test]
 fn the_client_waits_for_a_slow_device() {
-    let (module, mut devices) = house();
+    let (module, mut devices) = start_house();
     module
         .api
         .expect(200, "PATCH", "/api/devices/lamp", &json!({ "confirm_within": 120_000 }));
 
-    let mut set = module.client(&["set", "lamp", POWER, "on", "--id", "slow", "--expires-in", "3s"]);
-    let client = std::thread::spawn(move || run(&mut set).success());
-    devices.commands(1);
+    let mut set = module.client_command(&["set", "lamp", POWER, "on", "--id", "slow", "--expires-in", "3s"]);
+    let client = std::thread::spawn(move || run(&mut set).assert_success());
+    devices.await_commands(1);
 
     let command = module.api.command("slow");
     let at = command["at"].as_i64().unwrap();
@@ -275,10 +275,10 @@ fn the_client_waits_for_a_slow_device() {
 
 #[test]
 fn a_wrong_setting_is_refused_with_its_field() {
-    let (module, mut devices) = house();
+    let (module, mut devices) = start_house();
     let api = &module.api;
-    let on = switch("lamp", true);
-    devices.button("bell");
+    let on = switch_command("lamp", true);
+    devices.add_button("bell");
     devices.describe("bell", "button.ring", json!({ "cmd_t": "bell/ring/set" }));
 
     let press = json!({ "device": "bell", "point": PRESS, "is": true });
@@ -290,12 +290,12 @@ fn a_wrong_setting_is_refused_with_its_field() {
         (
             "rules/r",
             "keep",
-            json!({ "when": high(), "then": toggle, "keep": true }),
+            json!({ "when": meter_above_5(), "then": toggle, "keep": true }),
         ),
         (
             "rules/r",
             "keep",
-            json!({ "when": high(), "then": [on, ring], "keep": true }),
+            json!({ "when": meter_above_5(), "then": [on, ring], "keep": true }),
         ),
         (
             "rules/r",
@@ -312,17 +312,17 @@ fn a_wrong_setting_is_refused_with_its_field() {
         (
             "rules/r",
             "if[0].point",
-            json!({ "when": high(), "if": [press], "then": on }),
+            json!({ "when": meter_above_5(), "if": [press], "then": on }),
         ),
         (
             "rules/r",
             "then[1].scene",
-            json!({ "when": high(), "then": [on, { "scene": "s" }] }),
+            json!({ "when": meter_above_5(), "then": [on, { "scene": "s" }] }),
         ),
         (
             "rules/r",
             "then.notify",
-            json!({ "when": high(), "then": { "notify": "Full" } }),
+            json!({ "when": meter_above_5(), "then": { "notify": "Full" } }),
         ),
         ("scenes/s", "set[1].point", json!({ "set": [on, on] })),
         ("channels/c", "webhook", json!({ "webhook": "127.0.0.1/hook" })),
@@ -335,7 +335,7 @@ fn a_wrong_setting_is_refused_with_its_field() {
         ("place", "zone", json!({ "zone": "Berlin" })),
         ("place", "longitude", json!({ "latitude": 1 })),
     ] {
-        api.refuses(field, "PUT", &format!("/api/{path}"), &body);
+        api.assert_refuses(field, "PUT", &format!("/api/{path}"), &body);
     }
 
     for (field, change) in [
@@ -346,7 +346,7 @@ fn a_wrong_setting_is_refused_with_its_field() {
             json!({ "points": { POWER: { "type": "number" } } }),
         ),
     ] {
-        api.refuses(field, "PATCH", "/api/devices/lamp", &change);
+        api.assert_refuses(field, "PATCH", "/api/devices/lamp", &change);
     }
 
     assert_eq!(api.get("/api/rules"), json!([]));
@@ -358,7 +358,7 @@ fn the_owner_gives_a_point_another_name_type_and_unit_and_takes_them_back() {
     let mut home = provider.join("a");
     let api = provider.api(&home.module);
     home.devices.describe("meter", LEVEL, json!({ "name": "Level" }));
-    home.devices.levels("meter", [142]);
+    home.devices.report_levels("meter", [142]);
     let original = api.await_point("meter", LEVEL, &json!({ "type": "text", "value": "142" }));
 
     let custom = json!({ "name": "Tank", "type": "number", "unit": "L" });
@@ -374,7 +374,7 @@ fn the_owner_gives_a_point_another_name_type_and_unit_and_takes_them_back() {
         201,
         "PUT",
         "/api/rules/r",
-        &json!({ "when": high(), "then": switch("a-lamp", true) }),
+        &json!({ "when": meter_above_5(), "then": switch_command("a-lamp", true) }),
     );
     home.module.restart();
     assert_eq!(home.module.api.await_point("meter", LEVEL, &custom)["value"], 142);
@@ -387,7 +387,7 @@ fn the_owner_gives_a_point_another_name_type_and_unit_and_takes_them_back() {
 
 #[test]
 fn another_discovery_prefix_is_listed_until_it_is_named() {
-    let (mut module, mut devices) = house();
+    let (mut module, mut devices) = start_house();
     devices.0.retain(
         "my/ha/sensor/box/level/config",
         r#"{"stat_t": "box/level", "unit_of_meas": "L"}"#,
@@ -401,7 +401,7 @@ fn another_discovery_prefix_is_listed_until_it_is_named() {
 
     module.flags = vec!["--discovery-prefix=my/ha/".to_owned()];
     module.restart();
-    Devices::connect(&module).levels("box", [3]);
+    FakeDevices::connect(&module).report_levels("box", [3]);
     assert_eq!(
         [
             &module.api.point("box", LEVEL)["value"],
@@ -414,7 +414,7 @@ fn another_discovery_prefix_is_listed_until_it_is_named() {
 #[test]
 fn stored_settings_goals_timers_and_queues_open_whole() {
     let folder = tempfile::tempdir().unwrap();
-    let receiver = Receiver::start();
+    let receiver = NotificationServer::start();
     let dump = include_str!("../samples/automations-3.sql").replace("RECEIVER", &receiver.url("/"));
     let database = rusqlite::Connection::open(folder.path().join("home.db")).unwrap();
     database.execute_batch(&dump).unwrap();
@@ -436,16 +436,16 @@ fn stored_settings_goals_timers_and_queues_open_whole() {
         [LEVEL, "sensor.level@ch2"].map(|id| module.api.point("board", id)["value"].take()),
         ["1", "2"]
     );
-    let alarm = receiver.take(200).1;
+    let alarm = receiver.answer_next(200).1;
     assert!(
         alarm["times"] == 1 && dump.contains(alarm["id"].as_str().unwrap()),
         "{alarm}"
     );
     assert_eq!(module.api.get("/api/status/rules/timer")["runs"][0]["result"], "missed");
 
-    let mut devices = Devices::connect(&module);
+    let mut devices = FakeDevices::connect(&module);
     devices.0.publish("heater/online", "online");
-    assert_eq!(devices.commands(1), ["heater/power/set ON"]);
+    assert_eq!(devices.await_commands(1), ["heater/power/set ON"]);
     devices.0.publish("heater/power", "ON");
     assert_fits(
         &module.api.get("/api/status/rules/kept"),
@@ -455,25 +455,25 @@ fn stored_settings_goals_timers_and_queues_open_whole() {
 
 #[test]
 fn a_restored_rule_reaches_its_goal_again() {
-    let (module, mut devices) = house();
+    let (module, mut devices) = start_house();
     let folder = tempfile::tempdir().unwrap();
     module.api.expect(
         201,
         "PUT",
         "/api/rules/r",
-        &json!({ "when": high(), "then": switch("lamp", false), "keep": true }),
+        &json!({ "when": meter_above_5(), "then": switch_command("lamp", false), "keep": true }),
     );
 
-    devices.levels("meter", [9]);
-    devices.commands(1);
+    devices.report_levels("meter", [9]);
+    devices.await_commands(1);
     devices.0.publish("lamp/power", "OFF");
 
     for (verb, data) in [("backup", module.data()), ("restore", folder.path())] {
-        run(program().arg(verb).arg(module.file("copy")).arg("--data").arg(data)).success();
+        run(program().arg(verb).arg(module.file("copy")).arg("--data").arg(data)).assert_success();
     }
 
     let restored = Module::open(folder, &[]);
-    let mut devices = Devices::connect(&restored);
-    devices.levels("meter", [9]);
-    assert_eq!(devices.commands(1), ["lamp/power/set OFF"]);
+    let mut devices = FakeDevices::connect(&restored);
+    devices.report_levels("meter", [9]);
+    assert_eq!(devices.await_commands(1), ["lamp/power/set OFF"]);
 }

@@ -9,21 +9,21 @@ use rumqttc::QoS;
 use rusqlite::Connection;
 use serde_json::{Value, json};
 
-use crate::support::house::{Devices, LEVEL, house, switch, switch_on};
+use crate::support::house::{FakeDevices, LEVEL, start_house, switch_command, switch_on};
 use crate::support::items;
-use crate::support::load::Counter;
+use crate::support::load::CountingMeter;
 use crate::support::module::{Module, module_command};
-use crate::support::process::{Outcome, program, run};
+use crate::support::process::{ProcessOutput, program, run};
 
-fn backup(file: &Path, data: &Path) -> Outcome {
+fn backup(file: &Path, data: &Path) -> ProcessOutput {
     run(program().arg("backup").arg(file).arg("--data").arg(data))
 }
 
-fn restore(file: &Path, data: &Path) -> Outcome {
+fn restore(file: &Path, data: &Path) -> ProcessOutput {
     run(program().arg("restore").arg(file).arg("--data").arg(data))
 }
 
-fn files(folder: &Path) -> Vec<String> {
+fn file_names(folder: &Path) -> Vec<String> {
     fs::read_dir(folder)
         .unwrap()
         .map(|entry| entry.unwrap().file_name().into_string().unwrap())
@@ -32,7 +32,7 @@ fn files(folder: &Path) -> Vec<String> {
 
 #[test]
 fn a_backup_under_load_restores_the_home() {
-    let (module, mut devices) = house();
+    let (module, mut devices) = start_house();
     let api = &module.api;
     switch_on(api, "done", "lamp");
     devices.0.publish("lamp/power", "ON");
@@ -42,7 +42,8 @@ fn a_backup_under_load_restores_the_home() {
         "/api/devices/lamp",
         &json!({ "name": "Top", "room": "Hall" }),
     );
-    let rule = json!({ "when": { "device": "meter", "point": LEVEL, "below": 0 }, "then": switch("lamp", false) });
+    let rule =
+        json!({ "when": { "device": "meter", "point": LEVEL, "below": 0 }, "then": switch_command("lamp", false) });
     api.expect(201, "PUT", "/api/rules/empty", &rule);
     let member = api.create_key(&json!({ "name": "mia", "role": "member" }));
 
@@ -50,14 +51,14 @@ fn a_backup_under_load_restores_the_home() {
     let target = tempfile::tempdir().unwrap();
     let file = backups.path().join("it's a backup");
 
-    let counter = Counter::start(&module, "meter", QoS::AtLeastOnce, 1);
-    let before = counter.advance(20);
-    backup(&file, module.data()).success();
-    counter.advance(5);
+    let counter = CountingMeter::start(&module, "meter", QoS::AtLeastOnce, 1);
+    let before = counter.await_more(20);
+    backup(&file, module.data()).assert_success();
+    counter.await_more(5);
     counter.finish();
 
-    assert_eq!(files(backups.path()), ["it's a backup"]);
-    restore(&file, target.path()).success();
+    assert_eq!(file_names(backups.path()), ["it's a backup"]);
+    restore(&file, target.path()).assert_success();
     for secret in [file, target.path().join("owner-key"), target.path().join("home.db")] {
         assert_eq!(
             fs::metadata(&secret).unwrap().permissions().mode() & 0o777,
@@ -84,44 +85,44 @@ fn a_backup_under_load_restores_the_home() {
     assert!(items(&api.readings("meter", LEVEL)).starts_with(items(&copied)));
 
     let [copy, original] = [&restored.api, api].map(|api| {
-        let mut everything = api.everything();
+        let mut everything = api.snapshot();
         // The meter kept counting after the backup, so its points are left out of the comparison.
         everything["devices"][1]["points"] = Value::Null;
         everything
     });
     assert_eq!(copy, original);
 
-    let mut devices = Devices::connect(&restored);
-    devices.levels("meter", [-1]);
-    assert_eq!(devices.commands(1), ["lamp/power/set OFF"]);
+    let mut devices = FakeDevices::connect(&restored);
+    devices.report_levels("meter", [-1]);
+    assert_eq!(devices.await_commands(1), ["lamp/power/set OFF"]);
 }
 
 #[test]
 fn backup_and_restore_overwrite_nothing() {
-    let (mut module, mut devices) = house();
+    let (mut module, mut devices) = start_house();
     let backups = tempfile::tempdir().unwrap();
     let file = backups.path().join("backup");
     let taken = backups.path().join("taken");
 
     fs::write(&taken, "mine").unwrap();
-    backup(&taken, module.data()).failure(1, "taken");
+    backup(&taken, module.data()).assert_failure(1, "taken");
     assert_eq!(fs::read_to_string(&taken).unwrap(), "mine");
 
-    backup(&file, &backups.path().join("absent")).failure(1, "absent");
-    assert_eq!(files(backups.path()), ["taken"]);
+    backup(&file, &backups.path().join("absent")).assert_failure(1, "absent");
+    assert_eq!(file_names(backups.path()), ["taken"]);
 
-    backup(&file, module.data()).success();
-    devices.levels("meter", [1]);
+    backup(&file, module.data()).assert_success();
+    devices.report_levels("meter", [1]);
     let folder = module.data().to_str().unwrap().to_owned();
-    restore(&file, module.data()).failure(1, &folder);
+    restore(&file, module.data()).assert_failure(1, &folder);
     module.kill();
-    restore(&file, module.data()).failure(1, &folder);
+    restore(&file, module.data()).assert_failure(1, &folder);
 
     // After a kill, the newest readings are only in the write-ahead log.
     let later = backups.path().join("later");
     let target = tempfile::tempdir().unwrap();
-    backup(&later, module.data()).success();
-    restore(&later, target.path()).success();
+    backup(&later, module.data()).assert_success();
+    restore(&later, target.path()).assert_success();
     assert_eq!(Module::open(target, &[]).api.history("meter", LEVEL), json!([1]));
 
     module.resume();
@@ -135,11 +136,11 @@ fn restore_keeps_the_secrets_that_it_replaces() {
     let target = tempfile::tempdir().unwrap();
     let file = backups.path().join("backup");
     let path = |name: &str| target.path().join(name);
-    backup(&file, module.data()).success();
+    backup(&file, module.data()).assert_success();
 
     for password in ["newer", "newest"] {
         fs::write(path("mqtt-password"), password).unwrap();
-        restore(&file, target.path()).success();
+        restore(&file, target.path()).assert_success();
         fs::remove_file(path("home.db")).unwrap();
     }
 
@@ -158,10 +159,10 @@ fn restore_keeps_the_secrets_that_it_replaces() {
 
 #[test]
 fn restore_refuses_a_file_that_is_no_backup() {
-    let (module, _devices) = house();
+    let (module, _devices) = start_house();
     let backups = tempfile::tempdir().unwrap();
     let path = |name: &str| backups.path().join(name);
-    backup(&path("good"), module.data()).success();
+    backup(&path("good"), module.data()).assert_success();
     let good = fs::read(path("good")).unwrap();
 
     fs::write(path("empty"), "").unwrap();
@@ -174,7 +175,7 @@ fn restore_refuses_a_file_that_is_no_backup() {
 
     let target = path("new/home");
     for name in ["absent", "empty", "text", "half", "foreign"] {
-        restore(&path(name), &target).failure(1, name);
+        restore(&path(name), &target).assert_failure(1, name);
         assert!(
             !target.join("home.db").exists() && !target.join("owner-key").exists(),
             "{name} left files"
@@ -182,17 +183,17 @@ fn restore_refuses_a_file_that_is_no_backup() {
     }
     assert!(!path("absent").exists());
 
-    restore(&path("good"), &target).success();
+    restore(&path("good"), &target).assert_success();
     assert_eq!(fs::read(path("good")).unwrap(), good, "restoring changes the backup");
 }
 
 #[test]
 fn a_database_of_a_newer_version_is_refused_and_left_alone() {
-    let (mut module, _devices) = house();
+    let (mut module, _devices) = start_house();
     let backups = tempfile::tempdir().unwrap();
     let target = tempfile::tempdir().unwrap();
     let file = backups.path().join("backup");
-    backup(&file, module.data()).success();
+    backup(&file, module.data()).assert_success();
     module.stop();
 
     // Sets the schema version of a database, and returns the former one.
@@ -206,11 +207,11 @@ fn a_database_of_a_newer_version_is_refused_and_left_alone() {
     };
 
     set_version(&file, 1000);
-    restore(&file, target.path()).failure(1, "newer");
+    restore(&file, target.path()).assert_failure(1, "newer");
     assert!(!target.path().join("home.db").exists());
 
     let version = set_version(&module.file("home.db"), 1000);
-    run(&mut module_command(module.data(), &[])).failure(1, "newer");
+    run(&mut module_command(module.data(), &[])).assert_failure(1, "newer");
     assert_eq!(set_version(&module.file("home.db"), version), 1000);
 
     module.resume();

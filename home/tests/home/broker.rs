@@ -8,26 +8,26 @@ use serde_json::json;
 use socket2::{Domain, Socket, Type};
 use test_support::until_seen;
 
-use crate::support::house::{Devices, LEVEL, POWER, house, switch, switch_on};
+use crate::support::house::{FakeDevices, LEVEL, POWER, start_house, switch_command, switch_on};
 use crate::support::module::Module;
-use crate::support::mqtt::Mqtt;
+use crate::support::mqtt::MqttClient;
 use crate::support::relay::{Relay, Route};
-use crate::support::{assert_fits, becomes};
+use crate::support::{assert_fits, await_match};
 
 /// Waits until the module reports that it is, or is not, connected to its broker.
 fn await_connected(module: &Module, connected: bool) {
-    becomes(&json!({ "connected": connected }), || module.api.get("/api/devices"));
+    await_match(&json!({ "connected": connected }), || module.api.get("/api/devices"));
 }
 
 #[test]
 fn a_module_works_through_an_existing_broker() {
-    let (broker, mut devices) = house();
+    let (broker, mut devices) = start_house();
     devices.0.retain("meter/level", "3");
     let mut watcher = broker.connect();
     watcher.subscribe("homeassistant/status", QoS::AtMostOnce);
-    let announced = watcher.drain().len();
+    let announced = watcher.flushed_messages().len();
 
-    let module = Module::with(&["--broker", &broker.broker_url(broker.address("mqtt"))]);
+    let module = Module::with_flags(&["--broker", &broker.broker_url(broker.address("mqtt"))]);
     assert_eq!(module.url("mqtt"), broker.url("mqtt"));
     until_seen(
         "an announcement",
@@ -40,16 +40,16 @@ fn a_module_works_through_an_existing_broker() {
         .await_point("meter", LEVEL, &json!({ "value": 3, "at": null }));
 
     devices.0.retain("meter/level", "4");
-    becomes(&json!([4]), || module.api.history("meter", LEVEL));
+    await_match(&json!([4]), || module.api.history("meter", LEVEL));
 
     module.api.await_point("lamp", POWER, &json!({ "available": true }));
     switch_on(&module.api, "c1", "lamp");
-    assert_eq!(devices.commands(1), ["lamp/power/set ON"]);
+    assert_eq!(devices.await_commands(1), ["lamp/power/set ON"]);
     devices.0.publish("lamp/power", "ON");
     module.api.await_state("c1", "confirmed");
 
     assert_eq!(
-        Devices::connect(&broker).commands(0),
+        FakeDevices::connect(&broker).await_commands(0),
         [""; 0],
         "a command is not retained"
     );
@@ -58,17 +58,17 @@ fn a_module_works_through_an_existing_broker() {
 
 #[test]
 fn commands_are_refused_while_the_broker_is_lost() {
-    let (broker, mut devices) = house();
+    let (broker, mut devices) = start_house();
     let route = Route::To(broker.address("mqtt").to_owned());
     let relay = Relay::start(route.clone());
-    let module = Module::with(&["--broker", &broker.broker_url(&relay.address)]);
+    let module = Module::with_flags(&["--broker", &broker.broker_url(&relay.address)]);
 
     module.api.await_point("meter", LEVEL, &json!({}));
     module.api.await_point("lamp", POWER, &json!({ "available": true }));
-    devices.levels("meter", [1]);
-    becomes(&json!([1]), || module.api.history("meter", LEVEL));
+    devices.report_levels("meter", [1]);
+    await_match(&json!([1]), || module.api.history("meter", LEVEL));
 
-    relay.switch(Route::Close);
+    relay.set_route(Route::Close);
     await_connected(&module, false);
     let command = switch_on(&module.api, "lost", "lamp");
     assert!(
@@ -76,25 +76,25 @@ fn commands_are_refused_while_the_broker_is_lost() {
         "{command}"
     );
     devices.0.retain("meter/level", "2");
-    devices.lamp("new");
+    devices.add_lamp("new");
 
-    relay.switch(route);
+    relay.set_route(route);
     await_connected(&module, true);
     module.api.await_point("meter", LEVEL, &json!({ "value": 2 }));
     module.api.await_point("new", POWER, &json!({}));
     assert_eq!(
         module
             .api
-            .expect(200, "PUT", "/api/commands/lost", &switch("lamp", true))["state"],
+            .expect(200, "PUT", "/api/commands/lost", &switch_command("lamp", true))["state"],
         "refused"
     );
     module
         .api
-        .expect(201, "PUT", "/api/commands/back", &switch("lamp", false));
-    assert_eq!(devices.commands(1), ["lamp/power/set OFF"]);
-    devices.levels("meter", [3]);
+        .expect(201, "PUT", "/api/commands/back", &switch_command("lamp", false));
+    assert_eq!(devices.await_commands(1), ["lamp/power/set OFF"]);
+    devices.report_levels("meter", [3]);
     // The level 2 arrived as a retained message, which makes no reading.
-    becomes(&json!([1, 3]), || module.api.history("meter", LEVEL));
+    await_match(&json!([1, 3]), || module.api.history("meter", LEVEL));
 }
 
 #[test]
@@ -105,20 +105,20 @@ fn a_device_that_vanishes_while_the_broker_restarts_becomes_unavailable() {
     std::fs::copy(before.file("mqtt-password"), after.path().join("mqtt-password")).unwrap();
     let after = Module::open(after, &[]);
     let relay = Relay::start(Route::To(before.address("mqtt").to_owned()));
-    let module = Module::with(&["--broker", &before.broker_url(&relay.address)]);
+    let module = Module::with_flags(&["--broker", &before.broker_url(&relay.address)]);
 
     let await_meter = |id, available: bool| module.api.await_point(id, LEVEL, &json!({ "available": available }));
-    let mut devices = Devices::connect(&before);
-    devices.meter("plain");
+    let mut devices = FakeDevices::connect(&before);
+    devices.add_meter("plain");
     for id in ["early", "late", "quiet"] {
         devices.describe(id, LEVEL, json!({ "avty_t": format!("{id}/status") }));
         devices.0.retain(&format!("{id}/status"), "online");
         await_meter(id, true);
     }
 
-    let mut devices = Devices::connect(&after);
+    let mut devices = FakeDevices::connect(&after);
     devices.0.retain("early/status", "online");
-    relay.switch(Route::To(after.address("mqtt").to_owned()));
+    relay.set_route(Route::To(after.address("mqtt").to_owned()));
 
     for (id, available) in [("late", false), ("quiet", false), ("early", true), ("plain", true)] {
         await_meter(id, available);
@@ -126,14 +126,14 @@ fn a_device_that_vanishes_while_the_broker_restarts_becomes_unavailable() {
 
     devices.0.retain("late/status", "online");
     await_meter("late", true);
-    devices.levels("quiet", [1]);
+    devices.report_levels("quiet", [1]);
     await_meter("quiet", true);
 }
 
 #[test]
 fn a_wrong_password_for_the_broker_is_reported() {
     let broker = Module::start();
-    let mut module = Module::with(&[
+    let mut module = Module::with_flags(&[
         "--broker",
         &format!("mqtt://devices:not-this-one@{}", broker.address("mqtt")),
     ]);
@@ -159,7 +159,7 @@ fn two_devices_with_one_client_id_are_reported() {
         let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
         socket.bind(&SocketAddr::from((source, 0)).into()).unwrap();
         socket.connect(&broker.into()).unwrap();
-        let mut client = Mqtt::over(socket.into(), login.clone()).unwrap();
+        let mut client = MqttClient::connect_over(socket.into(), login.clone()).unwrap();
         client.publish("ready", "");
         client
     };

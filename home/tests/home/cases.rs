@@ -12,13 +12,13 @@ use test_support::{TIMEOUT, until_seen, within};
 
 use crate::support::module::Module;
 use crate::support::mosquitto::Mosquitto;
-use crate::support::mqtt::{Message, Mqtt};
+use crate::support::mqtt::{MqttClient, MqttMessage};
 use crate::support::{column, fits, items};
 
-const FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cases");
+const CASES_FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cases");
 
 /// The time for which a case keeps watching for surplus commands after a step with `sends`.
-const WATCH: Duration = Duration::from_secs(1);
+const SURPLUS_WATCH_TIME: Duration = Duration::from_secs(1);
 
 // Defines a test for each named case, and the list `CASES` of their names.
 macro_rules! cases {
@@ -42,7 +42,7 @@ cases! {
 
 #[test]
 fn every_file_has_a_test() {
-    let names = fs::read_dir(FOLDER)
+    let names = fs::read_dir(CASES_FOLDER)
         .unwrap()
         .map(|entry| entry.unwrap().file_name().into_string().unwrap());
     let files: BTreeSet<String> = names.filter(|name| name != "README.md").collect();
@@ -51,11 +51,11 @@ fn every_file_has_a_test() {
 
 #[test]
 fn unknown_steps_and_fields_are_refused() {
-    assert!(action(&json!({ "wait": 1 })).is_some());
-    assert!(action(&json!({ "sleep": 1 })).is_none());
-    assert!(action(&json!({ "wait": 1, "restart": true })).is_none());
-    assert!(action(&json!({ "publish": "a", "payload": "b", "retained": true })).is_none());
-    assert!(action(&json!({ "outcome": "c1" })).is_none());
+    assert!(find_action(&json!({ "wait": 1 })).is_some());
+    assert!(find_action(&json!({ "sleep": 1 })).is_none());
+    assert!(find_action(&json!({ "wait": 1, "restart": true })).is_none());
+    assert!(find_action(&json!({ "publish": "a", "payload": "b", "retained": true })).is_none());
+    assert!(find_action(&json!({ "outcome": "c1" })).is_none());
 }
 
 fn file_name(case: &str) -> String {
@@ -63,39 +63,39 @@ fn file_name(case: &str) -> String {
 }
 
 /// The method that carries out one kind of step.
-type Action = fn(&mut Player, &Value);
+type StepAction = fn(&mut CasePlayer, &Value);
 
 /// The required fields, the optional fields and the action of each kind of step.
-const STEPS: &[(&[&str], &[&str], Action)] = &[
+const STEP_KINDS: &[(&[&str], &[&str], StepAction)] = &[
     (
         &["publish", "payload"],
         &["retain", "times", "pad_to", "sends"],
-        Player::publish,
+        CasePlayer::publish,
     ),
     (
         &["command", "device", "point", "value", "status"],
         &["expires_in", "sends"],
-        Player::command,
+        CasePlayer::send_command,
     ),
-    (&["rule", "when", "then"], &["sends"], Player::rule),
-    (&["restart"], &["sends"], Player::restart),
-    (&["wait"], &["sends"], Player::wait),
-    (&["away"], &[], Player::away),
-    (&["back", "receives"], &[], Player::back),
-    (&["expect", "device", "point"], &["at_once"], Player::expect),
-    (&["history", "device", "point"], &["at_once"], Player::history),
-    (&["outcome", "state"], &["at_once"], Player::outcome),
-    (&["asked", "payload"], &["at_once"], Player::asked),
-    (&["devices"], &["at_once"], Player::devices),
-    (&["skipped"], &["at_once"], Player::skipped),
-    (&["retained", "count"], &[], Player::retained),
-    (&["log_lines_max"], &[], Player::log_lines_max),
+    (&["rule", "when", "then"], &["sends"], CasePlayer::put_rule),
+    (&["restart"], &["sends"], CasePlayer::restart),
+    (&["wait"], &["sends"], CasePlayer::wait),
+    (&["away"], &[], CasePlayer::leave_session),
+    (&["back", "receives"], &[], CasePlayer::resume_session),
+    (&["expect", "device", "point"], &["at_once"], CasePlayer::check_point),
+    (&["history", "device", "point"], &["at_once"], CasePlayer::check_history),
+    (&["outcome", "state"], &["at_once"], CasePlayer::check_outcome),
+    (&["asked", "payload"], &["at_once"], CasePlayer::check_state_request),
+    (&["devices"], &["at_once"], CasePlayer::check_device_count),
+    (&["skipped"], &["at_once"], CasePlayer::check_skipped),
+    (&["retained", "count"], &[], CasePlayer::check_retained_count),
+    (&["log_lines_max"], &[], CasePlayer::check_log_length),
 ];
 
 /// Returns the action for a step, or `None` if its fields match no kind of step.
-fn action(step: &Value) -> Option<Action> {
+fn find_action(step: &Value) -> Option<StepAction> {
     let fields = step.as_object()?;
-    let found = STEPS.iter().find(|(required, optional, _)| {
+    let found = STEP_KINDS.iter().find(|(required, optional, _)| {
         required.iter().all(|&name| fields.contains_key(name))
             && fields
                 .keys()
@@ -105,18 +105,18 @@ fn action(step: &Value) -> Option<Action> {
 }
 
 fn play(case: &str) {
-    let file = fs::read_to_string(format!("{FOLDER}/{}", file_name(case))).unwrap();
+    let file = fs::read_to_string(format!("{CASES_FOLDER}/{}", file_name(case))).unwrap();
     let case: Value = serde_json::from_str(&file).unwrap();
     let fields: BTreeSet<&str> = case.as_object().unwrap().keys().map(String::as_str).collect();
     assert_eq!(fields, ["about", "source", "steps"].into());
 
-    let mut player = Player::start();
+    let mut player = CasePlayer::start();
     for (index, step) in items(&case["steps"]).iter().enumerate() {
         println!("step {}: {:.200}", index + 1, step.to_string());
-        let run_step = action(step).expect("a known step with known fields");
+        let run_step = find_action(step).expect("a known step with known fields");
         run_step(&mut player, step);
         if let Some(sends) = step.get("sends") {
-            player.sends(sends);
+            player.check_sends(sends);
         }
     }
 
@@ -124,29 +124,29 @@ fn play(case: &str) {
 }
 
 /// Runs a case. It has a module, and one MQTT client that plays all devices and sees all messages.
-struct Player {
+struct CasePlayer {
     module: Module,
     /// The external broker, if `HOME_TEST_MOSQUITTO` asks for one.
     mosquitto: Option<Mosquitto>,
-    client: Mqtt,
+    client: MqttClient,
     /// Topics and payloads that came from the case, not from the module.
     published: HashSet<(String, String)>,
     /// Commands that the client should have seen since it connected.
-    expected: Vec<Value>,
+    expected_commands: Vec<Value>,
     /// The time until which surplus commands must still be watched for.
     watch_until: Instant,
 }
 
-impl Player {
+impl CasePlayer {
     fn start() -> Self {
         let mosquitto = Mosquitto::from_environment();
         let module = match &mosquitto {
-            Some(mosquitto) => Module::with(&["--broker", &format!("mqtt://{}", mosquitto.address)]),
+            Some(mosquitto) => Module::with_flags(&["--broker", &format!("mqtt://{}", mosquitto.address)]),
             None => Module::start(),
         };
 
         let mut client = match &mosquitto {
-            Some(mosquitto) => Mqtt::connect(&mosquitto.address, Mqtt::anonymous()).unwrap(),
+            Some(mosquitto) => MqttClient::connect(&mosquitto.address, MqttClient::anonymous_connect()).unwrap(),
             None => module.connect(),
         };
         client.subscribe("#", QoS::AtMostOnce);
@@ -156,7 +156,7 @@ impl Player {
             mosquitto,
             client,
             published: HashSet::new(),
-            expected: Vec::new(),
+            expected_commands: Vec::new(),
             watch_until: Instant::now(),
         };
         player.await_connection();
@@ -172,9 +172,9 @@ impl Player {
     }
 
     /// Connects a further client. With an `id`, the client asks the broker to keep its session.
-    fn connect(&self, id: Option<&str>) -> Mqtt {
+    fn connect(&self, id: Option<&str>) -> MqttClient {
         let mut connect = if self.mosquitto.is_some() {
-            Mqtt::anonymous()
+            MqttClient::anonymous_connect()
         } else {
             self.module.login()
         };
@@ -185,59 +185,59 @@ impl Player {
                 ..connect
             };
         }
-        Mqtt::connect(self.module.address("mqtt"), connect).unwrap()
+        MqttClient::connect(self.module.address("mqtt"), connect).unwrap()
     }
 
     fn publish(&mut self, step: &Value) {
-        let retain = flag(step, "retain");
+        let retain = flag_field(step, "retain");
         let payload = step["payload"]
             .as_str()
             .map_or_else(|| step["payload"].to_string(), str::to_owned);
 
-        for n in 0..step.get("times").map_or(1, count) {
+        for n in 0..step.get("times").map_or(1, whole_number) {
             let fill = |text: &str| match step.get("times") {
                 Some(_) => text.replace("$N", &n.to_string()),
                 None => text.to_owned(),
             };
-            let topic = fill(text(step, "publish"));
+            let topic = fill(text_field(step, "publish"));
             let mut payload = fill(&payload);
-            let padding = step.get("pad_to").map_or(0, count).saturating_sub(payload.len());
+            let padding = step.get("pad_to").map_or(0, whole_number).saturating_sub(payload.len());
             payload += &" ".repeat(padding);
             assert!(
-                self.client.offer(&topic, &payload, QoS::AtLeastOnce, retain),
+                self.client.try_publish(&topic, &payload, QoS::AtLeastOnce, retain),
                 "the broker acknowledges"
             );
             self.published.insert((topic, payload));
         }
     }
 
-    fn command(&mut self, step: &Value) {
+    fn send_command(&mut self, step: &Value) {
         let api = &self.module.api;
         let mut body = json!({ "device": step["device"], "point": step["point"], "value": step["value"] });
         if let Some(seconds) = step.get("expires_in") {
             body["expires_at"] = json!(api.now() + (seconds.as_f64().unwrap() * 1000.0) as i64);
         }
 
-        let status = count(&step["status"]).try_into().unwrap();
+        let status = whole_number(&step["status"]).try_into().unwrap();
         api.expect(
             status,
             "PUT",
-            &format!("/api/commands/{}", text(step, "command")),
+            &format!("/api/commands/{}", text_field(step, "command")),
             &body,
         );
     }
 
-    fn rule(&mut self, step: &Value) {
+    fn put_rule(&mut self, step: &Value) {
         let rule = json!({ "when": step["when"], "then": step["then"] });
-        let (status, response) = self
-            .module
-            .api
-            .send("PUT", &format!("/api/rules/{}", text(step, "rule")), &rule);
+        let (status, response) =
+            self.module
+                .api
+                .send("PUT", &format!("/api/rules/{}", text_field(step, "rule")), &rule);
         assert!(status == 200 || status == 201, "{status}: {response}");
     }
 
     fn restart(&mut self, step: &Value) {
-        assert!(flag(step, "restart"));
+        assert!(flag_field(step, "restart"));
         self.finish_watching();
         let before = column(&self.module.api.get("/api/commands"), "id");
 
@@ -246,13 +246,13 @@ impl Player {
         if self.mosquitto.is_none() {
             self.client = self.connect(None);
             self.client.subscribe("#", QoS::AtMostOnce);
-            self.expected.clear();
+            self.expected_commands.clear();
         }
 
         // With the embedded broker, the client misses what the module publishes before the client has reconnected. So
         // the module's own list of commands is checked too.
         if let Some(sends) = step.get("sends") {
-            sleep(WATCH);
+            sleep(SURPLUS_WATCH_TIME);
             let after = self.module.api.get("/api/commands");
             let new = items(&after)
                 .iter()
@@ -266,49 +266,56 @@ impl Player {
     }
 
     /// Subscribes to a topic with a persistent session, and disconnects.
-    fn away(&mut self, step: &Value) {
-        let mut client = self.connect(Some(text(step, "away")));
-        client.subscribe(text(step, "away"), QoS::AtLeastOnce);
+    fn leave_session(&mut self, step: &Value) {
+        let mut client = self.connect(Some(text_field(step, "away")));
+        client.subscribe(text_field(step, "away"), QoS::AtLeastOnce);
         client.disconnect();
     }
 
     /// Resumes the session of an earlier step "away", and checks the messages that the client receives.
-    fn back(&mut self, step: &Value) {
-        let mut client = self.connect(Some(text(step, "back")));
-        client.subscribe(text(step, "back"), QoS::AtLeastOnce);
-        let messages = client.drain();
-        assert!(are(&messages, items(&step["receives"])), "received {messages:?}");
+    fn resume_session(&mut self, step: &Value) {
+        let mut client = self.connect(Some(text_field(step, "back")));
+        client.subscribe(text_field(step, "back"), QoS::AtLeastOnce);
+        let messages = client.flushed_messages();
+        assert!(
+            messages_match(&messages, items(&step["receives"])),
+            "received {messages:?}"
+        );
     }
 
-    fn expect(&mut self, step: &Value) {
-        check(step, &step["expect"], || {
-            self.module.api.point(text(step, "device"), text(step, "point"))
+    fn check_point(&mut self, step: &Value) {
+        await_expected(step, &step["expect"], || {
+            self.module
+                .api
+                .point(text_field(step, "device"), text_field(step, "point"))
         });
     }
 
-    fn history(&mut self, step: &Value) {
-        check(step, &step["history"], || {
-            self.module.api.history(text(step, "device"), text(step, "point"))
+    fn check_history(&mut self, step: &Value) {
+        await_expected(step, &step["history"], || {
+            self.module
+                .api
+                .history(text_field(step, "device"), text_field(step, "point"))
         });
     }
 
     /// Checks the state of a command.
-    fn outcome(&mut self, step: &Value) {
-        check(step, &json!({ "state": step["state"] }), || {
-            self.module.api.command(text(step, "outcome"))
+    fn check_outcome(&mut self, step: &Value) {
+        await_expected(step, &json!({ "state": step["state"] }), || {
+            self.module.api.command(text_field(step, "outcome"))
         });
     }
 
-    fn devices(&mut self, step: &Value) {
-        check(step, &step["devices"], || {
+    fn check_device_count(&mut self, step: &Value) {
+        await_expected(step, &step["devices"], || {
             items(&self.module.api.devices()).len().into()
         });
     }
 
-    fn skipped(&mut self, step: &Value) {
+    fn check_skipped(&mut self, step: &Value) {
         let is_listed = |skipped: &Value| items(&column(skipped, "topic")).contains(&step["skipped"]);
         within(
-            timeout(step),
+            step_timeout(step),
             "a skipped topic",
             || self.module.api.get("/api/devices")["skipped"].take(),
             is_listed,
@@ -316,76 +323,79 @@ impl Player {
     }
 
     /// Checks that the module has published a request for a device's state.
-    fn asked(&mut self, step: &Value) {
-        let has_request = |messages: &Vec<Message>| {
+    fn check_state_request(&mut self, step: &Value) {
+        let has_request = |messages: &Vec<MqttMessage>| {
             messages
                 .iter()
-                .any(|message| is(message, &step["asked"], &step["payload"]))
+                .any(|message| message_matches(message, &step["asked"], &step["payload"]))
         };
         within(
-            timeout(step),
+            step_timeout(step),
             "a request for state",
             || self.module_messages(),
             has_request,
         );
     }
 
-    fn retained(&mut self, step: &Value) {
+    fn check_retained_count(&mut self, step: &Value) {
         let mut client = self.connect(None);
-        client.subscribe(text(step, "retained"), QoS::AtMostOnce);
-        let expected = count(&step["count"]);
+        client.subscribe(text_field(step, "retained"), QoS::AtMostOnce);
+        let expected = whole_number(&step["count"]);
         until_seen(
             "all retained messages",
             || client.messages().len(),
             |&received| received >= expected,
         );
-        assert_eq!(client.drain().len(), expected);
+        assert_eq!(client.flushed_messages().len(), expected);
     }
 
-    fn log_lines_max(&mut self, step: &Value) {
+    fn check_log_length(&mut self, step: &Value) {
         assert!(
-            self.module.log().lines().count() <= count(&step["log_lines_max"]),
+            self.module.log().lines().count() <= whole_number(&step["log_lines_max"]),
             "the log is too long"
         );
     }
 
     /// Waits for the commands of a step. A surplus command that arrives later fails a later check, because each check
     /// compares all commands so far.
-    fn sends(&mut self, sends: &Value) {
-        self.watch_until = Instant::now() + WATCH;
-        self.expected.extend_from_slice(items(sends));
-        let what = format!("the commands {}", json!(self.expected));
+    fn check_sends(&mut self, sends: &Value) {
+        self.watch_until = Instant::now() + SURPLUS_WATCH_TIME;
+        self.expected_commands.extend_from_slice(items(sends));
+        let what = format!("the commands {}", json!(self.expected_commands));
         let commands = until_seen(
             &what,
             || self.commands(),
-            |commands| commands.len() >= self.expected.len(),
+            |commands| commands.len() >= self.expected_commands.len(),
         );
-        assert!(are(&commands, &self.expected), "expected {what}, got {commands:?}");
+        assert!(
+            messages_match(&commands, &self.expected_commands),
+            "expected {what}, got {commands:?}"
+        );
     }
 
     /// Waits out the time for surplus commands, and then checks all commands once more.
     fn finish_watching(&mut self) {
         sleep(self.watch_until.saturating_duration_since(Instant::now()));
-        self.client.drain();
+        self.client.flushed_messages();
         let commands = self.commands();
         assert!(
-            are(&commands, &self.expected),
+            messages_match(&commands, &self.expected_commands),
             "expected the commands {}, got {commands:?}",
-            json!(self.expected)
+            json!(self.expected_commands)
         );
     }
 
     /// Returns the messages that the module has published, without the case's own messages and the markers of
-    /// `Mqtt::drain`.
-    fn module_messages(&self) -> Vec<Message> {
+    /// `MqttClient::flushed_messages`.
+    fn module_messages(&self) -> Vec<MqttMessage> {
         let mut messages = self.client.messages();
-        messages.retain(|Message { topic, payload }| {
+        messages.retain(|MqttMessage { topic, payload }| {
             !topic.starts_with("marker/") && !self.published.contains(&(topic.clone(), payload.clone()))
         });
         messages
     }
 
-    fn commands(&self) -> Vec<Message> {
+    fn commands(&self) -> Vec<MqttMessage> {
         self.module_messages()
             .into_iter()
             .filter(|message| !asks_for_state(message))
@@ -395,15 +405,15 @@ impl Player {
 
 /// Returns whether a message is a request for state, to Home Assistant's devices, a Tasmota or a Shelly, and so not a
 /// command.
-fn asks_for_state(message: &Message) -> bool {
-    is(message, &json!("homeassistant/status"), &json!("online"))
+fn asks_for_state(message: &MqttMessage) -> bool {
+    message_matches(message, &json!("homeassistant/status"), &json!("online"))
         || (message.topic.ends_with("/STATE") && message.payload.is_empty())
         || message.payload.contains(r#""method":"Shelly.Get"#)
 }
 
 /// Returns whether a message has this topic and payload. A string must match exactly, and other JSON may have further
 /// fields.
-fn is(message: &Message, topic: &Value, payload: &Value) -> bool {
+fn message_matches(message: &MqttMessage, topic: &Value, payload: &Value) -> bool {
     *topic == message.topic
         && match payload {
             Value::String(text) => message.payload == *text,
@@ -412,34 +422,38 @@ fn is(message: &Message, topic: &Value, payload: &Value) -> bool {
 }
 
 /// Returns whether the messages are the expected pairs of topic and payload, in order.
-fn are(messages: &[Message], expected: &[Value]) -> bool {
+fn messages_match(messages: &[MqttMessage], expected: &[Value]) -> bool {
     messages.len() == expected.len()
         && messages
             .iter()
             .zip(expected)
-            .all(|(sent, pair)| is(sent, &pair[0], &pair[1]))
+            .all(|(sent, pair)| message_matches(sent, &pair[0], &pair[1]))
 }
 
-/// Polls `observe` until its result matches `expected`. With `at_once`, the first result must match.
-fn check(step: &Value, expected: &Value, observe: impl FnMut() -> Value) {
-    within(timeout(step), &expected.to_string(), observe, |seen| {
+/// Polls `observe` until its result matches `expected`. With `try_instant_query`, the first result must match.
+fn await_expected(step: &Value, expected: &Value, observe: impl FnMut() -> Value) {
+    within(step_timeout(step), &expected.to_string(), observe, |seen| {
         fits(seen, expected)
     });
 }
 
-fn timeout(step: &Value) -> Duration {
-    if flag(step, "at_once") { Duration::ZERO } else { TIMEOUT }
+fn step_timeout(step: &Value) -> Duration {
+    if flag_field(step, "at_once") {
+        Duration::ZERO
+    } else {
+        TIMEOUT
+    }
 }
 
-fn flag(step: &Value, name: &str) -> bool {
+fn flag_field(step: &Value, name: &str) -> bool {
     step.get(name)
         .is_some_and(|flag| flag.as_bool().expect("true or false"))
 }
 
-fn text<'a>(step: &'a Value, name: &str) -> &'a str {
+fn text_field<'a>(step: &'a Value, name: &str) -> &'a str {
     step[name].as_str().expect("a text")
 }
 
-fn count(number: &Value) -> usize {
+fn whole_number(number: &Value) -> usize {
     number.as_u64().expect("a whole number").try_into().unwrap()
 }

@@ -11,36 +11,36 @@ use test_support::http::connect;
 use test_support::until_seen;
 use tokio::net::TcpSocket;
 
-use crate::support::house::{Devices, LEVEL, POWER, house};
-use crate::support::module::{Module, client};
-use crate::support::process::{Outcome, Process, program, run};
+use crate::support::house::{FakeDevices, LEVEL, POWER, start_house};
+use crate::support::module::{Module, client_command};
+use crate::support::process::{Process, ProcessOutput, program, run};
 use crate::support::relay::{Relay, Route};
-use crate::support::{assert_fits, becomes, column, items};
+use crate::support::{assert_fits, await_match, column, items};
 
 /// The arguments that switch the lamp on, with a deadline that suffices on a slow machine.
-const SET: [&str; 6] = ["set", "lamp", POWER, "true", "--expires-in", "50s"];
+const SET_LAMP_ON: [&str; 6] = ["set", "lamp", POWER, "true", "--expires-in", "50s"];
 
 #[track_caller]
-fn json_of(outcome: Outcome) -> Value {
-    serde_json::from_str(&outcome.success()).unwrap()
+fn json_output(outcome: ProcessOutput) -> Value {
+    serde_json::from_str(&outcome.assert_success()).unwrap()
 }
 
 /// Runs a client, and makes the lamp report that it is on once its `nth` command has arrived.
 #[track_caller]
-fn obeyed(command: &mut Command, devices: &mut Devices, nth: usize) -> Outcome {
+fn run_and_confirm(command: &mut Command, devices: &mut FakeDevices, nth: usize) -> ProcessOutput {
     let process = Process::start(command);
-    devices.commands(nth);
+    devices.await_commands(nth);
     devices.0.publish("lamp/power", "ON");
     process.finish()
 }
 
 #[test]
 fn devices_and_history_are_printed_as_text_or_json() {
-    let (module, mut devices) = house();
+    let (module, mut devices) = start_house();
     module
         .api
         .expect(200, "PATCH", "/api/devices/meter", &json!({ "room": "Cellar" }));
-    devices.levels("meter", [4711, 4713]);
+    devices.report_levels("meter", [4711, 4713]);
     let readings = module.api.readings("meter", LEVEL);
     // A query of history ends at the present, and must include the second reading.
     until_seen(
@@ -48,25 +48,25 @@ fn devices_and_history_are_printed_as_text_or_json() {
         || module.api.now(),
         |&now| Some(now) > readings[1][0].as_i64(),
     );
-    let run_client = |arguments: &[&str]| run(&mut module.client(arguments));
+    let run_client = |arguments: &[&str]| run(&mut module.client_command(arguments));
 
-    let text = run_client(&["devices"]).success();
+    let text = run_client(&["devices"]).assert_success();
     for word in ["lamp", POWER, "The meter", "Cellar", LEVEL, "4713"] {
         assert!(text.contains(word), "no {word} in {text}");
     }
     assert_fits(
-        &json_of(run_client(&["devices", "--json"])),
+        &json_output(run_client(&["devices", "--json"])),
         &json!({ "connected": true, "devices": module.api.devices() }),
     );
 
-    let text = run_client(&["history", "meter", LEVEL]).success();
+    let text = run_client(&["history", "meter", LEVEL]).assert_success();
     assert!(text.contains("4711") && text.contains("4713"), "{text}");
     assert_eq!(
-        json_of(run_client(&["history", "meter", LEVEL, "--json"]))["readings"],
+        json_output(run_client(&["history", "meter", LEVEL, "--json"]))["readings"],
         readings
     );
 
-    let buckets = json_of(run_client(&[
+    let buckets = json_output(run_client(&[
         "history",
         "meter",
         LEVEL,
@@ -81,20 +81,20 @@ fn devices_and_history_are_printed_as_text_or_json() {
         &json!([1, 2, 3].map(|index| column(&buckets, index))),
         &json!([[4711], [4712], [4713]]),
     );
-    run_client(&["history", "meter", "sensor.absent"]).failure(1, "sensor.absent");
+    run_client(&["history", "meter", "sensor.absent"]).assert_failure(1, "sensor.absent");
 
     let mut by_variables = program();
     by_variables
         .env("HEARSAY_HOME_KEY", module.api.key.as_ref().unwrap())
         .env("HEARSAY_HOME_DIRECT", module.url("grpc"));
-    assert!(run(by_variables.arg("devices")).success().contains("Cellar"));
+    assert!(run(by_variables.arg("devices")).assert_success().contains("Cellar"));
 }
 
 #[test]
 fn set_succeeds_only_if_the_device_confirms() {
-    let (module, mut devices) = house();
-    let confirmed = json_of(obeyed(
-        module.client(&SET).args(["--id", "once", "--json"]),
+    let (module, mut devices) = start_house();
+    let confirmed = json_output(run_and_confirm(
+        module.client_command(&SET_LAMP_ON).args(["--id", "once", "--json"]),
         &mut devices,
         1,
     ));
@@ -103,14 +103,14 @@ fn set_succeeds_only_if_the_device_confirms() {
         &json!({ "id": "once", "device": "lamp", "value": true, "state": "confirmed" }),
     );
     assert!(
-        run(module.client(&SET).args(["--id", "once"]))
-            .success()
+        run(module.client_command(&SET_LAMP_ON).args(["--id", "once"]))
+            .assert_success()
             .contains("confirmed")
     );
-    run(&mut module.client(&["set", "lamp", POWER, "false", "--id", "once"])).failure(1, "once");
-    assert_eq!(devices.commands(1), ["lamp/power/set ON"]);
+    run(&mut module.client_command(&["set", "lamp", POWER, "false", "--id", "once"])).assert_failure(1, "once");
+    assert_eq!(devices.await_commands(1), ["lamp/power/set ON"]);
 
-    let ignored = run(&mut module.client(&["set", "lamp", POWER, "false", "--expires-in", "300ms", "--json"]));
+    let ignored = run(&mut module.client_command(&["set", "lamp", POWER, "false", "--expires-in", "300ms", "--json"]));
     let command: Value = serde_json::from_str(&ignored.stdout).unwrap();
     assert_eq!(ignored.code, Some(1));
     // A slow machine may let the command expire on its way.
@@ -119,14 +119,14 @@ fn set_succeeds_only_if_the_device_confirms() {
         "{command}"
     );
 
-    run(&mut module.client(&["set", "absent", POWER, "true"])).failure(1, "absent");
-    run(&mut module.client(&["set", "meter", LEVEL, "1"])).failure(1, LEVEL);
+    run(&mut module.client_command(&["set", "absent", POWER, "true"])).assert_failure(1, "absent");
+    run(&mut module.client_command(&["set", "meter", LEVEL, "1"])).assert_failure(1, LEVEL);
     assert_eq!(items(&module.api.get("/api/commands")).len(), 2);
 }
 
 #[test]
 fn set_reads_a_value_by_the_type_of_its_point() {
-    let (module, mut devices) = house();
+    let (module, mut devices) = start_house();
     devices.describe(
         "fridge",
         "number.cold",
@@ -146,27 +146,29 @@ fn set_reads_a_value_by_the_type_of_its_point() {
     .into_iter()
     .enumerate()
     {
-        let process = Process::start(&mut module.client(&["set", "fridge", point, value, "--expires-in", "50s"]));
+        let process =
+            Process::start(&mut module.client_command(&["set", "fridge", point, value, "--expires-in", "50s"]));
         let topic = format!("fridge/{}", point.split_once('.').unwrap().1);
-        assert_eq!(devices.commands(nth + 1)[nth], format!("{topic}/set {value}"));
+        assert_eq!(devices.await_commands(nth + 1)[nth], format!("{topic}/set {value}"));
         devices.0.publish(&topic, value);
-        process.finish().success();
+        process.finish().assert_success();
     }
 }
 
 #[test]
 fn wrong_usage_exits_with_2() {
-    let (module, _devices) = house();
-    run(&mut module.client(&["set", "lamp", POWER])).failure(2, "VALUE");
-    run(&mut module.client(&["set", "lamp", POWER, "true", "--expires-in", "soon"])).failure(2, "--expires-in");
-    run(&mut module.client(&["history", "lamp", POWER, "--step", "often"])).failure(2, "--step");
-    run(program().args(["devices", "--direct", module.url("grpc")])).failure(2, "--key");
+    let (module, _devices) = start_house();
+    run(&mut module.client_command(&["set", "lamp", POWER])).assert_failure(2, "VALUE");
+    run(&mut module.client_command(&["set", "lamp", POWER, "true", "--expires-in", "soon"]))
+        .assert_failure(2, "--expires-in");
+    run(&mut module.client_command(&["history", "lamp", POWER, "--step", "often"])).assert_failure(2, "--step");
+    run(program().args(["devices", "--direct", module.url("grpc")])).assert_failure(2, "--key");
     assert_eq!(module.api.get("/api/commands"), json!([]));
 }
 
 #[test]
 fn the_reserve_path_takes_over_and_switches_once() {
-    let (module, mut devices) = house();
+    let (module, mut devices) = start_house();
     // A socket that is bound but does not listen refuses connections, and no other test can take its port.
     let down = TcpSocket::new_v4().unwrap();
     down.bind("127.0.0.1:0".parse().unwrap()).unwrap();
@@ -174,61 +176,61 @@ fn the_reserve_path_takes_over_and_switches_once() {
     let hanging = Relay::start(Route::Hang);
 
     for (earlier, direct) in [&down_address, &hanging.address].into_iter().enumerate() {
-        let mut command = client(&module.api, &format!("http://{direct}"), &SET);
-        obeyed(
+        let mut command = client_command(&module.api, &format!("http://{direct}"), &SET_LAMP_ON);
+        run_and_confirm(
             command.args(["--reserve", module.url("grpc")]),
             &mut devices,
             earlier + 1,
         )
-        .success();
-        assert_eq!(devices.commands(0).len(), earlier + 1);
+        .assert_success();
+        assert_eq!(devices.await_commands(0).len(), earlier + 1);
     }
     assert_eq!(
         column(&module.api.get("/api/commands"), "state"),
         json!(["confirmed", "confirmed"])
     );
 
-    let mut command = client(&module.api, &format!("http://{down_address}"), &["devices"]);
-    run(&mut command).failure(1, &down_address);
+    let mut command = client_command(&module.api, &format!("http://{down_address}"), &["devices"]);
+    run(&mut command).assert_failure(1, &down_address);
     assert!(
         run(command.args(["--reserve", module.url("grpc")]))
-            .success()
+            .assert_success()
             .contains("lamp")
     );
 }
 
 #[test]
 fn a_command_whose_direct_path_breaks_after_sending_switches_once() {
-    let (module, mut devices) = house();
+    let (module, mut devices) = start_house();
     let direct = Relay::start(Route::To(module.address("grpc").to_owned()));
-    let mut command = client(&module.api, &format!("http://{}", direct.address), &SET);
+    let mut command = client_command(&module.api, &format!("http://{}", direct.address), &SET_LAMP_ON);
     let process = Process::start(command.args(["--reserve", module.url("grpc")]));
 
-    devices.commands(1);
-    direct.switch(Route::Close);
+    devices.await_commands(1);
+    direct.set_route(Route::Close);
     devices.0.publish("lamp/power", "ON");
 
-    process.finish().success();
-    assert_eq!(devices.commands(1), ["lamp/power/set ON"]);
+    process.finish().assert_success();
+    assert_eq!(devices.await_commands(1), ["lamp/power/set ON"]);
     assert_eq!(column(&module.api.get("/api/commands"), "state"), json!(["confirmed"]));
 }
 
 #[test]
 fn a_slow_device_is_asked_on_both_paths_and_switches_once() {
-    let (module, mut devices) = house();
+    let (module, mut devices) = start_house();
     let [direct, reserve] = [(); 2].map(|()| Relay::start(Route::To(module.address("grpc").to_owned())));
-    let mut command = client(&module.api, &format!("http://{}", direct.address), &SET);
+    let mut command = client_command(&module.api, &format!("http://{}", direct.address), &SET_LAMP_ON);
     let process = Process::start(command.args(["--reserve", &format!("http://{}", reserve.address)]));
 
-    devices.commands(1);
+    devices.await_commands(1);
     until_seen("a call on the reserve path", || reserve.is_used(), |&used| used);
 
     // After this, only the reserve path can deliver the result.
-    direct.switch(Route::Hang);
+    direct.set_route(Route::Hang);
     devices.0.publish("lamp/power", "ON");
 
-    process.finish().success();
-    assert_eq!(devices.commands(1), ["lamp/power/set ON"]);
+    process.finish().assert_success();
+    assert_eq!(devices.await_commands(1), ["lamp/power/set ON"]);
     assert_eq!(column(&module.api.get("/api/commands"), "state"), json!(["confirmed"]));
 }
 
@@ -236,7 +238,7 @@ fn a_slow_device_is_asked_on_both_paths_and_switches_once() {
 fn tls_needs_a_trusted_certificate() {
     let other = Module::start();
     let [certificate, key] = ["certificate.pem", "identity.pem"].map(|name| other.file(name));
-    let module = Module::with(&[
+    let module = Module::with_flags(&[
         "--certificate",
         certificate.to_str().unwrap(),
         "--certificate-key",
@@ -244,21 +246,21 @@ fn tls_needs_a_trusted_certificate() {
     ]);
     assert!(module.url("http").starts_with("https://") && module.url("grpc").starts_with("https://"));
 
-    let devices = || module.client(&["devices", "--json"]);
+    let devices = || module.client_command(&["devices", "--json"]);
     assert_eq!(
-        json_of(run(devices().arg("--trust").arg(&certificate)))["devices"],
+        json_output(run(devices().arg("--trust").arg(&certificate)))["devices"],
         json!([])
     );
-    run(&mut devices()).failure(1, "--trust");
-    run(devices().arg("--trust").arg(module.file("certificate.pem"))).failure(1, "cannot trust");
-    run(devices().arg("--trust").arg(module.file("owner-key"))).failure(1, "PEM");
+    run(&mut devices()).assert_failure(1, "--trust");
+    run(devices().arg("--trust").arg(module.file("certificate.pem"))).assert_failure(1, "cannot trust");
+    run(devices().arg("--trust").arg(module.file("owner-key"))).assert_failure(1, "PEM");
 
-    run(&mut client(
+    run(&mut client_command(
         &module.api,
         &format!("http://{}", module.address("grpc")),
         &["devices"],
     ))
-    .failure(1, "cannot reach");
+    .assert_failure(1, "cannot reach");
 
     let mut socket = connect(&module.api.address);
     let mut response = Vec::new();
@@ -275,17 +277,17 @@ fn tls_needs_a_trusted_certificate() {
 
 #[test]
 fn a_closed_pipe_ends_the_output_quietly() {
-    let (module, mut devices) = house();
-    devices.levels("meter", [1, 2]);
+    let (module, mut devices) = start_house();
+    devices.report_levels("meter", [1, 2]);
     for arguments in [&["devices"][..], &["devices", "--json"], &["history", "meter", LEVEL]] {
-        let outcome = Process::start_unread(&mut module.client(arguments)).finish();
+        let outcome = Process::start_unread(&mut module.client_command(arguments)).finish();
         assert_eq!((outcome.code, outcome.stderr.as_str()), (Some(0), ""), "{arguments:?}");
     }
 }
 
 #[test]
 fn control_characters_from_devices_do_not_reach_the_terminal() {
-    let (module, mut devices) = house();
+    let (module, mut devices) = start_house();
     // Appends escape sequences and other control characters, and a line break that would forge a line of output.
     let with_escapes = |word: &str| format!("{word}\u{1b}[2J\u{7}\r\u{9b}1m\u{7f}\nforged");
     let device = json!({ "ids": with_escapes("id"), "name": with_escapes("device"), "sa": with_escapes("room") });
@@ -306,7 +308,7 @@ fn control_characters_from_devices_do_not_reach_the_terminal() {
         json!({ "cmd_t": "odd/mode/set", "options": [with_escapes("option")], "dev": device }),
     );
     devices.0.publish("odd/note", &with_escapes("note"));
-    devices.levels("odd", [1]);
+    devices.report_levels("odd", [1]);
 
     let listed = module.api.devices();
     let id = items(&listed)
@@ -323,7 +325,7 @@ fn control_characters_from_devices_do_not_reach_the_terminal() {
 
     for (arguments, word) in requests {
         let print = || {
-            let outcome = run(&mut module.client(arguments));
+            let outcome = run(&mut module.client_command(arguments));
             outcome.stdout + &outcome.stderr
         };
         let text = until_seen(word, print, |text| text.contains(word));
@@ -345,7 +347,7 @@ fn control_characters_from_devices_do_not_reach_the_terminal() {
 
 #[test]
 fn the_demo_has_devices_that_obey() {
-    let module = Module::with(&["--demo"]);
+    let module = Module::with_flags(&["--demo"]);
     let api = &module.api;
     // Returns the device, the point and the value of each available switch.
     let switches = || -> Vec<(String, String, bool)> {
@@ -367,7 +369,7 @@ fn the_demo_has_devices_that_obey() {
         let wanted = (!on).to_string();
         // The demo's pump deliberately ignores commands.
         if device == "demo-pump" {
-            let mut ignored = module.client(&["set", &device, &point, &wanted, "--expires-in", "1s"]);
+            let mut ignored = module.client_command(&["set", &device, &point, &wanted, "--expires-in", "1s"]);
             assert_eq!(
                 (run(&mut ignored).code, &api.point(&device, &point)["value"]),
                 (Some(1), &json!(on))
@@ -375,9 +377,9 @@ fn the_demo_has_devices_that_obey() {
             continue;
         }
 
-        run(&mut module.client(&["set", &device, &point, &wanted, "--expires-in", "25s"])).success();
+        run(&mut module.client_command(&["set", &device, &point, &wanted, "--expires-in", "25s"])).assert_success();
         assert_eq!(api.point(&device, &point)["value"], !on, "{device} {point}");
-        becomes(&json!(!on), || {
+        await_match(&json!(!on), || {
             items(&api.history(&device, &point)).last().cloned().unwrap_or_default()
         });
     }

@@ -10,10 +10,10 @@ use rumqttc::{Connect, LastWill, QoS};
 use serde_json::{Value, json};
 use test_support::until_seen;
 
-use crate::support::house::{Devices, LEVEL, POWER, house, switch, switch_on};
-use crate::support::load::Counter;
+use crate::support::house::{FakeDevices, LEVEL, POWER, start_house, switch_command, switch_on};
+use crate::support::load::CountingMeter;
 use crate::support::module::{Module, module_command};
-use crate::support::mqtt::Mqtt;
+use crate::support::mqtt::MqttClient;
 use crate::support::process::run;
 use crate::support::{assert_fits, column, items};
 
@@ -28,9 +28,9 @@ fn kills_under_load_lose_no_acknowledged_reading() {
         ("d", QoS::ExactlyOnce),
     ];
     let mut module = Module::start();
-    let mut devices = Devices::connect(&module);
+    let mut devices = FakeDevices::connect(&module);
     for (meter, _) in meters {
-        devices.meter(meter);
+        devices.add_meter(meter);
     }
 
     let mut random = Xoshiro256PlusPlus::seed_from_u64(1);
@@ -38,15 +38,15 @@ fn kills_under_load_lose_no_acknowledged_reading() {
 
     for round in 1..=rounds {
         let start_counter =
-            |(&(meter, qos), stored): (&(&str, QoS), i64)| Counter::start(&module, meter, qos, stored + 1);
-        let counters: Vec<Counter> = meters.iter().zip(stored).map(start_counter).collect();
+            |(&(meter, qos), stored): (&(&str, QoS), i64)| CountingMeter::start(&module, meter, qos, stored + 1);
+        let counters: Vec<CountingMeter> = meters.iter().zip(stored).map(start_counter).collect();
         for counter in &counters {
-            counter.advance(5);
+            counter.await_more(5);
         }
 
         sleep(Duration::from_micros(random.random_range(0..150_000)));
         module.kill();
-        let acknowledged: Vec<i64> = counters.into_iter().map(Counter::finish).collect();
+        let acknowledged: Vec<i64> = counters.into_iter().map(CountingMeter::finish).collect();
         module.resume();
 
         for (((meter, _), acknowledged), stored) in meters.into_iter().zip(acknowledged).zip(&mut stored) {
@@ -75,8 +75,8 @@ fn kills_under_load_lose_no_acknowledged_reading() {
 
 #[test]
 fn readings_with_qos_0_are_saved_unasked_and_at_a_stop() {
-    let (mut module, mut devices) = house();
-    assert!(devices.0.offer("meter/level", "1", QoS::AtMostOnce, false));
+    let (mut module, mut devices) = start_house();
+    assert!(devices.0.try_publish("meter/level", "1", QoS::AtMostOnce, false));
     until_seen(
         "a commit",
         || module.api.metric("hearsay_home_readings_total"),
@@ -86,7 +86,7 @@ fn readings_with_qos_0_are_saved_unasked_and_at_a_stop() {
     module.resume();
 
     let mut client = module.connect();
-    assert!(client.offer("meter/level", "2", QoS::AtMostOnce, false));
+    assert!(client.try_publish("meter/level", "2", QoS::AtMostOnce, false));
     module.api.await_point("meter", LEVEL, &json!({ "value": 2 }));
     module.restart();
 
@@ -96,13 +96,13 @@ fn readings_with_qos_0_are_saved_unasked_and_at_a_stop() {
 #[test]
 fn a_command_that_is_open_at_a_kill_is_never_published_again() {
     // The device stays connected to the broker of a second module, where it would see a repeat at any time.
-    let (broker, mut devices) = house();
-    let mut module = Module::with(&["--broker", &broker.broker_url(broker.address("mqtt"))]);
+    let (broker, mut devices) = start_house();
+    let mut module = Module::with_flags(&["--broker", &broker.broker_url(broker.address("mqtt"))]);
     module.api.await_point("lamp", POWER, &json!({ "available": true }));
 
     let command = switch_on(&module.api, "open", "lamp");
     assert_eq!(command["state"], "sent");
-    devices.commands(1);
+    devices.await_commands(1);
 
     module.kill();
     module.resume();
@@ -113,14 +113,14 @@ fn a_command_that_is_open_at_a_kill_is_never_published_again() {
 
     let repeat = module
         .api
-        .expect(200, "PUT", "/api/commands/open", &switch("lamp", true));
+        .expect(200, "PUT", "/api/commands/open", &switch_command("lamp", true));
     assert!(
         repeat["state"] == "unconfirmed" && repeat["reason"].is_string(),
         "{repeat}"
     );
     module
         .api
-        .expect(409, "PUT", "/api/commands/open", &switch("lamp", false));
+        .expect(409, "PUT", "/api/commands/open", &switch_command("lamp", false));
 
     module.api.await_point("lamp", POWER, &json!({ "available": true }));
     devices.0.publish("lamp/power", "ON");
@@ -128,15 +128,15 @@ fn a_command_that_is_open_at_a_kill_is_never_published_again() {
     assert_eq!(module.api.command("open")["state"], "unconfirmed");
     module
         .api
-        .expect(201, "PUT", "/api/commands/next", &switch("lamp", false));
-    assert_eq!(devices.commands(2), ["lamp/power/set ON", "lamp/power/set OFF"]);
+        .expect(201, "PUT", "/api/commands/next", &switch_command("lamp", false));
+    assert_eq!(devices.await_commands(2), ["lamp/power/set ON", "lamp/power/set OFF"]);
 }
 
 #[test]
 fn settings_values_and_commands_survive_a_kill() {
-    let (mut module, mut devices) = house();
+    let (mut module, mut devices) = start_house();
     let api = module.api.clone();
-    devices.levels("meter", [3]);
+    devices.report_levels("meter", [3]);
     devices.0.retain("notes/kept", "yes");
     devices.0.retain("notes/cleared", "yes");
     devices.0.retain("notes/cleared", "");
@@ -150,7 +150,8 @@ fn settings_values_and_commands_survive_a_kill() {
         "/api/devices/lamp",
         &json!({ "name": "Läslampa", "room": "Study" }),
     );
-    let rule = json!({ "when": { "device": "meter", "point": LEVEL, "above": 5 }, "then": switch("lamp", false) });
+    let rule =
+        json!({ "when": { "device": "meter", "point": LEVEL, "above": 5 }, "then": switch_command("lamp", false) });
     api.expect(201, "PUT", "/api/rules/full", &rule);
     api.expect(201, "PUT", "/api/rules/gone", &rule);
     api.expect(204, "DELETE", "/api/rules/gone", &Value::Null);
@@ -158,13 +159,13 @@ fn settings_values_and_commands_survive_a_kill() {
     let revoked = api.create_key(&json!({ "name": "mia", "role": "member" }));
     api.expect(204, "DELETE", "/api/keys/mia", &Value::Null);
 
-    let before = api.everything();
+    let before = api.snapshot();
     switch_on(&api, "open", "lamp");
 
     module.kill();
     module.resume();
 
-    let mut after = module.api.everything();
+    let mut after = module.api.snapshot();
     assert_fits(
         &after["commands"].as_array_mut().unwrap().remove(0),
         &json!({ "id": "open", "state": "unconfirmed" }),
@@ -185,18 +186,22 @@ fn settings_values_and_commands_survive_a_kill() {
     let mut reader = module.connect();
     reader.subscribe("notes/#", QoS::AtMostOnce);
     assert_eq!(
-        reader.drain().iter().map(|message| &message.topic).collect::<Vec<_>>(),
+        reader
+            .flushed_messages()
+            .iter()
+            .map(|message| &message.topic)
+            .collect::<Vec<_>>(),
         ["notes/kept"]
     );
 
-    let mut devices = Devices::connect(&module);
-    devices.levels("meter", [6]);
-    assert_eq!(devices.commands(1), ["lamp/power/set OFF"]);
+    let mut devices = FakeDevices::connect(&module);
+    devices.report_levels("meter", [6]);
+    assert_eq!(devices.await_commands(1), ["lamp/power/set OFF"]);
 }
 
 #[test]
 fn a_will_makes_its_device_unavailable() {
-    let (mut module, mut devices) = house();
+    let (mut module, mut devices) = start_house();
     devices.describe(
         "pump",
         POWER,
@@ -205,7 +210,7 @@ fn a_will_makes_its_device_unavailable() {
     // Connects the pump with an MQTT will, which the broker publishes when the connection is dropped.
     let connect_pump = |module: &Module| {
         let last_will = Some(LastWill::new("pump/status", "offline", QoS::AtLeastOnce, true));
-        let mut pump = Mqtt::connect(module.address("mqtt"), Connect { last_will, ..module.login() }).unwrap();
+        let mut pump = MqttClient::connect(module.address("mqtt"), Connect { last_will, ..module.login() }).unwrap();
         pump.retain("pump/status", "online");
         pump.publish("pump/power", "ON");
         module
@@ -224,7 +229,7 @@ fn a_will_makes_its_device_unavailable() {
         command["state"] == "refused" && command["reason"].is_string(),
         "{command}"
     );
-    assert_eq!(devices.commands(0), [""; 0]);
+    assert_eq!(devices.await_commands(0), [""; 0]);
 
     module.restart();
     assert_fits(
@@ -237,14 +242,14 @@ fn a_will_makes_its_device_unavailable() {
 
 #[test]
 fn a_second_module_on_the_same_folder_is_refused() {
-    let (module, mut devices) = house();
+    let (module, mut devices) = start_house();
     switch_on(&module.api, "open", "lamp");
 
     let second = run(&mut module_command(module.data(), &[]));
-    second.failure(1, module.data().to_str().unwrap());
+    second.assert_failure(1, module.data().to_str().unwrap());
     assert_eq!(second.stdout, "");
 
     assert_eq!(module.api.command("open")["state"], "sent");
-    devices.levels("meter", [1]);
+    devices.report_levels("meter", [1]);
     assert_eq!(module.api.history("meter", LEVEL), json!([1]));
 }

@@ -5,11 +5,11 @@ use rumqttc::QoS;
 use rusqlite::Connection;
 use serde_json::{Value, json};
 
-use crate::support::house::{Devices, LEVEL, POWER, house};
+use crate::support::house::{FakeDevices, LEVEL, POWER, start_house};
 use crate::support::http::history_path;
 use crate::support::module::Module;
 use crate::support::process::run;
-use crate::support::{assert_fits, becomes, column, items};
+use crate::support::{assert_fits, await_match, column, items};
 
 const MINUTE: i64 = 60_000;
 const HOUR: i64 = 60 * MINUTE;
@@ -40,8 +40,8 @@ fn backdate(module: &mut Module, times: &[i64]) {
 
 #[test]
 fn only_changes_are_stored() {
-    let (module, mut devices) = house();
-    devices.levels("meter", [1, 1, 2, 2, 2, -1]);
+    let (module, mut devices) = start_house();
+    devices.report_levels("meter", [1, 1, 2, 2, 2, -1]);
     devices.0.publish("meter/level", "0.25");
     for state in ["ON", "ON", "OFF"] {
         devices.0.publish("lamp/power", state);
@@ -65,16 +65,16 @@ fn only_changes_are_stored() {
 
 #[test]
 fn more_than_5000_readings_come_in_pages() {
-    let (module, mut devices) = house();
+    let (module, mut devices) = start_house();
     for level in 1..=5003 {
         assert!(
             devices
                 .0
-                .offer("meter/level", &level.to_string(), QoS::AtMostOnce, false)
+                .try_publish("meter/level", &level.to_string(), QoS::AtMostOnce, false)
         );
     }
     // This report uses QoS 1, so its acknowledgement shows that the earlier ones have been handled.
-    devices.levels("meter", [5004]);
+    devices.report_levels("meter", [5004]);
 
     let readings = module.api.readings("meter", LEVEL);
     assert_eq!(column(&readings, 1), (1..=5004).collect::<Value>());
@@ -106,14 +106,14 @@ fn more_than_5000_readings_come_in_pages() {
     assert_eq!((items(&full["readings"]).len(), &full["next"]), (5000, &Value::Null));
 
     // The client follows the pages.
-    let printed = run(&mut module.client(&["history", "meter", LEVEL, "--json"])).success();
+    let printed = run(&mut module.client_command(&["history", "meter", LEVEL, "--json"])).assert_success();
     assert_eq!(serde_json::from_str::<Value>(&printed).unwrap()["readings"], readings);
 }
 
 #[test]
 fn ranges_and_buckets_include_their_start_and_exclude_their_end() {
-    let (mut module, mut devices) = house();
-    devices.levels("meter", [99, 1, 2, 6, 10, -4]);
+    let (mut module, mut devices) = start_house();
+    devices.report_levels("meter", [99, 1, 2, 6, 10, -4]);
     for state in ["ON", "OFF", "ON"] {
         devices.0.publish("lamp/power", state);
     }
@@ -151,8 +151,8 @@ fn ranges_and_buckets_include_their_start_and_exclude_their_end() {
 
 #[test]
 fn bad_ranges_name_their_parameter() {
-    let (module, mut devices) = house();
-    devices.levels("meter", [1]);
+    let (module, mut devices) = start_house();
+    devices.report_levels("meter", [1]);
     let api = &module.api;
 
     let wrong = [
@@ -166,11 +166,11 @@ fn bad_ranges_name_their_parameter() {
         ("step", "&from=0&to=5001&step=1"),
     ];
     for (field, parameters) in wrong {
-        api.refuses(field, "GET", &history_path("meter", LEVEL, parameters), &Value::Null);
+        api.assert_refuses(field, "GET", &history_path("meter", LEVEL, parameters), &Value::Null);
     }
 
-    api.refuses("point", "GET", "/api/history?device=meter", &Value::Null);
-    api.refuses("device", "GET", "/api/history?point=p", &Value::Null);
+    api.assert_refuses("point", "GET", "/api/history?device=meter", &Value::Null);
+    api.assert_refuses("device", "GET", "/api/history?point=p", &Value::Null);
     assert_eq!(
         api.get(&history_path("meter", LEVEL, "&from=0&to=5000&step=1"))["buckets"],
         json!([])
@@ -198,24 +198,24 @@ fn bad_ranges_name_their_parameter() {
 
 #[test]
 fn readings_older_than_keep_are_deleted() {
-    let (mut module, mut devices) = house();
-    devices.levels("meter", [1, 2, 3]);
+    let (mut module, mut devices) = start_house();
+    devices.report_levels("meter", [1, 2, 3]);
     let now = module.api.now();
     backdate(&mut module, &[now - 50 * HOUR, now - 49 * HOUR, now - 47 * HOUR]);
     assert_eq!(module.api.history("meter", LEVEL), json!([1, 2, 3]));
 
     module.flags = vec!["--keep".into(), "2d".into()];
     module.restart();
-    becomes(&json!([3]), || module.api.history("meter", LEVEL));
+    await_match(&json!([3]), || module.api.history("meter", LEVEL));
 
-    Devices::connect(&module).levels("meter", [4]);
+    FakeDevices::connect(&module).report_levels("meter", [4]);
     assert_eq!(module.api.history("meter", LEVEL), json!([3, 4]));
 }
 
 #[test]
 fn a_clock_that_jumps_ahead_costs_a_day_of_readings_at_first() {
-    let (mut module, mut devices) = house();
-    devices.levels("meter", [1, 2, 3, 4]);
+    let (mut module, mut devices) = start_house();
+    devices.report_levels("meter", [1, 2, 3, 4]);
     // Readings that are 1000 days old look as if the clock had jumped ahead. At most a day of them is deleted each
     // hour.
     let oldest = module.api.now() - 1000 * 24 * HOUR;
@@ -223,8 +223,8 @@ fn a_clock_that_jumps_ahead_costs_a_day_of_readings_at_first() {
         &mut module,
         &[oldest, oldest + 23 * HOUR, oldest + 26 * HOUR, oldest + 100 * HOUR],
     );
-    becomes(&json!([3, 4]), || module.api.history("meter", LEVEL));
+    await_match(&json!([3, 4]), || module.api.history("meter", LEVEL));
 
-    Devices::connect(&module).levels("meter", [5]);
+    FakeDevices::connect(&module).report_levels("meter", [5]);
     assert_eq!(module.api.history("meter", LEVEL), json!([3, 4, 5]));
 }

@@ -12,13 +12,13 @@ use rusqlite::Connection;
 use serde_json::{Value, json};
 
 use crate::support::house::{LEVEL, POWER, switch_on};
-use crate::support::process::{Outcome, Process, program, run};
+use crate::support::process::{Process, ProcessOutput, program, run};
 use crate::support::provider::{Household, Provider};
 use crate::support::relay::{Relay, Route};
-use crate::support::{assert_fits, becomes, column, items};
+use crate::support::{assert_fits, await_match, column, items};
 
 /// Runs `hearsay-home homes` on the provider's data folder. `arguments` are split at white space.
-fn homes(provider: &Provider, arguments: &str) -> Outcome {
+fn run_homes(provider: &Provider, arguments: &str) -> ProcessOutput {
     run(program()
         .arg("homes")
         .args(arguments.split_whitespace())
@@ -27,15 +27,15 @@ fn homes(provider: &Provider, arguments: &str) -> Outcome {
 }
 
 /// Runs `hearsay-home homes --json`, and returns its parsed output.
-fn list(provider: &Provider, arguments: &str) -> Value {
-    homes(provider, &format!("--json {arguments}"))
-        .success()
+fn homes_json(provider: &Provider, arguments: &str) -> Value {
+    run_homes(provider, &format!("--json {arguments}"))
+        .assert_success()
         .parse()
         .unwrap()
 }
 
 /// Runs SQL directly on the provider's database.
-fn edit(provider: &Provider, sql: &str) {
+fn execute_sql(provider: &Provider, sql: &str) {
     Connection::open(provider.folder.path().join("provider.db"))
         .unwrap()
         .execute_batch(sql)
@@ -43,11 +43,11 @@ fn edit(provider: &Provider, sql: &str) {
 }
 
 /// Returns a provider with the home `b`, which has three readings.
-fn used() -> (Provider, Household) {
+fn provider_with_home() -> (Provider, Household) {
     let provider = Provider::start();
     let mut home = provider.join("b");
-    home.devices.levels("b-meter", [1, 2, 4]);
-    becomes(&json!([1, 2, 4]), || {
+    home.devices.report_levels("b-meter", [1, 2, 4]);
+    await_match(&json!([1, 2, 4]), || {
         provider.api(&home.module).history("b-meter", LEVEL)
     });
     (provider, home)
@@ -55,36 +55,36 @@ fn used() -> (Provider, Household) {
 
 #[test]
 fn the_command_adds_lists_suspends_and_deletes() {
-    let (provider, _home) = used();
-    let token = homes(&provider, "add a").success();
-    assert!(token.starts_with("home1_") && token != homes(&provider, "token a").success());
-    homes(&provider, "add a").failure(1, "a home has this name");
-    homes(&provider, "token a/../b").failure(2, "use 1 to 64");
-    homes(&provider, "--key=wrong").failure(1, "status 401");
+    let (provider, _home) = provider_with_home();
+    let token = run_homes(&provider, "add a").assert_success();
+    assert!(token.starts_with("home1_") && token != run_homes(&provider, "token a").assert_success());
+    run_homes(&provider, "add a").assert_failure(1, "a home has this name");
+    run_homes(&provider, "token a/../b").assert_failure(2, "use 1 to 64");
+    run_homes(&provider, "--key=wrong").assert_failure(1, "status 401");
 
     let sizes = json!([{ "name": "b", "size": { "readings": 3 } }, { "name": "a", "size": { "readings": 0 } }]);
-    becomes(&sizes, || list(&provider, "list --sort size"));
+    await_match(&sizes, || homes_json(&provider, "list --sort size"));
 
     for (verb, state) in [("suspend", "suspended"), ("resume", "offline")] {
-        homes(&provider, &format!("{verb} a")).success();
+        run_homes(&provider, &format!("{verb} a")).assert_success();
         assert!(
-            homes(&provider, "")
-                .success()
+            run_homes(&provider, "")
+                .assert_success()
                 .contains(&format!("\na     default  {state}"))
         );
     }
 
-    homes(&provider, "delete b").failure(2, "--yes");
-    homes(&provider, "delete b --yes --device=").failure(1, "name the id");
-    homes(&provider, "delete b --yes").success();
-    assert_eq!(column(&list(&provider, ""), "name"), json!(["a"]));
+    run_homes(&provider, "delete b").assert_failure(2, "--yes");
+    run_homes(&provider, "delete b --yes --device=").assert_failure(1, "name the id");
+    run_homes(&provider, "delete b --yes").assert_success();
+    assert_eq!(column(&homes_json(&provider, ""), "name"), json!(["a"]));
     // The stored size of the home's history is gone too.
     assert!(!provider.has_on_disk("size/b."));
 }
 
 #[test]
 fn only_the_operator_reaches_the_routes() {
-    let (provider, home) = used();
+    let (provider, home) = provider_with_home();
     for (method, route) in [
         ("GET", "export"),
         ("POST", "resync"),
@@ -102,15 +102,15 @@ fn only_the_operator_reaches_the_routes() {
 
 #[test]
 fn an_export_has_everything_but_secrets() {
-    let (provider, home) = used();
+    let (provider, home) = provider_with_home();
     let api = provider.api(&home.module);
     let closed = Relay::start(Route::Close);
     let channel = json!({ "ntfy": format!("http://{}/secret", closed.address), "token": "secret" });
     api.expect(201, "PUT", "/api/channels/phone", &channel);
     switch_on(&api, "c1", "b-lamp");
 
-    homes(&provider, "export b b.jsonl").success();
-    homes(&provider, "export b b.jsonl").failure(1, "the file exists");
+    run_homes(&provider, "export b b.jsonl").assert_success();
+    run_homes(&provider, "export b b.jsonl").assert_failure(1, "the file exists");
 
     let text = fs::read_to_string(provider.folder.path().join("b.jsonl")).unwrap();
     let expected = json!([
@@ -149,37 +149,37 @@ fn a_truncated_export_leaves_no_file() {
         .write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 3\r\n\r\n{}\n")
         .unwrap();
 
-    command.finish().failure(1, "incomplete");
+    command.finish().assert_failure(1, "incomplete");
     assert_eq!(fs::read_dir(&folder).unwrap().count(), 0);
 }
 
 #[test]
 fn a_resync_brings_back_what_was_deleted_and_counts_it_once() {
-    let (provider, mut home) = used();
+    let (provider, mut home) = provider_with_home();
     let api = provider.api(&home.module);
-    home.devices.meter("other");
-    home.devices.levels("other", [7]);
+    home.devices.add_meter("other");
+    home.devices.report_levels("other", [7]);
     api.await_point("other", LEVEL, &json!({ "value": 7 }));
-    becomes(&json!([7]), || api.history("other", LEVEL));
+    await_match(&json!([7]), || api.history("other", LEVEL));
 
-    homes(&provider, "delete b --device b-meter --yes").success();
-    homes(&provider, "delete b --device b-meter --yes").failure(1, "status 404");
-    home.devices.levels("b-meter", [8, 16]);
-    becomes(&json!([8, 16]), || api.history("b-meter", LEVEL));
+    run_homes(&provider, "delete b --device b-meter --yes").assert_success();
+    run_homes(&provider, "delete b --device b-meter --yes").assert_failure(1, "status 404");
+    home.devices.report_levels("b-meter", [8, 16]);
+    await_match(&json!([8, 16]), || api.history("b-meter", LEVEL));
     assert_fits(&api.history("other", LEVEL), &json!([7]));
 
     for loss in [
         "UPDATE home_homes SET catalog = '{}'",
         "DELETE FROM home_readings WHERE number = 2",
     ] {
-        edit(&provider, loss);
-        homes(&provider, "resync b").success();
-        becomes(&json!([1, 2, 4, 8, 16]), || api.history("b-meter", LEVEL));
+        execute_sql(&provider, loss);
+        run_homes(&provider, "resync b").assert_success();
+        await_match(&json!([1, 2, 4, 8, 16]), || api.history("b-meter", LEVEL));
         api.await_point("b-meter", LEVEL, &json!({ "value": 16 }));
     }
 
-    home.devices.levels("b-meter", [32]);
-    becomes(&json!([1, 2, 4, 8, 16, 32]), || api.history("b-meter", LEVEL));
+    home.devices.report_levels("b-meter", [32]);
+    await_match(&json!([1, 2, 4, 8, 16, 32]), || api.history("b-meter", LEVEL));
     let periods = &api.get(&format!("/api/consumption?device=b-meter&point={LEVEL}"))["periods"];
     // The meter has advanced from 1 to 32.
     assert_eq!(
@@ -193,31 +193,31 @@ fn a_resync_brings_back_what_was_deleted_and_counts_it_once() {
 
 #[test]
 fn a_home_leaves_a_retired_region_only_on_request() {
-    let (mut provider, _home) = used();
+    let (mut provider, _home) = provider_with_home();
     let closed = Relay::start(Route::Close);
     provider.restart(&[&format!("--series=eu=http://{}/home", closed.address)]);
 
-    homes(&provider, "move b eu").failure(1, "InfluxDB");
-    homes(&provider, "move b moon").failure(1, "use one of");
+    run_homes(&provider, "move b eu").assert_failure(1, "InfluxDB");
+    run_homes(&provider, "move b moon").assert_failure(1, "use one of");
     assert_fits(
-        &list(&provider, ""),
+        &homes_json(&provider, ""),
         &json!([{ "region": "default", "moving_to": null }]),
     );
 
-    homes(&provider, "add c --region eu").success();
-    homes(&provider, "add d --region eu").success();
+    run_homes(&provider, "add c --region eu").assert_success();
+    run_homes(&provider, "add d --region eu").assert_success();
     provider.restart(&[]);
 
-    homes(&provider, "move c default").failure(1, "--without-history");
-    homes(&provider, "move c default --without-history").success();
-    homes(&provider, "delete c --yes").failure(1, "--retire region:eu");
-    homes(&provider, "delete d --yes --retire region:eu").success();
-    homes(&provider, "delete c --yes").success();
+    run_homes(&provider, "move c default").assert_failure(1, "--without-history");
+    run_homes(&provider, "move c default --without-history").assert_success();
+    run_homes(&provider, "delete c --yes").assert_failure(1, "--retire region:eu");
+    run_homes(&provider, "delete d --yes --retire region:eu").assert_success();
+    run_homes(&provider, "delete c --yes").assert_success();
 }
 
 #[test]
 fn restore_takes_postgres_only_from_its_flag() {
-    let (provider, home) = used();
+    let (provider, home) = provider_with_home();
     let folder = tempfile::tempdir().unwrap();
     let closed = Relay::start(Route::Close);
     let url = format!("postgres://u:secret@{}/d", closed.address);
@@ -228,16 +228,16 @@ fn restore_takes_postgres_only_from_its_flag() {
             .env("HEARSAY_HOME_DATABASE", &url))
     };
 
-    call(&["backup", "provider", "--data", provider.folder.path().to_str().unwrap()]).success();
-    call(&["backup", "module", "--data", home.module.data().to_str().unwrap()]).success();
+    call(&["backup", "provider", "--data", provider.folder.path().to_str().unwrap()]).assert_success();
+    call(&["backup", "module", "--data", home.module.data().to_str().unwrap()]).assert_success();
 
-    call(&["restore", "module", "--database", &url]).failure(1, "a module's backup");
-    call(&["restore", "provider", "--database="]).failure(2, "invalid --database");
+    call(&["restore", "module", "--database", &url]).assert_failure(1, "a module's backup");
+    call(&["restore", "provider", "--database="]).assert_failure(2, "invalid --database");
     let refused = call(&["restore", "provider", "--database"]);
-    refused.failure(1, "PostgreSQL");
+    refused.assert_failure(1, "PostgreSQL");
     assert!(!refused.stderr.contains("secret"));
 
-    call(&["restore", "provider"]).success();
+    call(&["restore", "provider"]).assert_success();
     assert!(folder.path().join("hearsay-home/provider.db").exists());
 
     let newer = "INSERT INTO home_versions VALUES ('later', 1)";
@@ -245,7 +245,7 @@ fn restore_takes_postgres_only_from_its_flag() {
         .unwrap()
         .execute_batch(newer)
         .unwrap();
-    call(&["restore", "provider", "--database"]).failure(1, "use a newer");
+    call(&["restore", "provider", "--database"]).assert_failure(1, "use a newer");
 }
 
 #[test]
@@ -259,6 +259,6 @@ fn a_token_that_nobody_reads_is_an_error() {
             .args(words);
         Process::start_unread(&mut command)
             .finish()
-            .failure(1, "the new token is lost");
+            .assert_failure(1, "the new token is lost");
     }
 }

@@ -13,18 +13,18 @@ use rumqttc::v5::mqttbytes::{Error, QoS};
 use serde_json::json;
 use test_support::{TIMEOUT, until_seen};
 
-use crate::support::becomes;
-use crate::support::house::{LEVEL, house};
+use crate::support::await_match;
+use crate::support::house::{LEVEL, start_house};
 use crate::support::module::Module;
-use crate::support::mqtt::Mqtt;
+use crate::support::mqtt::MqttClient;
 
 /// A minimal blocking client of MQTT 5.
-struct Client {
+struct Mqtt5Client {
     socket: TcpStream,
     input: BytesMut,
 }
 
-impl Client {
+impl Mqtt5Client {
     /// Connects and asks for a session that lasts an hour. Returns the client, and the properties that the broker
     /// grants.
     fn connect(module: &Module, will: Option<LastWill>) -> (Self, ConnAckProperties) {
@@ -40,19 +40,19 @@ impl Client {
         });
         let connect = Connect {
             keep_alive: 600,
-            client_id: Mqtt::anonymous().client_id,
+            client_id: MqttClient::anonymous_connect().client_id,
             clean_start: true,
             properties,
         };
         let login = Login::new("devices", module.mqtt_password());
-        match client.ask(&Packet::Connect(connect, will, Some(login))) {
+        match client.request(&Packet::Connect(connect, will, Some(login))) {
             Some(Packet::ConnAck(ack)) => (client, ack.properties.unwrap()),
             other => panic!("expected CONNACK, got {other:?}"),
         }
     }
 
     /// Sends a packet, and returns the next packet from the broker.
-    fn ask(&mut self, packet: &Packet) -> Option<Packet> {
+    fn request(&mut self, packet: &Packet) -> Option<Packet> {
         let mut bytes = BytesMut::new();
         packet.write(&mut bytes, None).unwrap();
         self.socket.write_all(&bytes).unwrap();
@@ -76,7 +76,7 @@ impl Client {
 
     /// Publishes a retained message with the payload `7`, and returns the broker's reply.
     fn retain(&mut self, topic: &str, properties: Option<PublishProperties>) -> Option<Packet> {
-        self.ask(&Packet::Publish(Publish {
+        self.request(&Packet::Publish(Publish {
             pkid: 1,
             retain: true,
             ..Publish::new(topic, QoS::AtLeastOnce, "7", properties)
@@ -88,7 +88,7 @@ impl Client {
             pkid: 1,
             ..Subscribe::new(Filter::new(filter, QoS::AtMostOnce), None)
         };
-        match self.ask(&Packet::Subscribe(subscribe)) {
+        match self.request(&Packet::Subscribe(subscribe)) {
             Some(Packet::SubAck(ack)) => ack.return_codes[0],
             other => panic!("expected SUBACK, got {other:?}"),
         }
@@ -96,8 +96,8 @@ impl Client {
 }
 
 /// Returns the first retained message under `notes/`.
-pub(crate) fn note(module: &Module) -> Publish {
-    let (mut client, _) = Client::connect(module, None);
+pub(crate) fn first_retained_note(module: &Module) -> Publish {
+    let (mut client, _) = Mqtt5Client::connect(module, None);
     client.subscribe("notes/#");
     let Some(Packet::Publish(publish)) = client.read() else {
         panic!("expected a message")
@@ -119,12 +119,12 @@ fn a_retained_message_keeps_its_properties_until_it_is_replaced() {
     };
 
     for sent in [Some(sent), None] {
-        Client::connect(&module, None)
+        Mqtt5Client::connect(&module, None)
             .0
             .retain("notes/a", sent.clone())
             .unwrap();
         for _ in 0..2 {
-            let mut received = note(&module).properties;
+            let mut received = first_retained_note(&module).properties;
             if let Some(received) = &mut received {
                 // The interval counts down, so it is checked separately and reset for the comparison.
                 assert!(matches!(
@@ -142,7 +142,7 @@ fn a_retained_message_keeps_its_properties_until_it_is_replaced() {
 #[test]
 fn a_retained_message_expires_but_not_its_replacement() {
     let mut module = Module::start();
-    let (mut client, _) = Client::connect(&module, None);
+    let (mut client, _) = Mqtt5Client::connect(&module, None);
     for (topic, message_expiry_interval) in [("notes/b", Some(1)), ("notes/b", None), ("notes/a", Some(1))] {
         client
             .retain(
@@ -154,20 +154,20 @@ fn a_retained_message_expires_but_not_its_replacement() {
 
     until_seen(
         "only the lasting note",
-        || note(&module).topic,
+        || first_retained_note(&module).topic,
         |topic| topic == "notes/b",
     );
     module.restart();
-    assert_eq!(note(&module).topic, "notes/b");
+    assert_eq!(first_retained_note(&module).topic, "notes/b");
 }
 
 #[test]
 fn shared_subscriptions_and_topic_aliases_are_refused() {
-    let (module, mut devices) = house();
-    assert!(!devices.0.may_subscribe("$share/group/x", rumqttc::QoS::AtMostOnce));
+    let (module, mut devices) = start_house();
+    assert!(!devices.0.try_subscribe("$share/group/x", rumqttc::QoS::AtMostOnce));
 
     for topic in ["meter/level", ""] {
-        let (mut client, granted) = Client::connect(&module, None);
+        let (mut client, granted) = Mqtt5Client::connect(&module, None);
         assert_eq!(
             (
                 granted.shared_subscription_available,
@@ -192,7 +192,7 @@ fn shared_subscriptions_and_topic_aliases_are_refused() {
 
 #[test]
 fn only_a_normal_disconnection_discards_a_will_and_its_delay_ends_with_the_session() {
-    let (module, mut devices) = house();
+    let (module, mut devices) = start_house();
     devices.0.subscribe("meter/level", rumqttc::QoS::AtMostOnce);
 
     let delayed = LastWillProperties {
@@ -215,17 +215,17 @@ fn only_a_normal_disconnection_discards_a_will_and_its_delay_ends_with_the_sessi
         ("3", no_packet, json!([2, 3])),
     ] {
         let will = LastWill::new("meter/level", level, QoS::AtMostOnce, true, Some(delayed.clone()));
-        let (mut client, granted) = Client::connect(&module, Some(will));
+        let (mut client, granted) = Mqtt5Client::connect(&module, Some(will));
         // The broker grants a session of only one second, which cuts the will's delay of an hour short.
         assert_eq!(granted.session_expiry_interval, Some(1));
 
         client.socket.write_all(disconnect).unwrap();
         client.socket.shutdown(Shutdown::Write).unwrap();
         assert_eq!(client.read(), None);
-        becomes(&expected, || module.api.history("meter", LEVEL));
+        await_match(&expected, || module.api.history("meter", LEVEL));
     }
 
-    becomes(&json!(["2", "3"]), || {
+    await_match(&json!(["2", "3"]), || {
         devices
             .0
             .messages()

@@ -11,14 +11,14 @@ use rumqttc::{Connect, ConnectReturnCode, QoS};
 use serde_json::{Value, json};
 use test_support::until_seen;
 
-use crate::support::house::{Devices, LEVEL, POWER, switch, switch_on};
-use crate::support::http::{Api, history_path};
-use crate::support::module::{Module, address, client, start_server};
-use crate::support::mqtt::Mqtt;
+use crate::support::house::{FakeDevices, LEVEL, POWER, switch_command, switch_on};
+use crate::support::http::{ApiClient, history_path};
+use crate::support::module::{Module, client_command, loopback_address, start_server};
+use crate::support::mqtt::MqttClient;
 use crate::support::process::{Process, program, run};
 use crate::support::provider::{Household, Provider};
 use crate::support::relay::{Relay, Route};
-use crate::support::{assert_fits, becomes, column};
+use crate::support::{assert_fits, await_match, column};
 
 /// Asserts that the module has `count` readings of `a-meter`, and waits until the provider has the same readings and
 /// buckets.
@@ -27,7 +27,7 @@ fn await_history(provider: &Provider, home: &Household, count: usize) {
     let api = provider.api(&home.module);
     let expected = home.module.api.readings("a-meter", LEVEL);
     assert_eq!(expected.as_array().unwrap().len(), count);
-    becomes(&expected, || api.readings("a-meter", LEVEL));
+    await_match(&expected, || api.readings("a-meter", LEVEL));
     let buckets = history_path("a-meter", LEVEL, &format!("&from={}&step=60000", api.now() - 3_600_000));
     assert_eq!(api.get(&buckets), home.module.api.get(&buckets));
 }
@@ -39,9 +39,9 @@ fn two_homes_neither_see_nor_command_each_other() {
     let mut b = provider.join("b");
     let api = provider.api(&a.module);
     let other = provider.api(&b.module);
-    b.devices.levels("b-meter", [7]);
+    b.devices.report_levels("b-meter", [7]);
     switch_on(&other, "theirs", "b-lamp");
-    becomes(&json!([7]), || other.history("b-meter", LEVEL));
+    await_match(&json!([7]), || other.history("b-meter", LEVEL));
 
     assert_eq!(api.devices(), a.module.api.devices());
     for path in [
@@ -51,7 +51,7 @@ fn two_homes_neither_see_nor_command_each_other() {
     ] {
         assert_eq!(api.status("GET", path), 404, "{path}");
     }
-    api.expect(404, "PUT", "/api/commands/x", &switch("b-lamp", false));
+    api.expect(404, "PUT", "/api/commands/x", &switch_command("b-lamp", false));
     assert_eq!(
         (
             api.status("GET", "/api/homes"),
@@ -65,18 +65,18 @@ fn two_homes_neither_see_nor_command_each_other() {
         json!([true, true])
     );
 
-    let grpc = |arguments: &[&str]| run(&mut client(&api, provider.url("grpc"), arguments));
-    let listed = grpc(&["devices"]).success();
+    let grpc = |arguments: &[&str]| run(&mut client_command(&api, provider.url("grpc"), arguments));
+    let listed = grpc(&["devices"]).assert_success();
     assert!(listed.contains("a-lamp") && !listed.contains("b-lamp"), "{listed}");
-    grpc(&["set", "b-lamp", POWER, "off"]).failure(1, "no device");
-    grpc(&["history", "b-meter", LEVEL]).failure(1, "no device");
+    grpc(&["set", "b-lamp", POWER, "off"]).assert_failure(1, "no device");
+    grpc(&["history", "b-meter", LEVEL]).assert_failure(1, "no device");
 
     // The test now logs in to the provider's broker with the password of the home `a`.
     a.module.stop();
     let log_in = |id: &str, user: &str| {
         let mut connect = Connect::new(id);
         connect.set_login(user, &a.password);
-        Mqtt::connect(address(provider.url("mqtt")), connect)
+        MqttClient::connect(loopback_address(provider.url("mqtt")), connect)
     };
     assert_eq!(log_in("b", "b").err(), Some(ConnectReturnCode::BadUserNamePassword));
     assert_eq!(log_in("b", "a").err(), Some(ConnectReturnCode::BadClientId));
@@ -84,7 +84,7 @@ fn two_homes_neither_see_nor_command_each_other() {
 
     for filter in ["#", "hearsay/+/down", "hearsay/b/down", "hearsay/a/down"] {
         assert_eq!(
-            mqtt.may_subscribe(filter, QoS::AtMostOnce),
+            mqtt.try_subscribe(filter, QoS::AtMostOnce),
             filter == "hearsay/a/down",
             "{filter}"
         );
@@ -113,8 +113,8 @@ fn two_homes_neither_see_nor_command_each_other() {
         },
     );
 
-    assert!(!mqtt.offer("hearsay/b/down", "x", QoS::AtLeastOnce, false));
-    assert_eq!(b.devices.commands(1), ["b-lamp/power/set ON"]);
+    assert!(!mqtt.try_publish("hearsay/b/down", "x", QoS::AtLeastOnce, false));
+    assert_eq!(b.devices.await_commands(1), ["b-lamp/power/set ON"]);
 }
 
 #[test]
@@ -127,7 +127,8 @@ fn settings_change_at_the_provider_and_a_revoked_key_ends_its_streams() {
     api.expect(409, "DELETE", "/api/devices/a-lamp", &Value::Null);
 
     api.expect(200, "PATCH", "/api/devices/a-lamp", &json!({ "room": "Hall" }));
-    let rule = json!({ "when": { "device": "a-meter", "point": LEVEL, "above": 5 }, "then": switch("a-lamp", true) });
+    let rule =
+        json!({ "when": { "device": "a-meter", "point": LEVEL, "above": 5 }, "then": switch_command("a-lamp", true) });
     api.expect(201, "PUT", "/api/rules/full", &rule);
 
     let guest = api.create_key(&json!({ "name": "visitor", "role": "guest", "devices": ["a-lamp"] }));
@@ -140,15 +141,15 @@ fn settings_change_at_the_provider_and_a_revoked_key_ends_its_streams() {
     assert_fits(&at_home.devices(), &json!([{ "id": "a-lamp", "room": "Hall" }]));
     assert_eq!(column(&guest.devices(), "id"), json!(["a-lamp"]));
 
-    let streams = [&guest, &at_home].map(|holder| holder.stream().unwrap());
-    let mut owner_stream = api.stream().unwrap();
-    home.devices.levels("a-meter", [6]);
-    owner_stream.through(&json!({ "command": { "by": "rule:full" } }));
+    let streams = [&guest, &at_home].map(|holder| holder.open_stream().unwrap());
+    let mut owner_stream = api.open_stream().unwrap();
+    home.devices.report_levels("a-meter", [6]);
+    owner_stream.read_until(&json!({ "command": { "by": "rule:full" } }));
 
     api.expect(204, "DELETE", "/api/keys/visitor", &Value::Null);
     let revoked_at = Instant::now();
     for stream in streams {
-        assert!(!json!(stream.rest()).to_string().contains("a-meter"));
+        assert!(!json!(stream.read_to_end()).to_string().contains("a-meter"));
     }
     // Keys are checked every second. The generous bound allows for a machine that runs other tests.
     assert!(revoked_at.elapsed() < Duration::from_secs(10));
@@ -162,7 +163,7 @@ fn a_revoked_key_stays_revoked_when_the_settings_of_the_other_side_win() {
     let api = provider.api(&home.module);
     for is_revoked_at_home in [true, false] {
         let key = api.create_key(&json!({ "name": "tenant", "role": "member" })).key;
-        let status = |server: &Api| server.with_key(key.as_deref()).status("GET", "/api/session");
+        let status = |server: &ApiClient| server.with_key(key.as_deref()).status("GET", "/api/session");
         until_seen(
             "the key at the module",
             || status(&home.module.api),
@@ -188,7 +189,7 @@ fn a_revoked_key_stays_revoked_when_the_settings_of_the_other_side_win() {
         home.module.restart();
 
         for server in [&home.module.api, &api] {
-            becomes(&room, || server.get("/api/devices/a-lamp"));
+            await_match(&room, || server.get("/api/devices/a-lamp"));
             until_seen("a refusal", || status(server), |&status| status == 401);
         }
     }
@@ -198,7 +199,7 @@ fn a_revoked_key_stays_revoked_when_the_settings_of_the_other_side_win() {
 fn histories_are_equal_after_a_cut_uplink_and_after_a_restore() {
     let mut provider = Provider::start();
     let mut home = provider.join("a");
-    home.devices.levels("a-meter", 0..5);
+    home.devices.report_levels("a-meter", 0..5);
     await_history(&provider, &home, 5);
 
     let backups = tempfile::tempdir().unwrap();
@@ -209,30 +210,30 @@ fn histories_are_equal_after_a_cut_uplink_and_after_a_restore() {
         .arg(&file)
         .arg("--data")
         .arg(provider.folder.path()))
-    .success();
+    .assert_success();
 
-    provider.relay.switch(Route::Close);
-    home.devices.levels("a-meter", 5..100);
+    provider.relay.set_route(Route::Close);
+    home.devices.report_levels("a-meter", 5..100);
     home.module.kill();
     home.module.resume();
-    home.devices = Devices::connect(&home.module);
-    home.devices.levels("a-meter", 100..200);
+    home.devices = FakeDevices::connect(&home.module);
+    home.devices.report_levels("a-meter", 100..200);
     provider.reconnect();
     await_history(&provider, &home, 200);
 
     provider
         .api(&home.module)
         .expect(200, "PATCH", "/api/devices/a-lamp", &json!({ "name": "Late" }));
-    becomes(&json!({ "name": "Late" }), || {
+    await_match(&json!({ "name": "Late" }), || {
         home.module.api.get("/api/devices/a-lamp")
     });
 
-    run(program().arg("restore").arg(&file).arg("--data").arg(restored.path())).success();
+    run(program().arg("restore").arg(&file).arg("--data").arg(restored.path())).assert_success();
     let key = provider.operator.key.clone();
-    provider.replace(restored);
+    provider.restart_in(restored);
     assert_eq!(provider.operator.key, key);
     await_history(&provider, &home, 200);
-    becomes(&home.module.api.devices(), || provider.api(&home.module).devices());
+    await_match(&home.module.api.devices(), || provider.api(&home.module).devices());
 }
 
 #[test]
@@ -243,34 +244,34 @@ fn a_restored_module_adds_to_its_history_and_gets_the_later_settings() {
     let backups = tempfile::tempdir().unwrap();
     let restored = tempfile::tempdir().unwrap();
 
-    home.devices.levels("a-meter", [1, 2]);
+    home.devices.report_levels("a-meter", [1, 2]);
     let file = backups.path().join("backup");
-    run(program().arg("backup").arg(&file).arg("--data").arg(home.module.data())).success();
-    home.devices.levels("a-meter", [3, 4, 5]);
+    run(program().arg("backup").arg(&file).arg("--data").arg(home.module.data())).assert_success();
+    home.devices.report_levels("a-meter", [3, 4, 5]);
     await_history(&provider, &home, 5);
 
     api.expect(200, "PATCH", "/api/devices/a-lamp", &json!({ "name": "Late" }));
     home.module.kill();
 
-    run(program().arg("restore").arg(&file).arg("--data").arg(restored.path())).success();
+    run(program().arg("restore").arg(&file).arg("--data").arg(restored.path())).assert_success();
     let module = Module::open(restored, &Vec::from_iter(home.module.flags.iter().map(String::as_str)));
-    Devices::connect(&module).levels("a-meter", [6]);
+    FakeDevices::connect(&module).report_levels("a-meter", [6]);
 
-    becomes(&json!([1, 2, 3, 4, 5, 6]), || api.history("a-meter", LEVEL));
-    becomes(&json!({ "name": "Late" }), || module.api.get("/api/devices/a-lamp"));
+    await_match(&json!([1, 2, 3, 4, 5, 6]), || api.history("a-meter", LEVEL));
+    await_match(&json!({ "name": "Late" }), || module.api.get("/api/devices/a-lamp"));
 }
 
 #[test]
 fn readings_older_than_keep_are_deleted_at_the_provider_only() {
-    let provider = Provider::with(tempfile::tempdir().unwrap(), &["--keep=1s"]);
+    let provider = Provider::open_with_flags(tempfile::tempdir().unwrap(), &["--keep=1s"]);
     let mut home = provider.join("a");
-    home.devices.levels("a-meter", [1, 2]);
+    home.devices.report_levels("a-meter", [1, 2]);
     until_seen(
         "the readings",
         || provider.operator.metric("hearsay_home_readings_total"),
         |&count| count >= 2.0,
     );
-    becomes(&json!([]), || provider.api(&home.module).history("a-meter", LEVEL));
+    await_match(&json!([]), || provider.api(&home.module).history("a-meter", LEVEL));
     assert_eq!(home.module.api.history("a-meter", LEVEL), json!([1, 2]));
 }
 
@@ -279,7 +280,7 @@ fn an_engine_that_closes_its_connections_is_named() {
     let closed = Relay::start(Route::Close);
     let cache = format!("--cache=redis://{}", closed.address);
     let series = format!("--series=eu=http://{}/home", closed.address);
-    let provider = Provider::with(tempfile::tempdir().unwrap(), &[&cache, &series]);
+    let provider = Provider::open_with_flags(tempfile::tempdir().unwrap(), &[&cache, &series]);
     provider
         .operator
         .expect(201, "POST", "/api/homes", &json!({ "name": "a", "region": "eu" }));
@@ -288,7 +289,7 @@ fn an_engine_that_closes_its_connections_is_named() {
         ("GET", "/health", "Valkey"),
         ("DELETE", "/api/homes/a", "region eu (InfluxDB)"),
     ] {
-        let (status, body) = provider.operator.text(method, path, "");
+        let (status, body) = provider.operator.send_text(method, path, "");
         assert!(status == 503 && body.contains(part), "{path}: {status}: {body}");
     }
     assert_fits(
@@ -316,20 +317,20 @@ fn a_command_on_both_paths_switches_once() {
 
         // Every answer that shows an open command says how long its slow device may take.
         let confirm_by = accepted["at"].as_i64().unwrap() + 120_000;
-        let repeated = api.expect(200, "PUT", "/api/commands/both", &switch("a-lamp", true));
+        let repeated = api.expect(200, "PUT", "/api/commands/both", &switch_command("a-lamp", true));
         assert_eq!(accepted["confirm_by"], confirm_by);
         assert_eq!(repeated["confirm_by"], confirm_by);
         assert_eq!(api.get("/api/commands")[0]["confirm_by"], confirm_by);
 
         switch_on(&home.module.api, "both", "a-lamp");
-        let mut off = switch("a-lamp", false);
+        let mut off = switch_command("a-lamp", false);
         off["expires_at"] = json!(api.now() + 59_000);
         api.expect(201, "PUT", "/api/commands/clash", &off);
         switch_on(&home.module.api, "clash", "a-lamp");
     });
 
     api.await_state("clash", "refused");
-    assert_eq!(home.devices.commands(2), ["a-lamp/power/set ON"; 2]);
+    assert_eq!(home.devices.await_commands(2), ["a-lamp/power/set ON"; 2]);
     home.devices.0.publish("a-lamp/power", "ON");
     api.await_state("both", "confirmed");
 
@@ -344,10 +345,14 @@ fn a_command_on_both_paths_switches_once() {
         "--reserve",
         provider.url("grpc"),
     ];
-    let set = Process::start(&mut client(&api, &format!("http://{}", closed.address), &arguments));
-    assert_eq!(home.devices.commands(3)[2..], ["a-lamp/power/set OFF"]);
+    let set = Process::start(&mut client_command(
+        &api,
+        &format!("http://{}", closed.address),
+        &arguments,
+    ));
+    assert_eq!(home.devices.await_commands(3)[2..], ["a-lamp/power/set OFF"]);
     home.devices.0.publish("a-lamp/power", "OFF");
-    assert!(set.finish().success().starts_with("confirmed"));
+    assert!(set.finish().assert_success().starts_with("confirmed"));
 }
 
 #[test]
@@ -357,7 +362,7 @@ fn a_command_that_is_held_past_its_expiry_never_switches() {
     let api = provider.api(&home.module);
 
     provider.relay.hold(|| {
-        let mut command = switch("a-lamp", false);
+        let mut command = switch_command("a-lamp", false);
         command["expires_at"] = json!(api.now() + 500);
         api.expect(201, "PUT", "/api/commands/late", &command);
         api.await_state("late", "unknown");
@@ -365,20 +370,20 @@ fn a_command_that_is_held_past_its_expiry_never_switches() {
 
     api.await_state("late", "expired");
     switch_on(&api, "next", "a-lamp");
-    assert_eq!(home.devices.commands(1), ["a-lamp/power/set ON"]);
+    assert_eq!(home.devices.await_commands(1), ["a-lamp/power/set ON"]);
 }
 
 #[test]
 fn a_deleted_home_leaves_nothing_to_the_next_one_with_its_name() {
     let provider = Provider::start();
     let mut old = provider.join("a");
-    old.devices.levels("a-meter", [1]);
+    old.devices.report_levels("a-meter", [1]);
     await_history(&provider, &old, 1);
 
     provider
         .operator
         .expect(409, "POST", "/api/homes", &json!({ "name": "a" }));
-    provider.operator.refuses(
+    provider.operator.assert_refuses(
         "region",
         "POST",
         "/api/homes",
@@ -409,7 +414,7 @@ fn a_deleted_home_leaves_nothing_to_the_next_one_with_its_name() {
 fn a_new_token_voids_the_old_one_and_keeps_the_history() {
     let provider = Provider::start();
     let mut home = provider.join("a");
-    home.devices.levels("a-meter", [1]);
+    home.devices.report_levels("a-meter", [1]);
     await_history(&provider, &home, 1);
 
     let renewed = provider
@@ -420,7 +425,7 @@ fn a_new_token_voids_the_old_one_and_keeps_the_history() {
         || home.module.log(),
         |log| log.contains("token may have been replaced"),
     );
-    home.devices.levels("a-meter", [2]);
+    home.devices.report_levels("a-meter", [2]);
     assert_eq!(provider.api(&home.module).history("a-meter", LEVEL), json!([1]));
 
     home.module.flags[1] = renewed["token"].as_str().unwrap().to_owned();
@@ -434,7 +439,7 @@ fn a_token_serves_one_module_and_a_new_token_its_successor() {
     let mut home = provider.join("a");
     let api = provider.api(&home.module);
     api.create_key(&json!({ "name": "ours", "role": "member" }));
-    let keys = becomes(&api.get("/api/keys"), || home.module.api.get("/api/keys"));
+    let keys = await_match(&api.get("/api/keys"), || home.module.api.get("/api/keys"));
 
     let mut stranger = Module::start();
     stranger.api.create_key(&json!({ "name": "theirs", "role": "member" }));
@@ -460,10 +465,10 @@ fn a_token_serves_one_module_and_a_new_token_its_successor() {
     let renewed = provider
         .operator
         .expect(201, "POST", "/api/homes/a/token", &Value::Null);
-    let successor = Module::with(&["--provider", renewed["token"].as_str().unwrap()]);
+    let successor = Module::with_flags(&["--provider", renewed["token"].as_str().unwrap()]);
 
-    becomes(&keys, || successor.api.get("/api/keys"));
-    becomes(&keys, || {
+    await_match(&keys, || successor.api.get("/api/keys"));
+    await_match(&keys, || {
         provider.api(&successor).send("GET", "/api/keys", &Value::Null).1
     });
 }
@@ -482,7 +487,7 @@ fn a_provider_without_its_broker_is_not_healthy() {
     let (_process, _, api) = start_server(&mut command, &folder.path().join("operator-key"));
     until_seen(
         "an error",
-        || api.text("GET", "/health", ""),
+        || api.send_text("GET", "/health", ""),
         |(status, body)| *status == 503 && body.contains("broker"),
     );
 }
@@ -502,7 +507,7 @@ fn a_start_on_the_wrong_database_is_refused_and_does_not_block_a_restore() {
         .arg(&file)
         .arg("--data")
         .arg(provider.folder.path()))
-    .success();
+    .assert_success();
     // A certificate shows that this folder has been used, so its database should not be empty.
     std::fs::copy(
         provider.folder.path().join("certificate.pem"),
@@ -517,17 +522,18 @@ fn a_start_on_the_wrong_database_is_refused_and_does_not_block_a_restore() {
             .arg(used_folder.path())
             .args(flags))
     };
-    start(&[]).failure(1, "the database is empty");
+    start(&[]).assert_failure(1, "the database is empty");
 
     run(program()
         .arg("restore")
         .arg(&file)
         .arg("--data")
         .arg(used_folder.path()))
-    .success();
-    start(&[&format!("--database=postgres://u@{}/d", provider.relay.address)]).failure(1, "would ignore the homes");
+    .assert_success();
+    start(&[&format!("--database=postgres://u@{}/d", provider.relay.address)])
+        .assert_failure(1, "would ignore the homes");
 
-    provider.replace(used_folder);
+    provider.restart_in(used_folder);
     assert_eq!(column(&provider.operator.get("/api/homes"), "name"), json!(["a"]));
 }
 
@@ -546,7 +552,7 @@ fn load_finds_its_readings_and_deletes_its_homes() {
     ]);
     let outcome = run(load.env("HEARSAY_HOME_KEY", provider.operator.key.as_ref().unwrap()));
 
-    let report: Value = serde_json::from_str(&outcome.success()).unwrap();
+    let report: Value = serde_json::from_str(&outcome.assert_success()).unwrap();
     assert!(
         report["readings"].as_i64() >= Some(60) && report["commands"].as_i64() > Some(0),
         "{report}"
@@ -575,7 +581,7 @@ fn mistakes_in_flags_are_named_without_their_secrets() {
         (&["provider", "--series", "postgres://u:secret@h/d"], "REGION=URL"),
     ] {
         let outcome = run(program().args(arguments));
-        outcome.failure(2, words);
+        outcome.assert_failure(2, words);
         assert!(!outcome.stderr.contains("secret"), "{outcome:?}");
     }
 }

@@ -3,13 +3,13 @@
 
 use serde_json::{Value, json};
 
-use crate::support::house::{Devices, LEVEL, POWER, house, switch, switch_on};
-use crate::support::http::encode;
+use crate::support::house::{FakeDevices, LEVEL, POWER, start_house, switch_command, switch_on};
+use crate::support::http::percent_encode;
 use crate::support::{assert_fits, column};
 
 #[test]
 fn a_name_and_a_room_are_set_and_cleared_separately() {
-    let (module, _devices) = house();
+    let (module, _devices) = start_house();
     // Applies a change, and checks the name and the room that result.
     let patch = |change: Value, name: &str, room: Option<&str>| {
         let device = module.api.expect(200, "PATCH", "/api/devices/lamp", &change);
@@ -35,21 +35,21 @@ fn a_name_and_a_room_are_set_and_cleared_separately() {
 
 #[test]
 fn a_chosen_name_outlives_the_description() {
-    let (module, mut devices) = house();
+    let (module, mut devices) = start_house();
     module.api.expect(
         200,
         "PATCH",
         "/api/devices/meter",
         &json!({ "name": "Cistern", "room": "Yard" }),
     );
-    devices.levels("meter", [4]);
+    devices.report_levels("meter", [4]);
 
     // An empty retained message withdraws the description.
     devices.0.retain("homeassistant/sensor/meter/level/config", "");
     assert_eq!(module.api.status("GET", "/api/devices/meter"), 404);
     assert_eq!(module.api.history("meter", LEVEL), json!([4]));
 
-    devices.meter("meter");
+    devices.add_meter("meter");
     assert_fits(
         &module.api.get("/api/devices/meter"),
         &json!({ "name": "Cistern", "room": "Yard" }),
@@ -58,36 +58,38 @@ fn a_chosen_name_outlives_the_description() {
 
 #[test]
 fn a_deleted_device_stays_away_until_it_describes_itself_again() {
-    let (mut module, mut devices) = house();
+    let (mut module, mut devices) = start_house();
     devices.0.publish("lamp/power", "ON");
 
     module.api.expect(204, "DELETE", "/api/devices/lamp", &Value::Null);
     module.api.expect(404, "DELETE", "/api/devices/lamp", &Value::Null);
-    module.api.expect(404, "PUT", "/api/commands/c1", &switch("lamp", true));
+    module
+        .api
+        .expect(404, "PUT", "/api/commands/c1", &switch_command("lamp", true));
     devices.0.publish("lamp/power", "OFF");
 
     module.restart();
     assert_eq!(column(&module.api.devices(), "id"), json!(["meter"]));
     assert_eq!(module.api.history("lamp", POWER), json!([true]));
 
-    Devices::connect(&module).lamp("lamp");
+    FakeDevices::connect(&module).add_lamp("lamp");
     assert_eq!(column(&module.api.devices(), "id"), json!(["lamp", "meter"]));
 }
 
 #[test]
 fn ids_from_devices_may_be_any_text() {
-    let (module, mut devices) = house();
+    let (module, mut devices) = start_house();
     let id = "a/b c?d#e%2F&f+ü'\"";
     devices.describe("odd", POWER, json!({ "cmd_t": "odd/power/set", "dev": { "ids": id } }));
 
-    let path = format!("/api/devices/{}", encode(id));
+    let path = format!("/api/devices/{}", percent_encode(id));
     assert_eq!(
         module.api.expect(200, "PATCH", &path, &json!({ "room": "Hall" }))["id"],
         id
     );
 
     switch_on(&module.api, "c1", id);
-    assert_eq!(devices.commands(1), ["odd/power/set ON"]);
+    assert_eq!(devices.await_commands(1), ["odd/power/set ON"]);
     devices.0.publish("odd/power", "ON");
     assert_eq!(module.api.history(id, POWER), json!([true]));
 
@@ -96,49 +98,52 @@ fn ids_from_devices_may_be_any_text() {
 
 #[test]
 fn a_point_has_the_time_of_its_last_report_and_expires() {
-    let (module, mut devices) = house();
+    let (module, mut devices) = start_house();
     let api = &module.api;
     let fields =
         json!({ "name": "Level", "type": "number", "unit": "L", "writable": false, "value": null, "at": null });
     assert_fits(&api.point("meter", LEVEL), &fields);
 
     devices.describe("gauge", LEVEL, json!({ "unit_of_meas": "L", "exp_aft": 1 }));
-    let mut stream = api.stream().unwrap();
+    let mut stream = api.open_stream().unwrap();
     let before = api.now();
-    devices.levels("gauge", [8]);
+    devices.report_levels("gauge", [8]);
     let at = api.point("gauge", LEVEL)["at"].as_i64().unwrap();
     assert!((before..=api.now()).contains(&at), "{at} is not the time of the report");
 
-    stream.through(&json!({ "device": { "id": "gauge", "points": { LEVEL: { "value": 8, "available": false } } } }));
+    stream.read_until(&json!({ "device": { "id": "gauge", "points": { LEVEL: { "value": 8, "available": false } } } }));
     assert!(api.now() >= at + 1000, "the point expired early");
 }
 
 #[test]
 fn the_stream_has_all_devices_and_then_each_change() {
-    let (mut module, mut devices) = house();
+    let (mut module, mut devices) = start_house();
     let api = &module.api;
-    let mut stream = api.stream().unwrap();
+    let mut stream = api.open_stream().unwrap();
     // An empty object matches any event, so this takes the first two.
-    let first = [stream.through(&json!({})), stream.through(&json!({}))].concat();
+    let first = [stream.read_until(&json!({})), stream.read_until(&json!({}))].concat();
     assert_eq!(column(&json!(first), "device"), api.devices());
 
     api.expect(200, "PATCH", "/api/devices/lamp", &json!({ "room": "Hall" }));
-    stream.through(&json!({ "device": { "id": "lamp", "room": "Hall" } }));
-    devices.levels("meter", 1..=20);
-    stream.through(&json!({ "device": { "id": "meter", "points": { LEVEL: { "value": 20 } } } }));
+    stream.read_until(&json!({ "device": { "id": "lamp", "room": "Hall" } }));
+    devices.report_levels("meter", 1..=20);
+    stream.read_until(&json!({ "device": { "id": "meter", "points": { LEVEL: { "value": 20 } } } }));
 
     switch_on(api, "c1", "lamp");
-    stream.through(&json!({ "command": { "id": "c1", "state": "sent", "by": "owner" } }));
+    stream.read_until(&json!({ "command": { "id": "c1", "state": "sent", "by": "owner" } }));
     devices.0.publish("lamp/power", "ON");
-    stream.through(&json!({ "command": { "id": "c1", "state": "confirmed" } }));
+    stream.read_until(&json!({ "command": { "id": "c1", "state": "confirmed" } }));
 
-    devices.lamp("new");
-    stream.through(&json!({ "device": { "id": "new" } }));
+    devices.add_lamp("new");
+    stream.read_until(&json!({ "device": { "id": "new" } }));
     api.expect(204, "DELETE", "/api/devices/meter", &Value::Null);
-    let removed = stream.through(&json!({ "device": { "id": "meter" } })).pop().unwrap();
+    let removed = stream
+        .read_until(&json!({ "device": { "id": "meter" } }))
+        .pop()
+        .unwrap();
     assert_eq!(removed["device"]["points"], json!({}));
 
     // An open stream does not keep the module from stopping.
     module.stop();
-    stream.rest();
+    stream.read_to_end();
 }

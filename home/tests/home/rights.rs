@@ -7,33 +7,34 @@ use std::os::unix::fs::PermissionsExt as _;
 use rumqttc::ConnectReturnCode;
 use serde_json::{Value, json};
 
-use crate::support::house::{LEVEL, POWER, house, switch, switch_on};
-use crate::support::http::{Api, history_path};
-use crate::support::module::{Module, client};
-use crate::support::mqtt::Mqtt;
+use crate::support::house::{LEVEL, POWER, start_house, switch_command, switch_on};
+use crate::support::http::{ApiClient, history_path};
+use crate::support::module::{Module, client_command};
+use crate::support::mqtt::MqttClient;
 use crate::support::process::run;
-use crate::support::{assert_fits, becomes, column};
+use crate::support::{assert_fits, await_match, column};
 
 /// Creates the member's key `mia`, and returns a client that holds it.
-fn member(owner: &Api) -> Api {
+fn create_member(owner: &ApiClient) -> ApiClient {
     owner.create_key(&json!({ "name": "mia", "role": "member" }))
 }
 
 /// Creates the guest's key `gus`, which is limited to the lamp, and returns a client that holds it.
-fn guest(owner: &Api) -> Api {
+fn create_guest(owner: &ApiClient) -> ApiClient {
     owner.create_key(&json!({ "name": "gus", "role": "guest", "devices": ["lamp"] }))
 }
 
 #[test]
 fn each_route_admits_its_roles() {
-    let (module, mut devices) = house();
+    let (module, mut devices) = start_house();
     let owner = &module.api;
-    devices.lamp("safe");
+    devices.add_lamp("safe");
     owner.await_point("safe", POWER, &json!({}));
-    let guest = guest(owner);
-    let member = member(owner);
+    let guest = create_guest(owner);
+    let member = create_member(owner);
 
-    let rule = json!({ "when": { "device": "meter", "point": LEVEL, "above": 5 }, "then": switch("lamp", true) });
+    let rule =
+        json!({ "when": { "device": "meter", "point": LEVEL, "above": 5 }, "then": switch_command("lamp", true) });
     let history = history_path("lamp", POWER, "");
     let no_body = Value::Null;
     // The statuses for a guest, a member and the owner, who ask in this order.
@@ -49,10 +50,30 @@ fn each_route_admits_its_roles() {
             &json!({ "room": "Hall" }),
             [403, 403, 200],
         ),
-        ("PUT", "/api/commands/c1", &switch("lamp", true), [201, 200, 200]),
-        ("PUT", "/api/commands/c2", &switch("safe", true), [404, 201, 200]),
-        ("PUT", "/api/commands/c2", &switch("safe", true), [404, 200, 200]),
-        ("PUT", "/api/commands/c3", &switch("absent", true), [404, 404, 404]),
+        (
+            "PUT",
+            "/api/commands/c1",
+            &switch_command("lamp", true),
+            [201, 200, 200],
+        ),
+        (
+            "PUT",
+            "/api/commands/c2",
+            &switch_command("safe", true),
+            [404, 201, 200],
+        ),
+        (
+            "PUT",
+            "/api/commands/c2",
+            &switch_command("safe", true),
+            [404, 200, 200],
+        ),
+        (
+            "PUT",
+            "/api/commands/c3",
+            &switch_command("absent", true),
+            [404, 404, 404],
+        ),
         ("GET", "/api/commands", &no_body, [200, 200, 200]),
         ("GET", "/api/commands/c1", &no_body, [200, 200, 200]),
         ("GET", "/api/commands/c2", &no_body, [404, 200, 200]),
@@ -86,24 +107,27 @@ fn each_route_admits_its_roles() {
         }
     }
 
-    assert_eq!(strangers.map(|stranger| stranger.stream().err()), [Some(401); 3]);
-    assert_eq!([&guest, &member, owner].map(|holder| holder.stream().err()), [None; 3]);
-    assert_eq!(devices.commands(2), ["lamp/power/set ON", "safe/power/set ON"]);
+    assert_eq!(strangers.map(|stranger| stranger.open_stream().err()), [Some(401); 3]);
+    assert_eq!(
+        [&guest, &member, owner].map(|holder| holder.open_stream().err()),
+        [None; 3]
+    );
+    assert_eq!(devices.await_commands(2), ["lamp/power/set ON", "safe/power/set ON"]);
     assert_eq!(column(&owner.get("/api/commands"), "by"), json!(["mia", "gus"]));
     assert_fits(&guest.get("/api/session"), &json!({ "name": "gus", "role": "guest" }));
 }
 
 #[test]
 fn a_guest_learns_nothing_of_other_devices() {
-    let (module, mut devices) = house();
+    let (module, mut devices) = start_house();
     let owner = &module.api;
-    let guest = guest(&module.api);
-    let mut stream = guest.stream().unwrap();
+    let guest = create_guest(&module.api);
+    let mut stream = guest.open_stream().unwrap();
 
-    devices.lamp("safe");
+    devices.add_lamp("safe");
     // A fan without a command topic is skipped, which gives the owner an entry that the guest must not see.
     devices.describe("safe", "fan.vent", json!({}));
-    becomes(&json!([{}]), || owner.get("/api/devices")["skipped"].take());
+    await_match(&json!([{}]), || owner.get("/api/devices")["skipped"].take());
     switch_on(owner, "hidden", "safe");
     devices.0.publish("safe/power", "ON");
     owner.await_state("hidden", "confirmed");
@@ -116,7 +140,7 @@ fn a_guest_learns_nothing_of_other_devices() {
     for method in ["GET", "PATCH", "DELETE"] {
         let response_for = |id| {
             guest
-                .text(method, &format!("/api/devices/{id}"), "{}")
+                .send_text(method, &format!("/api/devices/{id}"), "{}")
                 .1
                 .replace(id, "ID")
         };
@@ -127,16 +151,16 @@ fn a_guest_learns_nothing_of_other_devices() {
         );
     }
 
-    let conflict = guest.expect(409, "PUT", "/api/commands/hidden", &switch("lamp", true));
+    let conflict = guest.expect(409, "PUT", "/api/commands/hidden", &switch_command("lamp", true));
     assert!(!conflict.to_string().contains("safe"), "{conflict}");
 
     owner.expect(204, "DELETE", "/api/devices/safe", &Value::Null);
     switch_on(owner, "shown", "lamp");
-    let mut events = stream.through(&json!({ "command": { "id": "shown" } }));
+    let mut events = stream.read_until(&json!({ "command": { "id": "shown" } }));
     devices.0.publish("lamp/power", "ON");
-    events.extend(stream.through(&json!({ "device": { "points": { POWER: { "value": true } } } })));
+    events.extend(stream.read_until(&json!({ "device": { "points": { POWER: { "value": true } } } })));
     owner.expect(204, "DELETE", "/api/keys/gus", &Value::Null);
-    events.extend(stream.rest());
+    events.extend(stream.read_to_end());
 
     for event in events {
         assert!(
@@ -148,11 +172,11 @@ fn a_guest_learns_nothing_of_other_devices() {
 
 #[test]
 fn revoked_and_expired_keys_end_their_streams() {
-    let (module, mut devices) = house();
+    let (module, mut devices) = start_house();
     let owner = &module.api;
-    let revoked = member(owner);
-    let mut kept = owner.stream().unwrap();
-    let revoked_stream = revoked.stream().unwrap();
+    let revoked = create_member(owner);
+    let mut kept = owner.open_stream().unwrap();
+    let revoked_stream = revoked.open_stream().unwrap();
 
     // On a slow machine the key may expire before its stream is open, so each further attempt doubles its lifetime.
     let (expiring, expires_at, expiring_stream) = (0..6)
@@ -160,28 +184,28 @@ fn revoked_and_expired_keys_end_their_streams() {
             let expires_at = owner.now() + (700 << attempt);
             let key = json!({ "name": format!("brief-{attempt}"), "role": "member", "expires_at": expires_at });
             let holder = owner.with_key(owner.send("POST", "/api/keys", &key).1["key"].as_str());
-            holder.stream().ok().map(|stream| (holder, expires_at, stream))
+            holder.open_stream().ok().map(|stream| (holder, expires_at, stream))
         })
         .expect("a key works until it expires");
 
     owner.expect(204, "DELETE", "/api/keys/mia", &Value::Null);
     assert_eq!(revoked.status("GET", "/api/devices"), 401);
-    revoked_stream.rest();
-    expiring_stream.rest();
+    revoked_stream.read_to_end();
+    expiring_stream.read_to_end();
     assert!(owner.now() >= expires_at, "the stream ended before its key");
     assert_eq!(
-        (expiring.status("GET", "/api/devices"), expiring.stream().err()),
+        (expiring.status("GET", "/api/devices"), expiring.open_stream().err()),
         (401, Some(401))
     );
 
-    member(owner);
+    create_member(owner);
     assert_eq!(
         revoked.status("GET", "/api/devices"),
         401,
         "a new key of the same name revives the old one"
     );
-    devices.levels("meter", [7]);
-    kept.through(&json!({ "device": { "points": { LEVEL: { "value": 7 } } } }));
+    devices.report_levels("meter", [7]);
+    kept.read_until(&json!({ "device": { "points": { LEVEL: { "value": 7 } } } }));
 }
 
 #[test]
@@ -225,31 +249,32 @@ fn keys_are_listed_and_stored_without_their_secrets() {
 
 #[test]
 fn grpc_checks_the_same_rights() {
-    let (module, mut devices) = house();
+    let (module, mut devices) = start_house();
     let owner = &module.api;
-    devices.lamp("safe");
+    devices.add_lamp("safe");
     owner.await_point("safe", POWER, &json!({}));
-    let guest = guest(owner);
-    let member = member(owner);
+    let guest = create_guest(owner);
+    let member = create_member(owner);
     let stranger = owner.with_key(Some("wrong"));
-    let run_client = |holder: &Api, arguments: &[&str]| run(&mut client(holder, module.url("grpc"), arguments));
+    let run_client =
+        |holder: &ApiClient, arguments: &[&str]| run(&mut client_command(holder, module.url("grpc"), arguments));
 
     for arguments in [
         &["devices"][..],
         &["set", "lamp", POWER, "true"],
         &["history", "lamp", POWER],
     ] {
-        run_client(&stranger, arguments).failure(1, "key");
+        run_client(&stranger, arguments).assert_failure(1, "key");
     }
 
-    let listed = run_client(&guest, &["devices"]).success();
+    let listed = run_client(&guest, &["devices"]).assert_success();
     assert!(
         listed.contains("lamp") && !listed.contains("safe") && !listed.contains("meter"),
         "{listed}"
     );
-    assert!(run_client(&member, &["devices"]).success().contains("safe"));
-    run_client(&guest, &["history", "lamp", POWER]).failure(1, "member");
-    run_client(&member, &["history", "lamp", POWER]).success();
+    assert!(run_client(&member, &["devices"]).assert_success().contains("safe"));
+    run_client(&guest, &["history", "lamp", POWER]).assert_failure(1, "member");
+    run_client(&member, &["history", "lamp", POWER]).assert_success();
 
     let [hidden, absent] = ["safe", "absent"].map(|id| {
         let outcome = run_client(&guest, &["set", id, POWER, "true"]);
@@ -263,16 +288,16 @@ fn grpc_checks_the_same_rights() {
     assert_fits(&owner.get("/api/commands"), &json!([{ "device": "lamp", "by": "gus" }]));
 
     owner.expect(204, "DELETE", "/api/keys/mia", &Value::Null);
-    run_client(&member, &["devices"]).failure(1, "key");
+    run_client(&member, &["devices"]).assert_failure(1, "key");
 }
 
 /// Connects to the embedded broker with a user and a password, or without a login.
 fn log_in(module: &Module, login: Option<(&str, &str)>) -> Result<(), ConnectReturnCode> {
-    let mut connect = Mqtt::anonymous();
+    let mut connect = MqttClient::anonymous_connect();
     if let Some((user, password)) = login {
         connect.set_login(user, password);
     }
-    Mqtt::connect(module.address("mqtt"), connect).map(drop)
+    MqttClient::connect(module.address("mqtt"), connect).map(drop)
 }
 
 #[test]
@@ -305,7 +330,7 @@ fn deleting_the_file_of_a_secret_replaces_only_that_secret() {
     let mut module = Module::start();
     let old_key = module.api.key.clone();
     let old_password = module.mqtt_password();
-    let member_key = member(&module.api).key;
+    let member_key = create_member(&module.api).key;
     let status =
         |module: &Module, key: &Option<String>| module.api.with_key(key.as_deref()).status("GET", "/api/devices");
 

@@ -9,15 +9,15 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use test_support::until_seen;
 
-use crate::support::house::{Devices, LEVEL, POWER, PRESS, house, switch};
-use crate::support::http::Api;
+use crate::support::house::{FakeDevices, LEVEL, POWER, PRESS, start_house, switch_command};
+use crate::support::http::ApiClient;
 use crate::support::{assert_fits, items};
 
 /// A little more than the minimum time of one second between two runs of a rule.
-const PAUSE: Duration = Duration::from_millis(1050);
+const RULE_COOLDOWN: Duration = Duration::from_millis(1050);
 
 /// Creates a rule.
-fn put(api: &Api, name: &str, when: &Value, then: &Value) {
+fn create_rule(api: &ApiClient, name: &str, when: &Value, then: &Value) {
     api.expect(
         201,
         "PUT",
@@ -27,7 +27,7 @@ fn put(api: &Api, name: &str, when: &Value, then: &Value) {
 }
 
 /// Returns the times of a rule's commands, newest first.
-fn runs(api: &Api, rule: &str) -> Vec<i64> {
+fn run_times(api: &ApiClient, rule: &str) -> Vec<i64> {
     let commands = api.get("/api/commands");
     let by_rule = items(&commands)
         .iter()
@@ -37,32 +37,32 @@ fn runs(api: &Api, rule: &str) -> Vec<i64> {
 
 #[test]
 fn a_rule_runs_when_its_condition_becomes_true() {
-    let (module, mut devices) = house();
+    let (module, mut devices) = start_house();
     let api = &module.api;
-    devices.levels("meter", [15]);
-    put(
+    devices.report_levels("meter", [15]);
+    create_rule(
         api,
         "high",
         &json!({ "device": "meter", "point": LEVEL, "above": 20 }),
-        &switch("lamp", true),
+        &switch_command("lamp", true),
     );
-    put(
+    create_rule(
         api,
         "low",
         &json!({ "device": "meter", "point": LEVEL, "below": 10 }),
-        &switch("lamp", false),
+        &switch_command("lamp", false),
     );
-    put(
+    create_rule(
         api,
         "exact",
         &json!({ "device": "meter", "point": LEVEL, "is": 12 }),
-        &switch("lamp", false),
+        &switch_command("lamp", false),
     );
 
     // Reports levels, and returns how often each rule has run so far.
     let mut report = |levels: &[i32]| {
-        devices.levels("meter", levels.iter().copied());
-        ["high", "low", "exact"].map(|rule| runs(api, rule).len())
+        devices.report_levels("meter", levels.iter().copied());
+        ["high", "low", "exact"].map(|rule| run_times(api, rule).len())
     };
 
     assert_eq!(
@@ -71,48 +71,48 @@ fn a_rule_runs_when_its_condition_becomes_true() {
         "the limits themselves are neither above nor below"
     );
     assert_eq!(report(&[21]), [1, 0, 0]);
-    sleep(PAUSE);
+    sleep(RULE_COOLDOWN);
     assert_eq!(report(&[21, 30]), [1, 0, 0], "the condition stayed true");
     assert_eq!(report(&[9]), [1, 1, 0]);
     assert_eq!(report(&[12]), [1, 1, 1]);
     assert_eq!(report(&[25]), [2, 1, 1]);
     assert_eq!(
-        devices.commands(4),
+        devices.await_commands(4),
         ["ON", "OFF", "OFF", "ON"].map(|state| format!("lamp/power/set {state}"))
     );
 }
 
 #[test]
 fn a_rule_runs_at_most_once_a_second() {
-    let (module, mut devices) = house();
+    let (module, mut devices) = start_house();
     let api = &module.api;
-    devices.button("bell");
-    devices.levels("meter", [0]);
-    put(
+    devices.add_button("bell");
+    devices.report_levels("meter", [0]);
+    create_rule(
         api,
         "ring",
         &json!({ "device": "bell", "point": PRESS, "is": true }),
-        &switch("lamp", true),
+        &switch_command("lamp", true),
     );
-    put(
+    create_rule(
         api,
         "flap",
         &json!({ "device": "meter", "point": LEVEL, "above": 0 }),
-        &switch("lamp", false),
+        &switch_command("lamp", false),
     );
 
     let start = api.now();
     let mut presses = 0;
-    while runs(api, "ring").len() < 2 || runs(api, "flap").len() < 2 {
+    while run_times(api, "ring").len() < 2 || run_times(api, "flap").len() < 2 {
         assert!(api.now() < start + 30_000, "the rules do not run again");
         devices.0.publish("bell/press", "single");
-        devices.levels("meter", [1, 0]);
+        devices.report_levels("meter", [1, 0]);
         presses += 1;
         sleep(Duration::from_millis(50));
     }
 
     for rule in ["ring", "flap"] {
-        let times = runs(api, rule);
+        let times = run_times(api, rule);
         // The module measures the pause on another clock than these times, and both are rounded, so allow 10 ms less.
         assert!(
             times.is_sorted_by(|later, earlier| later - earlier >= 990),
@@ -134,44 +134,44 @@ fn a_rule_runs_at_most_once_a_second() {
 
 #[test]
 fn a_replay_runs_no_rule_and_makes_no_reading() {
-    let (mut module, mut devices) = house();
-    devices.levels("meter", [0]);
-    put(
+    let (mut module, mut devices) = start_house();
+    devices.report_levels("meter", [0]);
+    create_rule(
         &module.api,
         "high",
         &json!({ "device": "meter", "point": LEVEL, "above": 5 }),
-        &switch("lamp", true),
+        &switch_command("lamp", true),
     );
 
     // A point that is described anew gets the retained level as a replay, which is not a fresh report.
     devices.0.retain("homeassistant/sensor/meter/level/config", "");
     devices.0.retain("meter/level", "9");
-    devices.meter("meter");
+    devices.add_meter("meter");
     assert_eq!(module.api.point("meter", LEVEL)["value"], 9);
 
     module.restart();
     assert_eq!(module.api.point("meter", LEVEL)["value"], 9);
     assert_eq!(module.api.history("meter", LEVEL), json!([0]));
 
-    let mut devices = Devices::connect(&module);
-    devices.levels("meter", [10]);
+    let mut devices = FakeDevices::connect(&module);
+    devices.report_levels("meter", [10]);
     assert_eq!(module.api.get("/api/commands"), json!([]));
-    devices.levels("meter", [0, 10]);
-    assert_eq!(devices.commands(1), ["lamp/power/set ON"]);
+    devices.report_levels("meter", [0, 10]);
+    assert_eq!(devices.await_commands(1), ["lamp/power/set ON"]);
 }
 
 #[test]
 fn rules_are_listed_replaced_and_deleted() {
-    let (module, mut devices) = house();
+    let (module, mut devices) = start_house();
     let api = &module.api;
-    devices.lamp("hall");
+    devices.add_lamp("hall");
     devices.0.publish("hall/power", "OFF");
 
     let when = json!({ "device": "hall", "point": POWER, "is": true });
-    put(api, "follow", &when, &switch("lamp", false));
-    put(api, "gone", &when, &switch("lamp", false));
+    create_rule(api, "follow", &when, &switch_command("lamp", false));
+    create_rule(api, "gone", &when, &switch_command("lamp", false));
 
-    let rule = json!({ "name": "follow", "when": when, "then": switch("lamp", true) });
+    let rule = json!({ "name": "follow", "when": when, "then": switch_command("lamp", true) });
     assert_eq!(
         api.expect(
             200,
@@ -185,7 +185,7 @@ fn rules_are_listed_replaced_and_deleted() {
     assert_eq!(api.get("/api/rules"), json!([rule]));
 
     devices.0.publish("hall/power", "ON");
-    assert_eq!(devices.commands(1), ["lamp/power/set ON"]);
+    assert_eq!(devices.await_commands(1), ["lamp/power/set ON"]);
     assert_fits(
         &api.get("/api/commands"),
         &json!([{ "by": "rule:follow", "device": "lamp", "value": true }]),

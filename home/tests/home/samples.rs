@@ -23,8 +23,8 @@ use tempfile::TempDir;
 
 use self::answers::RELEASE_0_1_2;
 use self::times::Shift;
-use crate::support::house::{Devices, LEVEL};
-use crate::support::http::{Api, history_path};
+use crate::support::house::{FakeDevices, LEVEL};
+use crate::support::http::{ApiClient, history_path};
 use crate::support::module::Module;
 use crate::support::process::{program, run};
 use crate::support::provider::Provider;
@@ -32,7 +32,7 @@ use crate::support::{assert_fits, column, items};
 
 /// Creates the database `file` from the SQL dump of a sample. Returns what the sample's module showed in its API. The
 /// times in both are shifted to the present.
-fn load(name: &str, file: &Path) -> Value {
+fn load_sample(name: &str, file: &Path) -> Value {
     let read = |file: &str| fs::read_to_string(format!("{}/tests/samples/{file}", env!("CARGO_MANIFEST_DIR"))).unwrap();
     let last = serde_json::from_str::<Value>(&read("version-1.json")).unwrap()["now"]
         .as_i64()
@@ -45,7 +45,7 @@ fn load(name: &str, file: &Path) -> Value {
 }
 
 /// Asserts that `api` has the readings that the sample's module showed, and that the guest's key sees only the lamp.
-fn assert_history_and_guest(api: &Api, shown: &Value) {
+fn assert_history_and_guest(api: &ApiClient, shown: &Value) {
     for series in items(&shown["history"]) {
         let readings = api.readings(series["device"].as_str().unwrap(), series["point"].as_str().unwrap());
         assert_eq!(readings, series["readings"]);
@@ -57,12 +57,12 @@ fn assert_history_and_guest(api: &Api, shown: &Value) {
 }
 
 /// Restores a sample into a new data folder. Returns the folder, and what the sample's module showed.
-fn restore(name: &str) -> (TempDir, Value) {
+fn restore_sample(name: &str) -> (TempDir, Value) {
     let backups = tempfile::tempdir().unwrap();
     let folder = tempfile::tempdir().unwrap();
     let file = backups.path().join("backup");
-    let shown = load(name, &file);
-    run(program().arg("restore").arg(&file).arg("--data").arg(folder.path())).success();
+    let shown = load_sample(name, &file);
+    run(program().arg("restore").arg(&file).arg("--data").arg(folder.path())).assert_success();
     (folder, shown)
 }
 
@@ -74,31 +74,35 @@ fn assert_whole(module: &Module, shown: &Value) {
         json!([api.key, module.mqtt_password()]),
         json!([shown["owner-key"], shown["mqtt-password"]])
     );
-    assert_fits(&api.everything(), &shown["everything"]);
+    assert_fits(&api.snapshot(), &shown["everything"]);
     assert_history_and_guest(api, shown);
 
-    let mut devices = Devices::connect(module);
-    devices.levels("meter", [-1]);
-    assert_eq!(devices.commands(1), ["lamp/power/set OFF"], "the rule runs");
+    let mut devices = FakeDevices::connect(module);
+    devices.report_levels("meter", [-1]);
+    assert_eq!(devices.await_commands(1), ["lamp/power/set OFF"], "the rule runs");
     assert_eq!(api.history("meter", LEVEL), json!([3, 2.5, -1]));
 
     let mut client = module.connect();
     client.subscribe("notes/#", QoS::AtMostOnce);
-    let retained: Vec<_> = client.drain().into_iter().map(|message| message.payload).collect();
+    let retained: Vec<_> = client
+        .flushed_messages()
+        .into_iter()
+        .map(|message| message.payload)
+        .collect();
     assert_eq!(retained, ["it's größer"]);
 }
 
 #[test]
 fn a_backup_of_each_version_restores_whole() {
     for name in ["version-1", "version-2", "version-3"] {
-        let (folder, shown) = restore(name);
+        let (folder, shown) = restore_sample(name);
         assert_whole(&Module::open(folder, &[]), &shown);
     }
 }
 
 #[test]
 fn a_backup_of_a_provider_of_version_1_restores_whole() {
-    let (folder, shown) = restore("provider-1");
+    let (folder, shown) = restore_sample("provider-1");
     let provider = Provider::open(folder);
 
     assert_fits(
@@ -121,7 +125,7 @@ fn a_suspended_home_in_an_unfinished_move_opens_whole() {
         .unwrap()
         .execute_batch(dump)
         .unwrap();
-    let provider = Provider::with(folder, &["--keep=100y"]);
+    let provider = Provider::open_with_flags(folder, &["--keep=100y"]);
 
     let home = json!({ "suspended": true, "version": "0.1.0", "moving_to": "eu", "size": { "readings": 4 } });
     assert_fits(&provider.operator.get("/api/homes"), &json!([home]));
@@ -130,8 +134,8 @@ fn a_suspended_home_in_an_unfinished_move_opens_whole() {
     run(program()
         .args(["homes", "move", "sample", "default", "--data"])
         .arg(provider.folder.path()))
-    .success();
-    let (_, export) = provider.operator.text("GET", "/api/homes/sample/export", "");
+    .assert_success();
+    let (_, export) = provider.operator.send_text("GET", "/api/homes/sample/export", "");
     assert_fits(
         &export.lines().last().unwrap().parse().unwrap(),
         &json!({ "readings": 4, "hours": 2, "commands": 1 }),
@@ -141,10 +145,10 @@ fn a_suspended_home_in_an_unfinished_move_opens_whole() {
 #[test]
 fn stored_summaries_and_properties_restore_whole() {
     let flags = ["--keep-summaries=100y"];
-    let (folder, _) = restore("version-3");
+    let (folder, _) = restore_sample("version-3");
     let module = Module::open(folder, &flags);
-    let (folder, shown) = restore("provider-summaries-1");
-    let provider = Provider::with(folder, &flags);
+    let (folder, shown) = restore_sample("provider-summaries-1");
+    let provider = Provider::open_with_flags(folder, &flags);
     assert_history_and_guest(&provider.api(&module), &shown);
 
     // The readings were 100, 102 and 101.5 in the last hour of 2024, and 104, 2 and 5 in the next.
@@ -160,7 +164,7 @@ fn stored_summaries_and_properties_restore_whole() {
         assert_eq!(column(&consumption["periods"], "amount"), json!([1.5, 7.5]));
     }
 
-    let kept = crate::mqtt5::note(&module).properties.unwrap();
+    let kept = crate::mqtt5::first_retained_note(&module).properties.unwrap();
     let texts = json!([
         kept.content_type,
         kept.response_topic,
@@ -175,7 +179,7 @@ fn stored_summaries_and_properties_restore_whole() {
 fn a_data_folder_of_version_1_opens_whole() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("home.db");
-    let shown = load("version-1", &file);
+    let shown = load_sample("version-1", &file);
     // The sample is a backup, which holds the secrets in this table. A data folder has them as files.
     Connection::open(file)
         .unwrap()
@@ -193,7 +197,7 @@ fn a_data_folder_of_version_1_opens_whole() {
 }
 
 /// Asserts that the API still gives the responses that a release gave. `stored` has them by user and path.
-fn assert_responses(api: &Api, stored: &Value) {
+fn assert_responses(api: &ApiClient, stored: &Value) {
     for (user, responses) in stored.as_object().unwrap() {
         let api = api.with_key(Some(&format!("sample-{user}-key-1")));
         for (path, stored) in responses.as_object().unwrap() {
@@ -220,7 +224,7 @@ fn the_backup_of_a4a1164_restores_whole() {
     let folder = tempfile::tempdir().unwrap();
     let file = backups.path().join("backup");
     let stored = RELEASE_0_1_2.load("home/backup.sql", &file);
-    run(program().arg("restore").arg(&file).arg("--data").arg(folder.path())).success();
+    run(program().arg("restore").arg(&file).arg("--data").arg(folder.path())).assert_success();
     let module = Module::open(folder, &[]);
     assert_eq!(module.mqtt_password(), "sample-mqtt-password-1");
     assert_responses(&module.api, &stored);

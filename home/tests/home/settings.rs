@@ -6,39 +6,40 @@ use std::{fs, mem};
 use serde_json::{Value, json};
 use test_support::until_seen;
 
-use crate::support::house::{LEVEL, switch};
-use crate::support::http::Api;
+use crate::support::house::{LEVEL, switch_command};
+use crate::support::http::ApiClient;
 use crate::support::module::Module;
 use crate::support::provider::Provider;
-use crate::support::{becomes, column};
+use crate::support::{await_match, column};
 
-const REPLACED: &str = "/api/settings/replaced";
+const REPLACED_PATH: &str = "/api/settings/replaced";
 
 /// Sets a room, a rule and a member's key. Returns the secret of that key.
-fn furnish(api: &Api) -> Option<String> {
+fn add_settings(api: &ApiClient) -> Option<String> {
     api.expect(200, "PATCH", "/api/devices/a-lamp", &json!({ "room": "Hall" }));
-    let rule = json!({ "when": { "device": "a-meter", "point": LEVEL, "above": 5 }, "then": switch("a-lamp", true) });
+    let rule =
+        json!({ "when": { "device": "a-meter", "point": LEVEL, "above": 5 }, "then": switch_command("a-lamp", true) });
     api.expect(201, "PUT", "/api/rules/full", &rule);
     api.create_key(&json!({ "name": "mia", "role": "member" })).key
 }
 
 /// Waits until the owner finds these rules and keys on both sides.
 #[track_caller]
-fn await_both(provider: &Provider, module: &Module, rules: &[&str], keys: &[&str]) {
+fn await_settings(provider: &Provider, module: &Module, rules: &[&str], keys: &[&str]) {
     for api in [&provider.api(module), &module.api] {
         until_seen(
             "the owner's key",
             || api.status("GET", "/api/session"),
             |&status| status == 200,
         );
-        becomes(&json!([rules, keys]), || {
+        await_match(&json!([rules, keys]), || {
             json!(["/api/rules", "/api/keys"].map(|path| column(&api.get(path), "name")))
         });
     }
 }
 
 /// Starts a stopped module with a new token of the home `a`, so that it takes the place of the home's former module.
-fn succeed(provider: &Provider, module: &mut Module) {
+fn start_as_successor(provider: &Provider, module: &mut Module) {
     let renewed = provider
         .operator
         .expect(201, "POST", "/api/homes/a/token", &Value::Null);
@@ -50,7 +51,7 @@ fn succeed(provider: &Provider, module: &mut Module) {
 fn a_replacement_that_has_run_alone_gets_the_settings_of_its_home() {
     let provider = Provider::start();
     let home = provider.join("a");
-    furnish(&provider.api(&home.module));
+    add_settings(&provider.api(&home.module));
 
     for is_dated in [false, true] {
         let mut module = Module::start();
@@ -64,10 +65,10 @@ fn a_replacement_that_has_run_alone_gets_the_settings_of_its_home() {
                 .unwrap();
         }
 
-        succeed(&provider, &mut module);
-        await_both(&provider, &module, &["full"], &["mia", "owner"]);
+        start_as_successor(&provider, &mut module);
+        await_settings(&provider, &module, &["full"], &["mia", "owner"]);
         assert_eq!(
-            [provider.api(&module).get(REPLACED), module.api.get(REPLACED)],
+            [provider.api(&module).get(REPLACED_PATH), module.api.get(REPLACED_PATH)],
             [json!([]), json!([])]
         );
     }
@@ -83,7 +84,7 @@ fn a_new_owner_key_reaches_the_provider_and_is_no_edit() {
         let flags = mem::take(&mut module.flags);
         module.stop();
         if !rules.is_empty() {
-            furnish(&former);
+            add_settings(&former);
         }
 
         fs::remove_file(module.file("owner-key")).unwrap();
@@ -91,7 +92,7 @@ fn a_new_owner_key_reaches_the_provider_and_is_no_edit() {
         module.flags = flags;
         module.restart();
 
-        await_both(&provider, &module, rules, keys);
+        await_settings(&provider, &module, rules, keys);
         assert_eq!(former.status("GET", "/api/session"), 401);
     }
 }
@@ -100,33 +101,33 @@ fn a_new_owner_key_reaches_the_provider_and_is_no_edit() {
 fn the_provider_logs_and_recovers_what_an_edited_replacement_displaces() {
     let mut provider = Provider::start();
     let home = provider.join("a");
-    let member = furnish(&provider.api(&home.module));
+    let member = add_settings(&provider.api(&home.module));
 
     let mut module = Module::start();
     module.api.create_key(&json!({ "name": "fitter", "role": "member" }));
     module.stop();
-    succeed(&provider, &mut module);
+    start_as_successor(&provider, &mut module);
 
-    await_both(&provider, &module, &[], &["fitter", "owner"]);
+    await_settings(&provider, &module, &[], &["fitter", "owner"]);
     provider.await_log("the home a (names and rooms: 1, rules: 1, keys: 1)");
 
     provider.restart(&[]);
     let api = provider.api(&module);
-    let lost = api.get(REPLACED)[0].clone();
-    api.expect(204, "POST", REPLACED, &lost);
-    await_both(&provider, &module, &["full"], &["fitter", "mia", "owner"]);
+    let lost = api.get(REPLACED_PATH)[0].clone();
+    api.expect(204, "POST", REPLACED_PATH, &lost);
+    await_settings(&provider, &module, &["full"], &["fitter", "mia", "owner"]);
 
     for server in [&api, &module.api] {
         assert_eq!(
-            ["GET", "POST"].map(|method| server.with_key(member.as_deref()).status(method, REPLACED)),
+            ["GET", "POST"].map(|method| server.with_key(member.as_deref()).status(method, REPLACED_PATH)),
             [403; 2]
         );
     }
 
     // A key that was revoked since must not return with the recovered settings.
     api.expect(204, "DELETE", "/api/keys/mia", &Value::Null);
-    api.expect(204, "POST", REPLACED, &lost);
-    await_both(&provider, &module, &["full"], &["fitter", "owner"]);
+    api.expect(204, "POST", REPLACED_PATH, &lost);
+    await_settings(&provider, &module, &["full"], &["fitter", "owner"]);
 
     provider.operator.expect(204, "DELETE", "/api/homes/a", &Value::Null);
     assert!(!provider.has_on_disk("a-lamp"));
@@ -141,7 +142,7 @@ fn a_module_logs_and_keeps_the_edits_that_the_provider_displaces() {
     let flags = mem::take(&mut module.flags);
 
     module.restart();
-    furnish(&module.api);
+    add_settings(&module.api);
 
     let edited = module.api.now();
     until_seen("a later time", || api.now(), |&now| now > edited + 3);
@@ -149,15 +150,15 @@ fn a_module_logs_and_keeps_the_edits_that_the_provider_displaces() {
 
     module.flags = flags;
     module.restart();
-    await_both(&provider, &module, &[], &["late", "owner"]);
+    await_settings(&provider, &module, &[], &["late", "owner"]);
     assert!(module.log().contains("settings.replaced-1"));
 
-    api.expect(204, "POST", REPLACED, &module.api.get(REPLACED)[0]);
-    await_both(&provider, &module, &["full"], &["late", "mia", "owner"]);
+    api.expect(204, "POST", REPLACED_PATH, &module.api.get(REPLACED_PATH)[0]);
+    await_settings(&provider, &module, &["full"], &["late", "mia", "owner"]);
     assert_eq!(api.get("/api/devices/a-lamp")["room"], "Hall");
 
     api.expect(204, "DELETE", "/api/rules/full", &Value::Null);
-    await_both(&provider, &module, &[], &["late", "mia", "owner"]);
+    await_settings(&provider, &module, &[], &["late", "mia", "owner"]);
     assert!(
         !module.file("settings.replaced-2").exists(),
         "an ordinary edit leaves a copy"

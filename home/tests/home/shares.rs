@@ -6,11 +6,11 @@ use test_support::until_seen;
 
 use crate::support::house::{LEVEL, switch_on};
 use crate::support::provider::Provider;
-use crate::support::{assert_fits, becomes, items};
+use crate::support::{assert_fits, await_match, items};
 
 /// Waits until the list of homes explains with `words` why the first home's readings are held back. Returns that entry.
 #[track_caller]
-fn held(provider: &Provider, words: &str) -> Value {
+fn await_held_back(provider: &Provider, words: &str) -> Value {
     until_seen(
         words,
         || provider.operator.get("/api/homes")[0].take(),
@@ -23,11 +23,11 @@ fn a_rate_slows_only_its_home() {
     let mut provider = Provider::with_flags(&["--quota-rate=1"]);
     let [mut noisy, mut quiet] = ["a", "b"].map(|name| provider.join(name));
 
-    noisy.devices.levels("a-meter", 1..=300);
-    quiet.devices.levels("b-meter", [7]);
-    becomes(&json!([7]), || provider.api(&quiet.module).history("b-meter", LEVEL));
+    noisy.devices.report_levels("a-meter", 1..=300);
+    quiet.devices.report_levels("b-meter", [7]);
+    await_match(&json!([7]), || provider.api(&quiet.module).history("b-meter", LEVEL));
 
-    let home = held(&provider, "--quota-rate");
+    let home = await_held_back(&provider, "--quota-rate");
     assert_fits(
         &home,
         &json!({ "connected": true, "suspended": false, "version": env!("CARGO_PKG_VERSION") }),
@@ -42,7 +42,7 @@ fn a_rate_slows_only_its_home() {
     assert!(noisy.module.log().contains("--quota-rate"));
 
     provider.restart(&["--quota-rate=50"]);
-    becomes(&(1..=300).collect(), || {
+    await_match(&(1..=300).collect(), || {
         provider.api(&noisy.module).history("a-meter", LEVEL)
     });
 }
@@ -51,16 +51,16 @@ fn a_rate_slows_only_its_home() {
 fn points_beyond_the_quota_wait() {
     let mut provider = Provider::with_flags(&["--quota-points=1"]);
     let mut home = provider.join("a");
-    home.devices.levels("a-meter", [1]);
-    becomes(&json!([1]), || provider.api(&home.module).history("a-meter", LEVEL));
+    home.devices.report_levels("a-meter", [1]);
+    await_match(&json!([1]), || provider.api(&home.module).history("a-meter", LEVEL));
 
-    home.devices.meter("second");
-    home.devices.levels("second", [2]);
-    held(&provider, "--quota-points");
+    home.devices.add_meter("second");
+    home.devices.report_levels("second", [2]);
+    await_held_back(&provider, "--quota-points");
     assert_eq!(provider.api(&home.module).history("second", LEVEL), json!([]));
 
     provider.restart(&["--quota-points=2"]);
-    becomes(&json!([2]), || provider.api(&home.module).history("second", LEVEL));
+    await_match(&json!([2]), || provider.api(&home.module).history("second", LEVEL));
 }
 
 #[test]
@@ -70,8 +70,8 @@ fn the_reserve_stops_readings_but_neither_commands_nor_revocations() {
     let mut home = provider.join("a");
     let api = provider.api(&home.module);
 
-    home.devices.levels("a-meter", [1, 2]);
-    held(&provider, "--disk-reserve");
+    home.devices.report_levels("a-meter", [1, 2]);
+    await_held_back(&provider, "--disk-reserve");
 
     let member = api.create_key(&json!({ "name": "m", "role": "member" }));
     switch_on(&member, "c1", "a-lamp");
@@ -88,7 +88,7 @@ fn the_reserve_stops_readings_but_neither_commands_nor_revocations() {
     );
 
     provider.restart(&[]);
-    becomes(&json!([1, 2]), || provider.api(&home.module).history("a-meter", LEVEL));
+    await_match(&json!([1, 2]), || provider.api(&home.module).history("a-meter", LEVEL));
 }
 
 #[test]
@@ -97,15 +97,15 @@ fn excess_streams_are_refused_until_one_ends() {
     let homes = ["a", "b"].map(|name| provider.join(name));
     let [first, second] = homes.each_ref().map(|home| provider.api(&home.module));
 
-    let stream = first.stream().unwrap();
+    let stream = first.open_stream().unwrap();
     assert_eq!(
-        (second.stream().err(), second.status("GET", "/health")),
+        (second.open_stream().err(), second.status("GET", "/health")),
         (Some(429), 200)
     );
     provider.await_log("--max-streams");
 
     drop(stream);
-    until_seen("room", || second.stream().err(), Option::is_none);
+    until_seen("room", || second.open_stream().err(), Option::is_none);
 }
 
 #[test]
@@ -115,17 +115,17 @@ fn a_suspension_can_be_repeated_and_undone_and_ends_with_its_home() {
     let api = provider.api(&home.module);
     // Only a provider serves the operator's page.
     assert_eq!(
-        [&api, &home.module.api].map(|server| server.text("GET", "/operator", "").0),
+        [&api, &home.module.api].map(|server| server.send_text("GET", "/operator", "").0),
         [200, 404]
     );
 
     let post_twice = |verb| [0; 2].map(|_| provider.operator.status("POST", &format!("/api/homes/smithers/{verb}")));
-    let stream = api.stream().unwrap();
+    let stream = api.open_stream().unwrap();
     assert_eq!(post_twice("suspend"), [204; 2]);
-    stream.rest();
+    stream.read_to_end();
 
-    home.devices.levels("smithers-meter", [1, 2]);
-    assert_eq!(held(&provider, "suspended")["suspended"], true);
+    home.devices.report_levels("smithers-meter", [1, 2]);
+    assert_eq!(await_held_back(&provider, "suspended")["suspended"], true);
     assert_eq!(
         [
             api.status("GET", "/api/devices"),
@@ -136,7 +136,7 @@ fn a_suspension_can_be_repeated_and_undone_and_ends_with_its_home() {
     switch_on(&home.module.api, "c1", "smithers-lamp");
 
     assert_eq!(post_twice("resume"), [204; 2]);
-    becomes(&json!([1, 2]), || api.history("smithers-meter", LEVEL));
+    await_match(&json!([1, 2]), || api.history("smithers-meter", LEVEL));
 
     post_twice("suspend");
     assert_eq!(provider.operator.status("DELETE", "/api/homes/smithers"), 204);

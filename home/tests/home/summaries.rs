@@ -14,12 +14,12 @@ use rusqlite::Connection;
 use serde_json::{Value, json};
 use test_support::until_seen;
 
-use crate::support::house::{Devices, LEVEL, POWER, house};
-use crate::support::http::{Api, history_path};
+use crate::support::house::{FakeDevices, LEVEL, POWER, start_house};
+use crate::support::http::{ApiClient, history_path};
 use crate::support::module::{Module, module_command};
 use crate::support::process::run;
 use crate::support::provider::Provider;
-use crate::support::{assert_fits, becomes, column, items};
+use crate::support::{assert_fits, await_match, column, items};
 
 const MINUTE: i64 = 60_000;
 const HOUR: i64 = 60 * MINUTE;
@@ -39,7 +39,7 @@ type Readings = Vec<(i64, f64)>;
 
 /// Returns the readings of a counter with resets, jitter, negative values, gaps and steps of the clock. The values are
 /// multiples of 1/8, so that their sums are exact in floating point.
-fn counter(seed: u64) -> Readings {
+fn random_counter(seed: u64) -> Readings {
     let mut random = Xoshiro256PlusPlus::seed_from_u64(seed);
     let mut readings = Vec::new();
     let mut used_times = BTreeSet::new();
@@ -65,7 +65,7 @@ fn counter(seed: u64) -> Readings {
 }
 
 /// Stops the module, changes its database in one transaction, and starts it again.
-fn edit(module: &mut Module, change: impl FnOnce(&Connection)) {
+fn edit_database(module: &mut Module, change: impl FnOnce(&Connection)) {
     module.stop();
     let database = Connection::open(module.file("home.db")).unwrap();
     database.execute_batch("BEGIN").unwrap();
@@ -76,8 +76,8 @@ fn edit(module: &mut Module, change: impl FnOnce(&Connection)) {
 }
 
 /// Restarts a module with further readings of a meter, which are in no summary yet.
-fn insert(module: &mut Module, meter: &str, readings: &[(i64, f64)]) {
-    edit(module, |database| {
+fn insert_readings(module: &mut Module, meter: &str, readings: &[(i64, f64)]) {
+    edit_database(module, |database| {
         // 9 is an id that no other point of these tests has.
         database
             .execute(
@@ -95,12 +95,12 @@ fn insert(module: &mut Module, meter: &str, readings: &[(i64, f64)]) {
 }
 
 /// Replaces the `--keep` and `--keep-summaries` flags for the module's next start.
-fn set_flags(module: &mut Module, flags: &[&str]) {
+fn set_keep_flags(module: &mut Module, flags: &[&str]) {
     module.flags.retain(|flag| !flag.starts_with("--keep"));
     module.flags.extend(flags.iter().map(|&flag| flag.to_owned()));
 }
 
-fn count(database: &Path, table: &str) -> i64 {
+fn count_rows(database: &Path, table: &str) -> i64 {
     Connection::open(database)
         .unwrap()
         .query_row(&format!("SELECT count(*) FROM {table}"), [], |row| row.get(0))
@@ -108,19 +108,19 @@ fn count(database: &Path, table: &str) -> i64 {
 }
 
 /// Returns the path of a meter's consumption, with further parameters such as `&by=month`.
-fn path(meter: &str, parameters: &str) -> String {
+fn consumption_path(meter: &str, parameters: &str) -> String {
     format!("/api/consumption?device={meter}&point={LEVEL}{parameters}")
 }
 
 /// Returns a meter's consumption over the default range, the last 31 days.
-fn total(api: &Api, meter: &str) -> f64 {
-    items(&api.get(&path(meter, ""))["periods"])
+fn total_consumption(api: &ApiClient, meter: &str) -> f64 {
+    items(&api.get(&consumption_path(meter, ""))["periods"])
         .iter()
         .filter_map(|period| period["amount"].as_f64())
         .sum()
 }
 
-fn buckets(api: &Api, meter: &str, (from, to, step): (i64, i64, i64)) -> Value {
+fn query_buckets(api: &ApiClient, meter: &str, (from, to, step): (i64, i64, i64)) -> Value {
     api.get(&history_path(
         meter,
         LEVEL,
@@ -174,10 +174,13 @@ fn plain_consumption(readings: &Readings, zone: &str, format: &str) -> BTreeMap<
 }
 
 /// Checks the results that summaries alone can supply, even after the readings have been deleted.
-fn assert_summaries(api: &Api, meter: &str, readings: &Readings) {
+fn assert_summaries(api: &ApiClient, meter: &str, readings: &Readings) {
     for zone in ZONES {
         for (by, format) in [("day", "%Y-%m-%d"), ("month", "%Y-%m")] {
-            let shown = api.get(&path(meter, &format!("&by={by}&zone={zone}&from={START}&to={END}")));
+            let shown = api.get(&consumption_path(
+                meter,
+                &format!("&by={by}&zone={zone}&from={START}&to={END}"),
+            ));
             let amount = |period: &Value| Some((period["date"].as_str()?.to_owned(), period["amount"].as_f64()?));
             let amounts: BTreeMap<_, _> = items(&shown["periods"]).iter().filter_map(amount).collect();
             assert_eq!(amounts, plain_consumption(readings, zone, format), "{zone}");
@@ -189,27 +192,35 @@ fn assert_summaries(api: &Api, meter: &str, readings: &Readings) {
         (START + 5 * HOUR, END - HOUR, 7 * HOUR),
         (START - 7, END + 7, 9 * DAY + 1),
     ] {
-        assert_eq!(buckets(api, meter, query), plain_buckets(readings, query), "{query:?}");
+        assert_eq!(
+            query_buckets(api, meter, query),
+            plain_buckets(readings, query),
+            "{query:?}"
+        );
     }
 
     // These buckets cut through hours, which summaries cannot split, so only their start times are compared.
     let unaligned = (START - 20 * MINUTE, END - HOUR, DAY + 1);
     assert_eq!(
-        column(&buckets(api, meter, unaligned), 0),
+        column(&query_buckets(api, meter, unaligned), 0),
         column(&plain_buckets(readings, unaligned), 0)
     );
 }
 
 /// Checks that buckets of any step and alignment from the time `from` onwards match the readings, which must still be
 /// stored.
-fn assert_buckets(api: &Api, meter: &str, readings: &Readings, from: i64) {
+fn assert_buckets(api: &ApiClient, meter: &str, readings: &Readings, from: i64) {
     for step in [10 * MINUTE, HOUR, HOUR + 1, 150 * MINUTE, DAY] {
         for query in [
             (from, END, step),
             (from + 1_234_567, END - 7_654_321, step),
             (from, from + MINUTE, step),
         ] {
-            assert_eq!(buckets(api, meter, query), plain_buckets(readings, query), "{query:?}");
+            assert_eq!(
+                query_buckets(api, meter, query),
+                plain_buckets(readings, query),
+                "{query:?}"
+            );
         }
     }
 }
@@ -217,16 +228,16 @@ fn assert_buckets(api: &Api, meter: &str, readings: &Readings, from: i64) {
 #[test]
 fn summaries_agree_with_seeded_readings_and_outlive_them() {
     for seed in 1..=2 {
-        let (mut module, _) = house();
-        let readings = counter(seed);
+        let (mut module, _) = start_house();
+        let readings = random_counter(seed);
         assert!(!readings.is_sorted_by_key(|(at, _)| at), "the clock steps back");
-        set_flags(&mut module, &KEEP_ALL);
+        set_keep_flags(&mut module, &KEEP_ALL);
         readings
             .chunks(3000)
-            .for_each(|part| insert(&mut module, "meter", part));
+            .for_each(|part| insert_readings(&mut module, "meter", part));
 
         // Each start deletes the oldest day of these readings.
-        set_flags(&mut module, &["--keep=90d", "--keep-summaries=100y"]);
+        set_keep_flags(&mut module, &["--keep=90d", "--keep-summaries=100y"]);
         while let Some(oldest) = module.api.readings("meter", LEVEL)[0][0].as_i64() {
             assert_summaries(&module.api, "meter", &readings);
             if oldest < END - 3 * HOUR {
@@ -235,7 +246,7 @@ fn summaries_agree_with_seeded_readings_and_outlive_them() {
 
             module.restart();
             let day = history_path("meter", LEVEL, &format!("&from=0&to={}", oldest + DAY));
-            becomes(&json!({ "readings": [] }), || module.api.get(&day));
+            await_match(&json!({ "readings": [] }), || module.api.get(&day));
         }
 
         assert_summaries(&module.api, "meter", &readings);
@@ -244,8 +255,8 @@ fn summaries_agree_with_seeded_readings_and_outlive_them() {
 
 #[test]
 fn a_provider_has_the_same_summaries_after_repeats_and_erases_them_with_their_home() {
-    let mut provider = Provider::with(tempfile::tempdir().unwrap(), &KEEP_ALL);
-    let readings = counter(3);
+    let mut provider = Provider::open_with_flags(tempfile::tempdir().unwrap(), &KEEP_ALL);
+    let readings = random_counter(3);
     let mut module = provider.join("a").module;
     let database = provider.folder.path().join("provider.db");
     let await_upload = |module: &Module| {
@@ -256,50 +267,54 @@ fn a_provider_has_the_same_summaries_after_repeats_and_erases_them_with_their_ho
         )
     };
 
-    set_flags(&mut module, &KEEP_ALL);
-    insert(&mut module, "a-meter", &readings);
+    set_keep_flags(&mut module, &KEEP_ALL);
+    insert_readings(&mut module, "a-meter", &readings);
     await_upload(&module);
 
     assert_summaries(&provider.api(&module), "a-meter", &readings);
     assert_buckets(&provider.api(&module), "a-meter", &readings, START);
 
     provider.restart(&KEEP_SUMMARIES);
-    until_seen("no readings", || count(&database, "home_readings"), |&count| count == 0);
+    until_seen(
+        "no readings",
+        || count_rows(&database, "home_readings"),
+        |&count| count == 0,
+    );
     assert_summaries(&provider.api(&module), "a-meter", &readings);
 
     // Without its journal, the module acts as if restored from a backup, and sends everything again. In the first round
     // the provider has deleted these readings, and in the second it has them.
     provider.restart(&KEEP_ALL);
     for _ in 0..2 {
-        edit(&mut module, |database| {
+        edit_database(&mut module, |database| {
             database.execute_batch("DELETE FROM journal").unwrap()
         });
         await_upload(&module);
-        assert_eq!(count(&database, "home_readings"), readings.len() as i64);
+        assert_eq!(count_rows(&database, "home_readings"), readings.len() as i64);
         assert_summaries(&provider.api(&module), "a-meter", &readings);
     }
 
     assert_eq!(provider.operator.status("DELETE", "/api/homes/a"), 204);
     assert_eq!(
-        ["home_summaries", "home_progress"].map(|table| count(&database, table)),
+        ["home_summaries", "home_progress"].map(|table| count_rows(&database, table)),
         [0, 0]
     );
 }
 
 #[test]
 fn many_old_readings_are_summarised_before_they_are_deleted() {
-    let (mut module, _) = house();
+    let (mut module, _) = start_house();
     let readings: Readings = (0..120_000).map(|n| (START + n * 700, n as f64)).collect();
-    set_flags(&mut module, &KEEP_SUMMARIES);
-    insert(&mut module, "meter", &readings);
+    set_keep_flags(&mut module, &KEEP_SUMMARIES);
+    insert_readings(&mut module, "meter", &readings);
 
-    let day = path("meter", &format!("&from={START}&to={}", START + 1));
+    let day = consumption_path("meter", &format!("&from={START}&to={}", START + 1));
     let query = (START, END, HOUR);
     let expected = plain_buckets(&readings, query);
     let observe = || {
-        let remaining = count(&module.file("home.db"), "readings");
+        let remaining = count_rows(&module.file("home.db"), "readings");
         assert_eq!(module.api.get(&day)["periods"][0]["amount"], 119_999.0);
-        assert_eq!(buckets(&module.api, "meter", query), expected);
+        assert_eq!(query_buckets(&module.api, "meter", query), expected);
         remaining
     };
 
@@ -308,63 +323,67 @@ fn many_old_readings_are_summarised_before_they_are_deleted() {
 
 #[test]
 fn an_explicit_keep_deletes_summaries_too() {
-    let mut provider = Provider::with(tempfile::tempdir().unwrap(), &KEEP_SUMMARIES);
+    let mut provider = Provider::open_with_flags(tempfile::tempdir().unwrap(), &KEEP_SUMMARIES);
     let mut home = provider.join("a");
     let database = provider.folder.path().join("provider.db");
 
-    home.devices.levels("a-meter", [10, 12, 3]);
+    home.devices.report_levels("a-meter", [10, 12, 3]);
     // From 10 to 12, and then 3 after a reset.
     until_seen(
         "the consumption",
-        || total(&provider.api(&home.module), "a-meter"),
+        || total_consumption(&provider.api(&home.module), "a-meter"),
         |&total| total == 5.0,
     );
 
-    set_flags(&mut home.module, &KEEP_SUMMARIES);
+    set_keep_flags(&mut home.module, &KEEP_SUMMARIES);
     home.module.restart();
     for api in [&home.module.api, &provider.api(&home.module)] {
-        becomes(&json!([]), || api.history("a-meter", LEVEL));
-        assert_eq!(total(api, "a-meter"), 5.0);
+        await_match(&json!([]), || api.history("a-meter", LEVEL));
+        assert_eq!(total_consumption(api, "a-meter"), 5.0);
     }
 
-    set_flags(&mut home.module, &["--keep=1s"]);
+    set_keep_flags(&mut home.module, &["--keep=1s"]);
     home.module.restart();
     provider.restart(&["--keep=1s"]);
-    let rows = || count(&database, "home_summaries") + count(&home.module.file("home.db"), "summaries");
+    let rows = || count_rows(&database, "home_summaries") + count_rows(&home.module.file("home.db"), "summaries");
     until_seen("no summaries", rows, |&rows| rows == 0);
     assert_eq!(
-        [&home.module.api, &provider.api(&home.module)].map(|api| total(api, "a-meter")),
+        [&home.module.api, &provider.api(&home.module)].map(|api| total_consumption(api, "a-meter")),
         [0.0; 2]
     );
 
     let folder = tempfile::tempdir().unwrap();
-    run(&mut module_command(folder.path(), &["--keep-summaries=30d".to_owned()])).failure(2, "shorter than --keep");
+    run(&mut module_command(folder.path(), &["--keep-summaries=30d".to_owned()]))
+        .assert_failure(2, "shorter than --keep");
 }
 
 #[test]
 fn with_an_explicit_keep_buckets_have_exactly_the_remaining_readings() {
-    let (mut module, _) = house();
+    let (mut module, _) = start_house();
     let now = module.api.now();
     let inserted: Readings = (0..600).map(|n| (now - 10 * HOUR + n * MINUTE, n as f64)).collect();
-    set_flags(&mut module, &["--keep=5h"]);
-    insert(&mut module, "meter", &inserted);
+    set_keep_flags(&mut module, &["--keep=5h"]);
+    insert_readings(&mut module, "meter", &inserted);
 
     let remaining: Readings = serde_json::from_value(module.api.readings("meter", LEVEL)).unwrap();
     assert!((200..=300).contains(&remaining.len()));
 
     let query = (now / HOUR * HOUR - DAY, now, HOUR);
-    assert_eq!(buckets(&module.api, "meter", query), plain_buckets(&remaining, query));
+    assert_eq!(
+        query_buckets(&module.api, "meter", query),
+        plain_buckets(&remaining, query)
+    );
 }
 
 #[test]
 fn the_kind_of_counter_decides_what_a_fall_means() {
-    let (mut module, mut devices) = house();
-    devices.levels("meter", [100, 108, 0]);
+    let (mut module, mut devices) = start_house();
+    devices.report_levels("meter", [100, 108, 0]);
     module.restart();
-    let mut devices = Devices::connect(&module);
-    devices.levels("meter", [110, 40, 45]);
+    let mut devices = FakeDevices::connect(&module);
+    devices.report_levels("meter", [110, 40, 45]);
     // 8 up to 108, 2 because the return from 0 is no reset, 40 after a reset, and 5 more.
-    assert_eq!(total(&module.api, "meter"), 55.0);
+    assert_eq!(total_consumption(&module.api, "meter"), 55.0);
 
     devices.describe(
         "meter",
@@ -373,7 +392,7 @@ fn the_kind_of_counter_decides_what_a_fall_means() {
     );
     module.api.await_point("meter", LEVEL, &json!({ "counter": "net" }));
     // A net counter has no resets, so it has gone from 100 to 45.
-    assert_eq!(total(&module.api, "meter"), -55.0);
+    assert_eq!(total_consumption(&module.api, "meter"), -55.0);
 }
 
 #[test]
@@ -384,7 +403,7 @@ fn periods_are_whole_and_bad_queries_name_their_parameter() {
     let guest = remote.create_key(&json!({ "name": "guest", "role": "guest", "devices": ["a-meter"] }));
 
     for api in [&home.module.api, &remote] {
-        let get = |parameters: &str| api.get(&path("a-meter", parameters));
+        let get = |parameters: &str| api.get(&consumption_path("a-meter", parameters));
         assert_eq!(column(&get("")["periods"], "amount"), json!(vec![Value::Null; 31]));
         assert_fits(
             &get("&by=month"),
@@ -409,30 +428,33 @@ fn periods_are_whole_and_bad_queries_name_their_parameter() {
             ("from", "&from=-1"),
             ("to", "&from=2&to=1"),
         ] {
-            api.refuses(field, "GET", &path("a-meter", parameters), &Value::Null);
+            api.assert_refuses(field, "GET", &consumption_path("a-meter", parameters), &Value::Null);
         }
 
-        api.refuses(
+        api.assert_refuses(
             "point",
             "GET",
             &format!("/api/consumption?device=a-lamp&point={POWER}"),
             &Value::Null,
         );
-        assert_eq!(api.status("GET", &path("absent", "")), 404);
+        assert_eq!(api.status("GET", &consumption_path("absent", "")), 404);
 
-        let status = || api.with_key(guest.key.as_deref()).status("GET", &path("a-meter", ""));
+        let status = || {
+            api.with_key(guest.key.as_deref())
+                .status("GET", &consumption_path("a-meter", ""))
+        };
         until_seen("a guest's refusal", status, |&status| status == 403);
     }
 }
 
 #[test]
 fn by_default_summaries_stay_for_years() {
-    let (mut module, _) = house();
+    let (mut module, _) = start_house();
     let then = module.api.now() - 3000 * DAY;
-    insert(&mut module, "meter", &[(then, 1.0), (then + 1, 3.0)]);
-    becomes(&json!([]), || module.api.history("meter", LEVEL));
+    insert_readings(&mut module, "meter", &[(then, 1.0), (then + 1, 3.0)]);
+    await_match(&json!([]), || module.api.history("meter", LEVEL));
     assert_fits(
-        &buckets(&module.api, "meter", (then, then + DAY, DAY)),
+        &query_buckets(&module.api, "meter", (then, then + DAY, DAY)),
         &json!([[then, 1, 2, 3]]),
     );
 }
@@ -456,12 +478,16 @@ fn a_retyped_meter_counts_in_the_zone_of_its_home() {
     );
     local.await_point("gas", LEVEL, &json!({ "type": "number" }));
 
-    home.devices.levels("gas", [140, 142, 1]);
+    home.devices.report_levels("gas", [140, 142, 1]);
     for api in [local, remote] {
         api.await_point("gas", LEVEL, &json!({ "value": 1 }));
         // From 140 to 142, and then 1 after a reset.
-        until_seen("the consumption", || total(api, "gas"), |&total| total == 3.0);
-        assert_eq!(api.get(&path("gas", ""))["zone"], "Asia/Kolkata");
+        until_seen(
+            "the consumption",
+            || total_consumption(api, "gas"),
+            |&total| total == 3.0,
+        );
+        assert_eq!(api.get(&consumption_path("gas", ""))["zone"], "Asia/Kolkata");
     }
 }
 
@@ -472,33 +498,33 @@ fn await_rows(module: &Module, provider: &Provider, rows: [i64; 2]) {
         (module.file("home.db"), ""),
         (provider.folder.path().join("provider.db"), "home_"),
     ] {
-        becomes(&json!(rows), || {
-            json!(["readings", "summaries"].map(|table| count(&file, &format!("{prefix}{table}"))))
+        await_match(&json!(rows), || {
+            json!(["readings", "summaries"].map(|table| count_rows(&file, &format!("{prefix}{table}"))))
         });
     }
 }
 
 /// Returns a provider and a module that both have these readings of `meter`.
-fn joined_with(readings: &[(i64, f64)]) -> (Provider, Module) {
-    let provider = Provider::with(tempfile::tempdir().unwrap(), &KEEP_ALL);
+fn start_with_readings(readings: &[(i64, f64)]) -> (Provider, Module) {
+    let provider = Provider::open_with_flags(tempfile::tempdir().unwrap(), &KEEP_ALL);
     let mut module = provider.join("a").module;
-    set_flags(&mut module, &KEEP_ALL);
-    insert(&mut module, "meter", readings);
-    becomes(&json!(readings.len()), || {
-        json!(count(&provider.folder.path().join("provider.db"), "home_readings"))
+    set_keep_flags(&mut module, &KEEP_ALL);
+    insert_readings(&mut module, "meter", readings);
+    await_match(&json!(readings.len()), || {
+        json!(count_rows(&provider.folder.path().join("provider.db"), "home_readings"))
     });
     (provider, module)
 }
 
 fn restart_both(module: &mut Module, provider: &mut Provider, flags: &[&str]) {
     provider.restart(flags);
-    set_flags(module, flags);
+    set_keep_flags(module, flags);
     module.restart();
 }
 
 #[test]
 fn history_that_is_dated_far_ahead_expires_too() {
-    let (mut provider, mut module) = joined_with(&[(START, 1.0), (4 * START, 2.0), (5 * START, 3.0)]);
+    let (mut provider, mut module) = start_with_readings(&[(START, 1.0), (4 * START, 2.0), (5 * START, 3.0)]);
     restart_both(&mut module, &mut provider, &KEEP_SUMMARIES);
     await_rows(&module, &provider, [0, 3]);
     restart_both(&mut module, &mut provider, &["--keep=1s"]);
@@ -514,23 +540,23 @@ fn damaged_summaries_are_set_aside_and_stop_no_deletion() {
         ["summaries SET hours = 'x'"; 2],
         ["progress SET json = '{'", "progress SET progress = '{'"],
     ] {
-        let (mut provider, mut module) = joined_with(&readings[..3]);
+        let (mut provider, mut module) = start_with_readings(&readings[..3]);
         await_rows(&module, &provider, [3, 1]);
 
         let database = Connection::open(provider.folder.path().join("provider.db")).unwrap();
         database.execute_batch(&format!("UPDATE home_{}", damages[1])).unwrap();
-        edit(&mut module, |database| {
+        edit_database(&mut module, |database| {
             database.execute_batch(&format!("UPDATE {}", damages[0])).unwrap()
         });
 
-        insert(&mut module, "meter", &readings[3..]);
+        insert_readings(&mut module, "meter", &readings[3..]);
         await_rows(&module, &provider, [4, 1]);
 
         restart_both(&mut module, &mut provider, &KEEP_SUMMARIES);
         await_rows(&module, &provider, [0, 1]);
 
         assert_eq!(
-            count(
+            count_rows(
                 &provider.folder.path().join("provider.db"),
                 "home_secrets WHERE name LIKE 'damaged/%'"
             ),
@@ -539,7 +565,7 @@ fn damaged_summaries_are_set_aside_and_stop_no_deletion() {
         assert!(module.file("summary.replaced-1").exists());
         for api in [&module.api, &provider.api(&module)] {
             assert_fits(
-                &buckets(api, "meter", (START, END, HOUR)),
+                &query_buckets(api, "meter", (START, END, HOUR)),
                 &plain_buckets(&readings, (START, END, HOUR)),
             );
         }

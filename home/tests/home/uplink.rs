@@ -7,11 +7,11 @@ use rumqttc::{Connect, QoS};
 use serde_json::{Value, json};
 use test_support::until_seen;
 
-use crate::support::becomes;
+use crate::support::await_match;
 use crate::support::house::LEVEL;
 use crate::support::http::history_path;
-use crate::support::module::address;
-use crate::support::mqtt::Mqtt;
+use crate::support::module::loopback_address;
+use crate::support::mqtt::MqttClient;
 use crate::support::provider::Provider;
 
 /// The number of mutated messages of each kind for one seed.
@@ -19,7 +19,7 @@ const ROUNDS: i64 = 10;
 
 /// Returns a valid live message with the sequence number `n`. It has a point, its value, a command, and settings in
 /// which `key` is the owner's key.
-fn live(key: &str, n: i64) -> Value {
+fn live_message(key: &str, n: i64) -> Value {
     let point = json!({ "device": "d", "point": "p", "name": "P", "type": "number", "writable": true, "reports": true,
         "min": 0, "max": 9, "step": 1, "unit": "W", "options": ["x"] });
     let command = json!({ "id": format!("c{n}"), "device": "d", "point": "p", "value": 1, "at": 5, "expires_at": 9,
@@ -34,7 +34,7 @@ fn live(key: &str, n: i64) -> Value {
 }
 
 /// Returns a valid batch with two readings.
-fn readings(n: i64) -> Value {
+fn readings_batch(n: i64) -> Value {
     json!({ "journal": "1", "after": 0, "last": n + 1, "readings": [["d", "p", 2 * n, 1.5], ["d", "p", 2 * n + 1, 2]] })
 }
 
@@ -78,7 +78,7 @@ fn mutate(part: &mut Value, random: &mut Random) {
 }
 
 /// Returns a message as MessagePack with one or two mutations, and sometimes a random byte.
-fn damaged(mut message: Value, random: &mut Random) -> Vec<u8> {
+fn encode_damaged(mut message: Value, random: &mut Random) -> Vec<u8> {
     (0..random.random_range(1..3)).for_each(|_| mutate(&mut message, random));
     let mut bytes = rmp_serde::to_vec(&message).unwrap();
     if random.random_range(0..4) == 0 {
@@ -89,10 +89,15 @@ fn damaged(mut message: Value, random: &mut Random) -> Vec<u8> {
 }
 
 /// Sends a message, and waits for the response. Returns whether the provider accepted the message.
-fn exchange(mqtt: &mut Mqtt, topic: &str, payload: Vec<u8>) -> bool {
+fn exchange(mqtt: &mut MqttClient, topic: &str, payload: Vec<u8>) -> bool {
     mqtt.publish_bytes(topic, payload);
     let is_response = |text: &String| ["seen", "stored", "error"].iter().any(|field| text.contains(field));
-    let next = || mqtt.take().into_iter().map(|message| message.payload).find(is_response);
+    let next = || {
+        mqtt.take_messages()
+            .into_iter()
+            .map(|message| message.payload)
+            .find(is_response)
+    };
     let response = until_seen("a response", next, Option::is_some).unwrap();
     assert!(!response.contains("not available"), "{topic}: {response}");
     !response.contains("error")
@@ -125,7 +130,7 @@ fn damaged_messages_get_a_response_and_break_no_route() {
             .expect(201, "POST", "/api/homes", &json!({ "name": name }));
         let mut connect = Connect::new(&name);
         connect.set_login(&name, created["password"].as_str().unwrap());
-        let mut mqtt = Mqtt::connect(address(provider.url("mqtt")), connect).unwrap();
+        let mut mqtt = MqttClient::connect(loopback_address(provider.url("mqtt")), connect).unwrap();
         mqtt.subscribe(&format!("hearsay/{name}/down"), QoS::AtMostOnce);
         let api = provider.operator.with_key(Some(&key));
         let topic = |kind| format!("hearsay/{name}/{kind}");
@@ -133,19 +138,23 @@ fn damaged_messages_get_a_response_and_break_no_route() {
         assert!(exchange(
             &mut mqtt,
             &topic("live"),
-            rmp_serde::to_vec(&live(&key, 0)).unwrap()
+            rmp_serde::to_vec(&live_message(&key, 0)).unwrap()
         ));
         paths.iter().for_each(|path| drop(api.get(path)));
 
         for n in 1..=ROUNDS {
-            accepted += u64::from(exchange(&mut mqtt, &topic("live"), damaged(live(&key, n), &mut random)));
+            accepted += u64::from(exchange(
+                &mut mqtt,
+                &topic("live"),
+                encode_damaged(live_message(&key, n), &mut random),
+            ));
             accepted += u64::from(exchange(
                 &mut mqtt,
                 &topic("readings"),
-                damaged(readings(n), &mut random),
+                encode_damaged(readings_batch(n), &mut random),
             ));
             for path in &paths {
-                let (status, body) = api.text("GET", path, "");
+                let (status, body) = api.send_text("GET", path, "");
                 assert!(status < 500, "seed {seed}, round {n}: {path}: {body}");
             }
             let command = json!({ "device": "d", "point": "p", "value": 2 });
@@ -164,8 +173,8 @@ fn damaged_messages_get_a_response_and_break_no_route() {
         (seeds..19 * seeds).contains(&accepted),
         "{accepted} messages were taken"
     );
-    neighbour.devices.levels("a-meter", [7]);
-    becomes(&json!([7]), || {
+    neighbour.devices.report_levels("a-meter", [7]);
+    await_match(&json!([7]), || {
         provider.api(&neighbour.module).history("a-meter", LEVEL)
     });
 }

@@ -12,35 +12,35 @@ use tempfile::TempDir;
 use tokio_rustls::rustls::ServerConnection;
 
 use crate::support::module::{Module, module_command};
-use crate::support::mqtt::Mqtt;
+use crate::support::mqtt::MqttClient;
 use crate::support::process::{Process, program, run};
 
-fn as_windows(text: &str) -> String {
+fn windows_format(text: &str) -> String {
     format!("\u{feff}{}", text.replace('\n', "\r\n"))
 }
 
 /// A self-signed certificate for 127.0.0.1, in the files `certificate.pem` and `key.pem`.
-struct Issued {
+struct IssuedCertificate {
     folder: TempDir,
     identity: Identity,
 }
 
 /// A fake TLS server that accepts one connection.
-struct Service {
+struct FakeTlsServer {
     address: String,
     /// The result of its TLS handshake.
     handshake: mpsc::Receiver<io::Result<()>>,
 }
 
-impl Issued {
+impl IssuedCertificate {
     fn new() -> Self {
         let folder = tempfile::tempdir().unwrap();
         let identity = Identity::generate(Some("127.0.0.1")).unwrap();
         let (key, certificate) = identity
             .pem
             .split_at(identity.pem.find("-----BEGIN CERTIFICATE").unwrap());
-        fs::write(folder.path().join("certificate.pem"), as_windows(certificate)).unwrap();
-        fs::write(folder.path().join("key.pem"), as_windows(key)).unwrap();
+        fs::write(folder.path().join("certificate.pem"), windows_format(certificate)).unwrap();
+        fs::write(folder.path().join("key.pem"), windows_format(key)).unwrap();
         Self { folder, identity }
     }
 
@@ -50,7 +50,7 @@ impl Issued {
 
     /// Starts a fake server that stops after its TLS handshake. `before_tls` plays the part of its protocol that comes
     /// before TLS.
-    fn serve(&self, before_tls: impl FnOnce(&mut TcpStream) -> io::Result<()> + Send + 'static) -> Service {
+    fn serve(&self, before_tls: impl FnOnce(&mut TcpStream) -> io::Result<()> + Send + 'static) -> FakeTlsServer {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap().to_string();
         let (report, handshake) = mpsc::channel();
@@ -60,11 +60,11 @@ impl Issued {
             let (mut socket, _) = listener.accept().unwrap();
             report.send(before_tls(&mut socket).and_then(|()| tls.complete_io(&mut socket).map(drop)))
         });
-        Service { address, handshake }
+        FakeTlsServer { address, handshake }
     }
 }
 
-impl Service {
+impl FakeTlsServer {
     #[track_caller]
     fn assert_trusted_by(&self, client: &Process) {
         let handshake = self.handshake.recv_timeout(Duration::from_secs(60));
@@ -74,16 +74,16 @@ impl Service {
 
 #[test]
 fn a_module_presents_such_a_certificate_and_its_client_trusts_it() {
-    let issued = Issued::new();
+    let issued = IssuedCertificate::new();
     let certificate = issued.file("certificate.pem");
-    let module = Module::with(&[
+    let module = Module::with_flags(&[
         "--certificate",
         &certificate,
         "--certificate-key",
         &issued.file("key.pem"),
     ]);
-    run(&mut module.client(&["devices"])).failure(1, "certificate");
-    run(&mut module.client(&["devices", "--trust", &certificate])).success();
+    run(&mut module.client_command(&["devices"])).assert_failure(1, "certificate");
+    run(&mut module.client_command(&["devices", "--trust", &certificate])).assert_success();
 }
 
 #[test]
@@ -92,7 +92,7 @@ fn a_module_opens_such_secrets() {
     module.stop();
 
     let certificate = fs::read(module.file("certificate.pem")).unwrap();
-    let saved_again = |name| as_windows(&fs::read_to_string(module.file(name)).unwrap());
+    let saved_again = |name| windows_format(&fs::read_to_string(module.file(name)).unwrap());
     fs::write(module.file("identity.pem"), saved_again("identity.pem")).unwrap();
     let login = module.login();
     // The password is also saved as UTF-16.
@@ -104,12 +104,12 @@ fn a_module_opens_such_secrets() {
 
     module.resume();
     assert_eq!(fs::read(module.file("certificate.pem")).unwrap(), certificate);
-    assert!(Mqtt::connect(module.address("mqtt"), login).is_ok());
+    assert!(MqttClient::connect(module.address("mqtt"), login).is_ok());
 }
 
 #[test]
 fn a_broker_is_trusted_by_such_a_certificate() {
-    let issued = Issued::new();
+    let issued = IssuedCertificate::new();
     let broker = issued.serve(|_| Ok(()));
     let flags = ["--broker".to_owned(), format!("mqtts://{}", broker.address)];
     let mut module = module_command(issued.file("data").as_ref(), &flags);
@@ -122,7 +122,7 @@ fn a_broker_is_trusted_by_such_a_certificate() {
 /// that. So those two need no fake server here.
 #[test]
 fn the_engines_of_a_provider_are_trusted_by_such_a_certificate() {
-    let issued = Issued::new();
+    let issued = IssuedCertificate::new();
     let ca = issued.file("certificate.pem");
 
     let nats = issued.serve(|socket| socket.write_all(b"INFO {\"tls_required\":true}\r\n"));

@@ -3,20 +3,20 @@
 
 use serde_json::Value as Json;
 
-use super::delivery::Point;
-use super::limits::Meter;
-use super::reading::{Extract, Message, Object, Step};
-use super::spec::Spec;
+use super::delivery::RegisteredPoint;
+use super::limits::FuelMeter;
+use super::reading::{DeviceMessage, Extractor, JsonObject, PathStep};
+use super::spec::PointSpec;
 use super::topics::Listener;
-use super::{Change, Handle};
+use super::{DeviceChange, PointHandle};
 
 /// The number of successive reports without a sensor after which it is unavailable. It is above 1 because a sensor's
 /// bus may miss a single reading.
 pub(super) const MISSED_REPORTS_MAX: u8 = 3;
 
 /// Describes which values a device's report contains for one of the points that the device has declared.
-struct Mention {
-    point: Handle,
+struct PointMention {
+    point: PointHandle,
     /// True if the report has any value of the point's sensor.
     has_sensor: bool,
     /// True if the report has the value of this very point.
@@ -25,18 +25,18 @@ struct Mention {
 
 /// Counts a missed report for each listed point that a fresh message lacks, provided that the message is a report of
 /// all sensors.
-pub(super) fn count_missing(
-    points: &mut [Option<Point>],
+pub(super) fn count_missed_reports(
+    points: &mut [Option<RegisteredPoint>],
     listeners: &[Listener],
-    message: &Message<'_>,
-    meter: &mut Meter,
-    changes: &mut Vec<Change>,
+    message: &DeviceMessage<'_>,
+    meter: &mut FuelMeter,
+    changes: &mut Vec<DeviceChange>,
 ) {
     let mut mentions = Vec::new();
     for &(handle, slot) in listeners {
         let spec = points[handle.0].as_ref().map(|point| &point.active.spec);
-        if let Some(spec) = spec.filter(|spec| spec.is_listed && slot == 0) {
-            mentions.extend(mention(handle, spec, message, meter));
+        if let Some(spec) = spec.filter(|spec| spec.is_in_periodic_report && slot == 0) {
+            mentions.extend(find_mention(handle, spec, message, meter));
         }
     }
 
@@ -46,7 +46,7 @@ pub(super) fn count_missing(
     }
 
     let report = message.json(meter).and_then(Json::as_object);
-    if !report.is_some_and(|report| is_complete(report, &mentions)) {
+    if !report.is_some_and(|report| is_full_report(report, &mentions)) {
         return;
     }
 
@@ -58,36 +58,43 @@ pub(super) fn count_missing(
 
         point.memory.missed_reports = point.memory.missed_reports.saturating_add(1);
         if was_available && !point.is_available() {
-            changes.push(Change::Available(mention.point, false));
+            changes.push(DeviceChange::Available(mention.point, false));
         }
 
         // The count does not survive a restart, but an unknown value does. Reporting it keeps rules from acting on the
         // old value.
         if point.memory.missed_reports == MISSED_REPORTS_MAX {
-            changes.push(Change::Report { point: mention.point, value: None, fresh: false });
+            changes.push(DeviceChange::Report { point: mention.point, value: None, fresh: false });
         }
     }
 }
 
 /// Looks for a point and its sensor in a message. Returns `None` if the point's first input is not a path into JSON, or
 /// the message is not JSON.
-fn mention(point: Handle, spec: &Spec, message: &Message<'_>, meter: &mut Meter) -> Option<Mention> {
+fn find_mention(
+    point: PointHandle,
+    spec: &PointSpec,
+    message: &DeviceMessage<'_>,
+    meter: &mut FuelMeter,
+) -> Option<PointMention> {
     let first_input = spec.inputs.first()?;
-    let Extract::Path(path) = &first_input.extract else {
+    let Extractor::Path(path) = &first_input.extract else {
         return None;
     };
-    let Step::Key(sensor) = path.first()? else { return None };
+    let PathStep::Key(sensor) = path.first()? else {
+        return None;
+    };
 
     let has_sensor = message.json(meter)?.get(&**sensor).is_some_and(has_measurement);
     let mut inputs = spec.inputs.iter().filter(|input| input.topic == first_input.topic);
     let has_value = inputs.any(|input| input.extract.apply(message, meter).is_ok());
-    Some(Mention { point, has_sensor, has_value })
+    Some(PointMention { point, has_sensor, has_value })
 }
 
 /// Returns whether a message is the report of all sensors. Its topic also carries other messages: a single value that a
 /// smart meter sends immediately, and messages of a Zigbee bridge or a card reader, which have no measurement at their
 /// top level.
-fn is_complete(report: &Object, mentions: &[Mention]) -> bool {
+fn is_full_report(report: &JsonObject, mentions: &[PointMention]) -> bool {
     let expected = mentions.iter().filter(|mention| mention.has_sensor).count();
     let found = mentions.iter().filter(|mention| mention.has_value).count();
     if expected > 0 {

@@ -4,12 +4,18 @@ use std::fmt;
 
 use serde_json::Value as Json;
 
-use super::reading::{number, scalar};
+use super::reading::{parse_number, scalar_text};
 
 /// The colour modes of Home Assistant in which a lamp shows a colour rather than white.
-pub(super) const MODES: [&str; 5] = ["rgb", "rgbw", "rgbww", "hs", "xy"];
-/// The colour space of each of the [`MODES`]. A lamp that supports several is commanded in the first of them.
-pub(super) const SPACES: [Space; 5] = [Space::Rgb, Space::Rgbw, Space::Rgbww, Space::Hs, Space::Xy];
+pub(super) const COLOR_MODES: [&str; 5] = ["rgb", "rgbw", "rgbww", "hs", "xy"];
+/// The colour space of each of the [`COLOR_MODES`]. A lamp that supports several is commanded in the first of them.
+pub(super) const COLOR_SPACES: [ColorSpace; 5] = [
+    ColorSpace::Rgb,
+    ColorSpace::Rgbw,
+    ColorSpace::Rgbww,
+    ColorSpace::Hs,
+    ColorSpace::Xy,
+];
 
 /// The matrices that convert between linear RGB and CIE XYZ, for the wide gamut that Philips specifies for Hue lamps.
 const TO_XYZ: [[f64; 3]; 3] = [
@@ -56,7 +62,7 @@ impl fmt::Display for Color {
 
 /// The way in which a lamp expresses a colour as numbers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Space {
+pub(super) enum ColorSpace {
     Rgb,
     Rgbw,
     /// RGB with a cold and a warm white.
@@ -69,9 +75,9 @@ pub(super) enum Space {
     Xy,
 }
 
-impl Space {
+impl ColorSpace {
     /// Returns two names for each number of this space: its key in JSON, and its variable in templates.
-    pub(super) fn names(self) -> &'static [(&'static str, &'static str)] {
+    pub(super) fn component_names(self) -> &'static [(&'static str, &'static str)] {
         match self {
             Self::Rgb => &[("r", "red"), ("g", "green"), ("b", "blue")],
             Self::Rgbw => &[("r", "red"), ("g", "green"), ("b", "blue"), ("w", "white")],
@@ -99,9 +105,9 @@ impl Space {
 
     /// Converts a colour to the numbers of this space. Returns `None` for black in the spaces that cannot express it,
     /// because black has no hue and no coordinates.
-    pub(super) fn write(self, color: Color) -> Option<Vec<f64>> {
+    pub(super) fn encode(self, color: Color) -> Option<Vec<f64>> {
         let rgb @ [red, green, blue] = color.0.map(f64::from);
-        let brightest = peak(&rgb);
+        let brightest = maximum(&rgb);
         let white = red.min(green).min(blue);
         let rounded = |numbers: [f64; 2], factor: f64| {
             numbers
@@ -111,7 +117,7 @@ impl Space {
 
         Some(match self {
             Self::Rgb => rgb.into(),
-            Self::Rgbw => stretch([red - white, green - white, blue - white, white], brightest).into(),
+            Self::Rgbw => scale_to_max([red - white, green - white, blue - white, white], brightest).into(),
             Self::Rgbww => vec![red, green, blue, 0.0, 0.0],
             _ if brightest == 0.0 => return None,
             Self::Hs | Self::Hsb => {
@@ -134,20 +140,23 @@ impl Space {
 
     /// Converts the numbers of this space to a colour, at full brightness if the space has no brightness. Returns
     /// `None` if the numbers are out of range or do not fit the space.
-    pub(super) fn read(self, numbers: &[f64]) -> Option<Color> {
+    pub(super) fn decode(self, numbers: &[f64]) -> Option<Color> {
         let all_at_most = |max: f64| numbers.iter().all(|number| (0.0..=max).contains(number));
         let channels = match (self, numbers) {
             (Self::Rgb | Self::Rgbw | Self::Rgbww, &[red, green, blue, ref whites @ ..]) if all_at_most(255.0) => {
-                stretch([red, green, blue].map(|channel| channel + peak(whites)), peak(numbers))
+                scale_to_max(
+                    [red, green, blue].map(|channel| channel + maximum(whites)),
+                    maximum(numbers),
+                )
             }
             (Self::Hs | Self::Hsb, &[hue, saturation, ..]) if all_at_most(360.0) && saturation <= 100.0 => {
                 let sixths = [5.0, 3.0, 1.0].map(|start| (start + hue / 60.0) % 6.0);
                 let percents = sixths.map(|sixth| 100.0 - saturation * sixth.min(4.0 - sixth).clamp(0.0, 1.0));
-                stretch(percents, 255.0)
+                scale_to_max(percents, 255.0)
             }
             (Self::Xy, &[x, y]) if all_at_most(1.0) => {
                 let linear = multiply(FROM_XYZ, [x, y, 1.0 - x - y]).map(|channel| channel.max(0.0));
-                stretch(linear.map(|channel| linear_to_srgb(channel / peak(&linear))), 255.0)
+                scale_to_max(linear.map(|channel| linear_to_srgb(channel / maximum(&linear))), 255.0)
             }
             _ => return None,
         };
@@ -158,9 +167,14 @@ impl Space {
     /// Parses comma-separated numbers, or `#rrggbb`. Returns `None` for an invalid text, and `Some(None)` if the lamp
     /// shows no colour at present.
     pub(super) fn parse(self, text: &str) -> Option<Option<Color>> {
-        match text.splitn(5, ',').map(number).collect::<Option<Vec<_>>>().as_deref() {
+        match text
+            .splitn(5, ',')
+            .map(parse_number)
+            .collect::<Option<Vec<_>>>()
+            .as_deref()
+        {
             Some([_, _, 0.0]) if self == Self::Hsb => Some(None),
-            Some(numbers) => self.read(numbers).map(Some),
+            Some(numbers) => self.decode(numbers).map(Some),
             None => Color::parse(text).map(Some),
         }
     }
@@ -170,25 +184,25 @@ impl Space {
 ///
 /// The result is `#rrggbb`, the text `None` while the light is white, or the raw numbers if they are out of range.
 /// Returns `None` if the state has no colour.
-pub(super) fn in_state(state: &Json) -> Option<String> {
+pub(super) fn from_light_state(state: &Json) -> Option<String> {
     let mode = state["color_mode"].as_str();
-    if mode.is_some_and(|mode| !MODES.contains(&mode)) {
+    if mode.is_some_and(|mode| !COLOR_MODES.contains(&mode)) {
         return Some("None".to_owned());
     }
 
-    MODES
+    COLOR_MODES
         .into_iter()
-        .zip(SPACES)
+        .zip(COLOR_SPACES)
         .filter(|(name, _)| mode.is_none_or(|mode| mode == *name))
         .find_map(|(_, space)| {
             let numbers = space
-                .names()
+                .component_names()
                 .iter()
-                .map(|(key, _)| number(&scalar(&state["color"][key])?));
+                .map(|(key, _)| parse_number(&scalar_text(&state["color"][key])?));
             let numbers = numbers.collect::<Option<Vec<_>>>()?;
             Some(
                 space
-                    .read(&numbers)
+                    .decode(&numbers)
                     .map_or_else(|| format!("{numbers:?}"), |color| color.to_string()),
             )
         })
@@ -212,13 +226,13 @@ fn linear_to_srgb(channel: f64) -> f64 {
     }
 }
 
-fn peak(numbers: &[f64]) -> f64 {
+fn maximum(numbers: &[f64]) -> f64 {
     numbers.iter().copied().fold(0.0, f64::max)
 }
 
 /// Scales numbers so that the largest is `top`, and rounds them to whole numbers.
-fn stretch<const N: usize>(numbers: [f64; N], top: f64) -> [f64; N] {
-    let largest = peak(&numbers);
+fn scale_to_max<const N: usize>(numbers: [f64; N], top: f64) -> [f64; N] {
+    let largest = maximum(&numbers);
     numbers.map(|number| {
         if largest > 0.0 {
             (number * top / largest).round_ties_even()

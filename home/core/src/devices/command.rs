@@ -1,32 +1,32 @@
 //! Turns a wanted value of a point (one settable value of a device) into the MQTT messages that set it. Each family of
-//! devices builds a `Command` for every writable point that it finds in a device's description.
+//! devices builds a `CommandSpec` for every writable point that it finds in a device's description.
 
 use std::sync::Arc;
 
 use minijinja::context;
 use minijinja::value::merge_maps;
 
-use super::color::{Color, Space};
-use super::decode::Scale;
-use super::limits::Meter;
+use super::color::{Color, ColorSpace};
+use super::decode::NumberScale;
+use super::limits::FuelMeter;
 use super::template::{self, Template};
-use super::{Encoded, Publish};
-use crate::model::point::{Value, whole};
+use super::{EncodedCommand, Publish};
+use crate::model::point::{Value, exact_integer};
 
 /// The conversion of a value to a payload.
 #[derive(PartialEq)]
-pub(super) enum Encode {
+pub(super) enum ValueEncoder {
     /// A table of the allowed values and their payloads.
-    Words(Vec<(Value, String)>),
+    Table(Vec<(Value, String)>),
     /// Actions that each have a topic of their own, which gets an empty payload.
     Topics(Vec<(&'static str, String)>),
-    Number(Scale),
+    Number(NumberScale),
     /// A number between a fixed prefix and suffix.
-    Between(String, Scale, &'static str),
+    WrappedNumber(String, NumberScale, &'static str),
     /// A number that the template also gets as a variable with this name.
-    Named(&'static str, Scale),
+    NamedNumber(&'static str, NumberScale),
     /// The numbers of a colour. Each number follows one of these texts, and the last text ends the payload.
-    Color(Space, Vec<String>),
+    Color(ColorSpace, Vec<String>),
     /// A text of `min` to `max` characters. If there is a `pattern`, it must match at the start of the text.
     Text {
         min: usize,
@@ -36,19 +36,19 @@ pub(super) enum Encode {
     /// A text that the template gets as the variable `effect`.
     Effect,
     /// A text as a JSON string, between a fixed prefix and suffix.
-    Quoted(String, &'static str),
+    QuotedText(String, &'static str),
 }
 
-impl Encode {
+impl ValueEncoder {
     /// Returns an encoding of a colour as comma-separated numbers between `start` and `end`.
-    pub(super) fn channels(space: Space, start: &str, end: &str) -> Self {
-        let commas = std::iter::repeat_n(",", space.names().len() - 1);
+    pub(super) fn color_channels(space: ColorSpace, start: &str, end: &str) -> Self {
+        let commas = std::iter::repeat_n(",", space.component_names().len() - 1);
         let texts = [start].into_iter().chain(commas).chain([end]);
         Self::Color(space, texts.map(str::to_owned).collect())
     }
 
     pub(super) fn on_off(on: &str, off: &str) -> Self {
-        Self::Words(vec![
+        Self::Table(vec![
             (Value::Bool(true), on.to_owned()),
             (Value::Bool(false), off.to_owned()),
         ])
@@ -57,43 +57,43 @@ impl Encode {
 
 /// The recipe for the messages that set a point.
 #[derive(PartialEq)]
-pub(super) struct Command {
+pub(super) struct CommandSpec {
     pub(super) topic: String,
-    pub(super) encode: Encode,
+    pub(super) encode: ValueEncoder,
     /// A template that gets the encoded payload as `value`, and produces the payload to send.
     pub(super) template: Option<Arc<Template>>,
     /// The template that is used instead of `template` for the value false.
     pub(super) off_template: Option<Arc<Template>>,
     /// True if the command is an RPC call to a Shelly, which answers it.
-    pub(super) is_call: bool,
+    pub(super) is_rpc_call: bool,
     /// A message to publish before the command.
     pub(super) before: Option<Publish>,
     /// A message to publish after the command.
     pub(super) after: Option<Publish>,
     /// The id of a brightness point. If it is given, this point is turned on by setting that brightness instead.
-    pub(super) on_through: Option<String>,
+    pub(super) on_via_brightness: Option<String>,
     /// The id of the lamp's point that the command also turns on.
     pub(super) turns_on: Option<String>,
 }
 
-impl Command {
-    pub(super) fn new(topic: String, encode: Encode) -> Self {
+impl CommandSpec {
+    pub(super) fn new(topic: String, encode: ValueEncoder) -> Self {
         Self {
             topic,
             encode,
             template: None,
             off_template: None,
-            is_call: false,
+            is_rpc_call: false,
             before: None,
             after: None,
-            on_through: None,
+            on_via_brightness: None,
             turns_on: None,
         }
     }
 
     /// Returns all topics on which the command may publish.
     pub(super) fn topics(&self) -> impl Iterator<Item = &str> {
-        let actions = if let Encode::Topics(topics) = &self.encode {
+        let actions = if let ValueEncoder::Topics(topics) = &self.encode {
             &topics[..]
         } else {
             &[]
@@ -106,7 +106,7 @@ impl Command {
 
     /// Returns the messages that set a value, with the report that would confirm it. The error is a sentence for the
     /// user.
-    pub(super) fn encode(&self, value: &Value, meter: &mut Meter) -> Result<Encoded, String> {
+    pub(super) fn encode(&self, value: &Value, meter: &mut FuelMeter) -> Result<EncodedCommand, String> {
         let mut topic = &self.topic;
         let mut tolerance = 0;
         let is_off = *value == Value::Bool(false);
@@ -121,58 +121,67 @@ impl Command {
         };
 
         let (payload, expected) = match (&self.encode, value) {
-            (Encode::Words(table), _) => {
-                let (_, plain) = table.iter().find(|(candidate, _)| candidate == value).ok_or(UNFIT)?;
+            (ValueEncoder::Table(table), _) => {
+                let (_, plain) = table
+                    .iter()
+                    .find(|(candidate, _)| candidate == value)
+                    .ok_or(VALUE_NOT_ACCEPTED)?;
                 (render(plain, context! { value => plain.as_str() })?, value.clone())
             }
 
-            (Encode::Topics(topics), Value::Text(action)) => {
-                topic = &topics.iter().find(|(candidate, _)| candidate == action).ok_or(UNFIT)?.1;
+            (ValueEncoder::Topics(topics), Value::Text(action)) => {
+                topic = &topics
+                    .iter()
+                    .find(|(candidate, _)| candidate == action)
+                    .ok_or(VALUE_NOT_ACCEPTED)?
+                    .1;
                 (String::new(), value.clone())
             }
 
-            (Encode::Number(scale) | Encode::Named(_, scale), Value::Number(number)) => {
-                let (raw, expected) = convert(*scale, *number)?;
-                let mut variables = vec![context! { value => template::number(raw) }];
-                if let Scale::Position { closed, open } = *scale {
-                    let percent = || template::number(number.round());
+            (ValueEncoder::Number(scale) | ValueEncoder::NamedNumber(_, scale), Value::Number(number)) => {
+                let (raw, expected) = to_device_scale(*scale, *number)?;
+                let mut variables = vec![context! { value => template::number_value(raw) }];
+                if let NumberScale::Position { closed, open } = *scale {
+                    let percent = || template::number_value(number.round());
                     variables.push(context! { position => percent(), tilt_position => percent() });
-                    variables.push(template::travel(closed, open));
+                    variables.push(template::travel_variables(closed, open));
                 }
-                if let Encode::Named(name, _) = self.encode {
-                    variables.push(template::numbers([(name, raw)]));
+                if let ValueEncoder::NamedNumber(name, _) = self.encode {
+                    variables.push(template::number_variables([(name, raw)]));
                 }
-                (render(&print(raw), merge_maps(variables))?, expected)
+                (render(&format_number(raw), merge_maps(variables))?, expected)
             }
 
-            (Encode::Between(start, scale, end), Value::Number(number)) => {
-                let (raw, expected) = convert(*scale, *number)?;
-                (format!("{start}{}{end}", print(raw)), expected)
+            (ValueEncoder::WrappedNumber(start, scale, end), Value::Number(number)) => {
+                let (raw, expected) = to_device_scale(*scale, *number)?;
+                (format!("{start}{}{end}", format_number(raw)), expected)
             }
 
-            (Encode::Color(space, texts), Value::Text(text)) => {
+            (ValueEncoder::Color(space, texts), Value::Text(text)) => {
                 let color = Color::parse(text).ok_or("A colour has the form #rrggbb, such as #ff8000.")?;
                 let numbers = space
-                    .write(color)
+                    .encode(color)
                     .ok_or("This lamp cannot show black: turn it off instead.")?;
-                let shown = space.read(&numbers).ok_or(UNFIT)?;
-                let (plain, variables) = print_color(*space, texts, &numbers, shown);
+                let shown = space.decode(&numbers).ok_or(VALUE_NOT_ACCEPTED)?;
+                let (plain, variables) = format_color(*space, texts, &numbers, shown);
                 tolerance = space.tolerance();
                 (render(&plain, variables)?, Value::Text(shown.to_string()))
             }
 
-            (Encode::Text { min, max, pattern }, Value::Text(text)) => {
+            (ValueEncoder::Text { min, max, pattern }, Value::Text(text)) => {
                 check_text(text, *min, *max, pattern.as_deref())?;
                 (render(text, context! { value => text.as_str() })?, value.clone())
             }
 
-            (Encode::Quoted(start, end), Value::Text(text)) => (
+            (ValueEncoder::QuotedText(start, end), Value::Text(text)) => (
                 format!("{start}{}{end}", serde_json::Value::from(text.as_str())),
                 value.clone(),
             ),
 
-            (Encode::Effect, Value::Text(text)) => (render(text, context! { effect => text.as_str() })?, value.clone()),
-            _ => return Err(UNFIT.to_owned()),
+            (ValueEncoder::Effect, Value::Text(text)) => {
+                (render(text, context! { effect => text.as_str() })?, value.clone())
+            }
+            _ => return Err(VALUE_NOT_ACCEPTED.to_owned()),
         };
 
         let command = Publish { topic: topic.clone(), payload };
@@ -183,28 +192,31 @@ impl Command {
             .chain([command])
             .chain(self.after.clone())
             .collect();
-        Ok(Encoded {
+        Ok(EncodedCommand {
             messages,
             expected,
             tolerance,
-            call: None,
+            call_id: None,
             turns_on: self.turns_on.clone(),
         })
     }
 
     /// Estimates the command's memory, in bytes.
-    pub(super) fn weight(&self) -> usize {
+    pub(super) fn estimated_bytes(&self) -> usize {
         let accompanying = self
             .before
             .iter()
             .chain(&self.after)
             .map(|message| message.payload.len());
         let payloads = match &self.encode {
-            Encode::Words(words) => words.iter().map(|(_, word)| 64 + 2 * word.len()).sum(),
-            Encode::Between(start, ..) | Encode::Quoted(start, _) => start.len(),
-            Encode::Color(_, texts) => texts.iter().map(|text| 24 + text.len()).sum(),
-            Encode::Text { pattern, .. } => pattern.as_ref().map_or(0, String::len),
-            Encode::Topics(_) | Encode::Number(_) | Encode::Named(..) | Encode::Effect => 0,
+            ValueEncoder::Table(words) => words.iter().map(|(_, word)| 64 + 2 * word.len()).sum(),
+            ValueEncoder::WrappedNumber(start, ..) | ValueEncoder::QuotedText(start, _) => start.len(),
+            ValueEncoder::Color(_, texts) => texts.iter().map(|text| 24 + text.len()).sum(),
+            ValueEncoder::Text { pattern, .. } => pattern.as_ref().map_or(0, String::len),
+            ValueEncoder::Topics(_)
+            | ValueEncoder::Number(_)
+            | ValueEncoder::NamedNumber(..)
+            | ValueEncoder::Effect => 0,
         };
 
         256 + payloads + self.topics().map(str::len).chain(accompanying).sum::<usize>()
@@ -226,23 +238,26 @@ fn check_text(text: &str, min: usize, max: usize, pattern: Option<&str>) -> Resu
     }
 }
 
-const UNFIT: &str = "The point does not take this value.";
+const VALUE_NOT_ACCEPTED: &str = "The point does not take this value.";
 
 /// Converts a point's number to the device's scale. Returns that number, and the value that the point will have when
 /// the device reports it.
-fn convert(scale: Scale, number: f64) -> Result<(f64, Value), &'static str> {
-    let raw = scale.write(number);
+fn to_device_scale(scale: NumberScale, number: f64) -> Result<(f64, Value), &'static str> {
+    let raw = scale.to_device_value(number);
     if !raw.is_finite() {
-        return Err(UNFIT);
+        return Err(VALUE_NOT_ACCEPTED);
     }
 
-    let expected = scale.read(raw).ok_or(UNFIT)?;
+    let expected = scale.to_point_value(raw).ok_or(VALUE_NOT_ACCEPTED)?;
     Ok((raw, Value::Number(expected)))
 }
 
 /// Returns the payload for the numbers of a colour, and the variables for a template.
-fn print_color(space: Space, texts: &[String], numbers: &[f64], shown: Color) -> (String, minijinja::Value) {
-    let printed = numbers.iter().map(|&number| print(number)).chain([String::new()]);
+fn format_color(space: ColorSpace, texts: &[String], numbers: &[f64], shown: Color) -> (String, minijinja::Value) {
+    let printed = numbers
+        .iter()
+        .map(|&number| format_number(number))
+        .chain([String::new()]);
     let plain: String = texts
         .iter()
         .zip(printed)
@@ -250,18 +265,18 @@ fn print_color(space: Space, texts: &[String], numbers: &[f64], shown: Color) ->
         .collect();
 
     // A light's template gets red, green and blue as well, even if the colour is sent in another space.
-    let rgb = Space::Rgb.write(shown).unwrap_or_default();
-    let named = Space::Rgb
-        .names()
+    let rgb = ColorSpace::Rgb.encode(shown).unwrap_or_default();
+    let named = ColorSpace::Rgb
+        .component_names()
         .iter()
         .zip(&rgb)
-        .chain(space.names().iter().zip(numbers));
-    let named = template::numbers(named.map(|(&(_, name), &number)| (name, number)));
+        .chain(space.component_names().iter().zip(numbers));
+    let named = template::number_variables(named.map(|(&(_, name), &number)| (name, number)));
     let variables = merge_maps([context! { value => plain.as_str() }, named]);
     (plain, variables)
 }
 
 /// Formats a number, as an integer if it is whole.
-fn print(number: f64) -> String {
-    whole(number).map_or_else(|| number.to_string(), |whole| whole.to_string())
+fn format_number(number: f64) -> String {
+    exact_integer(number).map_or_else(|| number.to_string(), |whole| whole.to_string())
 }

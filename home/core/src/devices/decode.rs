@@ -3,16 +3,16 @@
 
 use serde_json::Value as Json;
 
-use super::color::Space;
-use super::limits::Meter;
-use super::reading::{number, same, scalar, setting};
-use super::spec::{cut, text};
+use super::color::ColorSpace;
+use super::limits::FuelMeter;
+use super::reading::{parse_number, parse_setting, payloads_match, scalar_text};
+use super::spec::{bounded_text, truncate};
 use crate::model::point::Value;
 
 /// The relation between the numbers that a device uses and the numbers of its point.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub(super) enum Scale {
-    Same,
+pub(super) enum NumberScale {
+    Identity,
     /// The numbers are the same, but reports outside these bounds are ignored.
     Within(f64, f64),
     /// The point has whole percent from 1 to 100, and the device counts up to this maximum.
@@ -33,11 +33,11 @@ pub(super) enum Scale {
     Kelvin,
 }
 
-impl Scale {
+impl NumberScale {
     /// Converts a device's number to the point's number. Returns `None` if the report is to be ignored.
-    pub(super) fn read(self, raw: f64) -> Option<f64> {
+    pub(super) fn to_point_value(self, raw: f64) -> Option<f64> {
         let value = match self {
-            Self::Same => Some(raw),
+            Self::Identity => Some(raw),
             Self::Within(min, max) => (min..=max).contains(&raw).then_some(raw),
             // A lamp that is off may report 0. That is ignored, because the lamp returns to its former brightness.
             Self::Brightness(max) => (raw > 0.0).then(|| (raw * 100.0 / max).round().clamp(1.0, 100.0)),
@@ -56,9 +56,9 @@ impl Scale {
     }
 
     /// Converts a point's number to the device's number.
-    pub(super) fn write(self, value: f64) -> f64 {
+    pub(super) fn to_device_value(self, value: f64) -> f64 {
         match self {
-            Self::Same | Self::Within(..) => value,
+            Self::Identity | Self::Within(..) => value,
             Self::Brightness(max) => (value * max / 100.0).round_ties_even().max(1.0),
             Self::Position { closed, open } => (closed + value * (open - closed) / 100.0).round_ties_even(),
             Self::Speed { off, steps } => (off + value * steps / 100.0).ceil(),
@@ -70,36 +70,36 @@ impl Scale {
 
 /// The conversion of a reported text to a value.
 #[derive(PartialEq)]
-pub(super) enum Decode {
+pub(super) enum ValueDecoder {
     Text,
-    Number(Scale),
+    Number(NumberScale),
     /// A number that the user can set. The text is the payload that makes the value unknown.
-    Setting(Scale, String),
+    Setting(NumberScale, String),
     /// A table of payloads and their values, where `None` is unknown. Other payloads are ignored.
-    Words(Vec<(String, Option<Value>)>),
+    Table(Vec<(String, Option<Value>)>),
     /// An event, which occurs on the given payload, or on any payload if none is given.
     Trigger(Option<String>),
-    Color(Space),
+    Color(ColorSpace),
     /// A bool that is true if an update is available. The point's first input gives the installed version, and its
     /// other inputs give the latest version.
     Versions,
 }
 
-impl Decode {
+impl ValueDecoder {
     pub(super) fn on_off(on: &str, off: &str) -> Self {
-        Self::Words(vec![
+        Self::Table(vec![
             (on.to_owned(), Some(Value::Bool(true))),
             (off.to_owned(), Some(Value::Bool(false))),
         ])
     }
 
     /// Decodes a text. Returns `None` if the point stays as it is, and `Some(None)` if its value becomes unknown.
-    pub(super) fn apply(&self, part: &str, meter: &mut Meter) -> Option<Option<Value>> {
+    pub(super) fn apply(&self, part: &str, meter: &mut FuelMeter) -> Option<Option<Value>> {
         let part = part.trim();
         let unknown = || (part == "None" || part.eq_ignore_ascii_case("nan")).then_some(None);
-        let scaled = |scale: Scale, raw: f64| {
+        let scaled = |scale: NumberScale, raw: f64| {
             if raw.is_finite() {
-                scale.read(raw).map(|number| Some(Value::Number(number)))
+                scale.to_point_value(raw).map(|number| Some(Value::Number(number)))
             } else {
                 Some(None)
             }
@@ -110,41 +110,41 @@ impl Decode {
                 .parse(part)
                 .map(|color| color.map(|color| Value::Text(color.to_string())))
                 .or_else(unknown),
-            Self::Text | Self::Versions => unknown().or_else(|| Some(Some(Value::Text(text(part))))),
+            Self::Text | Self::Versions => unknown().or_else(|| Some(Some(Value::Text(bounded_text(part))))),
             Self::Setting(_, reset) if part == reset => Some(None),
-            Self::Setting(scale, _) => setting(part).map_or_else(unknown, |raw| scaled(*scale, raw)),
-            Self::Number(scale) => number(part)
-                .or_else(|| position(*scale, part))
+            Self::Setting(scale, _) => parse_setting(part).map_or_else(unknown, |raw| scaled(*scale, raw)),
+            Self::Number(scale) => parse_number(part)
+                .or_else(|| position_in_json(*scale, part))
                 .map_or_else(unknown, |raw| scaled(*scale, raw)),
-            Self::Words(table) => {
+            Self::Table(table) => {
                 meter.spend(table.len());
                 let exact = table.iter().find(|(payload, _)| payload.trim() == part);
-                let found = exact.or_else(|| table.iter().find(|(payload, _)| same(part, payload)));
+                let found = exact.or_else(|| table.iter().find(|(payload, _)| payloads_match(part, payload)));
                 found.map(|(_, value)| value.clone()).or_else(unknown)
             }
             Self::Trigger(payload) => payload
                 .as_ref()
-                .is_none_or(|payload| same(part, payload))
+                .is_none_or(|payload| payloads_match(part, payload))
                 .then_some(Some(Value::Bool(true))),
         }
     }
 
     /// Describes what was expected in place of a text that gave no value, for a message to the user. Returns `None` if
     /// it is normal to ignore that text.
-    pub(super) fn wanted(&self, part: &str) -> Option<String> {
+    pub(super) fn describe_expected(&self, part: &str) -> Option<String> {
         Some(match self {
-            Self::Number(scale) | Self::Setting(scale, _) => match (*scale, number(part)) {
+            Self::Number(scale) | Self::Setting(scale, _) => match (*scale, parse_number(part)) {
                 (_, None) => "a number such as 21.5".to_owned(),
-                (Scale::Within(min, max), _) => format!("between {min} and {max}"),
-                (Scale::Speed { off, steps }, _) => format!("between {off} and {}", off + steps),
+                (NumberScale::Within(min, max), _) => format!("between {min} and {max}"),
+                (NumberScale::Speed { off, steps }, _) => format!("between {off} and {}", off + steps),
                 _ => return None,
             },
-            Self::Words(table) => {
+            Self::Table(table) => {
                 let known = table.iter().filter(|(_, value)| value.is_some());
                 let shown: Vec<_> = known
                     .clone()
                     .take(6)
-                    .map(|(payload, _)| format!("{:?}", cut(payload, 40)))
+                    .map(|(payload, _)| format!("{:?}", truncate(payload, 40)))
                     .collect();
                 let more = if known.count() > 6 {
                     " and the other options"
@@ -160,9 +160,9 @@ impl Decode {
     }
 
     /// Estimates the heap memory, in bytes.
-    pub(super) fn weight(&self) -> usize {
+    pub(super) fn estimated_bytes(&self) -> usize {
         match self {
-            Self::Words(words) => words.iter().map(|(word, _)| 64 + 2 * word.len()).sum(),
+            Self::Table(words) => words.iter().map(|(word, _)| 64 + 2 * word.len()).sum(),
             Self::Setting(_, word) | Self::Trigger(Some(word)) => word.len(),
             Self::Text | Self::Number(_) | Self::Trigger(None) | Self::Color(_) | Self::Versions => 0,
         }
@@ -170,13 +170,13 @@ impl Decode {
 }
 
 /// Reads the position of a cover that reports it in a JSON object, together with its tilt.
-fn position(scale: Scale, part: &str) -> Option<f64> {
-    if !matches!(scale, Scale::Position { .. }) || part.len() > 256 {
+fn position_in_json(scale: NumberScale, part: &str) -> Option<f64> {
+    if !matches!(scale, NumberScale::Position { .. }) || part.len() > 256 {
         return None;
     }
     let json = serde_json::from_str::<Json>(part).ok()?;
-    let reported = scalar(json.get("position")?)?;
-    number(&reported)
+    let reported = scalar_text(json.get("position")?)?;
+    parse_number(&reported)
 }
 
 /// Returns whether `latest` is an update of `installed`. If the versions cannot be ordered, any different version

@@ -8,59 +8,59 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::absence::{self, MISSED_REPORTS_MAX};
-use super::decode::{Decode, Scale, is_newer};
-use super::limits::Meter;
-use super::reading::{Message, Miss, same};
-use super::spec::{Mode, Spec, cut};
+use super::decode::{NumberScale, ValueDecoder, is_newer};
+use super::limits::FuelMeter;
+use super::reading::{DeviceMessage, ExtractError, payloads_match};
+use super::spec::{AvailabilityMode, PointSpec, truncate};
 use super::template::Template;
 use super::topics::Listener;
-use super::{Change, Handle, Publish};
-use crate::model::point::{Kind, Value};
+use super::{DeviceChange, PointHandle, Publish};
+use crate::model::point::{PointKind, Value};
 
 /// The number of successive unreadable messages that a point tolerates once it has had a value, because different
 /// messages may share a topic.
 const FAILURES_MAX: u8 = 9;
 
 /// A point as one description defines it. Several descriptions may claim the same point.
-pub(super) struct Claim {
+pub(super) struct PointClaim {
     /// The topic of the description.
     pub(super) source: Arc<str>,
-    pub(super) spec: Spec,
+    pub(super) spec: PointSpec,
 }
 
 /// A described point, with its availability and the state that it keeps between messages.
-pub(super) struct Point {
-    pub(super) active: Claim,
+pub(super) struct RegisteredPoint {
+    pub(super) active: PointClaim,
     /// Later claims to the same point. The first of them takes over when the active one is withdrawn.
-    pub(super) waiting: Vec<Claim>,
+    pub(super) waiting: Vec<PointClaim>,
     /// One bit for each signal, which is set if the signal last said online.
-    online: u32,
+    online_signals: u32,
     /// True if the point's signals, taken together, say online.
-    available: bool,
-    contact: Contact,
+    is_online: bool,
+    liveness: Liveness,
     /// The start of the last signal's text, if it said neither online nor offline.
     unknown_signal: Option<Box<str>>,
-    pub(super) memory: Memory,
+    pub(super) memory: PointMemory,
 }
 
 /// Tracks whether a point has shown a sign of life since a reconnection. The broker may have lost the device's last
 /// will in the meantime.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Contact {
-    Heard,
+enum Liveness {
+    Alive,
     /// The point has not shown a sign of life yet, but still counts as available.
-    Doubted,
+    Suspect,
     /// The wait has ended without a sign of life, so the point is unavailable.
     Lost,
 }
 
 /// The state that a point keeps between its reports.
 #[derive(Default)]
-pub(super) struct Memory {
+pub(super) struct PointMemory {
     pub(super) last_number: Option<f64>,
     /// The number of successive reports of the device that have lacked this point.
     pub(super) missed_reports: u8,
-    ignored: Option<Ignored>,
+    ignored: Option<IgnoredReport>,
     /// The number of further unreadable messages that are tolerated before the problem is listed.
     failures_left: u8,
     /// The installed and the latest version.
@@ -68,30 +68,30 @@ pub(super) struct Memory {
 }
 
 /// The reason why a report gave no value.
-enum Ignored {
+enum IgnoredReport {
     /// The text could not be decoded. This is its start.
-    Unfit(Box<str>),
+    Undecodable(Box<str>),
     /// The text could not be extracted from the message.
-    Failed(Miss),
+    Unreadable(ExtractError),
 }
 
-impl Point {
-    pub(super) fn new(active: Claim) -> Self {
+impl RegisteredPoint {
+    pub(super) fn new(active: PointClaim) -> Self {
         let mut point = Self {
             active,
             waiting: Vec::new(),
-            online: 0,
-            available: false,
-            contact: Contact::Heard,
+            online_signals: 0,
+            is_online: false,
+            liveness: Liveness::Alive,
             unknown_signal: None,
-            memory: Memory::default(),
+            memory: PointMemory::default(),
         };
         point.reset_availability();
         point
     }
 
     pub(super) fn is_available(&self) -> bool {
-        self.available && self.contact != Contact::Lost && !self.is_missing()
+        self.is_online && self.liveness != Liveness::Lost && !self.is_missing()
     }
 
     /// Returns whether the point's sensor has vanished from its device's reports.
@@ -100,21 +100,21 @@ impl Point {
     }
 
     /// Starts waiting for a sign of life, if the point has signals that can say offline.
-    pub(super) fn doubt(&mut self) {
+    pub(super) fn start_liveness_check(&mut self) {
         let signals = &self.active.spec.availability.signals;
         let can_say_offline = signals.iter().any(|signal| signal.online != signal.offline);
-        if self.contact == Contact::Heard && can_say_offline {
-            self.contact = Contact::Doubted;
+        if self.liveness == Liveness::Alive && can_say_offline {
+            self.liveness = Liveness::Suspect;
         }
     }
 
     /// Stops waiting for a sign of life. Returns whether the point has become unavailable as a result.
-    pub(super) fn give_up(&mut self) -> bool {
-        let is_lost = self.contact == Contact::Doubted;
+    pub(super) fn end_liveness_check(&mut self) -> bool {
+        let is_lost = self.liveness == Liveness::Suspect;
         if is_lost {
-            self.contact = Contact::Lost;
+            self.liveness = Liveness::Lost;
         }
-        is_lost && self.available
+        is_lost && self.is_online
     }
 
     /// Returns the reason why the point's last report or signal was not used, if there is one.
@@ -135,7 +135,7 @@ impl Point {
             ));
         }
 
-        if let Some(payload) = self.unknown_signal.as_ref().filter(|_| !self.available) {
+        if let Some(payload) = self.unknown_signal.as_ref().filter(|_| !self.is_online) {
             return Some(format!(
                 "The availability {payload:?} was ignored: the description has other words for it."
             ));
@@ -148,10 +148,10 @@ impl Point {
         }
 
         Some(match self.memory.ignored.as_ref()? {
-            Ignored::Failed(error) => format!("The reports of {id} cannot be read: {}.", error.reason()),
-            Ignored::Unfit(text) => {
+            IgnoredReport::Unreadable(error) => format!("The reports of {id} cannot be read: {}.", error.reason()),
+            IgnoredReport::Undecodable(text) => {
                 let is_word = !text.contains(|letter: char| letter.is_ascii_digit());
-                let is_sensor = spec.decode == Decode::Number(Scale::Same) && spec.command.is_none();
+                let is_sensor = spec.decode == ValueDecoder::Number(NumberScale::Identity) && spec.command.is_none();
                 let remedy = if is_sensor && is_word {
                     " If it reports words, set its type to text."
                 } else {
@@ -159,7 +159,7 @@ impl Point {
                 };
                 format!(
                     "The last report of {id} was ignored: {text:?} is not {}.{remedy}",
-                    spec.decode.wanted(text)?
+                    spec.decode.describe_expected(text)?
                 )
             }
         })
@@ -168,55 +168,55 @@ impl Point {
     /// Forgets all signals, and returns to the availability that the point has before its first signal.
     pub(super) fn reset_availability(&mut self) {
         let availability = &self.active.spec.availability;
-        self.online = 0;
+        self.online_signals = 0;
         self.unknown_signal = None;
-        self.contact = Contact::Heard;
-        self.available = availability.presumed || availability.signals.is_empty();
+        self.liveness = Liveness::Alive;
+        self.is_online = availability.is_presumed_online || availability.signals.is_empty();
     }
 
     /// Records what the signal with this index says, and recomputes the availability.
-    fn signal(&mut self, index: usize, online: bool) {
+    fn record_signal(&mut self, index: usize, online: bool) {
         self.unknown_signal = None;
-        self.contact = Contact::Heard;
+        self.liveness = Liveness::Alive;
         if online {
-            self.online |= 1 << index;
+            self.online_signals |= 1 << index;
         } else {
-            self.online &= !(1 << index);
+            self.online_signals &= !(1 << index);
         }
 
         let availability = &self.active.spec.availability;
-        self.available = match availability.mode {
-            Mode::All => self.online.count_ones() as usize == availability.signals.len(),
-            Mode::Any => self.online != 0,
-            Mode::Latest => online,
+        self.is_online = match availability.mode {
+            AvailabilityMode::All => self.online_signals.count_ones() as usize == availability.signals.len(),
+            AvailabilityMode::Any => self.online_signals != 0,
+            AvailabilityMode::Latest => online,
         };
     }
 }
 
 /// The delivery of one message. Call `apply` for each listener, and then `finish`.
-pub(super) struct Delivery<'a, 'm> {
-    points: &'a mut [Option<Point>],
-    message: &'a Message<'m>,
+pub(super) struct MessageDelivery<'a, 'm> {
+    points: &'a mut [Option<RegisteredPoint>],
+    message: &'a DeviceMessage<'m>,
     fresh: bool,
-    changes: &'a mut Vec<Change>,
+    changes: &'a mut Vec<DeviceChange>,
     /// The requests for state to publish. They are keyed by topic, because all points of a device have the same
     /// request.
     requests: BTreeMap<String, String>,
     /// The inputs that are read in `finish`, after all signals have been applied.
-    inputs: Vec<Listener>,
+    queued_inputs: Vec<Listener>,
     /// The points for which the message says offline.
-    offline: BTreeSet<Handle>,
+    offline_points: BTreeSet<PointHandle>,
     /// The values of the points that say whether an update is available. They are reported once both versions in the
     /// message have been read.
-    updates: Vec<(Handle, Option<Value>)>,
+    updates: Vec<(PointHandle, Option<Value>)>,
 }
 
-impl<'a, 'm> Delivery<'a, 'm> {
+impl<'a, 'm> MessageDelivery<'a, 'm> {
     pub(super) fn new(
-        points: &'a mut [Option<Point>],
-        message: &'a Message<'m>,
+        points: &'a mut [Option<RegisteredPoint>],
+        message: &'a DeviceMessage<'m>,
         fresh: bool,
-        changes: &'a mut Vec<Change>,
+        changes: &'a mut Vec<DeviceChange>,
     ) -> Self {
         Self {
             points,
@@ -224,26 +224,26 @@ impl<'a, 'm> Delivery<'a, 'm> {
             fresh,
             changes,
             requests: BTreeMap::new(),
-            inputs: Vec::new(),
-            offline: BTreeSet::new(),
+            queued_inputs: Vec::new(),
+            offline_points: BTreeSet::new(),
             updates: Vec::new(),
         }
     }
 
     /// Applies the message to a listener that is a signal. An input is only queued, because its value must wait until
     /// all signals have been applied.
-    pub(super) fn apply(&mut self, (handle, slot): Listener, meter: &mut Meter) {
+    pub(super) fn apply(&mut self, (handle, slot): Listener, meter: &mut FuelMeter) {
         let Some(point) = &mut self.points[handle.0] else {
             return;
         };
         let spec = &point.active.spec;
         meter.spend(4);
-        if meter.is_spent() {
+        if meter.is_exhausted() {
             return;
         }
 
         if slot < spec.inputs.len() {
-            self.inputs.push((handle, slot));
+            self.queued_inputs.push((handle, slot));
             return;
         }
 
@@ -252,9 +252,9 @@ impl<'a, 'm> Delivery<'a, 'm> {
         let Ok(part) = signal.input.extract.apply(self.message, meter) else {
             return;
         };
-        let online = same(part.trim(), signal.online.trim());
-        if !online && !same(part.trim(), signal.offline.trim()) {
-            point.unknown_signal = (!part.is_empty()).then(|| cut(&part, 40).into());
+        let online = payloads_match(part.trim(), signal.online.trim());
+        if !online && !payloads_match(part.trim(), signal.offline.trim()) {
+            point.unknown_signal = (!part.is_empty()).then(|| truncate(&part, 40).into());
             return;
         }
 
@@ -262,83 +262,87 @@ impl<'a, 'm> Delivery<'a, 'm> {
             self.requests.insert(request.topic.clone(), request.payload.clone());
         }
         if !online {
-            self.offline.insert(handle);
+            self.offline_points.insert(handle);
         }
 
         let was_available = point.is_available();
-        point.signal(index, online);
+        point.record_signal(index, online);
         if point.is_available() != was_available {
-            self.changes.push(Change::Available(handle, !was_available));
+            self.changes.push(DeviceChange::Available(handle, !was_available));
         }
     }
 
     /// Reads the value of one input from the message, and reports it.
-    fn read(&mut self, (handle, slot): Listener, meter: &mut Meter) {
+    fn read_input(&mut self, (handle, slot): Listener, meter: &mut FuelMeter) {
         let Some(point) = &mut self.points[handle.0] else {
             return;
         };
         let spec = &point.active.spec;
         // A value in the very message that makes the point unavailable is only a placeholder.
-        let is_placeholder = !point.available && self.offline.contains(&handle);
-        if is_placeholder || meter.is_spent() || (!self.fresh && spec.description.kind == Kind::Event) {
+        let is_placeholder = !point.is_online && self.offline_points.contains(&handle);
+        if is_placeholder || meter.is_exhausted() || (!self.fresh && spec.description.kind == PointKind::Event) {
             return;
         }
 
         let extract = &spec.inputs[slot].extract;
         let memory = &mut point.memory;
-        let is_event = spec.description.kind == Kind::Event;
+        let is_event = spec.description.kind == PointKind::Event;
         let part = match extract.apply(self.message, meter) {
             Ok(part) => part,
-            Err(Miss::Absent) => return,
+            Err(ExtractError::Absent) => return,
             // An event's template picks it from messages that mostly lack it, so this is no failure.
-            Err(Miss::Undefined) if is_event => return,
+            Err(ExtractError::Undefined) if is_event => return,
             // An empty message only deletes a retained message, so it is no failure either.
             Err(_) if self.message.text(meter) == Some("") => return,
             Err(error) => {
                 match memory.failures_left.checked_sub(1) {
                     Some(left) => memory.failures_left = left,
-                    None => memory.ignored = Some(Ignored::Failed(error)),
+                    None => memory.ignored = Some(IgnoredReport::Unreadable(error)),
                 }
                 return;
             }
         };
 
-        if part.trim().is_empty() && !(spec.decode == Decode::Text && extract.finds_empty(self.message, meter)) {
+        if part.trim().is_empty() && !(spec.decode == ValueDecoder::Text && extract.finds_empty(self.message, meter)) {
             return;
         }
 
         memory.ignored = None;
         memory.failures_left = FAILURES_MAX;
         let Some(value) = spec.decode.apply(&part, meter) else {
-            meter.spend(spec.passing.len());
+            meter.spend(spec.ignored_payloads.len());
             // Triggers, and radio sensors that only report true, pick their own code from the codes of many senders.
             // Other codes are therefore no problem.
-            let picks_own_code = (is_event || spec.description.off_delay.is_some()) && spec.passing.is_empty();
+            let picks_own_code = (is_event || spec.description.off_delay.is_some()) && spec.ignored_payloads.is_empty();
             let is_already_reported =
-                matches!(self.changes.last(), Some(Change::Report { point, .. }) if *point == handle);
-            let is_expected =
-                picks_own_code || is_already_reported || spec.passing.iter().any(|word| same(word, part.trim()));
-            memory.ignored = (!is_expected).then(|| Ignored::Unfit(cut(&part, 40).into()));
+                matches!(self.changes.last(), Some(DeviceChange::Report { point, .. }) if *point == handle);
+            let is_expected = picks_own_code
+                || is_already_reported
+                || spec
+                    .ignored_payloads
+                    .iter()
+                    .any(|word| payloads_match(word, part.trim()));
+            memory.ignored = (!is_expected).then(|| IgnoredReport::Undecodable(truncate(&part, 40).into()));
             return;
         };
 
         // A JSON null is extracted as the text `None` too. It means unknown, even if the point has an option of that
         // name.
         let is_option_none =
-            matches!((&spec.decode, &value), (Decode::Words(_), Some(Value::Text(_)))) && part == "None";
+            matches!((&spec.decode, &value), (ValueDecoder::Table(_), Some(Value::Text(_)))) && part == "None";
         let value = value.filter(|_| !(is_option_none && extract.finds_null(self.message, meter)));
 
         if self.fresh {
             let was_missing = std::mem::take(&mut memory.missed_reports) >= MISSED_REPORTS_MAX;
-            let was_lost = std::mem::replace(&mut point.contact, Contact::Heard) == Contact::Lost;
+            let was_lost = std::mem::replace(&mut point.liveness, Liveness::Alive) == Liveness::Lost;
             if was_missing || was_lost {
-                self.changes.push(Change::Available(handle, point.available));
+                self.changes.push(DeviceChange::Available(handle, point.is_online));
             }
         }
 
         if let Some(Value::Number(number)) = value {
             memory.last_number = Some(number);
-        } else if matches!(spec.decode, Decode::Versions) {
+        } else if matches!(spec.decode, ValueDecoder::Versions) {
             let versions = memory.versions.get_or_insert_default();
             versions[slot.min(1)] = value;
             let has_update = match &**versions {
@@ -351,17 +355,17 @@ impl<'a, 'm> Delivery<'a, 'm> {
         }
 
         self.changes
-            .push(Change::Report { point: handle, value, fresh: self.fresh });
+            .push(DeviceChange::Report { point: handle, value, fresh: self.fresh });
     }
 
     /// Reads the queued inputs, checks for missing sensors, and emits the collected updates and requests.
-    pub(super) fn finish(mut self, meter: &mut Meter) {
-        let inputs = std::mem::take(&mut self.inputs);
+    pub(super) fn finish(mut self, meter: &mut FuelMeter) {
+        let inputs = std::mem::take(&mut self.queued_inputs);
         for &listener in &inputs {
-            self.read(listener, meter);
+            self.read_input(listener, meter);
         }
         if self.fresh {
-            absence::count_missing(self.points, &inputs, self.message, meter, self.changes);
+            absence::count_missed_reports(self.points, &inputs, self.message, meter, self.changes);
         }
 
         if self.updates.is_empty() && self.requests.is_empty() {
@@ -369,12 +373,13 @@ impl<'a, 'm> Delivery<'a, 'm> {
         }
 
         for (point, value) in self.updates {
-            self.changes.push(Change::Report { point, value, fresh: self.fresh });
+            self.changes
+                .push(DeviceChange::Report { point, value, fresh: self.fresh });
         }
         self.changes.extend(
             self.requests
                 .into_iter()
-                .map(|(topic, payload)| Change::Ask(Publish { topic, payload })),
+                .map(|(topic, payload)| DeviceChange::RequestState(Publish { topic, payload })),
         );
     }
 }

@@ -2,11 +2,11 @@
 //! value that a device reports or that can be set, such as a temperature or a relay.
 //!
 //! A device announces its points in a *description*. Each family of devices (`discovery`, `tasmota`, `shelly`) turns a
-//! description into `spec::Spec`s, which say where a point's values come from and how it is set. The `registry` holds
-//! the specs, and applies all other messages to them. A message is either *fresh* or a *replay*, such as a retained
-//! message that the broker delivers again.
+//! description into `spec::PointSpec`s, which say where a point's values come from and how it is set. The `registry`
+//! holds the specs, and applies all other messages to them. A message is either *fresh* or a *replay*, such as a
+//! retained message that the broker delivers again.
 //!
-//! The household's logic in `house` passes messages to `Devices`, and acts on the resulting `Change`s.
+//! The household's logic in `house` passes messages to `DeviceTranslator`, and acts on the resulting `DeviceChange`s.
 
 mod absence;
 mod color;
@@ -34,19 +34,20 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use jiff::tz::TimeZone;
 
 use self::color::Color;
-use self::discovery::Address;
-use self::ids::Owners;
-use self::limits::{Limit, Meter};
-use self::reading::Message;
-use self::registry::Registry;
-use self::skipped::Notice;
-use self::spec::Found;
-use self::template::Templates;
-use crate::model::point::{Description, Kind, Value};
+use self::discovery::DiscoveryTopic;
+use self::ids::IdOwners;
+use self::limits::{FuelMeter, Limit};
+use self::reading::DeviceMessage;
+use self::registry::PointRegistry;
+use self::skipped::SkipNotice;
+use self::spec::ParsedDescription;
+use self::template::TemplateCache;
+use crate::model::point::{Description, PointKind, Value};
 
-/// The handle of a described point. Handles are small, dense numbers, and are reused only after [`Change::Removed`].
+/// The handle of a described point. Handles are small, dense numbers, and are reused only after
+/// [`DeviceChange::Removed`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Handle(pub(crate) usize);
+pub struct PointHandle(pub(crate) usize);
 
 /// A message to publish, with QoS 0 and without the retain flag.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -57,7 +58,7 @@ pub struct Publish {
 
 /// The messages that set a point, and the means to recognise the device's confirmation.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Encoded {
+pub struct EncodedCommand {
     /// The messages to publish, in order: the command with any that accompany it, such as a request for the resulting
     /// state.
     pub messages: Vec<Publish>,
@@ -66,13 +67,13 @@ pub struct Encoded {
     /// The id of another point of the same device that the messages also turn on, such as the lamp of a brightness.
     /// While that point is off, no report confirms the command.
     pub(crate) turns_on: Option<String>,
-    /// The id of the call to a Shelly, by which a [`Change::Refused`] identifies the command.
-    pub(crate) call: Option<u32>,
+    /// The id of the call to a Shelly, by which a [`DeviceChange::Refused`] identifies the command.
+    pub(crate) call_id: Option<u32>,
     /// The most by which a reported colour channel may differ from the expected one, because lamps round.
     tolerance: u8,
 }
 
-impl Encoded {
+impl EncodedCommand {
     /// Returns whether a report shows the wanted value.
     pub(crate) fn is_reached_by(&self, report: &Value) -> bool {
         match (&self.expected, report) {
@@ -87,18 +88,18 @@ impl Encoded {
 
 /// An effect of a message.
 #[derive(Debug, Clone, PartialEq)]
-pub enum Change {
+pub enum DeviceChange {
     /// A point is new, or has a new description. A handle keeps its device and point ids. This change is always
     /// followed by `Available`.
-    Described(Handle, Box<Description>),
-    Removed(Handle),
+    Described(PointHandle, Box<Description>),
+    Removed(PointHandle),
     /// A point has a value of its type, or `None` for unknown. The value is not `fresh` if it comes from a replay.
     Report {
-        point: Handle,
+        point: PointHandle,
         value: Option<Value>,
         fresh: bool,
     },
-    Available(Handle, bool),
+    Available(PointHandle, bool),
     /// A device has answered a command with an error.
     Refused {
         device: String,
@@ -106,7 +107,7 @@ pub enum Change {
         reason: String,
     },
     /// A request for a device's state, which the caller must publish.
-    Ask(Publish),
+    RequestState(Publish),
     /// A message that the caller must save and replay at each start, because it describes points. An empty payload
     /// deletes the saved message.
     Save {
@@ -116,49 +117,49 @@ pub enum Change {
 }
 
 /// A description that is in use, with the points that it claims.
-struct Source {
+struct DescriptionSource {
     payload: Box<[u8]>,
-    points: Box<[Handle]>,
+    points: Box<[PointHandle]>,
     /// The reasons why parts of the description are not used.
     problems: Option<String>,
     /// The estimated memory of the description and its points, in bytes.
-    weight: usize,
+    estimated_bytes: usize,
     /// True if a limit cut the description short, so that receiving it again may yield more points.
-    partial: bool,
+    is_partial: bool,
     /// The requests for state to publish after each connection to the broker.
     requests: Vec<Publish>,
 }
 
 /// The translator between MQTT messages and points, with the state of all described devices.
 #[derive(Default)]
-pub struct Devices {
+pub struct DeviceTranslator {
     /// The descriptions in use, by topic.
-    sources: BTreeMap<Arc<str>, Source>,
+    sources: BTreeMap<Arc<str>, DescriptionSource>,
     /// The estimated memory of all `sources`, in bytes.
-    weight: usize,
+    estimated_bytes: usize,
     /// Topics whose last description was not used at all, with the reason.
     rejected: BTreeMap<String, String>,
     /// The topics of unused messages other than descriptions, with the reason.
-    notices: BTreeMap<String, Notice>,
+    notices: BTreeMap<String, SkipNotice>,
     /// Discovery prefixes besides `homeassistant`.
     prefixes: Vec<String>,
     /// The types that the owner has chosen, by device and point.
-    types: BTreeMap<(String, String), Kind>,
+    type_overrides: BTreeMap<(String, String), PointKind>,
     /// The owners of the point ids that several descriptions want.
-    owners: Owners,
+    owners: IdOwners,
     /// Counts the calls to Shelly devices, to give each call its id.
-    calls: AtomicU32,
-    registry: Registry,
-    templates: Templates,
+    call_count: AtomicU32,
+    registry: PointRegistry,
+    templates: TemplateCache,
     /// Counts exceeded limits, and the work that the current message causes.
-    meter: Meter,
+    meter: FuelMeter,
 }
 
-impl Devices {
+impl DeviceTranslator {
     /// Sets the discovery prefixes that are accepted besides `homeassistant`. They apply to later messages.
     pub(crate) fn set_prefixes(&mut self, prefixes: Vec<String>) {
         self.prefixes = prefixes;
-        self.prefixes.retain(|prefix| prefix != discovery::PREFIX);
+        self.prefixes.retain(|prefix| prefix != discovery::DEFAULT_PREFIX);
     }
 
     /// Sets the Unix time, in milliseconds, that templates see.
@@ -173,24 +174,24 @@ impl Devices {
 
     /// Overrides the types of read-only points, present or future, as numbers or texts. `types` is keyed by the ids of
     /// device and point. Points that it omits return to their own type.
-    pub(crate) fn set_types(&mut self, types: BTreeMap<(String, String), Kind>, changes: &mut Vec<Change>) {
-        let former = std::mem::replace(&mut self.types, types);
+    pub(crate) fn set_types(&mut self, types: BTreeMap<(String, String), PointKind>, changes: &mut Vec<DeviceChange>) {
+        let former = std::mem::replace(&mut self.type_overrides, types);
         let changed = former
             .keys()
-            .chain(self.types.keys())
-            .filter(|key| former.get(key) != self.types.get(key));
+            .chain(self.type_overrides.keys())
+            .filter(|key| former.get(key) != self.type_overrides.get(key));
         let topics: BTreeSet<_> = changed
             .flat_map(|(device, _)| self.registry.sources_of(device))
             .collect();
 
         for topic in topics {
             self.meter.refill();
-            self.reinterpret(&topic, changes);
+            self.reparse_description(&topic, changes);
         }
     }
 
-    /// Prepares for replaying the saved messages at a start. The caller may drop the [`Change::Save`]s that the replay
-    /// itself produces.
+    /// Prepares for replaying the saved messages at a start. The caller may drop the [`DeviceChange::Save`]s that the
+    /// replay itself produces.
     pub(crate) fn begin_restore(&mut self, saved: &[(String, impl AsRef<[u8]>)]) {
         self.owners.is_restoring = true;
         for (topic, payload) in saved {
@@ -198,9 +199,9 @@ impl Devices {
         }
     }
 
-    /// Ends the replay of the saved messages. Returns a `Change::Save` for each contested point id that got an owner
-    /// during the replay.
-    pub(crate) fn end_restore(&mut self) -> Vec<Change> {
+    /// Ends the replay of the saved messages. Returns a `DeviceChange::Save` for each contested point id that got an
+    /// owner during the replay.
+    pub(crate) fn end_restore(&mut self) -> Vec<DeviceChange> {
         let mut changes = Vec::new();
         self.owners.is_restoring = false;
         self.owners.save(&mut changes);
@@ -208,25 +209,25 @@ impl Devices {
     }
 
     /// Handles an MQTT message, and appends its effects to `changes`. A message is not `fresh` if it is a replay.
-    pub fn receive(&mut self, topic: &str, payload: &[u8], fresh: bool, changes: &mut Vec<Change>) {
-        if topic.len() > limits::TOPIC_BYTES || topic.starts_with(ids::RECORD) {
+    pub fn receive(&mut self, topic: &str, payload: &[u8], fresh: bool, changes: &mut Vec<DeviceChange>) {
+        if topic.len() > limits::TOPIC_BYTES_MAX || topic.starts_with(ids::OWNER_TOPIC_PREFIX) {
             return;
         }
 
         self.meter.refill();
-        if Address::parse(topic, &self.prefixes).is_some() {
-            self.describe(topic, payload, changes);
+        if DiscoveryTopic::parse(topic, &self.prefixes).is_some() {
+            self.on_description(topic, payload, changes);
             return;
         }
 
-        let message = Message::new(payload);
-        if let Some((mac, part)) = tasmota::address(topic) {
-            if !self.describe(topic, payload, changes) {
+        let message = DeviceMessage::new(payload);
+        if let Some((mac, part)) = tasmota::parse_topic(topic) {
+            if !self.on_description(topic, payload, changes) {
                 return;
             }
-            if part == tasmota::Part::Config {
+            if part == tasmota::DescriptionPart::Config {
                 // The sensors are described in a second message, whose points depend on the config.
-                self.reinterpret(&tasmota::sensors_topic(mac), changes);
+                self.reparse_description(&tasmota::sensors_topic(mac), changes);
             }
 
             // A Tasmota's description includes sensor values. They are as old as the description, so they are not
@@ -235,28 +236,28 @@ impl Devices {
             return;
         }
 
-        match shelly::notice(topic, &message, &mut self.meter) {
-            Some(notice) => self.follow_shelly(topic, notice, fresh, changes),
-            None => self.notice_unused(topic, &message),
+        match shelly::parse_notice(topic, &message, &mut self.meter) {
+            Some(notice) => self.on_shelly_notice(topic, notice, fresh, changes),
+            None => self.note_unused_message(topic, &message),
         }
         self.registry.deliver(topic, &message, fresh, &mut self.meter, changes);
     }
 
     /// Returns the messages that set a writable point to a value, which must fit the point's description. The error
     /// explains to the user why that is not possible.
-    pub fn encode(&self, point: Handle, value: &Value) -> Result<Encoded, String> {
+    pub fn encode(&self, point: PointHandle, value: &Value) -> Result<EncodedCommand, String> {
         let spec = self.registry.spec(point).ok_or("The point no longer exists.")?;
         let command = spec.command.as_ref().ok_or("The point is read-only.")?;
-        let meter = &mut Meter::default();
+        let meter = &mut FuelMeter::default();
         meter.clock = self.meter.clock.clone();
 
         // Some lamps are turned on by setting their brightness, for which the last reported level is used.
-        if let (Some(dimmer), Value::Bool(true)) = (&command.on_through, value)
+        if let (Some(dimmer), Value::Bool(true)) = (&command.on_via_brightness, value)
             && let Some(dimmer) = self.registry.find(&spec.description.device, dimmer)
             && let Some(command) = self.registry.spec(dimmer).and_then(|spec| spec.command.as_ref())
         {
             let level = Value::Number(self.registry.last_number(dimmer).unwrap_or(100.0));
-            return Ok(Encoded {
+            return Ok(EncodedCommand {
                 expected: value.clone(),
                 turns_on: None,
                 ..command.encode(&level, meter)?
@@ -264,15 +265,15 @@ impl Devices {
         }
 
         let mut encoded = command.encode(value, meter)?;
-        if command.is_call {
-            shelly::number_call(&mut encoded, self.calls.fetch_add(1, Ordering::Relaxed));
+        if command.is_rpc_call {
+            shelly::assign_call_id(&mut encoded, self.call_count.fetch_add(1, Ordering::Relaxed));
         }
         Ok(encoded)
     }
 
     /// Returns the messages to publish after each connection to the broker: the devices' requests for state, and an
     /// `online` status under each additional discovery prefix.
-    pub(crate) fn requests(&self) -> Vec<Publish> {
+    pub(crate) fn state_requests(&self) -> Vec<Publish> {
         let birth_message = |prefix| Publish {
             topic: format!("{prefix}/status"),
             payload: "online".to_owned(),
@@ -286,17 +287,18 @@ impl Devices {
 
     /// Notes that the broker may have lost the last wills of devices, as after a reconnection. Each point whose
     /// availability topics can say offline must now show a sign of life: an availability message or a fresh value.
-    pub(crate) fn doubt(&mut self) {
-        self.registry.doubt();
+    pub(crate) fn start_liveness_check(&mut self) {
+        self.registry.start_liveness_check();
     }
 
-    /// Marks the points that have shown no sign of life since [`Self::doubt`] as unavailable, until they show one.
-    pub(crate) fn give_up(&mut self, changes: &mut Vec<Change>) {
-        self.registry.give_up(changes);
+    /// Marks the points that have shown no sign of life since [`Self::start_liveness_check`] as unavailable, until they
+    /// show one.
+    pub(crate) fn end_liveness_check(&mut self, changes: &mut Vec<DeviceChange>) {
+        self.registry.end_liveness_check(changes);
     }
 
     /// Removes a device with its saved descriptions. Returns the topics whose retained messages would bring it back.
-    pub(crate) fn forget(&mut self, device: &str, changes: &mut Vec<Change>) -> Vec<String> {
+    pub(crate) fn forget_device(&mut self, device: &str, changes: &mut Vec<DeviceChange>) -> Vec<String> {
         self.meter.refill();
 
         let mut topics = self.registry.sources_of(device);
@@ -309,145 +311,146 @@ impl Devices {
 
         let mut retained = Vec::new();
         for topic in topics {
-            self.remove(&topic, changes);
+            self.remove_description(&topic, changes);
             retained.push(shelly::online_topic(&topic).unwrap_or_else(|| topic.to_string()));
         }
 
-        self.owners.forget(device);
+        self.owners.forget_device(device);
         self.owners.save(changes);
         retained
     }
 
     /// Returns how often each limit was exceeded, by the limit's name in the metrics.
-    pub(crate) fn exceeded(&self) -> Vec<(&'static str, u64)> {
-        self.meter.counts()
+    pub(crate) fn exceeded_limits(&self) -> Vec<(&'static str, u64)> {
+        self.meter.excess_counts()
     }
 
     /// Handles a description, or its withdrawal by an empty payload. Returns true if a new description is now in use,
     /// or an existing one was withdrawn.
-    fn describe(&mut self, topic: &str, payload: &[u8], changes: &mut Vec<Change>) -> bool {
+    fn on_description(&mut self, topic: &str, payload: &[u8], changes: &mut Vec<DeviceChange>) -> bool {
         self.rejected.remove(topic);
-        if payload.len() > limits::DESCRIPTION_BYTES {
-            self.meter.exceed(Limit::DescriptionSize);
-            self.reject(topic, "The description is larger than 256 KiB.");
+        if payload.len() > limits::DESCRIPTION_BYTES_MAX {
+            self.meter.count_excess(Limit::DescriptionSize);
+            self.reject_description(topic, "The description is larger than 256 KiB.");
             return false;
         }
 
         if payload.trim_ascii().is_empty() {
-            return self.remove(topic, changes);
+            return self.remove_description(topic, changes);
         }
 
         let known = self.sources.get(topic).filter(|source| *source.payload == *payload);
-        if known.is_some_and(|source| !source.partial) {
+        if known.is_some_and(|source| !source.is_partial) {
             return false;
         }
 
         let is_repeat = known.is_some();
         let installed = self
-            .interpret(topic, payload)
-            .and_then(|parsed| self.install(topic, payload, parsed, changes));
+            .parse_description(topic, payload)
+            .and_then(|parsed| self.install_description(topic, payload, parsed, changes));
         match installed {
             Ok(true) if !is_repeat => {
-                changes.push(Change::Save { topic: topic.to_owned(), payload: payload.to_vec() });
+                changes.push(DeviceChange::Save { topic: topic.to_owned(), payload: payload.to_vec() });
                 return true;
             }
             Ok(_) => {}
-            Err(reason) => self.reject(topic, &reason),
+            Err(reason) => self.reject_description(topic, &reason),
         }
         false
     }
 
     /// Parses a description, with the parser of the family to which its topic belongs.
-    fn interpret(&mut self, topic: &str, payload: &[u8]) -> Result<Found, String> {
-        let root = reading::object(payload)?;
-        if let Some(address) = Address::parse(topic, &self.prefixes) {
-            return discovery::describe(&address, &root, &mut self.templates, &mut self.meter);
+    fn parse_description(&mut self, topic: &str, payload: &[u8]) -> Result<ParsedDescription, String> {
+        let root = reading::parse_object(payload)?;
+        if let Some(address) = DiscoveryTopic::parse(topic, &self.prefixes) {
+            return discovery::parse_description(&address, &root, &mut self.templates, &mut self.meter);
         }
 
-        match tasmota::address(topic) {
-            Some((mac, tasmota::Part::Config)) => tasmota::describe_relays(mac, &root),
-            Some((mac, tasmota::Part::Sensors)) => {
+        match tasmota::parse_topic(topic) {
+            Some((mac, tasmota::DescriptionPart::Config)) => tasmota::parse_config(mac, &root),
+            Some((mac, tasmota::DescriptionPart::Sensors)) => {
                 let config = self.sources.get(&*tasmota::config_topic(mac));
-                let config = config.and_then(|source| reading::object(&source.payload).ok());
-                tasmota::describe_sensors(mac, config.as_ref(), &root)
+                let config = config.and_then(|source| reading::parse_object(&source.payload).ok());
+                tasmota::parse_sensors(mac, config.as_ref(), &root)
             }
-            None => shelly::describe(topic, &root),
+            None => shelly::parse_outline(topic, &root),
         }
     }
 
     /// Derives the points of a stored description again, because something that they depend on has changed.
-    fn reinterpret(&mut self, topic: &str, changes: &mut Vec<Change>) {
+    fn reparse_description(&mut self, topic: &str, changes: &mut Vec<DeviceChange>) {
         let Some(payload) = self.sources.get(topic).map(|source| source.payload.clone()) else {
             return;
         };
         let installed = self
-            .interpret(topic, &payload)
-            .and_then(|parsed| self.install(topic, &payload, parsed, changes));
+            .parse_description(topic, &payload)
+            .and_then(|parsed| self.install_description(topic, &payload, parsed, changes));
         if let Err(reason) = installed {
-            self.remove(topic, changes);
-            self.reject(topic, &reason);
+            self.remove_description(topic, changes);
+            self.reject_description(topic, &reason);
         }
     }
 
     /// Replaces the points of a topic with those of its parsed description. Returns whether the description is kept,
     /// which usually requires it to have a point.
-    fn install(
+    fn install_description(
         &mut self,
         topic: &str,
         payload: &[u8],
-        mut parsed: Found,
-        changes: &mut Vec<Change>,
+        mut parsed: ParsedDescription,
+        changes: &mut Vec<DeviceChange>,
     ) -> Result<bool, String> {
-        for loser in self.owners.settle(topic, &parsed, &self.registry) {
-            self.reinterpret(&loser, changes);
+        for loser in self.owners.settle_contests(topic, &parsed, &self.registry) {
+            self.reparse_description(&loser, changes);
         }
         self.owners.save(changes);
-        self.owners.rename(topic, &mut parsed);
+        self.owners.rename_contested(topic, &mut parsed);
 
         for spec in &mut parsed.specs {
             let key = (spec.description.device.clone(), spec.description.point.clone());
-            if let Some(&kind) = self.types.get(&key) {
-                spec.retype(kind);
+            if let Some(&kind) = self.type_overrides.get(&key) {
+                spec.override_kind(kind);
             }
         }
 
         self.clear_notices(topic);
         let former = self.sources.get(topic);
-        let (former_points, former_bytes) = former.map_or((&[][..], 0), |source| (&source.points, source.weight));
-        self.registry.admit(former_points, &mut parsed);
-        if let Some(limit) = parsed.exceeded {
-            self.meter.exceed(limit);
+        let (former_points, former_bytes) =
+            former.map_or((&[][..], 0), |source| (&source.points, source.estimated_bytes));
+        self.registry.enforce_limits(former_points, &mut parsed);
+        if let Some(limit) = parsed.exceeded_limit {
+            self.meter.count_excess(limit);
         }
         if parsed.specs.is_empty() && !parsed.keep_empty {
-            self.remove(topic, changes);
+            self.remove_description(topic, changes);
             return parsed.problems.map_or(Ok(false), Err);
         }
 
-        let estimated_bytes = limits::SOURCE_OVERHEAD + topic.len() + payload.len() + parsed.weight;
-        let total_bytes = self.weight - former_bytes + estimated_bytes;
-        if total_bytes > limits::DESCRIPTIONS_BYTES {
-            self.meter.exceed(Limit::DescriptionMemory);
+        let estimated_bytes = limits::SOURCE_OVERHEAD_BYTES + topic.len() + payload.len() + parsed.estimated_bytes;
+        let total_bytes = self.estimated_bytes - former_bytes + estimated_bytes;
+        if total_bytes > limits::ALL_DESCRIPTIONS_BYTES_MAX {
+            self.meter.count_excess(Limit::DescriptionMemory);
             return Err("All descriptions together would take more than 64 MiB.".to_owned());
         }
-        self.weight = total_bytes;
+        self.estimated_bytes = total_bytes;
 
-        let is_partial = parsed.exceeded.is_some() || self.meter.is_spent();
+        let is_partial = parsed.exceeded_limit.is_some() || self.meter.is_exhausted();
         let (topic, former) = match self.sources.remove_entry(topic) {
             Some((topic, source)) => (topic, source.points),
             None => (Arc::from(topic), Box::default()),
         };
         let points = self
             .registry
-            .replace(&topic, &former, parsed.specs, &mut self.meter, changes);
-        let Found { problems, requests, .. } = parsed;
+            .replace_claims(&topic, &former, parsed.specs, &mut self.meter, changes);
+        let ParsedDescription { problems, requests, .. } = parsed;
         self.sources.insert(
             topic,
-            Source {
+            DescriptionSource {
                 payload: payload.into(),
                 points,
                 problems,
-                weight: estimated_bytes,
-                partial: is_partial,
+                estimated_bytes,
+                is_partial,
                 requests,
             },
         );
@@ -455,71 +458,87 @@ impl Devices {
     }
 
     /// Removes the description on a topic. Returns whether there was one.
-    fn remove(&mut self, topic: &str, changes: &mut Vec<Change>) -> bool {
+    fn remove_description(&mut self, topic: &str, changes: &mut Vec<DeviceChange>) -> bool {
         self.rejected.remove(topic);
         let Some((topic, source)) = self.sources.remove_entry(topic) else {
             return false;
         };
         self.clear_notices(&topic);
-        self.weight -= source.weight;
+        self.estimated_bytes -= source.estimated_bytes;
         self.registry
-            .replace(&topic, &source.points, Vec::new(), &mut self.meter, changes);
-        changes.push(Change::Save { topic: topic.to_string(), payload: Vec::new() });
+            .replace_claims(&topic, &source.points, Vec::new(), &mut self.meter, changes);
+        changes.push(DeviceChange::Save { topic: topic.to_string(), payload: Vec::new() });
         true
     }
 
     /// Acts on a message from a Shelly that carries more than values, such as an answer or a change of its settings.
-    fn follow_shelly(&mut self, topic: &str, notice: shelly::Notice<'_>, fresh: bool, changes: &mut Vec<Change>) {
-        let shelly::Notice { prefix, device, event } = notice;
+    fn on_shelly_notice(
+        &mut self,
+        topic: &str,
+        notice: shelly::ShellyNotice<'_>,
+        fresh: bool,
+        changes: &mut Vec<DeviceChange>,
+    ) {
+        let shelly::ShellyNotice { prefix, device, event } = notice;
         let source = shelly::answer_topic(prefix);
         let known_outline = self.sources.get(&*source).map_or(&[][..], |source| &source.payload);
 
         match event {
-            shelly::News::Changed => changes.extend(shelly::requests(prefix).map(Change::Ask)),
-            shelly::News::Answer(answer) if answer.can_make_points() || !known_outline.is_empty() => {
+            shelly::ShellyEvent::Changed => {
+                changes.extend(shelly::describing_requests(prefix).map(DeviceChange::RequestState))
+            }
+            shelly::ShellyEvent::Answer(answer) if answer.can_make_points() || !known_outline.is_empty() => {
                 let outline = answer.merge(device, known_outline);
-                self.describe_shelly(&source, device, &outline, changes);
-                if let Some(offset) = answer.next_page() {
-                    changes.push(Change::Ask(shelly::page_request(prefix, offset)));
+                self.install_shelly_outline(&source, device, &outline, changes);
+                if let Some(offset) = answer.next_page_offset() {
+                    changes.push(DeviceChange::RequestState(shelly::page_request(prefix, offset)));
                 }
             }
-            shelly::News::Mentions(key) if !shelly::has_component(known_outline, key) => {
+            shelly::ShellyEvent::ComponentMentioned(key) if !shelly::has_component(known_outline, key) => {
                 let reason = format!("The component {key} reports, but the device has not listed it.");
-                if self.notice(topic, Notice::other(&reason)) {
-                    changes.push(Change::Ask(shelly::page_request(prefix, 0)));
+                if self.add_notice(topic, SkipNotice::other(&reason)) {
+                    changes.push(DeviceChange::RequestState(shelly::page_request(prefix, 0)));
                 }
             }
-            shelly::News::Error { call: Some(call), text } if fresh => {
+            shelly::ShellyEvent::Error { call: Some(call), text } if fresh => {
                 // The error is also listed as skipped, because a command for an action has already ended when the
                 // answer comes.
                 let reason = format!("The device answered its last command with an error: {text}");
-                self.notice(topic, Notice::other(&reason));
+                self.add_notice(topic, SkipNotice::other(&reason));
                 let reason = format!("the device answered with an error: {text}");
-                changes.push(Change::Refused { device: device.to_owned(), call, reason });
+                changes.push(DeviceChange::Refused { device: device.to_owned(), call, reason });
             }
-            shelly::News::Error { call: None, text } => {
-                self.reject(
+            shelly::ShellyEvent::Error { call: None, text } => {
+                self.reject_description(
                     &source,
                     &format!("The device answered the request for its status with an error: {text}"),
                 );
             }
-            shelly::News::Done => {
+            shelly::ShellyEvent::CommandDone => {
                 self.notices.remove(topic);
             }
-            shelly::News::Answer(_) | shelly::News::Mentions(_) | shelly::News::Error { .. } => {}
+            shelly::ShellyEvent::Answer(_)
+            | shelly::ShellyEvent::ComponentMentioned(_)
+            | shelly::ShellyEvent::Error { .. } => {}
         }
     }
 
     /// Installs the description of a Shelly under `current_topic`. Removes what the device described under other
     /// MQTT prefixes, because it never withdraws those descriptions itself.
-    fn describe_shelly(&mut self, current_topic: &str, device: &str, outline: &[u8], changes: &mut Vec<Change>) {
-        if !self.describe(current_topic, outline, changes) {
+    fn install_shelly_outline(
+        &mut self,
+        current_topic: &str,
+        device: &str,
+        outline: &[u8],
+        changes: &mut Vec<DeviceChange>,
+    ) {
+        if !self.on_description(current_topic, outline, changes) {
             return;
         }
 
         for topic in self.registry.sources_of(device) {
             if *topic != *current_topic && shelly::online_topic(&topic).is_some() {
-                self.remove(&topic, changes);
+                self.remove_description(&topic, changes);
             }
         }
     }

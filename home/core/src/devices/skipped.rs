@@ -4,19 +4,19 @@
 use std::collections::BTreeMap;
 
 use super::limits::{self, Limit};
-use super::reading::{self, Message};
-use super::spec::{append_reason, cut};
-use super::{Devices, discovery, shelly, tasmota};
+use super::reading::{self, DeviceMessage};
+use super::spec::{append_reason, truncate};
+use super::{DeviceTranslator, discovery, shelly, tasmota};
 
-const ZIGBEE: &str =
+const ZIGBEE_REASON: &str =
     "Reports of Tasmota's Zigbee bridge (ZbReceived) are not supported: pair these devices with Zigbee2MQTT.";
 
-const REMOTE_CODES: &str = "Codes that a Tasmota receives by radio or infrared (RfReceived, IrReceived) make no points: \
+const REMOTE_CODES_REASON: &str = "Codes that a Tasmota receives by radio or infrared (RfReceived, IrReceived) make no points: \
     describe each code as a trigger or binary sensor for Home Assistant's discovery.";
 
 /// The reason why messages other than descriptions are not used.
 #[derive(Debug)]
-pub(super) enum Notice {
+pub(super) enum SkipNotice {
     /// A Tasmota passes on the reports of Zigbee devices.
     Zigbee,
     /// A Tasmota passes on radio or infrared codes.
@@ -24,22 +24,22 @@ pub(super) enum Notice {
     Other(String),
 }
 
-impl Notice {
+impl SkipNotice {
     /// Returns a notice with a reason of its own, which is cut to the limit.
     pub(super) fn other(reason: &str) -> Self {
-        Self::Other(cut(reason, limits::REASON_BYTES).to_owned())
+        Self::Other(truncate(reason, limits::REASON_BYTES_MAX).to_owned())
     }
 
     fn reason(&self) -> &str {
         match self {
-            Self::Zigbee => ZIGBEE,
-            Self::RemoteCodes => REMOTE_CODES,
+            Self::Zigbee => ZIGBEE_REASON,
+            Self::RemoteCodes => REMOTE_CODES_REASON,
             Self::Other(reason) => reason,
         }
     }
 }
 
-impl Devices {
+impl DeviceTranslator {
     /// Returns the topics that are not used, wholly or in part, each with the reason.
     pub fn skipped(&self) -> Vec<(String, String)> {
         let rejected = self.rejected.iter().map(|(topic, reason)| (&**topic, reason.clone()));
@@ -58,7 +58,7 @@ impl Devices {
 
         let mut skipped = BTreeMap::<&str, String>::new();
         for (topic, reason) in description_problems.chain(notices) {
-            if skipped.len() < limits::SKIPPED || skipped.contains_key(topic) {
+            if skipped.len() < limits::SKIPPED_TOPICS_MAX || skipped.contains_key(topic) {
                 append_reason(skipped.entry(topic).or_default(), &reason);
             }
         }
@@ -70,19 +70,19 @@ impl Devices {
     }
 
     /// Adds a description that is not used at all to the list.
-    pub(super) fn reject(&mut self, topic: &str, reason: &str) {
-        if self.rejected.len() < limits::SKIPPED {
+    pub(super) fn reject_description(&mut self, topic: &str, reason: &str) {
+        if self.rejected.len() < limits::SKIPPED_TOPICS_MAX {
             self.rejected
-                .insert(topic.to_owned(), cut(reason, limits::REASON_BYTES).to_owned());
+                .insert(topic.to_owned(), truncate(reason, limits::REASON_BYTES_MAX).to_owned());
         } else {
-            self.meter.exceed(Limit::Skipped);
+            self.meter.count_excess(Limit::Skipped);
         }
     }
 
     /// Adds the topic of a message other than a description to the list. Returns whether the topic is new there.
-    pub(super) fn notice(&mut self, topic: &str, notice: Notice) -> bool {
-        if self.notices.len() >= limits::NOTICES && !self.notices.contains_key(topic) {
-            self.meter.exceed(Limit::Skipped);
+    pub(super) fn add_notice(&mut self, topic: &str, notice: SkipNotice) -> bool {
+        if self.notices.len() >= limits::NOTICES_MAX && !self.notices.contains_key(topic) {
+            self.meter.count_excess(Limit::Skipped);
             return false;
         }
         self.notices.insert(topic.to_owned(), notice).is_none()
@@ -90,12 +90,12 @@ impl Devices {
 
     /// Adds a message to the list if it comes from devices that would otherwise leave no trace: a description under an
     /// unknown prefix, or Zigbee, radio or infrared data that a Tasmota passes on.
-    pub(super) fn notice_unused(&mut self, topic: &str, message: &Message<'_>) {
+    pub(super) fn note_unused_message(&mut self, topic: &str, message: &DeviceMessage<'_>) {
         if let Some(prefix) = discovery::prefix_of(topic) {
             if message.json(&mut self.meter).is_some_and(discovery::is_description) {
                 let remedy = format!("start the module with --discovery-prefix {prefix}");
                 let reason = format!("This looks like a description under another prefix. To use it, {remedy}");
-                self.notice(topic, Notice::other(&reason));
+                self.add_notice(topic, SkipNotice::other(&reason));
             } else {
                 self.notices.remove(topic);
             }
@@ -104,9 +104,9 @@ impl Devices {
                 .json(&mut self.meter)
                 .is_some_and(|json| json.get("ZbReceived").is_some())
         {
-            self.notice(topic, Notice::Zigbee);
+            self.add_notice(topic, SkipNotice::Zigbee);
         } else if topic.ends_with("/RESULT") && message.json(&mut self.meter).is_some_and(has_remote_code) {
-            self.notice(topic, Notice::RemoteCodes);
+            self.add_notice(topic, SkipNotice::RemoteCodes);
         }
     }
 
@@ -116,21 +116,24 @@ impl Devices {
         if let Some(prefix) = shelly::prefix_of(source) {
             self.notices.remove(source);
             self.notices.remove(&format!("{prefix}/events/rpc"));
-        } else if matches!(tasmota::address(source), Some((_, tasmota::Part::Config))) {
-            self.notices.retain(|_, notice| matches!(notice, Notice::Other(_)));
+        } else if matches!(
+            tasmota::parse_topic(source),
+            Some((_, tasmota::DescriptionPart::Config))
+        ) {
+            self.notices.retain(|_, notice| matches!(notice, SkipNotice::Other(_)));
         }
     }
 
-    /// Returns the problems of Tasmotas: two devices with the same `Topic`, and sensors that report without being
+    /// Returns the problems of Tasmotas: two devices with the same `TopicEntry`, and sensors that report without being
     /// described.
     fn tasmota_problems(&self) -> Vec<(&str, String)> {
         let mut problems = Vec::new();
         let mut by_topic = BTreeMap::new();
         for (topic, source) in &self.sources {
-            let (Some((mac, _)), [request]) = (tasmota::address(topic), &source.requests[..]) else {
+            let (Some((mac, _)), [request]) = (tasmota::parse_topic(topic), &source.requests[..]) else {
                 continue;
             };
-            // Two devices whose requests for state go to the same topic have the same `Topic`.
+            // Two devices whose requests for state go to the same topic have the same `TopicEntry`.
             if let Some((other_topic, other_mac)) = by_topic.insert(&request.topic, (&**topic, mac)) {
                 let reason = |mac| {
                     format!(
@@ -150,16 +153,16 @@ impl Devices {
     /// the reason to list.
     fn undescribed_sensor(&self, mac: &str, config: &[u8]) -> Option<(&str, String)> {
         let (topic, sensors) = self.sources.get_key_value(&*tasmota::sensors_topic(mac))?;
-        let config = reading::object(config).ok()?;
+        let config = reading::parse_object(config).ok()?;
         let report_topic = tasmota::report_topic(mac, &config)?;
-        let report = reading::object(self.registry.last_message(&report_topic)?).ok()?;
-        let described = reading::object(&sensors.payload).ok()?;
+        let report = reading::parse_object(self.registry.last_message(&report_topic)?).ok()?;
+        let described = reading::parse_object(&sensors.payload).ok()?;
         let sample = described.get("sn")?;
 
         let (key, _) = report
             .iter()
             .find(|(key, value)| value.is_object() && sample[key].is_null() && !key.starts_with("Zb"))?;
-        let sensor = cut(key, 40);
+        let sensor = truncate(key, 40);
         let reason = format!("The sensor {sensor} reports, but is not described: send SetOption19 0 to the device.");
         Some((topic, reason))
     }

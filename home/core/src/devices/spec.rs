@@ -1,4 +1,4 @@
-//! Defines `Spec`, the common form into which all families of devices translate their descriptions.
+//! Defines `PointSpec`, the common form into which all families of devices translate their descriptions.
 //!
 //! A *description* is the MQTT message in which a device announces its *points*, the values that it reports or that can
 //! be set. A spec has a point's inputs, its availability and its command.
@@ -6,43 +6,45 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::command::Command;
-use super::decode::{Decode, Scale};
-use super::ids::Origin;
+use super::command::CommandSpec;
+use super::decode::{NumberScale, ValueDecoder};
+use super::ids::EntityOrigin;
 use super::limits::{self, Limit};
-use super::reading::{Bare, Extract};
+use super::reading::{BareText, Extractor};
 use super::{Publish, topics};
-use crate::model::point::{Category, Counter, Description, Group, Kind, TEXT_MAX, Traits};
+use crate::model::point::{
+    CounterKind, Description, DeviceGroup, PointCategory, PointKind, PointTraits, TEXT_BYTES_MAX,
+};
 
 /// A topic that carries values of a point.
 #[derive(Clone, PartialEq)]
-pub(super) struct Input {
+pub(super) struct PointInput {
     /// The MQTT topic filter, which may have wildcards.
     pub(super) topic: String,
-    pub(super) extract: Extract,
+    pub(super) extract: Extractor,
 }
 
-impl Input {
+impl PointInput {
     /// Returns an input for one field of the JSON object that this input yields.
-    pub(super) fn field(&self, key: &'static str, bare: Bare) -> Self {
+    pub(super) fn field(&self, key: &'static str, bare: BareText) -> Self {
         Self {
             topic: self.topic.clone(),
-            extract: Extract::Field { source: Box::new(self.extract.clone()), key, bare },
+            extract: Extractor::Field { source: Box::new(self.extract.clone()), key, bare },
         }
     }
 }
 
 /// A topic that says whether a point is available, with its payloads for online and offline.
 #[derive(PartialEq)]
-pub(super) struct Signal {
-    pub(super) input: Input,
+pub(super) struct AvailabilitySignal {
+    pub(super) input: PointInput,
     pub(super) online: String,
     pub(super) offline: String,
 }
 
 /// Selects which signals must say online for a point to be available.
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
-pub(super) enum Mode {
+pub(super) enum AvailabilityMode {
     All,
     Any,
     /// Only the most recent message counts, whichever signal it belongs to.
@@ -53,45 +55,45 @@ pub(super) enum Mode {
 /// The condition under which a point is available. A point without signals is always available.
 #[derive(PartialEq, Default)]
 pub(super) struct Availability {
-    pub(super) signals: Vec<Signal>,
-    pub(super) mode: Mode,
+    pub(super) signals: Vec<AvailabilitySignal>,
+    pub(super) mode: AvailabilityMode,
     /// The availability before the first signal.
-    pub(super) presumed: bool,
+    pub(super) is_presumed_online: bool,
     /// A request for state, which is published when a signal says online.
     pub(super) request: Option<Publish>,
 }
 
 /// Everything about a point that follows from its description.
 #[derive(PartialEq)]
-pub(super) struct Spec {
+pub(super) struct PointSpec {
     pub(super) description: Description,
-    pub(super) inputs: Vec<Input>,
-    pub(super) decode: Decode,
+    pub(super) inputs: Vec<PointInput>,
+    pub(super) decode: ValueDecoder,
     /// Reported texts that give no value but are expected, such as `LOCKING`. They are not listed as problems.
-    pub(super) passing: Box<[String]>,
+    pub(super) ignored_payloads: Box<[String]>,
     /// The entity of Home Assistant's discovery to which the point belongs.
-    pub(super) origin: Option<Arc<Origin>>,
+    pub(super) origin: Option<Arc<EntityOrigin>>,
     /// True if the smart home's first release did not create this point from the same description. This decides which
     /// point keeps a contested id after an upgrade.
-    pub(super) is_recent: bool,
+    pub(super) is_newly_supported: bool,
     /// True if the point's first input is a periodic report that includes the point for as long as its sensor is
     /// present.
-    pub(super) is_listed: bool,
+    pub(super) is_in_periodic_report: bool,
     pub(super) availability: Arc<Availability>,
-    pub(super) command: Option<Box<Command>>,
+    pub(super) command: Option<Box<CommandSpec>>,
 }
 
-impl Spec {
+impl PointSpec {
     /// Returns the inputs for values, followed by the inputs of the signals. An input's index in this sequence is
     /// its *slot*.
-    pub(super) fn slots(&self) -> impl Iterator<Item = &Input> {
+    pub(super) fn slots(&self) -> impl Iterator<Item = &PointInput> {
         self.inputs
             .iter()
             .chain(self.availability.signals.iter().map(|signal| &signal.input))
     }
 
     pub(super) fn with_unit(mut self, unit: Option<&str>) -> Self {
-        self.description.unit = unit.filter(|unit| !unit.trim().is_empty()).map(text);
+        self.description.unit = unit.filter(|unit| !unit.trim().is_empty()).map(bounded_text);
         self
     }
 
@@ -102,13 +104,13 @@ impl Spec {
 
     /// Sets the device class. An empty text means no class.
     pub(super) fn with_class(mut self, class: &str) -> Self {
-        self.description.traits.class = (!class.is_empty()).then(|| text(class));
+        self.description.traits.class = (!class.is_empty()).then(|| bounded_text(class));
         self
     }
 
     /// Marks the point as a sensor, for a family of devices that gives no categories. The class alone then decides
     /// whether the point is of minor interest, and so a diagnostic.
-    pub(super) fn measuring(mut self, class: &str, is_counter: bool) -> Self {
+    pub(super) fn into_sensor(mut self, class: &str, is_counter: bool) -> Self {
         let electrical = [
             "voltage",
             "current",
@@ -118,9 +120,9 @@ impl Spec {
             "power_factor",
         ];
         let is_minor = electrical.contains(&class) || matches!(class, "battery" | "signal_strength");
-        self.description.traits.category = is_minor.then_some(Category::Diagnostic);
-        self.description.traits.counter = is_counter.then_some(Counter::Increasing);
-        let component = if self.description.kind == Kind::Bool {
+        self.description.traits.category = is_minor.then_some(PointCategory::Diagnostic);
+        self.description.traits.counter = is_counter.then_some(CounterKind::Increasing);
+        let component = if self.description.kind == PointKind::Bool {
             "binary_sensor"
         } else {
             "sensor"
@@ -135,7 +137,7 @@ impl Spec {
         self
     }
 
-    pub(super) fn with_inputs(mut self, inputs: impl IntoIterator<Item = Input>, decode: Decode) -> Self {
+    pub(super) fn with_inputs(mut self, inputs: impl IntoIterator<Item = PointInput>, decode: ValueDecoder) -> Self {
         self.inputs = inputs.into_iter().collect();
         self.inputs.shrink_to_fit();
         self.description.reports = !self.inputs.is_empty();
@@ -143,24 +145,27 @@ impl Spec {
         self
     }
 
-    pub(super) fn with_command(mut self, command: Option<Command>) -> Self {
+    pub(super) fn with_command(mut self, command: Option<CommandSpec>) -> Self {
         self.description.writable = command.is_some();
         self.command = command.map(Box::new);
         self
     }
 
     /// Sets the reported texts that are expected although they give no value.
-    pub(super) fn with_passing(mut self, payloads: impl IntoIterator<Item = impl AsRef<str>>) -> Self {
-        self.passing = payloads.into_iter().map(|payload| text(payload.as_ref())).collect();
+    pub(super) fn with_ignored_payloads(mut self, payloads: impl IntoIterator<Item = impl AsRef<str>>) -> Self {
+        self.ignored_payloads = payloads
+            .into_iter()
+            .map(|payload| bounded_text(payload.as_ref()))
+            .collect();
         self
     }
 
     /// Changes a read-only text into a number, or the reverse. Other points stay as they are.
-    pub(super) fn retype(&mut self, kind: Kind) {
+    pub(super) fn override_kind(&mut self, kind: PointKind) {
         let description = &mut self.description;
         self.decode = match (description.writable, description.kind, kind) {
-            (false, Kind::Text, Kind::Number) => Decode::Number(Scale::Same),
-            (false, Kind::Number, Kind::Text) => Decode::Text,
+            (false, PointKind::Text, PointKind::Number) => ValueDecoder::Number(NumberScale::Identity),
+            (false, PointKind::Number, PointKind::Text) => ValueDecoder::Text,
             _ => return,
         };
 
@@ -173,10 +178,13 @@ impl Spec {
     }
 
     /// Checks that the point's ids and topics are valid.
-    fn check(&self) -> Result<(), String> {
+    fn validate(&self) -> Result<(), String> {
         for id in [&self.description.device, &self.description.point] {
-            if id.is_empty() || id.len() > TEXT_MAX {
-                return Err(format!("The id \"{}\" is empty or longer than 255 bytes.", cut(id, 40)));
+            if id.is_empty() || id.len() > TEXT_BYTES_MAX {
+                return Err(format!(
+                    "The id \"{}\" is empty or longer than 255 bytes.",
+                    truncate(id, 40)
+                ));
             }
         }
         self.slots().try_for_each(|input| topics::check_filter(&input.topic))?;
@@ -187,7 +195,7 @@ impl Spec {
     }
 
     /// Estimates the memory of the point, in bytes.
-    fn weight(&self) -> usize {
+    fn estimated_bytes(&self) -> usize {
         let Description {
             device,
             device_name,
@@ -205,10 +213,10 @@ impl Spec {
             .chain(&traits.class);
         let texts = texts
             .chain(group.iter().flat_map(|group| [&group.id, &group.name]))
-            .chain(&self.passing);
+            .chain(&self.ignored_payloads);
         let inputs = self
             .slots()
-            .map(|input| 128 + 2 * input.topic.len() + input.extract.weight());
+            .map(|input| 128 + 2 * input.topic.len() + input.extract.estimated_bytes());
         let signal_payloads = self
             .availability
             .signals
@@ -221,14 +229,14 @@ impl Spec {
             .sum();
 
         512 + text_bytes
-            + self.decode.weight()
-            + self.origin.as_ref().map_or(0, |origin| origin.weight())
-            + self.command.as_ref().map_or(0, |command| command.weight())
+            + self.decode.estimated_bytes()
+            + self.origin.as_ref().map_or(0, |origin| origin.estimated_bytes())
+            + self.command.as_ref().map_or(0, |command| command.estimated_bytes())
     }
 }
 
 /// The properties that the points of a device share.
-pub(super) struct Device {
+pub(super) struct DeviceSpec {
     pub(super) id: String,
     pub(super) name: Option<String>,
     /// An address that other ids of the same physical device share.
@@ -238,25 +246,29 @@ pub(super) struct Device {
     pub(super) expire_after: Option<i64>,
 }
 
-impl Device {
+impl DeviceSpec {
     /// Returns a new point of this device, without inputs and without a command. The part of its id before the first
     /// dot becomes its component.
-    pub(super) fn point(&self, point: String, name: &str, kind: Kind) -> Spec {
-        let device_name = self.name.as_deref().filter(|name| !name.trim().is_empty()).map(text);
-        let group = self.connection.clone().map(|id| Group {
+    pub(super) fn new_point(&self, point: String, name: &str, kind: PointKind) -> PointSpec {
+        let device_name = self
+            .name
+            .as_deref()
+            .filter(|name| !name.trim().is_empty())
+            .map(bounded_text);
+        let group = self.connection.clone().map(|id| DeviceGroup {
             id,
             name: device_name.as_ref().unwrap_or(&self.id).clone(),
         });
-        let traits = Traits {
-            component: point.split('.').next().map(text),
-            ..Traits::default()
+        let traits = PointTraits {
+            component: point.split('.').next().map(bounded_text),
+            ..PointTraits::default()
         };
 
         let description = Description {
             device: self.id.clone(),
             device_name,
             point,
-            name: text(name),
+            name: bounded_text(name),
             kind,
             writable: false,
             reports: false,
@@ -271,14 +283,14 @@ impl Device {
             group,
         };
 
-        Spec {
+        PointSpec {
             description,
             inputs: Vec::new(),
-            decode: Decode::Text,
-            passing: Box::default(),
+            decode: ValueDecoder::Text,
+            ignored_payloads: Box::default(),
             origin: None,
-            is_recent: false,
-            is_listed: false,
+            is_newly_supported: false,
+            is_in_periodic_report: false,
             availability: self.availability.clone(),
             command: None,
         }
@@ -287,9 +299,9 @@ impl Device {
 
 /// Returns the id of a group, which joins the ids of one physical device. MAC addresses are normalised, because they
 /// are written in several ways.
-pub(super) fn connection(kind: &str, address: &str) -> String {
-    let kind = cut(kind, 40);
-    let address = cut(address, 200);
+pub(super) fn connection_id(kind: &str, address: &str) -> String {
+    let kind = truncate(kind, 40);
+    let address = truncate(address, 200);
     match kind {
         "mac" => format!("mac:{}", address.replace([':', '-', '.'], "").to_ascii_lowercase()),
         _ => format!("{kind}:{address}"),
@@ -298,14 +310,14 @@ pub(super) fn connection(kind: &str, address: &str) -> String {
 
 /// The result of parsing one description: its points and its problems.
 #[derive(Default)]
-pub(super) struct Found {
-    pub(super) specs: Vec<Spec>,
+pub(super) struct ParsedDescription {
+    pub(super) specs: Vec<PointSpec>,
     /// The reasons why parts of the description are not used.
     pub(super) problems: Option<String>,
     /// The limit that cut the description short.
-    pub(super) exceeded: Option<Limit>,
+    pub(super) exceeded_limit: Option<Limit>,
     /// The estimated memory of `specs`, in bytes.
-    pub(super) weight: usize,
+    pub(super) estimated_bytes: usize,
     /// Requests for state to publish after each connection to the broker.
     pub(super) requests: Vec<Publish>,
     /// True if the description must be kept even if it has no points.
@@ -314,15 +326,15 @@ pub(super) struct Found {
     ids: BTreeSet<(String, String)>,
 }
 
-impl Found {
+impl ParsedDescription {
     /// Adds a point, or notes why it cannot be used.
-    pub(super) fn add(&mut self, spec: Spec) {
-        if let Err(reason) = spec.check() {
-            self.note(&reason);
-        } else if self.specs.len() >= limits::POINTS {
-            self.exceed(Limit::Points, "There would be more than 10,000 points.");
-        } else if self.weight > limits::FOUND_BYTES {
-            self.exceed(
+    pub(super) fn add(&mut self, spec: PointSpec) {
+        if let Err(reason) = spec.validate() {
+            self.note_problem(&reason);
+        } else if self.specs.len() >= limits::POINTS_MAX {
+            self.note_exceeded(Limit::Points, "There would be more than 10,000 points.");
+        } else if self.estimated_bytes > limits::PARSED_BYTES_MAX {
+            self.note_exceeded(
                 Limit::DescriptionMemory,
                 "The points of the description take too much memory.",
             );
@@ -330,63 +342,64 @@ impl Found {
             .ids
             .insert((spec.description.device.clone(), spec.description.point.clone()))
         {
-            self.note(&format!("The point {} is described twice.", spec.description.point));
+            self.note_problem(&format!("The point {} is described twice.", spec.description.point));
         } else {
-            self.weight += spec.weight();
+            self.estimated_bytes += spec.estimated_bytes();
             self.specs.push(spec);
         }
     }
 
     /// Records a reason why a part of the description is not used.
-    pub(super) fn note(&mut self, reason: &str) {
+    pub(super) fn note_problem(&mut self, reason: &str) {
         append_reason(self.problems.get_or_insert_default(), reason);
     }
 
     /// Records that a limit has cut the description short.
-    pub(super) fn exceed(&mut self, limit: Limit, reason: &str) {
-        self.exceeded = Some(limit);
-        self.note(reason);
+    pub(super) fn note_exceeded(&mut self, limit: Limit, reason: &str) {
+        self.exceeded_limit = Some(limit);
+        self.note_problem(reason);
     }
 
     /// Takes the points out, so that they can be changed and added again.
-    pub(super) fn take(&mut self) -> Vec<Spec> {
-        self.weight = 0;
+    pub(super) fn take_specs(&mut self) -> Vec<PointSpec> {
+        self.estimated_bytes = 0;
         self.ids.clear();
         std::mem::take(&mut self.specs)
     }
 
     /// Keeps only the points that pass `keep`, and updates the estimate of their memory.
-    pub(super) fn retain(&mut self, keep: impl FnMut(&Spec) -> bool) {
+    pub(super) fn retain(&mut self, keep: impl FnMut(&PointSpec) -> bool) {
         self.specs.retain(keep);
-        self.weight = self.specs.iter().map(Spec::weight).sum();
+        self.estimated_bytes = self.specs.iter().map(PointSpec::estimated_bytes).sum();
     }
 }
 
 /// Appends a sentence to `reasons`, unless it is there already or there is no room.
 pub(super) fn append_reason(reasons: &mut String, reason: &str) {
     if reasons.is_empty() {
-        reasons.push_str(cut(reason, limits::REASON_BYTES));
-    } else if reasons.len() + reason.len() < limits::REASON_BYTES && !reasons.contains(reason) {
+        reasons.push_str(truncate(reason, limits::REASON_BYTES_MAX));
+    } else if reasons.len() + reason.len() < limits::REASON_BYTES_MAX && !reasons.contains(reason) {
         reasons.push(' ');
         reasons.push_str(reason);
     }
 }
 
 /// Cuts a text to at most `bytes`, at the boundary of a character.
-pub(super) fn cut(text: &str, bytes: usize) -> &str {
+pub(super) fn truncate(text: &str, bytes: usize) -> &str {
     &text[..text.floor_char_boundary(bytes)]
 }
 
 /// Returns a copy of a text, cut to the size limit for names and values.
-pub(super) fn text(text: &str) -> String {
-    cut(text, TEXT_MAX).to_owned()
+pub(super) fn bounded_text(text: &str) -> String {
+    truncate(text, TEXT_BYTES_MAX).to_owned()
 }
 
 /// Turns an id into a name: `battery_low` becomes `Battery low`.
-pub(super) fn readable(id: &str) -> String {
-    let spaced = cut(id, TEXT_MAX).replace('_', " ");
+pub(super) fn humanize(id: &str) -> String {
+    let spaced = truncate(id, TEXT_BYTES_MAX).replace('_', " ");
     let mut letters = spaced.trim().chars();
-    letters
-        .next()
-        .map_or_else(|| text(id), |first| first.to_uppercase().chain(letters).collect())
+    letters.next().map_or_else(
+        || bounded_text(id),
+        |first| first.to_uppercase().chain(letters).collect(),
+    )
 }

@@ -4,15 +4,15 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use super::Handle;
-use super::limits::{self, Limit, Meter};
-use super::spec::cut;
+use super::PointHandle;
+use super::limits::{self, FuelMeter, Limit};
+use super::spec::truncate;
 
 /// A point, and the index (slot) of the input with which it listens to a topic.
-pub(super) type Listener = (Handle, usize);
+pub(super) type Listener = (PointHandle, usize);
 
 #[derive(Default)]
-struct Topic {
+struct TopicEntry {
     /// The listeners that name this topic exactly, in sorted order.
     listeners: Vec<Listener>,
     /// The payload of the last message. It is empty if no message is remembered.
@@ -23,18 +23,25 @@ struct Topic {
 
 /// The number and the total size of the remembered messages.
 #[derive(Default)]
-struct Usage {
+struct MemoryUsage {
     topics: usize,
     bytes: usize,
     /// The number of messages that have ever been remembered.
     arrivals: u64,
 }
 
-impl Usage {
+impl MemoryUsage {
     /// Replaces the last message of a topic. If the new message exceeds the limits, the outdated one is still dropped.
     ///
     /// `has_listeners` is true if any point listens to the topic, which lets the message use the reserved memory.
-    fn store(&mut self, name: &str, topic: &mut Topic, payload: &[u8], has_listeners: bool, meter: &mut Meter) {
+    fn store(
+        &mut self,
+        name: &str,
+        topic: &mut TopicEntry,
+        payload: &[u8],
+        has_listeners: bool,
+        meter: &mut FuelMeter,
+    ) {
         if !topic.payload.is_empty() {
             self.topics -= 1;
             self.bytes -= name.len() + topic.payload.len();
@@ -43,9 +50,9 @@ impl Usage {
         let bytes = self.bytes + name.len() + payload.len();
         // A wildcard matches any number of topics, so only topics that a listener names exactly are exempt from the
         // limit on their number.
-        let is_topic_allowed = self.topics < limits::REMEMBERED_TOPICS || !topic.listeners.is_empty();
+        let is_topic_allowed = self.topics < limits::REMEMBERED_TOPICS_MAX || !topic.listeners.is_empty();
         let reserve = if has_listeners { limits::RESERVED_BYTES } else { 0 };
-        let fits = is_topic_allowed && bytes <= limits::REMEMBERED_BYTES + reserve;
+        let fits = is_topic_allowed && bytes <= limits::REMEMBERED_BYTES_MAX + reserve;
 
         topic.payload.clear();
         if fits && !payload.is_empty() {
@@ -56,7 +63,7 @@ impl Usage {
             self.bytes = bytes;
             topic.arrival = self.arrivals;
         } else if !payload.is_empty() {
-            meter.exceed(Limit::Remembered);
+            meter.count_excess(Limit::Remembered);
         }
 
         if topic.payload.capacity() > topic.payload.len() + 32 {
@@ -67,14 +74,14 @@ impl Usage {
 
 /// The listeners and the last messages of all topics.
 #[derive(Default)]
-pub(super) struct Topics {
-    exact: HashMap<Box<str>, Topic>,
+pub(super) struct TopicTable {
+    exact: HashMap<Box<str>, TopicEntry>,
     /// The sorted listeners of each filter that has a wildcard.
     wildcards: BTreeMap<Box<str>, Vec<Listener>>,
-    usage: Usage,
+    usage: MemoryUsage,
 }
 
-impl Topics {
+impl TopicTable {
     pub(super) fn listen(&mut self, filter: &str, listener: Listener) {
         let listeners = if has_wildcard(filter) {
             self.wildcards.entry(filter.into()).or_default()
@@ -101,15 +108,15 @@ impl Topics {
             self.wildcards.remove(filter);
         } else if let Some(topic) = self.exact.get_mut(filter)
             && remove(&mut topic.listeners)
-            && (topic.payload.is_empty() || self.usage.topics > limits::REMEMBERED_TOPICS + limits::POINTS)
+            && (topic.payload.is_empty() || self.usage.topics > limits::REMEMBERED_TOPICS_MAX + limits::POINTS_MAX)
         {
-            self.usage.store(filter, topic, &[], false, &mut Meter::default());
+            self.usage.store(filter, topic, &[], false, &mut FuelMeter::default());
             self.exact.remove(filter);
         }
     }
 
     /// Returns the number of different filters with wildcards.
-    pub(super) fn wildcards(&self) -> usize {
+    pub(super) fn wildcard_count(&self) -> usize {
         self.wildcards.len()
     }
 
@@ -122,11 +129,11 @@ impl Topics {
         &mut self,
         name: &str,
         payload: &[u8],
-        meter: &mut Meter,
-        mut visit: impl FnMut(Listener, &mut Meter),
+        meter: &mut FuelMeter,
+        mut visit: impl FnMut(Listener, &mut FuelMeter),
     ) {
         let mut has_wildcard_listeners = false;
-        for (_, listeners) in self.wildcards.iter().filter(|(filter, _)| matches(filter, name)) {
+        for (_, listeners) in self.wildcards.iter().filter(|(filter, _)| filter_matches(filter, name)) {
             has_wildcard_listeners = true;
             listeners.iter().for_each(|&listener| visit(listener, meter));
         }
@@ -144,7 +151,7 @@ impl Topics {
                 self.exact.remove(name);
             }
         } else {
-            let mut topic = Topic::default();
+            let mut topic = TopicEntry::default();
             self.usage
                 .store(name, &mut topic, payload, has_wildcard_listeners, meter);
             if !topic.payload.is_empty() {
@@ -154,16 +161,16 @@ impl Topics {
     }
 
     /// Returns the remembered messages that match a filter, each with its position in the order of arrival.
-    pub(super) fn remembered(&self, filter: &str, meter: &mut Meter) -> Vec<(u64, &[u8])> {
-        let topics: Vec<&Topic> = if !has_wildcard(filter) {
+    pub(super) fn remembered_messages(&self, filter: &str, meter: &mut FuelMeter) -> Vec<(u64, &[u8])> {
+        let topics: Vec<&TopicEntry> = if !has_wildcard(filter) {
             self.exact.get(filter).into_iter().collect()
-        } else if meter.is_spent() {
+        } else if meter.is_exhausted() {
             Vec::new()
         } else {
             meter.spend(self.exact.len() * (1 + filter.len() / 8));
             self.exact
                 .iter()
-                .filter(|(name, _)| matches(filter, name))
+                .filter(|(name, _)| filter_matches(filter, name))
                 .map(|(_, topic)| topic)
                 .collect()
         };
@@ -178,7 +185,7 @@ fn has_wildcard(filter: &str) -> bool {
 }
 
 /// Returns whether a valid filter matches a topic.
-fn matches(filter: &str, name: &str) -> bool {
+fn filter_matches(filter: &str, name: &str) -> bool {
     if name.starts_with('$') && filter.starts_with(['+', '#']) {
         return false;
     }
@@ -202,7 +209,7 @@ pub(super) fn check_filter(filter: &str) -> Result<(), String> {
     let is_forbidden = |c: char| c.is_control() || matches!(c, '\u{fdd0}'..='\u{fdef}') || c as u32 & 0xfffe == 0xfffe;
     let fault = if filter.is_empty() {
         "is empty"
-    } else if filter.len() > limits::TOPIC_BYTES {
+    } else if filter.len() > limits::TOPIC_BYTES_MAX {
         "is longer than 1,024 bytes"
     } else if filter.contains(is_forbidden) {
         "has a control character"
@@ -212,7 +219,7 @@ pub(super) fn check_filter(filter: &str) -> Result<(), String> {
         return Ok(());
     };
 
-    Err(format!("The topic {:?} {fault}.", cut(filter, 80)))
+    Err(format!("The topic {:?} {fault}.", truncate(filter, 80)))
 }
 
 /// Checks that a topic is valid to publish commands on.
@@ -220,7 +227,7 @@ pub(super) fn check_name(name: &str) -> Result<(), String> {
     if has_wildcard(name) || name.starts_with('$') {
         return Err(format!(
             "The topic {:?} for commands has a wildcard or starts with $.",
-            cut(name, 80)
+            truncate(name, 80)
         ));
     }
     check_filter(name)
@@ -237,7 +244,7 @@ mod tests {
             ("+/#", "a/b/c"),
             ("$SYS/#", "$SYS/a"),
         ] {
-            assert!(super::matches(filter, name), "{filter} {name}");
+            assert!(super::filter_matches(filter, name), "{filter} {name}");
         }
 
         for (filter, name) in [
@@ -247,7 +254,7 @@ mod tests {
             ("+/b", "a/bc"),
             ("#", "$SYS/a"),
         ] {
-            assert!(!super::matches(filter, name), "{filter} {name}");
+            assert!(!super::filter_matches(filter, name), "{filter} {name}");
         }
     }
 }

@@ -5,7 +5,7 @@
 //! which are milliseconds on the monotonic clock.
 
 use super::House;
-use crate::devices::{Encoded, Handle};
+use crate::devices::{EncodedCommand, PointHandle};
 use crate::model::Now;
 use crate::model::command::Command;
 use crate::model::point::Value;
@@ -15,14 +15,14 @@ const AWAITED_MAX: usize = 8;
 
 /// The time after a commanded change in which changes of the device's other points count as its effects, in
 /// milliseconds.
-const FOLLOW_TIME: i64 = 3000;
+const SIDE_EFFECT_WINDOW: i64 = 3000;
 
 /// The names of the rules that have led to a command, in the order in which they ran.
-pub(super) type Chain = Vec<String>;
+pub(super) type RuleChain = Vec<String>;
 
 /// The origin of a changed value.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Source {
+pub(super) enum ChangeSource {
     Command,
     /// A person at the device, or another controller.
     Device,
@@ -31,36 +31,36 @@ pub(super) enum Source {
 }
 
 /// A command whose value the point is expected to report.
-struct Awaited {
-    command: Encoded,
-    chain: Chain,
+struct AwaitedValue {
+    command: EncodedCommand,
+    chain: RuleChain,
     /// The time from which a report of another value shows that the command had no effect.
-    until: i64,
+    deadline: i64,
 }
 
 /// The effects of commands on a point.
 #[derive(Default)]
-pub(super) struct Causes {
+pub(super) struct CauseTracker {
     /// True if the point has reported since it last became reachable.
     pub(super) is_current: bool,
-    awaited: Vec<Awaited>,
+    awaited: Vec<AwaitedValue>,
     /// The time and the chain of the point's last change, if a command caused that change.
-    last: Option<(i64, Chain)>,
+    last_commanded: Option<(i64, RuleChain)>,
 }
 
-impl Causes {
+impl CauseTracker {
     /// Starts to await a command's value, in place of any earlier command for the same value.
-    fn expect(&mut self, command: Encoded, chain: Chain, deadline: i64) {
+    fn await_value(&mut self, command: EncodedCommand, chain: RuleChain, deadline: i64) {
         self.awaited
             .retain(|awaited| awaited.command.expected != command.expected);
         if self.awaited.len() == AWAITED_MAX {
             self.awaited.remove(0);
         }
-        self.awaited.push(Awaited { command, chain, until: deadline });
+        self.awaited.push(AwaitedValue { command, chain, deadline });
     }
 
     /// Records a fresh report. Returns the source of the change, or `None` if the value has not changed.
-    pub(super) fn on_report(&mut self, previous: Option<&Value>, value: &Value, now: Now) -> Option<Source> {
+    pub(super) fn on_report(&mut self, previous: Option<&Value>, value: &Value, now: Now) -> Option<ChangeSource> {
         let was_current = std::mem::replace(&mut self.is_current, true);
         let is_change = previous != Some(value);
 
@@ -73,15 +73,15 @@ impl Causes {
             let first = if is_change { 0 } else { index };
             self.awaited.drain(first..=index).next_back()
         });
-        self.awaited.retain(|awaited| now.ticks < awaited.until);
+        self.awaited.retain(|awaited| now.ticks < awaited.deadline);
 
         let source = match &cause {
             _ if !is_change => return None,
-            Some(cause) if now.ticks < cause.until => Source::Command,
-            None if was_current && previous.is_some() => Source::Device,
-            _ => Source::Unknown,
+            Some(cause) if now.ticks < cause.deadline => ChangeSource::Command,
+            None if was_current && previous.is_some() => ChangeSource::Device,
+            _ => ChangeSource::Unknown,
         };
-        self.last = cause.map(|cause| (now.ticks, cause.chain));
+        self.last_commanded = cause.map(|cause| (now.ticks, cause.chain));
         Some(source)
     }
 
@@ -94,12 +94,18 @@ impl Causes {
 impl House {
     /// Records the values that a new command should cause: that of its own point, and `true` for a lamp that it also
     /// turns on.
-    pub(super) fn expect(&mut self, command: &Command, encoded: &Encoded, chain: &[String], now: Now) {
+    pub(super) fn await_command_effects(
+        &mut self,
+        command: &Command,
+        encoded: &EncodedCommand,
+        chain: &[String],
+        now: Now,
+    ) {
         let deadline = now.ticks + command.confirm_by.unwrap_or(command.expires_at) - now.wall;
         let lamp = encoded.turns_on.as_ref().map(|lamp| (lamp, Value::Bool(true)));
 
         for (id, value) in lamp.into_iter().chain([(&command.point, encoded.expected.clone())]) {
-            let handle = self.find(&command.device, id).map(|(handle, _)| handle);
+            let handle = self.find_point(&command.device, id).map(|(handle, _)| handle);
             let Some(point) = handle.ok().and_then(|handle| self.points[handle.0].as_mut()) else {
                 continue;
             };
@@ -112,34 +118,34 @@ impl House {
                 .value
                 .as_ref()
                 .is_none_or(|present| !awaited.is_reached_by(present));
-            let chain = if is_change { chain.to_vec() } else { Chain::new() };
-            point.causes.expect(awaited, chain, deadline);
+            let chain = if is_change { chain.to_vec() } else { RuleChain::new() };
+            point.causes.await_value(awaited, chain, deadline);
         }
     }
 
     /// Returns the chain of a command that has just changed any point of a device.
-    pub(super) fn recent_cause(&self, device: &str, now: Now) -> Option<&Chain> {
+    pub(super) fn recent_device_chain(&self, device: &str, now: Now) -> Option<&RuleChain> {
         let causes = self
             .devices
             .get(device)?
             .points
             .values()
-            .filter_map(|&handle| self.point(handle)?.causes.last.as_ref());
+            .filter_map(|&handle| self.point(handle)?.causes.last_commanded.as_ref());
         let (ticks, chain) = causes.max_by_key(|(ticks, _)| *ticks)?;
-        (now.ticks - ticks < FOLLOW_TIME).then_some(chain)
+        (now.ticks - ticks < SIDE_EFFECT_WINDOW).then_some(chain)
     }
 
     /// Returns the rules that have just changed a point.
     ///
     /// The power and current of a plug follow its relay, so for those points a recent command to any point of the
     /// device counts.
-    pub(super) fn chain_of(&self, handle: Handle, now: Now) -> Option<&Chain> {
+    pub(super) fn chain_of(&self, handle: PointHandle, now: Now) -> Option<&RuleChain> {
         let point = self.point(handle)?;
         match point.description.traits.class.as_deref() {
-            Some("power" | "current") => self.recent_cause(&point.description.device, now),
+            Some("power" | "current") => self.recent_device_chain(&point.description.device, now),
             _ => point
                 .causes
-                .last
+                .last_commanded
                 .as_ref()
                 .filter(|(ticks, _)| *ticks == now.ticks)
                 .map(|(_, chain)| chain),

@@ -8,10 +8,10 @@ use std::mem;
 
 use serde::{Deserialize, Serialize};
 
-use super::Unsaved;
-use super::quota::{self, Allowance, DailyCount};
+use super::UnsavedChanges;
+use super::quota::{self, DailyCount, QuotaAllowance};
 use crate::model::Now;
-use crate::model::channel::{Alert, Cause, Channel, Notification};
+use crate::model::channel::{Alert, Channel, Notification, NotificationCause};
 use crate::model::status::ChannelStatus;
 
 /// The prefix of the name under which a queue is saved in the database.
@@ -29,36 +29,36 @@ const BACKOFF_MAX: i64 = 60_000;
 const RETRY_AFTER_MAX: i64 = 900_000;
 
 /// The rate limit for all notifications of one channel.
-const CHANNEL_RATE: Rate = Rate { burst: 20, interval: 10_000 };
+const CHANNEL_RATE: RateLimit = RateLimit { burst: 20, interval: 10_000 };
 
 /// The rate limit for notifications about one subject. A sensor that flaps must not use up the daily quota of a public
 /// server.
-const SUBJECT_RATE: Rate = Rate { burst: 10, interval: 600_000 };
+const SUBJECT_RATE: RateLimit = RateLimit { burst: 10, interval: 600_000 };
 /// The rate limit for alarms and tests about one subject.
-const URGENT_SUBJECT_RATE: Rate = Rate { burst: 10, interval: 60_000 };
+const URGENT_SUBJECT_RATE: RateLimit = RateLimit { burst: 10, interval: 60_000 };
 
 /// The parameters of a token bucket. The bucket's state is kept by the caller, as the time `full_at` at which it is
 /// full again.
-struct Rate {
+struct RateLimit {
     burst: i64,
     /// The time in which the bucket gains one token, in milliseconds.
     interval: i64,
 }
 
-impl Rate {
+impl RateLimit {
     /// Returns the earliest time at which the bucket has a token, or `None` if it has never been used.
-    fn earliest(&self, full_at: Option<i64>) -> Option<i64> {
+    fn next_token_at(&self, full_at: Option<i64>) -> Option<i64> {
         full_at.map(|time| time - (self.burst - 1) * self.interval)
     }
 
     /// Takes one token, and returns the new `full_at`.
-    fn spend(&self, full_at: Option<i64>, now: i64) -> i64 {
+    fn take_token(&self, full_at: Option<i64>, now: i64) -> i64 {
         full_at.unwrap_or(now).max(now) + self.interval
     }
 }
 
 /// A notification to send to a channel. The sender must report the result with [`Channels::on_result`].
-pub struct Delivery {
+pub struct ChannelDelivery {
     /// The name of the channel.
     pub name: String,
     pub channel: Channel,
@@ -66,22 +66,22 @@ pub struct Delivery {
 }
 
 /// The reason why a delivery failed.
-pub enum Undelivered {
+pub enum DeliveryError {
     /// The status of a response, and its `Retry-After` in milliseconds.
     Status(u16, Option<i64>),
     NoResponse(String),
 }
 
 /// Identifies an alert by its kind, its device id and its point id. The point id is empty except for an alarm.
-pub(super) type Concern = (Alert, String, String);
+pub(super) type AlertKey = (Alert, String, String);
 
 /// The part of a queue that is saved in the database.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
-struct Stored {
+struct StoredQueue {
     waiting: Vec<Notification>,
     /// The alerts that the channel has been given, and whose causes have not ended yet.
-    told: BTreeSet<Concern>,
+    told: BTreeSet<AlertKey>,
     dropped: u64,
     delivered_at: Option<i64>,
     error: Option<String>,
@@ -90,32 +90,32 @@ struct Stored {
 
 /// The queue of one channel. Its times outside `stored` are ticks, which are milliseconds on the monotonic clock.
 #[derive(Default)]
-struct Queue {
+struct ChannelQueue {
     channel: Channel,
-    stored: Stored,
+    stored: StoredQueue,
     is_dirty: bool,
     /// The id of the notification that is being sent.
-    sending: Option<String>,
+    in_flight_id: Option<String>,
     /// The number of consecutive failed deliveries.
     failures: u32,
     /// The end of the pause after the last failure.
-    retry: Option<i64>,
+    retry_at: Option<i64>,
     /// The state of the channel's token bucket.
     full_at: Option<i64>,
     /// The state of the token bucket of each subject.
-    subjects: BTreeMap<String, i64>,
+    subject_full_at: BTreeMap<String, i64>,
     /// The part of the server's daily quota that all notifications may use, if the server has a quota.
-    allowance: Option<Allowance>,
+    allowance: Option<QuotaAllowance>,
     /// True while only the part of the server's daily quota that is reserved for alarms is left.
     is_on_reserve: bool,
     /// Nothing can be sent before this time.
-    due: i64,
+    next_send_at: i64,
 }
 
 /// The queues of all channels of a home.
 #[derive(Default)]
 pub struct Channels {
-    queues: BTreeMap<String, Queue>,
+    queues: BTreeMap<String, ChannelQueue>,
     /// A number that differs at each start of the module, and makes the ids of notifications unique.
     boot: u64,
     last_id: u64,
@@ -128,25 +128,32 @@ pub struct Channels {
 impl Notification {
     /// Returns a key for what the notification is about. Waiting notifications with the same key are merged.
     fn subject(&self) -> String {
-        let text = matches!(self.kind, Cause::Message | Cause::Alert(Alert::Dead)).then_some(&self.text);
+        let text = matches!(
+            self.kind,
+            NotificationCause::Message | NotificationCause::Alert(Alert::Dead)
+        )
+        .then_some(&self.text);
         format!("{:?}", (self.kind, &self.rule, &self.device, &self.point, text))
     }
 
     /// Returns the priority. Notifications with a lower rank are sent first and dropped last.
     fn rank(&self) -> u8 {
         match self.kind {
-            Cause::Alert(Alert::Alarm) => 0,
-            Cause::Message | Cause::Test => 1,
-            Cause::Alert(_) => 2,
+            NotificationCause::Alert(Alert::Alarm) => 0,
+            NotificationCause::Message | NotificationCause::Test => 1,
+            NotificationCause::Alert(_) => 2,
         }
     }
 
     /// Returns whether this is an alarm or a test. A test is urgent because a person is waiting for it.
     fn is_urgent(&self) -> bool {
-        matches!(self.kind, Cause::Alert(Alert::Alarm) | Cause::Test)
+        matches!(
+            self.kind,
+            NotificationCause::Alert(Alert::Alarm) | NotificationCause::Test
+        )
     }
 
-    fn rate(&self) -> Rate {
+    fn rate_limit(&self) -> RateLimit {
         if self.is_urgent() {
             URGENT_SUBJECT_RATE
         } else {
@@ -155,19 +162,19 @@ impl Notification {
     }
 }
 
-impl Queue {
+impl ChannelQueue {
     /// Adds a notification, and merges it with those that wait about the same subject. Returns the notification that
     /// was dropped if the queue was full, which may be the new one.
     fn push(&mut self, new: Notification) -> Option<Notification> {
         self.is_dirty = true;
-        self.due = i64::MIN;
-        if new.kind == Cause::Test {
-            self.retry = None;
+        self.next_send_at = i64::MIN;
+        if new.kind == NotificationCause::Test {
+            self.retry_at = None;
         }
 
         let waiting = &mut self.stored.waiting;
         let subject = new.subject();
-        let is_not_in_flight = |queued: &Notification| self.sending.as_ref() != Some(&queued.id);
+        let is_not_in_flight = |queued: &Notification| self.in_flight_id.as_ref() != Some(&queued.id);
         // The merged notification moves to the end of the queue, so that "opened" and "closed" arrive in the order of
         // their last occurrences.
         let same_subject = waiting.extract_if(.., |queued| is_not_in_flight(queued) && queued.subject() == subject);
@@ -186,15 +193,15 @@ impl Queue {
     }
 
     /// Returns the notification to send now, if the limits allow one, and marks it as being sent.
-    fn next(&mut self, now: i64) -> Option<Notification> {
-        if now < self.due || self.sending.is_some() {
+    fn start_next(&mut self, now: i64) -> Option<Notification> {
+        if now < self.next_send_at || self.in_flight_id.is_some() {
             return None;
         }
 
-        let channel_ready_at = self.retry.max(CHANNEL_RATE.earliest(self.full_at));
+        let channel_ready_at = self.retry_at.max(CHANNEL_RATE.next_token_at(self.full_at));
         let ready_at = |queued: &Notification| {
-            let full_at = self.subjects.get(&queued.subject()).copied();
-            channel_ready_at.max(queued.rate().earliest(full_at))
+            let full_at = self.subject_full_at.get(&queued.subject()).copied();
+            channel_ready_at.max(queued.rate_limit().next_token_at(full_at))
         };
 
         let allowed = self
@@ -205,22 +212,24 @@ impl Queue {
         let scheduled = allowed.map(|queued| (ready_at(queued).unwrap_or(now).max(now), queued));
         let first = scheduled.min_by_key(|(time, queued)| (*time, queued.rank()));
 
-        self.due = first.map_or(i64::MAX, |(time, _)| time);
+        self.next_send_at = first.map_or(i64::MAX, |(time, _)| time);
         let (_, notification) = first.filter(|(time, _)| *time == now)?;
-        self.sending = Some(notification.id.clone());
+        self.in_flight_id = Some(notification.id.clone());
         Some(notification.clone())
     }
 
     /// Removes a notification that needs no further attempt, and charges it to the rate limits.
-    fn remove(&mut self, id: &str, now: i64) {
-        self.subjects.retain(|_, full_at| *full_at > now);
+    fn complete(&mut self, id: &str, now: i64) {
+        self.subject_full_at.retain(|_, full_at| *full_at > now);
         for sent in self.stored.waiting.extract_if(.., |queued| queued.id == id) {
-            let full_at = sent.rate().spend(self.subjects.get(&sent.subject()).copied(), now);
-            self.subjects.insert(sent.subject(), full_at);
+            let full_at = sent
+                .rate_limit()
+                .take_token(self.subject_full_at.get(&sent.subject()).copied(), now);
+            self.subject_full_at.insert(sent.subject(), full_at);
         }
-        self.full_at = Some(CHANNEL_RATE.spend(self.full_at, now));
+        self.full_at = Some(CHANNEL_RATE.take_token(self.full_at, now));
         self.failures = 0;
-        self.retry = None;
+        self.retry_at = None;
         self.is_dirty = true;
     }
 }
@@ -231,14 +240,14 @@ impl Channels {
         let queues = states.iter().filter_map(|(key, json)| {
             let name = key.strip_prefix(STATE_PREFIX)?.to_owned();
             let stored = serde_json::from_str(json).ok()?;
-            Some((name, Queue { stored, ..Queue::default() }))
+            Some((name, ChannelQueue { stored, ..ChannelQueue::default() }))
         });
         Self { queues: queues.collect(), boot, ..Self::default() }
     }
 
     /// Applies new settings for the channels. A changed channel is tried at once, so that a corrected address gets the
     /// waiting notifications without a pause.
-    pub(super) fn update(&mut self, channels: &BTreeMap<String, Channel>, unsaved: &mut Unsaved) {
+    pub(super) fn update(&mut self, channels: &BTreeMap<String, Channel>, unsaved: &mut UnsavedChanges) {
         for (name, _) in self.queues.extract_if(.., |name, _| !channels.contains_key(name)) {
             unsaved.remove_state(format!("{STATE_PREFIX}{name}"));
         }
@@ -248,9 +257,9 @@ impl Channels {
             if queue.channel != *channel {
                 queue.channel = channel.clone();
                 queue.failures = 0;
-                queue.retry = None;
-                queue.due = i64::MIN;
-                queue.allowance = Allowance::of(channel, self.ntfy_daily_limit);
+                queue.retry_at = None;
+                queue.next_send_at = i64::MIN;
+                queue.allowance = QuotaAllowance::for_channel(channel, self.ntfy_daily_limit);
             }
         }
     }
@@ -259,18 +268,18 @@ impl Channels {
     pub fn set_ntfy_daily_limit(&mut self, limit: Option<u32>) {
         self.ntfy_daily_limit = limit;
         for queue in self.queues.values_mut() {
-            queue.allowance = Allowance::of(&queue.channel, limit);
+            queue.allowance = QuotaAllowance::for_channel(&queue.channel, limit);
         }
     }
 
     /// Updates `is_on_reserve` for each queue. The channels at one server share its quota.
-    fn review_quotas(&mut self, wall: i64) {
-        let is_used_up = |allowance: &Allowance| {
+    fn update_quotas(&mut self, wall: i64) {
+        let is_used_up = |allowance: &QuotaAllowance| {
             let at_server = self
                 .queues
                 .values()
                 .filter(|queue| queue.allowance.as_ref() == Some(allowance));
-            let sent = at_server.map(|queue| queue.stored.daily_count.today(wall));
+            let sent = at_server.map(|queue| queue.stored.daily_count.sent_today(wall));
             sent.sum::<u32>() >= allowance.messages
         };
         let used_up = Vec::from_iter(
@@ -282,7 +291,7 @@ impl Channels {
         for (queue, is_on_reserve) in self.queues.values_mut().zip(used_up) {
             if queue.is_on_reserve != is_on_reserve {
                 queue.is_on_reserve = is_on_reserve;
-                queue.due = i64::MIN;
+                queue.next_send_at = i64::MIN;
             }
         }
     }
@@ -291,7 +300,7 @@ impl Channels {
         self.queues.values().any(|queue| queue.is_dirty)
     }
 
-    pub(super) fn save(&mut self, unsaved: &mut Unsaved) {
+    pub(super) fn save(&mut self, unsaved: &mut UnsavedChanges) {
         for (name, queue) in &mut self.queues {
             if mem::take(&mut queue.is_dirty) {
                 unsaved.set_state(format!("{STATE_PREFIX}{name}"), &queue.stored);
@@ -301,7 +310,7 @@ impl Channels {
 
     /// Queues a notification for each channel for which `is_chosen` returns true. Returns whether any queue has kept
     /// it.
-    pub(super) fn post(&mut self, notification: &Notification, is_chosen: impl Fn(&str, &Channel) -> bool) -> bool {
+    pub(super) fn enqueue(&mut self, notification: &Notification, is_chosen: impl Fn(&str, &Channel) -> bool) -> bool {
         self.last_id += 1;
         let id = format!("{:016x}-{}", self.boot, self.last_id);
         let mut is_kept = false;
@@ -320,7 +329,7 @@ impl Channels {
 
     /// Marks an alert as given to every channel that wants its kind. Returns the names of the channels to which it is
     /// new, for which the caller must post the notification.
-    pub(super) fn tell(&mut self, alert_key: &Concern) -> Vec<String> {
+    pub(super) fn mark_alert_sent(&mut self, alert_key: &AlertKey) -> Vec<String> {
         let wanting = self
             .queues
             .iter_mut()
@@ -331,21 +340,21 @@ impl Channels {
     }
 
     /// Forgets the alerts for which `is_over` returns true, so that they can be sent again.
-    pub(super) fn forget(&mut self, is_over: impl Fn(&Concern) -> bool) {
+    pub(super) fn forget_alerts(&mut self, is_over: impl Fn(&AlertKey) -> bool) {
         for queue in self.queues.values_mut() {
             queue.is_dirty |= queue.stored.told.extract_if(.., &is_over).count() > 0;
         }
     }
 
     /// Returns the notifications to send now, at most one for each channel.
-    pub fn poll(&mut self, now: Now) -> Vec<Delivery> {
+    pub fn poll(&mut self, now: Now) -> Vec<ChannelDelivery> {
         if self.queues.values().any(|queue| !queue.stored.waiting.is_empty()) {
-            self.review_quotas(now.wall);
+            self.update_quotas(now.wall);
         }
 
-        let next = |(name, queue): (&String, &mut Queue)| {
-            let notification = queue.next(now.ticks)?;
-            Some(Delivery {
+        let next = |(name, queue): (&String, &mut ChannelQueue)| {
+            let notification = queue.start_next(now.ticks)?;
+            Some(ChannelDelivery {
                 name: name.clone(),
                 channel: queue.channel.clone(),
                 notification,
@@ -355,22 +364,22 @@ impl Channels {
     }
 
     /// Records the result of a delivery. Returns an explanation if it failed.
-    pub fn on_result(&mut self, sent: &Delivery, result: Result<(), Undelivered>, now: Now) -> Option<String> {
+    pub fn on_result(&mut self, sent: &ChannelDelivery, result: Result<(), DeliveryError>, now: Now) -> Option<String> {
         let queue = self.queues.get_mut(&sent.name)?;
-        let id = queue.sending.take_if(|id| *id == sent.notification.id)?;
+        let id = queue.in_flight_id.take_if(|id| *id == sent.notification.id)?;
 
         let error = match result {
             Ok(()) => {
-                queue.remove(&id, now.ticks);
+                queue.complete(&id, now.ticks);
                 queue.stored.delivered_at = Some(now.wall);
-                queue.stored.daily_count.add(now.wall);
+                queue.stored.daily_count.count_message(now.wall);
                 None
             }
             // The channel was edited during the delivery, so this failure says nothing about its new settings.
             Err(_) if queue.channel != sent.channel => return None,
             // The server rejects this notification itself, so a retry would fail again and hold up the others.
-            Err(Undelivered::Status(status @ (413 | 422), _)) => {
-                queue.remove(&id, now.ticks);
+            Err(DeliveryError::Status(status @ (413 | 422), _)) => {
+                queue.complete(&id, now.ticks);
                 queue.stored.dropped += 1;
                 self.dropped += 1;
                 Some(format!(
@@ -378,7 +387,7 @@ impl Channels {
                 ))
             }
             Err(failure) => {
-                let retry_after = if let Undelivered::Status(_, Some(pause)) = failure {
+                let retry_after = if let DeliveryError::Status(_, Some(pause)) = failure {
                     pause
                 } else {
                     0
@@ -387,8 +396,8 @@ impl Channels {
                 let pause = backoff.max(retry_after.min(RETRY_AFTER_MAX));
 
                 queue.failures = queue.failures.saturating_add(1);
-                queue.retry = Some(now.ticks + pause);
-                Some(failure.explain())
+                queue.retry_at = Some(now.ticks + pause);
+                Some(failure.into_message())
             }
         };
 
@@ -400,7 +409,7 @@ impl Channels {
     }
 
     pub(super) fn statuses(&self) -> BTreeMap<&str, ChannelStatus> {
-        let status = |Queue { stored, is_on_reserve, .. }: &Queue| {
+        let status = |ChannelQueue { stored, is_on_reserve, .. }: &ChannelQueue| {
             let is_held_back = *is_on_reserve && stored.waiting.iter().any(|queued| !queued.is_urgent());
             ChannelStatus {
                 queued: stored.waiting.len(),
@@ -409,7 +418,7 @@ impl Channels {
                 error: stored
                     .error
                     .clone()
-                    .or_else(|| is_held_back.then(|| quota::RESERVED.to_owned())),
+                    .or_else(|| is_held_back.then(|| quota::QUOTA_RESERVED_MESSAGE.to_owned())),
             }
         };
         self.queues
@@ -419,8 +428,8 @@ impl Channels {
     }
 }
 
-impl Undelivered {
-    fn explain(self) -> String {
+impl DeliveryError {
+    fn into_message(self) -> String {
         let status = match self {
             Self::Status(status, _) => status,
             Self::NoResponse(reason) => return format!("cannot reach the server: {reason:.200}"),

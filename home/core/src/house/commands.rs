@@ -7,10 +7,10 @@
 use std::mem;
 
 use super::precedence::IssueTime;
-use super::rules::{Event, Origin};
-use super::{House, Outgoing, Point};
-use crate::devices::{Encoded, Handle};
-use crate::model::command::{Command, MAX_LIFETIME, OPEN_MAX, Order, Remote, State};
+use super::rules::{CommandEvent, CommandOrigin};
+use super::{House, LivePoint, OutgoingMessage};
+use crate::devices::{EncodedCommand, PointHandle};
+use crate::model::command::{Command, CommandState, LIFETIME_MAX, OPEN_COMMANDS_MAX, Order, RemoteCommand};
 use crate::model::point::Value;
 use crate::model::settings::Key;
 use crate::model::{Error, Now, check_id, invalid, no_device};
@@ -23,23 +23,23 @@ pub(super) const NEVER_REPORTS: &str = "it was published, but this point never r
 
 /// The way in which a command ends, with the reason for people where there are several.
 #[derive(Clone, Copy)]
-pub(super) enum Ending<'a> {
+pub(super) enum CommandOutcome<'a> {
     Confirmed,
-    Unconfirmed(Silence),
+    Unconfirmed(UnconfirmedReason),
     Expired(&'a str),
     Refused(&'a str),
 }
 
 /// The reason why a published command was not confirmed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Silence {
+pub(super) enum UnconfirmedReason {
     /// The device did not report the value in time.
     NoReport,
     /// The point never reports its state.
     NeverReports,
 }
 
-impl Silence {
+impl UnconfirmedReason {
     fn reason(self) -> &'static str {
         match self {
             Self::NoReport => NO_REPORT,
@@ -49,21 +49,21 @@ impl Silence {
 }
 
 /// A command in the state `sent`.
-pub(super) struct Open {
+pub(super) struct OpenCommand {
     command: Command,
     /// The run of a rule that issued the command, if any.
-    origin: Option<Origin>,
+    origin: Option<CommandOrigin>,
     /// The deadline for publishing the command or, once it is published, for its confirmation.
     pub(super) deadline: Now,
-    encoded: Encoded,
+    encoded: EncodedCommand,
     /// True if the point reports its value.
-    reports: bool,
+    point_reports: bool,
     /// The monotonic time (`Now::ticks`) at which the command was moved to the outbox.
-    published: Option<i64>,
+    published_at: Option<i64>,
     /// True if the point's last report since the command was published had the wanted value.
     is_reached: bool,
     /// True while a lamp that the command also turns on is known to be off. The command cannot be confirmed meanwhile.
-    is_dark: bool,
+    is_lamp_off: bool,
 }
 
 impl House {
@@ -71,7 +71,7 @@ impl House {
     /// one.
     ///
     /// Returns true if the command is new, and false if the request repeats an earlier one.
-    pub fn order(
+    pub fn submit_order(
         &mut self,
         id: &str,
         order: Order,
@@ -80,7 +80,7 @@ impl House {
         now: Now,
     ) -> Result<bool, Error> {
         check_id("id", id)?;
-        if !key.sees(&order.device) {
+        if !key.can_see(&order.device) {
             return Err(no_device(&order.device));
         }
 
@@ -89,16 +89,21 @@ impl House {
         }
 
         order.check_expiry(now.wall)?;
-        let command = order.into_command(id.to_owned(), State::Sent, key.name.clone(), now.wall);
-        self.issue(command, None, now)?;
+        let command = order.into_command(id.to_owned(), CommandState::Sent, key.name.clone(), now.wall);
+        self.issue_command(command, None, now)?;
         self.run_rules(now);
         Ok(true)
     }
 
     /// Handles a command from the provider. If a command with its id already exists, returns that command and does
     /// nothing else.
-    pub fn order_remote(&mut self, remote: Remote, stored: Option<&Command>, now: Now) -> Option<Command> {
-        let Remote {
+    pub fn submit_remote_order(
+        &mut self,
+        remote: RemoteCommand,
+        stored: Option<&Command>,
+        now: Now,
+    ) -> Option<Command> {
+        let RemoteCommand {
             id,
             device,
             point,
@@ -114,8 +119,8 @@ impl House {
         }
 
         // The deadline is on this module's monotonic clock, so it is void if the module has restarted since.
-        let lifetime = if boot == self.boot() {
-            deadline.saturating_sub(now.ticks).clamp(0, MAX_LIFETIME)
+        let lifetime = if boot == self.boot_id() {
+            deadline.saturating_sub(now.ticks).clamp(0, LIFETIME_MAX)
         } else {
             0
         };
@@ -125,7 +130,7 @@ impl House {
             value,
             expires_at: Some(now.wall + lifetime),
         };
-        let command = order.into_command(id, State::Sent, by, now.wall);
+        let command = order.into_command(id, CommandState::Sent, by, now.wall);
 
         // A provider older than release 0.1.4 does not say when it accepted a command.
         let time = IssueTime {
@@ -134,10 +139,10 @@ impl House {
         };
 
         if lifetime == 0 {
-            let reason = if boot == self.boot() { TOO_LATE } else { RESTARTED };
-            self.finish(command, None, Ending::Expired(reason));
-        } else if let Err(error) = self.issue_from(time, command.clone(), None, now) {
-            self.finish(command, None, Ending::Refused(&error.to_string()));
+            let reason = if boot == self.boot_id() { TOO_LATE } else { RESTARTED };
+            self.finish_command(command, None, CommandOutcome::Expired(reason));
+        } else if let Err(error) = self.issue_command_at(time, command.clone(), None, now) {
+            self.finish_command(command, None, CommandOutcome::Refused(&error.to_string()));
         }
         self.run_rules(now);
         None
@@ -149,8 +154,8 @@ impl House {
     }
 
     /// Checks that a point can be set to a value, and encodes the command.
-    pub(super) fn encode(&self, device: &str, point: &str, value: &Value) -> Result<Encoded, Error> {
-        let (handle, found) = self.find(device, point)?;
+    pub(super) fn encode_command(&self, device: &str, point: &str, value: &Value) -> Result<EncodedCommand, Error> {
+        let (handle, found) = self.find_point(device, point)?;
         found.description.check_command(value)?;
         self.translator
             .encode(handle, value)
@@ -158,8 +163,8 @@ impl House {
     }
 
     /// Returns the reason why a point cannot be reached, or `None` if it can.
-    pub(super) fn absence(&self, device: &str, point: &str, now: Now) -> Option<&'static str> {
-        match self.find(device, point) {
+    pub(super) fn unreachable_reason(&self, device: &str, point: &str, now: Now) -> Option<&'static str> {
+        match self.find_point(device, point) {
             Err(_) => Some("it does not exist"),
             Ok(_) if !self.connected => Some(NO_BROKER),
             Ok((_, point)) => (!point.is_available(now)).then_some("the device is unavailable"),
@@ -167,30 +172,41 @@ impl House {
     }
 
     /// Returns the value that a point will have once its open commands have had their effect.
-    pub(super) fn intended(&self, device: &str, point: &str) -> Option<&Value> {
+    pub(super) fn intended_value(&self, device: &str, point: &str) -> Option<&Value> {
         let open = self
-            .open
+            .open_commands
             .iter()
             .map(|open| &open.command)
             .rfind(|command| command.device == device && command.point == point);
         open.map(|command| &command.value)
-            .or(self.find(device, point).ok()?.1.series.value.as_ref())
+            .or(self.find_point(device, point).ok()?.1.series.value.as_ref())
     }
 
     /// Accepts a new command, or ends it at once as expired or refused. After an error, nothing about it is recorded.
-    pub(super) fn issue(&mut self, command: Command, origin: Option<Origin>, now: Now) -> Result<(), Error> {
-        self.issue_from(IssueTime::local(now.ticks), command, origin, now)
+    pub(super) fn issue_command(
+        &mut self,
+        command: Command,
+        origin: Option<CommandOrigin>,
+        now: Now,
+    ) -> Result<(), Error> {
+        self.issue_command_at(IssueTime::local(now.ticks), command, origin, now)
     }
 
-    /// Works like `issue`, for a command that was requested at `time`, which may be some time ago.
-    fn issue_from(&mut self, time: IssueTime, command: Command, origin: Option<Origin>, now: Now) -> Result<(), Error> {
+    /// Works like `issue_command`, for a command that was requested at `time`, which may be some time ago.
+    fn issue_command_at(
+        &mut self,
+        time: IssueTime,
+        command: Command,
+        origin: Option<CommandOrigin>,
+        now: Now,
+    ) -> Result<(), Error> {
         self.translator.set_time(now.wall);
-        let encoded = self.encode(&command.device, &command.point, &command.value)?;
-        let point_reports = self.find(&command.device, &command.point)?.1.description.reports;
+        let encoded = self.encode_command(&command.device, &command.point, &command.value)?;
+        let point_reports = self.find_point(&command.device, &command.point)?.1.description.reports;
 
         let deadline = now.after(command.expires_at.saturating_sub(now.wall));
         if now.until(deadline) <= 0 {
-            self.finish(command, origin, Ending::Expired(TOO_LATE));
+            self.finish_command(command, origin, CommandOutcome::Expired(TOO_LATE));
             return Ok(());
         }
 
@@ -202,78 +218,87 @@ impl House {
                 "{} has sent a later command for this point",
                 by.replace("rule:", "the rule ")
             );
-            self.finish(command, origin, Ending::Refused(&reason));
+            self.finish_command(command, origin, CommandOutcome::Refused(&reason));
             return Ok(());
         }
 
-        let unreachable_reason = self.absence(&command.device, &command.point, now);
-        if unreachable_reason.is_none() && self.open.len() >= OPEN_MAX {
+        let unreachable_reason = self.unreachable_reason(&command.device, &command.point, now);
+        if unreachable_reason.is_none() && self.open_commands.len() >= OPEN_COMMANDS_MAX {
             return Err(Error::TooManyCommands);
         }
 
         // The command counts as the latest for its point even if its device cannot be reached now.
-        self.precedence.note(&command, encoded.turns_on.as_deref(), time);
+        self.precedence
+            .record_command(&command, encoded.turns_on.as_deref(), time);
 
         if let Some(reason) = unreachable_reason {
-            self.finish(command, origin, Ending::Refused(reason));
+            self.finish_command(command, origin, CommandOutcome::Refused(reason));
             return Ok(());
         }
 
-        let command = self.settings.timed(command);
+        let command = self.settings.with_confirm_by(command);
         let turns_on = encoded.turns_on.clone();
         let is_lamp_off = turns_on.as_ref().is_some_and(|lamp| self.is_off(&command.device, lamp));
-        self.expect(
+        self.await_command_effects(
             &command,
             &encoded,
             origin.as_ref().map_or(&[], |origin| &origin.chain),
             now,
         );
 
-        self.unsaved.command(command.clone());
-        self.events.push(Event::Issued {
+        self.unsaved.add_command(command.clone());
+        self.rule_events.push(CommandEvent::Issued {
             command: command.clone(),
             turns_on,
             origin: origin.clone(),
         });
-        self.open.push(Open {
+        self.open_commands.push(OpenCommand {
             command,
             origin,
             deadline,
             encoded,
-            reports: point_reports,
-            published: None,
+            point_reports,
+            published_at: None,
             is_reached: false,
-            is_dark: is_lamp_off,
+            is_lamp_off,
         });
         Ok(())
     }
 
     /// Gives a command its final state, and notifies the rule that issued it, if any.
-    pub(super) fn finish(&mut self, command: Command, origin: Option<Origin>, outcome: Ending<'_>) {
+    pub(super) fn finish_command(
+        &mut self,
+        command: Command,
+        origin: Option<CommandOrigin>,
+        outcome: CommandOutcome<'_>,
+    ) {
         let (state, reason, unconfirmed) = match outcome {
-            Ending::Confirmed => (State::Confirmed, None, None),
-            Ending::Unconfirmed(unconfirmed) => (State::Unconfirmed, Some(unconfirmed.reason()), Some(unconfirmed)),
-            Ending::Expired(reason) => (State::Expired, Some(reason), None),
-            Ending::Refused(reason) => (State::Refused, Some(reason), None),
+            CommandOutcome::Confirmed => (CommandState::Confirmed, None, None),
+            CommandOutcome::Unconfirmed(unconfirmed) => {
+                (CommandState::Unconfirmed, Some(unconfirmed.reason()), Some(unconfirmed))
+            }
+            CommandOutcome::Expired(reason) => (CommandState::Expired, Some(reason), None),
+            CommandOutcome::Refused(reason) => (CommandState::Refused, Some(reason), None),
         };
         let reason = reason.map(str::to_owned);
         let command = Command { state, reason, confirm_by: None, ..command };
 
         if let Some(origin) = origin {
-            self.events.push(Event::Ended(command.clone(), origin, unconfirmed));
+            self.rule_events
+                .push(CommandEvent::Ended(command.clone(), origin, unconfirmed));
         }
-        self.unsaved.command(command);
+        self.unsaved.add_command(command);
     }
 
     /// Finishes each open command for which `outcome` returns `Some`.
-    fn finish_where<'a>(&mut self, outcome: impl Fn(&Open) -> Option<Ending<'a>>) {
-        if self.open.iter().all(|open| outcome(open).is_none()) {
+    fn finish_commands_where<'a>(&mut self, outcome: impl Fn(&OpenCommand) -> Option<CommandOutcome<'a>>) {
+        if self.open_commands.iter().all(|open| outcome(open).is_none()) {
             return;
         }
-        for open in mem::take(&mut self.open) {
+        for open in mem::take(&mut self.open_commands) {
             match outcome(&open) {
-                Some(ending) => self.finish(open.command, open.origin, ending),
-                None => self.open.push(open),
+                Some(ending) => self.finish_command(open.command, open.origin, ending),
+                None => self.open_commands.push(open),
             }
         }
     }
@@ -283,10 +308,12 @@ impl House {
     pub(super) fn release_commands(&mut self, now: Now) {
         self.expire_commands(now);
         let connected = self.connected;
-        self.finish_where(|open| (open.published.is_none() && !connected).then_some(Ending::Refused(NO_BROKER)));
+        self.finish_commands_where(|open| {
+            (open.published_at.is_none() && !connected).then_some(CommandOutcome::Refused(NO_BROKER))
+        });
 
-        for open in self.open.iter_mut().filter(|open| open.published.is_none()) {
-            open.published = Some(now.ticks);
+        for open in self.open_commands.iter_mut().filter(|open| open.published_at.is_none()) {
+            open.published_at = Some(now.ticks);
             let deadline = Some(open.deadline);
             // A slow device has until `confirm_by` to confirm, but the messages keep the earlier deadline.
             let extra_time = open.command.confirm_by.map_or(0, |end| end - open.command.expires_at);
@@ -294,39 +321,39 @@ impl House {
 
             let messages = open.encoded.messages.drain(..);
             self.outbox
-                .extend(messages.map(|message| Outgoing { message, retain: false, deadline }));
+                .extend(messages.map(|message| OutgoingMessage { message, retain: false, deadline }));
         }
 
-        let silent = Ending::Unconfirmed(Silence::NeverReports);
-        self.finish_where(|open| (!open.reports).then_some(silent));
+        let silent = CommandOutcome::Unconfirmed(UnconfirmedReason::NeverReports);
+        self.finish_commands_where(|open| (!open.point_reports).then_some(silent));
     }
 
     /// Records that the transaction failed. Its changes stay for the next transaction, but its commands are never
     /// published.
-    pub fn not_saved(&mut self) {
-        self.finish_where(|open| {
-            open.published
+    pub fn on_save_failed(&mut self) {
+        self.finish_commands_where(|open| {
+            open.published_at
                 .is_none()
-                .then_some(Ending::Refused("the database cannot write"))
+                .then_some(CommandOutcome::Refused("the database cannot write"))
         });
     }
 
     /// Ends a command as refused because its device has answered with an error. `call` is the number by which the
     /// answer names the command.
     pub(super) fn refuse_call(&mut self, device: &str, call: u32, reason: &str) {
-        self.finish_where(|open| {
+        self.finish_commands_where(|open| {
             let is_that_call =
-                open.published.is_some() && open.encoded.call == Some(call) && open.command.device == device;
-            is_that_call.then_some(Ending::Refused(reason))
+                open.published_at.is_some() && open.encoded.call_id == Some(call) && open.command.device == device;
+            is_that_call.then_some(CommandOutcome::Refused(reason))
         });
     }
 
     /// Ends the commands whose deadline has passed.
     pub(super) fn expire_commands(&mut self, now: Now) {
-        self.finish_where(|open| {
-            (now.until(open.deadline) <= 0).then_some(match open.published {
-                Some(_) => Ending::Unconfirmed(Silence::NoReport),
-                None => Ending::Expired(TOO_LATE),
+        self.finish_commands_where(|open| {
+            (now.until(open.deadline) <= 0).then_some(match open.published_at {
+                Some(_) => CommandOutcome::Unconfirmed(UnconfirmedReason::NoReport),
+                None => CommandOutcome::Expired(TOO_LATE),
             })
         });
     }
@@ -334,14 +361,14 @@ impl House {
     /// Withdraws a slow device's extra time for confirmation from the published commands of rules for one point.
     ///
     /// This is called when the device returns from an absence, during which it may have lost those commands.
-    pub(super) fn cut_short(&mut self, handle: Handle) {
-        let Some(Some(Point { description, .. })) = self.points.get(handle.0) else {
+    pub(super) fn withdraw_extra_time(&mut self, handle: PointHandle) {
+        let Some(Some(LivePoint { description, .. })) = self.points.get(handle.0) else {
             return;
         };
-        for Open { command, deadline, .. } in self
-            .open
+        for OpenCommand { command, deadline, .. } in self
+            .open_commands
             .iter_mut()
-            .filter(|open| open.origin.is_some() && open.published.is_some())
+            .filter(|open| open.origin.is_some() && open.published_at.is_some())
         {
             let is_for_point = (&command.device, &command.point) == (&description.device, &description.point);
             if let Some(end) = command.confirm_by.take_if(|_| is_for_point) {
@@ -351,28 +378,29 @@ impl House {
     }
 
     /// Compares a fresh report with the open commands, and records which of them it satisfies.
-    pub(super) fn compare(&mut self, handle: Handle, value: &Value, now: Now) {
-        let Some(Some(Point { description, .. })) = self.points.get(handle.0) else {
+    pub(super) fn match_open_commands(&mut self, handle: PointHandle, value: &Value, now: Now) {
+        let Some(Some(LivePoint { description, .. })) = self.points.get(handle.0) else {
             return;
         };
         for open in self
-            .open
+            .open_commands
             .iter_mut()
             .filter(|open| open.command.device == description.device)
         {
             if open.command.point == description.point {
-                let is_published = open.published.is_some_and(|ticks| ticks <= now.ticks);
+                let is_published = open.published_at.is_some_and(|ticks| ticks <= now.ticks);
                 open.is_reached = is_published && open.encoded.is_reached_by(value);
             } else if open.encoded.turns_on.as_ref() == Some(&description.point) {
-                open.is_dark = *value == Value::Bool(false);
+                open.is_lamp_off = *value == Value::Bool(false);
             }
         }
     }
 
-    /// Confirms the commands that have had their effect in time. Call `compare` for all reports of a message first.
-    pub(super) fn confirm(&mut self, now: Now) {
-        self.finish_where(|open| {
-            (open.is_reached && !open.is_dark && now.until(open.deadline) > 0).then_some(Ending::Confirmed)
+    /// Confirms the commands that have had their effect in time. Call `match_open_commands` for all reports of a
+    /// message first.
+    pub(super) fn confirm_commands(&mut self, now: Now) {
+        self.finish_commands_where(|open| {
+            (open.is_reached && !open.is_lamp_off && now.until(open.deadline) > 0).then_some(CommandOutcome::Confirmed)
         });
     }
 }

@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 
 use super::House;
 use crate::model::Now;
-use crate::model::point::{Description, Sample};
+use crate::model::point::{Description, PointSample};
 
 /// The state of the home as it was last reported to the provider.
 #[derive(Default)]
-pub struct Mirror {
+pub struct ProviderMirror {
     /// The house's change counter at the last report.
     revision: u64,
     /// The reported descriptions, by device id and point id.
@@ -17,16 +17,16 @@ pub struct Mirror {
 }
 
 /// One change of a point that the provider lacks.
-pub enum Difference {
+pub enum PointDifference {
     /// The device and the id of a point that was removed.
     Removed(String, String),
     Described(Box<Description>),
-    Value(Sample),
+    Value(PointSample),
 }
 
 impl House {
     /// Returns the changes that the provider lacks according to `mirror`, and records them in `mirror` as reported.
-    pub fn differences(&self, mirror: &mut Mirror, now: Now) -> Vec<Difference> {
+    pub fn take_differences(&self, mirror: &mut ProviderMirror, now: Now) -> Vec<PointDifference> {
         let reported_revision = std::mem::replace(&mut mirror.revision, self.revision);
         let mut differences = Vec::new();
         if reported_revision == self.revision {
@@ -37,18 +37,24 @@ impl House {
             .descriptions
             .extract_if(.., |id, _| !self.devices.contains_key(id))
         {
-            differences.extend(points.into_keys().map(|point| Difference::Removed(id.clone(), point)));
+            differences.extend(
+                points
+                    .into_keys()
+                    .map(|point| PointDifference::Removed(id.clone(), point)),
+            );
         }
 
         for (id, device) in &self.devices {
             let points = || device.points.values().filter_map(|&handle| self.point(handle));
-            if device.changed <= reported_revision && points().all(|point| point.changed <= reported_revision) {
+            if device.changed_revision <= reported_revision
+                && points().all(|point| point.changed_revision <= reported_revision)
+            {
                 continue;
             }
 
             let known = mirror.descriptions.entry(id.clone()).or_default();
             let removed = known.extract_if(.., |point, _| !device.points.contains_key(point));
-            differences.extend(removed.map(|(point, _)| Difference::Removed(id.clone(), point)));
+            differences.extend(removed.map(|(point, _)| PointDifference::Removed(id.clone(), point)));
 
             for point in points() {
                 let description = Description {
@@ -58,12 +64,12 @@ impl House {
                 let point_id = description.point.clone();
                 if known.get(&point_id) != Some(&description) {
                     known.insert(point_id.clone(), description.clone());
-                    differences.push(Difference::Described(Box::new(description)));
+                    differences.push(PointDifference::Described(Box::new(description)));
                 }
-                if point.changed > reported_revision {
+                if point.changed_revision > reported_revision {
                     let value = point.series.value.clone();
                     let at = point.series.at;
-                    differences.push(Difference::Value((
+                    differences.push(PointDifference::Value((
                         id.clone(),
                         point_id,
                         value,

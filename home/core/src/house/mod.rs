@@ -3,8 +3,8 @@
 //! milliseconds.
 //!
 //! The house lives in the module, the process that runs one household. The module's driver thread feeds the house with
-//! MQTT messages and requests, commits what [`House::unsaved`] returns, reports the result with [`House::saved`] or
-//! [`House::not_saved`], and publishes what [`House::take_outbox`] returns.
+//! MQTT messages and requests, commits what [`House::collect_unsaved`] returns, reports the result with
+//! [`House::on_saved`] or [`House::on_save_failed`], and publishes what [`House::take_outbox`] returns.
 
 mod alerts;
 mod causes;
@@ -24,21 +24,21 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::mem;
 use std::sync::Arc;
 
-use crate::devices::{Change, Devices, Handle, Publish};
+use crate::devices::{DeviceChange, DeviceTranslator, PointHandle, Publish};
 use crate::model::place::Calendar;
 use crate::model::settings::Settings;
 use crate::model::{Error, Now, no_device};
 use channels::Channels;
-pub use channels::{Delivery, Undelivered};
-use commands::Open;
-pub use mirror::{Difference, Mirror};
-use points::Point;
-pub use unsaved::{Saved, SavedPoint, Series, Unsaved};
-pub use views::Cursor;
+pub use channels::{ChannelDelivery, DeliveryError};
+use commands::OpenCommand;
+pub use mirror::{PointDifference, ProviderMirror};
+use points::LivePoint;
+pub use unsaved::{SavedHouse, SavedPoint, Series, UnsavedChanges};
+pub use views::StreamCursor;
 
 /// A message to publish on the MQTT broker, with QoS 0.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Outgoing {
+pub struct OutgoingMessage {
     pub message: Publish,
     pub retain: bool,
     /// The moment from which the message must be dropped instead of published.
@@ -47,66 +47,66 @@ pub struct Outgoing {
 
 /// A device, with the points that it has described.
 #[derive(Default)]
-struct Device {
-    points: BTreeMap<String, Handle>,
+struct DeviceState {
+    points: BTreeMap<String, PointHandle>,
     /// The name in the latest description that gave the device a name.
     name: Option<String>,
     /// The house's `revision` at the last change of the device's name, room or set of points.
-    changed: u64,
+    changed_revision: u64,
 }
 
 /// The complete state of one home.
 #[derive(Default)]
 pub struct House {
     /// Translates between MQTT messages and points.
-    translator: Devices,
-    devices: BTreeMap<String, Device>,
+    translator: DeviceTranslator,
+    devices: BTreeMap<String, DeviceState>,
     /// The described points, indexed by handle.
-    points: Vec<Option<Point>>,
+    points: Vec<Option<LivePoint>>,
     /// Points that have a row in the database but no description, by device and point.
-    dormant: HashMap<(String, String), Series>,
+    dormant_series: HashMap<(String, String), Series>,
     /// The highest id that has been given to a series, which is a point's row in the database.
-    last_series: i64,
+    last_series_id: i64,
     settings: Arc<Settings>,
     /// Commands in the state `sent`, oldest first.
-    open: Vec<Open>,
+    open_commands: Vec<OpenCommand>,
     /// The latest command for each point, which a delayed command from the provider must not undo.
-    precedence: precedence::Precedence,
-    rules: rules::Rules,
+    precedence: precedence::CommandPrecedence,
+    rules: rules::RuleEngine,
     /// News about commands that the rules have not handled yet.
-    events: Vec<rules::Event>,
+    rule_events: Vec<rules::CommandEvent>,
     /// The serial number of the latest run of any rule.
-    last_run: u64,
+    last_run_serial: u64,
     /// Converts times of day to Unix time. It is `None` while the home has no time zone.
     calendar: Option<Calendar>,
-    alerts: alerts::Alerts,
+    alerts: alerts::AlertScanner,
     pub channels: Channels,
     /// Lines for the driver to log.
     pub warnings: Vec<String>,
     /// The time at which the house was created, in ticks.
-    started: i64,
+    started_at: i64,
     /// A number that differs at each start of the module. It makes the ids of the rules' commands unique.
     boot: u64,
     /// The number of commands that rules have issued since the start.
-    rule_commands: u64,
+    rule_command_count: u64,
     /// The number of triggers that came too soon after a run of their rule, and the name of the last such rule.
-    suppressed: (u64, String),
+    suppressed_triggers: (u64, String),
     /// True while the module is connected to the broker.
     connected: bool,
     /// A counter of the changes that the API's event streams show.
     revision: u64,
     /// The `revision` at which a device was last removed.
-    last_removal: u64,
-    /// Points whose series changed since the last call of [`House::unsaved`].
-    dirty: BTreeSet<Handle>,
-    unsaved: Unsaved,
-    outbox: Vec<Outgoing>,
+    last_removal_revision: u64,
+    /// Points whose series changed since the last call of [`House::collect_unsaved`].
+    dirty_points: BTreeSet<PointHandle>,
+    unsaved: UnsavedChanges,
+    outbox: Vec<OutgoingMessage>,
 }
 
 impl House {
     /// Restores a home from its saved state. The new house is not connected to a broker.
-    pub fn new(saved: Saved, boot: u64, now: Now) -> Self {
-        let Saved {
+    pub fn new(saved: SavedHouse, boot: u64, now: Now) -> Self {
+        let SavedHouse {
             settings,
             prefixes,
             points,
@@ -115,14 +115,14 @@ impl House {
             states,
         } = saved;
         let mut house = Self {
-            last_series: points.iter().filter_map(|saved| saved.series.id).max().unwrap_or(0),
-            dormant: points
+            last_series_id: points.iter().filter_map(|saved| saved.series.id).max().unwrap_or(0),
+            dormant_series: points
                 .into_iter()
                 .map(|saved| ((saved.device, saved.point), saved.series))
                 .collect(),
             settings: Arc::new(settings),
             boot,
-            started: now.ticks,
+            started_at: now.ticks,
             ..Self::default()
         };
 
@@ -140,21 +140,21 @@ impl House {
         house.translator.set_time(now.wall);
         house.translator.begin_restore(&descriptions);
         for (topic, payload) in &descriptions {
-            house.restore(topic, payload, true, now);
+            house.restore_message(topic, payload, true, now);
         }
         house.unsaved = unsaved;
         for change in house.translator.end_restore() {
-            house.apply(change, now);
+            house.apply_change(change, now);
         }
 
         for (topic, payload) in &retained {
-            house.restore(topic, payload, false, now);
+            house.restore_message(topic, payload, false, now);
         }
         house
     }
 
     /// Replays a stored message at the start. A point's saved value is at least as new as the message, so it is kept.
-    fn restore(&mut self, topic: &str, payload: &[u8], is_description: bool, now: Now) {
+    fn restore_message(&mut self, topic: &str, payload: &[u8], is_description: bool, now: Now) {
         let mut changes = Vec::new();
         self.translator.receive(topic, payload, false, &mut changes);
 
@@ -162,7 +162,7 @@ impl House {
             // A description may include a sample value that no fresh report has followed yet. The rules that the sample
             // would have triggered are armed again, so that they run on that report.
             if is_description
-                && let Change::Report { point, value: Some(sample), .. } = &change
+                && let DeviceChange::Report { point, value: Some(sample), .. } = &change
                 && let Some(Series {
                     value: Some(value),
                     stored_value: Some(last_reading),
@@ -170,12 +170,12 @@ impl House {
                 }) = self.point(*point).map(|current| current.series.clone())
                 && value == *sample
             {
-                self.arm(*point, Some(&last_reading), sample);
+                self.arm_rules(*point, Some(&last_reading), sample);
             }
 
             match change {
-                Change::Report { point, .. } if self.point(point).is_some_and(Point::is_restored) => {}
-                change => self.apply(change, now),
+                DeviceChange::Report { point, .. } if self.point(point).is_some_and(LivePoint::is_restored) => {}
+                change => self.apply_change(change, now),
             }
         }
     }
@@ -190,18 +190,18 @@ impl House {
         for change in changes {
             // A replayed value arms the rules that it would trigger, so that the next fresh report runs them. The
             // replays after a start do not, because they show what happened while the module was down.
-            if let Change::Report { point, value: Some(value), fresh: false } = &change
+            if let DeviceChange::Report { point, value: Some(value), fresh: false } = &change
                 && let Some(previous) = self
                     .point(*point)
-                    .filter(|current| fresh || current.heard)
+                    .filter(|current| fresh || current.has_fresh_report)
                     .map(|current| current.series.value.clone())
             {
-                self.arm(*point, previous.as_ref(), value);
+                self.arm_rules(*point, previous.as_ref(), value);
             }
-            self.apply(change, now);
+            self.apply_change(change, now);
         }
 
-        self.confirm(now);
+        self.confirm_commands(now);
         self.run_rules(now);
     }
 
@@ -213,30 +213,31 @@ impl House {
 
     /// Returns the milliseconds until a command ends or a rule is due.
     pub fn next_deadline(&self, now: Now) -> i64 {
-        self.open
+        self.open_commands
             .iter()
             .map(|open| now.until(open.deadline))
-            .fold(self.next_timer(now), i64::min)
+            .fold(self.time_to_next_timer(now), i64::min)
     }
 
     /// Applies a change that the translator has derived from a message.
-    fn apply(&mut self, change: Change, now: Now) {
+    fn apply_change(&mut self, change: DeviceChange, now: Now) {
         match change {
-            Change::Described(handle, description) => self.describe(handle, *description),
-            Change::Removed(handle) => self.remove(handle),
-            Change::Report { point, value, fresh: true } => self.report(point, value, now),
-            Change::Report { point, value, fresh: false } => self.replay(point, value),
-            Change::Available(handle, available) => self.set_online(handle, available),
-            Change::Refused { device, call, reason } => self.refuse_call(&device, call, &reason),
-            Change::Ask(message) => self.ask(message),
-            Change::Save { topic, payload } => self.unsaved.describe(topic, payload),
+            DeviceChange::Described(handle, description) => self.describe_point(handle, *description),
+            DeviceChange::Removed(handle) => self.remove_point(handle),
+            DeviceChange::Report { point, value, fresh: true } => self.on_report(point, value, now),
+            DeviceChange::Report { point, value, fresh: false } => self.on_replay(point, value),
+            DeviceChange::Available(handle, available) => self.set_online(handle, available),
+            DeviceChange::Refused { device, call, reason } => self.refuse_call(&device, call, &reason),
+            DeviceChange::RequestState(message) => self.request_state(message),
+            DeviceChange::Save { topic, payload } => self.unsaved.add_description(topic, payload),
         }
     }
 
     /// Queues a request for a device's state. The request is dropped if the broker is not connected.
-    fn ask(&mut self, message: Publish) {
+    fn request_state(&mut self, message: Publish) {
         if self.connected {
-            self.outbox.push(Outgoing { message, retain: false, deadline: None });
+            self.outbox
+                .push(OutgoingMessage { message, retain: false, deadline: None });
         }
     }
 
@@ -245,14 +246,14 @@ impl House {
         self.connected = connected;
         self.outbox.clear();
 
-        self.translator.doubt();
+        self.translator.start_liveness_check();
         self.rules.wake_all();
         for point in self.points.iter_mut().flatten() {
             point.causes.is_current = false;
         }
 
-        for message in self.translator.requests() {
-            self.ask(message);
+        for message in self.translator.state_requests() {
+            self.request_state(message);
         }
     }
 
@@ -260,15 +261,15 @@ impl House {
     ///
     /// If that broker has restarted, it has lost the last wills of the devices that vanished meanwhile. Devices that
     /// have shown no sign of life since the connection therefore become unavailable.
-    pub fn replayed(&mut self, now: Now) {
+    pub fn on_retained_replayed(&mut self, now: Now) {
         let mut changes = Vec::new();
-        self.translator.give_up(&mut changes);
-        changes.into_iter().for_each(|change| self.apply(change, now));
+        self.translator.end_liveness_check(&mut changes);
+        changes.into_iter().for_each(|change| self.apply_change(change, now));
         self.run_rules(now);
     }
 
     /// Returns the id of this start of the module, in hexadecimal.
-    pub fn boot(&self) -> String {
+    pub fn boot_id(&self) -> String {
         format!("{:016x}", self.boot)
     }
 
@@ -277,7 +278,7 @@ impl House {
     }
 
     /// Removes a device, and deletes the retained messages that describe it. The device's history is kept.
-    pub fn forget(&mut self, device: &str, now: Now) -> Result<(), Error> {
+    pub fn forget_device(&mut self, device: &str, now: Now) -> Result<(), Error> {
         if !self.devices.contains_key(device) {
             return Err(no_device(device));
         }
@@ -286,12 +287,13 @@ impl House {
         }
 
         let mut changes = Vec::new();
-        for topic in self.translator.forget(device, &mut changes) {
-            self.unsaved.retain(topic.clone(), bytes::Bytes::new());
+        for topic in self.translator.forget_device(device, &mut changes) {
+            self.unsaved.add_retained(topic.clone(), bytes::Bytes::new());
             let message = Publish { topic, payload: String::new() };
-            self.outbox.push(Outgoing { message, retain: true, deadline: None });
+            self.outbox
+                .push(OutgoingMessage { message, retain: true, deadline: None });
         }
-        changes.into_iter().for_each(|change| self.apply(change, now));
+        changes.into_iter().for_each(|change| self.apply_change(change, now));
         Ok(())
     }
 
@@ -308,7 +310,7 @@ impl House {
             if settings.labels.get(id) != self.settings.labels.get(id)
                 || settings.extended.devices.get(id) != self.settings.extended.devices.get(id)
             {
-                device.changed = self.revision;
+                device.changed_revision = self.revision;
             }
         }
 
@@ -327,24 +329,27 @@ impl House {
         let extended = &self.settings.extended;
         let mut changes = Vec::new();
         self.translator.set_zone(extended.place.zone());
-        self.translator.set_types(extended.types(), &mut changes);
-        changes.into_iter().for_each(|change| self.apply(change, now));
+        self.translator.set_types(extended.type_overrides(), &mut changes);
+        changes.into_iter().for_each(|change| self.apply_change(change, now));
     }
 
     /// Returns whether anything waits for a commit.
     pub fn has_unsaved(&self) -> bool {
-        !self.dirty.is_empty() || !self.unsaved.is_empty() || self.rules.has_unsaved() || self.channels.has_unsaved()
+        !self.dirty_points.is_empty()
+            || !self.unsaved.is_empty()
+            || self.rules.has_unsaved()
+            || self.channels.has_unsaved()
     }
 
     /// Returns the unsaved changes so far, so that the broker's retained messages and wills can be added. The latest
     /// values of points are not included yet.
-    pub fn pending(&mut self) -> &mut Unsaved {
+    pub fn unsaved_mut(&mut self) -> &mut UnsavedChanges {
         &mut self.unsaved
     }
 
     /// Returns everything that the next transaction must save.
-    pub fn unsaved(&mut self) -> &Unsaved {
-        for handle in mem::take(&mut self.dirty) {
+    pub fn collect_unsaved(&mut self) -> &UnsavedChanges {
+        for handle in mem::take(&mut self.dirty_points) {
             self.save_series(handle);
         }
         self.rules.save(&mut self.unsaved);
@@ -354,24 +359,24 @@ impl House {
 
     /// Records that the transaction was committed, and moves its commands to the outbox. Returns the changes that it
     /// saved.
-    pub fn saved(&mut self, now: Now) -> Unsaved {
+    pub fn on_saved(&mut self, now: Now) -> UnsavedChanges {
         let saved = mem::take(&mut self.unsaved);
         self.release_commands(now);
         saved
     }
 
     /// Returns the messages to publish now.
-    pub fn take_outbox(&mut self) -> Vec<Outgoing> {
+    pub fn take_outbox(&mut self) -> Vec<OutgoingMessage> {
         mem::take(&mut self.outbox)
     }
 
     /// Returns how often each limit on devices was exceeded.
-    pub fn exceeded(&self) -> Vec<(&'static str, u64)> {
-        self.translator.exceeded()
+    pub fn exceeded_limits(&self) -> Vec<(&'static str, u64)> {
+        self.translator.exceeded_limits()
     }
 
     /// Returns how many triggers came too soon after a run of their rule, and the name of the last such rule.
-    pub fn suppressed(&self) -> (u64, &str) {
-        (self.suppressed.0, &self.suppressed.1)
+    pub fn suppressed_triggers(&self) -> (u64, &str) {
+        (self.suppressed_triggers.0, &self.suppressed_triggers.1)
     }
 }

@@ -3,42 +3,42 @@
 //! A point is one value of a device, and its series is the state that is saved for it. A value comes either from a
 //! fresh report of the device or from a replay, such as a retained MQTT message that is delivered again.
 
-use super::causes::Causes;
+use super::causes::CauseTracker;
 use super::{House, SavedPoint, Series};
-use crate::devices::Handle;
+use crate::devices::PointHandle;
 use crate::model::alert::SILENCE_MAX;
-use crate::model::point::{Description, Kind, Value};
+use crate::model::point::{Description, PointKind, Value};
 use crate::model::{Error, Now, check_text, no_device, no_point};
 
 /// The time after which an unchanged value is stored again, in milliseconds.
-const HEARTBEAT: i64 = 15 * 60_000;
+const HEARTBEAT_INTERVAL: i64 = 15 * 60_000;
 
 /// A point that a device has described, with its current state.
-pub(super) struct Point {
+pub(super) struct LivePoint {
     pub(super) description: Description,
     pub(super) series: Series,
     /// True if the series already had a row in the database when the point was described.
-    restored: bool,
+    is_restored: bool,
     /// True if the point has had a fresh report since this process started.
-    pub(super) heard: bool,
+    pub(super) has_fresh_report: bool,
     /// True if the device's availability messages say that the point is online.
-    online: bool,
+    is_online: bool,
     /// True if the API's event streams were last notified that the point has been silent for too long.
-    silent: bool,
+    is_shown_silent: bool,
     /// The house's `revision` at the last change of this point.
-    pub(super) changed: u64,
-    pub(super) causes: Causes,
+    pub(super) changed_revision: u64,
+    pub(super) causes: CauseTracker,
     /// True if the point is an alarm or a battery.
     pub(super) can_alert: bool,
 }
 
-impl Point {
+impl LivePoint {
     pub(super) fn is_restored(&self) -> bool {
-        self.restored
+        self.is_restored
     }
 
     pub(super) fn is_available(&self, now: Now) -> bool {
-        self.online && !self.is_silent(now)
+        self.is_online && !self.is_silent(now)
     }
 
     /// Returns whether the point has gone without a fresh report for longer than its description allows.
@@ -49,11 +49,13 @@ impl Point {
 
     /// Records a fresh report at the Unix time `wall`. Returns the time of the reading to store, or `None` if the
     /// report needs no reading.
-    fn record(&mut self, value: Option<&Value>, wall: i64) -> Option<i64> {
+    fn record_report(&mut self, value: Option<&Value>, wall: i64) -> Option<i64> {
         let series = &mut self.series;
         let stepped_back = series.at.replace(wall).is_some_and(|previous| wall < previous);
-        let is_new = series.stored_value.as_ref() != value || self.description.kind == Kind::Event;
-        let is_due = series.stored_at.is_none_or(|stored| wall - stored >= HEARTBEAT);
+        let is_new = series.stored_value.as_ref() != value || self.description.kind == PointKind::Event;
+        let is_due = series
+            .stored_at
+            .is_none_or(|stored| wall - stored >= HEARTBEAT_INTERVAL);
         if !(is_new || is_due || stepped_back) {
             return None;
         }
@@ -72,32 +74,32 @@ impl Point {
 }
 
 impl House {
-    pub(super) fn point(&self, handle: Handle) -> Option<&Point> {
+    pub(super) fn point(&self, handle: PointHandle) -> Option<&LivePoint> {
         self.points.get(handle.0)?.as_ref()
     }
 
     /// Returns a point for modification, and marks it as changed for the API's event streams.
-    fn change(&mut self, handle: Handle) -> Option<&mut Point> {
+    fn point_mut(&mut self, handle: PointHandle) -> Option<&mut LivePoint> {
         let point = self.points.get_mut(handle.0)?.as_mut()?;
         self.revision += 1;
-        point.changed = self.revision;
+        point.changed_revision = self.revision;
         Some(point)
     }
 
     /// Works like `point_mut`, and also marks the point's series as unsaved. A series without a row id gets one.
-    fn change_series(&mut self, handle: Handle) -> Option<&mut Point> {
+    fn point_mut_unsaved(&mut self, handle: PointHandle) -> Option<&mut LivePoint> {
         if self.point(handle)?.series.id.is_none() {
-            self.last_series += 1;
+            self.last_series_id += 1;
         }
-        self.dirty.insert(handle);
-        let id = self.last_series;
-        let point = self.change(handle)?;
+        self.dirty_points.insert(handle);
+        let id = self.last_series_id;
+        let point = self.point_mut(handle)?;
         point.series.id.get_or_insert(id);
         Some(point)
     }
 
     /// Finds a point by its ids.
-    pub(super) fn find(&self, device: &str, point: &str) -> Result<(Handle, &Point), Error> {
+    pub(super) fn find_point(&self, device: &str, point: &str) -> Result<(PointHandle, &LivePoint), Error> {
         check_text("device", device)?;
         check_text("point", point)?;
         let handle = self
@@ -113,20 +115,20 @@ impl House {
 
     /// Returns whether a point has reported `false`.
     pub(super) fn is_off(&self, device: &str, point: &str) -> bool {
-        self.find(device, point)
+        self.find_point(device, point)
             .is_ok_and(|(_, found)| found.description.reports && found.series.value == Some(Value::Bool(false)))
     }
 
     /// Returns the database row id of a present or former point, or `None` if the point has never reported.
-    pub fn series(&self, device: &str, point: &str) -> Result<Option<i64>, Error> {
-        match self.dormant.get(&(device.to_owned(), point.to_owned())) {
+    pub fn series_id(&self, device: &str, point: &str) -> Result<Option<i64>, Error> {
+        match self.dormant_series.get(&(device.to_owned(), point.to_owned())) {
             Some(series) => Ok(series.id),
-            None => self.find(device, point).map(|(_, point)| point.series.id),
+            None => self.find_point(device, point).map(|(_, point)| point.series.id),
         }
     }
 
     /// Adds a point, or replaces its description. A point that existed before gets its series back.
-    pub(super) fn describe(&mut self, handle: Handle, description: Description) {
+    pub(super) fn describe_point(&mut self, handle: PointHandle, description: Description) {
         if self.points.len() <= handle.0 {
             self.points.resize_with(handle.0 + 1, || None);
         }
@@ -143,10 +145,10 @@ impl House {
             .is_some_and(|(old, new)| old != new);
 
         let (mut series, restored, heard, online) = match self.points[handle.0].take() {
-            Some(old) => (old.series, old.restored, old.heard, old.online),
+            Some(old) => (old.series, old.is_restored, old.has_fresh_report, old.is_online),
             None => {
                 let series = self
-                    .dormant
+                    .dormant_series
                     .remove(&(description.device.clone(), description.point.clone()));
                 let restored = series.is_some();
                 (series.unwrap_or_default(), restored, false, false)
@@ -155,32 +157,32 @@ impl House {
 
         series.value = series.value.and_then(|value| description.kind.convert(value));
 
-        let can_alert = description.alarm().is_some() || description.is_battery();
-        self.points[handle.0] = Some(Point {
+        let can_alert = description.alarm_name().is_some() || description.is_battery();
+        self.points[handle.0] = Some(LivePoint {
             description,
             series,
-            restored,
-            heard,
-            online,
-            silent: false,
-            changed: self.revision,
-            causes: Causes::default(),
+            is_restored: restored,
+            has_fresh_report: heard,
+            is_online: online,
+            is_shown_silent: false,
+            changed_revision: self.revision,
+            causes: CauseTracker::default(),
             can_alert,
         });
 
         // The last value is in the former unit, so it becomes unknown.
         if has_other_unit {
-            self.replay(handle, None);
+            self.on_replay(handle, None);
         }
     }
 
     /// Removes a point, and its device if that has no other point. The series is kept in case the point returns.
-    pub(super) fn remove(&mut self, handle: Handle) {
-        if self.dirty.remove(&handle) {
+    pub(super) fn remove_point(&mut self, handle: PointHandle) {
+        if self.dirty_points.remove(&handle) {
             self.save_series(handle);
         }
 
-        let Some(Point { description, series, .. }) = self.points.get_mut(handle.0).and_then(Option::take) else {
+        let Some(LivePoint { description, series, .. }) = self.points.get_mut(handle.0).and_then(Option::take) else {
             return;
         };
 
@@ -188,21 +190,22 @@ impl House {
         self.rules.on_described(&description.device);
         if let Some(device) = self.devices.get_mut(&description.device) {
             device.points.remove(&description.point);
-            device.changed = self.revision;
+            device.changed_revision = self.revision;
             if device.points.is_empty() {
                 self.devices.remove(&description.device);
-                self.last_removal = self.revision;
+                self.last_removal_revision = self.revision;
             }
         }
 
         if series.id.is_some() {
-            self.dormant.insert((description.device, description.point), series);
+            self.dormant_series
+                .insert((description.device, description.point), series);
         }
     }
 
     /// Adds the current state of a point's series to the next transaction.
-    pub(super) fn save_series(&mut self, handle: Handle) {
-        let Some(Point { description, series, .. }) = self.point(handle) else {
+    pub(super) fn save_series(&mut self, handle: PointHandle) {
+        let Some(LivePoint { description, series, .. }) = self.point(handle) else {
             return;
         };
         let Some(id) = series.id else { return };
@@ -213,23 +216,23 @@ impl House {
             .insert(id, SavedPoint { device, point, series: series.clone() });
     }
 
-    pub(super) fn set_online(&mut self, handle: Handle, online: bool) {
-        if self.point(handle).is_some_and(|point| point.online != online)
-            && let Some(point) = self.change(handle)
+    pub(super) fn set_online(&mut self, handle: PointHandle, online: bool) {
+        if self.point(handle).is_some_and(|point| point.is_online != online)
+            && let Some(point) = self.point_mut(handle)
         {
-            point.online = online;
+            point.is_online = online;
             point.causes.is_current = false;
             if online {
-                self.cut_short(handle);
+                self.withdraw_extra_time(handle);
             }
             self.rules.wake(handle);
         }
     }
 
     /// Sets a value from a replay, which creates no reading, triggers no rule and confirms no command.
-    pub(super) fn replay(&mut self, handle: Handle, value: Option<Value>) {
+    pub(super) fn on_replay(&mut self, handle: PointHandle, value: Option<Value>) {
         if self.point(handle).is_some_and(|point| point.series.value != value)
-            && let Some(point) = self.change_series(handle)
+            && let Some(point) = self.point_mut_unsaved(handle)
         {
             point.series.value = value;
             self.rules.wake(handle);
@@ -238,18 +241,18 @@ impl House {
 
     /// Handles a fresh report: updates the point, informs alerts, rules and open commands, and stores a reading if
     /// needed.
-    pub(super) fn report(&mut self, handle: Handle, value: Option<Value>, now: Now) {
-        let Some(point) = self.change_series(handle) else {
+    pub(super) fn on_report(&mut self, handle: PointHandle, value: Option<Value>, now: Now) {
+        let Some(point) = self.point_mut_unsaved(handle) else {
             return;
         };
 
         let was_silent = point.is_silent(now);
-        let was_stale = !point.heard || point.series.at.is_some_and(|at| now.wall - at >= SILENCE_MAX);
+        let was_stale = !point.has_fresh_report || point.series.at.is_some_and(|at| now.wall - at >= SILENCE_MAX);
         point.causes.is_current &= !was_silent;
-        point.silent = false;
-        point.heard = true;
+        point.is_shown_silent = false;
+        point.has_fresh_report = true;
 
-        let reading = point.series.id.zip(point.record(value.as_ref(), now.wall));
+        let reading = point.series.id.zip(point.record_report(value.as_ref(), now.wall));
         let previous = std::mem::replace(&mut point.series.value, value.clone());
         let source = value
             .as_ref()
@@ -258,23 +261,23 @@ impl House {
         if point.can_alert && previous != value {
             self.check_alert(handle, now);
         }
-        self.note_report(handle, previous.as_ref(), source);
+        self.pass_report_to_rules(handle, previous.as_ref(), source);
         if was_silent || was_stale {
             self.rules.wake(handle);
         }
 
         let Some(value) = value else { return };
-        self.compare(handle, &value, now);
+        self.match_open_commands(handle, &value, now);
         if let Some((series, at)) = reading {
-            self.unsaved.read(series, at, value);
+            self.unsaved.add_reading(series, at, value);
         }
     }
 
     /// Sets each point whose `off_delay` has passed to `false`. This creates a reading, but does not count as a sign of
     /// life from the device.
-    fn turn_off(&mut self, now: Now) {
-        for handle in (0..self.points.len()).map(Handle) {
-            let Some(Point { description, series, .. }) = self.point(handle) else {
+    fn apply_off_delays(&mut self, now: Now) {
+        for handle in (0..self.points.len()).map(PointHandle) {
+            let Some(LivePoint { description, series, .. }) = self.point(handle) else {
                 continue;
             };
             let reported_at = series.at;
@@ -283,9 +286,9 @@ impl House {
             if is_on && description.off_delay.is_some_and(has_passed) {
                 // A value that only a replay has set must not cause a reading or run a rule.
                 if series.stored_value == series.value {
-                    self.report(handle, Some(Value::Bool(false)), now);
+                    self.on_report(handle, Some(Value::Bool(false)), now);
                 } else {
-                    self.replay(handle, Some(Value::Bool(false)));
+                    self.on_replay(handle, Some(Value::Bool(false)));
                 }
 
                 // The device has not reported, so the time of its last report is restored.
@@ -299,14 +302,17 @@ impl House {
     /// Does the periodic work on points: applies their `off_delay`, marks those that have become or ceased to be silent
     /// as changed, and then runs rules and scans for alerts.
     pub fn expire_points(&mut self, now: Now) {
-        self.turn_off(now);
+        self.apply_off_delays(now);
 
         for (handle, point) in self.points.iter_mut().enumerate() {
-            if let Some(point) = point.as_mut().filter(|point| point.silent != point.is_silent(now)) {
-                point.silent = !point.silent;
+            if let Some(point) = point
+                .as_mut()
+                .filter(|point| point.is_shown_silent != point.is_silent(now))
+            {
+                point.is_shown_silent = !point.is_shown_silent;
                 self.revision += 1;
-                point.changed = self.revision;
-                self.rules.wake(Handle(handle));
+                point.changed_revision = self.revision;
+                self.rules.wake(PointHandle(handle));
             }
         }
 

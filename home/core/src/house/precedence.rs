@@ -5,12 +5,12 @@
 
 use std::collections::BTreeMap;
 
-use crate::model::command::{Command, MAX_LIFETIME};
+use crate::model::command::{Command, LIFETIME_MAX};
 use crate::model::point::Value;
 
 /// The time for which the latest command of a point is remembered, in milliseconds. After it, no earlier command can
 /// still arrive before its deadline. It includes a margin for the error in the provider's estimate of the time.
-const MEMORY: i64 = 2 * MAX_LIFETIME;
+const LATEST_COMMAND_TTL: i64 = 2 * LIFETIME_MAX;
 
 /// The moment at which somebody asked for a command.
 #[derive(Clone, Copy)]
@@ -43,39 +43,39 @@ impl IssueTime {
 struct LatestCommand {
     time: IssueTime,
     value: Value,
-    by: String,
+    sender: String,
 }
 
 /// The latest command for each point that has had one recently, by device and point.
 #[derive(Default)]
-pub(super) struct Precedence(BTreeMap<(String, String), LatestCommand>);
+pub(super) struct CommandPrecedence(BTreeMap<(String, String), LatestCommand>);
 
-impl Precedence {
+impl CommandPrecedence {
     /// Returns the sender of a contrary command that was requested after `time`, if there is one. `turns_on` is the id
     /// of a lamp's point that `command` also turns on.
     pub(super) fn overruled_by(&self, command: &Command, turns_on: Option<&str>, time: IssueTime) -> Option<&str> {
-        effects(command, turns_on).find_map(|(point, value)| {
+        affected_points(command, turns_on).find_map(|(point, value)| {
             let latest = self.0.get(&point)?;
-            (time.is_before(latest.time) && !value.matches(&latest.value)).then_some(latest.by.as_str())
+            (time.is_before(latest.time) && !value.matches(&latest.value)).then_some(latest.sender.as_str())
         })
     }
 
     /// Remembers a command as the latest for the points that it sets, unless a later command is already known.
-    pub(super) fn note(&mut self, command: &Command, turns_on: Option<&str>, time: IssueTime) {
+    pub(super) fn record_command(&mut self, command: &Command, turns_on: Option<&str>, time: IssueTime) {
         self.0
-            .retain(|_, latest| time.ticks.saturating_sub(latest.time.ticks) < MEMORY);
+            .retain(|_, latest| time.ticks.saturating_sub(latest.time.ticks) < LATEST_COMMAND_TTL);
 
-        for (point, value) in effects(command, turns_on) {
+        for (point, value) in affected_points(command, turns_on) {
             if self.0.get(&point).is_none_or(|latest| !time.is_before(latest.time)) {
                 self.0
-                    .insert(point, LatestCommand { time, value, by: command.by.clone() });
+                    .insert(point, LatestCommand { time, value, sender: command.by.clone() });
             }
         }
     }
 }
 
 /// Returns the points that a command sets, each with its value.
-fn effects(command: &Command, turns_on: Option<&str>) -> impl Iterator<Item = ((String, String), Value)> {
+fn affected_points(command: &Command, turns_on: Option<&str>) -> impl Iterator<Item = ((String, String), Value)> {
     let own = (command.point.clone(), command.value.clone());
     let lamp = turns_on.map(|lamp| (lamp.to_owned(), Value::Bool(true)));
 

@@ -16,7 +16,7 @@ const PUBLIC_DAILY_LIMIT: u32 = 250;
 const RESERVE_DIVISOR: u32 = 5;
 
 /// The status message of a channel whose notifications wait because only the reserve is left.
-pub(super) const RESERVED: &str =
+pub(super) const QUOTA_RESERVED_MESSAGE: &str =
     "the rest of today's quota at this server is kept for alarms, so other notifications wait until midnight in UTC";
 
 /// The number of messages that a channel has sent on the last day on which it sent any.
@@ -29,30 +29,30 @@ pub(super) struct DailyCount {
 
 impl DailyCount {
     /// Returns the number of messages sent on the day of the Unix time `wall`.
-    pub(super) fn today(self, wall: i64) -> u32 {
+    pub(super) fn sent_today(self, wall: i64) -> u32 {
         if self.day == wall.div_euclid(DAY) { self.sent } else { 0 }
     }
 
-    pub(super) fn add(&mut self, wall: i64) {
+    pub(super) fn count_message(&mut self, wall: i64) {
         *self = Self {
             day: wall.div_euclid(DAY),
-            sent: self.today(wall).saturating_add(1),
+            sent: self.sent_today(wall).saturating_add(1),
         };
     }
 }
 
 /// The part of a server's quota that is open to all notifications.
 #[derive(PartialEq)]
-pub(super) struct Allowance {
+pub(super) struct QuotaAllowance {
     /// Host and port. The channels at one server share its quota.
     server: String,
     pub(super) messages: u32,
 }
 
-impl Allowance {
+impl QuotaAllowance {
     /// Returns the allowance of a channel, or `None` if its server has no quota. `daily_limit` is the quota that the
     /// owner has configured, where 0 means that there is none.
-    pub(super) fn of(channel: &Channel, daily_limit: Option<u32>) -> Option<Self> {
+    pub(super) fn for_channel(channel: &Channel, daily_limit: Option<u32>) -> Option<Self> {
         channel.ntfy.as_ref()?;
         let url = channel.url().ok()?;
         let host = url.host()?.to_ascii_lowercase();

@@ -10,7 +10,7 @@ use crate::model::point::Value;
 use crate::model::settings::Settings;
 
 /// The estimated memory of one change without its texts, in bytes.
-const CHANGE_SIZE: usize = 64;
+const CHANGE_OVERHEAD_BYTES: usize = 64;
 
 /// The saved state of a point, which survives a restart and the removal of the point's description.
 ///
@@ -38,7 +38,7 @@ pub struct SavedPoint {
 
 /// The initial state of a house.
 #[derive(Debug, Clone, Default)]
-pub struct Saved {
+pub struct SavedHouse {
     pub settings: Settings,
     /// Additional prefixes of the MQTT topics on which devices describe themselves.
     pub prefixes: Vec<String>,
@@ -53,7 +53,7 @@ pub struct Saved {
 
 /// The changes for one transaction. An empty payload deletes a message.
 #[derive(Debug, Default)]
-pub struct Unsaved {
+pub struct UnsavedChanges {
     /// The new readings, each as series id, time and value.
     pub readings: Vec<(i64, i64, Value)>,
     /// The changed points, by series id.
@@ -66,34 +66,34 @@ pub struct Unsaved {
     pub commands: Vec<Command>,
     /// The progress of rules and channels as JSON, by name. `None` deletes an entry.
     pub states: BTreeMap<String, Option<String>>,
-    size: usize,
+    estimated_bytes: usize,
 }
 
-impl Unsaved {
+impl UnsavedChanges {
     pub(crate) fn is_empty(&self) -> bool {
-        self.size == 0 && self.points.is_empty() && self.states.is_empty()
+        self.estimated_bytes == 0 && self.points.is_empty() && self.states.is_empty()
     }
 
     /// Returns an estimate of the memory in use, in bytes.
-    pub fn size(&self) -> usize {
-        self.size
+    pub fn estimated_bytes(&self) -> usize {
+        self.estimated_bytes
     }
 
     /// Adds a reading.
-    pub(super) fn read(&mut self, series: i64, at: i64, value: Value) {
-        self.size += CHANGE_SIZE + if let Value::Text(text) = &value { text.len() } else { 0 };
+    pub(super) fn add_reading(&mut self, series: i64, at: i64, value: Value) {
+        self.estimated_bytes += CHANGE_OVERHEAD_BYTES + if let Value::Text(text) = &value { text.len() } else { 0 };
         self.readings.push((series, at, value));
     }
 
     /// Adds a message that describes points.
-    pub(super) fn describe(&mut self, topic: String, payload: Vec<u8>) {
-        self.size += CHANGE_SIZE + topic.len() + payload.len();
+    pub(super) fn add_description(&mut self, topic: String, payload: Vec<u8>) {
+        self.estimated_bytes += CHANGE_OVERHEAD_BYTES + topic.len() + payload.len();
         self.descriptions.push((topic, payload));
     }
 
     /// Adds a new state of a command.
-    pub(super) fn command(&mut self, command: Command) {
-        self.size += size_of::<Command>() + CHANGE_SIZE;
+    pub(super) fn add_command(&mut self, command: Command) {
+        self.estimated_bytes += size_of::<Command>() + CHANGE_OVERHEAD_BYTES;
         self.commands.push(command);
     }
 
@@ -106,13 +106,14 @@ impl Unsaved {
     }
 
     /// Adds a retained message of the embedded broker.
-    pub fn retain(&mut self, topic: String, payload: Bytes) {
-        self.size += CHANGE_SIZE + topic.len() + payload.len();
+    pub fn add_retained(&mut self, topic: String, payload: Bytes) {
+        self.estimated_bytes += CHANGE_OVERHEAD_BYTES + topic.len() + payload.len();
         self.retained.insert(topic, payload);
     }
 
     pub fn set_will(&mut self, client: String, will: Option<(String, Bytes)>) {
-        self.size += CHANGE_SIZE + client.len() + will.as_ref().map_or(0, |(topic, text)| topic.len() + text.len());
+        self.estimated_bytes +=
+            CHANGE_OVERHEAD_BYTES + client.len() + will.as_ref().map_or(0, |(topic, text)| topic.len() + text.len());
         self.wills.insert(client, will);
     }
 }

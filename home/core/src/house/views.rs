@@ -5,16 +5,16 @@ use std::collections::BTreeSet;
 
 use serde_json::json;
 
-use super::{Device, House};
-use crate::model::channel::{Cause, Notification};
+use super::{DeviceState, House};
+use crate::model::channel::{Notification, NotificationCause};
 use crate::model::settings::{Key, Role};
 use crate::model::status::Inquiry;
-use crate::model::view::{self, DeviceList, Skipped};
+use crate::model::view::{self, DeviceList, SkippedMessage};
 use crate::model::{Error, Now, no_device};
 
 /// The position of one of the API's event streams: the last revision and the devices that it has shown.
 #[derive(Debug, Default)]
-pub struct Cursor {
+pub struct StreamCursor {
     revision: u64,
     devices: BTreeSet<String>,
 }
@@ -29,49 +29,49 @@ impl House {
         self.devices.values().map(|device| device.points.len()).sum()
     }
 
-    pub fn list(&self, key: &Key, now: Now) -> DeviceList {
-        let visible = self.devices.iter().filter(|(id, _)| key.sees(id));
+    pub fn list_devices(&self, key: &Key, now: Now) -> DeviceList {
+        let visible = self.devices.iter().filter(|(id, _)| key.can_see(id));
         DeviceList {
             now: now.wall,
             connected: self.connected,
-            devices: visible.map(|(id, device)| self.view(id, device, now)).collect(),
+            devices: visible.map(|(id, device)| self.device_view(id, device, now)).collect(),
             skipped: if key.role > Role::Guest {
-                self.skipped()
+                self.skipped_messages()
             } else {
                 Vec::new()
             },
         }
     }
 
-    pub fn device(&self, id: &str, key: &Key, now: Now) -> Result<view::Device, Error> {
-        let device = self.devices.get(id).filter(|_| key.sees(id));
+    pub fn device(&self, id: &str, key: &Key, now: Now) -> Result<view::DeviceView, Error> {
+        let device = self.devices.get(id).filter(|_| key.can_see(id));
         device
-            .map(|device| self.view(id, device, now))
+            .map(|device| self.device_view(id, device, now))
             .ok_or_else(|| no_device(id))
     }
 
     /// Returns the devices that have changed or been removed since the cursor's position, and advances the cursor. A
     /// removed device is returned without points.
-    pub fn changes(&self, cursor: &mut Cursor, key: &Key, now: Now) -> Vec<view::Device> {
+    pub fn changed_devices(&self, cursor: &mut StreamCursor, key: &Key, now: Now) -> Vec<view::DeviceView> {
         let shown_revision = std::mem::replace(&mut cursor.revision, self.revision);
         let mut changes = Vec::new();
 
-        if self.last_removal > shown_revision {
+        if self.last_removal_revision > shown_revision {
             let removed = cursor.devices.extract_if(.., |id| !self.devices.contains_key(id));
-            changes.extend(removed.map(|id| self.view(&id, &Device::default(), now)));
+            changes.extend(removed.map(|id| self.device_view(&id, &DeviceState::default(), now)));
         }
 
-        for (id, device) in self.devices.iter().filter(|(id, _)| key.sees(id)) {
+        for (id, device) in self.devices.iter().filter(|(id, _)| key.can_see(id)) {
             let mut points = device.points.values().filter_map(|&handle| self.point(handle));
-            if device.changed > shown_revision || points.any(|point| point.changed > shown_revision) {
+            if device.changed_revision > shown_revision || points.any(|point| point.changed_revision > shown_revision) {
                 cursor.devices.insert(id.clone());
-                changes.push(self.view(id, device, now));
+                changes.push(self.device_view(id, device, now));
             }
         }
         changes
     }
 
-    fn view(&self, id: &str, device: &Device, now: Now) -> view::Device {
+    fn device_view(&self, id: &str, device: &DeviceState, now: Now) -> view::DeviceView {
         let states = self.points_of(device).map(|point| {
             (
                 &point.description,
@@ -80,16 +80,16 @@ impl House {
                 point.is_available(now),
             )
         });
-        let view = view::Device::new(id, device.name.as_ref(), &self.settings);
+        let view = view::DeviceView::new(id, device.name.as_ref(), &self.settings);
         view.with_points(&Vec::from_iter(states), &self.settings, now.wall)
     }
 
     /// Returns the topics whose messages were ignored, each with the reason.
-    fn skipped(&self) -> Vec<Skipped> {
+    fn skipped_messages(&self) -> Vec<SkippedMessage> {
         self.translator
             .skipped()
             .into_iter()
-            .map(|(topic, reason)| Skipped { topic, reason })
+            .map(|(topic, reason)| SkippedMessage { topic, reason })
             .collect()
     }
 
@@ -99,15 +99,15 @@ impl House {
         self.advance(now);
 
         Ok(match inquiry {
-            Inquiry::Skipped => json!(self.skipped()),
+            Inquiry::Skipped => json!(self.skipped_messages()),
             Inquiry::Rules => json!(self.rule_statuses(now)),
             Inquiry::Rule { name } => json!(self.rule_status(name, now)?),
             Inquiry::Resume { name } => json!(self.resume_rule(name, now)?),
             Inquiry::Channels => json!(self.channels.statuses()),
             Inquiry::Test { name } => {
                 let text = format!("This is a test of the channel {name}.");
-                let test = Notification::new(Cause::Test, "Hearsay Home".to_owned(), text, now.wall);
-                let is_queued = self.channels.post(&test, |other, _| other == name);
+                let test = Notification::new(NotificationCause::Test, "Hearsay Home".to_owned(), text, now.wall);
+                let is_queued = self.channels.enqueue(&test, |other, _| other == name);
 
                 let status = self.channels.statuses().remove(name.as_str()).ok_or(Error::NoChannel)?;
                 if !is_queued {
@@ -127,20 +127,20 @@ impl House {
                 .find_map(|point| point.description.group.as_ref());
             group.map(|group| &group.name).or(device.name.as_ref())
         });
-        let view::Device { name, room, .. } = view::Device::new(id, reported_name, &self.settings);
+        let view::DeviceView { name, room, .. } = view::DeviceView::new(id, reported_name, &self.settings);
         room.map(|room| format!("{name} ({room})")).unwrap_or(name)
     }
 
     /// Returns "POINT of DEVICE" for messages to people, or only the device's title if the device has no other point.
-    pub(super) fn title(&self, device: &str, point: &str) -> String {
+    pub(super) fn point_title(&self, device: &str, point: &str) -> String {
         let title = self.device_title(device);
-        let Ok((_, found)) = self.find(device, point) else {
+        let Ok((_, found)) = self.find_point(device, point) else {
             return format!("{point} of {title}");
         };
         let custom_name = self
             .settings
             .extended
-            .custom(device, point)
+            .point_overrides(device, point)
             .and_then(|custom_name| custom_name.name.as_ref());
         let is_alone =
             self.devices[device].points.len() == 1 && found.description.group.is_none() && custom_name.is_none();

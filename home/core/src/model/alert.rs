@@ -2,10 +2,10 @@
 //! value of a device.
 
 use super::channel::Alert;
-use super::point::{Description, Kind, Value};
+use super::point::{Description, PointKind, Value};
 
 /// The percentage at or below which a battery is low.
-const BATTERY_LOW: f64 = 15.0;
+const BATTERY_LOW_PERCENT: f64 = 15.0;
 
 /// The time without a report after which a battery-powered sensor counts as dead, in milliseconds. Some sensors report
 /// only once a day.
@@ -13,12 +13,12 @@ pub(crate) const SILENCE_MAX: i64 = 25 * 3_600_000;
 
 impl Description {
     /// Returns the name of the alarm that the value `true` signals, or `None` if the point is not an alarm.
-    pub(crate) fn alarm(&self) -> Option<&'static str> {
+    pub(crate) fn alarm_name(&self) -> Option<&'static str> {
         let class = self
             .traits
             .class
             .as_deref()
-            .filter(|_| self.kind == Kind::Bool && !self.writable)?;
+            .filter(|_| self.kind == PointKind::Bool && !self.writable)?;
         Some(match (class, self.traits.category) {
             ("moisture", _) => "Leak",
             ("smoke", _) => "Smoke",
@@ -34,7 +34,7 @@ impl Description {
 
     /// Returns whether the point is an alarm whose name does not say what is wrong.
     pub(crate) fn has_vague_alarm(&self) -> bool {
-        self.alarm().is_some() && self.traits.class.as_deref() == Some("problem")
+        self.alarm_name().is_some() && self.traits.class.as_deref() == Some("problem")
     }
 
     pub(crate) fn is_battery(&self) -> bool {
@@ -44,11 +44,11 @@ impl Description {
     }
 
     /// Returns the alert that the point raises when it has the given value, if any.
-    pub(crate) fn alert(&self, value: Option<&Value>) -> Option<Alert> {
+    pub(crate) fn alert_for(&self, value: Option<&Value>) -> Option<Alert> {
         match value? {
-            Value::Bool(true) if self.alarm().is_some() => Some(Alert::Alarm),
+            Value::Bool(true) if self.alarm_name().is_some() => Some(Alert::Alarm),
             Value::Bool(true) if self.is_battery() => Some(Alert::Battery),
-            Value::Number(level) if *level <= BATTERY_LOW && self.is_battery() => Some(Alert::Battery),
+            Value::Number(level) if *level <= BATTERY_LOW_PERCENT && self.is_battery() => Some(Alert::Battery),
             _ => None,
         }
     }
@@ -66,7 +66,7 @@ pub(crate) fn is_dead<'a>(
     // points.
     let rank = |point: &Description| {
         (
-            matches!(point.kind, Kind::Event | Kind::Action),
+            matches!(point.kind, PointKind::Event | PointKind::Action),
             point.traits.category.is_some(),
         )
     };
@@ -75,7 +75,7 @@ pub(crate) fn is_dead<'a>(
     };
 
     let is_measurement =
-        |point: &Description| point.kind == Kind::Number && point.traits.category.is_none() && !point.is_battery();
+        |point: &Description| point.kind == PointKind::Number && point.traits.category.is_none() && !point.is_battery();
     let last_report = points.clone().filter_map(|(_, at, _)| at).max();
     let is_silent = last_report.is_some_and(|at| now.saturating_sub(at) >= SILENCE_MAX)
         && points.clone().any(|(point, ..)| point.is_battery())

@@ -10,7 +10,7 @@ use super::point::Value;
 use super::{Error, check_name, invalid};
 
 /// The maximum length of a channel's URL, and also of its token, in bytes.
-const URL_MAX: usize = 1024;
+const URL_BYTES_MAX: usize = 1024;
 
 /// An address for notifications. It has exactly one of `webhook` and `ntfy`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,7 +46,7 @@ pub enum Alert {
 /// The reason for a notification.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Cause {
+pub enum NotificationCause {
     /// A rule's `notify` action.
     Message,
     Test,
@@ -60,7 +60,7 @@ pub struct Notification {
     /// The id, which stays the same if the notification is delivered again.
     pub(crate) id: String,
     pub at: i64,
-    pub kind: Cause,
+    pub kind: NotificationCause,
     pub title: String,
     pub text: String,
     /// The number of notifications about the same subject that were merged into this one while it waited, including
@@ -78,7 +78,7 @@ pub struct Notification {
 
 impl Notification {
     /// Creates a notification with an empty id. It gets its id when it is queued.
-    pub(crate) fn new(kind: Cause, title: String, text: String, at: i64) -> Self {
+    pub(crate) fn new(kind: NotificationCause, title: String, text: String, at: i64) -> Self {
         Self {
             id: String::new(),
             at,
@@ -117,13 +117,14 @@ impl Channel {
             let has_valid_port = url.port_u16().is_some_and(|port| port > 0) || Some(host_and_port) == url.host();
             matches!(url.scheme_str(), Some("http" | "https")) && has_valid_port && url.host() != Some("")
         });
-        let remedy = format!("use a URL of up to {URL_MAX} bytes that starts with https:// or http://, without spaces");
+        let remedy =
+            format!("use a URL of up to {URL_BYTES_MAX} bytes that starts with https:// or http://, without spaces");
         let url = url
-            .filter(|_| text.len() <= URL_MAX)
+            .filter(|_| text.len() <= URL_BYTES_MAX)
             .ok_or_else(|| invalid(field, remedy))?;
 
         let last_segment = url.path().trim_end_matches('/').rsplit('/').next().unwrap_or_default();
-        if field == "ntfy" && !is_topic(last_segment) {
+        if field == "ntfy" && !is_ntfy_topic(last_segment) {
             let remedy = "end it with a topic of up to 64 letters, digits, _ and -, as in https://ntfy.sh/TOPIC";
             return Err(invalid(field, remedy));
         }
@@ -139,11 +140,12 @@ impl Channel {
         match self.token.as_deref().map(str::trim) {
             Some(_) if has_login => Err(invalid("token", "the URL has a login already: use only one of them")),
             Some(token)
-                if !(1..=URL_MAX).contains(&token.len()) || !token.bytes().all(|byte| byte.is_ascii_graphic()) =>
+                if !(1..=URL_BYTES_MAX).contains(&token.len())
+                    || !token.bytes().all(|byte| byte.is_ascii_graphic()) =>
             {
                 Err(invalid(
                     "token",
-                    format!("use 1 to {URL_MAX} ASCII characters, without spaces or `Bearer`"),
+                    format!("use 1 to {URL_BYTES_MAX} ASCII characters, without spaces or `Bearer`"),
                 ))
             }
             _ => Ok(()),
@@ -152,7 +154,7 @@ impl Channel {
 }
 
 /// Returns whether a text is a valid name for an ntfy topic.
-fn is_topic(text: &str) -> bool {
+fn is_ntfy_topic(text: &str) -> bool {
     (1..=64).contains(&text.len())
         && text
             .bytes()

@@ -7,20 +7,20 @@
 use serde::{Deserialize, Serialize};
 
 use super::point::Value;
-use super::rule::Target;
+use super::rule::PointTarget;
 use super::{DAY, Error, invalid};
 
 /// Lifetime of a command without `expires_at`, in milliseconds.
 pub const DEFAULT_LIFETIME: i64 = 10_000;
 
 /// Longest lifetime of a command, in milliseconds.
-pub const MAX_LIFETIME: i64 = 60_000;
+pub const LIFETIME_MAX: i64 = 60_000;
 
 /// The maximum number of commands of one home that may await their result.
-pub const OPEN_MAX: usize = 100;
+pub const OPEN_COMMANDS_MAX: usize = 100;
 
 /// Length of the list of recent commands.
-pub const RECENT: usize = 100;
+pub const RECENT_COMMANDS_MAX: usize = 100;
 
 /// The age at which a command's id may be used again, in milliseconds.
 pub const ID_LIFETIME: i64 = 30 * DAY;
@@ -45,17 +45,17 @@ impl Order {
     }
 
     pub fn check_expiry(&self, now: i64) -> Result<(), Error> {
-        if self.expires_at.is_none_or(|end| end <= now + MAX_LIFETIME) {
+        if self.expires_at.is_none_or(|end| end <= now + LIFETIME_MAX) {
             return Ok(());
         }
         Err(invalid(
             "expires_at",
-            format!("it may be at most {MAX_LIFETIME} ms after the server's time, which is {now}"),
+            format!("it may be at most {LIFETIME_MAX} ms after the server's time, which is {now}"),
         ))
     }
 
     /// Returns a command that is created at `now`.
-    pub fn into_command(self, id: String, state: State, by: String, now: i64) -> Command {
+    pub fn into_command(self, id: String, state: CommandState, by: String, now: i64) -> Command {
         let Self { device, point, value, expires_at } = self;
         let expires_at = expires_at.unwrap_or(now + DEFAULT_LIFETIME);
         Command {
@@ -76,7 +76,7 @@ impl Order {
 /// State of a command. `Accepted` and `Unknown` exist only at a provider.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum State {
+pub enum CommandState {
     /// The provider has forwarded the command to the module.
     Accepted,
     /// The command has expired, and the provider has no result yet.
@@ -93,7 +93,7 @@ pub enum State {
     Refused,
 }
 
-impl State {
+impl CommandState {
     /// Parses a state's name from the database. `Unknown` is never stored, so it is not recognised.
     pub fn parse(name: &str) -> Option<Self> {
         let stored = [
@@ -128,7 +128,7 @@ impl State {
 
 /// A command from the provider.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Remote {
+pub struct RemoteCommand {
     pub id: String,
     pub device: String,
     pub point: String,
@@ -161,7 +161,7 @@ pub struct Command {
     /// The time until which a slow device may confirm the command. It is only set while the command is open.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub confirm_by: Option<i64>,
-    pub state: State,
+    pub state: CommandState,
     /// The sender of the command: the name of a key, or `rule:NAME`.
     pub by: String,
     /// Explains a state that is neither open nor `Confirmed`.
@@ -171,8 +171,8 @@ pub struct Command {
 
 impl Command {
     /// Returns the point and the value that the command sets.
-    pub(crate) fn target(&self) -> Target {
-        Target {
+    pub(crate) fn target(&self) -> PointTarget {
+        PointTarget {
             device: self.device.clone(),
             point: self.point.clone(),
             value: self.value.clone(),

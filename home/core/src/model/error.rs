@@ -1,8 +1,8 @@
 //! The reasons for which a request to a home is refused.
 
-use super::command::OPEN_MAX;
+use super::command::OPEN_COMMANDS_MAX;
 use super::extended::CHANNELS_MAX;
-use super::settings::SIZE_MAX;
+use super::settings::SETTINGS_BYTES_MAX;
 use super::view::STREAMS_MAX;
 
 /// The cause of a refusal. Its text gives people the problem and the remedy.
@@ -53,11 +53,11 @@ pub enum Error {
 
     #[error("a home may have {CHANNELS_MAX} channels: delete one")]
     TooManyChannels,
-    #[error("{OPEN_MAX} commands await confirmation: try again when some have ended")]
+    #[error("{OPEN_COMMANDS_MAX} commands await confirmation: try again when some have ended")]
     TooManyCommands,
     #[error("{STREAMS_MAX} streams are open: close one")]
     TooManyStreams,
-    #[error("names, rules, scenes, keys and channels may have {SIZE_MAX} bytes: delete some")]
+    #[error("names, rules, scenes, keys and channels may have {SETTINGS_BYTES_MAX} bytes: delete some")]
     SettingsTooLarge,
     #[error("alarms fill the channel's queue: check its address")]
     QueueFull,
@@ -91,7 +91,7 @@ impl Error {
     }
 
     /// Blames `field` in place of the field that the error names.
-    pub(super) fn at(self, field: &str) -> Self {
+    pub(super) fn in_field(self, field: &str) -> Self {
         Self::Nested { field: field.to_owned(), error: Box::new(self) }
     }
 }

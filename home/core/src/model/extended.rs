@@ -10,22 +10,22 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 use super::channel::Channel;
 use super::place::Place;
-use super::point::Kind;
-use super::rule::{Action, Points, Rule, Scene};
+use super::point::PointKind;
+use super::rule::{Action, PointDescriptions, Rule, Scene};
 use super::settings::null_as_empty;
 use super::{Error, check_text, invalid};
 
 /// The level of this release. Release 0.1.2 announces no level, and has level 1.
-pub const LEVEL: u32 = 2;
+pub const SETTINGS_LEVEL: u32 = 2;
 
 /// Longest time that a device may take to confirm a command, in milliseconds.
-pub const CONFIRM_MAX: i64 = 600_000;
+pub const CONFIRM_WITHIN_MAX: i64 = 600_000;
 
 pub(super) const CHANNELS_MAX: usize = 10;
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Extended {
+pub struct ExtendedSettings {
     /// The version of the settings when the extended settings were first edited. Two copies with different origins were
     /// begun independently of each other.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -38,59 +38,59 @@ pub struct Extended {
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub channels: BTreeMap<String, Channel>,
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub devices: BTreeMap<String, Tuning>,
+    pub devices: BTreeMap<String, DeviceOverrides>,
     #[serde(skip_serializing_if = "Place::is_empty")]
     pub place: Place,
 }
 
 /// The owner's overrides for a device.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-pub struct Tuning {
+pub struct DeviceOverrides {
     /// The time that the device has to confirm a command, in milliseconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) confirm_within: Option<i64>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub(crate) points: BTreeMap<String, Custom>,
+    pub(crate) points: BTreeMap<String, PointOverrides>,
 }
 
 /// The owner's name, type and unit for a point.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Custom {
+pub(crate) struct PointOverrides {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) name: Option<String>,
     #[serde(rename = "type", skip_serializing_if = "Option::is_none")]
-    pub(crate) kind: Option<Kind>,
+    pub(crate) kind: Option<PointKind>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) unit: Option<String>,
 }
 
-/// A change of a [`Custom`]. A missing field keeps its value, and an empty field is cleared.
+/// A change of a [`PointOverrides`]. A missing field keeps its value, and an empty field is cleared.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Customize {
+pub(crate) struct PointOverridesPatch {
     #[serde(default, deserialize_with = "null_as_empty")]
     pub(crate) name: Option<String>,
     #[serde(rename = "type", default)]
-    pub(crate) kind: Patch<Kind>,
+    pub(crate) kind: FieldPatch<PointKind>,
     #[serde(default, deserialize_with = "null_as_empty")]
     pub(crate) unit: Option<String>,
 }
 
-/// A field of a change request, which distinguishes a missing field (`Stay`) from one that is null (`Set(None)`).
+/// A field of a change request, which distinguishes a missing field (`Unchanged`) from one that is null (`Set(None)`).
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) enum Patch<T> {
+pub(crate) enum FieldPatch<T> {
     #[default]
-    Stay,
+    Unchanged,
     Set(Option<T>),
 }
 
-impl<'de, T: Deserialize<'de>> Deserialize<'de> for Patch<T> {
+impl<'de, T: Deserialize<'de>> Deserialize<'de> for FieldPatch<T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         Option::deserialize(deserializer).map(Self::Set)
     }
 }
 
-impl<T> Patch<T> {
+impl<T> FieldPatch<T> {
     fn apply(self, field: &mut Option<T>) {
         if let Self::Set(value) = self {
             *field = value;
@@ -99,25 +99,25 @@ impl<T> Patch<T> {
 }
 
 /// Applies a change to an optional text. `None` keeps the old text, and a blank text clears it.
-pub(super) fn retext(old: &mut Option<String>, new: Option<String>) {
+pub(super) fn patch_text(old: &mut Option<String>, new: Option<String>) {
     if let Some(new) = new {
         *old = Some(new.trim().to_owned()).filter(|text| !text.is_empty());
     }
 }
 
-impl Tuning {
+impl DeviceOverrides {
     fn check(&self) -> Result<(), Error> {
         if self
             .confirm_within
-            .is_some_and(|time| !(1000..=CONFIRM_MAX).contains(&time))
+            .is_some_and(|time| !(1000..=CONFIRM_WITHIN_MAX).contains(&time))
         {
             return Err(invalid(
                 "confirm_within",
-                format!("use milliseconds, from 1000 to {CONFIRM_MAX}"),
+                format!("use milliseconds, from 1000 to {CONFIRM_WITHIN_MAX}"),
             ));
         }
 
-        for (point, Custom { name, kind, unit }) in &self.points {
+        for (point, PointOverrides { name, kind, unit }) in &self.points {
             check_text("points", point)?;
             if let Some(name) = name {
                 check_text(&format!("points.{point}.name"), name)?;
@@ -125,7 +125,7 @@ impl Tuning {
             if let Some(unit) = unit {
                 check_text(&format!("points.{point}.unit"), unit)?;
             }
-            if !matches!(kind, None | Some(Kind::Number | Kind::Text)) {
+            if !matches!(kind, None | Some(PointKind::Number | PointKind::Text)) {
                 return Err(invalid(&format!("points.{point}.type"), "use `number` or `text`"));
             }
         }
@@ -133,7 +133,7 @@ impl Tuning {
     }
 }
 
-impl Extended {
+impl ExtendedSettings {
     pub(crate) fn is_unused(&self) -> bool {
         *self == Self::default()
     }
@@ -148,12 +148,12 @@ impl Extended {
         self.devices.get(device)?.confirm_within
     }
 
-    pub(crate) fn custom(&self, device: &str, point: &str) -> Option<&Custom> {
+    pub(crate) fn point_overrides(&self, device: &str, point: &str) -> Option<&PointOverrides> {
         self.devices.get(device)?.points.get(point)
     }
 
     /// Returns the types that the owner has chosen for points, by device id and point id.
-    pub(crate) fn types(&self) -> BTreeMap<(String, String), Kind> {
+    pub(crate) fn type_overrides(&self) -> BTreeMap<(String, String), PointKind> {
         let points = self
             .devices
             .iter()
@@ -164,38 +164,40 @@ impl Extended {
     }
 
     /// Applies a change to the owner's overrides for a device. `known` gives the points that exist.
-    pub(super) fn tune(
+    pub(super) fn patch_overrides(
         &mut self,
         device: &str,
-        confirm_within: Patch<i64>,
-        points: BTreeMap<String, Customize>,
-        known: &dyn Points,
+        confirm_within: FieldPatch<i64>,
+        points: BTreeMap<String, PointOverridesPatch>,
+        known: &dyn PointDescriptions,
     ) -> Result<(), Error> {
         let mut overrides = self.devices.remove(device).unwrap_or_default();
         confirm_within.apply(&mut overrides.confirm_within);
 
-        for (point, Customize { name, kind, unit }) in points {
+        for (point, PointOverridesPatch { name, kind, unit }) in points {
             let description = known.description(device, &point);
             let can_change_type = description.as_ref().is_ok_and(|point_description| {
-                !point_description.writable && matches!(point_description.kind, Kind::Number | Kind::Text)
+                !point_description.writable && matches!(point_description.kind, PointKind::Number | PointKind::Text)
             });
             if let (Err(error), false) = (description, overrides.points.contains_key(&point)) {
                 return Err(invalid("points", error));
             }
-            if matches!(kind, Patch::Set(Some(_))) && !can_change_type {
+            if matches!(kind, FieldPatch::Set(Some(_))) && !can_change_type {
                 let detail = "only a read-only number or text can change its type: omit it";
                 return Err(invalid(&format!("points.{point}.type"), detail));
             }
 
             let custom = overrides.points.entry(point).or_default();
-            retext(&mut custom.name, name);
-            retext(&mut custom.unit, unit);
+            patch_text(&mut custom.name, name);
+            patch_text(&mut custom.unit, unit);
             kind.apply(&mut custom.kind);
         }
 
-        overrides.points.retain(|_, custom| *custom != Custom::default());
+        overrides
+            .points
+            .retain(|_, custom| *custom != PointOverrides::default());
         overrides.check()?;
-        if overrides != Tuning::default() {
+        if overrides != DeviceOverrides::default() {
             self.devices.insert(device.to_owned(), overrides);
         }
         Ok(())
@@ -203,12 +205,12 @@ impl Extended {
 
     pub fn set_place(&mut self, place: Place) -> Result<Place, Error> {
         self.place = place.checked()?;
-        self.check_users(|rule| rule.check_references(self))?;
+        self.check_dependent_rules(|rule| rule.check_references(self))?;
         Ok(self.place.clone())
     }
 
     /// Adds or replaces a scene, and checks the rules that use it. Returns whether the name is new.
-    pub fn put_scene(&mut self, name: &str, scene: Scene, points: &dyn Points) -> Result<bool, Error> {
+    pub fn put_scene(&mut self, name: &str, scene: Scene, points: &dyn PointDescriptions) -> Result<bool, Error> {
         scene.check(name, points)?;
         let is_new = self
             .scenes
@@ -217,7 +219,7 @@ impl Extended {
 
         let uses_scene = |rule: &Rule| rule.then.contains(&Action::Scene(name.to_owned()));
         let check = |rule: &Rule| rule.check_references(self).and_then(|()| rule.check_keep(self, points));
-        self.check_users(|rule| if uses_scene(rule) { check(rule) } else { Ok(()) })?;
+        self.check_dependent_rules(|rule| if uses_scene(rule) { check(rule) } else { Ok(()) })?;
         Ok(is_new)
     }
 
@@ -228,7 +230,7 @@ impl Extended {
     pub fn remove_scene(&mut self, name: &str) -> Result<(), Error> {
         self.scene(name)?;
         self.scenes.remove(name);
-        self.check_users(|rule| rule.check_references(self))
+        self.check_dependent_rules(|rule| rule.check_references(self))
     }
 
     /// Adds or replaces a channel. Returns whether the name is new.
@@ -239,12 +241,12 @@ impl Extended {
             .insert(name.to_owned(), Channel { name: None, ..channel })
             .is_none();
         if is_new {
-            self.check_channels()?;
+            self.check_channel_count()?;
         }
         Ok(is_new)
     }
 
-    pub(super) fn check_channels(&self) -> Result<(), Error> {
+    pub(super) fn check_channel_count(&self) -> Result<(), Error> {
         if self.channels.len() > CHANNELS_MAX {
             return Err(Error::TooManyChannels);
         }
@@ -253,11 +255,11 @@ impl Extended {
 
     pub fn remove_channel(&mut self, name: &str) -> Result<(), Error> {
         self.channels.remove(name).ok_or(Error::NoChannel)?;
-        self.check_users(|rule| rule.check_references(self))
+        self.check_dependent_rules(|rule| rule.check_references(self))
     }
 
     /// Applies `check` to every rule, and fails with a conflict if a change has taken away something that a rule needs.
-    fn check_users(&self, check: impl Fn(&Rule) -> Result<(), Error>) -> Result<(), Error> {
+    fn check_dependent_rules(&self, check: impl Fn(&Rule) -> Result<(), Error>) -> Result<(), Error> {
         for (name, rule) in &self.rules {
             if let Err(error) = check(rule) {
                 // The remedy after the colon is meant for the rule's author, so it is left out.
@@ -283,7 +285,7 @@ impl Extended {
     }
 
     /// Adds the entries of other settings, which replace existing entries with the same names.
-    pub(super) fn add(&mut self, Self { rules, scenes, channels, devices, place, .. }: Self) {
+    pub(super) fn merge(&mut self, Self { rules, scenes, channels, devices, place, .. }: Self) {
         self.rules.extend(rules);
         self.scenes.extend(scenes);
         self.channels.extend(channels);

@@ -7,7 +7,7 @@ use super::point::Value;
 use super::{DAY, Error, invalid};
 
 /// The maximum number of readings or buckets in one response.
-pub const PAGE_MAX: usize = 5000;
+pub const PAGE_ITEMS_MAX: usize = 5000;
 
 /// End of the year 9999.
 const TIME_MAX: i64 = 253_402_300_800_000;
@@ -15,7 +15,7 @@ const TIME_MAX: i64 = 253_402_300_800_000;
 /// A query as the caller sends it.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Query {
+pub struct HistoryQuery {
     pub device: String,
     pub point: String,
     pub from: Option<i64>,
@@ -26,7 +26,7 @@ pub struct Query {
 
 /// A valid period, which includes `from` and excludes `to`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Period {
+pub struct HistoryPeriod {
     pub from: i64,
     pub to: i64,
     pub step: Option<i64>,
@@ -55,15 +55,15 @@ impl History {
 
     /// Builds a page of readings. The caller passes up to `PAGE_MAX + 1` readings, and the extra one gives `next`.
     pub fn page(mut readings: Vec<(i64, Value)>) -> Self {
-        let next = readings.get(PAGE_MAX).map(|(at, _)| *at);
-        readings.truncate(PAGE_MAX);
+        let next = readings.get(PAGE_ITEMS_MAX).map(|(at, _)| *at);
+        readings.truncate(PAGE_ITEMS_MAX);
         Self::Readings { readings, next }
     }
 }
 
-impl Query {
+impl HistoryQuery {
     /// Checks the query and fills in its defaults.
-    pub fn period(&self, now: i64) -> Result<Period, Error> {
+    pub fn period(&self, now: i64) -> Result<HistoryPeriod, Error> {
         for (field, time) in [("from", self.from), ("to", self.to)] {
             if time.is_some_and(|time| !(0..=TIME_MAX).contains(&time)) {
                 return Err(invalid(field, "use Unix milliseconds between the years 1970 and 9999"));
@@ -78,16 +78,16 @@ impl Query {
 
         let Some(step) = self.step else {
             // A burst of readings can be dated slightly in the future, so the period has no end by default.
-            return Ok(Period { from, to: self.to.unwrap_or(TIME_MAX), step: None });
+            return Ok(HistoryPeriod { from, to: self.to.unwrap_or(TIME_MAX), step: None });
         };
 
-        let step_min = ((end - from + PAGE_MAX as i64 - 1) / PAGE_MAX as i64).max(1);
+        let step_min = ((end - from + PAGE_ITEMS_MAX as i64 - 1) / PAGE_ITEMS_MAX as i64).max(1);
         if step < step_min {
             return Err(invalid(
                 "step",
-                format!("at most {PAGE_MAX} buckets fit: use at least {step_min} ms"),
+                format!("at most {PAGE_ITEMS_MAX} buckets fit: use at least {step_min} ms"),
             ));
         }
-        Ok(Period { from, to: end, step: Some(step) })
+        Ok(HistoryPeriod { from, to: end, step: Some(step) })
     }
 }

@@ -24,7 +24,7 @@ use std::fmt::Display;
 use serde::Serialize;
 
 pub use error::Error;
-use point::TEXT_MAX;
+use point::TEXT_BYTES_MAX;
 
 /// One day in milliseconds.
 pub const DAY: i64 = 86_400_000;
@@ -64,7 +64,7 @@ pub struct Named<T> {
     pub entry: T,
 }
 
-pub fn named<T: Clone>(entries: &BTreeMap<String, T>) -> Vec<Named<T>> {
+pub fn named_entries<T: Clone>(entries: &BTreeMap<String, T>) -> Vec<Named<T>> {
     entries
         .clone()
         .into_iter()
@@ -82,7 +82,7 @@ pub fn invalid(field: &str, detail: impl Display) -> Error {
 
 /// Returns the error for a device that does not exist, or that the caller must not know about.
 pub fn no_device(device: &str) -> Error {
-    Error::NoDevice(device.chars().take(TEXT_MAX).collect())
+    Error::NoDevice(device.chars().take(TEXT_BYTES_MAX).collect())
 }
 
 pub fn no_point(point: &str) -> Error {
@@ -107,13 +107,13 @@ fn check_name(name: &str, repeated: Option<&String>) -> Result<(), Error> {
     Ok(())
 }
 
-/// Checks that a text is at most `TEXT_MAX` bytes long.
+/// Checks that a text is at most `TEXT_BYTES_MAX` bytes long.
 pub fn check_text(field: &str, text: &str) -> Result<(), Error> {
-    if text.len() <= TEXT_MAX {
+    if text.len() <= TEXT_BYTES_MAX {
         return Ok(());
     }
     Err(invalid(
         field,
-        format!("it has {} bytes: use at most {TEXT_MAX}", text.len()),
+        format!("it has {} bytes: use at most {TEXT_BYTES_MAX}", text.len()),
     ))
 }

@@ -14,7 +14,7 @@ use super::{DAY, Error, invalid};
 
 /// The number of days that a search for the next time covers. It exceeds a year, because at the poles the sun rises
 /// only once a year.
-const SEARCH_DAYS: usize = 380;
+const SEARCH_DAYS_MAX: usize = 380;
 
 /// The location of a home.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -73,13 +73,13 @@ impl Place {
 /// A time of day.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
-pub(crate) enum Time {
+pub(crate) enum TimeOfDay {
     Clock(civil::Time),
     Sunrise,
     Sunset,
 }
 
-impl TryFrom<String> for Time {
+impl TryFrom<String> for TimeOfDay {
     type Error = &'static str;
 
     fn try_from(text: String) -> Result<Self, Self::Error> {
@@ -94,13 +94,13 @@ impl TryFrom<String> for Time {
     }
 }
 
-impl From<Time> for String {
-    fn from(time: Time) -> Self {
+impl From<TimeOfDay> for String {
+    fn from(time: TimeOfDay) -> Self {
         time.to_string()
     }
 }
 
-impl Display for Time {
+impl Display for TimeOfDay {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         match self {
             Self::Clock(time) => time
@@ -112,7 +112,7 @@ impl Display for Time {
     }
 }
 
-impl Time {
+impl TimeOfDay {
     pub(crate) fn is_solar(self) -> bool {
         !matches!(self, Self::Clock(_))
     }
@@ -121,7 +121,7 @@ impl Time {
 /// A day of the week.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum Day {
+pub(crate) enum Weekday {
     Mon,
     Tue,
     Wed,
@@ -132,9 +132,9 @@ pub(crate) enum Day {
 }
 
 /// A set of weekdays. `None` means every day.
-pub(crate) type Days = Option<BTreeSet<Day>>;
+pub(crate) type Weekdays = Option<BTreeSet<Weekday>>;
 
-fn is_among(date: Date, days: &Days) -> bool {
+fn falls_on(date: Date, days: &Weekdays) -> bool {
     days.as_ref().is_none_or(|days| {
         days.iter()
             .any(|&day| day as i8 == date.weekday().to_monday_zero_offset())
@@ -144,18 +144,18 @@ fn is_among(date: Date, days: &Days) -> bool {
 /// A time of day that recurs on certain weekdays.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Moment {
-    pub(crate) at: Time,
+    pub(crate) at: TimeOfDay,
     /// The milliseconds that are added to `at`.
     pub(crate) offset: i64,
-    pub(crate) days: Days,
+    pub(crate) days: Weekdays,
 }
 
 /// A period that begins on each of its days, and may end on the next. An absent time is midnight.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Window {
-    pub(crate) after: Option<Time>,
-    pub(crate) before: Option<Time>,
-    pub(crate) days: Days,
+    pub(crate) after: Option<TimeOfDay>,
+    pub(crate) before: Option<TimeOfDay>,
+    pub(crate) days: Weekdays,
 }
 
 impl Window {
@@ -164,11 +164,11 @@ impl Window {
     /// This does not depend on the season: "from sunset to 22:00" is empty in a northern summer, not 23 hours long.
     fn ends_next_day(&self) -> bool {
         match (self.after, self.before) {
-            (_, None) | (Some(Time::Sunset), Some(Time::Sunrise)) => true,
-            (Some(Time::Clock(after)), Some(Time::Clock(before))) => before <= after,
-            (Some(Time::Clock(after)), Some(Time::Sunrise)) => after.hour() >= 12,
-            (Some(Time::Sunset), Some(Time::Clock(before))) => before.hour() < 12,
-            (Some(Time::Sunrise), Some(Time::Clock(before))) => before.hour() < 3,
+            (_, None) | (Some(TimeOfDay::Sunset), Some(TimeOfDay::Sunrise)) => true,
+            (Some(TimeOfDay::Clock(after)), Some(TimeOfDay::Clock(before))) => before <= after,
+            (Some(TimeOfDay::Clock(after)), Some(TimeOfDay::Sunrise)) => after.hour() >= 12,
+            (Some(TimeOfDay::Sunset), Some(TimeOfDay::Clock(before))) => before.hour() < 12,
+            (Some(TimeOfDay::Sunrise), Some(TimeOfDay::Clock(before))) => before.hour() < 3,
             _ => false,
         }
     }
@@ -185,12 +185,12 @@ impl Calendar {
     pub(crate) const UTC: Self = Self { zone: TimeZone::UTC, position: None };
 
     /// Returns whether the calendar has the coordinates that sunrise and sunset need.
-    pub(crate) fn has_sun(&self) -> bool {
+    pub(crate) fn has_coordinates(&self) -> bool {
         self.position.is_some()
     }
 
     /// Formats a Unix time as a local date and time.
-    pub(crate) fn show(&self, time: i64) -> String {
+    pub(crate) fn format_time(&self, time: i64) -> String {
         let local = Timestamp::from_millisecond(time).map(|time| self.zone.to_datetime(time));
         local.map_or_else(
             |_| time.to_string(),
@@ -200,9 +200,9 @@ impl Calendar {
 
     /// Returns the first occurrence of a moment after the time `after`.
     pub(crate) fn next_moment(&self, Moment { at, offset, days }: &Moment, after: i64) -> Option<i64> {
-        let dates = self.dates_from(after - 2 * DAY).filter(|&date| is_among(date, days));
+        let dates = self.dates_from(after - 2 * DAY).filter(|&date| falls_on(date, days));
         dates
-            .filter_map(|date| Some(self.on(date, *at)? + offset))
+            .filter_map(|date| Some(self.time_on(date, *at)? + offset))
             .find(|&time| time > after)
     }
 
@@ -217,37 +217,37 @@ impl Calendar {
     /// Returns the start of the window's period that contains `time`, or `None` if the window is closed then.
     ///
     /// Consecutive whole days form one period. A window that is always open has the start 0.
-    pub(crate) fn window_at(&self, window: &Window, time: i64) -> Option<i64> {
+    pub(crate) fn window_start_at(&self, window: &Window, time: i64) -> Option<i64> {
         let mut periods = self
             .dates_from(time - 2 * DAY)
             .take(4)
             .filter_map(|date| self.period(window, date));
         let (start, _) = periods.find(|&(start, end)| (start..end).contains(&time))?;
         match (window.after.or(window.before), &window.days) {
-            (None, Some(days)) if days.len() < 7 => self.window_at(window, start - 1).or(Some(start)),
+            (None, Some(days)) if days.len() < 7 => self.window_start_at(window, start - 1).or(Some(start)),
             (None, _) => Some(0),
             _ => Some(start),
         }
     }
 
-    /// Returns `SEARCH_DAYS` consecutive local dates, beginning with the date of `time`.
+    /// Returns `SEARCH_DAYS_MAX` consecutive local dates, beginning with the date of `time`.
     fn dates_from(&self, time: i64) -> impl Iterator<Item = Date> + use<> {
         let first = Timestamp::from_millisecond(time).map(|time| self.zone.to_datetime(time).date());
         first
             .into_iter()
             .flat_map(|first| first.series(1.day()))
-            .take(SEARCH_DAYS)
+            .take(SEARCH_DAYS_MAX)
     }
 
     /// Returns the start and the end of the window's period that begins on `date`, unless there is none or it is empty.
     fn period(&self, window: &Window, date: Date) -> Option<(i64, i64)> {
-        if !is_among(date, &window.days) {
+        if !falls_on(date, &window.days) {
             return None;
         }
 
-        let bound = |date, time: Option<Time>| {
-            let time = time.unwrap_or(Time::Clock(civil::Time::midnight()));
-            self.on(date, time).or_else(|| self.polar(date, time))
+        let bound = |date, time: Option<TimeOfDay>| {
+            let time = time.unwrap_or(TimeOfDay::Clock(civil::Time::midnight()));
+            self.time_on(date, time).or_else(|| self.polar_substitute(date, time))
         };
         let end_date = if window.ends_next_day() {
             date.tomorrow().ok()?
@@ -263,9 +263,9 @@ impl Calendar {
     ///
     /// A time that daylight saving skips becomes the moment of the clock change. For a time that it repeats, the first
     /// occurrence is returned.
-    fn on(&self, date: Date, time: Time) -> Option<i64> {
+    fn time_on(&self, date: Date, time: TimeOfDay) -> Option<i64> {
         let event = match time {
-            Time::Clock(time) => {
+            TimeOfDay::Clock(time) => {
                 let wanted = date.to_datetime(time);
                 let earlier = self.zone.to_ambiguous_timestamp(wanted).earlier().ok()?;
                 let exists = self.zone.to_datetime(earlier) == wanted;
@@ -276,8 +276,8 @@ impl Calendar {
                 };
                 return Some(time.as_millisecond());
             }
-            Time::Sunrise => SolarEvent::Sunrise,
-            Time::Sunset => SolarEvent::Sunset,
+            TimeOfDay::Sunrise => SolarEvent::Sunrise,
+            TimeOfDay::Sunset => SolarEvent::Sunset,
         };
 
         // Near the date line, the solar date can differ from the legal date.
@@ -289,18 +289,18 @@ impl Calendar {
 
     /// Returns a substitute for sunrise or sunset on a polar day or night. In summer, daylight lasts from midnight to
     /// midnight. In winter it has no length, and both times are noon.
-    fn polar(&self, date: Date, time: Time) -> Option<i64> {
+    fn polar_substitute(&self, date: Date, time: TimeOfDay) -> Option<i64> {
         // Days 80 and 266 of the year are about the equinoxes.
         let is_summer = (80..266).contains(&date.day_of_year()) == (self.position?.lat() > 0.0);
         match (is_summer, time) {
             (false, _) => self.noon(date),
-            (true, Time::Sunset) => self.on(date.tomorrow().ok()?, Time::Clock(civil::Time::midnight())),
-            (true, _) => self.on(date, Time::Clock(civil::Time::midnight())),
+            (true, TimeOfDay::Sunset) => self.time_on(date.tomorrow().ok()?, TimeOfDay::Clock(civil::Time::midnight())),
+            (true, _) => self.time_on(date, TimeOfDay::Clock(civil::Time::midnight())),
         }
     }
 
     fn noon(&self, date: Date) -> Option<i64> {
-        self.on(date, Time::Clock(civil::time(12, 0, 0, 0)))
+        self.time_on(date, TimeOfDay::Clock(civil::time(12, 0, 0, 0)))
     }
 }
 
@@ -317,12 +317,12 @@ mod tests {
         place.checked().unwrap().calendar().unwrap()
     }
 
-    fn at(text: &str) -> i64 {
+    fn unix_millis(text: &str) -> i64 {
         text.parse::<Timestamp>().unwrap().as_millisecond()
     }
 
-    fn time(text: &str) -> Time {
-        Time::try_from(text.to_owned()).unwrap()
+    fn time(text: &str) -> TimeOfDay {
+        TimeOfDay::try_from(text.to_owned()).unwrap()
     }
 
     fn window(after: &str, before: &str) -> Window {
@@ -337,27 +337,27 @@ mod tests {
     fn daylight_saving_neither_drops_nor_repeats_a_time() {
         let berlin = calendar("europe/berlin", 52.5, 13.4);
         let moment = Moment { at: time("2:30"), offset: 0, days: None };
-        let next = |after| berlin.next_moment(&moment, at(after)).unwrap();
+        let next = |after| berlin.next_moment(&moment, unix_millis(after)).unwrap();
 
-        assert_eq!(next("2027-03-27T12:00Z"), at("2027-03-28T03:00+02"));
-        assert_eq!(next("2027-10-30T12:00Z"), at("2027-10-31T02:30+02"));
-        assert_eq!(next("2027-10-31T02:30+02"), at("2027-11-01T02:30+01"));
+        assert_eq!(next("2027-03-27T12:00Z"), unix_millis("2027-03-28T03:00+02"));
+        assert_eq!(next("2027-10-30T12:00Z"), unix_millis("2027-10-31T02:30+02"));
+        assert_eq!(next("2027-10-31T02:30+02"), unix_millis("2027-11-01T02:30+01"));
     }
 
     #[test]
     fn a_window_belongs_to_the_day_on_which_it_begins() {
         let berlin = calendar("Europe/Berlin", 52.5, 13.4);
         let night = Window {
-            days: Some([Day::Fri].into()),
+            days: Some([Weekday::Fri].into()),
             ..window("22:00", "06:00")
         };
 
         assert_eq!(
-            berlin.window_at(&night, at("2027-01-02T05:59+01")),
-            Some(at("2027-01-01T22:00+01"))
+            berlin.window_start_at(&night, unix_millis("2027-01-02T05:59+01")),
+            Some(unix_millis("2027-01-01T22:00+01"))
         );
         for outside in ["2027-01-01T05:00+01", "2027-01-02T06:00+01", "2027-01-02T23:00+01"] {
-            assert_eq!(berlin.window_at(&night, at(outside)), None, "{outside}");
+            assert_eq!(berlin.window_start_at(&night, unix_millis(outside)), None, "{outside}");
         }
     }
 
@@ -370,11 +370,11 @@ mod tests {
             (window("06:30", "sunrise"), "07:00"),
         ] {
             assert!(
-                oslo.window_at(&window, at(&format!("2027-01-10T{winter}+01")))
+                oslo.window_start_at(&window, unix_millis(&format!("2027-01-10T{winter}+01")))
                     .is_some()
             );
             assert!((0..24).all(|hour| {
-                oslo.window_at(&window, at(&format!("2027-06-21T{hour:02}:00Z")))
+                oslo.window_start_at(&window, unix_millis(&format!("2027-06-21T{hour:02}:00Z")))
                     .is_none()
             }));
         }
@@ -388,37 +388,37 @@ mod tests {
         for hour in 0..24 {
             assert!(
                 north
-                    .window_at(&dark, at(&format!("2027-12-21T{hour:02}:00Z")))
+                    .window_start_at(&dark, unix_millis(&format!("2027-12-21T{hour:02}:00Z")))
                     .is_some()
             );
             assert!(
                 north
-                    .window_at(&dark, at(&format!("2027-06-21T{hour:02}:00Z")))
+                    .window_start_at(&dark, unix_millis(&format!("2027-06-21T{hour:02}:00Z")))
                     .is_none()
             );
         }
 
         let next = north.next_moment(
-            &Moment { at: Time::Sunset, offset: 0, days: None },
-            at("2027-12-01T00:00Z"),
+            &Moment { at: TimeOfDay::Sunset, offset: 0, days: None },
+            unix_millis("2027-12-01T00:00Z"),
         );
-        assert!(north.show(next.unwrap()).starts_with("2028-02-1"));
+        assert!(north.format_time(next.unwrap()).starts_with("2028-02-1"));
     }
 
     #[test]
     fn the_sun_sets_on_the_legal_date() {
         let apia = calendar("Pacific/Apia", -13.8, -171.8);
         let monday = Moment {
-            at: Time::Sunset,
+            at: TimeOfDay::Sunset,
             offset: 0,
-            days: Some([Day::Mon].into()),
+            days: Some([Weekday::Mon].into()),
         };
-        let sunset = apia.next_moment(&monday, at("2027-01-01T00:00Z")).unwrap();
+        let sunset = apia.next_moment(&monday, unix_millis("2027-01-01T00:00Z")).unwrap();
 
         assert!(
-            (sunset - at("2027-01-04T19:00+13")).abs() < 120_000,
+            (sunset - unix_millis("2027-01-04T19:00+13")).abs() < 120_000,
             "{}",
-            apia.show(sunset)
+            apia.format_time(sunset)
         );
     }
 }

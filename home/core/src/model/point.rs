@@ -7,10 +7,10 @@ use super::{Error, invalid};
 
 /// The current state of a point: its device, the point, its value, the time of the last fresh report, and whether the
 /// point is available.
-pub type Sample = (String, String, Option<Value>, Option<i64>, bool);
+pub type PointSample = (String, String, Option<Value>, Option<i64>, bool);
 
 /// The maximum length of a name, room, unit, option or text value, in bytes.
-pub const TEXT_MAX: usize = 255;
+pub const TEXT_BYTES_MAX: usize = 255;
 
 /// Value of a point. Numbers are finite.
 #[derive(Debug, Clone, PartialEq, Deserialize)]
@@ -25,7 +25,7 @@ impl Serialize for Value {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         match self {
             Self::Bool(value) => serializer.serialize_bool(*value),
-            Self::Number(number) => match whole(*number) {
+            Self::Number(number) => match exact_integer(*number) {
                 Some(whole) => serializer.serialize_i64(whole),
                 None => serializer.serialize_f64(*number),
             },
@@ -35,14 +35,14 @@ impl Serialize for Value {
 }
 
 /// Returns a number as an integer, if that is exact.
-pub(crate) fn whole(number: f64) -> Option<i64> {
+pub(crate) fn exact_integer(number: f64) -> Option<i64> {
     (number.fract() == 0.0 && number.abs() < 9e15).then_some(number as i64)
 }
 
 /// Type of a point.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Kind {
+pub enum PointKind {
     Bool,
     Number,
     Text,
@@ -64,7 +64,7 @@ pub struct Description {
     pub point: String,
     pub name: String,
     #[serde(rename = "type")]
-    pub kind: Kind,
+    pub kind: PointKind,
     pub writable: bool,
     /// True if the device reports the value. Without reports, no command can be confirmed.
     pub reports: bool,
@@ -81,9 +81,9 @@ pub struct Description {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub options: Vec<String>,
     #[serde(flatten)]
-    pub traits: Traits,
+    pub traits: PointTraits,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub group: Option<Group>,
+    pub group: Option<DeviceGroup>,
     /// Milliseconds without a fresh report after which the point is unavailable.
     #[serde(skip)]
     pub expire_after: Option<i64>,
@@ -95,8 +95,8 @@ pub struct Description {
 
 /// The purpose of a point, in the terms of Home Assistant.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Traits {
-    /// The kind of entity that the point belongs to, such as `light` or `binary_sensor`.
+pub struct PointTraits {
+    /// The kind of entity that the point belongs to, such as `light` or `binary_sensor_points`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub component: Option<String>,
     /// The point's device class or function, such as `door` or `brightness`.
@@ -104,14 +104,14 @@ pub struct Traits {
     pub class: Option<String>,
     /// The category of a secondary point. The main functions of a device have no category.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub category: Option<Category>,
+    pub category: Option<PointCategory>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub counter: Option<Counter>,
+    pub counter: Option<CounterKind>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Category {
+pub enum PointCategory {
     Config,
     Diagnostic,
 }
@@ -119,7 +119,7 @@ pub enum Category {
 /// The kind of a meter, which is a number that adds up consumption.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Counter {
+pub enum CounterKind {
     /// The number falls only when the meter is reset.
     Increasing,
     /// The number can also count backwards.
@@ -128,12 +128,12 @@ pub enum Counter {
 
 /// A physical device whose points have several device ids.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Group {
+pub struct DeviceGroup {
     pub id: String,
     pub name: String,
 }
 
-impl Kind {
+impl PointKind {
     /// Returns the name that the API uses.
     pub fn name(self) -> &'static str {
         match self {
@@ -166,7 +166,7 @@ impl Kind {
     }
 
     /// Describes the values that this type accepts, for error messages.
-    pub(crate) fn wants(self) -> &'static str {
+    pub(crate) fn describe_expected(self) -> &'static str {
         match self {
             Self::Bool => "true or false",
             Self::Number => "a number",
@@ -201,13 +201,15 @@ impl Description {
     /// Checks a value against the point's type, range and options. The error says why the value does not fit.
     pub(crate) fn check(&self, value: &Value) -> Result<(), String> {
         if !self.kind.admits(value) {
-            return Err(format!("this point takes {}", self.kind.wants()));
+            return Err(format!("this point takes {}", self.kind.describe_expected()));
         }
 
         match (value, self.min, self.max) {
             (Value::Number(number), Some(min), _) if *number < min => Err(format!("the minimum is {min}")),
             (Value::Number(number), _, Some(max)) if *number > max => Err(format!("the maximum is {max}")),
-            (Value::Text(text), ..) if text.len() > TEXT_MAX => Err(format!("use at most {TEXT_MAX} bytes")),
+            (Value::Text(text), ..) if text.len() > TEXT_BYTES_MAX => {
+                Err(format!("use at most {TEXT_BYTES_MAX} bytes"))
+            }
             (Value::Text(text), ..) if !self.options.is_empty() && !self.options.contains(text) => {
                 Err(format!("this point takes one of {:?}", self.options))
             }

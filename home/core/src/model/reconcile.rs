@@ -8,9 +8,9 @@ use std::fmt::{self, Display, Formatter};
 
 use serde::{Deserialize, Serialize};
 
-use super::extended::{Extended, LEVEL};
+use super::extended::{ExtendedSettings, SETTINGS_LEVEL};
 use super::rule::Rule;
-use super::settings::{Key, Label, OWNER, Settings};
+use super::settings::{DeviceLabel, Key, OWNER_KEY_NAME, Settings};
 use super::{Error, check_text, invalid};
 
 /// The maximum number of replaced settings that a provider keeps for one home, and that a module lists.
@@ -19,14 +19,14 @@ pub const REPLACED_MAX: usize = 20;
 /// The entries of replaced settings that their successor lacks or has changed.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub struct Replaced {
+pub struct ReplacedSettings {
     /// The version of the replaced settings.
     pub(crate) version: i64,
-    labels: BTreeMap<String, Label>,
+    labels: BTreeMap<String, DeviceLabel>,
     rules: BTreeMap<String, Rule>,
     keys: BTreeMap<String, Key>,
-    #[serde(skip_serializing_if = "Extended::is_unused")]
-    extended: Extended,
+    #[serde(skip_serializing_if = "ExtendedSettings::is_unused")]
+    extended: ExtendedSettings,
 }
 
 /// Returns the settings that both sides should have: the copy with the later edit, with the module's key named `owner`.
@@ -40,16 +40,16 @@ pub fn reconcile(module: &Settings, provider: &Settings, level: u32) -> Settings
     };
 
     let mut settings = winner.clone();
-    if let Some(owner) = module.owner().filter(|&owner| Some(owner) != winner.owner()) {
+    if let Some(owner) = module.owner_hash().filter(|&owner| Some(owner) != winner.owner_hash()) {
         settings.set_owner(owner.clone());
     }
-    settings.keep_revoked(loser);
-    settings.keep_extended(loser);
+    settings.inherit_revocations(loser);
+    settings.inherit_extended(loser);
 
     // The result needs a new version if it differs from the winning copy, or if that copy won without being the later
     // one.
     let differs_from_winner = (&settings.keys, &settings.rules) != (&winner.keys, &winner.rules)
-        || (level >= LEVEL && settings.extended != winner.extended);
+        || (level >= SETTINGS_LEVEL && settings.extended != winner.extended);
     if differs_from_winner || (loser.yields_to(winner) && winner.version <= loser.version) {
         settings.version = winner.version.max(loser.version).saturating_add(1);
     }
@@ -62,23 +62,23 @@ impl Settings {
     /// Release 0.1.2 gives a new module's settings a current version, and leaves no trace when the owner deletes the
     /// last entry. The key named `owner` distinguishes the two cases, because a new module has a different key.
     pub fn yields_to(&self, other: &Self) -> bool {
-        self.is_blank() && !other.is_blank() && self.owner() != other.owner()
+        self.is_blank() && !other.is_blank() && self.owner_hash() != other.owner_hash()
     }
 
     /// Takes over the extended settings of `replaced` that this copy cannot have known, because its side has or had
     /// level 1.
-    fn keep_extended(&mut self, replaced: &Self) {
+    fn inherit_extended(&mut self, replaced: &Self) {
         let own_origin = self.extended.origin;
         let other_origin = replaced.extended.origin;
         if other_origin.is_none()
             || own_origin == other_origin
-            || (own_origin.is_some() && self.owner() != replaced.owner())
+            || (own_origin.is_some() && self.owner_hash() != replaced.owner_hash())
         {
             return;
         }
 
         let own_extended = std::mem::replace(&mut self.extended, replaced.extended.clone());
-        self.extended.add(own_extended);
+        self.extended.merge(own_extended);
         self.extended.origin = own_origin.or(other_origin);
 
         // A basic rule that has the name of an extended rule is renamed, because names must be unique across both.
@@ -96,38 +96,40 @@ impl Settings {
     }
 
     /// Returns the entries that would be lost if `next` replaced these settings, or `None` if there are none.
-    pub fn lost_to(&self, next: &Self) -> Option<Replaced> {
+    pub fn lost_to(&self, next: &Self) -> Option<ReplacedSettings> {
         let Self { version, mut labels, mut rules, mut keys, .. } = self.clone();
         labels.retain(|device, label| next.labels.get(device) != Some(label));
         rules.retain(|name, rule| next.rules.get(name) != Some(rule));
-        keys.retain(|hash, key| key.name != OWNER && !next.keys.contains_key(hash) && !next.revoked.contains(hash));
+        keys.retain(|hash, key| {
+            key.name != OWNER_KEY_NAME && !next.keys.contains_key(hash) && !next.revoked.contains(hash)
+        });
         let extended = self.extended.lost_to(&next.extended);
 
         let count = labels.len() + rules.len() + keys.len() + extended.len();
-        (count > 0).then_some(Replaced { version, labels, rules, keys, extended })
+        (count > 0).then_some(ReplacedSettings { version, labels, rules, keys, extended })
     }
 
     /// Puts replaced entries back, except for keys that have expired or been revoked. The devices that the entries name
     /// need not exist.
-    pub fn recover(&mut self, replaced: Replaced, now: i64) -> Result<(), Error> {
-        let Replaced { labels, mut rules, keys, mut extended, .. } = replaced;
+    pub fn recover(&mut self, replaced: ReplacedSettings, now: i64) -> Result<(), Error> {
+        let ReplacedSettings { labels, mut rules, keys, mut extended, .. } = replaced;
         rules.append(&mut extended.rules);
 
-        extended.check_form().map_err(|error| error.at("extended"))?;
-        self.extended.add(extended);
-        self.extended.check_channels()?;
+        extended.check_form().map_err(|error| error.in_field("extended"))?;
+        self.extended.merge(extended);
+        self.extended.check_channel_count()?;
 
-        for (device, Label { name, room }) in labels {
+        for (device, DeviceLabel { name, room }) in labels {
             name.iter()
                 .chain(&room)
                 .chain([&device])
                 .try_for_each(|text| check_text("labels", text))?;
             let present = self.labels.remove(&device).unwrap_or_default();
-            let label = Label {
+            let label = DeviceLabel {
                 name: name.or(present.name),
                 room: room.or(present.room),
             };
-            if label != Label::default() {
+            if label != DeviceLabel::default() {
                 self.labels.insert(device, label);
             }
         }
@@ -149,7 +151,7 @@ impl Settings {
             let is_void = self.revoked.contains(&hash) || key.expires_at.is_some_and(|end| end <= now);
             if !is_void && !self.keys.contains_key(&hash) {
                 let field = format!("keys.{hash}");
-                self.add_key(hash, key, now).map_err(|error| error.at(&field))?;
+                self.add_key(hash, key, now).map_err(|error| error.in_field(&field))?;
             }
         }
 
@@ -157,7 +159,7 @@ impl Settings {
     }
 }
 
-impl Display for Replaced {
+impl Display for ReplacedSettings {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let labels = self.labels.len();
         let rules = self.rules.len() + self.extended.rules.len();
@@ -176,7 +178,7 @@ mod tests {
 
     fn settings(owner: &str, version: i64, device: Option<&str>) -> Settings {
         let labels = device
-            .map(|device| (device.to_owned(), Label::default()))
+            .map(|device| (device.to_owned(), DeviceLabel::default()))
             .into_iter()
             .collect();
         let mut settings = Settings { version, labels, ..Settings::default() };
@@ -190,12 +192,15 @@ mod tests {
             let edited = settings("old", 50, Some("d"));
             let blank = settings("new", version, None);
             for (module, provider) in [(&edited, &blank), (&blank, &edited)] {
-                let both = reconcile(module, provider, LEVEL);
+                let both = reconcile(module, provider, SETTINGS_LEVEL);
 
-                assert_eq!((&both.labels, both.owner()), (&edited.labels, module.owner()));
+                assert_eq!((&both.labels, both.owner_hash()), (&edited.labels, module.owner_hash()));
                 assert!(both.version > provider.version);
                 assert_eq!(
-                    [&reconcile(&both, provider, LEVEL), &reconcile(&both, &both, LEVEL)],
+                    [
+                        &reconcile(&both, provider, SETTINGS_LEVEL),
+                        &reconcile(&both, &both, SETTINGS_LEVEL)
+                    ],
                     [&both; 2]
                 );
             }
@@ -213,7 +218,7 @@ mod tests {
 
         assert_eq!(module.version, 60);
         for emptied in [module, settings("old", 60, None)] {
-            assert_eq!(reconcile(&emptied, &provider, LEVEL), emptied);
+            assert_eq!(reconcile(&emptied, &provider, SETTINGS_LEVEL), emptied);
         }
     }
 }

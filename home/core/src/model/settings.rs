@@ -8,15 +8,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Deserializer, Serialize};
 
 use super::command::Command;
-use super::extended::{Customize, Extended, LEVEL, Patch, retext};
-use super::rule::{Points, Rule};
+use super::extended::{ExtendedSettings, FieldPatch, PointOverridesPatch, SETTINGS_LEVEL, patch_text};
+use super::rule::{PointDescriptions, Rule};
 use super::{Error, Named, check_id, check_text, invalid, no_device};
 
 /// The name of the key whose secret is in the file `owner-key` in the module's data folder.
-pub(super) const OWNER: &str = "owner";
+pub(super) const OWNER_KEY_NAME: &str = "owner";
 
 /// The maximum size of the settings as JSON, in bytes.
-pub(super) const SIZE_MAX: usize = 256 << 10;
+pub(super) const SETTINGS_BYTES_MAX: usize = 256 << 10;
 
 /// The maximum number of revoked keys that are remembered.
 const REVOKED_MAX: usize = 100;
@@ -27,7 +27,7 @@ pub struct Settings {
     /// The time of the last edit, in Unix milliseconds. It increases with every edit, even if the clock steps back.
     pub version: i64,
     /// The names and rooms that the owner has given to devices, by device id.
-    pub labels: BTreeMap<String, Label>,
+    pub labels: BTreeMap<String, DeviceLabel>,
     /// The basic rules by name, which are the rules that release 0.1.2 understands. All other rules are in `extended`,
     /// and no name occurs in both places.
     pub rules: BTreeMap<String, Rule>,
@@ -36,34 +36,34 @@ pub struct Settings {
     /// The hashes of the latest revoked keys, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub revoked: Vec<String>,
-    #[serde(default, skip_serializing_if = "Extended::is_unused")]
-    pub extended: Extended,
+    #[serde(default, skip_serializing_if = "ExtendedSettings::is_unused")]
+    pub extended: ExtendedSettings,
 }
 
 /// The name and room that the owner has given to a device.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-pub struct Label {
+pub struct DeviceLabel {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) name: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) room: Option<String>,
 }
 
-/// A request to change a device's [`Label`] and the owner's other overrides for it. A missing field keeps its value,
-/// and an empty or null field is cleared.
+/// A request to change a device's [`DeviceLabel`] and the owner's other overrides for it. A missing field keeps its
+/// value, and an empty or null field is cleared.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Relabel {
+pub struct DevicePatch {
     #[serde(default, deserialize_with = "null_as_empty")]
     name: Option<String>,
     #[serde(default, deserialize_with = "null_as_empty")]
     room: Option<String>,
     /// The time that the device has to confirm a command, in milliseconds.
     #[serde(default)]
-    confirm_within: Patch<i64>,
+    confirm_within: FieldPatch<i64>,
     /// Changes to the names, types and units of the device's points, by point id.
     #[serde(default)]
-    points: BTreeMap<String, Customize>,
+    points: BTreeMap<String, PointOverridesPatch>,
 }
 
 /// Deserialises `null` as an empty string, so that it can be told apart from a missing field.
@@ -107,7 +107,7 @@ pub struct NewKey {
 
 impl Key {
     /// Returns whether the key gives access to `device`.
-    pub fn sees(&self, device: &str) -> bool {
+    pub fn can_see(&self, device: &str) -> bool {
         self.role > Role::Guest || self.devices.as_ref().is_some_and(|devices| devices.contains(device))
     }
 
@@ -127,7 +127,7 @@ impl Key {
     /// Fails unless the key may change `device`. A guest gets the same error for an unlisted device as for a missing
     /// one, and so cannot learn which devices exist.
     pub fn require_owner_of(&self, device: &str) -> Result<(), Error> {
-        if self.sees(device) {
+        if self.can_see(device) {
             self.require(Role::Owner)
         } else {
             Err(no_device(device))
@@ -137,7 +137,7 @@ impl Key {
 
 impl Settings {
     /// Returns the key whose secret has `hash`. Fails if the key is unknown or has expired.
-    pub fn admit(&self, hash: &str, now: i64) -> Result<&Key, Error> {
+    pub fn authenticate(&self, hash: &str, now: i64) -> Result<&Key, Error> {
         match self.keys.get(hash) {
             None => Err(Error::UnknownKey),
             Some(key) if key.expires_at.is_some_and(|end| end <= now) => Err(Error::ExpiredKey),
@@ -145,13 +145,13 @@ impl Settings {
         }
     }
 
-    /// Installs the key with `hash` under the name `owner`, replacing any earlier key of that name.
+    /// Installs the key with `hash` under the name `owner_hash`, replacing any earlier key of that name.
     pub fn set_owner(&mut self, hash: String) {
-        self.keys.retain(|_, key| key.name != OWNER);
+        self.keys.retain(|_, key| key.name != OWNER_KEY_NAME);
         self.keys.insert(
             hash,
             Key {
-                name: OWNER.to_owned(),
+                name: OWNER_KEY_NAME.to_owned(),
                 role: Role::Owner,
                 devices: None,
                 expires_at: None,
@@ -159,11 +159,11 @@ impl Settings {
         );
     }
 
-    /// Returns the hash of the key named `owner`.
-    pub fn owner(&self) -> Option<&String> {
+    /// Returns the hash of the key named `owner_hash`.
+    pub fn owner_hash(&self) -> Option<&String> {
         self.keys
             .iter()
-            .find(|(_, key)| key.name == OWNER)
+            .find(|(_, key)| key.name == OWNER_KEY_NAME)
             .map(|(hash, _)| hash)
     }
 
@@ -186,7 +186,7 @@ impl Settings {
     }
 
     /// Validates a rule, and adds or replaces it. Returns whether its name is new.
-    pub fn put_rule(&mut self, name: &str, rule: Rule, points: &dyn Points) -> Result<bool, Error> {
+    pub fn put_rule(&mut self, name: &str, rule: Rule, points: &dyn PointDescriptions) -> Result<bool, Error> {
         // A rule can be paused while its devices are gone, so a change that only pauses it is not checked against the
         // home's points.
         let is_pause = self.all_rules().get(&name.to_owned()).is_some_and(|&old| {
@@ -224,16 +224,16 @@ impl Settings {
     /// Returns the part of the settings to send to a module or provider with the given protocol level. An older level
     /// does not get the extended settings.
     pub fn for_level(self, level: u32) -> Self {
-        if level >= LEVEL {
+        if level >= SETTINGS_LEVEL {
             self
         } else {
-            Self { extended: Extended::default(), ..self }
+            Self { extended: ExtendedSettings::default(), ..self }
         }
     }
 
     /// Sets `confirm_by` on a command that awaits its result, if the owner has given its device a time to confirm that
     /// ends after the command's deadline. Otherwise clears the field.
-    pub fn timed(&self, command: Command) -> Command {
+    pub fn with_confirm_by(&self, command: Command) -> Command {
         let end = self
             .extended
             .confirm_within(&command.device)
@@ -273,17 +273,17 @@ impl Settings {
     }
 
     pub fn remove_key(&mut self, name: &str) -> Result<(), Error> {
-        if name == OWNER {
+        if name == OWNER_KEY_NAME {
             return Err(Error::OwnerKeyStays);
         }
-        let is_found = self.revoke(|_, key| key.name == name);
+        let is_found = self.revoke_keys(|_, key| key.name == name);
         if is_found { Ok(()) } else { Err(Error::NoKey) }
     }
 
     /// Prepares these settings to replace `replaced`, by taking over its revocations. A revoked key thus stays revoked.
-    pub(super) fn keep_revoked(&mut self, replaced: &Self) {
+    pub(super) fn inherit_revocations(&mut self, replaced: &Self) {
         let revoked: BTreeSet<_> = replaced.revoked.iter().collect();
-        self.revoke(|hash, key| key.name != OWNER && revoked.contains(hash));
+        self.revoke_keys(|hash, key| key.name != OWNER_KEY_NAME && revoked.contains(hash));
 
         for hash in replaced.revoked.iter().rev() {
             if self.revoked.len() < REVOKED_MAX && !self.revoked.contains(hash) {
@@ -293,7 +293,7 @@ impl Settings {
     }
 
     /// Revokes the keys that `is_chosen` selects. Returns whether there were any.
-    fn revoke(&mut self, is_chosen: impl Fn(&String, &Key) -> bool) -> bool {
+    fn revoke_keys(&mut self, is_chosen: impl Fn(&String, &Key) -> bool) -> bool {
         let before = self.keys.len();
         self.revoked.extend(
             self.keys
@@ -305,7 +305,12 @@ impl Settings {
     }
 
     /// Applies a change to the name, the room and the other overrides of `device`.
-    pub fn relabel(&mut self, device: &str, change: Relabel, points: &dyn Points) -> Result<(), Error> {
+    pub fn patch_device(
+        &mut self,
+        device: &str,
+        change: DevicePatch,
+        points: &dyn PointDescriptions,
+    ) -> Result<(), Error> {
         let mut label = self.labels.get(device).cloned().unwrap_or_default();
         for (field, old, new) in [
             ("name", &mut label.name, change.name),
@@ -314,13 +319,13 @@ impl Settings {
             if let Some(new) = &new {
                 check_text(field, new)?;
             }
-            retext(old, new);
+            patch_text(old, new);
         }
 
         self.extended
-            .tune(device, change.confirm_within, change.points, points)?;
+            .patch_overrides(device, change.confirm_within, change.points, points)?;
 
-        if label == Label::default() {
+        if label == DeviceLabel::default() {
             self.labels.remove(device);
         } else {
             self.labels.insert(device.to_owned(), label);
@@ -329,24 +334,24 @@ impl Settings {
     }
 
     /// Removes the owner's name, room and other overrides for `device`.
-    pub fn forget(&mut self, device: &str) {
+    pub fn forget_device(&mut self, device: &str) {
         self.labels.remove(device);
         self.extended.devices.remove(device);
     }
 
     /// Returns whether the settings look unedited: they have no labels, no basic rules, no revoked keys and no key
-    /// other than `owner`. The extended settings are not considered.
+    /// other than `owner_hash`. The extended settings are not considered.
     pub fn is_blank(&self) -> bool {
-        let has_keys = !self.revoked.is_empty() || self.keys.values().any(|key| key.name != OWNER);
+        let has_keys = !self.revoked.is_empty() || self.keys.values().any(|key| key.name != OWNER_KEY_NAME);
         self.labels.is_empty() && self.rules.is_empty() && !has_keys
     }
 
     /// Applies a change by the owner, and returns its result. The version rises only if the settings differ afterwards.
     pub fn edit<T>(&mut self, now: i64, change: impl FnOnce(&mut Self) -> Result<T, Error>) -> Result<T, Error> {
-        let before = self.json().ok();
+        let before = self.to_json().ok();
         let result = change(self)?;
 
-        if before.is_none() || self.json().ok() != before {
+        if before.is_none() || self.to_json().ok() != before {
             self.version = now.max(self.version.saturating_add(1));
             if !self.extended.is_unused() {
                 self.extended.origin.get_or_insert(self.version);
@@ -362,9 +367,9 @@ impl Settings {
     }
 
     /// Returns the JSON to store. Fails if it exceeds the size limit.
-    pub fn json(&self) -> Result<String, Error> {
+    pub fn to_json(&self) -> Result<String, Error> {
         let json = serde_json::to_string(self).map_err(|error| Error::Internal(error.to_string()))?;
-        if json.len() > SIZE_MAX {
+        if json.len() > SETTINGS_BYTES_MAX {
             return Err(Error::SettingsTooLarge);
         }
         Ok(json)

@@ -33,7 +33,7 @@ pub enum Inquiry {
 
 impl Inquiry {
     /// Returns the lowest role that may make this inquiry.
-    pub fn role(&self) -> Role {
+    pub fn required_role(&self) -> Role {
         if *self == Self::Skipped {
             Role::Member
         } else {
@@ -51,7 +51,7 @@ pub(crate) struct RuleStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) next: Option<i64>,
     /// The rule's latest runs, newest first.
-    pub(crate) runs: Vec<Run>,
+    pub(crate) runs: Vec<RuleRun>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -68,9 +68,9 @@ pub(crate) enum RuleState {
 
 /// An entry in the history of a rule: what happened when the rule was triggered.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Run {
+pub(crate) struct RuleRun {
     pub(crate) at: i64,
-    pub(crate) result: Outcome,
+    pub(crate) result: RunOutcome,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) detail: Option<String>,
     /// The number of consecutive triggers that this entry stands for, because they did nothing for the same reason.
@@ -80,7 +80,7 @@ pub(crate) struct Run {
 /// The result of a rule's run. The order of the variants matters: a run has the greatest outcome among its actions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum Outcome {
+pub(crate) enum RunOutcome {
     Running,
     Done,
     Skipped,

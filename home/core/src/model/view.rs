@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize, Serializer};
 use super::alert::is_dead;
 use super::channel::Alert;
 use super::command::Command;
-use super::extended::Custom;
-use super::point::{Description, Group, Kind, Traits, Value};
+use super::extended::PointOverrides;
+use super::point::{Description, DeviceGroup, PointKind, PointTraits, Value};
 use super::settings::{Role, Settings};
 
 /// The maximum number of open event streams of one home at one server.
@@ -39,8 +39,8 @@ pub struct Session {
 }
 
 /// An item of an event stream: the new state of a device or a command.
-pub enum Update {
-    Device(Device),
+pub enum StreamUpdate {
+    Device(DeviceView),
     Command(Command),
 }
 
@@ -50,40 +50,40 @@ pub struct DeviceList {
     pub now: i64,
     /// True if the module is connected to its broker, and at a provider also to the provider.
     pub connected: bool,
-    pub devices: Vec<Device>,
-    pub skipped: Vec<Skipped>,
+    pub devices: Vec<DeviceView>,
+    pub skipped: Vec<SkippedMessage>,
 }
 
 /// A device's MQTT message that the module has ignored, with the reason.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Skipped {
+pub struct SkippedMessage {
     pub(crate) topic: String,
     pub(crate) reason: String,
 }
 
 /// A device with its points. A removed device is shown without points.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Device {
+pub struct DeviceView {
     pub id: String,
     pub name: String,
     pub room: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub group: Option<Group>,
+    pub group: Option<DeviceGroup>,
     /// True if all the device's main points are unavailable, or if it is a battery sensor that has long been silent.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub dead: bool,
     /// The time that the owner allows the device to confirm a command, in milliseconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub confirm_within: Option<i64>,
-    pub points: BTreeMap<String, Point>,
+    pub points: BTreeMap<String, PointView>,
 }
 
 /// A point with its value.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Point {
+pub struct PointView {
     pub name: String,
     #[serde(rename = "type")]
-    pub kind: Kind,
+    pub kind: PointKind,
     pub value: Option<Value>,
     /// The time of the last fresh report. A replayed value, such as a retained MQTT message, does not count.
     pub at: Option<i64>,
@@ -91,16 +91,16 @@ pub struct Point {
     pub writable: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unit: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none", serialize_with = "number")]
+    #[serde(skip_serializing_if = "Option::is_none", serialize_with = "serialize_number")]
     pub min: Option<f64>,
-    #[serde(skip_serializing_if = "Option::is_none", serialize_with = "number")]
+    #[serde(skip_serializing_if = "Option::is_none", serialize_with = "serialize_number")]
     pub max: Option<f64>,
-    #[serde(skip_serializing_if = "Option::is_none", serialize_with = "number")]
+    #[serde(skip_serializing_if = "Option::is_none", serialize_with = "serialize_number")]
     pub step: Option<f64>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub options: Vec<String>,
     #[serde(flatten)]
-    pub traits: Traits,
+    pub traits: PointTraits,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub alert: Option<Alert>,
     /// `Some(false)` if the point does not report its value, and so cannot confirm a command. Otherwise `None`.
@@ -108,10 +108,10 @@ pub struct Point {
     pub reports: Option<bool>,
     /// The owner's overrides of the point's name, type and unit.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) custom: Option<Custom>,
+    pub(crate) custom: Option<PointOverrides>,
 }
 
-impl Device {
+impl DeviceView {
     /// Returns a device without points. `name` is the name that the device gives itself, which is used unless the owner
     /// has set another.
     pub fn new(id: &str, name: Option<&String>, settings: &Settings) -> Self {
@@ -137,7 +137,7 @@ impl Device {
             dead: is_dead(liveness, now),
             points: states
                 .iter()
-                .map(|&state| (state.0.point.clone(), Point::new(state, settings)))
+                .map(|&state| (state.0.point.clone(), PointView::new(state, settings)))
                 .collect(),
             ..self
         }
@@ -147,14 +147,14 @@ impl Device {
 /// A point's description, value, time of the last fresh report, and availability.
 pub type PointState<'a> = (&'a Description, Option<&'a Value>, Option<i64>, bool);
 
-impl Point {
+impl PointView {
     fn new((description, value, at, available): PointState<'_>, settings: &Settings) -> Self {
         let &Description { kind, writable, min, max, step, .. } = description;
         let custom = settings
             .extended
-            .custom(&description.device, &description.point)
+            .point_overrides(&description.device, &description.point)
             .cloned();
-        let Custom { name, unit, .. } = custom.clone().unwrap_or_default();
+        let PointOverrides { name, unit, .. } = custom.clone().unwrap_or_default();
 
         Self {
             name: name.unwrap_or_else(|| description.name.clone()),
@@ -169,7 +169,7 @@ impl Point {
             step,
             options: description.options.clone(),
             traits: description.traits.clone(),
-            alert: description.alert(value),
+            alert: description.alert_for(value),
             reports: (!description.reports).then_some(false),
             custom,
         }
@@ -177,6 +177,6 @@ impl Point {
 }
 
 /// Serialises an optional number. A whole number is written without a fraction.
-pub(super) fn number<S: Serializer>(number: &Option<f64>, serializer: S) -> Result<S::Ok, S::Error> {
+pub(super) fn serialize_number<S: Serializer>(number: &Option<f64>, serializer: S) -> Result<S::Ok, S::Error> {
     number.map(Value::Number).serialize(serializer)
 }

@@ -12,37 +12,37 @@ use std::time::Duration;
 use tokio::time::sleep;
 use tracing::{info, warn};
 
-use super::context::Context;
+use super::context::ProviderContext;
 use super::database::{Database, Home};
-use super::sql::{Cell, Row, Statement, cells};
+use super::sql::{SqlCell, SqlRow, Statement, cells};
 use crate::clock;
 use crate::mutex::lock;
 use crate::problem::Problem;
 use tally::SILENCE_MAX;
-pub(super) use tally::{Report, Tally};
+pub(super) use tally::{ActivityReport, ActivityTally};
 
 /// Milliseconds without a report after which a module is logged as lost.
-const LOST_AFTER: i64 = SILENCE_MAX + 10_000;
+const LOST_AFTER_MS: i64 = SILENCE_MAX + 10_000;
 
 /// The number of one-second rounds between two searches for lost modules.
-const SEARCH_ROUNDS: u64 = 5;
+const ROUNDS_PER_SEARCH: u64 = 5;
 
 /// The error message for modules that are connected to a process which this one cannot reach.
-const OTHER_BUS: &str = "some modules are connected to a process that shares the database but not the message bus, so \
+const OTHER_BUS_ERROR: &str = "some modules are connected to a process that shares the database but not the message bus, so \
     commands cannot reach them from here: the operator must give all processes --nats and --cache, or stop one";
 
 /// The activity of the modules that this process hears from.
-pub(super) struct Activity {
+pub(super) struct ModuleActivity {
     /// Identifies the message bus. It is the same in processes that can reach each other's modules.
-    bus: String,
+    bus_id: String,
     /// The time at which this process started, in Unix milliseconds.
-    started: i64,
+    started_at: i64,
     /// The tallies by the name and id of their home. The map is sorted because all collectors must lock rows in the
     /// same order.
-    tallies: Mutex<BTreeMap<(String, String), Tally>>,
+    tallies: Mutex<BTreeMap<(String, String), ActivityTally>>,
 }
 
-impl Activity {
+impl ModuleActivity {
     pub(super) fn new(has_nats: bool) -> Self {
         let started_at = clock::now().wall;
         let bus_id = if has_nats {
@@ -50,46 +50,48 @@ impl Activity {
         } else {
             format!("{}@{started_at}", std::process::id())
         };
-        Self {
-            bus: bus_id,
-            started: started_at,
-            tallies: Mutex::default(),
-        }
+        Self { bus_id, started_at, tallies: Mutex::default() }
     }
 
     /// Records that a message from the home's module has arrived, and applies `update` to its tally.
-    pub(super) fn note(&self, home: &Home, update: impl FnOnce(&mut Tally)) {
+    pub(super) fn record_message(&self, home: &Home, update: impl FnOnce(&mut ActivityTally)) {
         let mut tallies = lock(&self.tallies);
         let tally = tallies.entry((home.name.clone(), home.id.clone())).or_default();
-        tally.hear(clock::now());
+        tally.record_arrival(clock::now());
         update(tally);
     }
 
     /// Records the outcome of a batch of readings. This does not count as a sign of life, because it can come long
     /// after the module's last message.
-    pub(super) fn conclude(&self, home: &Home, update: impl FnOnce(&mut Tally)) {
+    pub(super) fn record_outcome(&self, home: &Home, update: impl FnOnce(&mut ActivityTally)) {
         if let Some(tally) = lock(&self.tallies).get_mut(&(home.name.clone(), home.id.clone())) {
             update(tally);
         }
     }
 
     /// Drops the tallies of silent modules, and returns a database row for each report that is due.
-    fn due_rows(&self) -> Vec<Vec<Cell>> {
+    fn due_rows(&self) -> Vec<Vec<SqlCell>> {
         let mut tallies = lock(&self.tallies);
         let now = clock::now().ticks;
         tallies.retain(|_, tally| !tally.is_silent(now));
 
-        let row = |((name, id), tally): (&(String, String), &mut Tally)| {
-            let Report { at, program, backlog, rate, held } = tally.report(now)?;
-            let [program, held] = [program, held].map(Cell::Text);
+        let row = |((name, id), tally): (&(String, String), &mut ActivityTally)| {
+            let ActivityReport {
+                last_contact: at,
+                release: program,
+                backlog,
+                rate,
+                hold_reason: held,
+            } = tally.take_due_report(now)?;
+            let [program, held] = [program, held].map(SqlCell::Text);
             Some(cells![
                 name,
                 id,
                 at,
-                &self.bus,
+                &self.bus_id,
                 program,
-                Cell::Int(backlog),
-                Cell::Float(rate),
+                SqlCell::Int(backlog),
+                SqlCell::Float(rate),
                 held
             ])
         };
@@ -98,19 +100,19 @@ impl Activity {
 
     /// Returns the time after which a report counts as evidence of a connection: `age` milliseconds ago, but not before
     /// this process started. Earlier reports may come from its predecessor.
-    fn recent(&self, age: i64) -> i64 {
-        self.started.max(clock::now().wall - age)
+    fn evidence_cutoff(&self, age: i64) -> i64 {
+        self.started_at.max(clock::now().wall - age)
     }
 }
 
 /// Creates the table `home_activity` if it is missing.
-pub(super) async fn prepare(database: &Database) -> Result<(), Problem> {
-    database.0.prepare("activity", include_str!("schema.sql")).await
+pub(super) async fn create_table(database: &Database) -> Result<(), Problem> {
+    database.0.ensure_schema("activity", include_str!("schema.sql")).await
 }
 
 /// Saves the due reports of this collector every second, and logs lost modules. It never returns, and leaves the
 /// logging of failures to the calls that fail.
-pub(super) async fn record(context: Arc<Context>) {
+pub(super) async fn run_reporter(context: Arc<ProviderContext>) {
     let save = "WITH heard (home, id, at, bus, program, backlog, rate, held) AS ({rows})
         INSERT INTO home_activity AS saved SELECT home, at, bus, program, backlog, rate, held, 0
         FROM heard, home_homes WHERE name = home AND home_homes.id = heard.id AND password_hash <> '' ORDER BY home
@@ -124,10 +126,10 @@ pub(super) async fn record(context: Arc<Context>) {
         let statement = Statement::Many(save, context.activity.due_rows());
         let mut has_failed = context.database.0.write(vec![statement]).await.is_err();
 
-        if round % SEARCH_ROUNDS == 0 && !has_failed {
+        if round % ROUNDS_PER_SEARCH == 0 && !has_failed {
             let _ = check_bus(&context).await;
-            let trusts_silence = clock::now().ticks - working_since > LOST_AFTER;
-            has_failed = log_changes(&context.database, trusts_silence).await.is_err();
+            let trusts_silence = clock::now().ticks - working_since > LOST_AFTER_MS;
+            has_failed = log_losses_and_returns(&context.database, trusts_silence).await.is_err();
         }
 
         if has_failed {
@@ -140,11 +142,11 @@ pub(super) async fn record(context: Arc<Context>) {
 ///
 /// No loss is logged unless `trusts_silence` is set, because after an outage of the provider, silence says nothing
 /// about a module.
-async fn log_changes(database: &Database, trusts_silence: bool) -> Result<(), Problem> {
+async fn log_losses_and_returns(database: &Database, trusts_silence: bool) -> Result<(), Problem> {
     let update = "UPDATE home_activity SET lost = CASE WHEN lost = 0 THEN at ELSE 0 END
         WHERE (lost = 0 AND at < ?1) OR (lost > 0 AND at <> lost) RETURNING home, lost";
     let lost_before = if trusts_silence {
-        clock::now().wall - LOST_AFTER
+        clock::now().wall - LOST_AFTER_MS
     } else {
         0
     };
@@ -166,39 +168,48 @@ async fn log_changes(database: &Database, trusts_silence: bool) -> Result<(), Pr
 }
 
 /// Fails while modules are connected to a process that this one cannot reach over its message bus.
-pub(super) async fn check_bus(Context { database, activity, limits, .. }: &Context) -> Result<(), Problem> {
+pub(super) async fn check_bus(
+    ProviderContext { database, activity, limits, .. }: &ProviderContext,
+) -> Result<(), Problem> {
     let select = "SELECT home FROM home_activity WHERE bus <> ?1 AND at > ?2 LIMIT 1";
-    let cells = cells![&activity.bus, activity.recent(SILENCE_MAX)];
+    let cells = cells![&activity.bus_id, activity.evidence_cutoff(SILENCE_MAX)];
     if database.0.is_sqlite() || database.0.read(select, cells).await?.is_empty() {
         return Ok(());
     }
 
-    limits.exceed("other_bus", OTHER_BUS);
-    Err(Problem::new(503, "part unavailable", OTHER_BUS))
+    limits.count_excess("other_bus", OTHER_BUS_ERROR);
+    Err(Problem::new(503, "part unavailable", OTHER_BUS_ERROR))
 }
 
 /// Fails if a collector has recently heard from the module of `home`. A commander calls it when it has no sign of life
 /// of that module, to find out whether the provider is to blame.
-pub(super) async fn check_contact(Context { database, activity, .. }: &Context, home: &str) -> Result<(), Problem> {
+pub(super) async fn check_contact(
+    ProviderContext { database, activity, .. }: &ProviderContext,
+    home: &str,
+) -> Result<(), Problem> {
     let select = "SELECT bus FROM home_activity WHERE home = ?1 AND at > ?2";
     // The period is shortened, because a module's last readings can arrive one heartbeat (10 s) later than the last
     // sign of life that the commander has.
-    let cutoff = activity.recent(SILENCE_MAX - 12_000);
+    let cutoff = activity.evidence_cutoff(SILENCE_MAX - 12_000);
     let rows = database.0.read(select, cells![home, cutoff]).await?;
     let Some(bus) = rows.first().map(|row| row.text(0)) else {
         return Ok(());
     };
 
     let pending = "the module is connected, but the provider has not taken its state yet: try again";
-    let detail = if bus == activity.bus { pending } else { OTHER_BUS };
+    let detail = if bus == activity.bus_id {
+        pending
+    } else {
+        OTHER_BUS_ERROR
+    };
     Err(Problem::new(503, "part unavailable", detail))
 }
 
 /// Returns the last report of each home, by name.
-pub(super) async fn reports(database: &Database) -> Result<HashMap<String, Report>, Problem> {
+pub(super) async fn last_reports(database: &Database) -> Result<HashMap<String, ActivityReport>, Problem> {
     let select = "SELECT home, at, program, backlog, rate, held FROM home_activity";
     let now = clock::now().wall;
-    let read = |row: &Row| {
+    let read = |row: &SqlRow| {
         let at = row.int(1);
         let [program, held] = [2, 5].map(|column| row.maybe_text(column).map(str::to_owned));
         let (rate, held) = if now - at < SILENCE_MAX {
@@ -206,7 +217,13 @@ pub(super) async fn reports(database: &Database) -> Result<HashMap<String, Repor
         } else {
             (Some(0.0), None)
         };
-        let report = Report { at, program, backlog: row.maybe_int(3), rate, held };
+        let report = ActivityReport {
+            last_contact: at,
+            release: program,
+            backlog: row.maybe_int(3),
+            rate,
+            hold_reason: held,
+        };
         (row.text(0), report)
     };
 

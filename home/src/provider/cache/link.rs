@@ -10,11 +10,11 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tokio_rustls::rustls::ClientConfig;
 
-const TIMEOUT: Duration = Duration::from_secs(2);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The settings with which connections are opened.
 #[derive(Clone)]
-pub(super) struct Dialler {
+pub(super) struct ValkeyDialler {
     pub(super) tls: Option<Arc<ClientConfig>>,
     /// The user and the password. The user may be empty.
     pub(super) login: Option<(String, String)>,
@@ -23,14 +23,14 @@ pub(super) struct Dialler {
 
 /// A connection that its clones share. The socket closes when the last clone is dropped, even if the server is silent.
 #[derive(Clone)]
-pub(super) struct Link {
+pub(super) struct ValkeyLink {
     connection: MultiplexedConnection,
     /// The task that does the connection's IO. Dropping the set aborts it.
     _driver: Arc<JoinSet<()>>,
 }
 
-impl Dialler {
-    pub(super) async fn dial(&self, server: &str) -> Result<Link, String> {
+impl ValkeyDialler {
+    pub(super) async fn dial(&self, server: &str) -> Result<ValkeyLink, String> {
         let mut info = RedisConnectionInfo::default().set_db(self.database.into());
         if let Some((user, password)) = &self.login {
             if !user.is_empty() {
@@ -46,14 +46,14 @@ impl Dialler {
         let (connection, driver) = MultiplexedConnection::new_with_config(&info, stream, config)
             .await
             .map_err(|error| error.to_string())?;
-        Ok(Link {
+        Ok(ValkeyLink {
             connection,
             _driver: Arc::new(JoinSet::from_iter([driver])),
         })
     }
 }
 
-impl Link {
+impl ValkeyLink {
     pub(super) async fn query<T: FromRedisValue>(&mut self, commands: &Pipeline) -> Result<T, String> {
         commands
             .query_async(&mut self.connection)
@@ -62,9 +62,9 @@ impl Link {
     }
 }
 
-/// Runs `work`, and fails if it takes longer than `TIMEOUT`.
-pub(super) async fn in_time<T>(work: impl Future<Output = Result<T, String>>) -> Result<T, String> {
-    timeout(TIMEOUT, work)
+/// Runs `work`, and fails if it takes longer than `RESPONSE_TIMEOUT`.
+pub(super) async fn with_timeout<T>(work: impl Future<Output = Result<T, String>>) -> Result<T, String> {
+    timeout(RESPONSE_TIMEOUT, work)
         .await
-        .unwrap_or_else(|_| Err(format!("no response within {} s", TIMEOUT.as_secs())))
+        .unwrap_or_else(|_| Err(format!("no response within {} s", RESPONSE_TIMEOUT.as_secs())))
 }

@@ -12,13 +12,13 @@ mod valkey;
 use std::collections::HashMap;
 use std::sync::Mutex;
 
-use home_core::model::point::Sample;
+use home_core::model::point::PointSample;
 
-use super::catalog::{Marker, Place};
+use super::catalog::{LiveMarker, MessagePosition};
 use crate::clock;
 use crate::mutex::lock;
 use crate::problem::Problem;
-use crate::uplink::Live;
+use crate::uplink::LiveMessage;
 pub(super) use valkey::Valkey;
 
 /// Milliseconds of silence after which a module counts as cut off.
@@ -29,59 +29,59 @@ const VALUES_MAX: usize = 20_000;
 
 /// The status of a module according to its last live message.
 #[derive(Clone)]
-pub(super) struct Presence {
+pub(super) struct ModulePresence {
     /// An id that differs at each start of the module.
-    pub(super) boot: String,
+    pub(super) boot_id: String,
     /// The time of the message on the module's monotonic clock, in milliseconds.
     pub(super) ticks: i64,
     /// The milliseconds since the message arrived. Both ends of this interval are read from the cache's clock.
-    pub(super) silence: i64,
+    pub(super) silence_ms: i64,
     /// True if the module is connected to its broker.
     pub(super) connected: bool,
     /// True if the module's database can write.
     pub(super) writable: bool,
 }
 
-impl Presence {
+impl ModulePresence {
     /// Returns whether the message is recent enough for the module to count as connected.
     pub(super) fn is_fresh(&self) -> bool {
-        self.silence < SILENCE_MAX
+        self.silence_ms < SILENCE_MAX
     }
 
     /// Returns the time on the module's monotonic clock `lifetime` milliseconds from now. Delays on the network can
     /// only make the result earlier.
     pub(super) fn deadline(&self, lifetime: i64) -> i64 {
-        (self.ticks + self.silence).saturating_add(lifetime).max(0)
+        (self.ticks + self.silence_ms).saturating_add(lifetime).max(0)
     }
 }
 
 /// The state of one home in the in-memory cache.
-pub(super) struct Entry {
-    marker: Marker,
-    presence: Presence,
+pub(super) struct CachedHome {
+    marker: LiveMarker,
+    presence: ModulePresence,
     /// The time at which the last live message arrived, on this process's monotonic clock.
     arrival: i64,
     /// The latest values, by device and point.
-    values: HashMap<(String, String), Sample>,
+    values: HashMap<(String, String), PointSample>,
 }
 
 pub(super) enum Cache {
-    Memory(Mutex<HashMap<String, Entry>>),
+    Memory(Mutex<HashMap<String, CachedHome>>),
     Valkey(Box<Valkey>),
 }
 
 impl Cache {
     /// Sets the provider's id. This must precede any other call.
-    pub(super) fn identify(&self, provider: String) {
+    pub(super) fn set_provider_id(&self, provider: String) {
         if let Self::Valkey(valkey) = self {
-            valkey.provider.get_or_init(|| provider);
+            valkey.provider_id.get_or_init(|| provider);
         }
     }
 
     /// Fails if the cache cannot take writes.
-    pub(super) async fn check(&self) -> Result<(), Problem> {
+    pub(super) async fn check_writable(&self) -> Result<(), Problem> {
         if let Self::Valkey(valkey) = self {
-            valkey.check().await
+            valkey.check_writable().await
         } else {
             Ok(())
         }
@@ -89,24 +89,28 @@ impl Cache {
 
     /// Applies a live message. Returns false if the module must send everything again, because earlier messages are
     /// missing or the home has too many values.
-    pub(super) async fn apply(&self, home: &str, live: &Live) -> Result<bool, Problem> {
+    pub(super) async fn apply(&self, home: &str, live: &LiveMessage) -> Result<bool, Problem> {
         match self {
-            Self::Memory(homes) => Ok(apply(&mut lock(homes), home, live)),
+            Self::Memory(homes) => Ok(apply_in_memory(&mut lock(homes), home, live)),
             Self::Valkey(valkey) => valkey.apply(home, live).await,
         }
     }
 
-    pub(super) async fn presence(&self, home: &str) -> Result<Option<Presence>, Problem> {
+    pub(super) async fn presence(&self, home: &str) -> Result<Option<ModulePresence>, Problem> {
         match self {
-            Self::Memory(homes) => Ok(lock(homes).get(home).map(|Entry { presence, arrival, .. }| Presence {
-                silence: clock::now().ticks - arrival,
-                ..presence.clone()
-            })),
+            Self::Memory(homes) => {
+                Ok(lock(homes)
+                    .get(home)
+                    .map(|CachedHome { presence, arrival, .. }| ModulePresence {
+                        silence_ms: clock::now().ticks - arrival,
+                        ..presence.clone()
+                    }))
+            }
             Self::Valkey(valkey) => valkey.presence(home).await,
         }
     }
 
-    pub(super) async fn values(&self, home: &str) -> Result<Vec<Sample>, Problem> {
+    pub(super) async fn values(&self, home: &str) -> Result<Vec<PointSample>, Problem> {
         match self {
             Self::Memory(homes) => Ok(lock(homes)
                 .get(home)
@@ -129,13 +133,13 @@ impl Cache {
 }
 
 /// Applies a live message to the in-memory cache. The script `apply.lua` does the same in Valkey.
-fn apply(homes: &mut HashMap<String, Entry>, home: &str, live: &Live) -> bool {
+fn apply_in_memory(homes: &mut HashMap<String, CachedHome>, home: &str, live: &LiveMessage) -> bool {
     let marker = homes.get(home).map(|entry| entry.marker.clone()).unwrap_or_default();
-    match marker.place(live, live.n - 1) {
-        Place::Gap => return false,
+    match marker.position_of(live, live.n - 1) {
+        MessagePosition::Gap => return false,
         // An older message is ignored. A repeat of the last one is applied, because it is a sign of life.
-        Place::Past if marker.n > live.n => return true,
-        Place::Past | Place::Next => {}
+        MessagePosition::Past if marker.sequence > live.n => return true,
+        MessagePosition::Past | MessagePosition::Next => {}
     }
 
     let mut values = homes
@@ -155,15 +159,15 @@ fn apply(homes: &mut HashMap<String, Entry>, home: &str, live: &Live) -> bool {
         return false;
     }
 
-    let presence = Presence {
-        boot: live.boot.clone(),
+    let presence = ModulePresence {
+        boot_id: live.boot.clone(),
         ticks: live.ticks,
-        silence: 0,
+        silence_ms: 0,
         connected: live.connected,
         writable: live.writable,
     };
-    let entry = Entry {
-        marker: Marker::of(live),
+    let entry = CachedHome {
+        marker: LiveMarker::from_live(live),
         presence,
         arrival: clock::now().ticks,
         values,

@@ -2,30 +2,30 @@
 //! it names Sentinels that know it.
 
 use percent_encoding::percent_decode_str;
-use server_base::address::{self, Address};
+use server_base::address::{self, ServiceAddress};
 use server_base::tls;
 
-use super::link::Dialler;
-use super::sentinel::{Primary, Question, Sentinels};
+use super::link::ValkeyDialler;
+use super::sentinel::{Primary, PrimaryQuery, Sentinels};
 
 /// The options that a URL may have. The last two are allowed only with Sentinels.
-const OPTIONS: [&str; 5] = ["ca", "cert", "key", "sentinel_username", "sentinel_password"];
+const URL_OPTIONS: [&str; 5] = ["ca", "cert", "key", "sentinel_username", "sentinel_password"];
 
 /// A parsed URL of the cache.
-pub(super) struct Route {
+pub(super) struct CacheRoute {
     /// Identifies the cache by its servers and database. It stays the same when another server becomes the primary.
     pub(super) location: String,
-    pub(super) dialler: Dialler,
-    way: Way,
+    pub(super) dialler: ValkeyDialler,
+    discovery: PrimaryDiscovery,
 }
 
 /// The way in which the primary is found.
-enum Way {
+enum PrimaryDiscovery {
     Direct(String),
     Sentinels(Box<Sentinels>),
 }
 
-impl Route {
+impl CacheRoute {
     pub(super) fn parse(url: &str) -> Result<Self, String> {
         let given_scheme = url.trim().split("://").next().unwrap_or_default().to_lowercase();
         let scheme = if given_scheme.starts_with("valkey") {
@@ -37,7 +37,7 @@ impl Route {
             return Self::parse_sentinels(url, scheme);
         }
 
-        let address = Address::parse(url, scheme, [6379; 2], &OPTIONS[..3])?;
+        let address = ServiceAddress::parse(url, scheme, [6379; 2], &URL_OPTIONS[..3])?;
         let [server] = &address.servers[..] else {
             return Err("name one server, the primary, or use redis+sentinel://HOST,HOST/SERVICE".to_owned());
         };
@@ -46,9 +46,9 @@ impl Route {
 
         Ok(Self {
             location: format!("{}/{database}", server.to_lowercase()),
-            way: Way::Direct(server.clone()),
-            dialler: Dialler {
-                tls: tls::config(&address)?,
+            discovery: PrimaryDiscovery::Direct(server.clone()),
+            dialler: ValkeyDialler {
+                tls: tls::client_config(&address)?,
                 login: address.login,
                 database,
             },
@@ -57,13 +57,14 @@ impl Route {
 
     /// Parses a URL, or a list of URLs, whose scheme ends with `+sentinel`.
     fn parse_sentinels(list: &str, scheme: &str) -> Result<Self, String> {
-        // `Address::parse` knows only the plain schemes, so the suffix is removed here and put back into its errors.
+        // `ServiceAddress::parse` knows only the plain schemes, so the suffix is removed here and put back into its
+        // errors.
         let without_suffix = |url: &str| {
             let (given_scheme, rest) = url.split_once("://").unwrap_or_default();
             format!("{}://{rest}", given_scheme.to_lowercase().trim_end_matches("+sentinel"))
         };
-        let list = Vec::from_iter(address::split(list).into_iter().map(without_suffix)).join(",");
-        let address = Address::parse(&list, scheme, [26379; 2], &OPTIONS);
+        let list = Vec::from_iter(address::split_urls(list).into_iter().map(without_suffix)).join(",");
+        let address = ServiceAddress::parse(&list, scheme, [26379; 2], &URL_OPTIONS);
         let mut address = address.map_err(|reason| reason.replace("://", "+sentinel://"))?;
 
         let path = address.path.strip_prefix('/').unwrap_or_default();
@@ -80,29 +81,29 @@ impl Route {
         let mut servers: Vec<_> = address.servers.iter().map(|server| server.to_lowercase()).collect();
         servers.sort();
         let location = format!("{}/{service}/{database}", servers.join(","));
-        let tls = tls::config(&address)?;
+        let tls = tls::client_config(&address)?;
 
-        let dialler = Dialler {
+        let dialler = ValkeyDialler {
             tls: tls.clone(),
             login: address.login.clone(),
             database,
         };
-        let question = Question {
+        let question = PrimaryQuery {
             service,
-            dialler: Dialler { tls, login: sentinel_login, database: 0 },
-            spare_login: address.login,
+            dialler: ValkeyDialler { tls, login: sentinel_login, database: 0 },
+            fallback_login: address.login,
         };
         Ok(Self {
             location,
             dialler,
-            way: Way::Sentinels(Box::new(Sentinels::new(servers, question))),
+            discovery: PrimaryDiscovery::Sentinels(Box::new(Sentinels::new(servers, question))),
         })
     }
 
     pub(super) async fn primary(&self) -> Result<Primary, String> {
-        match &self.way {
-            Way::Direct(server) => Ok(Primary { server: server.clone(), epoch: None, replicas: 0 }),
-            Way::Sentinels(sentinels) => sentinels.primary().await,
+        match &self.discovery {
+            PrimaryDiscovery::Direct(server) => Ok(Primary { server: server.clone(), epoch: None, replicas: 0 }),
+            PrimaryDiscovery::Sentinels(sentinels) => sentinels.primary().await,
         }
     }
 }
@@ -124,7 +125,7 @@ fn urls_give_a_location_or_a_remedy() {
             Err("needs sentinel_password"),
         ),
     ] {
-        match Route::parse(url) {
+        match CacheRoute::parse(url) {
             Ok(route) => assert_eq!(Ok(&*route.location), expected),
             Err(error) => assert!(
                 error.contains(expected.unwrap_err()) && !error.contains("secret"),

@@ -10,13 +10,13 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use super::link::{Dialler, Link, in_time};
+use super::link::{ValkeyDialler, ValkeyLink, with_timeout};
 
 /// The pause between two polls of a Sentinel.
-const INTERVAL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The names and values in a Sentinel's description of a server.
-type Fields = HashMap<String, String>;
+type ServerFields = HashMap<String, String>;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Primary {
@@ -28,27 +28,27 @@ pub(super) struct Primary {
 }
 
 /// The Sentinels' reports, and the primary that has been chosen from them.
-struct Reports {
+struct SentinelReports {
     /// The latest report of each Sentinel, or `None` before its first.
-    all: Vec<Option<Result<Primary, String>>>,
+    latest: Vec<Option<Result<Primary, String>>>,
     /// The chosen primary. It is kept while no Sentinel responds.
     primary: Option<Primary>,
 }
 
-impl Reports {
+impl SentinelReports {
     /// Records the report of the Sentinel at `index`, and chooses the reported primary with the highest epoch.
     ///
     /// An epoch lower than the present primary's comes from a Sentinel that has missed a failover, or from Sentinels
     /// that were set up anew. Only the latter can be a majority, so a lower epoch is accepted only if most Sentinels
     /// respond.
-    fn take(&mut self, index: usize, report: Result<Primary, String>) {
-        self.all[index] = Some(report);
+    fn record(&mut self, index: usize, report: Result<Primary, String>) {
+        self.latest[index] = Some(report);
 
-        let named = || self.all.iter().flatten().flatten();
+        let named = || self.latest.iter().flatten().flatten();
         let Some(newest) = named().max_by_key(|primary| (primary.epoch, primary.replicas)) else {
             return;
         };
-        let has_majority = named().count() * 2 > self.all.len();
+        let has_majority = named().count() * 2 > self.latest.len();
         if has_majority
             || self
                 .primary
@@ -62,109 +62,105 @@ impl Reports {
 
 pub(super) struct Sentinels {
     servers: Vec<String>,
-    question: Question,
-    reports: watch::Sender<Reports>,
+    query: PrimaryQuery,
+    reports: watch::Sender<SentinelReports>,
     /// The tasks that poll the Sentinels. They start with the first call of `primary`.
     tasks: OnceLock<JoinSet<()>>,
 }
 
 /// The service whose primary the Sentinels are asked for, and the settings for connecting to them.
 #[derive(Clone)]
-pub(super) struct Question {
+pub(super) struct PrimaryQuery {
     pub(super) service: String,
-    pub(super) dialler: Dialler,
+    pub(super) dialler: ValkeyDialler,
     /// The login to try if a Sentinel demands one and `dialler` has none.
-    pub(super) spare_login: Option<(String, String)>,
+    pub(super) fallback_login: Option<(String, String)>,
 }
 
 impl Sentinels {
-    pub(super) fn new(servers: Vec<String>, query: Question) -> Self {
-        let reports = watch::Sender::new(Reports { all: vec![None; servers.len()], primary: None });
-        Self {
-            servers,
-            question: query,
-            reports,
-            tasks: OnceLock::new(),
-        }
+    pub(super) fn new(servers: Vec<String>, query: PrimaryQuery) -> Self {
+        let reports = watch::Sender::new(SentinelReports { latest: vec![None; servers.len()], primary: None });
+        Self { servers, query, reports, tasks: OnceLock::new() }
     }
 
     /// Returns the current primary. The first call waits until a Sentinel has named one, or all have failed.
     pub(super) async fn primary(&self) -> Result<Primary, String> {
         let poll =
-            |(index, server): (usize, &String)| self.question.clone().poll(server.clone(), index, self.reports.clone());
+            |(index, server): (usize, &String)| self.query.clone().poll(server.clone(), index, self.reports.clone());
         self.tasks
             .get_or_init(|| self.servers.iter().enumerate().map(poll).collect());
 
         let mut changes = self.reports.subscribe();
         let reports = changes
-            .wait_for(|reports| reports.primary.is_some() || reports.all.iter().all(Option::is_some))
+            .wait_for(|reports| reports.primary.is_some() || reports.latest.iter().all(Option::is_some))
             .await;
         let reports = reports.map_err(|error| error.to_string())?;
         reports.primary.clone().ok_or_else(|| {
             let reasons: Vec<_> = reports
-                .all
+                .latest
                 .iter()
                 .flatten()
                 .filter_map(|report| report.clone().err())
                 .collect();
             format!(
                 "no Sentinel names a primary of {:?}: {}",
-                self.question.service,
+                self.query.service,
                 reasons.join("; ")
             )
         })
     }
 }
 
-impl Question {
+impl PrimaryQuery {
     /// Polls one Sentinel forever, and records its reports under `index`.
-    async fn poll(self, server: String, index: usize, reports: watch::Sender<Reports>) {
+    async fn poll(self, server: String, index: usize, reports: watch::Sender<SentinelReports>) {
         let mut link = None;
         loop {
-            let report = match in_time(self.connect_and_ask(&server, link.take())).await {
+            let report = match with_timeout(self.connect_and_query(&server, link.take())).await {
                 Ok((working_link, primary)) => {
                     link = Some(working_link);
                     Ok(primary)
                 }
                 Err(reason) => Err(format!("{server}: {reason}")),
             };
-            reports.send_modify(|reports| reports.take(index, report));
-            sleep(INTERVAL).await;
+            reports.send_modify(|reports| reports.record(index, report));
+            sleep(POLL_INTERVAL).await;
         }
     }
 
-    async fn connect_and_ask(&self, server: &str, link: Option<Link>) -> Result<(Link, Primary), String> {
+    async fn connect_and_query(&self, server: &str, link: Option<ValkeyLink>) -> Result<(ValkeyLink, Primary), String> {
         if let Some(link) = link {
-            return self.ask(link).await;
+            return self.query_primary(link).await;
         }
 
-        match self.ask(self.dialler.dial(server).await?).await {
-            Err(reason) if reason.contains("NOAUTH") && self.spare_login.is_some() => {
-                let dialler = Dialler {
-                    login: self.spare_login.clone(),
+        match self.query_primary(self.dialler.dial(server).await?).await {
+            Err(reason) if reason.contains("NOAUTH") && self.fallback_login.is_some() => {
+                let dialler = ValkeyDialler {
+                    login: self.fallback_login.clone(),
                     ..self.dialler.clone()
                 };
                 let link = dialler
                     .dial(server)
                     .await
                     .map_err(|reason| format!("{reason} (?sentinel_password= sets its own)"))?;
-                self.ask(link).await
+                self.query_primary(link).await
             }
             result => result,
         }
     }
 
-    async fn ask(&self, mut link: Link) -> Result<(Link, Primary), String> {
+    async fn query_primary(&self, mut link: ValkeyLink) -> Result<(ValkeyLink, Primary), String> {
         let mut commands = redis::pipe();
         // The address in the response to `MASTER` changes only at the end of a failover, so the address is asked for
         // separately.
         for subcommand in ["MASTER", "GET-MASTER-ADDR-BY-NAME", "REPLICAS"] {
             commands.cmd("SENTINEL").arg((subcommand, &self.service));
         }
-        let (state, (host, port), replicas): (Fields, (String, String), Vec<Fields>) = link.query(&commands).await?;
+        let (state, (host, port), replicas): (ServerFields, (String, String), Vec<ServerFields>) =
+            link.query(&commands).await?;
 
         // A replica can be promoted unless it is down, has the priority 0, or has just become the primary.
-        let is_candidate = |replica: &&Fields| {
+        let is_candidate = |replica: &&ServerFields| {
             let has_field = |name: &str, value: &str| replica.get(name).is_some_and(|found| found == value);
             let is_down = replica
                 .get("flags")
@@ -185,7 +181,7 @@ impl Question {
 
 #[test]
 fn the_latest_failover_wins_and_outlasts_the_sentinels() {
-    let mut reports = Reports { all: vec![None; 3], primary: None };
+    let mut reports = SentinelReports { latest: vec![None; 3], primary: None };
     for (index, report, expected) in [
         (0, Some(("a", 0)), "a"),
         (1, Some(("b", 1)), "b"),
@@ -202,7 +198,7 @@ fn the_latest_failover_wins_and_outlasts_the_sentinels() {
             epoch: Some(epoch),
             replicas: 1,
         });
-        reports.take(index, report.ok_or_else(String::new));
+        reports.record(index, report.ok_or_else(String::new));
         assert_eq!(reports.primary.as_ref().unwrap().server, expected);
     }
 }

@@ -6,25 +6,25 @@
 
 use std::sync::OnceLock;
 
-use home_core::model::point::Sample;
+use home_core::model::point::PointSample;
 use redis::{FromRedisValue, Pipeline};
 use tokio::sync::Mutex;
 
-use super::link::{Link, in_time};
-use super::route::Route;
+use super::link::{ValkeyLink, with_timeout};
+use super::route::CacheRoute;
 use super::sentinel::Primary;
-use super::{Presence, VALUES_MAX};
-use crate::limits::Limits;
+use super::{ModulePresence, VALUES_MAX};
+use crate::limits::LimitCounters;
 use crate::problem::Problem;
-use crate::provider::unavailable;
-use crate::uplink::{Live, decode, encode};
+use crate::provider::report_unavailable;
+use crate::uplink::{LiveMessage, decode, encode};
 
 /// The time that replicas have to confirm a deletion, in milliseconds.
-const REPLICATION_MAX: u32 = 1500;
+const REPLICATION_TIMEOUT_MS: u32 = 1500;
 
 /// The first byte of every hash field that holds a point's value. The name of such a field is the MessagePack array of
 /// device and point.
-const PAIR: u8 = 0x92;
+const VALUE_FIELD_PREFIX: u8 = 0x92;
 
 /// Prefixes a Lua script with `select.lua`, which sets `key` to the name of the home's hash.
 macro_rules! script {
@@ -35,18 +35,18 @@ macro_rules! script {
 
 pub(in crate::provider) struct Valkey {
     /// The provider's id, which is set before the first query.
-    pub(super) provider: OnceLock<String>,
-    route: Route,
+    pub(super) provider_id: OnceLock<String>,
+    route: CacheRoute,
     /// The shared connection, with the address of its server.
-    connection: Mutex<Option<(String, Link)>>,
-    limits: Limits,
+    connection: Mutex<Option<(String, ValkeyLink)>>,
+    limits: LimitCounters,
 }
 
 impl Valkey {
-    pub(in crate::provider) fn new(url: &str, limits: Limits) -> Result<Self, String> {
+    pub(in crate::provider) fn new(url: &str, limits: LimitCounters) -> Result<Self, String> {
         Ok(Self {
-            provider: OnceLock::new(),
-            route: Route::parse(url)?,
+            provider_id: OnceLock::new(),
+            route: CacheRoute::parse(url)?,
             connection: Mutex::default(),
             limits,
         })
@@ -57,17 +57,17 @@ impl Valkey {
     }
 
     /// Fails unless Valkey accepts writes. The test uses the empty name, which no home has.
-    pub(super) async fn check(&self) -> Result<(), Problem> {
+    pub(super) async fn check_writable(&self) -> Result<(), Problem> {
         let primary = self.primary().await?;
-        let mut commands = self.call(script!(include_str!("check.lua")), "");
+        let mut commands = self.script_pipeline(script!(include_str!("check.lua")), "");
         self.query(&primary, commands.ignore()).await
     }
 
     /// Applies a module's message with `apply.lua`. Returns false if the module must send everything again.
-    pub(super) async fn apply(&self, home: &str, live: &Live) -> Result<bool, Problem> {
+    pub(super) async fn apply(&self, home: &str, live: &LiveMessage) -> Result<bool, Problem> {
         let primary = self.primary().await?;
 
-        let mut script = self.call(script!(include_str!("apply.lua")), home);
+        let mut script = self.script_pipeline(script!(include_str!("apply.lua")), home);
         let status = encode(&(live.ticks, live.connected, live.writable));
         script.arg((&live.boot, live.n, live.full));
         script
@@ -85,11 +85,11 @@ impl Valkey {
         self.query(&primary, &script).await.map(|(is_in_order,)| is_in_order)
     }
 
-    pub(super) async fn presence(&self, home: &str) -> Result<Option<Presence>, Problem> {
+    pub(super) async fn presence(&self, home: &str) -> Result<Option<ModulePresence>, Problem> {
         type Fields = (Option<String>, Option<Vec<u8>>, Option<i64>, Option<i64>);
         let script = script!("return redis.call('HMGET', key, 'boot', 'status', 'arrival', 'epoch')");
         let primary = self.primary().await?;
-        let mut commands = self.call(script, home);
+        let mut commands = self.script_pipeline(script, home);
         let ((boot, status, arrival, epoch), (seconds, micros)): (Fields, (i64, i64)) =
             self.query(&primary, commands.cmd("TIME")).await?;
 
@@ -108,14 +108,22 @@ impl Valkey {
             .zip(arrival)
             .map(|((boot, (ticks, connected, writable)), arrival)| {
                 let silence = (seconds * 1000 + micros / 1000 - arrival).max(0);
-                Presence { boot, ticks, silence, connected, writable }
+                ModulePresence {
+                    boot_id: boot,
+                    ticks,
+                    silence_ms: silence,
+                    connected,
+                    writable,
+                }
             }))
     }
 
-    pub(super) async fn values(&self, home: &str) -> Result<Vec<Sample>, Problem> {
-        let script = self.call(script!("return redis.call('HGETALL', key)"), home);
+    pub(super) async fn values(&self, home: &str) -> Result<Vec<PointSample>, Problem> {
+        let script = self.script_pipeline(script!("return redis.call('HGETALL', key)"), home);
         let (fields,): (Vec<(Vec<u8>, Vec<u8>)>,) = self.query(&self.primary().await?, &script).await?;
-        let values = fields.iter().filter(|(field, _)| field.first() == Some(&PAIR));
+        let values = fields
+            .iter()
+            .filter(|(field, _)| field.first() == Some(&VALUE_FIELD_PREFIX));
         Ok(values.filter_map(|(_, sample)| decode(sample).ok()).collect())
     }
 
@@ -123,23 +131,23 @@ impl Valkey {
         // The first key is spared if it belongs to another provider's home of the same name.
         let script = script!("return redis.call('DEL', KEYS[2], is_taken and KEYS[2] or KEYS[1])");
         let primary = self.primary().await?;
-        let mut commands = self.call(script, home);
+        let mut commands = self.script_pipeline(script, home);
         self.query::<()>(&primary, commands.ignore()).await?;
 
         if primary.replicas == 0 {
             return Ok(());
         }
-        in_time(self.await_replicas(&primary))
+        with_timeout(self.await_replicas(&primary))
             .await
-            .map_err(|reason| self.failure(&reason))
+            .map_err(|reason| self.report_failure(&reason))
     }
 
     /// Waits until the replicas have confirmed a deletion, so that a failover cannot bring the values back.
     async fn await_replicas(&self, Primary { server, replicas, .. }: &Primary) -> Result<(), String> {
         // WAIT blocks its connection, so it gets a new one. It covers only what precedes the last write on that
         // connection, so the check script writes first.
-        let mut commands = self.call(script!(include_str!("check.lua")), "");
-        commands.ignore().cmd("WAIT").arg((replicas, REPLICATION_MAX));
+        let mut commands = self.script_pipeline(script!(include_str!("check.lua")), "");
+        commands.ignore().cmd("WAIT").arg((replicas, REPLICATION_TIMEOUT_MS));
         let mut link = self.route.dialler.dial(server).await?;
         let (count,) = link.query::<(usize,)>(&commands).await?;
 
@@ -151,9 +159,9 @@ impl Valkey {
 
     /// Returns a pipeline that runs `script` with the two possible keys of the home's hash: the usual one, and one with
     /// the provider's id.
-    fn call(&self, script: &str, home: &str) -> Pipeline {
+    fn script_pipeline(&self, script: &str, home: &str) -> Pipeline {
         let key = format!("hearsay:home:{home}");
-        let provider = self.provider.get().map_or("", String::as_str);
+        let provider = self.provider_id.get().map_or("", String::as_str);
         let mut commands = redis::pipe();
         commands.cmd("EVAL").arg((script, 2, &key, format!("{key}:{provider}")));
         commands
@@ -170,16 +178,16 @@ impl Valkey {
             self.connect(&primary.server).await?.query(commands).await
         };
 
-        in_time(attempts).await.map_err(|reason| {
+        with_timeout(attempts).await.map_err(|reason| {
             if let Ok(mut connection) = self.connection.try_lock() {
                 connection.take_if(|(server, _)| *server == primary.server);
             }
-            self.failure(&reason)
+            self.report_failure(&reason)
         })
     }
 
     /// Returns the shared connection to `server`, and opens it if there is none.
-    async fn connect(&self, server: &str) -> Result<Link, String> {
+    async fn connect(&self, server: &str) -> Result<ValkeyLink, String> {
         let mut shared = self.connection.lock().await;
         if let Some((_, link)) = shared.as_ref().filter(|(connected_to, _)| connected_to == server) {
             return Ok(link.clone());
@@ -190,10 +198,13 @@ impl Valkey {
     }
 
     async fn primary(&self) -> Result<Primary, Problem> {
-        self.route.primary().await.map_err(|reason| self.failure(&reason))
+        self.route
+            .primary()
+            .await
+            .map_err(|reason| self.report_failure(&reason))
     }
 
-    fn failure(&self, reason: &str) -> Problem {
-        unavailable(&self.limits, "cache", "the cache (Valkey)", reason)
+    fn report_failure(&self, reason: &str) -> Problem {
+        report_unavailable(&self.limits, "cache", "the cache (Valkey)", reason)
     }
 }

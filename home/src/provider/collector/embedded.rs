@@ -23,21 +23,21 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_rustls::TlsAcceptor;
 use tokio_util::codec::{Decoder as _, Encoder as _};
 
-use super::recent::Recent;
-use super::{Collector, Job, Out};
-use crate::mqtt::packet;
+use super::recent::RecentCommands;
+use super::{Collector, ConnectionAction, ModuleMessage};
+use crate::mqtt::publish_packet;
 use crate::mutex::lock;
-use crate::provider::bus::Message;
-use crate::uplink::{Down, MESSAGE_MAX, Topic, down_topic, encode};
+use crate::provider::bus::BusMessage;
+use crate::uplink::{DownMessage, MESSAGE_BYTES_MAX, UplinkTopic, down_topic, encode};
 
 const CONNECTIONS_MAX: usize = 10_000;
 
 /// The maximum number of messages that wait for one module. Further messages are dropped.
-const QUEUE: usize = 200;
+const QUEUED_MESSAGES_MAX: usize = 200;
 
 /// The maximum size of a packet before the login, in bytes. After the login, it is the allowance for a packet's topic
-/// on top of `MESSAGE_MAX`.
-const SMALL: usize = 4096;
+/// on top of `MESSAGE_BYTES_MAX`.
+const SMALL_PACKET_BYTES: usize = 4096;
 
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(10);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(20);
@@ -45,19 +45,19 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(20);
 const SILENCE_MAX: Duration = Duration::from_secs(90);
 
 /// The first byte of a TLS handshake.
-const HANDSHAKE: u8 = 0x16;
+const TLS_HANDSHAKE_BYTE: u8 = 0x16;
 
 /// The MQTT return code for a refused login, and the reason for the log.
-type Refusal = (ConnectAckReason, &'static str);
+type LoginRefusal = (ConnectAckReason, &'static str);
 
-struct Server {
+struct UplinkServer {
     collector: Arc<Collector>,
     tls: TlsAcceptor,
     /// True if connections without TLS are accepted.
     allows_plain: bool,
     /// The queue of each connected module, by the name of its home.
-    sessions: Mutex<HashMap<String, mpsc::Sender<Out>>>,
-    recent: Recent,
+    sessions: Mutex<HashMap<String, mpsc::Sender<ConnectionAction>>>,
+    recent_commands: RecentCommands,
 }
 
 /// Serves modules, and forwards the messages of `down` to them. When `down` ends, it closes all connections and
@@ -66,27 +66,27 @@ pub(in crate::provider) async fn run(
     collector: Arc<Collector>,
     listener: TcpListener,
     tls: TlsAcceptor,
-    mut down: BoxStream<'static, Message>,
+    mut down: BoxStream<'static, BusMessage>,
 ) {
     let allows_plain = listener.local_addr().is_ok_and(|address| address.ip().is_loopback());
-    let server = Arc::new(Server {
+    let server = Arc::new(UplinkServer {
         collector,
         tls,
         allows_plain,
         sessions: Mutex::default(),
-        recent: Recent::default(),
+        recent_commands: RecentCommands::default(),
     });
     let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     let limits = &server.collector.context.limits;
 
     let forward = async {
-        while let Some(Message { home, payload, .. }) = down.next().await {
-            server.recent.add(&home, &payload);
+        while let Some(BusMessage { home, payload, .. }) = down.next().await {
+            server.recent_commands.add(&home, &payload);
             let is_dropped = lock(&server.sessions)
                 .get(&home)
-                .is_some_and(|outbox| outbox.try_send(Out::Forward(payload)).is_err());
+                .is_some_and(|outbox| outbox.try_send(ConnectionAction::Forward(payload)).is_err());
             if is_dropped {
-                limits.exceed(
+                limits.count_excess(
                     "subscriber_queue",
                     format_args!("dropped a message: the home {home} reads too slowly"),
                 );
@@ -102,7 +102,7 @@ pub(in crate::provider) async fn run(
                 continue;
             };
             let Ok(permit) = Arc::clone(&permits).try_acquire_owned() else {
-                limits.exceed("connections", "refused a module: 10,000 are connected. Add a collector");
+                limits.count_excess("connections", "refused a module: 10,000 are connected. Add a collector");
                 continue;
             };
             let server = Arc::clone(&server);
@@ -122,40 +122,40 @@ pub(in crate::provider) async fn run(
     let sessions: Vec<_> = lock(&server.sessions).values().cloned().collect();
     let closing: Vec<_> = sessions
         .iter()
-        .filter(|outbox| outbox.try_send(Out::Close).is_ok())
+        .filter(|outbox| outbox.try_send(ConnectionAction::Close).is_ok())
         .collect();
     for outbox in closing {
         outbox.closed().await;
     }
 }
 
-impl Server {
+impl UplinkServer {
     /// Serves one connection, from its login to its end.
     async fn serve(&self, socket: TcpStream) -> io::Result<()> {
         let (mut wire, home, password_hash) = timeout(LOGIN_TIMEOUT, self.log_in(socket)).await??;
 
-        let (outbox, queue) = mpsc::channel(QUEUE);
+        let (outbox, queue) = mpsc::channel(QUEUED_MESSAGES_MAX);
         let context = &self.collector.context;
         if let Some(earlier) = lock(&self.sessions).insert(home.clone(), outbox.clone()) {
             let remedy = "if this repeats, a copy of the module is running. Stop one";
-            context.limits.exceed(
+            context.limits.count_excess(
                 "client_id",
                 format_args!("the home {home} replaced its connection: {remedy}"),
             );
-            let notice = Down::error(format!("another connection replaced this one: {remedy}"));
-            let _ = earlier.try_send(Out::Send(home.clone(), encode(&notice)));
-            let _ = earlier.try_send(Out::Close);
+            let notice = DownMessage::error(format!("another connection replaced this one: {remedy}"));
+            let _ = earlier.try_send(ConnectionAction::Send(home.clone(), encode(&notice)));
+            let _ = earlier.try_send(ConnectionAction::Close);
         }
 
         context.totals.modules.fetch_add(1, Ordering::Relaxed);
-        wire.codec.set_max_size((MESSAGE_MAX + SMALL) as u32);
-        let mut session = Session {
+        wire.codec.set_max_size((MESSAGE_BYTES_MAX + SMALL_PACKET_BYTES) as u32);
+        let mut session = ModuleSession {
             collector: &self.collector,
-            recent: &self.recent,
+            recent_commands: &self.recent_commands,
             wire,
             home,
-            login: password_hash,
-            out: outbox,
+            password_hash,
+            outbox,
             is_subscribed: false,
         };
         let result = session.run(queue).await;
@@ -164,7 +164,7 @@ impl Server {
         let mut sessions = lock(&self.sessions);
         if sessions
             .get(&session.home)
-            .is_some_and(|latest| latest.same_channel(&session.out))
+            .is_some_and(|latest| latest.same_channel(&session.outbox))
         {
             sessions.remove(&session.home);
         }
@@ -173,13 +173,13 @@ impl Server {
 
     /// Performs the TLS handshake and the MQTT login. Returns the connection, the name of its home and the hash of its
     /// password.
-    async fn log_in(&self, socket: TcpStream) -> io::Result<(Wire, String, Arc<str>)> {
+    async fn log_in(&self, socket: TcpStream) -> io::Result<(PacketStream, String, Arc<str>)> {
         socket.set_nodelay(true)?;
         let client_ip = socket.peer_addr()?.ip();
         let mut first_byte = [0];
         let limits = &self.collector.context.limits;
         let refuse = |reason: &str| {
-            limits.exceed(
+            limits.count_excess(
                 "mqtt_login",
                 format_args!("refused the MQTT client at {client_ip}: {reason}"),
             );
@@ -188,14 +188,14 @@ impl Server {
 
         let stream: Box<dyn Stream> = match socket.peek(&mut first_byte).await? {
             0 => return Err(io::ErrorKind::UnexpectedEof.into()),
-            _ if first_byte[0] == HANDSHAKE => Box::new(self.tls.accept(socket).await?),
+            _ if first_byte[0] == TLS_HANDSHAKE_BYTE => Box::new(self.tls.accept(socket).await?),
             _ if self.allows_plain => Box::new(socket),
             _ => return Err(refuse("it does not use TLS. --uplink must start with mqtts://")),
         };
 
-        let mut wire = Wire {
+        let mut wire = PacketStream {
             stream,
-            codec: Codec::new(SMALL as u32),
+            codec: Codec::new(SMALL_PACKET_BYTES as u32),
             input: BytesMut::new(),
         };
         let Ok(Packet::Connect(connect)) = wire.read().await else {
@@ -209,7 +209,7 @@ impl Server {
             .map_or((&*password, None), |(password, id)| (password, Some(id)));
         let name = connect.username.as_deref().unwrap_or_default();
         let password_hash = secret::hash(password);
-        let refusal = self.admit(&connect, name, &password_hash, module).await.err();
+        let refusal = self.check_login(&connect, name, &password_hash, module).await.err();
 
         let return_code = refusal.map_or(ConnectAckReason::ConnectionAccepted, |(code, _)| code);
         wire.write(Packet::ConnectAck(ConnectAck { return_code, session_present: false }))
@@ -223,17 +223,17 @@ impl Server {
     }
 
     /// Decides whether a client may log in as the home `name`. `module` is its module id, if it sent one.
-    async fn admit(
+    async fn check_login(
         &self,
         connect: &Connect,
         name: &str,
         password_hash: &str,
         module: Option<&str>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), LoginRefusal> {
         let unavailable = |_| (ConnectAckReason::ServiceUnavailable, "the database is not available");
         let Some(home) = self
             .collector
-            .home(name, Some(password_hash))
+            .valid_home(name, Some(password_hash))
             .await
             .map_err(unavailable)?
         else {
@@ -254,7 +254,7 @@ impl Server {
         // both.
         let database = &self.collector.context.database;
         if let Some(module) = module
-            && !database.claim(&home, module).await.map_err(unavailable)?
+            && !database.claim_token(&home, module).await.map_err(unavailable)?
         {
             return Err((
                 ConnectAckReason::IdentifierRejected,
@@ -267,35 +267,35 @@ impl Server {
 }
 
 /// The connection of a module that has logged in.
-struct Session<'a> {
+struct ModuleSession<'a> {
     collector: &'a Arc<Collector>,
-    recent: &'a Recent,
-    wire: Wire,
+    recent_commands: &'a RecentCommands,
+    wire: PacketStream,
     home: String,
     /// The hash of the password with which the module logged in.
-    login: Arc<str>,
-    out: mpsc::Sender<Out>,
+    password_hash: Arc<str>,
+    outbox: mpsc::Sender<ConnectionAction>,
     is_subscribed: bool,
 }
 
-impl Session<'_> {
-    async fn run(&mut self, mut queue: mpsc::Receiver<Out>) -> io::Result<()> {
+impl ModuleSession<'_> {
+    async fn run(&mut self, mut queue: mpsc::Receiver<ConnectionAction>) -> io::Result<()> {
         let mut last_packet_at = Instant::now();
         loop {
             tokio::select! {
                 biased;
                 Some(out) = queue.recv() => match out {
-                    Out::Send(_, payload) => self.publish(payload).await?,
-                    Out::Forward(payload) => match self.collector.home(&self.home, Some(&self.login)).await {
+                    ConnectionAction::Send(_, payload) => self.publish(payload).await?,
+                    ConnectionAction::Forward(payload) => match self.collector.valid_home(&self.home, Some(&self.password_hash)).await {
                         Ok(Some(_)) => self.publish(payload).await?,
                         Ok(None) => return Ok(()),
                         Err(_) => {}
                     },
-                    Out::Close => return Ok(()),
+                    ConnectionAction::Close => return Ok(()),
                 },
                 packet = self.wire.read() => {
                     last_packet_at = Instant::now();
-                    self.handle(packet?).await?;
+                    self.handle_packet(packet?).await?;
                 }
                 () = sleep_until(last_packet_at + SILENCE_MAX) => return Ok(()),
             }
@@ -306,18 +306,23 @@ impl Session<'_> {
         if !self.is_subscribed {
             return Ok(());
         }
-        let publish = packet(&down_topic(&self.home), payload, false);
+        let publish = publish_packet(&down_topic(&self.home), payload, false);
         self.wire.write(Packet::Publish(publish)).await
     }
 
     /// Sends the commands that arrived while the module was between two connections.
     async fn repeat_commands(&mut self) -> io::Result<()> {
         let missed = self
-            .recent
+            .recent_commands
             .missed(&self.collector.context.database, &self.home)
             .await
             .unwrap_or_default();
-        if !missed.is_empty() && matches!(self.collector.home(&self.home, Some(&self.login)).await, Ok(Some(_))) {
+        if !missed.is_empty()
+            && matches!(
+                self.collector.valid_home(&self.home, Some(&self.password_hash)).await,
+                Ok(Some(_))
+            )
+        {
             for payload in missed {
                 self.publish(payload).await?;
             }
@@ -325,20 +330,20 @@ impl Session<'_> {
         Ok(())
     }
 
-    async fn handle(&mut self, packet: Packet) -> io::Result<()> {
+    async fn handle_packet(&mut self, packet: Packet) -> io::Result<()> {
         match packet {
             Packet::Publish(publish) => {
-                let topic = Topic::parse(&publish.topic).filter(|(home, _)| *home == self.home);
+                let topic = UplinkTopic::parse(&publish.topic).filter(|(home, _)| *home == self.home);
                 let Some((_, topic)) = topic.filter(|_| publish.qos != QoS::ExactlyOnce) else {
                     let detail = format!("disconnected the home {}: it used another topic, or QoS 2", self.home);
-                    self.collector.context.limits.exceed("mqtt_rights", &detail);
+                    self.collector.context.limits.count_excess("mqtt_rights", &detail);
                     return Err(io::Error::other(detail));
                 };
 
-                let job = Job {
+                let job = ModuleMessage {
                     payload: publish.payload,
-                    login: Some(Arc::clone(&self.login)),
-                    out: self.out.clone(),
+                    password_hash: Some(Arc::clone(&self.password_hash)),
+                    outbox: self.outbox.clone(),
                 };
                 self.collector.receive(&self.home, topic, job);
                 let Some(packet_id) = publish.packet_id else {
@@ -372,18 +377,18 @@ impl Session<'_> {
 }
 
 /// Reads and writes MQTT packets on a stream.
-struct Wire {
+struct PacketStream {
     stream: Box<dyn Stream>,
     codec: Codec,
     input: BytesMut,
 }
 
-impl Wire {
+impl PacketStream {
     /// Reads the next packet. It is cancel-safe: dropping the future loses nothing.
     async fn read(&mut self) -> io::Result<Packet> {
         loop {
             if let Some((packet, size)) = self.codec.decode(&mut self.input).map_err(io::Error::other)? {
-                if size as usize > SMALL {
+                if size as usize > SMALL_PACKET_BYTES {
                     // Copy the remaining input, which would otherwise keep the whole large buffer alive.
                     self.input = BytesMut::from(&self.input[..]);
                 }
@@ -391,7 +396,7 @@ impl Wire {
             }
 
             if self.input.len() == self.input.capacity() {
-                self.input.reserve(SMALL);
+                self.input.reserve(SMALL_PACKET_BYTES);
             }
             if self.stream.read_buf(&mut self.input).await? == 0 {
                 return Err(io::ErrorKind::UnexpectedEof.into());

@@ -12,12 +12,12 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until, timeout};
 use tracing::info;
 
-use super::{Collector, Job, Out};
-use crate::mqtt::connection::{Connection, Incoming, Target};
-use crate::mqtt::packet;
+use super::{Collector, ConnectionAction, ModuleMessage};
+use crate::mqtt::connection::{BrokerConnection, BrokerTarget, ConnectionEvent};
+use crate::mqtt::publish_packet;
 use crate::mqtt::url::BrokerUrl;
-use crate::provider::bus::Message;
-use crate::uplink::{MESSAGE_MAX, Topic, down_topic};
+use crate::provider::bus::BusMessage;
+use crate::uplink::{MESSAGE_BYTES_MAX, UplinkTopic, down_topic};
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -25,7 +25,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const LINGER: Duration = Duration::from_millis(500);
 
 /// The maximum number of responses that wait for the broker: two for each of 10,000 modules.
-const QUEUE: usize = 20_000;
+const QUEUED_RESPONSES_MAX: usize = 20_000;
 
 /// Keeps a connection to the broker open until `down`, the stream of messages for modules, ends.
 ///
@@ -36,20 +36,20 @@ pub(in crate::provider) async fn run(
     url: BrokerUrl,
     client_id: String,
     group: String,
-    down: BoxStream<'static, Message>,
+    down: BoxStream<'static, BusMessage>,
 ) {
-    let filters = [Topic::Live, Topic::Readings]
-        .map(|topic| format!("$share/{group}/{}", topic.of("+")))
+    let filters = [UplinkTopic::Live, UplinkTopic::Readings]
+        .map(|topic| format!("$share/{group}/{}", topic.name_for("+")))
         .into();
-    let target = Target { filters, ..Target::new(&url, &client_id) };
+    let target = BrokerTarget { filters, ..BrokerTarget::new(&url, &client_id) };
 
     let mut down = down.fuse();
     while !down.is_done()
-        && let Err(error) = serve(&collector, &target, &mut down).await
+        && let Err(error) = serve_connection(&collector, &target, &mut down).await
     {
         collector.context.totals.lacks_broker.store(true, Ordering::Relaxed);
         let detail = format!("no connection to the broker {url}: {error}. Check the broker and --broker");
-        collector.context.limits.exceed("broker", detail);
+        collector.context.limits.count_excess("broker", detail);
 
         // Discard the messages for modules while waiting to reconnect, because they would arrive late.
         let _ = timeout(RETRY_INTERVAL, down.by_ref().for_each(async |_| ())).await;
@@ -57,22 +57,22 @@ pub(in crate::provider) async fn run(
 }
 
 /// Connects, and passes messages in both directions. Returns `Ok` only after `down` has ended and `LINGER` has passed.
-async fn serve(
+async fn serve_connection(
     collector: &Arc<Collector>,
-    target: &Target<'_>,
-    down: &mut Fuse<BoxStream<'static, Message>>,
+    target: &BrokerTarget<'_>,
+    down: &mut Fuse<BoxStream<'static, BusMessage>>,
 ) -> io::Result<()> {
-    let mut connection = Connection::open(target).await?;
+    let mut connection = BrokerConnection::open(target).await?;
     info!("connected to the broker {}", target.url);
     collector.context.totals.lacks_broker.store(false, Ordering::Relaxed);
 
-    let (out, mut queue) = mpsc::channel(QUEUE);
+    let (out, mut queue) = mpsc::channel(QUEUED_RESPONSES_MAX);
     let mut linger_until = Instant::now();
     loop {
         let (home, payload) = tokio::select! {
             biased;
             message = down.next(), if !down.is_done() => {
-                let Some(Message { home, payload, .. }) = message else {
+                let Some(BusMessage { home, payload, .. }) = message else {
                     connection.unsubscribe(&target.filters).await?;
                     linger_until = Instant::now() + LINGER;
                     continue;
@@ -80,22 +80,24 @@ async fn serve(
                 (home, payload)
             }
             () = sleep_until(linger_until), if down.is_done() => return Ok(()),
-            Some(Out::Send(home, payload)) = queue.recv() => (home, payload),
+            Some(ConnectionAction::Send(home, payload)) = queue.recv() => (home, payload),
             incoming = connection.receive() => {
                 match incoming? {
-                    Incoming::Message(publish) if publish.payload.len() <= MESSAGE_MAX => {
-                        if let Some((home, topic)) = Topic::parse(&publish.topic).filter(|_| !publish.retain) {
-                            let job = Job { payload: publish.payload, login: None, out: out.clone() };
+                    ConnectionEvent::Message(publish) if publish.payload.len() <= MESSAGE_BYTES_MAX => {
+                        if let Some((home, topic)) = UplinkTopic::parse(&publish.topic).filter(|_| !publish.retain) {
+                            let job = ModuleMessage { payload: publish.payload, password_hash: None, outbox: out.clone() };
                             collector.receive(home, topic, job);
                         }
                     }
-                    Incoming::PingDue => connection.ping().await?,
-                    _ => collector.context.limits.exceed("malformed", "dropped a message of over 512 KiB"),
+                    ConnectionEvent::PingDue => connection.ping().await?,
+                    _ => collector.context.limits.count_excess("malformed", "dropped a message of over 512 KiB"),
                 }
                 continue;
             }
         };
 
-        connection.publish(packet(&down_topic(&home), payload, false)).await?;
+        connection
+            .publish(publish_packet(&down_topic(&home), payload, false))
+            .await?;
     }
 }

@@ -15,23 +15,23 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-use home_core::model::extended::LEVEL;
+use home_core::model::extended::SETTINGS_LEVEL;
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 
-use super::activity::Tally;
+use super::activity::ActivityTally;
 use super::bus::Subject;
-use super::catalog::Place;
-use super::context::Context;
+use super::catalog::MessagePosition;
+use super::context::ProviderContext;
 use super::database::Home;
-use super::shares::{self, Quotas, Shares};
+use super::shares::{self, FairShareOptions, Quotas};
 use crate::clock;
 use crate::mutex::lock;
 use crate::problem::Problem;
-use crate::uplink::{Down, Live, Readings, Seen, TIME_MAX, Topic, decode, encode};
+use crate::uplink::{DownMessage, LiveAck, LiveMessage, READING_TIME_MAX, ReadingsBatch, UplinkTopic, decode, encode};
 
 /// An instruction for the task that owns an MQTT connection.
-pub(super) enum Out {
+pub(super) enum ConnectionAction {
     /// Publishes a message to the module of the named home.
     Send(String, Bytes),
     /// Publishes a message from the bus, after checking that the module's login is still valid.
@@ -40,57 +40,60 @@ pub(super) enum Out {
 }
 
 /// A message from a module that is to be handled.
-struct Job {
+struct ModuleMessage {
     payload: Bytes,
     /// The hash of the password that the module used, or `None` if an existing broker has checked its login.
-    login: Option<Arc<str>>,
+    password_hash: Option<Arc<str>>,
     /// The queue of the connection that gets the response.
-    out: mpsc::Sender<Out>,
+    outbox: mpsc::Sender<ConnectionAction>,
 }
 
 pub(super) struct Collector {
-    context: Arc<Context>,
+    context: Arc<ProviderContext>,
     quotas: Quotas,
     /// The homes and topics that have a message in progress, each with the latest message that waits behind it. Earlier
     /// waiting messages are dropped, since a module repeats lost ones.
-    busy: Mutex<HashMap<(String, Topic), Option<Job>>>,
+    in_progress: Mutex<HashMap<(String, UplinkTopic), Option<ModuleMessage>>>,
 }
 
 impl Collector {
-    pub(super) fn new(context: Arc<Context>, shares: Shares) -> Arc<Self> {
+    pub(super) fn new(context: Arc<ProviderContext>, shares: FairShareOptions) -> Arc<Self> {
         Arc::new(Self {
             quotas: Quotas::new(shares, context.limits.clone()),
             context,
-            busy: Mutex::default(),
+            in_progress: Mutex::default(),
         })
     }
 
     /// Starts handling a message, or makes it wait if the home has one in progress on the same topic.
-    fn receive(self: &Arc<Self>, home: &str, topic: Topic, message: Job) {
+    fn receive(self: &Arc<Self>, home: &str, topic: UplinkTopic, message: ModuleMessage) {
         self.context.totals.messages.fetch_add(1, Ordering::Relaxed);
-        match lock(&self.busy).entry((home.to_owned(), topic)) {
+        match lock(&self.in_progress).entry((home.to_owned(), topic)) {
             Entry::Occupied(mut waiting) => drop(waiting.insert(Some(message))),
             Entry::Vacant(free) => {
-                tokio::spawn(Arc::clone(self).work(free.key().clone(), message));
+                tokio::spawn(Arc::clone(self).process_messages(free.key().clone(), message));
                 free.insert(None);
             }
         }
     }
 
     /// Handles `message`, and then each message that waits on the same home and topic.
-    async fn work(self: Arc<Self>, key: (String, Topic), mut message: Job) {
+    async fn process_messages(self: Arc<Self>, key: (String, UplinkTopic), mut message: ModuleMessage) {
         let (home, topic) = &key;
         loop {
             let action = match self.respond(home, *topic, &message).await {
-                Ok(Some(down)) => Out::Send(home.clone(), encode(&down)),
-                Ok(None) if message.login.is_some() => Out::Close,
-                Ok(None) => Out::Send(home.clone(), encode(&Down::error("it has no such home".to_owned()))),
-                Err(problem) => Out::Send(home.clone(), encode(&Down::error(problem.detail))),
+                Ok(Some(down)) => ConnectionAction::Send(home.clone(), encode(&down)),
+                Ok(None) if message.password_hash.is_some() => ConnectionAction::Close,
+                Ok(None) => ConnectionAction::Send(
+                    home.clone(),
+                    encode(&DownMessage::error("it has no such home".to_owned())),
+                ),
+                Err(problem) => ConnectionAction::Send(home.clone(), encode(&DownMessage::error(problem.detail))),
             };
             // If the response is lost, the module repeats its message.
-            let _ = message.out.try_send(action);
+            let _ = message.outbox.try_send(action);
 
-            let mut in_progress = lock(&self.busy);
+            let mut in_progress = lock(&self.in_progress);
             let Some(next) = in_progress.get_mut(&key).and_then(Option::take) else {
                 in_progress.remove(&key);
                 return;
@@ -101,7 +104,7 @@ impl Collector {
 
     /// Returns the named home, or `None` if it does not exist, is being deleted, or has a password hash other than
     /// `password_hash`.
-    async fn home(&self, name: &str, password_hash: Option<&str>) -> Result<Option<Home>, Problem> {
+    async fn valid_home(&self, name: &str, password_hash: Option<&str>) -> Result<Option<Home>, Problem> {
         // A home that is being deleted has an empty hash.
         let is_valid = |hash: &str| !hash.is_empty() && password_hash.is_none_or(|password_hash| password_hash == hash);
         let home = self.context.database.home(name).await?;
@@ -110,20 +113,25 @@ impl Collector {
 
     /// Handles a message, and returns the response for the module. `None` means that the home or the login is not
     /// valid.
-    async fn respond(&self, name: &str, topic: Topic, message: &Job) -> Result<Option<Down>, Problem> {
-        let Some(home) = self.home(name, message.login.as_deref()).await? else {
+    async fn respond(
+        &self,
+        name: &str,
+        topic: UplinkTopic,
+        message: &ModuleMessage,
+    ) -> Result<Option<DownMessage>, Problem> {
+        let Some(home) = self.valid_home(name, message.password_hash.as_deref()).await? else {
             return Ok(None);
         };
         match topic {
-            Topic::Live => self.live(home, &message.payload).await.map(Some),
-            Topic::Readings => {
-                self.context.activity.note(&home, Tally::begin);
+            UplinkTopic::Live => self.on_live(home, &message.payload).await.map(Some),
+            UplinkTopic::Readings => {
+                self.context.activity.record_message(&home, ActivityTally::begin_batch);
                 let record_failure = |problem: &Problem| {
                     self.context
                         .activity
-                        .conclude(&home, |tally| tally.hold(Some(problem.detail.clone())));
+                        .record_outcome(&home, |tally| tally.end_batch(Some(problem.detail.clone())));
                 };
-                self.readings(&home, &message.payload)
+                self.on_readings(&home, &message.payload)
                     .await
                     .inspect_err(record_failure)
                     .map(Some)
@@ -132,9 +140,9 @@ impl Collector {
     }
 
     /// Counts and logs a message that is not valid, and returns the error for the module.
-    fn malformed(&self, home: &Home, reason: &str) -> Problem {
+    fn report_malformed(&self, home: &Home, reason: &str) -> Problem {
         let reason = reason.escape_debug();
-        self.context.limits.exceed(
+        self.context.limits.count_excess(
             "malformed",
             format_args!("dropped a message of the home {}: {reason}", home.name),
         );
@@ -142,19 +150,19 @@ impl Collector {
     }
 
     /// Validates a batch of readings, applies the quotas, saves it, and returns the acknowledgement.
-    async fn readings(&self, home: &Home, payload: &[u8]) -> Result<Down, Problem> {
+    async fn on_readings(&self, home: &Home, payload: &[u8]) -> Result<DownMessage, Problem> {
         home.check_active()?;
         let context = &*self.context;
         let size = payload.len() as u32;
         let shard = context.shard(&home.region)?;
         // The permits limit the bytes of the batches that are in progress for this store.
-        let mut _permit = shard.room.acquire_many(size).await;
+        let mut _permit = shard.byte_permits.acquire_many(size).await;
 
-        let decode_batch = || decode::<Readings>(payload).map_err(|reason| self.malformed(home, &reason));
+        let decode_batch = || decode::<ReadingsBatch>(payload).map_err(|reason| self.report_malformed(home, &reason));
         let mut batch = decode_batch()?;
-        batch.check().map_err(|reason| self.malformed(home, reason))?;
+        batch.validate().map_err(|reason| self.report_malformed(home, reason))?;
 
-        let (delay, slowdown_reason) = self.quotas.pace(home, &mut batch)?.unzip();
+        let (delay, slowdown_reason) = self.quotas.limit_rate(home, &mut batch)?.unzip();
         if let Some(delay) = delay {
             // Release the permits and the decoded batch while waiting, so that a slowed home neither holds up other
             // homes nor uses memory that the permits do not cover.
@@ -162,53 +170,57 @@ impl Collector {
             let count = batch.readings.len();
             drop((_permit, batch));
             sleep(delay).await;
-            _permit = shard.room.acquire_many(size).await;
-            batch = Readings { last, ..decode_batch()? };
+            _permit = shard.byte_permits.acquire_many(size).await;
+            batch = ReadingsBatch { last, ..decode_batch()? };
             batch.readings.truncate(count);
         }
 
         // Readings with impossible times are dropped, so that one reading from a faulty clock cannot hold up all later
         // ones.
         let sent_count = batch.readings.len();
-        batch.readings.retain(|(_, _, at, _)| (0..TIME_MAX).contains(at));
+        batch
+            .readings
+            .retain(|(_, _, at, _)| (0..READING_TIME_MAX).contains(at));
         let count = batch.readings.len();
         let after = batch.after;
-        let error =
-            (count < sent_count).then(|| self.malformed(home, "readings outside the years 1970 to 2250").detail);
+        let error = (count < sent_count).then(|| {
+            self.report_malformed(home, "readings outside the years 1970 to 2250")
+                .detail
+        });
 
         if count > 0 {
-            context.reserve.check(context, shard).await?;
+            context.disk_reserve.check_room(context, shard).await?;
             self.quotas.check_points(&*shard.store, home, &batch).await?;
         }
-        let stored = shares::save(&context.company, shard, home, batch, payload.len()).await?;
+        let stored = shares::save_in_slices(&context.active_homes, shard, home, batch, payload.len()).await?;
 
         context
             .activity
-            .conclude(home, |tally| tally.hold(slowdown_reason.clone()));
+            .record_outcome(home, |tally| tally.end_batch(slowdown_reason.clone()));
         if stored.last > after {
             context
                 .activity
-                .conclude(home, |tally| tally.store(after, stored.last, count as i64));
+                .record_outcome(home, |tally| tally.count_stored(after, stored.last, count as i64));
             context.totals.readings.fetch_add(count as u64, Ordering::Relaxed);
         }
 
-        Ok(Down {
+        Ok(DownMessage {
             stored: Some(stored),
             error: error.or(slowdown_reason),
-            ..Down::default()
+            ..DownMessage::default()
         })
     }
 
     /// Passes a live message to the registry and the commander, and returns the response for the module.
-    async fn live(&self, mut home: Home, payload: &[u8]) -> Result<Down, Problem> {
-        let Context { bus, database, .. } = &*self.context;
-        let mut down = Down::default();
-        let mut live: Live = decode(payload).map_err(|reason| self.malformed(&home, &reason))?;
-        live.check().map_err(|reason| self.malformed(&home, reason))?;
+    async fn on_live(&self, mut home: Home, payload: &[u8]) -> Result<DownMessage, Problem> {
+        let ProviderContext { bus, database, .. } = &*self.context;
+        let mut down = DownMessage::default();
+        let mut live: LiveMessage = decode(payload).map_err(|reason| self.report_malformed(&home, &reason))?;
+        live.validate().map_err(|reason| self.report_malformed(&home, reason))?;
 
-        self.context
-            .activity
-            .note(&home, |tally| tally.describe(live.program.take(), live.backlog.take()));
+        self.context.activity.record_message(&home, |tally| {
+            tally.record_status(live.program.take(), live.backlog.take())
+        });
         home.check_active()?;
         if home.level != live.level {
             home.level = live.level;
@@ -221,7 +233,7 @@ impl Collector {
             let values = mem::take(&mut live.values);
             let commands = mem::take(&mut live.commands);
             down.error = bus.request(Subject::Devices, &home.name, &live).await?;
-            live = Live {
+            live = LiveMessage {
                 values,
                 commands,
                 points: Vec::new(),
@@ -232,7 +244,7 @@ impl Collector {
         }
         bus.request(Subject::Live, &home.name, &live).await?;
 
-        down.resend = home.marker.place(&live, live.catalog) == Place::Gap;
+        down.resend = home.marker.position_of(&live, live.catalog) == MessagePosition::Gap;
         if home.version > live.version {
             down.settings = database
                 .settings(&home.name)
@@ -246,13 +258,13 @@ impl Collector {
             home.version = 0;
         }
 
-        let seen = Seen {
+        let seen = LiveAck {
             boot: live.boot,
             n: live.n,
             version: home.version,
             now: Some(clock::now().wall),
-            level: LEVEL,
+            level: SETTINGS_LEVEL,
         };
-        Ok(Down { seen: Some(seen), ..down })
+        Ok(DownMessage { seen: Some(seen), ..down })
     }
 }

@@ -7,21 +7,21 @@ use std::collections::VecDeque;
 use std::sync::Mutex;
 
 use bytes::Bytes;
-use home_core::model::command::{DEFAULT_LIFETIME, State};
+use home_core::model::command::{CommandState, DEFAULT_LIFETIME};
 
 use crate::clock;
 use crate::mutex::lock;
 use crate::problem::Problem;
 use crate::provider::database::Database;
-use crate::uplink::{Down, decode};
+use crate::uplink::{DownMessage, decode};
 
 const COMMANDS_MAX: usize = 10_000;
 
 /// The maximum size of a command's message, in bytes. Larger messages are not decoded.
-const SIZE_MAX: usize = 2048;
+const COMMAND_BYTES_MAX: usize = 2048;
 
 #[derive(Clone)]
-struct Entry {
+struct RecentCommand {
     arrival: i64,
     home: String,
     id: String,
@@ -30,15 +30,15 @@ struct Entry {
 
 /// The recent commands, oldest first.
 #[derive(Default)]
-pub(super) struct Recent(Mutex<VecDeque<Entry>>);
+pub(super) struct RecentCommands(Mutex<VecDeque<RecentCommand>>);
 
-impl Recent {
+impl RecentCommands {
     /// Remembers a message for the module of `home`, if it is a command.
     pub(super) fn add(&self, home: &str, payload: &[u8]) {
-        if payload.len() > SIZE_MAX {
+        if payload.len() > COMMAND_BYTES_MAX {
             return;
         }
-        let down = decode::<Down>(payload).ok();
+        let down = decode::<DownMessage>(payload).ok();
         // A command with the deadline 0 only asks for that command's state.
         let Some(command) = down
             .and_then(|down| down.command)
@@ -59,7 +59,7 @@ impl Recent {
 
         // The payload is copied, because a slice of the bus's message would keep its whole buffer alive.
         let payload = Bytes::copy_from_slice(payload);
-        entries.push_back(Entry {
+        entries.push_back(RecentCommand {
             arrival,
             home: home.to_owned(),
             id: command.id,
@@ -72,12 +72,12 @@ impl Recent {
     pub(super) async fn missed(&self, database: &Database, home: &str) -> Result<VecDeque<Bytes>, Problem> {
         let now = clock::now();
         let mut missed = VecDeque::new();
-        let is_wanted = |entry: &&Entry| entry.home == home && now.ticks - entry.arrival <= DEFAULT_LIFETIME;
+        let is_wanted = |entry: &&RecentCommand| entry.home == home && now.ticks - entry.arrival <= DEFAULT_LIFETIME;
         let entries: Vec<_> = lock(&self.0).iter().rev().filter(is_wanted).cloned().collect();
 
-        for Entry { id, payload, .. } in entries {
+        for RecentCommand { id, payload, .. } in entries {
             let command = database.command(home, &id, now.wall).await?;
-            if command.is_none_or(|command| command.state != State::Accepted) {
+            if command.is_none_or(|command| command.state != CommandState::Accepted) {
                 break;
             }
             missed.push_front(payload);

@@ -14,48 +14,50 @@ use axum::routing::get;
 use axum::{Extension, Router};
 use gossip_node::http::{Body, Segment};
 use home_core::model;
-use home_core::model::command::{Command, OPEN_MAX, Order, RECENT, State};
-use home_core::model::rule::Points as _;
-use home_core::model::view::{Device, DeviceList, Session};
+use home_core::model::command::{Command, CommandState, OPEN_COMMANDS_MAX, Order, RECENT_COMMANDS_MAX};
+use home_core::model::rule::PointDescriptions as _;
+use home_core::model::view::{DeviceList, DeviceView, Session};
 use home_core::model::{check_id, no_device};
 use tokio::time::sleep;
 
 use super::activity;
-use super::bus::{Changed, Probe, Subject};
-use super::cache::Presence;
-use super::context::{Caller, Context};
-use super::shares::Protocol;
+use super::bus::{ChangeNotice, ProbeRequest, Subject};
+use super::cache::ModulePresence;
+use super::context::{Caller, ProviderContext};
+use super::shares::ApiProtocol;
 use crate::api::automation;
-use crate::api::web::{self, Reply, created, json};
+use crate::api::web::{self, RestResult, json_response, put_response};
 use crate::clock;
 use crate::problem::Problem;
-use crate::uplink::{Down, Live};
-pub(super) use streams::Hub;
+use crate::uplink::{DownMessage, LiveMessage};
+pub(super) use streams::NoticeHub;
 
 /// The time that a module gets to refill an empty cache before a request continues without its values.
 const REFILL_WAIT: Duration = Duration::from_millis(300);
 
-pub(super) fn router(context: Arc<Context>, hub: Arc<Hub>) -> Router {
-    type HubExtension = Extension<Arc<Hub>>;
-    let outcome = async |caller: Caller, hub: HubExtension, Segment(id): Segment| json(hub.outcome(caller, id).await);
-    // A request that a gateway in another process has forwarded has no `Protocol` extension.
-    let watch = async |caller: Caller, hub: HubExtension, protocol: Option<Extension<Protocol>>| {
-        hub.watch(caller, protocol.map_or(Protocol::Http, |extension| extension.0))
-            .map(web::events)
+pub(super) fn router(context: Arc<ProviderContext>, hub: Arc<NoticeHub>) -> Router {
+    type HubExtension = Extension<Arc<NoticeHub>>;
+    let outcome = async |caller: Caller, hub: HubExtension, Segment(id): Segment| {
+        json_response(hub.await_outcome(caller, id).await)
+    };
+    // A request that a gateway in another process has forwarded has no `ApiProtocol` extension.
+    let watch = async |caller: Caller, hub: HubExtension, protocol: Option<Extension<ApiProtocol>>| {
+        hub.watch(caller, protocol.map_or(ApiProtocol::Http, |extension| extension.0))
+            .map(web::event_stream_response)
     };
 
     Router::new()
-        .route("/api/session", get(session))
-        .route("/api/devices", get(devices))
-        .route("/api/devices/{device}", get(device))
-        .route("/api/commands", get(commands))
+        .route("/api/session", get(get_session))
+        .route("/api/devices", get(list_devices))
+        .route("/api/devices/{device}", get(get_device))
+        .route("/api/commands", get(list_commands))
         .route(
             "/api/commands/{id}",
-            get(async |caller: Caller, Segment(id): Segment| json(caller.command(&id).await)).put(order),
+            get(async |caller: Caller, Segment(id): Segment| json_response(caller.command(&id).await)).put(put_command),
         )
         .route("/api/stream", get(watch))
         .route("/internal/outcomes/{id}", get(outcome))
-        .merge(automation::operations::<Caller, _>())
+        .merge(automation::operation_routes::<Caller, _>())
         .layer(Extension(hub))
         .with_state(context)
 }
@@ -63,33 +65,33 @@ pub(super) fn router(context: Arc<Context>, hub: Arc<Hub>) -> Router {
 impl Caller {
     /// Returns the status from the module's last message, or `None` if the module has been silent for too long. If the
     /// cache has no entry, it first asks the module to send everything again.
-    async fn presence(&self) -> Result<Option<Presence>, Problem> {
-        let Context { cache, bus, .. } = &*self.context;
+    async fn presence(&self) -> Result<Option<ModulePresence>, Problem> {
+        let ProviderContext { cache, bus, .. } = &*self.context;
         let home = &self.home.name;
         let mut presence = cache.presence(home).await?;
         if presence.is_none() {
-            bus.publish(Subject::Down, home, &Down::resend()).await;
+            bus.publish(Subject::Down, home, &DownMessage::resend()).await;
             sleep(REFILL_WAIT).await;
             presence = cache.presence(home).await?;
         }
-        Ok(presence.filter(Presence::is_fresh))
+        Ok(presence.filter(ModulePresence::is_fresh))
     }
 
     /// Returns the module's status, or an error that says why the module cannot be reached.
-    async fn require_presence(&self) -> Result<Presence, Problem> {
+    async fn require_presence(&self) -> Result<ModulePresence, Problem> {
         if let Some(presence) = self.presence().await? {
             return Ok(presence);
         }
 
         // Rule out faults of the provider before blaming the module.
-        self.context.cache.check().await?;
-        self.context.bus.check()?;
+        self.context.cache.check_writable().await?;
+        self.context.bus.check_connected()?;
         activity::check_contact(&self.context, &self.home.name).await?;
         let detail = "the module has been silent for 30 s: check its power and its internet connection";
         Err(Problem::new(503, "module not connected", detail))
     }
 
-    async fn devices(&self) -> Result<Vec<Device>, Problem> {
+    async fn devices(&self) -> Result<Vec<DeviceView>, Problem> {
         let (_, catalog) = self.context.database.catalog(&self.home.name).await?;
         let values = self.context.cache.values(&self.home.name).await?;
         Ok(catalog.devices(&values, &self.settings, &self.key, clock::now().wall))
@@ -102,24 +104,24 @@ impl Caller {
             .command(&self.home.name, id, clock::now().wall)
             .await?;
         let command = command
-            .filter(|command| self.key.sees(&command.device))
+            .filter(|command| self.key.can_see(&command.device))
             .ok_or(model::Error::NoCommand)?;
-        Ok(self.settings.timed(command))
+        Ok(self.settings.with_confirm_by(command))
     }
 
     /// Validates a request for a command (an *order*), saves it under `id`, and forwards it to the module. Returns the
     /// command, and whether this call created it.
-    pub(super) async fn order(self, id: String, order: Order) -> Result<(Command, bool), Problem> {
-        let Context { database, bus, limits, totals, .. } = &*self.context;
+    pub(super) async fn submit_order(self, id: String, order: Order) -> Result<(Command, bool), Problem> {
+        let ProviderContext { database, bus, limits, totals, .. } = &*self.context;
         let home = &self.home.name;
         check_id("id", &id)?;
-        if !self.key.sees(&order.device) {
+        if !self.key.can_see(&order.device) {
             return Err(no_device(&order.device).into());
         }
 
         if let Some(known) = database.command(home, &id, clock::now().wall).await? {
             order.check_repeat(&known)?;
-            return Ok((self.settings.timed(known), false));
+            return Ok((self.settings.with_confirm_by(known), false));
         }
 
         order.check_expiry(clock::now().wall)?;
@@ -127,27 +129,27 @@ impl Caller {
         catalog.check_command(&order.device, &order.point, &order.value)?;
         // A catalogue can be large, so it is not kept during the waits below.
         drop(catalog);
-        if database.count_open(home, clock::now().wall).await? >= OPEN_MAX {
-            limits.exceed(
+        if database.count_open_commands(home, clock::now().wall).await? >= OPEN_COMMANDS_MAX {
+            limits.count_excess(
                 "open_commands",
-                format_args!("the home {home} has {OPEN_MAX} open commands"),
+                format_args!("the home {home} has {OPEN_COMMANDS_MAX} open commands"),
             );
             return Err(model::Error::TooManyCommands.into());
         }
 
         // A command is not saved unless a collector is running and the module is connected.
-        bus.request(Subject::Probe, home, &Probe {}).await?;
+        bus.request(Subject::Probe, home, &ProbeRequest {}).await?;
         let presence = self.require_presence().await?;
 
         let now = clock::now().wall;
         let issuer = self.key.name.clone();
-        let command = order.clone().into_command(id, State::Accepted, issuer, now);
-        let command = self.settings.timed(command);
+        let command = order.clone().into_command(id, CommandState::Accepted, issuer, now);
+        let command = self.settings.with_confirm_by(command);
         let deadline = presence.deadline(command.expires_at.saturating_sub(now));
         let issued = presence.deadline(0);
-        let down = Down::command(command.clone(), presence.boot, issued, deadline);
+        let down = DownMessage::command(command.clone(), presence.boot_id, issued, deadline);
 
-        let is_new = database.accept(home, &command).await;
+        let is_new = database.insert_command(home, &command).await;
         // After a 502 the command may have been saved. It is forwarded anyway, because a repeat of the request would
         // find it saved, and would not forward it.
         if is_new.as_ref().is_err_and(|problem| problem.status == 502) {
@@ -159,13 +161,13 @@ impl Caller {
                 .await?
                 .ok_or(model::Error::NoCommand)?;
             order.check_repeat(&known)?;
-            return Ok((self.settings.timed(known), false));
+            return Ok((self.settings.with_confirm_by(known), false));
         }
 
         // The notice goes first, so that streams show `accepted` before the module's result.
-        let notice = Changed {
+        let notice = ChangeNotice {
             commands: vec![command.clone()],
-            ..Changed::default()
+            ..ChangeNotice::default()
         };
         bus.publish(Subject::Changed, home, &notice).await;
         bus.publish(Subject::Down, home, &down).await;
@@ -174,12 +176,12 @@ impl Caller {
     }
 }
 
-async fn session(caller: Caller) -> Reply {
+async fn get_session(caller: Caller) -> RestResult {
     let presence = caller.presence().await?;
     let uplink = Some(presence.is_some());
     let writable = presence.as_ref().is_none_or(|presence| presence.writable);
-    let outdated = caller.require_level().is_err().then_some("module");
-    json(Ok(Session {
+    let outdated = caller.require_current_module().is_err().then_some("module");
+    json_response(Ok(Session {
         name: caller.key.name,
         role: caller.key.role,
         now: clock::now().wall,
@@ -191,10 +193,10 @@ async fn session(caller: Caller) -> Reply {
     }))
 }
 
-async fn devices(caller: Caller) -> Reply {
+async fn list_devices(caller: Caller) -> RestResult {
     let connected = caller.presence().await?.is_some_and(|presence| presence.connected);
     let devices = caller.devices().await?;
-    json(Ok(DeviceList {
+    json_response(Ok(DeviceList {
         now: clock::now().wall,
         connected,
         devices,
@@ -202,61 +204,72 @@ async fn devices(caller: Caller) -> Reply {
     }))
 }
 
-async fn device(caller: Caller, Segment(id): Segment) -> Reply {
+async fn get_device(caller: Caller, Segment(id): Segment) -> RestResult {
     let device = caller.devices().await?.into_iter().find(|device| device.id == id);
-    json(device.ok_or_else(|| no_device(&id).into()))
+    json_response(device.ok_or_else(|| no_device(&id).into()))
 }
 
-async fn commands(Caller { context, home, key, settings, .. }: Caller) -> Reply {
+async fn list_commands(Caller { context, home, key, settings, .. }: Caller) -> RestResult {
     // A guest sees only the commands of some devices, so more commands are searched.
-    let searched = if key.devices.is_some() { 10 * RECENT } else { RECENT };
-    let recent = context.database.recent(&home.name, searched, clock::now().wall).await?;
+    let searched = if key.devices.is_some() {
+        10 * RECENT_COMMANDS_MAX
+    } else {
+        RECENT_COMMANDS_MAX
+    };
+    let recent = context
+        .database
+        .recent_commands(&home.name, searched, clock::now().wall)
+        .await?;
     let visible: Vec<_> = recent
         .into_iter()
-        .filter(|command| key.sees(&command.device))
-        .take(RECENT)
-        .map(|command| settings.timed(command))
+        .filter(|command| key.can_see(&command.device))
+        .take(RECENT_COMMANDS_MAX)
+        .map(|command| settings.with_confirm_by(command))
         .collect();
-    json(Ok(visible))
+    json_response(Ok(visible))
 }
 
-async fn order(caller: Caller, Segment(id): Segment, Body(order): Body<Order>) -> Reply {
+async fn put_command(caller: Caller, Segment(id): Segment, Body(order): Body<Order>) -> RestResult {
     // A separate task finishes the work even if the caller disconnects, so that no command is left saved but not
     // forwarded.
-    let ordered = tokio::spawn(caller.order(id, order)).await;
+    let ordered = tokio::spawn(caller.submit_order(id, order)).await;
     ordered
         .map_err(|error| Problem::new(500, "internal error", error))?
-        .map(created)
+        .map(put_response)
 }
 
 /// Handles the values and the states of commands in a module's live message, which a collector has passed on. The
 /// results of commands are saved even if the cache fails.
-pub(super) async fn take(context: Arc<Context>, home: String, live: Live) -> Result<Option<String>, Problem> {
-    let Context { database, bus, cache, .. } = &*context;
+pub(super) async fn on_live(
+    context: Arc<ProviderContext>,
+    home: String,
+    live: LiveMessage,
+) -> Result<Option<String>, Problem> {
+    let ProviderContext { database, bus, cache, .. } = &*context;
     let now = clock::now().wall;
     let applied = cache_values(&context, &home, &live).await;
 
     // Only a full message, which replaces all values, creates an entry in the cache. If its home was deleted while the
     // message was on its way, that entry must be removed again.
-    if live.full && database.active(&[&home]).await?.is_empty() {
+    if live.full && database.active_homes(&[&home]).await?.is_empty() {
         cache.erase(&home).await?;
         return Err(Problem::new(404, "no such home", "it has no such home"));
     }
     if applied == Ok(false) {
-        bus.publish(Subject::Down, &home, &Down::resend()).await;
+        bus.publish(Subject::Down, &home, &DownMessage::resend()).await;
     }
 
-    let commands = database.report(&home, &live.commands, now).await?;
+    let commands = database.save_command_states(&home, &live.commands, now).await?;
     if !commands.is_empty() || !live.values.is_empty() || !live.answers.is_empty() || live.changes_points() {
-        let notice = Changed { commands, deleted: false, answers: live.answers };
+        let notice = ChangeNotice { commands, deleted: false, answers: live.answers };
         bus.publish(Subject::Changed, &home, &notice).await;
     }
 
     // Ask the module for the states of overdue commands, by sending them with the deadline 0. This is skipped if the
     // message has commands, because an answer that is still `sent` would cause the next question at once.
     if live.commands.is_empty() {
-        for command in database.overdue(&home, now).await? {
-            let state_query = Down::command(command, live.boot.clone(), 0, 0);
+        for command in database.overdue_commands(&home, now).await? {
+            let state_query = DownMessage::command(command, live.boot.clone(), 0, 0);
             bus.publish(Subject::Down, &home, &state_query).await;
         }
     }
@@ -265,7 +278,7 @@ pub(super) async fn take(context: Arc<Context>, home: String, live: Live) -> Res
 }
 
 /// Applies a live message to the cache. Returns false if the module must send everything again.
-async fn cache_values(context: &Context, home: &str, live: &Live) -> Result<bool, Problem> {
+async fn cache_values(context: &ProviderContext, home: &str, live: &LiveMessage) -> Result<bool, Problem> {
     // Deletions must know of every cache that has had values. The cache is recorded only once it has responded, so that
     // a mistyped address is never recorded.
     if let Some(place) = context.cache_place.as_ref().filter(|place| !place.is_recorded()) {

@@ -1,7 +1,7 @@
 //! The event streams of a provider's API, and the requests that wait for a response from a home's module.
 //!
-//! Both are driven by *notices*, the `Changed` messages on the bus. Each stream checks its caller's key again every
-//! second, so that it ends when the key is revoked or expires.
+//! Both are driven by *notices*, the `ChangeNotice` messages on the bus. Each stream checks its caller's key again
+//! every second, so that it ends when the key is revoked or expires.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::mem;
@@ -11,31 +11,31 @@ use std::time::Duration;
 use futures_util::stream::BoxStream;
 use futures_util::{Stream, StreamExt as _, stream};
 use home_core::model;
-use home_core::model::command::{Command, State};
+use home_core::model::command::{Command, CommandState};
 use home_core::model::status::Inquiry;
-use home_core::model::view::{Device, STREAMS_MAX, Update};
+use home_core::model::view::{DeviceView, STREAMS_MAX, StreamUpdate};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, broadcast};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use crate::folder::random_text;
+use crate::folder::random_hex;
 use crate::mutex::lock;
 use crate::problem::Problem;
-use crate::provider::bus::{Changed, Message, Subject};
-use crate::provider::context::{Caller, Context};
-use crate::provider::drain::Phase;
-use crate::provider::shares::Protocol;
+use crate::provider::bus::{BusMessage, ChangeNotice, Subject};
+use crate::provider::context::{Caller, ProviderContext};
+use crate::provider::drain::DrainPhase;
+use crate::provider::shares::ApiProtocol;
 use crate::uplink::question::Question;
-use crate::uplink::{Down, decode};
+use crate::uplink::{DownMessage, decode};
 
 const KEY_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The maximum number of streams that check their keys at a time.
-const CHECKS_MAX: usize = 2;
+const KEY_CHECKS_MAX: usize = 2;
 /// The longest time that a stream waits for its turn. After that, it checks its key anyway.
-const TURN_TIMEOUT: Duration = Duration::from_secs(5);
+const KEY_CHECK_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// The minimum time between two reads of a home's devices by one stream.
-const COALESCE: Duration = Duration::from_millis(100);
+const COALESCE_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The time after which the devices are read without a notice, because a notice may have been lost.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(10);
@@ -43,61 +43,61 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(10);
 /// The timeout for a module's answer to a question. It allows for one repeat of a lost message.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(8);
 
-type Notices = broadcast::Receiver<Arc<Changed>>;
+type NoticeReceiver = broadcast::Receiver<Arc<ChangeNotice>>;
 
 /// The channel of a home's notices, and the semaphore that limits the number of its streams.
-type Topic = (broadcast::Sender<Arc<Changed>>, Arc<Semaphore>);
+type HomeChannel = (broadcast::Sender<Arc<ChangeNotice>>, Arc<Semaphore>);
 
 /// Passes notices from the bus to the streams of this process.
-pub(in crate::provider) struct Hub {
-    topics: Mutex<HashMap<String, Topic>>,
+pub(in crate::provider) struct NoticeHub {
+    channels: Mutex<HashMap<String, HomeChannel>>,
     /// Streams check their keys in turn, so that thousands of checks do not queue up ahead of a command.
-    checks: Semaphore,
+    key_check_permits: Semaphore,
 }
 
-impl Default for Hub {
+impl Default for NoticeHub {
     fn default() -> Self {
         Self {
-            topics: Mutex::default(),
-            checks: Semaphore::new(CHECKS_MAX),
+            channels: Mutex::default(),
+            key_check_permits: Semaphore::new(KEY_CHECKS_MAX),
         }
     }
 }
 
 /// The state of one event stream.
-struct Watcher {
+struct UpdateStream {
     caller: Caller,
-    notices: Notices,
+    notices: NoticeReceiver,
     /// The devices as the stream has last shown them, by id.
-    shown: BTreeMap<String, Device>,
+    shown_devices: BTreeMap<String, DeviceView>,
     /// The last shown state of each command whose result is still to be shown, by id.
-    open: HashMap<String, State>,
+    open_commands: HashMap<String, CommandState>,
     /// The updates that wait to be sent.
-    ready: VecDeque<Update>,
+    queued_updates: VecDeque<StreamUpdate>,
     check_due: Instant,
     refresh_due: Instant,
     /// The earliest time of the next read of the devices, unless a command is confirmed.
-    not_before: Instant,
+    earliest_refresh: Instant,
     /// The stream's permits within the limits of its home and of the process.
     _permits: (OwnedSemaphorePermit, Option<OwnedSemaphorePermit>),
 }
 
-impl Hub {
+impl NoticeHub {
     /// Distributes `notices` to the subscribers of each home. It also erases the cached values of a deleted home.
     pub(in crate::provider) async fn run(
         self: Arc<Self>,
-        context: Arc<Context>,
-        mut notices: BoxStream<'static, Message>,
+        context: Arc<ProviderContext>,
+        mut notices: BoxStream<'static, BusMessage>,
     ) {
-        while let Some(Message { home, payload, .. }) = notices.next().await {
-            let Ok(changed) = decode::<Changed>(&payload) else {
+        while let Some(BusMessage { home, payload, .. }) = notices.next().await {
+            let Ok(changed) = decode::<ChangeNotice>(&payload) else {
                 continue;
             };
             if changed.deleted {
                 let _ = context.cache.erase(&home).await;
             }
 
-            let mut channels = lock(&self.topics);
+            let mut channels = lock(&self.channels);
             // Sending fails when the home has no subscribers left.
             if channels
                 .get(&home)
@@ -108,8 +108,8 @@ impl Hub {
         }
     }
 
-    fn subscribe(&self, home: &str) -> (Notices, Arc<Semaphore>) {
-        let mut channels = lock(&self.topics);
+    fn subscribe(&self, home: &str) -> (NoticeReceiver, Arc<Semaphore>) {
+        let mut channels = lock(&self.channels);
         let new_channel = || (broadcast::Sender::new(256), Arc::new(Semaphore::new(STREAMS_MAX)));
         let (sender, stream_permits) = channels.entry(home.to_owned()).or_insert_with(new_channel);
         (sender.subscribe(), Arc::clone(stream_permits))
@@ -119,35 +119,37 @@ impl Hub {
     pub(super) fn watch(
         &self,
         caller: Caller,
-        protocol: Protocol,
-    ) -> Result<impl Stream<Item = Result<Update, Problem>> + use<>, Problem> {
+        protocol: ApiProtocol,
+    ) -> Result<impl Stream<Item = Result<StreamUpdate, Problem>> + use<>, Problem> {
         let (notices, stream_permits) = self.subscribe(&caller.home.name);
         let now = Instant::now();
         let permit = stream_permits
             .try_acquire_owned()
             .map_err(|_| model::Error::TooManyStreams);
-        let permit = permit.inspect_err(|error| caller.context.limits.exceed("streams", error))?;
-        let Context { streams, limits, drain, .. } = &*caller.context;
+        let permit = permit.inspect_err(|error| caller.context.limits.count_excess("streams", error))?;
+        let ProviderContext { stream_limit: streams, limits, drain, .. } = &*caller.context;
         let permits = (permit, streams.admit(protocol, limits)?);
-        let closing = drain.reached(Phase::Closing);
+        let closing = drain.reached(DrainPhase::Closing);
 
-        let watcher = Watcher {
+        let watcher = UpdateStream {
             caller,
             notices,
-            shown: BTreeMap::new(),
-            open: HashMap::new(),
-            ready: VecDeque::new(),
+            shown_devices: BTreeMap::new(),
+            open_commands: HashMap::new(),
+            queued_updates: VecDeque::new(),
             check_due: now + KEY_CHECK_INTERVAL,
             refresh_due: now,
-            not_before: now,
+            earliest_refresh: now,
             _permits: permits,
         };
-        let updates = stream::try_unfold(watcher, async |mut watcher| Ok(Some((watcher.next().await?, watcher))));
+        let updates = stream::try_unfold(watcher, async |mut watcher| {
+            Ok(Some((watcher.next_update().await?, watcher)))
+        });
         Ok(updates.take_until(closing))
     }
 
     /// Forwards an inquiry to the home's module, and returns its answer.
-    pub(in crate::provider) async fn ask(
+    pub(in crate::provider) async fn forward_inquiry(
         &self,
         caller: &Caller,
         inquiry: Inquiry,
@@ -155,11 +157,11 @@ impl Hub {
         caller.require_presence().await?;
 
         let (mut notices, _) = self.subscribe(&caller.home.name);
-        let id = random_text()?;
+        let id = random_hex()?;
         let deadline = Instant::now() + ANSWER_TIMEOUT;
-        let down = Down {
+        let down = DownMessage {
             question: Some(Question { id: id.clone(), inquiry }),
-            ..Down::default()
+            ..DownMessage::default()
         };
         caller
             .context
@@ -180,7 +182,7 @@ impl Hub {
     }
 
     /// Returns the command with `id` as soon as it has a result, or in its open state after a second.
-    pub(super) async fn outcome(&self, caller: Caller, id: String) -> Result<Command, Problem> {
+    pub(super) async fn await_outcome(&self, caller: Caller, id: String) -> Result<Command, Problem> {
         let (mut notices, _) = self.subscribe(&caller.home.name);
         let command = caller.command(&id).await?;
         let deadline = Instant::now() + KEY_CHECK_INTERVAL;
@@ -196,27 +198,27 @@ impl Hub {
     }
 }
 
-impl Watcher {
-    async fn next(&mut self) -> Result<Update, Problem> {
+impl UpdateStream {
+    async fn next_update(&mut self) -> Result<StreamUpdate, Problem> {
         loop {
             if Instant::now() >= self.check_due {
-                self.check().await?;
+                self.recheck_key_and_commands().await?;
             }
-            if let Some(update) = self.ready.pop_front() {
+            if let Some(update) = self.queued_updates.pop_front() {
                 return Ok(update);
             }
 
             tokio::select! {
                 biased;
-                () = sleep_until(self.refresh_due.max(self.not_before)) => self.refresh().await?,
+                () = sleep_until(self.refresh_due.max(self.earliest_refresh)) => self.refresh_devices().await?,
                 changed = self.notices.recv() => {
                     let changed = changed.map_err(|_| model::Error::StreamTooSlow)?;
                     self.refresh_due = Instant::now();
                     // Read the devices first, so that the value that confirms a command comes before the confirmation.
-                    if changed.commands.iter().any(|command| command.state == State::Confirmed) {
-                        self.refresh().await?;
+                    if changed.commands.iter().any(|command| command.state == CommandState::Confirmed) {
+                        self.refresh_devices().await?;
                     }
-                    changed.commands.iter().for_each(|command| self.show(command));
+                    changed.commands.iter().for_each(|command| self.queue_command(command));
                 }
                 () = sleep_until(self.check_due) => {}
             }
@@ -224,57 +226,58 @@ impl Watcher {
     }
 
     /// Queues the state of a command, if the key may see its device.
-    fn show(&mut self, command: &Command) {
-        if !self.caller.key.sees(&command.device) {
+    fn queue_command(&mut self, command: &Command) {
+        if !self.caller.key.can_see(&command.device) {
             return;
         }
 
         if command.state.is_open() {
-            self.open.insert(command.id.clone(), command.state);
+            self.open_commands.insert(command.id.clone(), command.state);
         } else {
-            self.open.remove(&command.id);
+            self.open_commands.remove(&command.id);
         }
-        self.ready
-            .push_back(Update::Command(self.caller.settings.timed(command.clone())));
+        self.queued_updates.push_back(StreamUpdate::Command(
+            self.caller.settings.with_confirm_by(command.clone()),
+        ));
     }
 
     /// Checks the key again, and shows the open commands whose state has changed without a notice. A command becomes
     /// `Unknown` by the passing of time, so that state never has a notice.
-    async fn check(&mut self) -> Result<(), Problem> {
+    async fn recheck_key_and_commands(&mut self) -> Result<(), Problem> {
         let hub = Arc::clone(&self.caller.context.hub);
-        let _turn = timeout_at(Instant::now() + TURN_TIMEOUT, hub.checks.acquire()).await;
-        self.caller.renew().await?;
+        let _turn = timeout_at(Instant::now() + KEY_CHECK_WAIT_MAX, hub.key_check_permits.acquire()).await;
+        self.caller.reload().await?;
         self.check_due = Instant::now() + KEY_CHECK_INTERVAL;
 
-        for (id, shown) in self.open.clone() {
+        for (id, shown) in self.open_commands.clone() {
             let command = self.caller.command(&id).await?;
-            if command.state != shown && (command.state == State::Unknown || self.notices.is_empty()) {
-                self.show(&command);
+            if command.state != shown && (command.state == CommandState::Unknown || self.notices.is_empty()) {
+                self.queue_command(&command);
             }
         }
         Ok(())
     }
 
     /// Reads all devices, and queues those that have changed or been removed.
-    async fn refresh(&mut self) -> Result<(), Problem> {
+    async fn refresh_devices(&mut self) -> Result<(), Problem> {
         let start = Instant::now();
-        self.caller.renew().await?;
+        self.caller.reload().await?;
 
-        let mut removed = mem::take(&mut self.shown);
+        let mut removed = mem::take(&mut self.shown_devices);
         for device in self.caller.devices().await? {
             if removed.remove(&device.id).as_ref() != Some(&device) {
-                self.ready.push_back(Update::Device(device.clone()));
+                self.queued_updates.push_back(StreamUpdate::Device(device.clone()));
             }
-            self.shown.insert(device.id.clone(), device);
+            self.shown_devices.insert(device.id.clone(), device);
         }
-        self.ready.extend(
+        self.queued_updates.extend(
             removed
                 .keys()
-                .map(|id| Update::Device(Device::new(id, None, &self.caller.settings))),
+                .map(|id| StreamUpdate::Device(DeviceView::new(id, None, &self.caller.settings))),
         );
 
         // The pause grows with the time that the read took, so a large home is read less often.
-        self.not_before = start + COALESCE.max(5 * start.elapsed());
+        self.earliest_refresh = start + COALESCE_INTERVAL.max(5 * start.elapsed());
         self.refresh_due = start + REFRESH_INTERVAL;
         Ok(())
     }

@@ -6,15 +6,15 @@
 
 use std::collections::BTreeMap;
 
-use home_core::model::command::{Command, ID_LIFETIME, MAX_LIFETIME, State};
-use home_core::model::extended::CONFIRM_MAX;
+use home_core::model::command::{Command, CommandState, ID_LIFETIME, LIFETIME_MAX};
+use home_core::model::extended::CONFIRM_WITHIN_MAX;
 
 use super::Database;
 use crate::problem::Problem;
-use crate::provider::sql::{Cell, Row, Statement, cells};
+use crate::provider::sql::{SqlCell, SqlRow, Statement, cells};
 
 /// The time after a command's expiry in which its result may still arrive, in milliseconds.
-const GRACE: i64 = 2000;
+const RESULT_GRACE_MS: i64 = 2000;
 
 /// Expands to an SQL statement that lists the columns of a command between `$before` and `$after`.
 macro_rules! with_columns {
@@ -35,11 +35,13 @@ impl Database {
         now: i64,
     ) -> Result<Option<Command>, Problem> {
         let sql = with_columns!("SELECT", "FROM home_commands WHERE home = ?1 AND id = ?2");
-        Ok(self.commands(&self.0.read(sql, cells![home, id]).await?, now)?.pop())
+        Ok(self
+            .parse_commands(&self.0.read(sql, cells![home, id]).await?, now)?
+            .pop())
     }
 
     /// Returns the latest commands, newest first.
-    pub(in crate::provider) async fn recent(
+    pub(in crate::provider) async fn recent_commands(
         &self,
         home: &str,
         count: usize,
@@ -49,29 +51,29 @@ impl Database {
             "SELECT",
             "FROM home_commands WHERE home = ?1 ORDER BY at DESC, id DESC LIMIT ?2"
         );
-        self.commands(&self.0.read(sql, cells![home, count as i64]).await?, now)
+        self.parse_commands(&self.0.read(sql, cells![home, count as i64]).await?, now)
     }
 
     /// Returns up to 50 of the home's commands that are past their due time without a result.
-    pub(in crate::provider) async fn overdue(&self, home: &str, now: i64) -> Result<Vec<Command>, Problem> {
+    pub(in crate::provider) async fn overdue_commands(&self, home: &str, now: i64) -> Result<Vec<Command>, Problem> {
         let sql = with_columns!(
             "SELECT",
             "FROM home_commands WHERE home = ?1 AND state IN ('accepted', 'sent') AND due <= ?2 LIMIT 50"
         );
-        self.commands(&self.0.read(sql, cells![home, now]).await?, now)
+        self.parse_commands(&self.0.read(sql, cells![home, now]).await?, now)
     }
 
     /// Returns the number of the home's commands that await their result and are not yet overdue.
-    pub(in crate::provider) async fn count_open(&self, home: &str, now: i64) -> Result<usize, Problem> {
+    pub(in crate::provider) async fn count_open_commands(&self, home: &str, now: i64) -> Result<usize, Problem> {
         let sql = "SELECT count(*) FROM home_commands WHERE home = ?1 AND state IN ('accepted', 'sent') AND due > ?2";
         let rows = self.0.read(sql, cells![home, now]).await?;
         Ok(rows.first().map_or(0, |row| row.int(0) as usize))
     }
 
     /// Saves a new command. Returns false if its id is taken.
-    pub(in crate::provider) async fn accept(&self, home: &str, command: &Command) -> Result<bool, Problem> {
+    pub(in crate::provider) async fn insert_command(&self, home: &str, command: &Command) -> Result<bool, Problem> {
         let sql = "INSERT INTO home_commands {rows} ON CONFLICT DO NOTHING RETURNING id";
-        let insert = Statement::Many(sql, vec![row(home, command, command.at)]);
+        let insert = Statement::Many(sql, vec![command_cells(home, command, command.at)]);
         let inserted = self.0.write(vec![insert]).await?;
         Ok(!inserted.is_empty())
     }
@@ -80,7 +82,7 @@ impl Database {
     ///
     /// If the module reports a different command under the id of an accepted one, it has not run the accepted one,
     /// which is therefore marked as refused.
-    pub(in crate::provider) async fn report(
+    pub(in crate::provider) async fn save_command_states(
         &self,
         home: &str,
         commands: &[Command],
@@ -101,8 +103,11 @@ impl Database {
         // The map removes duplicates, because one statement cannot change a row twice. It also sorts, because the
         // commanders of several sites must lock rows in the same order.
         let latest: BTreeMap<_, _> = commands.iter().map(|command| (&command.id, command)).collect();
-        let rows = latest.into_values().map(|command| row(home, command, now)).collect();
-        self.commands(&self.0.write(vec![Statement::Many(sql, rows)]).await?, now)
+        let rows = latest
+            .into_values()
+            .map(|command| command_cells(home, command, now))
+            .collect();
+        self.parse_commands(&self.0.write(vec![Statement::Many(sql, rows)]).await?, now)
     }
 
     /// Deletes the home's commands that were due more than `ID_LIFETIME` ago.
@@ -125,16 +130,16 @@ impl Database {
             "SELECT",
             "FROM home_commands WHERE home = ?1 AND id > ?2 ORDER BY id LIMIT 1000"
         );
-        self.commands(&self.0.read(sql, cells![home, id]).await?, now)
+        self.parse_commands(&self.0.read(sql, cells![home, id]).await?, now)
     }
 
     /// Reads commands from rows of a `with_columns!` query. An open command that is overdue gets the state `Unknown`.
-    fn commands(&self, rows: &[Row], now: i64) -> Result<Vec<Command>, Problem> {
-        let read = |row: &Row| {
-            let mut state = State::parse(&row.text(6)).unwrap_or(State::Unknown);
+    fn parse_commands(&self, rows: &[SqlRow], now: i64) -> Result<Vec<Command>, Problem> {
+        let read = |row: &SqlRow| {
+            let mut state = CommandState::parse(&row.text(6)).unwrap_or(CommandState::Unknown);
             let mut reason = row.maybe_text(8);
             if state.is_open() && row.int(9) <= now {
-                state = State::Unknown;
+                state = CommandState::Unknown;
                 reason = Some("the module has sent no result, but the device may have acted");
             }
 
@@ -142,7 +147,7 @@ impl Database {
                 id: row.text(0),
                 device: row.text(1),
                 point: row.text(2),
-                value: self.parse(row, 3)?,
+                value: self.parse_json(row, 3)?,
                 at: row.int(4),
                 expires_at: row.int(5),
                 confirm_by: None,
@@ -157,7 +162,7 @@ impl Database {
 
 /// Returns the cells of a command's row. Its due time counts from `now`, since the command's own times may be on a
 /// module's clock.
-fn row(home: &str, command: &Command, now: i64) -> Vec<Cell> {
+fn command_cells(home: &str, command: &Command, now: i64) -> Vec<SqlCell> {
     let Command {
         id,
         device,
@@ -170,8 +175,8 @@ fn row(home: &str, command: &Command, now: i64) -> Vec<Cell> {
         by,
         reason,
     } = command;
-    let (end, lifetime_max) = confirm_by.map_or((*expires_at, MAX_LIFETIME), |end| (end, CONFIRM_MAX));
-    let due = now + end.saturating_sub(*at).clamp(0, lifetime_max) + GRACE;
+    let (end, lifetime_max) = confirm_by.map_or((*expires_at, LIFETIME_MAX), |end| (end, CONFIRM_WITHIN_MAX));
+    let due = now + end.saturating_sub(*at).clamp(0, lifetime_max) + RESULT_GRACE_MS;
     let value = serde_json::json!(value).to_string();
     cells![
         home,
@@ -183,7 +188,7 @@ fn row(home: &str, command: &Command, now: i64) -> Vec<Cell> {
         *expires_at,
         state.name(),
         by,
-        Cell::Text(reason.clone()),
+        SqlCell::Text(reason.clone()),
         due
     ]
 }

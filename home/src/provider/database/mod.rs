@@ -8,12 +8,12 @@ mod commands;
 mod deletion;
 pub(super) mod notes;
 
-use home_core::model::reconcile::{REPLACED_MAX, Replaced};
+use home_core::model::reconcile::{REPLACED_MAX, ReplacedSettings};
 use home_core::model::settings::Settings;
 use serde::de::DeserializeOwned;
 
-use super::catalog::{Catalog, Marker};
-use super::sql::{Failure, Row, Sql, Statement, cells};
+use super::catalog::{Catalog, LiveMarker};
+use super::sql::{Sql, SqlError, SqlRow, Statement, cells};
 use crate::problem::Problem;
 use crate::uplink::first_level;
 
@@ -30,7 +30,7 @@ pub(super) struct Home {
     /// The version of its settings.
     pub(super) version: i64,
     /// The last message of its module that has been applied to its catalogue of points.
-    pub(super) marker: Marker,
+    pub(super) marker: LiveMarker,
     /// The protocol level that its module last announced, which says what kinds of settings the module understands.
     pub(super) level: u32,
     pub(super) is_suspended: bool,
@@ -66,8 +66,8 @@ pub(super) struct Database(pub(super) Sql);
 
 impl Database {
     /// Creates the tables if they are missing.
-    pub(super) async fn prepare(&self) -> Result<(), Problem> {
-        self.0.prepare("registry", include_str!("schema.sql")).await
+    pub(super) async fn create_tables(&self) -> Result<(), Problem> {
+        self.0.ensure_schema("registry", include_str!("schema.sql")).await
     }
 
     /// Returns whether a PostgreSQL database already has the provider's tables.
@@ -100,19 +100,21 @@ impl Database {
     pub(super) async fn home(&self, name: &str) -> Result<Option<Home>, Problem> {
         let sql = homes!(" FROM home_homes WHERE name = ?1");
         let rows = self.0.read(sql, cells![name]).await?;
-        Ok(rows.first().map(home))
+        Ok(rows.first().map(home_from_row))
     }
 
     pub(super) async fn homes(&self) -> Result<Vec<Home>, Problem> {
         let rows = self.0.read(homes!(" FROM home_homes ORDER BY name"), cells![]).await?;
-        Ok(rows.iter().map(home).collect())
+        Ok(rows.iter().map(home_from_row).collect())
     }
 
     /// Returns the home that has a key with this hash, and its settings.
     pub(super) async fn home_of_key(&self, hash: &str) -> Result<Option<(Home, Settings)>, Problem> {
         let sql = homes!(", settings FROM home_keys JOIN home_homes ON name = home WHERE hash = ?1");
         let rows = self.0.read(sql, cells![hash]).await?;
-        rows.first().map(|row| Ok((home(row), self.parse(row, 9)?))).transpose()
+        rows.first()
+            .map(|row| Ok((home_from_row(row), self.parse_json(row, 9)?)))
+            .transpose()
     }
 
     pub(super) async fn settings(&self, name: &str) -> Result<Option<Settings>, Problem> {
@@ -120,18 +122,18 @@ impl Database {
             .0
             .read("SELECT settings FROM home_homes WHERE name = ?1", cells![name])
             .await?;
-        rows.first().map(|row| self.parse(row, 0)).transpose()
+        rows.first().map(|row| self.parse_json(row, 0)).transpose()
     }
 
     /// Returns the descriptions of a home's points, and the marker of the last message applied to them. Both are empty
     /// for an unknown home.
-    pub(super) async fn catalog(&self, name: &str) -> Result<(Marker, Catalog), Problem> {
+    pub(super) async fn catalog(&self, name: &str) -> Result<(LiveMarker, Catalog), Problem> {
         let rows = self
             .0
             .read(homes!(", catalog FROM home_homes WHERE name = ?1"), cells![name])
             .await?;
         match rows.first() {
-            Some(row) => Ok((home(row).marker, self.parse(row, 9)?)),
+            Some(row) => Ok((home_from_row(row).marker, self.parse_json(row, 9)?)),
             None => Ok(Default::default()),
         }
     }
@@ -145,14 +147,14 @@ impl Database {
             &home.id,
             &home.region,
             &home.password_hash,
-            &Settings::default().json()?
+            &Settings::default().to_json()?
         ];
         Ok(!self.0.write(vec![Statement::One(sql, cells)]).await?.is_empty())
     }
 
     /// Binds a home's token to the first module that uses it. Returns whether the token belongs to `module`.
-    pub(super) async fn claim(&self, home: &Home, module: &str) -> Result<bool, Problem> {
-        let name = claim_of(home);
+    pub(super) async fn claim_token(&self, home: &Home, module: &str) -> Result<bool, Problem> {
+        let name = claim_note_name(home);
         let holder = match self.secret(&name).await? {
             Some(holder) => holder,
             None => self.save_secret(&name, module, false).await?,
@@ -162,7 +164,7 @@ impl Database {
 
     pub(super) async fn set_level(&self, home: &Home) -> Result<(), Problem> {
         self.0
-            .write(vec![note(&level_of(home), &home.level.to_string())])
+            .write(vec![upsert_note(&level_note_name(home), &home.level.to_string())])
             .await
             .map(drop)
     }
@@ -172,7 +174,7 @@ impl Database {
         let lock = "UPDATE home_homes SET id = ?2 WHERE name = ?1 AND id = ?2 RETURNING name";
         let name = format!("suspended/{}", home.id);
         let resume = || Statement::One("DELETE FROM home_secrets WHERE name = ?1", cells![&name]);
-        let change = if is_suspended { note(&name, "") } else { resume() };
+        let change = if is_suspended { upsert_note(&name, "") } else { resume() };
         self.0
             .write(vec![Statement::Required(lock, cells![&home.name, &home.id]), change])
             .await
@@ -187,7 +189,11 @@ impl Database {
         ];
         let statements = no_ops.into_iter().map(|sql| Statement::One(sql, cells![]));
         self.0
-            .write(statements.chain([note("health/tested", &now.to_string())]).collect())
+            .write(
+                statements
+                    .chain([upsert_note("health/tested", &now.to_string())])
+                    .collect(),
+            )
             .await
             .map(drop)
     }
@@ -196,7 +202,10 @@ impl Database {
     pub(super) async fn set_password(&self, home: &Home, hash: &str) -> Result<(), Problem> {
         let sql = "UPDATE home_homes SET password_hash = ?3 WHERE name = ?1 AND id = ?2 RETURNING name";
         let update = Statement::Required(sql, cells![&home.name, &home.id, hash]);
-        let release = Statement::One("DELETE FROM home_secrets WHERE name = ?1", cells![&claim_of(home)]);
+        let release = Statement::One(
+            "DELETE FROM home_secrets WHERE name = ?1",
+            cells![&claim_note_name(home)],
+        );
         self.0.write(vec![update, release]).await.map(drop)
     }
 
@@ -207,8 +216,8 @@ impl Database {
         home: &Home,
         settings: &Settings,
         json: &str,
-        lost: Option<&Replaced>,
-    ) -> Result<(), Failure> {
+        lost: Option<&ReplacedSettings>,
+    ) -> Result<(), SqlError> {
         let update = "UPDATE home_homes SET version = ?4, settings = ?5
             WHERE name = ?1 AND id = ?2 AND version = ?3 RETURNING name";
         let keys = settings.keys.keys().map(|hash| cells![hash, &home.name]).collect();
@@ -223,61 +232,74 @@ impl Database {
 
         if let Some(lost) = lost {
             let earlier = self
-                .replaced(home)
+                .replaced_settings(home)
                 .await
-                .map_err(|problem| Failure::Other(problem.detail))?;
+                .map_err(|problem| SqlError::Other(problem.detail))?;
             let newest: Vec<_> = std::iter::once(lost).chain(&earlier).take(REPLACED_MAX).collect();
-            statements.push(note(&replaced_of(home), &serde_json::json!(newest).to_string()));
+            statements.push(upsert_note(
+                &replaced_note_name(home),
+                &serde_json::json!(newest).to_string(),
+            ));
         }
 
         self.0.try_write(statements).await.map(drop)
     }
 
     /// Returns the entries that the provider lost when a module's settings replaced its own, newest first.
-    pub(super) async fn replaced(&self, home: &Home) -> Result<Vec<Replaced>, Problem> {
+    pub(super) async fn replaced_settings(&self, home: &Home) -> Result<Vec<ReplacedSettings>, Problem> {
         let sql = "SELECT secret FROM home_secrets WHERE name = ?1";
-        let rows = self.0.read(sql, cells![&replaced_of(home)]).await?;
-        rows.first().map_or_else(|| Ok(Vec::new()), |row| self.parse(row, 0))
+        let rows = self.0.read(sql, cells![&replaced_note_name(home)]).await?;
+        rows.first()
+            .map_or_else(|| Ok(Vec::new()), |row| self.parse_json(row, 0))
     }
 
     /// Replaces a home's catalogue of points and its marker. Fails unless the stored marker is still `old`.
-    pub(super) async fn save_catalog(&self, name: &str, old: &Marker, new: &Marker, json: &str) -> Result<(), Problem> {
+    pub(super) async fn save_catalog(
+        &self,
+        name: &str,
+        old: &LiveMarker,
+        new: &LiveMarker,
+        json: &str,
+    ) -> Result<(), Problem> {
         let sql = "UPDATE home_homes SET catalog_boot = ?4, catalog_n = ?5, catalog = ?6
             WHERE name = ?1 AND catalog_boot = ?2 AND catalog_n = ?3 RETURNING name";
-        let cells = cells![name, &old.boot, old.n, &new.boot, new.n, json];
+        let cells = cells![name, &old.boot_id, old.sequence, &new.boot_id, new.sequence, json];
         self.0.write(vec![Statement::Required(sql, cells)]).await.map(drop)
     }
 
     /// Parses the JSON in a column.
-    fn parse<T: DeserializeOwned>(&self, row: &Row, column: usize) -> Result<T, Problem> {
+    fn parse_json<T: DeserializeOwned>(&self, row: &SqlRow, column: usize) -> Result<T, Problem> {
         let parsed = serde_json::from_str(row.maybe_text(column).unwrap_or_default());
-        parsed.map_err(|error| self.0.problem(Failure::Other(format!("it has damaged JSON: {error}"))))
+        parsed.map_err(|error| {
+            self.0
+                .report_failure(SqlError::Other(format!("it has damaged JSON: {error}")))
+        })
     }
 }
 
 /// Returns the name of the note that holds the id of the module to which the home's token is bound.
-fn claim_of(home: &Home) -> String {
+fn claim_note_name(home: &Home) -> String {
     format!("module/{}", home.password_hash)
 }
 
 /// Returns the name of the note that holds the protocol level of the home's module.
-fn level_of(home: &Home) -> String {
+fn level_note_name(home: &Home) -> String {
     format!("level/{}", home.id)
 }
 
 /// Returns the name of the note that holds the home's replaced settings.
-fn replaced_of(home: &Home) -> String {
+fn replaced_note_name(home: &Home) -> String {
     format!("replaced/{}", home.id)
 }
 
 /// Returns the statement that saves `text` as the note `name`.
-fn note(name: &str, text: &str) -> Statement {
+fn upsert_note(name: &str, text: &str) -> Statement {
     let sql = "INSERT INTO home_secrets VALUES (?1, ?2) ON CONFLICT (name) DO UPDATE SET secret = ?2";
     Statement::One(sql, cells![name, text])
 }
 
 /// Reads a home from a row of a `homes!` query.
-fn home(row: &Row) -> Home {
+fn home_from_row(row: &SqlRow) -> Home {
     let level = row
         .maybe_text(7)
         .and_then(|level| level.parse().ok())
@@ -288,7 +310,7 @@ fn home(row: &Row) -> Home {
         region: row.text(2),
         password_hash: row.text(3),
         version: row.int(4),
-        marker: Marker { boot: row.text(5), n: row.int(6) },
+        marker: LiveMarker { boot_id: row.text(5), sequence: row.int(6) },
         level,
         is_suspended: row.maybe_text(8).is_some(),
     }

@@ -5,13 +5,13 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use home_core::model::summary::ahead::Ahead;
+use home_core::model::summary::ahead::FutureHistory;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::{Database, Home};
 use crate::problem::Problem;
-use crate::provider::series::{Cursor, Name, Position};
+use crate::provider::series::{CopyPosition, JournalCursor, SeriesName};
 use crate::provider::sql::{Statement, cells};
 
 /// A type that is stored as a note. A home has at most one note of each kind.
@@ -28,11 +28,11 @@ macro_rules! kinds {
 }
 kinds!(
     Move = "move",
-    Left = "left",
-    Size = "size",
+    FormerRegions = "left",
+    HistorySize = "size",
     Resync = "resync",
-    Watches = "ahead",
-    SetAside = "damaged"
+    AheadWatches = "ahead",
+    DamagedSummaries = "damaged"
 );
 
 /// An unfinished move of a home's history between two regions.
@@ -40,9 +40,9 @@ kinds!(
 pub(in crate::provider) struct Move {
     pub(in crate::provider) from: String,
     pub(in crate::provider) to: String,
-    pub(in crate::provider) phase: Phase,
+    pub(in crate::provider) phase: MovePhase,
     /// The progress of the copy.
-    pub(in crate::provider) position: Position,
+    pub(in crate::provider) position: CopyPosition,
     /// The reason why the last step failed.
     pub(in crate::provider) error: Option<String>,
 }
@@ -51,12 +51,12 @@ pub(in crate::provider) struct Move {
 /// `Copy` copies the history, and keeps the former store's cursor to set it in the new one.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(in crate::provider) enum Phase {
+pub(in crate::provider) enum MovePhase {
     Start {
         overwrite: bool,
     },
     Copy {
-        cursor: Cursor,
+        cursor: JournalCursor,
     },
     /// The home is in its new region and takes readings again. The former store is being emptied.
     Clean,
@@ -64,43 +64,43 @@ pub(in crate::provider) enum Phase {
 
 /// The regions that a home has left, and that may still have some of its history.
 #[derive(Default, Serialize, Deserialize)]
-pub(in crate::provider) struct Left(pub(in crate::provider) BTreeSet<String>);
+pub(in crate::provider) struct FormerRegions(pub(in crate::provider) BTreeSet<String>);
 
 /// The size of a home's history when it was last counted.
 #[derive(Serialize, Deserialize)]
-pub(in crate::provider) struct Size {
+pub(in crate::provider) struct HistorySize {
     pub(in crate::provider) readings: i64,
     /// An estimate of the bytes, if the store allows one.
     pub(in crate::provider) bytes: Option<i64>,
     pub(in crate::provider) at: i64,
-    pub(in crate::provider) cursor: Option<Cursor>,
+    pub(in crate::provider) cursor: Option<JournalCursor>,
 }
 
 /// A resynchronisation: the home's module (the process in the household) has been asked to send its readings up to this
 /// cursor again.
 #[derive(Serialize, Deserialize)]
-pub(in crate::provider) struct Resync(pub(in crate::provider) Cursor);
+pub(in crate::provider) struct Resync(pub(in crate::provider) JournalCursor);
 
 /// The history that is dated far in the future and is being watched for expiry, by the address of its store.
 #[derive(Default, Serialize, Deserialize)]
-pub(in crate::provider) struct Watches(pub(in crate::provider) BTreeMap<String, Ahead>);
+pub(in crate::provider) struct AheadWatches(pub(in crate::provider) BTreeMap<String, FutureHistory>);
 
 /// The damaged rows of summaries that have been set aside, newest first, each with its point, day and text.
 #[derive(Default, Serialize, Deserialize)]
-pub(in crate::provider) struct SetAside(pub(in crate::provider) Vec<(Name, Option<i64>, String)>);
+pub(in crate::provider) struct DamagedSummaries(pub(in crate::provider) Vec<(SeriesName, Option<i64>, String)>);
 
 /// Returns the statement that saves a note, unless its home is being deleted.
-pub(in crate::provider) fn put<T: Note>(home: &Home, note: &T) -> Statement {
+pub(in crate::provider) fn put_note<T: Note>(home: &Home, note: &T) -> Statement {
     let sql =
         "INSERT INTO home_secrets SELECT ?1, ?2 FROM home_homes WHERE name = ?3 AND id = ?4 AND password_hash <> ''
         ON CONFLICT (name) DO UPDATE SET secret = excluded.secret";
     let json = serde_json::json!(note).to_string();
-    Statement::One(sql, cells![&name::<T>(home), &json, &home.name, &home.id])
+    Statement::One(sql, cells![&note_name::<T>(home), &json, &home.name, &home.id])
 }
 
 /// Returns the statement that deletes the home's note of type `T`.
-pub(in crate::provider) fn clear<T: Note>(home: &Home) -> Statement {
-    super::deletion::remove(&name::<T>(home))
+pub(in crate::provider) fn clear_note<T: Note>(home: &Home) -> Statement {
+    super::deletion::delete_note(&note_name::<T>(home))
 }
 
 /// Returns the statement that changes a home's region. It fails if the home has moved meanwhile, or is being deleted.
@@ -110,15 +110,15 @@ pub(in crate::provider) fn set_region(home: &Home, region: &str) -> Statement {
     Statement::Required(sql, cells![&home.name, &home.id, &home.region, region])
 }
 
-fn name<T: Note>(home: &Home) -> String {
+fn note_name<T: Note>(home: &Home) -> String {
     format!("{}/{}", T::KIND, home.id)
 }
 
 impl Database {
     pub(in crate::provider) async fn note<T: Note>(&self, home: &Home) -> Result<Option<T>, Problem> {
         let sql = "SELECT secret FROM home_secrets WHERE name = ?1";
-        let rows = self.0.read(sql, cells![&name::<T>(home)]).await?;
-        rows.first().map(|row| self.parse(row, 0)).transpose()
+        let rows = self.0.read(sql, cells![&note_name::<T>(home)]).await?;
+        rows.first().map(|row| self.parse_json(row, 0)).transpose()
     }
 
     /// Returns all notes of type `T`, by the ids of their homes. Notes that cannot be parsed are left out.
@@ -127,7 +127,7 @@ impl Database {
         let rows = self.0.read(sql, cells![T::KIND]).await?;
         Ok(rows
             .iter()
-            .filter_map(|row| Some((row.text(0), self.parse(row, 1).ok()?)))
+            .filter_map(|row| Some((row.text(0), self.parse_json(row, 1).ok()?)))
             .collect())
     }
 
@@ -136,7 +136,7 @@ impl Database {
     }
 
     /// Deletes the notes of homes that no longer exist. Release 0.1.2 leaves them behind when it deletes a home.
-    pub(in crate::provider) async fn sweep_notes(&self) -> Result<(), Problem> {
+    pub(in crate::provider) async fn delete_orphaned_notes(&self) -> Result<(), Problem> {
         let sql = "DELETE FROM home_secrets
             WHERE name LIKE ?1 || '/%' AND substr(name, length(?1) + 2) NOT IN (SELECT id FROM home_homes)";
         let statements = KINDS
@@ -149,7 +149,7 @@ impl Database {
 
     /// Resets the marker of the home's catalogue, so that the collector responds to the module's next message by asking
     /// for all descriptions and values.
-    pub(in crate::provider) async fn outdate_catalog(&self, home: &Home) -> Result<(), Problem> {
+    pub(in crate::provider) async fn reset_catalog_marker(&self, home: &Home) -> Result<(), Problem> {
         let sql = "UPDATE home_homes SET catalog_boot = '', catalog_n = 0 WHERE name = ?1";
         self.commit(vec![Statement::One(sql, cells![&home.name])]).await
     }
@@ -163,6 +163,15 @@ fn stored_notes_open_whole() {
     let stored = serde_json::json!(Vec::from_iter(
         KINDS.iter().chain(&["phases"]).map(|kind| &sample[kind])
     ));
-    let read = <(Vec<Move>, Left, Size, Resync, Watches, SetAside, Vec<Phase>)>::deserialize(&stored).unwrap();
+    let read = <(
+        Vec<Move>,
+        FormerRegions,
+        HistorySize,
+        Resync,
+        AheadWatches,
+        DamagedSummaries,
+        Vec<MovePhase>,
+    )>::deserialize(&stored)
+    .unwrap();
     assert_eq!(serde_json::json!(read), stored);
 }

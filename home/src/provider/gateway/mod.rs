@@ -25,20 +25,20 @@ use tonic::codegen::Service as _;
 
 use super::Role;
 use super::cluster::Peer;
-use super::context::Context;
-use super::drain::Phase;
-use super::shares::Protocol;
-use crate::http::{Failure, Http};
+use super::context::ProviderContext;
+use super::drain::DrainPhase;
+use super::shares::ApiProtocol;
+use crate::http::{HttpClient, HttpFailure};
 use crate::problem::Problem;
 
 /// The maximum number of replicas that one request tries.
 const ATTEMPTS_MAX: usize = 6;
 
 /// A request for a role, buffered so that it can be sent more than once.
-struct Call {
+struct RoleCall {
     role: Role,
     /// The protocol in which the user made the request.
-    protocol: Protocol,
+    protocol: ApiProtocol,
     method: Method,
     /// The path, including its query.
     path: String,
@@ -48,23 +48,23 @@ struct Call {
 
 #[derive(Clone)]
 pub(super) struct Gateway {
-    pub(super) context: Arc<Context>,
+    pub(super) context: Arc<ProviderContext>,
     pub(super) roles: Arc<[Role]>,
     /// The routes of the roles in this process.
-    pub(super) local: Router,
+    pub(super) local_routes: Router,
     pub(super) peers: watch::Receiver<Vec<Peer>>,
-    pub(super) http: Http,
+    pub(super) http: HttpClient,
     /// A counter that rotates requests among the replicas.
-    pub(super) turn: Arc<AtomicUsize>,
+    pub(super) round_robin: Arc<AtomicUsize>,
 }
 
-impl Call {
+impl RoleCall {
     fn is_stream(&self) -> bool {
         self.path.starts_with("/api/stream")
     }
 
     /// Builds the HTTP request. `origin` is the scheme and address of a replica, or empty for this process.
-    fn request(&self, origin: &str) -> Result<Request, Problem> {
+    fn to_request(&self, origin: &str) -> Result<Request, Problem> {
         let request = Request::builder()
             .extension(self.protocol)
             .method(&self.method)
@@ -83,10 +83,10 @@ impl Gateway {
     }
 
     /// Passes a call to its role, in this process or at a replica.
-    async fn send(&self, call: &Call) -> Result<Response, Problem> {
+    async fn send(&self, call: &RoleCall) -> Result<Response, Problem> {
         if self.roles.contains(&call.role) {
-            let request = call.request("")?;
-            let Ok(response) = self.local.clone().call(request).await;
+            let request = call.to_request("")?;
+            let Ok(response) = self.local_routes.clone().call(request).await;
             return Ok(response);
         }
 
@@ -95,8 +95,8 @@ impl Gateway {
         }
 
         // A forwarded stream holds a permit for as long as it is open, and ends when this process drains.
-        let permit = self.context.streams.admit(call.protocol, &self.context.limits)?;
-        let closing = self.context.drain.reached(Phase::Closing);
+        let permit = self.context.stream_limit.admit(call.protocol, &self.context.limits)?;
+        let closing = self.context.drain.reached(DrainPhase::Closing);
         let end = async move { (closing.await, permit) };
         let response = self.send_to_replica(call).await?;
         Ok(response.map(|body| Body::from_stream(body.into_data_stream().take_until(end))))
@@ -106,15 +106,15 @@ impl Gateway {
     ///
     /// A POST or DELETE is not sent again once a replica may have received it without responding. If a request may have
     /// changed something without a response, the error is 502.
-    async fn send_to_replica(&self, call: &Call) -> Result<Response, Problem> {
+    async fn send_to_replica(&self, call: &RoleCall) -> Result<Response, Problem> {
         let mut peers: Vec<_> = self
             .peers
             .borrow()
             .iter()
-            .filter(|peer| peer.has(call.role))
+            .filter(|peer| peer.has_role(call.role))
             .cloned()
             .collect();
-        let first = self.turn.fetch_add(1, Ordering::Relaxed) % peers.len().max(1);
+        let first = self.round_robin.fetch_add(1, Ordering::Relaxed) % peers.len().max(1);
         peers.rotate_left(first);
         peers.sort_by_key(|peer| (peer.is_draining, peer.site != self.context.site));
 
@@ -131,8 +131,8 @@ impl Gateway {
             {
                 continue;
             }
-            let request = call.request(&format!("https://{}", peer.address))?;
-            match self.attempt(call, request).await {
+            let request = call.to_request(&format!("https://{}", peer.address))?;
+            match self.try_replica(call, request).await {
                 Ok(response) if response.status() != StatusCode::SERVICE_UNAVAILABLE => return Ok(response),
                 Ok(response) => refusal = Some((&peer.site, response)),
                 Err(failure) => {
@@ -150,7 +150,7 @@ impl Gateway {
         }
 
         let part = format!("the {} role", call.role.name());
-        let problem = super::unavailable(&self.context.limits, "replicas", &part, reason);
+        let problem = super::report_unavailable(&self.context.limits, "replicas", &part, reason);
         if may_have_acted {
             let detail = format!("the request may have been carried out: {}", problem.detail);
             return Err(Problem::new(502, "no response", detail));
@@ -160,13 +160,13 @@ impl Gateway {
 
     /// Sends a request to one replica. The bodies of event streams and of the operator's GET requests about a home are
     /// streamed, and all others are read in full.
-    async fn attempt(&self, call: &Call, request: Request) -> Result<Response, Failure> {
+    async fn try_replica(&self, call: &RoleCall, request: Request) -> Result<Response, HttpFailure> {
         let is_operator_call = call.path.starts_with("/api/homes/");
         let is_long = is_operator_call || call.role == Role::Telemetry || call.method == Method::DELETE;
         let timeout = Duration::from_secs(if is_long { 60 } else { 12 });
 
         let mut response = if call.is_stream() || (is_operator_call && call.method == Method::GET) {
-            self.http.open(request, timeout).await?
+            self.http.send(request, timeout).await?
         } else {
             self.http.fetch(request, timeout).await?.map(Body::from)
         };
@@ -203,9 +203,9 @@ async fn forward(State(gateway): State<Gateway>, request: Request) -> Result<Res
         .map_err(|error| Problem::new(400, "not valid", error))?;
     let path = parts.uri.path_and_query().map(ToString::to_string).unwrap_or_default();
 
-    let call = Call {
+    let call = RoleCall {
         role,
-        protocol: Protocol::Http,
+        protocol: ApiProtocol::Http,
         method: parts.method,
         path,
         headers,

@@ -23,13 +23,13 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use super::{Call, Gateway};
-use crate::http::Http;
-use crate::provider::{Options, Role, cluster};
-use crate::trust::Trust;
+use super::{Gateway, RoleCall};
+use crate::http::HttpClient;
+use crate::provider::{ProviderOptions, Role, cluster};
+use crate::trust::TrustStore;
 
 /// The timeout for gossip to announce a new replica to the gateway.
-const SOON: Duration = Duration::from_secs(30);
+const GOSSIP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A gateway at the site `default`, with the gossip agents of itself and its replicas.
 struct Cluster {
@@ -51,19 +51,19 @@ impl Cluster {
         let (agent, events) = cluster::join(address, &[], &keyring, "default", &[Role::Gateway])
             .await
             .unwrap();
-        tokio::spawn(cluster::follow(agent.clone(), events, peers));
+        tokio::spawn(cluster::track_peers(agent.clone(), events, peers));
 
-        let flags = Options::augment_args(clap::Command::new("provider")).get_matches_from(["provider"]);
-        let context = Arc::new(Options::from_arg_matches(&flags).unwrap().context().await);
+        let flags = ProviderOptions::augment_args(clap::Command::new("provider")).get_matches_from(["provider"]);
+        let context = Arc::new(ProviderOptions::from_arg_matches(&flags).unwrap().build_context().await);
         let certificate = Identity::generate(Some("localhost")).unwrap().certificate;
-        let http = Http::new(Some(Trust::pinned(&certificate.der).connector().unwrap()));
+        let http = HttpClient::new(Some(TrustStore::pinned(&certificate.der).into_connector().unwrap()));
         let gateway = Gateway {
             context,
             roles: [Role::Gateway].into(),
-            local: Router::new(),
+            local_routes: Router::new(),
             peers: known,
             http,
-            turn: Arc::default(),
+            round_robin: Arc::default(),
         };
 
         Self { folder, certificate, gateway, agents: vec![agent] }
@@ -87,14 +87,14 @@ impl Cluster {
                 .gateway
                 .peers
                 .wait_for(|peers| peers.iter().any(|peer| peer.address == address));
-            drop(timeout(SOON, known).await.unwrap().unwrap());
+            drop(timeout(GOSSIP_TIMEOUT, known).await.unwrap().unwrap());
             return socket;
         }
         panic!("no free port")
     }
 
     /// Starts a replica that answers every request with `status` and the name of its site.
-    async fn add(&mut self, site: &'static str, role: Role, status: StatusCode) {
+    async fn add_replica(&mut self, site: &'static str, role: Role, status: StatusCode) {
         let socket = self.announce(site, role).await;
         let routes = Router::new().fallback(async move || (status, site));
         tokio::spawn(listener::serve(
@@ -106,9 +106,9 @@ impl Cluster {
 
     /// Sends a request through the gateway. Returns the status, and the body or the gateway's own error.
     async fn call(&self, role: Role, method: Method) -> (u16, String) {
-        let call = Call {
+        let call = RoleCall {
             role,
-            protocol: super::Protocol::Http,
+            protocol: super::ApiProtocol::Http,
             method,
             path: "/api/x".to_owned(),
             headers: HeaderMap::new(),
@@ -129,7 +129,7 @@ impl Cluster {
 #[tokio::test]
 async fn the_own_site_comes_first_and_a_missing_role_is_named() {
     let mut cluster = Cluster::start().await;
-    cluster.add("far", Role::Registry, StatusCode::OK).await;
+    cluster.add_replica("far", Role::Registry, StatusCode::OK).await;
     // This replica at the gateway's own site refuses connections, because its listener is dropped.
     drop(cluster.announce("default", Role::Registry).await);
     assert_eq!(
@@ -137,7 +137,7 @@ async fn the_own_site_comes_first_and_a_missing_role_is_named() {
         (200, "far".to_owned())
     );
 
-    cluster.add("default", Role::Registry, StatusCode::OK).await;
+    cluster.add_replica("default", Role::Registry, StatusCode::OK).await;
     for _ in 0..3 {
         assert_eq!(
             cluster.call(Role::Registry, Method::GET).await,
@@ -153,8 +153,10 @@ async fn the_own_site_comes_first_and_a_missing_role_is_named() {
 async fn only_a_commander_of_another_site_is_asked_after_a_refusal() {
     let mut cluster = Cluster::start().await;
     for role in [Role::Commander, Role::Registry] {
-        cluster.add("default", role, StatusCode::SERVICE_UNAVAILABLE).await;
-        cluster.add("far", role, StatusCode::OK).await;
+        cluster
+            .add_replica("default", role, StatusCode::SERVICE_UNAVAILABLE)
+            .await;
+        cluster.add_replica("far", role, StatusCode::OK).await;
     }
 
     assert_eq!(
@@ -170,7 +172,7 @@ async fn only_a_commander_of_another_site_is_asked_after_a_refusal() {
 #[tokio::test]
 async fn a_request_without_a_response_is_repeated_only_if_that_is_harmless() {
     let mut cluster = Cluster::start().await;
-    cluster.add("far", Role::Registry, StatusCode::OK).await;
+    cluster.add_replica("far", Role::Registry, StatusCode::OK).await;
     let socket = cluster.announce("default", Role::Registry).await;
     let tls = cluster.certificate.acceptor();
 

@@ -17,24 +17,24 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tracing::{info, warn};
 
-use super::context::Context;
+use super::context::ProviderContext;
 use super::database::Home;
-use super::database::notes::{Left, Move, Phase, Size, clear, put, set_region};
-use super::series::{Cursor, Position, is_same, no_cursor};
-use super::sql::{Rewrite, Statement};
+use super::database::notes::{FormerRegions, HistorySize, Move, MovePhase, clear_note, put_note, set_region};
+use super::series::{CopyPosition, JournalCursor, initial_cursor, is_same_store};
+use super::sql::{Statement, VacuumPolicy};
 use super::{DEFAULT_REGION, deletion};
 use crate::problem::Problem;
 
 /// The interval between two searches for moves to resume, whose last step has failed or whose process has exited.
-const INTERVAL: Duration = Duration::from_secs(3);
+const RESUME_INTERVAL: Duration = Duration::from_secs(3);
 
 /// The maximum number of steps, of different moves, that one process runs at a time.
-const STEPS_MAX: usize = 2;
+const CONCURRENT_STEPS_MAX: usize = 2;
 
 /// The body of the operator's request to move a home.
 #[derive(serde::Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Request {
+pub(super) struct MoveRequest {
     pub(super) region: String,
     /// If true, only the home's region changes, and no history is copied or deleted.
     #[serde(default)]
@@ -48,12 +48,12 @@ pub(super) struct Request {
 }
 
 impl Move {
-    fn new(from: &str, to: &str, phase: Phase) -> Self {
+    fn new(from: &str, to: &str, phase: MovePhase) -> Self {
         Self {
             from: from.to_owned(),
             to: to.to_owned(),
             phase,
-            position: Position::default(),
+            position: CopyPosition::default(),
             error: None,
         }
     }
@@ -61,7 +61,7 @@ impl Move {
     /// Returns the error for a request that must wait until this move has finished.
     pub(super) fn conflict(&self) -> Problem {
         let Self { from, to, .. } = self;
-        let cancel_hint = if self.phase == Phase::Clean {
+        let cancel_hint = if self.phase == MovePhase::Clean {
             String::new()
         } else {
             format!(", or move it to {from} to cancel")
@@ -73,25 +73,25 @@ impl Move {
 
 /// Runs `work` under a lock that keeps all processes from taking a step of the home's move.
 pub(super) async fn between_steps<T>(
-    context: &Context,
+    context: &ProviderContext,
     home: &Home,
     work: impl Future<Output = Result<T, Problem>>,
 ) -> Result<T, Problem> {
     context
         .shard(DEFAULT_REGION)?
         .keeper
-        .locking(&format!("move/{}", home.id), work)
+        .with_lock(&format!("move/{}", home.id), work)
         .await
 }
 
 /// Starts a move, unless the same move is already done or under way. A move to the home's present region cancels an
 /// unfinished move.
-pub(super) async fn start(context: &Context, home: &Home, request: &Request) -> Result<(), Problem> {
+pub(super) async fn start(context: &ProviderContext, home: &Home, request: &MoveRequest) -> Result<(), Problem> {
     let database = &context.database;
-    let &Request { ref region, without_history, overwrite, .. } = request;
+    let &MoveRequest { ref region, without_history, overwrite, .. } = request;
     match database.note::<Move>(home).await? {
         Some(current) if current.to == *region && !without_history => return Ok(()),
-        None if home.region != *region && !without_history => check(context, home, request).await?,
+        None if home.region != *region && !without_history => check_move(context, home, request).await?,
         _ => {}
     }
 
@@ -100,16 +100,23 @@ pub(super) async fn start(context: &Context, home: &Home, request: &Request) -> 
         let mut statements = match database.note::<Move>(home).await? {
             None if home.region == *region => return Ok(()),
             _ if without_history => {
-                let left = Left(deletion::regions(context, home).await?);
+                let left = FormerRegions(deletion::regions_with_history(context, home).await?);
                 info!("the home {} goes to the region {region} without its history", home.name);
-                vec![put(home, &left), clear::<Move>(home), clear::<Size>(home)]
+                vec![
+                    put_note(home, &left),
+                    clear_note::<Move>(home),
+                    clear_note::<HistorySize>(home),
+                ]
             }
-            None => vec![put(home, &Move::new(&home.region, region, Phase::Start { overwrite }))],
+            None => vec![put_note(
+                home,
+                &Move::new(&home.region, region, MovePhase::Start { overwrite }),
+            )],
             Some(current) if current.to == *region => return Ok(()),
             Some(current) if home.region != *region => return Err(current.conflict()),
             // The remaining cases cancel a move. Once it may have written to its target, that store must be emptied.
-            Some(Move { phase: Phase::Start { overwrite: false }, .. }) => vec![clear::<Move>(home)],
-            Some(current) => vec![put(home, &Move::new(&current.to, region, Phase::Clean))],
+            Some(Move { phase: MovePhase::Start { overwrite: false }, .. }) => vec![clear_note::<Move>(home)],
+            Some(current) => vec![put_note(home, &Move::new(&current.to, region, MovePhase::Clean))],
         };
 
         // Even without a change of region, this fails the transaction if the home has been moved or deleted meanwhile.
@@ -121,7 +128,7 @@ pub(super) async fn start(context: &Context, home: &Home, request: &Request) -> 
 }
 
 /// Fails unless both stores respond and the move would destroy nothing.
-async fn check(context: &Context, home: &Home, request: &Request) -> Result<(), Problem> {
+async fn check_move(context: &ProviderContext, home: &Home, request: &MoveRequest) -> Result<(), Problem> {
     let Some(source) = context.shards.get(&home.region) else {
         let remedy = "name it again, or leave the history behind with without_history";
         let detail = format!("--series lacks the region {}: {remedy}", home.region);
@@ -134,27 +141,27 @@ async fn check(context: &Context, home: &Home, request: &Request) -> Result<(), 
     }
 
     if !request.partial {
-        deletion::require_whole(context, home).await?;
+        deletion::require_undivided_history(context, home).await?;
     }
 
     // This query only tests that the source store responds.
     source.store.cursor(&home.id).await?;
     let target = &*context.shard(&request.region)?.store;
-    if target.names(&home.id).await?.is_empty() || request.overwrite {
+    if target.series_names(&home.id).await?.is_empty() || request.overwrite {
         return Ok(());
     }
 
     // The target's history is no obstacle if both regions name the same store.
-    let compare = is_same(&home.id, target, &*source.store);
-    if source.keeper.change(home, compare).await? {
+    let compare = is_same_store(&home.id, target, &*source.store);
+    if source.keeper.change_history(home, compare).await? {
         return Ok(());
     }
 
-    Err(occupied(&request.region))
+    Err(history_exists_error(&request.region))
 }
 
 /// Returns the error for a target region that already has history of the home.
-fn occupied(region: &str) -> Problem {
+fn history_exists_error(region: &str) -> Problem {
     let remedy = "return to it with without_history, or delete and replace it with overwrite";
     let detail = format!("the region {region} has earlier history of the home: {remedy}");
     Problem::new(409, "history exists", detail)
@@ -163,9 +170,9 @@ fn occupied(region: &str) -> Problem {
 /// Finds unfinished moves and carries them out, for as long as the process runs. `started` signals a new move.
 ///
 /// Each move has a task of its own, so that an unresponsive store does not delay moves between other stores.
-pub(super) async fn run(context: Arc<Context>, started: Arc<Notify>) {
+pub(super) async fn run(context: Arc<ProviderContext>, started: Arc<Notify>) {
     let mut tasks = HashMap::<_, JoinHandle<_>>::new();
-    let step_permits = Arc::new(Semaphore::new(STEPS_MAX));
+    let step_permits = Arc::new(Semaphore::new(CONCURRENT_STEPS_MAX));
     loop {
         tasks.retain(|_, task| !task.is_finished());
         for id in context.database.notes::<Move>().await.unwrap_or_default().into_keys() {
@@ -173,28 +180,28 @@ pub(super) async fn run(context: Arc<Context>, started: Arc<Notify>) {
             let name = id.split('.').next().unwrap_or_default().to_owned();
             tasks
                 .entry(id)
-                .or_insert_with(|| tokio::spawn(drive(Arc::clone(&context), name, Arc::clone(&step_permits))));
+                .or_insert_with(|| tokio::spawn(drive_move(Arc::clone(&context), name, Arc::clone(&step_permits))));
         }
 
-        let _ = timeout(INTERVAL, started.notified()).await;
+        let _ = timeout(RESUME_INTERVAL, started.notified()).await;
     }
 }
 
 /// Takes steps of one home's move until the move ends or a step fails. Failures are logged where they occur.
-async fn drive(context: Arc<Context>, name: String, step_permits: Arc<Semaphore>) {
+async fn drive_move(context: Arc<ProviderContext>, name: String, step_permits: Arc<Semaphore>) {
     let Ok(Some(home)) = context.database.home(&name).await else {
         return;
     };
     loop {
         let _permit = step_permits.acquire().await;
-        if between_steps(&context, &home, Box::pin(step(&context, &home))).await != Ok(true) {
+        if between_steps(&context, &home, Box::pin(take_step(&context, &home))).await != Ok(true) {
             return;
         }
     }
 }
 
 /// Takes the next step of a move, and commits its result. Returns whether the move has advanced.
-async fn step(context: &Context, home: &Home) -> Result<bool, Problem> {
+async fn take_step(context: &ProviderContext, home: &Home) -> Result<bool, Problem> {
     let database = &context.database;
     // An empty password hash marks a home that is being deleted.
     let home = database
@@ -208,9 +215,9 @@ async fn step(context: &Context, home: &Home) -> Result<bool, Problem> {
 
     let state = Move { error: None, ..before.clone() };
     let result = match &before.phase {
-        Phase::Start { overwrite } => prepare(context, home, state, *overwrite).await,
-        Phase::Copy { cursor } => copy(context, home, state, cursor).await,
-        Phase::Clean => clean(context, home, state).await,
+        MovePhase::Start { overwrite } => prepare_target(context, home, state, *overwrite).await,
+        MovePhase::Copy { cursor } => copy_part(context, home, state, cursor).await,
+        MovePhase::Clean => clean_source(context, home, state).await,
     };
 
     // The lock is lost with its database connection, so another process may have advanced the move meanwhile.
@@ -225,88 +232,94 @@ async fn step(context: &Context, home: &Home) -> Result<bool, Problem> {
         Err(Problem { detail, .. }) => {
             warn!("the move of the home {} to {} waits: {detail}", home.name, before.to);
             let failed = Move { error: Some(detail), ..before };
-            database.commit(vec![put(home, &failed)]).await?;
+            database.commit(vec![put_note(home, &failed)]).await?;
             Ok(false)
         }
     }
 }
 
 /// The result of a step: the statements that record the step in the database.
-type Outcome = Result<Vec<Statement>, Problem>;
+type StepResult = Result<Vec<Statement>, Problem>;
 
 /// Takes the first step: waits for writes in progress, empties the target store, and gives it the home's cursor (the
 /// position of the last stored reading). If both regions name the same store, the move finishes at once.
-async fn prepare(context: &Context, home: &Home, state: Move, overwrite: bool) -> Outcome {
+async fn prepare_target(context: &ProviderContext, home: &Home, state: Move, overwrite: bool) -> StepResult {
     let source = context.shard(&state.from)?;
     let target = context.shard(&state.to)?;
     source.keeper.await_writers(&home.id).await?;
 
-    let has_history = !target.store.names(&home.id).await?.is_empty();
+    let has_history = !target.store.series_names(&home.id).await?.is_empty();
     if let Some(place) = &target.place {
         place.record(&context.database).await?;
     }
 
-    if is_same(&home.id, &*target.store, &*source.store).await? {
-        return finish(context, home, &state).await;
+    if is_same_store(&home.id, &*target.store, &*source.store).await? {
+        return finish_move(context, home, &state).await;
     }
     if has_history && !overwrite {
-        return Err(occupied(&state.to));
+        return Err(history_exists_error(&state.to));
     }
 
     target.keeper.erase(&home.id).await?;
     // A collector of release 0.1.2 does not pause during a move. The module sends again any readings that such a
     // collector saves beyond this cursor.
-    let cursor = source.store.cursor(&home.id).await?.unwrap_or_else(no_cursor);
+    let cursor = source.store.cursor(&home.id).await?.unwrap_or_else(initial_cursor);
     target.store.set_cursor(&home.id, &cursor).await?;
-    Ok(vec![put(home, &Move { phase: Phase::Copy { cursor }, ..state })])
+    Ok(vec![put_note(
+        home,
+        &Move { phase: MovePhase::Copy { cursor }, ..state },
+    )])
 }
 
 /// Copies the next part of the history. After the last part, it verifies the copy and changes the home's region.
-async fn copy(context: &Context, home: &Home, mut state: Move, cursor: &Cursor) -> Outcome {
+async fn copy_part(context: &ProviderContext, home: &Home, mut state: Move, cursor: &JournalCursor) -> StepResult {
     let source = context.shard(&state.from)?;
     let target = context.shard(&state.to)?;
-    context.reserve.check(context, target).await?;
-    let is_complete = state.position.advance(&home.id, &*source.store, &*target.store).await?;
+    context.disk_reserve.check_room(context, target).await?;
+    let is_complete = state
+        .position
+        .copy_next(&home.id, &*source.store, &*target.store)
+        .await?;
     if !is_complete {
-        return Ok(vec![put(home, &state)]);
+        return Ok(vec![put_note(home, &state)]);
     }
 
-    if !state.position.is_in(&home.id, &*target.store).await? {
+    if !state.position.is_complete_in(&home.id, &*target.store).await? {
         let error = format!(
             "the region {} lacks a part of the copy, so the move starts again",
             state.to
         );
-        let restarted = Move::new(&state.from, &state.to, Phase::Start { overwrite: true });
+        let restarted = Move::new(&state.from, &state.to, MovePhase::Start { overwrite: true });
         warn!(home = home.name, "{error}");
-        return Ok(vec![put(home, &Move { error: Some(error), ..restarted })]);
+        return Ok(vec![put_note(home, &Move { error: Some(error), ..restarted })]);
     }
 
     target.store.set_cursor(&home.id, cursor).await?;
     Ok(vec![
         set_region(home, &state.to),
-        put(home, &Move { phase: Phase::Clean, ..state }),
+        put_note(home, &Move { phase: MovePhase::Clean, ..state }),
     ])
 }
 
 /// Takes the last step, which deletes the home's history from the former store.
-async fn clean(context: &Context, home: &Home, state: Move) -> Outcome {
+async fn clean_source(context: &ProviderContext, home: &Home, state: Move) -> StepResult {
     // The stores are compared again, because this process may have other flags than the process that made the copy.
     if let Some(former) = context.shards.get(&state.from)
-        && !is_same(&home.id, &*former.store, &*context.shard(&state.to)?.store).await?
+        && !is_same_store(&home.id, &*former.store, &*context.shard(&state.to)?.store).await?
     {
         former.keeper.erase(&home.id).await?;
         if former.place.is_none() {
-            context.database.0.scrub(Rewrite::IfSmall).await?;
+            context.database.0.scrub(VacuumPolicy::IfSmall).await?;
         }
     }
 
-    finish(context, home, &state).await
+    finish_move(context, home, &state).await
 }
 
 /// Returns the statements that end a move. If the former region has a store that was not emptied, the region is listed
-/// in the note `Left`, so that a later deletion of the home covers it.
-async fn finish(context: &Context, home: &Home, Move { from, to, .. }: &Move) -> Outcome {
-    let Left(mut former_regions) = context.database.note(home).await?.unwrap_or_default();
+/// in the note `FormerRegions`, so that a later deletion of the home covers it.
+async fn finish_move(context: &ProviderContext, home: &Home, Move { from, to, .. }: &Move) -> StepResult {
+    let FormerRegions(mut former_regions) = context.database.note(home).await?.unwrap_or_default();
     let places = context.database.places().await?;
     if context.shards.contains_key(from) && deletion::former_places(context, from, &places).is_empty() {
         former_regions.remove(from);
@@ -317,8 +330,8 @@ async fn finish(context: &Context, home: &Home, Move { from, to, .. }: &Move) ->
     info!("the home {} is in the region {to}", home.name);
     Ok(vec![
         set_region(home, to),
-        put(home, &Left(former_regions)),
-        clear::<Move>(home),
-        clear::<Size>(home),
+        put_note(home, &FormerRegions(former_regions)),
+        clear_note::<Move>(home),
+        clear_note::<HistorySize>(home),
     ])
 }

@@ -9,36 +9,36 @@ use axum::body::Body;
 use axum::http::header;
 use axum::response::IntoResponse as _;
 use futures_util::stream;
-use home_core::model::history::PAGE_MAX;
+use home_core::model::history::PAGE_ITEMS_MAX;
 use home_core::model::settings::Settings;
 use serde_json::{Value, json};
 use tokio::sync::{Mutex, mpsc};
 use tracing::{info, warn};
 
-use crate::api::web::Reply;
+use crate::api::web::RestResult;
 use crate::clock;
 use crate::problem::Problem;
-use crate::provider::context::Context;
+use crate::provider::context::ProviderContext;
 use crate::provider::database::Home;
-use crate::provider::series::Name;
+use crate::provider::series::SeriesName;
 
 /// The maximum number of days of hourly summaries in one line.
-const DAYS: usize = 31;
+const DAYS_PER_LINE_MAX: usize = 31;
 
 /// An export in progress.
 struct Export {
-    context: Arc<Context>,
+    context: Arc<ProviderContext>,
     home: Home,
     /// A lock shared by all exports, so that they run one history query at a time and leave connections free for
     /// charts.
-    turn: Arc<Mutex<()>>,
+    query_lock: Arc<Mutex<()>>,
     /// The queue of lines for the body of the response.
     lines: mpsc::Sender<io::Result<String>>,
 }
 
 /// Starts an export in a background task, and returns the response that streams it.
-pub(super) async fn start(context: Arc<Context>, home: Home, query_lock: Arc<Mutex<()>>) -> Reply {
-    let names = context.shard(&home.region)?.store.names(&home.id).await?;
+pub(super) async fn start(context: Arc<ProviderContext>, home: Home, query_lock: Arc<Mutex<()>>) -> RestResult {
+    let names = context.shard(&home.region)?.store.series_names(&home.id).await?;
     let headers = [
         (header::CONTENT_TYPE, "application/x-ndjson".to_owned()),
         (
@@ -48,9 +48,9 @@ pub(super) async fn start(context: Arc<Context>, home: Home, query_lock: Arc<Mut
     ];
 
     let (lines, mut queue) = mpsc::channel(2);
-    let export = Export { context, home, turn: query_lock, lines };
+    let export = Export { context, home, query_lock, lines };
     tokio::spawn(async move {
-        match export.write(names).await {
+        match export.write_all(names).await {
             Ok(()) => info!("exported the home {}", export.home.name),
             Err(Problem { detail, .. }) => {
                 warn!("the export of the home {} is incomplete: {detail}", export.home.name);
@@ -66,7 +66,7 @@ pub(super) async fn start(context: Arc<Context>, home: Home, query_lock: Arc<Mut
 
 impl Export {
     /// Sends one line to the client, and waits if the client is slow.
-    async fn line(&self, line: Value) -> Result<(), Problem> {
+    async fn send_line(&self, line: Value) -> Result<(), Problem> {
         self.lines
             .send(Ok(format!("{line}\n")))
             .await
@@ -74,22 +74,23 @@ impl Export {
     }
 
     /// Runs a query while no other export runs one.
-    async fn in_turn<T>(&self, query: impl Future<Output = T>) -> T {
-        let _turn = self.turn.lock().await;
+    async fn run_exclusively<T>(&self, query: impl Future<Output = T>) -> T {
+        let _turn = self.query_lock.lock().await;
         query.await
     }
 
     /// Writes all lines of the export. `names` are the points that have history, each as device and point.
-    async fn write(&self, names: BTreeSet<Name>) -> Result<(), Problem> {
+    async fn write_all(&self, names: BTreeSet<SeriesName>) -> Result<(), Problem> {
         let database = &self.context.database;
         let Home { name, region, .. } = &self.home;
         let now = clock::now().wall;
-        self.line(json!({ "type": "home", "version": 1, "name": name, "region": region, "at": now }))
+        self.send_line(json!({ "type": "home", "version": 1, "name": name, "region": region, "at": now }))
             .await?;
-        self.line(without_secrets(database.settings(name).await?.unwrap_or_default()))
+        self.send_line(settings_line(database.settings(name).await?.unwrap_or_default()))
             .await?;
         let (_, catalog) = database.catalog(name).await?;
-        self.line(json!({ "type": "descriptions", "devices": catalog })).await?;
+        self.send_line(json!({ "type": "descriptions", "devices": catalog }))
+            .await?;
 
         let mut after = String::new();
         let mut commands = 0;
@@ -98,24 +99,24 @@ impl Export {
         while let page @ [.., last] = &database.commands_after(name, &after, now).await?[..] {
             after = last.id.clone();
             commands += page.len();
-            self.line(json!({ "type": "commands", "commands": page })).await?;
+            self.send_line(json!({ "type": "commands", "commands": page })).await?;
         }
 
         for name in &names {
             // Readings come first, so that a reading that expires meanwhile is still covered by the summaries.
-            readings += self.readings(name).await?;
-            hours += self.summaries(name).await?;
-            self.check().await?;
+            readings += self.write_readings(name).await?;
+            hours += self.write_summaries(name).await?;
+            self.check_home_unchanged().await?;
         }
 
-        self.check().await?;
-        self.line(json!({ "type": "end", "commands": commands, "readings": readings, "hours": hours }))
+        self.check_home_unchanged().await?;
+        self.send_line(json!({ "type": "end", "commands": commands, "readings": readings, "hours": hours }))
             .await
     }
 
     /// Fails if the home has been moved or is being deleted, because its store may then have been emptied during the
     /// export.
-    async fn check(&self) -> Result<(), Problem> {
+    async fn check_home_unchanged(&self) -> Result<(), Problem> {
         let Home { name, id, region, .. } = &self.home;
         match self.context.database.home(name).await? {
             Some(home) if (&home.id, &home.region) == (id, region) && !home.password_hash.is_empty() => Ok(()),
@@ -124,36 +125,36 @@ impl Export {
     }
 
     /// Writes the readings of one point, a page per line, and returns their number.
-    async fn readings(&self, name: &Name) -> Result<usize, Problem> {
+    async fn write_readings(&self, name: &SeriesName) -> Result<usize, Problem> {
         let store = &self.context.shard(&self.home.region)?.store;
         let mut from = 0;
         let mut count = 0;
         loop {
             let page = self
-                .in_turn(store.readings(&self.home.id, name, from..i64::MAX, PAGE_MAX))
+                .run_exclusively(store.readings(&self.home.id, name, from..i64::MAX, PAGE_ITEMS_MAX))
                 .await?;
             let Some((last, _)) = page.last() else { return Ok(count) };
             from = last + 1;
             count += page.len();
-            self.line(json!({ "type": "readings", "device": name.0, "point": name.1, "readings": page }))
+            self.send_line(json!({ "type": "readings", "device": name.0, "point": name.1, "readings": page }))
                 .await?;
         }
     }
 
     /// Writes the hourly summaries of one point, and returns the number of hours.
-    async fn summaries(&self, name: &Name) -> Result<usize, Problem> {
+    async fn write_summaries(&self, name: &SeriesName) -> Result<usize, Problem> {
         let reader = self.context.shard(&self.home.region)?.keeper.reader(&self.home, name);
         let mut from = 0;
         let mut count = 0;
         loop {
-            let summaries = self.in_turn(reader.summaries(from, DAYS)).await?;
+            let summaries = self.run_exclusively(reader.summaries(from, DAYS_PER_LINE_MAX)).await?;
             let Some(last) = summaries.last_day() else {
                 return Ok(count);
             };
             let hours = summaries.export();
             from = last + 1;
             count += hours.len();
-            self.line(json!({ "type": "summaries", "device": name.0, "point": name.1, "hours": hours }))
+            self.send_line(json!({ "type": "summaries", "device": name.0, "point": name.1, "hours": hours }))
                 .await?;
         }
     }
@@ -161,7 +162,7 @@ impl Export {
 
 /// Returns the line with the home's settings. It omits the hashes of keys, and the addresses and tokens of notification
 /// channels.
-fn without_secrets(Settings { labels, mut rules, keys, extended, .. }: Settings) -> Value {
+fn settings_line(Settings { labels, mut rules, keys, extended, .. }: Settings) -> Value {
     rules.extend(extended.rules);
     let channels = extended.channels.into_iter().map(|(name, channel)| {
         let kind = if channel.ntfy.is_some() { "ntfy" } else { "webhook" };

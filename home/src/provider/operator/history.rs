@@ -17,22 +17,22 @@ use tokio::time::{Instant, sleep};
 use tracing::info;
 
 use super::{Operator, export};
-use crate::api::web::{Reply, deleted};
+use crate::api::web::{RestResult, delete_response};
 use crate::problem::Problem;
 use crate::provider::bus::Subject;
 use crate::provider::database::Home;
-use crate::provider::database::notes::{Move, SetAside, Size, clear, put};
-use crate::provider::sql::Rewrite;
+use crate::provider::database::notes::{DamagedSummaries, HistorySize, Move, clear_note, put_note};
+use crate::provider::sql::VacuumPolicy;
 use crate::provider::{deletion, moving};
-use crate::uplink::Down;
+use crate::uplink::DownMessage;
 
 /// How long a request waits for its move to finish before it responds with the progress so far.
-const MOVE_WAIT: Duration = Duration::from_secs(5);
+const MOVE_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// The query parameters of a request to delete the history of one device.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Selection {
+struct EraseDeviceQuery {
     device: String,
     /// The former stores that are gone and that deletions should stop waiting for, separated by commas.
     retire: Option<String>,
@@ -41,7 +41,7 @@ struct Selection {
 /// The query parameters of an export.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Extent {
+struct ExportQuery {
     /// If true, the export goes ahead even if a former store of the home's region may hold part of the history.
     #[serde(default)]
     partial: bool,
@@ -50,10 +50,10 @@ struct Extent {
 pub(super) fn router() -> Router<Operator> {
     // All exports share this lock, and so take turns at their queries.
     let query_lock = Arc::default();
-    let export = move |operator: Operator, Segment(name): Segment, Parameters(query): Parameters<Extent>| async move {
-        let home = operator.living(&name).await?;
+    let export = move |operator: Operator, Segment(name): Segment, Parameters(query): Parameters<ExportQuery>| async move {
+        let home = operator.undeleted_home(&name).await?;
         if !query.partial {
-            deletion::require_whole(&operator.context, &home).await?;
+            deletion::require_undivided_history(&operator.context, &home).await?;
         }
         export::start(operator.context, home, query_lock).await
     };
@@ -61,13 +61,13 @@ pub(super) fn router() -> Router<Operator> {
     Router::new()
         .route("/api/homes/{name}/export", get(export))
         .route("/api/homes/{name}/resync", post(resync))
-        .route("/api/homes/{name}/move", post(relocate))
-        .route("/api/homes/{name}/history", delete(erase))
+        .route("/api/homes/{name}/move", post(move_home))
+        .route("/api/homes/{name}/history", delete(erase_device_history))
 }
 
 impl Operator {
     /// Looks up a home, and fails if it is being deleted. An empty password hash marks such a home.
-    async fn living(&self, name: &str) -> Result<Home, Problem> {
+    async fn undeleted_home(&self, name: &str) -> Result<Home, Problem> {
         let home = self.home(name).await?;
         if home.password_hash.is_empty() {
             let detail = "the home is being deleted: repeat its deletion";
@@ -77,8 +77,8 @@ impl Operator {
     }
 
     /// Looks up a home, and fails if it is being deleted or moved.
-    async fn settled(&self, name: &str) -> Result<Home, Problem> {
-        let home = self.living(name).await?;
+    async fn idle_home(&self, name: &str) -> Result<Home, Problem> {
+        let home = self.undeleted_home(name).await?;
         match self.context.database.note::<Move>(&home).await? {
             Some(current) => Err(current.conflict()),
             None => Ok(home),
@@ -87,34 +87,34 @@ impl Operator {
 }
 
 /// Asks the home's module to send all its readings, descriptions and values again.
-async fn resync(operator: Operator, Segment(name): Segment) -> Reply {
-    let home = operator.settled(&name).await?;
+async fn resync(operator: Operator, Segment(name): Segment) -> RestResult {
+    let home = operator.idle_home(&name).await?;
     let context = &operator.context;
-    context.shard(&home.region)?.keeper.rewind(&home).await?;
-    context.database.commit(vec![clear::<Size>(&home)]).await?;
-    context.database.outdate_catalog(&home).await?;
+    context.shard(&home.region)?.keeper.rewind_cursor(&home).await?;
+    context.database.commit(vec![clear_note::<HistorySize>(&home)]).await?;
+    context.database.reset_catalog_marker(&home).await?;
 
-    context.bus.publish(Subject::Down, &name, &Down::resend()).await;
+    context.bus.publish(Subject::Down, &name, &DownMessage::resend()).await;
     info!("asked the module of the home {name} for all that it has");
-    Ok(deleted(()))
+    Ok(delete_response(()))
 }
 
-/// Starts a move and waits for its end. If the move takes longer than `MOVE_WAIT`, the response is 202, or 503 if its
-/// last step has failed.
-async fn relocate(operator: Operator, Segment(name): Segment, Body(request): Body<moving::Request>) -> Reply {
-    let home = operator.living(&name).await?;
+/// Starts a move and waits for its end. If the move takes longer than `MOVE_WAIT_MAX`, the response is 202, or 503 if
+/// its last step has failed.
+async fn move_home(operator: Operator, Segment(name): Segment, Body(request): Body<moving::MoveRequest>) -> RestResult {
+    let home = operator.undeleted_home(&name).await?;
     let context = &operator.context;
-    let deadline = Instant::now() + MOVE_WAIT;
+    let deadline = Instant::now() + MOVE_WAIT_MAX;
     operator.check_region(&request.region)?;
     if request.without_history && request.overwrite {
         return Err(invalid("overwrite", "nothing is copied with without_history: omit one of them").into());
     }
 
     Box::pin(moving::start(context, &home, &request)).await?;
-    operator.moves.notify_one();
+    operator.move_started.notify_one();
     if request.without_history {
         // This prompts the module to refill the new store.
-        context.bus.publish(Subject::Down, &name, &Down::resend()).await;
+        context.bus.publish(Subject::Down, &name, &DownMessage::resend()).await;
     }
 
     while let Some(current) = context.database.note::<Move>(&home).await?
@@ -132,15 +132,19 @@ async fn relocate(operator: Operator, Segment(name): Segment, Body(request): Bod
         sleep(Duration::from_millis(100)).await;
     }
 
-    if operator.living(&name).await?.region != request.region {
+    if operator.undeleted_home(&name).await?.region != request.region {
         return Err(Problem::new(409, "cancelled", "another request has cancelled the move"));
     }
-    Ok(deleted(()))
+    Ok(delete_response(()))
 }
 
 /// Deletes the readings and summaries of one device from every store that may have history of the home.
-async fn erase(operator: Operator, Segment(name): Segment, Parameters(query): Parameters<Selection>) -> Reply {
-    let home = operator.settled(&name).await?;
+async fn erase_device_history(
+    operator: Operator,
+    Segment(name): Segment,
+    Parameters(query): Parameters<EraseDeviceQuery>,
+) -> RestResult {
+    let home = operator.idle_home(&name).await?;
     let context = &operator.context;
     let device = &query.device;
     if device.is_empty() {
@@ -149,12 +153,12 @@ async fn erase(operator: Operator, Segment(name): Segment, Parameters(query): Pa
     check_text("device", device)?;
 
     if let Some(places) = &query.retire {
-        deletion::retire(context, places).await?;
+        deletion::retire_places(context, places).await?;
     }
 
     let mut keepers = Vec::new();
-    for region in deletion::regions(context, &home).await? {
-        let (region_keepers, reachability) = deletion::stores(context, &region).await?;
+    for region in deletion::regions_with_history(context, &home).await? {
+        let (region_keepers, reachability) = deletion::reachable_stores(context, &region).await?;
         // `reachability` is an error if a former store of the region is out of reach.
         reachability?;
         keepers.extend(region_keepers);
@@ -162,29 +166,37 @@ async fn erase(operator: Operator, Segment(name): Segment, Parameters(query): Pa
 
     let mut is_found = false;
     for keeper in keepers {
-        is_found |= keeper.store.names(&home.id).await?.iter().any(|(id, _)| id == device);
+        is_found |= keeper
+            .store
+            .series_names(&home.id)
+            .await?
+            .iter()
+            .any(|(id, _)| id == device);
         // The first call deletes most of the history without the home's lock, for which incoming batches would have to
         // wait. The second call deletes the rest under the lock.
         keeper.store.erase_device(&home.id, device).await?;
         keeper
-            .change(&home, keeper.store.erase_device(&home.id, device))
+            .change_history(&home, keeper.store.erase_device(&home.id, device))
             .await?;
     }
 
     // Damaged summaries that were set aside in the database are history of the device too.
-    let SetAside(mut damaged) = context.database.note(&home).await?.unwrap_or_default();
+    let DamagedSummaries(mut damaged) = context.database.note(&home).await?.unwrap_or_default();
     damaged.retain(|((id, _), ..)| id != device);
     context
         .database
-        .commit(vec![put(&home, &SetAside(damaged)), clear::<Size>(&home)])
+        .commit(vec![
+            put_note(&home, &DamagedSummaries(damaged)),
+            clear_note::<HistorySize>(&home),
+        ])
         .await?;
-    context.database.0.scrub(Rewrite::IfSmall).await?;
+    context.database.0.scrub(VacuumPolicy::IfSmall).await?;
 
     if !is_found {
         let detail = format!("the home has no history of a device {device:?}: its export has the ids");
-        return Err(Problem::new(404, "no such device", detail).at("device"));
+        return Err(Problem::new(404, "no such device", detail).with_field("device"));
     }
 
     info!("deleted the history of the device {device:?} of the home {name}");
-    Ok(deleted(()))
+    Ok(delete_response(()))
 }

@@ -4,20 +4,20 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use serde_json::json;
 
 use super::Operator;
-use crate::api::web::{self, Reply};
-use crate::provider::activity::{self, Report};
-use crate::provider::cache::Presence;
+use crate::api::web::{self, RestResult};
+use crate::provider::activity::{self, ActivityReport};
+use crate::provider::cache::ModulePresence;
 use crate::provider::database::Home;
-use crate::provider::database::notes::{Move, Size};
+use crate::provider::database::notes::{HistorySize, Move};
 
 /// The maximum number of concurrent cache lookups for one listing.
 const LOOKUPS_MAX: usize = 64;
 
 /// Returns all homes as JSON. If the cache is unavailable, the field `connected` is null for every home.
-pub(super) async fn list(Operator { context, .. }: Operator) -> Reply {
+pub(super) async fn list_homes(Operator { context, .. }: Operator) -> RestResult {
     let homes = context.database.homes().await?;
-    let mut reports = activity::reports(&context.database).await?;
-    let sizes = context.database.notes::<Size>().await?;
+    let mut reports = activity::last_reports(&context.database).await?;
+    let sizes = context.database.notes::<HistorySize>().await?;
     let moves = context.database.notes::<Move>().await?;
 
     let lookups: Vec<_> = homes.iter().map(|home| context.cache.presence(&home.name)).collect();
@@ -28,11 +28,17 @@ pub(super) async fn list(Operator { context, .. }: Operator) -> Reply {
         .unwrap_or_default();
 
     let home_json = |(index, home): (usize, &Home)| {
-        let Report { at, program, backlog, rate, held } = reports.remove(&home.name).unwrap_or_default();
+        let ActivityReport {
+            last_contact: at,
+            release: program,
+            backlog,
+            rate,
+            hold_reason: held,
+        } = reports.remove(&home.name).unwrap_or_default();
         json!({
             "name": home.name,
             "region": home.region,
-            "connected": presences.get(index).map(|presence| presence.as_ref().is_some_and(Presence::is_fresh)),
+            "connected": presences.get(index).map(|presence| presence.as_ref().is_some_and(ModulePresence::is_fresh)),
             "suspended": home.is_suspended,
             "deleting": home.password_hash.is_empty(),
             "last_contact": (at > 0).then_some(at),
@@ -44,5 +50,5 @@ pub(super) async fn list(Operator { context, .. }: Operator) -> Reply {
             "moving_to": moves.get(&home.id).map(|it| &it.to),
         })
     };
-    web::json(Ok(homes.iter().enumerate().map(home_json).collect::<Vec<_>>()))
+    web::json_response(Ok(homes.iter().enumerate().map(home_json).collect::<Vec<_>>()))
 }

@@ -22,28 +22,28 @@ use tokio::sync::Notify;
 use tracing::info;
 
 use super::bus::Subject;
-use super::catalog::Marker;
-use super::context::Context;
+use super::catalog::LiveMarker;
+use super::context::ProviderContext;
 use super::database::Home;
-use super::sql::Rewrite;
+use super::sql::VacuumPolicy;
 use super::{DEFAULT_REGION, deletion};
-use crate::api::web::{self, Reply, created, deleted};
-use crate::folder::random_text;
+use crate::api::web::{self, RestResult, delete_response, put_response};
+use crate::folder::random_hex;
 use crate::problem::Problem;
-use crate::uplink::Down;
+use crate::uplink::DownMessage;
 use crate::uplink::token::Token;
 
 /// The state of the operator's routes. As an argument of a handler, it also checks that the request has the operator's
 /// key.
 #[derive(Clone)]
 pub(super) struct Operator {
-    pub(super) context: Arc<Context>,
+    pub(super) context: Arc<ProviderContext>,
     /// The addresses at which modules connect, which every token lists.
     pub(super) uplinks: Vec<String>,
     /// The self-signed certificate that every token pins. It is absent if modules connect to an external broker.
     pub(super) certificate: Option<Bytes>,
     /// Wakes the task that moves homes.
-    pub(super) moves: Arc<Notify>,
+    pub(super) move_started: Arc<Notify>,
 }
 
 #[derive(Deserialize)]
@@ -55,7 +55,7 @@ struct NewHome {
 
 /// The query parameters of a request to delete a home.
 #[derive(Deserialize)]
-struct Removal {
+struct DeleteHomeQuery {
     /// The sites, stores or caches that are gone and that deletions should stop waiting for, separated by commas.
     retire: Option<String>,
     /// If true, SQLite's file is rewritten even if it is large, so that no fragments of the home remain.
@@ -71,19 +71,23 @@ impl FromRequestParts<Self> for Operator {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, operator: &Self) -> Result<Self, Problem> {
-        operator.context.admit_operator(parts).await.map(|()| operator.clone())
+        operator
+            .context
+            .require_operator(parts)
+            .await
+            .map(|()| operator.clone())
     }
 }
 
 impl Operator {
     pub(super) fn router(self) -> Router {
         history::router()
-            .route("/api/homes", get(list::list).post(add))
-            .route("/api/regions", get(regions))
-            .route("/api/homes/{name}", delete(remove))
-            .route("/api/homes/{name}/token", post(renew))
-            .route("/api/homes/{name}/suspend", post(suspend))
-            .route("/api/homes/{name}/resume", post(resume))
+            .route("/api/homes", get(list::list_homes).post(create_home))
+            .route("/api/regions", get(list_regions))
+            .route("/api/homes/{name}", delete(delete_home))
+            .route("/api/homes/{name}/token", post(renew_token))
+            .route("/api/homes/{name}/suspend", post(suspend_home))
+            .route("/api/homes/{name}/resume", post(resume_home))
             .with_state(self)
     }
 
@@ -121,73 +125,77 @@ impl Operator {
 
     /// Replaces the hash of a home's password, which disconnects its module. Publishing a notice is enough for that,
     /// because a collector checks the module's password before it forwards any message.
-    async fn lock_out(&self, home: &Home, hash: &str) -> Result<(), Problem> {
+    async fn replace_password(&self, home: &Home, hash: &str) -> Result<(), Problem> {
         self.context.database.set_password(home, hash).await?;
-        let notice = Down::error("the operator has withdrawn the home's token".to_owned());
+        let notice = DownMessage::error("the operator has withdrawn the home's token".to_owned());
         self.context.bus.publish(Subject::Down, &home.name, &notice).await;
         Ok(())
     }
 }
 
-async fn regions(operator: Operator) -> Reply {
-    web::json(Ok(Vec::from_iter(operator.context.shards.keys())))
+async fn list_regions(operator: Operator) -> RestResult {
+    web::json_response(Ok(Vec::from_iter(operator.context.shards.keys())))
 }
 
-async fn suspend(operator: Operator, Segment(name): Segment) -> Reply {
+async fn suspend_home(operator: Operator, Segment(name): Segment) -> RestResult {
     let home = operator.home(&name).await?;
     operator.context.database.set_suspended(&home, true).await?;
     info!("suspended the home {name}");
-    Ok(deleted(()))
+    Ok(delete_response(()))
 }
 
-async fn resume(operator: Operator, Segment(name): Segment) -> Reply {
+async fn resume_home(operator: Operator, Segment(name): Segment) -> RestResult {
     let home = operator.home(&name).await?;
     let context = &operator.context;
     context.database.set_suspended(&home, false).await?;
 
     // Without this message, the module would wait until its next retry.
-    context.bus.publish(Subject::Down, &name, &Down::resend()).await;
+    context.bus.publish(Subject::Down, &name, &DownMessage::resend()).await;
     info!("resumed the home {name}");
-    Ok(deleted(()))
+    Ok(delete_response(()))
 }
 
-async fn add(operator: Operator, Body(NewHome { name, region }): Body<NewHome>) -> Reply {
+async fn create_home(operator: Operator, Body(NewHome { name, region }): Body<NewHome>) -> RestResult {
     check_id("name", &name)?;
     let region = region.unwrap_or_else(|| DEFAULT_REGION.to_owned());
     operator.check_region(&region)?;
 
     // The random suffix keeps the history apart from that of an earlier home with the same name.
-    let id = format!("{name}.{:.12}", random_text()?);
-    let password = random_text()?;
+    let id = format!("{name}.{:.12}", random_hex()?);
+    let password = random_hex()?;
     let home = Home {
         name,
         id,
         region,
         password_hash: secret::hash(&password),
         version: 0,
-        marker: Marker::default(),
+        marker: LiveMarker::default(),
         level: 1,
         is_suspended: false,
     };
     if !operator.context.database.add_home(&home).await? {
-        return Err(Problem::new(409, "name taken", "a home has this name: use another").at("name"));
+        return Err(Problem::new(409, "name taken", "a home has this name: use another").with_field("name"));
     }
 
     info!("created the home {}", home.name);
-    Ok(created((operator.credentials(home, &password), true)))
+    Ok(put_response((operator.credentials(home, &password), true)))
 }
 
 /// Replaces the token of a home, and returns the new token.
-async fn renew(operator: Operator, Segment(name): Segment) -> Reply {
+async fn renew_token(operator: Operator, Segment(name): Segment) -> RestResult {
     let home = operator.home(&name).await?;
-    let password = random_text()?;
-    operator.lock_out(&home, &secret::hash(&password)).await?;
+    let password = random_hex()?;
+    operator.replace_password(&home, &secret::hash(&password)).await?;
     info!("replaced the token of the home {name}");
-    Ok(created((operator.credentials(home, &password), true)))
+    Ok(put_response((operator.credentials(home, &password), true)))
 }
 
 /// Deletes a home, or finishes an earlier deletion of it. `name` can also be the id of history that belongs to no home.
-async fn remove(operator: Operator, Segment(name): Segment, Parameters(query): Parameters<Removal>) -> Reply {
+async fn delete_home(
+    operator: Operator,
+    Segment(name): Segment,
+    Parameters(query): Parameters<DeleteHomeQuery>,
+) -> RestResult {
     let context = &*operator.context;
     if query.device.is_some() {
         let remedy = "omit the parameter, or use DELETE /api/homes/NAME/history?device=ID";
@@ -196,24 +204,24 @@ async fn remove(operator: Operator, Segment(name): Segment, Parameters(query): P
     }
 
     let rewrite = if query.rewrite {
-        Rewrite::Always
+        VacuumPolicy::Always
     } else {
-        Rewrite::IfSmall
+        VacuumPolicy::IfSmall
     };
     let result = match operator.home(&name).await {
         Ok(home) => {
             if let Some(places) = query.retire {
-                deletion::retire(context, &places).await?;
+                deletion::retire_places(context, &places).await?;
             }
             // No password matches an empty hash, which also marks the home as being deleted.
-            operator.lock_out(&home, "").await?;
-            deletion::delete(context, &home, rewrite).await
+            operator.replace_password(&home, "").await?;
+            deletion::delete_home(context, &home, rewrite).await
         }
         Err(problem) if problem.status != 404 => return Err(problem),
-        Err(_) if context.database.is_unfinished(&name, rewrite).await? => {
+        Err(_) if context.database.has_unfinished_deletion(&name, rewrite).await? => {
             context.database.finish_deletion(&name, rewrite).await
         }
-        Err(_) if deletion::delete_stranger(context, &name).await? => Ok(()),
+        Err(_) if deletion::delete_orphaned_history(context, &name).await? => Ok(()),
         Err(missing) => return Err(missing),
     };
 
@@ -226,5 +234,5 @@ async fn remove(operator: Operator, Segment(name): Segment, Parameters(query): P
     })?;
 
     info!("deleted the home {name}");
-    Ok(deleted(()))
+    Ok(delete_response(()))
 }

@@ -1,19 +1,19 @@
 //! Copies the history of a home from one store to another, when the provider's operator moves the home to another
 //! region. The copy proceeds in steps, each of which can safely be repeated.
 
-use home_core::model::summary::DAYS_MAX;
+use home_core::model::summary::BATCH_DAYS_MAX;
 use serde::{Deserialize, Serialize};
 
-use super::keeper::{POINTS_MAX, Update};
-use super::{GROUP_READINGS, Name, Store, no_cursor};
-use crate::folder::random_text;
+use super::keeper::{POINTS_PER_COMMIT_MAX, SummaryUpdate};
+use super::{GROUP_READINGS_MAX, HistoryStore, SeriesName, initial_cursor};
+use crate::folder::random_hex;
 use crate::problem::Problem;
 
 /// The progress of a copy.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
-pub(in crate::provider) struct Position {
+pub(in crate::provider) struct CopyPosition {
     /// The device and point being copied. All points that sort before it are complete.
-    point: Name,
+    point: SeriesName,
     /// The time from which this point's readings remain to be copied.
     next_reading: i64,
     /// The time from which this point's days of summaries remain to be copied.
@@ -24,26 +24,26 @@ pub(in crate::provider) struct Position {
     days: i64,
 }
 
-impl Position {
+impl CopyPosition {
     /// Copies the next rows, and advances the position. Returns whether the copy is complete.
-    pub(in crate::provider) async fn advance(
+    pub(in crate::provider) async fn copy_next(
         &mut self,
         home: &str,
-        from: &dyn Store,
-        to: &dyn Store,
+        from: &dyn HistoryStore,
+        to: &dyn HistoryStore,
     ) -> Result<bool, Problem> {
-        let mut names = from.names(home).await?.split_off(&self.point);
+        let mut names = from.series_names(home).await?.split_off(&self.point);
         let mut updates = Vec::new();
         // These limit how many more readings and days this step may copy.
-        let mut readings_left = GROUP_READINGS;
-        let mut days_left = DAYS_MAX;
+        let mut readings_left = GROUP_READINGS_MAX;
+        let mut days_left = BATCH_DAYS_MAX;
         while let Some(name) = names.first().cloned() {
             if name != self.point {
                 self.point = name.clone();
                 self.next_reading = 0;
                 self.next_day = 0;
             }
-            if readings_left == 0 || days_left == 0 || updates.len() == POINTS_MAX {
+            if readings_left == 0 || days_left == 0 || updates.len() == POINTS_PER_COMMIT_MAX {
                 break;
             }
 
@@ -55,7 +55,9 @@ impl Position {
             let readings = from
                 .readings(home, &name, self.next_reading..i64::MAX, readings_left)
                 .await?;
-            let days = from.days(home, &name, self.next_day..i64::MAX, days_left).await?;
+            let days = from
+                .summary_days(home, &name, self.next_day..i64::MAX, days_left)
+                .await?;
 
             self.next_reading = readings.last().map_or(self.next_reading, |(at, _)| at + 1);
             self.next_day = days.last().map_or(self.next_day, |(day, _)| day + 1);
@@ -69,22 +71,26 @@ impl Position {
                 names.pop_first();
             }
             if !readings.is_empty() || !days.is_empty() {
-                updates.push(Update {
+                updates.push(SummaryUpdate {
                     name,
                     progress,
                     days,
                     readings,
-                    ..Update::default()
+                    ..SummaryUpdate::default()
                 });
             }
         }
 
-        to.update(home, &updates).await?;
+        to.update_summaries(home, &updates).await?;
         Ok(names.is_empty())
     }
 
     /// Returns whether a store has at least as many readings and days of the home as were copied.
-    pub(in crate::provider) async fn is_in(&self, home: &str, store: &dyn Store) -> Result<bool, Problem> {
+    pub(in crate::provider) async fn is_complete_in(
+        &self,
+        home: &str,
+        store: &dyn HistoryStore,
+    ) -> Result<bool, Problem> {
         let count = store.count(home, 0..i64::MAX).await?;
         Ok(count.readings >= self.readings && count.days >= self.days)
     }
@@ -93,9 +99,13 @@ impl Position {
 /// Returns whether two stores are the same database, which their addresses cannot show reliably.
 ///
 /// It writes a random cursor for the home into `one`, looks for that cursor in `other`, and restores the original.
-pub(in crate::provider) async fn is_same(home: &str, one: &dyn Store, other: &dyn Store) -> Result<bool, Problem> {
+pub(in crate::provider) async fn is_same_store(
+    home: &str,
+    one: &dyn HistoryStore,
+    other: &dyn HistoryStore,
+) -> Result<bool, Problem> {
     let original = one.cursor(home).await?;
-    let mark = (random_text()?, 0);
+    let mark = (random_hex()?, 0);
     one.set_cursor(home, &mark).await?;
 
     let in_other = other.cursor(home).await?;
@@ -108,6 +118,6 @@ pub(in crate::provider) async fn is_same(home: &str, one: &dyn Store, other: &dy
         ));
     }
 
-    one.set_cursor(home, &original.unwrap_or_else(no_cursor)).await?;
+    one.set_cursor(home, &original.unwrap_or_else(initial_cursor)).await?;
     Ok(in_other == in_one)
 }

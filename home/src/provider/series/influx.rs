@@ -20,48 +20,48 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use home_core::model::DAY;
 use home_core::model::point::Value;
-use home_core::model::summary::{Chart, Progress, Totals};
+use home_core::model::summary::{Chart, SummaryProgress, Totals};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use serde::Deserialize;
 use serde_json::Value as Json;
-use server_base::address::Address;
+use server_base::address::ServiceAddress;
 use server_base::tls;
 
-use super::{Count, Cursor, Name, Store, Timed, Update};
-use crate::http::Http;
-use crate::limits::Limits;
+use super::{HistoryCount, HistoryStore, JournalCursor, SeriesName, SummaryUpdate, TimedRows};
+use crate::http::HttpClient;
+use crate::limits::LimitCounters;
 use crate::problem::Problem;
-use crate::provider::unavailable;
+use crate::provider::report_unavailable;
 use crate::trust::Connector;
-use crate::uplink::{Readings, TIME_MAX};
+use crate::uplink::{READING_TIME_MAX, ReadingsBatch};
 
-const TIMEOUT: Duration = Duration::from_secs(50);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(50);
 
 /// The settings of InfluxDB that make it refuse new series for all homes, whichever home has reached the limit.
 const INDEX_LIMITS: [&str; 2] = ["max-values-per-tag", "max-series-per-database"];
 
 /// The characters that are percent-encoded.
-const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'.').remove(b'_').remove(b'-');
+const ENCODED_CHARACTERS: &AsciiSet = &NON_ALPHANUMERIC.remove(b'.').remove(b'_').remove(b'-');
 
 /// One chunk of the response to a query.
 #[derive(Deserialize)]
-struct Response {
-    results: Vec<Outcome>,
+struct ResponseChunk {
+    results: Vec<StatementResult>,
 }
 
 /// The result of one statement within a chunk.
 #[derive(Deserialize)]
-struct Outcome {
+struct StatementResult {
     error: Option<String>,
     #[serde(default)]
-    series: Vec<Series>,
+    series: Vec<ResultSeries>,
     /// True if another chunk must follow.
     #[serde(default)]
     partial: bool,
 }
 
 #[derive(Deserialize)]
-struct Series {
+struct ResultSeries {
     #[serde(default)]
     tags: BTreeMap<String, Json>,
     #[serde(default)]
@@ -70,27 +70,27 @@ struct Series {
     partial: bool,
 }
 
-pub(in crate::provider) struct Influx {
-    http: Http,
+pub(in crate::provider) struct InfluxStore {
+    http: HttpClient,
     /// The scheme, host and port of the server.
     origin: String,
     database: String,
     authorization: Option<String>,
     /// The name of the store in error messages.
     name: String,
-    limits: Limits,
+    limits: LimitCounters,
 }
 
-impl Influx {
-    pub(in crate::provider) fn new(url: &str, name: &str, limits: Limits) -> Result<Self, String> {
-        let address = Address::parse(url, "http", [8086; 2], &["ca"])?;
+impl InfluxStore {
+    pub(in crate::provider) fn new(url: &str, name: &str, limits: LimitCounters) -> Result<Self, String> {
+        let address = ServiceAddress::parse(url, "http", [8086; 2], &["ca"])?;
         let database = address.path.trim_start_matches('/').to_owned();
-        let is_valid_name = !database.is_empty() && encode(&database).to_string() == database;
+        let is_valid_name = !database.is_empty() && percent_encode(&database).to_string() == database;
         let ([server], true) = (&address.servers[..], is_valid_name) else {
             return Err("use http://HOST:PORT/DATABASE, with a name of letters, digits, _ and -".to_owned());
         };
 
-        let http = Http::new(tls::config(&address)?.map(Connector));
+        let http = HttpClient::new(tls::client_config(&address)?.map(Connector));
         let origin = format!("{}://{server}", if address.is_tls { "https" } else { "http" });
         let login = address
             .login
@@ -126,7 +126,7 @@ impl Influx {
 
         let response = self
             .http
-            .fetch(request, TIMEOUT)
+            .fetch(request, REQUEST_TIMEOUT)
             .await
             .map_err(|failure| failure.reason)?;
         if response.status().is_success() {
@@ -147,9 +147,9 @@ impl Influx {
 
     async fn try_query(&self, query: &str) -> Result<Vec<Vec<Json>>, String> {
         // Without chunks, `max-row-limit` would cut the result short.
-        let form = format!("q={}", encode(query));
+        let form = format!("q={}", percent_encode(query));
         let body = self.post("query?epoch=ms&chunked=true", form).await?;
-        rows(&body)
+        parse_rows(&body)
     }
 
     /// Runs a query, and returns its rows, each with the tag values of its group appended. Creates the database if it
@@ -158,12 +158,14 @@ impl Influx {
         let rows = match self.try_query(query).await {
             Err(reason) if reason.contains("database not found") => {
                 let create = format!("CREATE DATABASE \"{}\"", self.database);
-                self.try_query(&create).await.map_err(|reason| self.problem(reason))?;
+                self.try_query(&create)
+                    .await
+                    .map_err(|reason| self.report_failure(reason))?;
                 self.try_query(query).await
             }
             rows => rows,
         };
-        rows.map_err(|reason| self.problem(reason))
+        rows.map_err(|reason| self.report_failure(reason))
     }
 
     /// Writes rows that are in InfluxDB's line protocol.
@@ -174,7 +176,7 @@ impl Influx {
         self.post("write?precision=ms", lines)
             .await
             .map(drop)
-            .map_err(|reason| self.problem(reason))
+            .map_err(|reason| self.report_failure(reason))
     }
 
     /// Returns the ids of the homes that have rows in some measurements, whose names are separated by commas.
@@ -189,38 +191,41 @@ impl Influx {
     }
 
     /// Counts a failure, and returns the error that says that this store is unavailable.
-    fn problem(&self, reason: String) -> Problem {
-        unavailable(&self.limits, "database", &self.name, reason)
+    fn report_failure(&self, reason: String) -> Problem {
+        report_unavailable(&self.limits, "database", &self.name, reason)
     }
 }
 
-fn encode(text: &str) -> impl Display {
-    utf8_percent_encode(text, ENCODED)
+fn percent_encode(text: &str) -> impl Display {
+    utf8_percent_encode(text, ENCODED_CHARACTERS)
 }
 
-fn decode(text: &Json) -> Option<String> {
+fn percent_decode(text: &Json) -> Option<String> {
     Some(percent_decode_str(text.as_str()?).decode_utf8_lossy().into_owned())
 }
 
 /// Returns the `WHERE` condition for the rows of one point within a range of time.
-fn within(home: &str, (device, point): &Name, range: Range<i64>) -> String {
+fn point_condition(home: &str, (device, point): &SeriesName, range: Range<i64>) -> String {
     format!(
         "{} AND device = '{}' AND point = '{}'",
-        during(home, range),
-        encode(device),
-        encode(point)
+        home_condition(home, range),
+        percent_encode(device),
+        percent_encode(point)
     )
 }
 
 /// Returns the `WHERE` condition for the rows of one home within a range of time.
-fn during(home: &str, range: Range<i64>) -> String {
-    let [from, to] = [range.start, range.end].map(|time| time.clamp(0, TIME_MAX));
-    format!("home = '{}' AND time >= {from}ms AND time < {to}ms", encode(home))
+fn home_condition(home: &str, range: Range<i64>) -> String {
+    let [from, to] = [range.start, range.end].map(|time| time.clamp(0, READING_TIME_MAX));
+    format!(
+        "home = '{}' AND time >= {from}ms AND time < {to}ms",
+        percent_encode(home)
+    )
 }
 
 /// Parses the chunks of a response into rows. Fails if the response reports an error or is incomplete.
-fn rows(body: &[u8]) -> Result<Vec<Vec<Json>>, String> {
-    let chunks: Result<Vec<Response>, _> = serde_json::Deserializer::from_slice(body).into_iter().collect();
+fn parse_rows(body: &[u8]) -> Result<Vec<Vec<Json>>, String> {
+    let chunks: Result<Vec<ResponseChunk>, _> = serde_json::Deserializer::from_slice(body).into_iter().collect();
     let chunks = chunks
         .ok()
         .filter(|chunks| !chunks.is_empty())
@@ -235,7 +240,7 @@ fn rows(body: &[u8]) -> Result<Vec<Vec<Json>>, String> {
         }
 
         is_partial = outcome.partial;
-        for Series { tags, values, partial } in outcome.series {
+        for ResultSeries { tags, values, partial } in outcome.series {
             is_partial |= partial;
             rows.extend(
                 values
@@ -253,33 +258,36 @@ fn rows(body: &[u8]) -> Result<Vec<Vec<Json>>, String> {
 }
 
 /// Returns the device and the point of a row with the columns time, one field, device and point.
-fn name(row: &[Json]) -> Option<Name> {
-    decode(row.get(2)?).zip(decode(row.get(3)?))
+fn parse_series_name(row: &[Json]) -> Option<SeriesName> {
+    percent_decode(row.get(2)?).zip(percent_decode(row.get(3)?))
 }
 
 fn cursor_line(home: &str, journal: &str, last: i64) -> String {
-    format!("cursors,home={} journal=\"{journal}\",last={last}i 0\n", encode(home))
+    format!(
+        "cursors,home={} journal=\"{journal}\",last={last}i 0\n",
+        percent_encode(home)
+    )
 }
 
 fn write_reading(lines: &mut String, [home, device, point]: [&str; 3], at: i64, value: &Value) {
     let _ = write!(
         lines,
         "readings,device={},home={},point={} ",
-        encode(device),
-        encode(home),
-        encode(point)
+        percent_encode(device),
+        percent_encode(home),
+        percent_encode(point)
     );
     let _ = match value {
         Value::Bool(flag) => writeln!(lines, "flag={flag},number={} {at}", u8::from(*flag)),
         Value::Number(number) => writeln!(lines, "number={number:e} {at}"),
-        Value::Text(text) => writeln!(lines, "text=\"{}\" {at}", encode(text)),
+        Value::Text(text) => writeln!(lines, "text=\"{}\" {at}", percent_encode(text)),
     };
 }
 
 /// Parses a row with the columns time, `flag`, `number` and `text`.
-fn reading(row: &[Json]) -> Option<(i64, Value)> {
+fn parse_reading(row: &[Json]) -> Option<(i64, Value)> {
     let [at, flag, number, text] = row else { return None };
-    let text = || decode(text).map(Value::Text);
+    let text = || percent_decode(text).map(Value::Text);
     let value = flag
         .as_bool()
         .map(Value::Bool)
@@ -289,9 +297,12 @@ fn reading(row: &[Json]) -> Option<(i64, Value)> {
 }
 
 #[async_trait]
-impl Store for Influx {
-    async fn cursors(&self, homes: &[&str]) -> Result<Vec<Option<Cursor>>, Problem> {
-        let conditions: Vec<_> = homes.iter().map(|home| format!("home = '{}'", encode(home))).collect();
+impl HistoryStore for InfluxStore {
+    async fn cursors(&self, homes: &[&str]) -> Result<Vec<Option<JournalCursor>>, Problem> {
+        let conditions: Vec<_> = homes
+            .iter()
+            .map(|home| format!("home = '{}'", percent_encode(home)))
+            .collect();
         let rows = self
             .query(&format!(
                 "SELECT home, journal, \"last\" FROM cursors WHERE {}",
@@ -310,11 +321,11 @@ impl Store for Influx {
         Ok(homes.iter().map(|home| found.get(home).cloned()).collect())
     }
 
-    async fn set_cursor(&self, home: &str, (journal, last): &Cursor) -> Result<(), Problem> {
+    async fn set_cursor(&self, home: &str, (journal, last): &JournalCursor) -> Result<(), Problem> {
         self.write(cursor_line(home, journal, *last)).await
     }
 
-    async fn save(&self, batches: &[(&str, Option<Cursor>, &Readings)]) -> Result<(), Problem> {
+    async fn save(&self, batches: &[(&str, Option<JournalCursor>, &ReadingsBatch)]) -> Result<(), Problem> {
         let mut readings = String::new();
         let mut cursors = String::new();
         for (home, _, batch) in batches {
@@ -329,22 +340,22 @@ impl Store for Influx {
         self.write(cursors).await
     }
 
-    async fn readings(&self, home: &str, name: &Name, range: Range<i64>, limit: usize) -> Timed<Value> {
+    async fn readings(&self, home: &str, name: &SeriesName, range: Range<i64>, limit: usize) -> TimedRows<Value> {
         let query = format!(
             "SELECT flag, number, text FROM readings WHERE {} LIMIT {limit}",
-            within(home, name, range)
+            point_condition(home, name, range)
         );
         let rows = self.query(&query).await?;
-        Ok(rows.iter().filter_map(|row| reading(row)).collect())
+        Ok(rows.iter().filter_map(|row| parse_reading(row)).collect())
     }
 
-    async fn buckets(&self, home: &str, name: &Name, range: Range<i64>, chart: &Chart) -> Timed<Totals> {
+    async fn buckets(&self, home: &str, name: &SeriesName, range: Range<i64>, chart: &Chart) -> TimedRows<Totals> {
         // Any longer step would also give a single bucket, and would overflow in InfluxDB.
-        let step = chart.step.min(TIME_MAX / 4);
+        let step = chart.step.min(READING_TIME_MAX / 4);
         let query = format!(
             "SELECT count(number), min(number), max(number), sum(number) FROM readings WHERE {} \
             GROUP BY time({step}ms, {}ms) fill(none)",
-            within(home, name, range),
+            point_condition(home, name, range),
             chart.range.start % step
         );
 
@@ -363,34 +374,36 @@ impl Store for Influx {
         Ok(self.query(&query).await?.iter().filter_map(bucket).collect())
     }
 
-    async fn names(&self, home: &str) -> Result<BTreeSet<Name>, Problem> {
+    async fn series_names(&self, home: &str) -> Result<BTreeSet<SeriesName>, Problem> {
         let rows = self
             .query(&format!(
                 "SHOW SERIES FROM readings, summaries WHERE home = '{}'",
-                encode(home)
+                percent_encode(home)
             ))
             .await?;
-        let tag = |key: &Json, tag: &str| decode(&key.as_str()?.split(',').find_map(|it| it.strip_prefix(tag))?.into());
+        let tag = |key: &Json, tag: &str| {
+            percent_decode(&key.as_str()?.split(',').find_map(|it| it.strip_prefix(tag))?.into())
+        };
         Ok(rows
             .iter()
             .filter_map(|row| tag(row.first()?, "device=").zip(tag(row.first()?, "point=")))
             .collect())
     }
 
-    async fn ends(&self, home: &str) -> Result<BTreeMap<Name, i64>, Problem> {
+    async fn series_ends(&self, home: &str) -> Result<BTreeMap<SeriesName, i64>, Problem> {
         let query = format!(
             "SELECT last(number) FROM readings WHERE home = '{}' GROUP BY device, point",
-            encode(home)
+            percent_encode(home)
         );
         let rows = self.query(&query).await?;
         Ok(rows
             .iter()
-            .filter_map(|row| Some((name(row)?, row[0].as_i64()? + 1)))
+            .filter_map(|row| Some((parse_series_name(row)?, row[0].as_i64()? + 1)))
             .collect())
     }
 
-    async fn end(&self, home: &str, from: i64) -> Result<Option<i64>, Problem> {
-        let condition = during(home, from..TIME_MAX);
+    async fn history_end(&self, home: &str, from: i64) -> Result<Option<i64>, Problem> {
+        let condition = home_condition(home, from..READING_TIME_MAX);
         let rows = self
             .query(&format!(
                 "SELECT number, text FROM readings WHERE {condition} ORDER BY time DESC LIMIT 1"
@@ -399,8 +412,8 @@ impl Store for Influx {
         Ok(rows.first().and_then(|row| Some(row.first()?.as_i64()? + 1)))
     }
 
-    async fn count(&self, home: &str, range: Range<i64>) -> Result<Count, Problem> {
-        let condition = during(home, range);
+    async fn count(&self, home: &str, range: Range<i64>) -> Result<HistoryCount, Problem> {
+        let condition = home_condition(home, range);
         let readings = self
             .query(&format!(
                 "SELECT count(number), count(text) FROM readings WHERE {condition}"
@@ -417,30 +430,39 @@ impl Store for Influx {
                 .filter_map(Json::as_i64)
                 .sum()
         };
-        Ok(Count {
+        Ok(HistoryCount {
             readings: sum(readings),
             days: sum(days),
             bytes: None,
         })
     }
 
-    async fn progress(&self, home: &str, only: Option<&Name>) -> Result<BTreeMap<Name, Progress>, Problem> {
+    async fn progress(
+        &self,
+        home: &str,
+        only: Option<&SeriesName>,
+    ) -> Result<BTreeMap<SeriesName, SummaryProgress>, Problem> {
         let condition = only.map_or_else(
-            || format!("home = '{}' AND time = 0", encode(home)),
-            |point_name| within(home, point_name, 0..1),
+            || format!("home = '{}' AND time = 0", percent_encode(home)),
+            |point_name| point_condition(home, point_name, 0..1),
         );
         let rows = self
             .query(&format!(
                 "SELECT progress FROM summaries WHERE {condition} GROUP BY device, point"
             ))
             .await?;
-        let read = |row: &Vec<Json>| Some((name(row)?, Progress::parse(&decode(&row[1]).unwrap_or_default())));
+        let read = |row: &Vec<Json>| {
+            Some((
+                parse_series_name(row)?,
+                SummaryProgress::parse(&percent_decode(&row[1]).unwrap_or_default()),
+            ))
+        };
         Ok(rows.iter().filter_map(read).collect())
     }
 
-    async fn days(&self, home: &str, name: &Name, range: Range<i64>, limit: usize) -> Timed<String> {
+    async fn summary_days(&self, home: &str, name: &SeriesName, range: Range<i64>, limit: usize) -> TimedRows<String> {
         // The row of a day is stored 1 ms after the day's start.
-        let condition = within(home, name, range.start + 1..range.end.saturating_add(1));
+        let condition = point_condition(home, name, range.start + 1..range.end.saturating_add(1));
         let rows = self
             .query(&format!(
                 "SELECT hours FROM summaries WHERE {condition} AND hours != '' LIMIT {limit}"
@@ -452,18 +474,18 @@ impl Store for Influx {
 
     /// The row of a day is in the same InfluxDB shard as the day's readings, so the two are written together. The
     /// progress follows in a second request.
-    async fn update(&self, home: &str, updates: &[Update]) -> Result<(), Problem> {
+    async fn update_summaries(&self, home: &str, updates: &[SummaryUpdate]) -> Result<(), Problem> {
         let mut lines = String::new();
         let mut progress_lines = String::new();
-        for Update {
+        for SummaryUpdate {
             name: (device, point), progress, days, readings, ..
         } in updates
         {
             let series = format!(
                 "summaries,device={},home={},point={}",
-                encode(device),
-                encode(home),
-                encode(point)
+                percent_encode(device),
+                percent_encode(home),
+                percent_encode(point)
             );
             for (at, value) in readings {
                 write_reading(&mut lines, [home, device, point], *at, value);
@@ -473,7 +495,11 @@ impl Store for Influx {
                 let hours = hours.replace(['"', '\\', '\n'], "?");
                 let _ = writeln!(lines, "{series} hours=\"{hours}\" {}", day + 1);
             }
-            let _ = writeln!(progress_lines, "{series} progress=\"{}\" 0", encode(&progress.json()));
+            let _ = writeln!(
+                progress_lines,
+                "{series} progress=\"{}\" 0",
+                percent_encode(&progress.to_json())
+            );
         }
 
         self.write(lines).await?;
@@ -484,19 +510,23 @@ impl Store for Influx {
         // The rows at the time 0 hold the progress, and must stay.
         let delete = format!(
             "DELETE FROM summaries WHERE home = '{}' AND time > 0 AND time < {before}ms",
-            encode(home)
+            percent_encode(home)
         );
         self.query(&delete).await.map(drop)
     }
 
     async fn delete_readings(&self, home: &str, range: Range<i64>) -> Result<(), Problem> {
-        self.query(&format!("DELETE FROM readings WHERE {}", during(home, range)))
+        self.query(&format!("DELETE FROM readings WHERE {}", home_condition(home, range)))
             .await
             .map(drop)
     }
 
     async fn erase_device(&self, home: &str, device: &str) -> Result<(), Problem> {
-        let condition = format!("home = '{}' AND device = '{}'", encode(home), encode(device));
+        let condition = format!(
+            "home = '{}' AND device = '{}'",
+            percent_encode(home),
+            percent_encode(device)
+        );
         self.query(&format!("DELETE FROM readings, summaries WHERE {condition}"))
             .await
             .map(drop)
@@ -506,7 +536,7 @@ impl Store for Influx {
     async fn erase(&self, home: &str) -> Result<(), Problem> {
         let erase = format!(
             "DELETE FROM cursors, readings, summaries WHERE home = '{}'",
-            encode(home)
+            percent_encode(home)
         );
         self.query(&erase).await.map(drop)
     }
@@ -516,10 +546,13 @@ impl Store for Influx {
     }
 
     /// Deletes the summaries that release 0.1.2 leaves behind when it erases a home.
-    async fn sweep(&self) -> Result<(), Problem> {
+    async fn delete_orphans(&self) -> Result<(), Problem> {
         for home in &self.homes_in("summaries").await? - &self.homes_in("cursors, readings").await? {
-            self.query(&format!("DELETE FROM summaries WHERE home = '{}'", encode(&home)))
-                .await?;
+            self.query(&format!(
+                "DELETE FROM summaries WHERE home = '{}'",
+                percent_encode(&home)
+            ))
+            .await?;
         }
         Ok(())
     }
@@ -530,7 +563,7 @@ impl Store for Influx {
     async fn prune(&self, before: i64, spared: &BTreeSet<String>) -> Result<(), Problem> {
         let exclusions = spared
             .iter()
-            .map(|home| format!(" AND home != '{}'", encode(home)))
+            .map(|home| format!(" AND home != '{}'", percent_encode(home)))
             .collect::<Vec<_>>()
             .concat();
         let pruned_until = self
@@ -561,13 +594,13 @@ impl Store for Influx {
 fn a_result_that_ends_with_a_partial_chunk_is_an_error() {
     let chunk = |partial| serde_json::json!({ "results": [{ "series": [{ "values": [[1]], "partial": partial }] }] });
     assert_eq!(
-        rows(format!("{}\n{}", chunk(true), chunk(false)).as_bytes())
+        parse_rows(format!("{}\n{}", chunk(true), chunk(false)).as_bytes())
             .unwrap()
             .len(),
         2
     );
     assert!(
-        rows(chunk(true).to_string().as_bytes())
+        parse_rows(chunk(true).to_string().as_bytes())
             .unwrap_err()
             .contains("max-row-limit")
     );

@@ -12,32 +12,32 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use home_core::model::DAY;
 use home_core::model::point::Value;
-use home_core::model::summary::{DAYS_MAX, Progress, Summaries, spans};
+use home_core::model::summary::{BATCH_DAYS_MAX, Summaries, SummaryProgress, covering_ranges};
 use tokio::sync::Mutex;
 use tracing::warn;
 
-use super::locks::Locks;
-use super::reader::{ALL_DAYS, Reader};
-use super::{Name, Store, no_cursor};
+use super::locks::NamedLocks;
+use super::reader::{ALL_DAYS, SeriesReader};
+use super::{HistoryStore, SeriesName, initial_cursor};
 use crate::problem::Problem;
-use crate::provider::database::notes::{Resync, SetAside, put};
+use crate::provider::database::notes::{DamagedSummaries, Resync, put_note};
 use crate::provider::database::{Database, Home};
-use crate::provider::sql::Lock;
+use crate::provider::sql::LockMode;
 
 /// The maximum number of points whose summaries change in one transaction.
-pub(super) const POINTS_MAX: usize = 100;
+pub(super) const POINTS_PER_COMMIT_MAX: usize = 100;
 
 /// The maximum number of damaged rows that are kept for one home after they have been replaced.
-const DAMAGED_MAX: usize = 20;
+const DAMAGED_ROWS_MAX: usize = 20;
 
 /// A change of the summaries of a point.
 #[derive(Default)]
-pub(in crate::provider) struct Update {
-    pub(super) name: Name,
+pub(in crate::provider) struct SummaryUpdate {
+    pub(super) name: SeriesName,
     /// The stored progress from which the update was computed.
-    pub(super) base: Progress,
+    pub(super) base: SummaryProgress,
     /// The progress after the update.
-    pub(super) progress: Progress,
+    pub(super) progress: SummaryProgress,
     /// The start of each changed day, with its row in Base64. An empty row deletes the day.
     pub(super) days: Vec<(i64, String)>,
     /// Readings that are saved together with their summaries.
@@ -46,8 +46,13 @@ pub(in crate::provider) struct Update {
     pub(super) damaged: Vec<(Option<i64>, String)>,
 }
 
-impl Update {
-    pub(super) fn new(name: &Name, base: Progress, summaries: Summaries, readings: Vec<(i64, Value)>) -> Self {
+impl SummaryUpdate {
+    pub(super) fn new(
+        name: &SeriesName,
+        base: SummaryProgress,
+        summaries: Summaries,
+        readings: Vec<(i64, Value)>,
+    ) -> Self {
         let days = summaries.rows().map(|(day, row)| (day, STANDARD.encode(row))).collect();
         Self {
             name: name.clone(),
@@ -62,36 +67,42 @@ impl Update {
 
 /// A history store, with the locks that keep changes to a home's history apart.
 #[derive(Clone)]
-pub(in crate::provider) struct Keeper {
-    pub(in crate::provider) store: Arc<dyn Store>,
+pub(in crate::provider) struct HistoryKeeper {
+    pub(in crate::provider) store: Arc<dyn HistoryStore>,
     pub(super) database: Database,
     /// One lock for each home. It is held from the check that the home's history may change until its batch or its
     /// summaries are saved.
-    pub(super) locks: Arc<Locks>,
+    pub(super) locks: Arc<NamedLocks>,
     /// Allows only one change at a time, apart from the saving of batches, because each change holds a database
     /// connection for its lock.
-    turn: Arc<Mutex<()>>,
+    change_lock: Arc<Mutex<()>>,
 }
 
-impl Keeper {
-    pub(in crate::provider) fn new(store: Arc<dyn Store>, database: &Database) -> Self {
+impl HistoryKeeper {
+    pub(in crate::provider) fn new(store: Arc<dyn HistoryStore>, database: &Database) -> Self {
         Self {
             store,
             database: database.clone(),
             locks: Arc::default(),
-            turn: Arc::default(),
+            change_lock: Arc::default(),
         }
     }
 
-    pub(in crate::provider) fn reader<'a>(&'a self, home: &'a Home, name: &'a Name) -> Reader<'a> {
-        Reader { store: &*self.store, home: &home.id, name }
+    pub(in crate::provider) fn reader<'a>(&'a self, home: &'a Home, name: &'a SeriesName) -> SeriesReader<'a> {
+        SeriesReader { store: &*self.store, home: &home.id, name }
     }
 
-    /// Adds the readings before `until` to the summaries of the points in `ends`, which comes from [`Store::ends`].
-    pub(super) async fn summarise(&self, home: &Home, ends: &BTreeMap<Name, i64>, until: i64) -> Result<(), Problem> {
+    /// Adds the readings before `until` to the summaries of the points in `ends`, which comes from
+    /// [`HistoryStore::series_ends`].
+    pub(super) async fn summarise(
+        &self,
+        home: &Home,
+        ends: &BTreeMap<SeriesName, i64>,
+        until: i64,
+    ) -> Result<(), Problem> {
         // This empty change waits for batches that are being written, because InfluxDB can show the end of a batch
         // before its start.
-        self.change(home, async { Ok(()) }).await?;
+        self.change_history(home, async { Ok(()) }).await?;
 
         loop {
             let mut progress = self.store.progress(&home.id, None).await?;
@@ -104,17 +115,17 @@ impl Keeper {
                     continue;
                 }
 
-                let numbers = reader.numbers(&mut unsummarised).await?;
-                let days = spans(numbers.iter().map(|&(at, _)| at), DAY);
-                let mut summaries = reader.load(base.clone(), days, ALL_DAYS).await?;
+                let numbers = reader.next_numbers(&mut unsummarised).await?;
+                let days = covering_ranges(numbers.iter().map(|&(at, _)| at), DAY);
+                let mut summaries = reader.load_summaries(base.clone(), days, ALL_DAYS).await?;
                 for (at, number) in numbers {
                     summaries.append(at, number);
                 }
                 summaries.progress.until = unsummarised.start;
 
-                updates.push(Update::new(name, base, summaries, Vec::new()));
+                updates.push(SummaryUpdate::new(name, base, summaries, Vec::new()));
                 let changed_days: usize = updates.iter().map(|update| update.days.len()).sum();
-                if updates.len() == POINTS_MAX || changed_days >= DAYS_MAX {
+                if updates.len() == POINTS_PER_COMMIT_MAX || changed_days >= BATCH_DAYS_MAX {
                     break;
                 }
             }
@@ -122,13 +133,13 @@ impl Keeper {
             if updates.is_empty() {
                 return Ok(());
             }
-            self.commit(home, &updates).await?;
+            self.commit_updates(home, &updates).await?;
         }
     }
 
     /// Saves updates. Fails if the home is being deleted or moved, or if another task has changed one of the points
     /// since the update was computed.
-    pub(super) async fn commit(&self, home: &Home, updates: &[Update]) -> Result<(), Problem> {
+    pub(super) async fn commit_updates(&self, home: &Home, updates: &[SummaryUpdate]) -> Result<(), Problem> {
         let commit = async {
             let mut progress = self.store.progress(&home.id, None).await?;
             let mut is_stale = updates
@@ -137,9 +148,10 @@ impl Keeper {
 
             // The progress cannot reveal that a device was deleted meanwhile if it was still empty. In that case, check
             // that the point still exists.
-            let is_first = |update: &Update| update.base == Progress::default() && update.readings.is_empty();
+            let is_first =
+                |update: &SummaryUpdate| update.base == SummaryProgress::default() && update.readings.is_empty();
             if updates.iter().any(is_first) {
-                let names = self.store.names(&home.id).await?;
+                let names = self.store.series_names(&home.id).await?;
                 is_stale |= updates
                     .iter()
                     .any(|update| is_first(update) && !update.days.is_empty() && !names.contains(&update.name));
@@ -152,18 +164,18 @@ impl Keeper {
                 ));
             }
 
-            self.set_aside(home, updates).await?;
-            self.store.update(&home.id, updates).await
+            self.set_damaged_aside(home, updates).await?;
+            self.store.update_summaries(&home.id, updates).await
         };
 
-        self.change(home, commit).await
+        self.change_history(home, commit).await
     }
 
     /// Resets the home's cursor, so that its module sends all readings again from the first.
-    pub(in crate::provider) async fn rewind(&self, home: &Home) -> Result<(), Problem> {
+    pub(in crate::provider) async fn rewind_cursor(&self, home: &Home) -> Result<(), Problem> {
         let Self { store, database, .. } = self;
         let rewind = async {
-            let Some(cursor) = store.cursor(&home.id).await?.filter(|it| *it != no_cursor()) else {
+            let Some(cursor) = store.cursor(&home.id).await?.filter(|it| *it != initial_cursor()) else {
                 return Ok(());
             };
 
@@ -171,38 +183,39 @@ impl Keeper {
             // still be under way, so a note that reaches further is kept.
             let earlier = database.note::<Resync>(home).await?;
             if earlier.is_none_or(|Resync((journal, last))| journal != cursor.0 || last < cursor.1) {
-                database.commit(vec![put(home, &Resync(cursor))]).await?;
+                database.commit(vec![put_note(home, &Resync(cursor))]).await?;
             }
 
             let mut points: BTreeMap<_, _> = store
-                .ends(&home.id)
+                .series_ends(&home.id)
                 .await?
                 .into_keys()
-                .map(|name| (name, Progress::default()))
+                .map(|name| (name, SummaryProgress::default()))
                 .collect();
             points.extend(store.progress(&home.id, None).await?);
             points.retain(|_, progress| progress.damaged.is_none());
-            points.values_mut().for_each(Progress::expect_replay);
-            let updates = points
-                .into_iter()
-                .map(|(name, progress)| Update { name, progress, ..Update::default() });
-            store.update(&home.id, &Vec::from_iter(updates)).await?;
+            points.values_mut().for_each(SummaryProgress::begin_resync);
+            let updates =
+                points
+                    .into_iter()
+                    .map(|(name, progress)| SummaryUpdate { name, progress, ..SummaryUpdate::default() });
+            store.update_summaries(&home.id, &Vec::from_iter(updates)).await?;
 
-            store.set_cursor(&home.id, &no_cursor()).await
+            store.set_cursor(&home.id, &initial_cursor()).await
         };
 
-        self.change(home, rewind).await
+        self.change_history(home, rewind).await
     }
 
     /// Saves the damaged rows that the updates replace in the provider's database, and logs a warning.
-    async fn set_aside(&self, home: &Home, updates: &[Update]) -> Result<(), Problem> {
-        for Update { name, damaged, .. } in updates.iter().filter(|update| !update.damaged.is_empty()) {
-            let SetAside(earlier) = self.database.note(home).await?.unwrap_or_default();
+    async fn set_damaged_aside(&self, home: &Home, updates: &[SummaryUpdate]) -> Result<(), Problem> {
+        for SummaryUpdate { name, damaged, .. } in updates.iter().filter(|update| !update.damaged.is_empty()) {
+            let DamagedSummaries(earlier) = self.database.note(home).await?.unwrap_or_default();
             let rows = damaged
                 .iter()
                 .map(|(day, row)| (name.clone(), *day, row.clone()))
                 .chain(earlier);
-            let note = put(home, &SetAside(rows.take(DAMAGED_MAX).collect()));
+            let note = put_note(home, &DamagedSummaries(rows.take(DAMAGED_ROWS_MAX).collect()));
             self.database.commit(vec![note]).await?;
             warn!(
                 "set a damaged hourly summary of {name:?} aside, as damaged/{} in the table home_secrets",
@@ -214,35 +227,35 @@ impl Keeper {
 
     /// Runs `work` while no other task or process writes to the history of a home. Fails if the home is being deleted
     /// or moved.
-    pub(in crate::provider) async fn change<T>(
+    pub(in crate::provider) async fn change_history<T>(
         &self,
         home: &Home,
         work: impl Future<Output = Result<T, Problem>>,
     ) -> Result<T, Problem> {
-        let _turn = self.turn.lock().await;
+        let _turn = self.change_lock.lock().await;
         let checked = async {
-            let active = self.database.active(&[&home.name]).await?;
-            super::admit(&active, &home.id, &home.region)?;
+            let active = self.database.active_homes(&[&home.name]).await?;
+            super::check_changeable(&active, &home.id, &home.region)?;
             work.await
         };
-        self.locking(&home.id, checked).await
+        self.with_lock(&home.id, checked).await
     }
 
     /// Runs `work` under the lock called `name`, which excludes both the other tasks of this keeper and other
     /// processes.
-    pub(in crate::provider) async fn locking<T>(
+    pub(in crate::provider) async fn with_lock<T>(
         &self,
         name: &str,
         work: impl Future<Output = Result<T, Problem>>,
     ) -> Result<T, Problem> {
-        let _guard = self.locks.take(name).await;
-        self.database.0.locking(Lock::Exclusive, &[name], work).await
+        let _guard = self.locks.acquire(name).await;
+        self.database.0.with_locks(LockMode::Exclusive, &[name], work).await
     }
 
     /// Waits for the batches and summaries that any process is saving for a home.
     pub(in crate::provider) async fn await_writers(&self, id: &str) -> Result<(), Problem> {
-        drop(self.locks.take(id).await);
-        self.database.0.await_sharers(id).await
+        drop(self.locks.acquire(id).await);
+        self.database.0.wait_until_unlocked(id).await
     }
 
     /// Deletes the history of a home, once the writes in progress have finished. The caller must ensure that this store

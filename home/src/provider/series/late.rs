@@ -11,55 +11,55 @@ use std::time::{Duration, Instant};
 
 use home_core::model::DAY;
 use home_core::model::point::Value;
-use home_core::model::summary::{HOUR, spans};
+use home_core::model::summary::{HOUR, covering_ranges};
 
-use super::keeper::{Keeper, POINTS_MAX, Update};
-use super::reader::{ALL_DAYS, Reader, number};
-use super::{Cursor, HOMES_MAX, Name, SERIES_MAX, Store};
+use super::keeper::{HistoryKeeper, POINTS_PER_COMMIT_MAX, SummaryUpdate};
+use super::reader::{ALL_DAYS, SeriesReader, numeric_value};
+use super::{CACHED_HOMES_MAX, CACHED_SERIES_MAX, HistoryStore, JournalCursor, SeriesName};
 use crate::mutex::lock;
 use crate::problem::Problem;
 use crate::provider::database::Home;
 use crate::provider::database::notes::Resync;
-use crate::uplink::Readings;
+use crate::uplink::ReadingsBatch;
 
-/// The time for which the cached `Ends` of a home stay in use, even if other collectors have saved some of that home's
-/// batches.
-const SHARED_LIFETIME: Duration = Duration::from_secs(60);
+/// The time for which the cached `CachedEnds` of a home stay in use, even if other collectors have saved some of that
+/// home's batches.
+const SHARED_ENDS_LIFETIME: Duration = Duration::from_secs(60);
 
 /// The cached time just after the newest reading of each point of a home.
-struct Ends {
+struct CachedEnds {
     /// The times, keyed by the hash of device and point.
     times: HashMap<u64, i64>,
     /// When the times were read from the store.
-    loaded: Instant,
+    loaded_at: Instant,
     /// The journal and the number of the last reading in the last batch that the times include.
-    cursor: Cursor,
+    cursor: JournalCursor,
 }
 
 /// Finds late readings with the help of a cache, so that most batches need no query of the store.
 #[derive(Default)]
-pub(super) struct Detector {
-    homes: Mutex<HashMap<String, Ends>>,
+pub(super) struct LateDetector {
+    homes: Mutex<HashMap<String, CachedEnds>>,
     hasher: RandomState,
 }
 
-impl Detector {
+impl LateDetector {
     /// Returns the points that may have late readings in a batch.
-    pub(super) async fn check(
+    pub(super) async fn find_late_points(
         &self,
-        store: &dyn Store,
+        store: &dyn HistoryStore,
         home: &str,
-        batch: &Readings,
-    ) -> Result<BTreeSet<Name>, Problem> {
-        let is_usable = |Ends { cursor: (journal, last), loaded: loaded_at, .. }: &Ends| {
-            let follows = *last == batch.after || (*last < batch.after && loaded_at.elapsed() < SHARED_LIFETIME);
+        batch: &ReadingsBatch,
+    ) -> Result<BTreeSet<SeriesName>, Problem> {
+        let is_usable = |CachedEnds { cursor: (journal, last), loaded_at, .. }: &CachedEnds| {
+            let follows = *last == batch.after || (*last < batch.after && loaded_at.elapsed() < SHARED_ENDS_LIFETIME);
             *journal == batch.journal && follows
         };
         let cached = lock(&self.homes).remove(home).filter(is_usable);
         let (mut times, loaded_at) = match cached {
-            Some(ends) => (ends.times, ends.loaded),
+            Some(ends) => (ends.times, ends.loaded_at),
             None => {
-                let ends = ends(store, home).await?;
+                let ends = ends_with_summaries(store, home).await?;
                 let times = ends.iter().map(|(name, &end)| (self.hasher.hash_one(name), end));
                 (times.collect(), Instant::now())
             }
@@ -68,27 +68,28 @@ impl Detector {
         let mut late = BTreeSet::new();
         for (device, point, at, value) in &batch.readings {
             let end = times.entry(self.hasher.hash_one((device, point))).or_default();
-            if at < end && number(value).is_some() {
+            if at < end && numeric_value(value).is_some() {
                 late.insert((device.clone(), point.clone()));
             }
             *end = (at + 1).max(*end);
         }
 
         let mut homes = lock(&self.homes);
-        if homes.len() > HOMES_MAX {
+        if homes.len() > CACHED_HOMES_MAX {
             homes.clear();
         }
-        if times.len() <= SERIES_MAX {
+        if times.len() <= CACHED_SERIES_MAX {
             let cursor = (batch.journal.clone(), batch.last);
-            homes.insert(home.to_owned(), Ends { times, loaded: loaded_at, cursor });
+            homes.insert(home.to_owned(), CachedEnds { times, loaded_at, cursor });
         }
         Ok(late)
     }
 }
 
-/// Like [`Store::ends`], but also considers readings that have been deleted and survive only in the summaries.
-async fn ends(store: &dyn Store, home: &str) -> Result<BTreeMap<Name, i64>, Problem> {
-    let mut ends = store.ends(home).await?;
+/// Like [`HistoryStore::series_ends`], but also considers readings that have been deleted and survive only in the
+/// summaries.
+async fn ends_with_summaries(store: &dyn HistoryStore, home: &str) -> Result<BTreeMap<SeriesName, i64>, Problem> {
+    let mut ends = store.series_ends(home).await?;
     for (name, progress) in store.progress(home, None).await? {
         let end = ends.entry(name).or_default();
         *end = progress.until.max(*end);
@@ -98,9 +99,14 @@ async fn ends(store: &dyn Store, home: &str) -> Result<BTreeMap<Name, i64>, Prob
 
 /// Saves the readings that a batch has for the points in `names`, except for repeats. Their numeric values are added to
 /// the summaries after all readings that arrived earlier.
-pub(super) async fn save(keeper: &Keeper, home: &Home, batch: &Readings, names: BTreeSet<Name>) -> Result<(), Problem> {
+pub(super) async fn save(
+    keeper: &HistoryKeeper,
+    home: &Home,
+    batch: &ReadingsBatch,
+    names: BTreeSet<SeriesName>,
+) -> Result<(), Problem> {
     // The readings that are already stored must enter the summaries first.
-    let mut ends = keeper.store.ends(&home.id).await?;
+    let mut ends = keeper.store.series_ends(&home.id).await?;
     ends.retain(|name, _| names.contains(name));
     keeper.summarise(home, &ends, i64::MAX).await?;
 
@@ -123,16 +129,19 @@ pub(super) async fn save(keeper: &Keeper, home: &Home, batch: &Readings, names: 
         let times = Vec::from_iter(readings.iter().map(|&(at, _)| at));
         let stored = stored_times(reader, &times).await?;
         let mut summaries = reader
-            .load(base.clone(), spans(times.iter().copied(), DAY), ALL_DAYS)
+            .load_summaries(base.clone(), covering_ranges(times.iter().copied(), DAY), ALL_DAYS)
             .await?;
-        let repeats: BTreeSet<_> = times.into_iter().filter(|&at| summaries.has(at, &stored)).collect();
+        let repeats: BTreeSet<_> = times
+            .into_iter()
+            .filter(|&at| summaries.is_repeat(at, &stored))
+            .collect();
 
         let mut seen = BTreeSet::new();
         let mut new_readings = Vec::new();
         for (at, value) in readings {
             let is_repeat = repeats.contains(&at) || !seen.insert(at);
-            match number(value) {
-                Some(number) if is_resync => summaries.replay(at, number, is_repeat),
+            match numeric_value(value) {
+                Some(number) if is_resync => summaries.add_resent(at, number, is_repeat),
                 Some(number) if !is_repeat => summaries.add(at, number),
                 _ => {}
             }
@@ -142,22 +151,22 @@ pub(super) async fn save(keeper: &Keeper, home: &Home, batch: &Readings, names: 
         }
 
         if !new_readings.is_empty() || summaries.progress != base || !summaries.damaged.is_empty() {
-            updates.push(Update::new(name, base, summaries, new_readings));
+            updates.push(SummaryUpdate::new(name, base, summaries, new_readings));
         }
     }
 
-    for group in updates.chunks(POINTS_MAX) {
-        keeper.commit(home, group).await?;
+    for group in updates.chunks(POINTS_PER_COMMIT_MAX) {
+        keeper.commit_updates(home, group).await?;
     }
     Ok(())
 }
 
 /// Returns the times of all stored numeric readings in the hours that contain any of `times`.
-async fn stored_times(reader: Reader<'_>, times: &[i64]) -> Result<Vec<i64>, Problem> {
+async fn stored_times(reader: SeriesReader<'_>, times: &[i64]) -> Result<Vec<i64>, Problem> {
     let mut stored = Vec::new();
-    for mut rest in spans(times.iter().copied(), HOUR) {
+    for mut rest in covering_ranges(times.iter().copied(), HOUR) {
         while !rest.is_empty() {
-            stored.extend(reader.numbers(&mut rest).await?.into_iter().map(|(at, _)| at));
+            stored.extend(reader.next_numbers(&mut rest).await?.into_iter().map(|(at, _)| at));
         }
     }
     Ok(stored)

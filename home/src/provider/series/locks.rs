@@ -6,19 +6,19 @@ use std::sync::{Arc, Mutex, Weak};
 
 use crate::mutex::lock;
 
-pub(super) type Guard = tokio::sync::OwnedMutexGuard<()>;
+pub(super) type NamedLockGuard = tokio::sync::OwnedMutexGuard<()>;
 
 /// The locks by name. A lock exists only while a task holds it or waits for it.
 #[derive(Default)]
-pub(super) struct Locks(Mutex<HashMap<String, Weak<tokio::sync::Mutex<()>>>>);
+pub(super) struct NamedLocks(Mutex<HashMap<String, Weak<tokio::sync::Mutex<()>>>>);
 
-impl Locks {
-    pub(super) async fn take(&self, name: &str) -> Guard {
-        self.find(name).lock_owned().await
+impl NamedLocks {
+    pub(super) async fn acquire(&self, name: &str) -> NamedLockGuard {
+        self.get_or_create(name).lock_owned().await
     }
 
     /// Returns the mutex for a name, and creates it if needed.
-    fn find(&self, name: &str) -> Arc<tokio::sync::Mutex<()>> {
+    fn get_or_create(&self, name: &str) -> Arc<tokio::sync::Mutex<()>> {
         let mut mutexes = lock(&self.0);
         // Unused entries are removed only when the map would otherwise have to grow.
         if mutexes.len() == mutexes.capacity() {

@@ -6,40 +6,43 @@ use std::ops::Range;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use home_core::model::DAY;
-use home_core::model::history::{History, PAGE_MAX, Period};
+use home_core::model::history::{History, HistoryPeriod, PAGE_ITEMS_MAX};
 use home_core::model::point::Value;
 use home_core::model::summary::consumption::Consumption;
-use home_core::model::summary::{Chart, Progress, Summaries};
+use home_core::model::summary::{Chart, Summaries, SummaryProgress};
 use tracing::warn;
 
-use super::{Name, Store};
+use super::{HistoryStore, SeriesName};
 use crate::problem::Problem;
 
 /// A limit on loaded days that is higher than any store can reach.
 pub(super) const ALL_DAYS: usize = 1 << 20;
 
 #[derive(Clone, Copy)]
-pub(in crate::provider) struct Reader<'a> {
-    pub(in crate::provider) store: &'a dyn Store,
+pub(in crate::provider) struct SeriesReader<'a> {
+    pub(in crate::provider) store: &'a dyn HistoryStore,
     /// The home's id.
     pub(in crate::provider) home: &'a str,
     /// The ids of the device and the point.
-    pub(in crate::provider) name: &'a Name,
+    pub(in crate::provider) name: &'a SeriesName,
 }
 
-impl Reader<'_> {
+impl SeriesReader<'_> {
     /// Returns whether the store has ever had a reading of the point.
     pub(in crate::provider) async fn exists(self) -> Result<bool, Problem> {
-        Ok(self.progress().await?.is_some() || self.oldest().await?.is_some())
+        Ok(self.progress().await?.is_some() || self.oldest_time().await?.is_some())
     }
 
     /// Returns a page of raw readings or, if the period has a step, a chart. The chart is built from the summaries
     /// where possible, and from readings elsewhere.
-    pub(in crate::provider) async fn history(self, Period { from, to, step }: Period) -> Result<History, Problem> {
+    pub(in crate::provider) async fn history(
+        self,
+        HistoryPeriod { from, to, step }: HistoryPeriod,
+    ) -> Result<History, Problem> {
         let Self { store, home, name } = self;
         let Some(step) = step else {
             return store
-                .readings(home, name, from..to, PAGE_MAX + 1)
+                .readings(home, name, from..to, PAGE_ITEMS_MAX + 1)
                 .await
                 .map(History::page);
         };
@@ -48,8 +51,8 @@ impl Reader<'_> {
         let mut ranges = vec![chart.range.clone()];
         if let Some(days) = chart.days() {
             let progress = self.progress().await?.unwrap_or_default();
-            let summaries = self.load(progress, vec![days], ALL_DAYS).await?;
-            ranges = chart.add_summaries(&summaries, self.oldest().await?);
+            let summaries = self.load_summaries(progress, vec![days], ALL_DAYS).await?;
+            ranges = chart.add_summaries(&summaries, self.oldest_time().await?);
         }
 
         for range in ranges {
@@ -66,10 +69,10 @@ impl Reader<'_> {
     pub(in crate::provider) async fn consumption(self, periods: Consumption) -> Result<Consumption, Problem> {
         let progress = self.progress().await?.unwrap_or_default();
         let mut unread = progress.until..periods.days().end;
-        let mut summaries = self.load(progress, vec![periods.days()], ALL_DAYS).await?;
+        let mut summaries = self.load_summaries(progress, vec![periods.days()], ALL_DAYS).await?;
 
         while !unread.is_empty() {
-            for (at, number) in self.numbers(&mut unread).await? {
+            for (at, number) in self.next_numbers(&mut unread).await? {
                 summaries.append(at, number);
             }
         }
@@ -77,35 +80,35 @@ impl Reader<'_> {
         Ok(periods.fill(&summaries))
     }
 
-    async fn progress(self) -> Result<Option<Progress>, Problem> {
+    async fn progress(self) -> Result<Option<SummaryProgress>, Problem> {
         Ok(self.store.progress(self.home, Some(self.name)).await?.remove(self.name))
     }
 
     /// Returns the time of the oldest stored reading.
-    async fn oldest(self) -> Result<Option<i64>, Problem> {
+    async fn oldest_time(self) -> Result<Option<i64>, Problem> {
         let readings = self.store.readings(self.home, self.name, 0..i64::MAX, 1).await?;
         Ok(readings.first().map(|&(at, _)| at))
     }
 
     /// Reads one page from the start of `range`, and returns the times and values of its numeric readings. Moves the
     /// start of `range` past that page.
-    pub(super) async fn numbers(self, range: &mut Range<i64>) -> Result<Vec<(i64, f64)>, Problem> {
+    pub(super) async fn next_numbers(self, range: &mut Range<i64>) -> Result<Vec<(i64, f64)>, Problem> {
         let page = self
             .store
-            .readings(self.home, self.name, range.clone(), PAGE_MAX)
+            .readings(self.home, self.name, range.clone(), PAGE_ITEMS_MAX)
             .await?;
-        range.start = page.get(PAGE_MAX - 1).map_or(range.end, |(at, _)| at + 1);
+        range.start = page.get(PAGE_ITEMS_MAX - 1).map_or(range.end, |(at, _)| at + 1);
         Ok(page
             .iter()
-            .filter_map(|(at, value)| Some((*at, number(value)?)))
+            .filter_map(|(at, value)| Some((*at, numeric_value(value)?)))
             .collect())
     }
 
     /// Loads the summaries of the first `limit` stored days in each range of `days`. A damaged day is recomputed from
     /// its remaining readings.
-    pub(super) async fn load(
+    pub(super) async fn load_summaries(
         self,
-        progress: Progress,
+        progress: SummaryProgress,
         days: Vec<Range<i64>>,
         limit: usize,
     ) -> Result<Summaries, Problem> {
@@ -117,13 +120,13 @@ impl Reader<'_> {
             .into_iter()
             .chain(days.into_iter().zip(std::iter::repeat(limit)))
         {
-            for (day, row) in self.store.days(self.home, self.name, range, limit).await? {
+            for (day, row) in self.store.summary_days(self.home, self.name, range, limit).await? {
                 let is_loaded = STANDARD
                     .decode(&row)
-                    .is_ok_and(|bytes| summaries.load(day, &bytes).is_ok());
+                    .is_ok_and(|bytes| summaries.load_day(day, &bytes).is_ok());
                 if !is_loaded {
-                    let recomputed = self.recompute(day, summaries.progress.until).await?;
-                    summaries.rebuild(day, row, recomputed);
+                    let recomputed = self.recompute_day(day, summaries.progress.until).await?;
+                    summaries.rebuild_day(day, row, recomputed);
                 }
             }
         }
@@ -132,7 +135,7 @@ impl Reader<'_> {
 
     /// Recomputes the summaries of a day from its readings. The previous day is read too, because a meter's consumption
     /// needs the value that it started from.
-    async fn recompute(self, day: i64, until: i64) -> Result<Summaries, Problem> {
+    async fn recompute_day(self, day: i64, until: i64) -> Result<Summaries, Problem> {
         let Self { home, name, .. } = self;
         warn!(
             home,
@@ -143,7 +146,7 @@ impl Reader<'_> {
         let mut summaries = Summaries::default();
         let mut unread = day - DAY..until.min(day + DAY);
         while !unread.is_empty() {
-            for (at, number) in self.numbers(&mut unread).await? {
+            for (at, number) in self.next_numbers(&mut unread).await? {
                 summaries.add(at, number);
             }
         }
@@ -154,12 +157,13 @@ impl Reader<'_> {
     pub(in crate::provider) async fn summaries(self, from: i64, limit: usize) -> Result<Summaries, Problem> {
         let progress = self.progress().await?.filter(|it| it.damaged.is_none());
         let days = from..i64::MAX;
-        self.load(progress.unwrap_or_default(), vec![days], limit).await
+        self.load_summaries(progress.unwrap_or_default(), vec![days], limit)
+            .await
     }
 }
 
 /// Returns a value as a number, with a boolean as 0 or 1. Returns `None` for a text.
-pub(super) fn number(value: &Value) -> Option<f64> {
+pub(super) fn numeric_value(value: &Value) -> Option<f64> {
     match value {
         Value::Bool(flag) => Some(f64::from(*flag)),
         Value::Number(number) => Some(*number),

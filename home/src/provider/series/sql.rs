@@ -12,20 +12,23 @@ use std::time::Duration;
 use async_trait::async_trait;
 use home_core::model::DAY;
 use home_core::model::point::Value;
-use home_core::model::summary::{Chart, DAYS_MAX, Progress, Totals};
+use home_core::model::summary::{BATCH_DAYS_MAX, Chart, SummaryProgress, Totals};
 use tracing::info;
 
-use super::{Count, Cursor, HOMES_MAX, Name, SERIES_MAX, Store, Timed, Update};
+use super::{
+    CACHED_HOMES_MAX, CACHED_SERIES_MAX, HistoryCount, HistoryStore, JournalCursor, SeriesName, SummaryUpdate,
+    TimedRows,
+};
 use crate::mutex::lock;
 use crate::problem::Problem;
-use crate::provider::sql::{Cell, Failure, Rewrite, Row, Sql, Statement, cells};
-use crate::uplink::Readings;
+use crate::provider::sql::{Sql, SqlCell, SqlError, SqlRow, Statement, VacuumPolicy, cells};
+use crate::uplink::ReadingsBatch;
 
 /// The timeout for statements that may touch many rows, such as charts and deletions.
 const LONG_TIMEOUT: Duration = Duration::from_secs(50);
 
 /// The range that contains all times.
-const ALWAYS: Range<i64> = i64::MIN..i64::MAX;
+const ALL_TIMES: Range<i64> = i64::MIN..i64::MAX;
 
 const SET_CURSORS: &str = "INSERT INTO home_cursors {rows}
     ON CONFLICT (home) DO UPDATE SET journal = excluded.journal, last = excluded.last";
@@ -37,30 +40,30 @@ const POSTGRES_READING_BYTES: i64 = 90;
 
 /// The statements that delete a table's rows in short transactions. A long transaction would delay other homes and
 /// inflate SQLite's write-ahead log.
-struct Table {
+struct ChunkedDeletion {
     /// The query for the count and the last time of the first rows of a series within a range.
     measure: &'static str,
     delete: &'static str,
     /// The maximum number of rows that one transaction deletes.
-    most: i64,
+    rows_max: i64,
 }
 
-const READINGS: Table = Table {
+const READINGS_DELETION: ChunkedDeletion = ChunkedDeletion {
     measure: "SELECT count(*), max(at) FROM (
         SELECT at FROM home_readings WHERE series = ?1 AND at >= ?2 AND at < ?3 ORDER BY at LIMIT ?4) AS due",
     delete: "DELETE FROM home_readings WHERE series = ?1 AND at >= ?2 AND at <= ?3",
-    most: 10_000,
+    rows_max: 10_000,
 };
 
-const DAYS: Table = Table {
+const SUMMARIES_DELETION: ChunkedDeletion = ChunkedDeletion {
     measure: "SELECT count(*), max(day) FROM (
         SELECT day FROM home_summaries WHERE series = ?1 AND day >= ?2 AND day < ?3 ORDER BY day LIMIT ?4) AS due",
     delete: "DELETE FROM home_summaries WHERE series = ?1 AND day >= ?2 AND day <= ?3",
-    most: DAYS_MAX as i64,
+    rows_max: BATCH_DAYS_MAX as i64,
 };
 
 /// The ids of a home's series, by device and point.
-type Ids = HashMap<String, HashMap<String, i64>>;
+type SeriesIds = HashMap<String, HashMap<String, i64>>;
 
 pub(in crate::provider) struct SqlStore {
     sql: Sql,
@@ -71,10 +74,10 @@ pub(in crate::provider) struct SqlStore {
     is_prepared: AtomicBool,
     /// The cached series ids of each home. They are valid only while the home's cursor is the one that this process
     /// saved, because restoring a backup changes both the ids and the cursor.
-    known: Mutex<HashMap<String, (Cursor, Ids)>>,
+    cached_ids: Mutex<HashMap<String, (JournalCursor, SeriesIds)>>,
     /// The id of each home's first series. A change invalidates the cached ids, because a home that has moved to
     /// another region and back has new ids under the same cursor.
-    firsts: Mutex<HashMap<String, i64>>,
+    first_series_ids: Mutex<HashMap<String, i64>>,
 }
 
 impl SqlStore {
@@ -93,17 +96,19 @@ impl SqlStore {
             sql: sql.for_history(),
             select_cursors,
             is_prepared: AtomicBool::new(false),
-            known: Mutex::default(),
-            firsts: Mutex::default(),
+            cached_ids: Mutex::default(),
+            first_series_ids: Mutex::default(),
         }
     }
 
     /// Runs a query. Before the first query and after any failure, it creates missing tables, because the store may
     /// have been replaced.
-    async fn read(&self, sql: &Sql, query: &'static str, cells: Vec<Cell>) -> Result<Vec<Row>, Problem> {
+    async fn read(&self, sql: &Sql, query: &'static str, cells: Vec<SqlCell>) -> Result<Vec<SqlRow>, Problem> {
         if !self.is_prepared.load(Ordering::Relaxed) {
-            self.sql.prepare("series", include_str!("schema.sql")).await?;
-            self.sql.prepare("summaries", include_str!("summaries.sql")).await?;
+            self.sql.ensure_schema("series", include_str!("schema.sql")).await?;
+            self.sql
+                .ensure_schema("summaries", include_str!("summaries.sql"))
+                .await?;
         }
 
         let rows = sql.read(query, cells).await;
@@ -111,16 +116,16 @@ impl SqlStore {
         rows
     }
 
-    async fn read_long(&self, query: &'static str, cells: Vec<Cell>) -> Result<Vec<Row>, Problem> {
+    async fn read_long(&self, query: &'static str, cells: Vec<SqlCell>) -> Result<Vec<SqlRow>, Problem> {
         self.read(&self.sql.with_timeout(LONG_TIMEOUT), query, cells).await
     }
 
     /// Deletes the rows of a table within the given ranges of time, each of which comes with the id of its series.
-    async fn delete(&self, deletion: &Table, ranges: Vec<(i64, Range<i64>)>) -> Result<(), Problem> {
+    async fn delete_ranges(&self, deletion: &ChunkedDeletion, ranges: Vec<(i64, Range<i64>)>) -> Result<(), Problem> {
         let sql = self.sql.with_timeout(LONG_TIMEOUT);
         let mut statements = Vec::new();
         // The number of rows that the current transaction may still delete.
-        let mut rows_left = deletion.most;
+        let mut rows_left = deletion.rows_max;
         for (id, Range { mut start, end }) in ranges {
             while let Some(row) = self
                 .read_long(deletion.measure, cells![id, start, end, rows_left])
@@ -136,7 +141,7 @@ impl SqlStore {
                 }
 
                 sql.write(std::mem::take(&mut statements)).await?;
-                rows_left = deletion.most;
+                rows_left = deletion.rows_max;
             }
         }
 
@@ -144,20 +149,22 @@ impl SqlStore {
     }
 
     /// Deletes the readings and summaries of some series, but not the series themselves. Each row of `ids` has one id.
-    async fn empty_series(&self, ids: &[Row]) -> Result<(), Problem> {
-        self.delete(&READINGS, each(ids, &ALWAYS)).await?;
-        self.delete(&DAYS, each(ids, &ALWAYS)).await
+    async fn empty_series(&self, ids: &[SqlRow]) -> Result<(), Problem> {
+        self.delete_ranges(&READINGS_DELETION, with_range(ids, &ALL_TIMES))
+            .await?;
+        self.delete_ranges(&SUMMARIES_DELETION, with_range(ids, &ALL_TIMES))
+            .await
     }
 
     /// Deletes some series with all their history.
-    async fn delete_series(&self, ids: &[Row]) -> Result<(), Problem> {
+    async fn delete_series(&self, ids: &[SqlRow]) -> Result<(), Problem> {
         self.empty_series(ids).await?;
         for chunk in ids.chunks(50) {
             let deletions = [
                 "DELETE FROM home_readings WHERE series = ?1",
                 "DELETE FROM home_series WHERE id = ?1",
             ];
-            let delete = |row: &Row| deletions.map(|delete| Statement::One(delete, cells![row.int(0)]));
+            let delete = |row: &SqlRow| deletions.map(|delete| Statement::One(delete, cells![row.int(0)]));
             self.sql
                 .with_timeout(LONG_TIMEOUT)
                 .write(chunk.iter().flat_map(delete).collect())
@@ -167,17 +174,20 @@ impl SqlStore {
     }
 
     /// Returns for each batch the series ids of its home, and creates the series that are missing.
-    async fn ids(&self, batches: &[(&str, Option<Cursor>, &Readings)]) -> Result<Vec<Ids>, Problem> {
+    async fn series_ids(
+        &self,
+        batches: &[(&str, Option<JournalCursor>, &ReadingsBatch)],
+    ) -> Result<Vec<SeriesIds>, Problem> {
         let mut ids_by_batch = Vec::new();
         let mut missing = Vec::new();
         for (home, cursor, batch) in batches {
-            let cached = lock(&self.known)
+            let cached = lock(&self.cached_ids)
                 .remove(*home)
                 .filter(|(saved, _)| Some(saved) == cursor.as_ref());
             let ids = cached.map(|(_, ids)| ids).unwrap_or_default();
             let points = batch.readings.iter().map(|(device, point, ..)| (device, point));
             let new_points: BTreeSet<_> = points
-                .filter(|(device, point)| find(&ids, device, point).is_none())
+                .filter(|(device, point)| find_series_id(&ids, device, point).is_none())
                 .collect();
             missing.extend(
                 new_points
@@ -209,39 +219,45 @@ impl SqlStore {
 }
 
 /// Pairs the series id in each row with the same range.
-fn each(ids: &[Row], range: &Range<i64>) -> Vec<(i64, Range<i64>)> {
+fn with_range(ids: &[SqlRow], range: &Range<i64>) -> Vec<(i64, Range<i64>)> {
     ids.iter().map(|row| (row.int(0), range.clone())).collect()
 }
 
-fn find(ids: &Ids, device: &str, point: &str) -> Option<i64> {
+fn find_series_id(ids: &SeriesIds, device: &str, point: &str) -> Option<i64> {
     ids.get(device)?.get(point).copied()
 }
 
 /// Returns the row of `home_readings` for a reading.
-fn reading(series: i64, at: i64, value: &Value) -> Vec<Cell> {
+fn reading_cells(series: i64, at: i64, value: &Value) -> Vec<SqlCell> {
     let (flag, number, text) = match value {
         Value::Bool(flag) => (Some(i64::from(*flag)), None, None),
         Value::Number(number) => (None, Some(*number), None),
         Value::Text(text) => (None, None, Some(text.clone())),
     };
-    cells![series, at, Cell::Int(flag), Cell::Float(number), Cell::Text(text)]
+    cells![
+        series,
+        at,
+        SqlCell::Int(flag),
+        SqlCell::Float(number),
+        SqlCell::Text(text)
+    ]
 }
 
 /// Reads the device and the point from the first two columns of a row.
-fn name(row: &Row) -> Name {
+fn name_from_row(row: &SqlRow) -> SeriesName {
     (row.text(0), row.text(1))
 }
 
 /// Reads the value from a row with the columns `at`, `flag`, `number` and `text`.
-fn value(row: &Row) -> Value {
+fn value_from_row(row: &SqlRow) -> Value {
     let flag = row.maybe_int(1).map(|flag| Value::Bool(flag != 0));
     flag.or_else(|| row.maybe_float(2).map(Value::Number))
         .unwrap_or_else(|| Value::Text(row.text(3)))
 }
 
 #[async_trait]
-impl Store for SqlStore {
-    async fn cursors(&self, homes: &[&str]) -> Result<Vec<Option<Cursor>>, Problem> {
+impl HistoryStore for SqlStore {
+    async fn cursors(&self, homes: &[&str]) -> Result<Vec<Option<JournalCursor>>, Problem> {
         let rows = self
             .read(
                 &self.sql,
@@ -254,8 +270,8 @@ impl Store for SqlStore {
             .map(|row| (row.text(0), (row.text(1), row.int(2))))
             .collect();
 
-        let mut first_series_ids = lock(&self.firsts);
-        if first_series_ids.len() > HOMES_MAX {
+        let mut first_series_ids = lock(&self.first_series_ids);
+        if first_series_ids.len() > CACHED_HOMES_MAX {
             first_series_ids.clear();
         }
         // The cached ids of a home are dropped if its first series has changed or is gone.
@@ -264,29 +280,30 @@ impl Store for SqlStore {
                 .maybe_int(3)
                 .is_none_or(|first| first_series_ids.insert(row.text(0), first) != Some(first))
             {
-                lock(&self.known).remove(&row.text(0));
+                lock(&self.cached_ids).remove(&row.text(0));
             }
         }
 
         Ok(homes.iter().map(|home| found.get(*home).cloned()).collect())
     }
 
-    async fn set_cursor(&self, home: &str, (journal, last): &Cursor) -> Result<(), Problem> {
+    async fn set_cursor(&self, home: &str, (journal, last): &JournalCursor) -> Result<(), Problem> {
         self.sql
             .write(vec![Statement::Many(SET_CURSORS, vec![cells![home, journal, *last]])])
             .await
             .map(drop)
     }
 
-    async fn save(&self, batches: &[(&str, Option<Cursor>, &Readings)]) -> Result<(), Problem> {
-        let ids_by_batch = self.ids(batches).await?;
-        let transaction = |insert: fn(Vec<Vec<Cell>>) -> Statement| {
+    async fn save(&self, batches: &[(&str, Option<JournalCursor>, &ReadingsBatch)]) -> Result<(), Problem> {
+        let ids_by_batch = self.series_ids(batches).await?;
+        let transaction = |insert: fn(Vec<Vec<SqlCell>>) -> Statement| {
             let mut readings = Vec::new();
             let mut cursors = Vec::new();
             for ((home, _, batch), ids) in batches.iter().zip(&ids_by_batch) {
                 for (device, point, at, value) in &batch.readings {
-                    let series = find(ids, device, point).ok_or_else(|| self.sql.problem(Failure::Conflict))?;
-                    readings.push(reading(series, *at, value));
+                    let series = find_series_id(ids, device, point)
+                        .ok_or_else(|| self.sql.report_failure(SqlError::Conflict))?;
+                    readings.push(reading_cells(series, *at, value));
                 }
                 cursors.push(cells![*home, &batch.journal, batch.last]);
             }
@@ -298,30 +315,36 @@ impl Store for SqlStore {
         let all_follow_cursors = batches
             .iter()
             .all(|(_, cursor, batch)| cursor.as_ref().is_none_or(|(_, last)| *last == batch.after));
-        let mut result = Err(Failure::Taken);
+        let mut result = Err(SqlError::Duplicate);
         if all_follow_cursors {
             let append = |rows| Statement::Append("home_readings", rows);
             result = self.sql.try_write(transaction(append)?).await;
         }
-        if let Err(Failure::Taken) = result {
+        if let Err(SqlError::Duplicate) = result {
             let insert = |rows| Statement::Many("INSERT INTO home_readings {rows} ON CONFLICT DO NOTHING", rows);
             result = self.sql.try_write(transaction(insert)?).await;
         }
-        result.map_err(|failure| self.sql.problem(failure))?;
+        result.map_err(|failure| self.sql.report_failure(failure))?;
 
-        let mut cached_ids = lock(&self.known);
-        if cached_ids.len() > HOMES_MAX {
+        let mut cached_ids = lock(&self.cached_ids);
+        if cached_ids.len() > CACHED_HOMES_MAX {
             cached_ids.clear();
         }
         for ((home, _, batch), ids) in batches.iter().zip(ids_by_batch) {
-            if ids.values().map(HashMap::len).sum::<usize>() <= SERIES_MAX {
+            if ids.values().map(HashMap::len).sum::<usize>() <= CACHED_SERIES_MAX {
                 cached_ids.insert((*home).to_owned(), ((batch.journal.clone(), batch.last), ids));
             }
         }
         Ok(())
     }
 
-    async fn readings(&self, home: &str, (device, point): &Name, range: Range<i64>, limit: usize) -> Timed<Value> {
+    async fn readings(
+        &self,
+        home: &str,
+        (device, point): &SeriesName,
+        range: Range<i64>,
+        limit: usize,
+    ) -> TimedRows<Value> {
         let select = "SELECT at, flag, number, text FROM home_readings
             WHERE series = (SELECT id FROM home_series WHERE home = ?1 AND device = ?2 AND point = ?3)
             AND at >= ?4 AND at < ?5 ORDER BY at LIMIT ?6";
@@ -331,10 +354,16 @@ impl Store for SqlStore {
                 cells![home, device, point, range.start, range.end, limit as i64],
             )
             .await?;
-        Ok(rows.iter().map(|row| (row.int(0), value(row))).collect())
+        Ok(rows.iter().map(|row| (row.int(0), value_from_row(row))).collect())
     }
 
-    async fn buckets(&self, home: &str, (device, point): &Name, range: Range<i64>, chart: &Chart) -> Timed<Totals> {
+    async fn buckets(
+        &self,
+        home: &str,
+        (device, point): &SeriesName,
+        range: Range<i64>,
+        chart: &Chart,
+    ) -> TimedRows<Totals> {
         let select = "SELECT start, count(*), min(x), max(x), sum(x) FROM (
                 SELECT at - (at - ?6) % ?7 AS start, coalesce(number, CAST(flag AS DOUBLE PRECISION)) AS x
                 FROM home_readings
@@ -342,7 +371,7 @@ impl Store for SqlStore {
                 AND at >= ?4 AND at < ?5 AND text IS NULL
             ) AS numbers GROUP BY start ORDER BY start";
 
-        let bucket = |row: &Row| {
+        let bucket = |row: &SqlRow| {
             let min = row.maybe_float(2)?;
             let max = row.maybe_float(3)?;
             let sum = row.maybe_float(4)?;
@@ -360,35 +389,45 @@ impl Store for SqlStore {
         Ok(self.read_long(select, cells).await?.iter().filter_map(bucket).collect())
     }
 
-    async fn names(&self, home: &str) -> Result<BTreeSet<Name>, Problem> {
+    async fn series_names(&self, home: &str) -> Result<BTreeSet<SeriesName>, Problem> {
         let select = "SELECT device, point FROM home_series WHERE home = ?1 AND coalesce(
             (SELECT max(at) FROM home_readings WHERE series = id),
             (SELECT max(day) FROM home_summaries WHERE series = id)) IS NOT NULL";
-        Ok(self.read_long(select, cells![home]).await?.iter().map(name).collect())
+        Ok(self
+            .read_long(select, cells![home])
+            .await?
+            .iter()
+            .map(name_from_row)
+            .collect())
     }
 
-    async fn ends(&self, home: &str) -> Result<BTreeMap<Name, i64>, Problem> {
+    async fn series_ends(&self, home: &str) -> Result<BTreeMap<SeriesName, i64>, Problem> {
         let select = "SELECT device, point, (SELECT max(at) FROM home_readings WHERE series = id) FROM home_series
             WHERE home = ?1";
         let rows = self.read_long(select, cells![home]).await?;
         Ok(rows
             .iter()
-            .filter_map(|row| Some((name(row), row.maybe_int(2)? + 1)))
+            .filter_map(|row| Some((name_from_row(row), row.maybe_int(2)? + 1)))
             .collect())
     }
 
-    async fn end(&self, home: &str, from: i64) -> Result<Option<i64>, Problem> {
-        Ok(self.ends(home).await?.into_values().max().filter(|&end| end > from))
+    async fn history_end(&self, home: &str, from: i64) -> Result<Option<i64>, Problem> {
+        Ok(self
+            .series_ends(home)
+            .await?
+            .into_values()
+            .max()
+            .filter(|&end| end > from))
     }
 
-    async fn count(&self, home: &str, range: Range<i64>) -> Result<Count, Problem> {
+    async fn count(&self, home: &str, range: Range<i64>) -> Result<HistoryCount, Problem> {
         let select = "SELECT device, point,
                 (SELECT count(*) FROM home_readings WHERE series = id AND at >= ?4 AND at < ?5),
                 (SELECT count(*) FROM home_summaries WHERE series = id AND day >= ?4 AND day < ?5),
                 (SELECT sum(octet_length(hours)) FROM home_summaries WHERE series = id AND day >= ?4 AND day < ?5)
             FROM home_series WHERE home = ?1 AND (device, point) > (?2, ?3) ORDER BY device, point LIMIT 10";
 
-        let mut after = Name::default();
+        let mut after = SeriesName::default();
         let mut readings = 0;
         let mut days = 0;
         let mut bytes = 0;
@@ -397,7 +436,7 @@ impl Store for SqlStore {
                 .read_long(select, cells![home, &after.0, &after.1, range.start, range.end])
                 .await?;
             let Some(last) = rows.last() else { break };
-            after = name(last);
+            after = name_from_row(last);
             for row in &rows {
                 readings += row.int(2);
                 days += row.int(3);
@@ -410,14 +449,18 @@ impl Store for SqlStore {
         } else {
             POSTGRES_READING_BYTES
         };
-        Ok(Count {
+        Ok(HistoryCount {
             readings,
             days,
             bytes: Some(bytes + readings * reading_bytes),
         })
     }
 
-    async fn progress(&self, home: &str, only: Option<&Name>) -> Result<BTreeMap<Name, Progress>, Problem> {
+    async fn progress(
+        &self,
+        home: &str,
+        only: Option<&SeriesName>,
+    ) -> Result<BTreeMap<SeriesName, SummaryProgress>, Problem> {
         let all = "SELECT device, point, CAST(progress AS TEXT) FROM home_series JOIN home_progress ON series = id
             WHERE home = ?1";
         let one = "SELECT device, point, CAST(progress AS TEXT) FROM home_series LEFT JOIN home_progress ON series = id
@@ -426,11 +469,22 @@ impl Store for SqlStore {
             Some((device, point)) => (one, cells![home, device, point]),
             None => (all, cells![home]),
         };
-        let read = |row: &Row| (name(row), row.maybe_text(2).map(Progress::parse).unwrap_or_default());
+        let read = |row: &SqlRow| {
+            (
+                name_from_row(row),
+                row.maybe_text(2).map(SummaryProgress::parse).unwrap_or_default(),
+            )
+        };
         Ok(self.read(&self.sql, select, cells).await?.iter().map(read).collect())
     }
 
-    async fn days(&self, home: &str, (device, point): &Name, range: Range<i64>, limit: usize) -> Timed<String> {
+    async fn summary_days(
+        &self,
+        home: &str,
+        (device, point): &SeriesName,
+        range: Range<i64>,
+        limit: usize,
+    ) -> TimedRows<String> {
         let select = "SELECT day, CAST(hours AS TEXT) FROM home_summaries
             WHERE series = (SELECT id FROM home_series WHERE home = ?1 AND device = ?2 AND point = ?3)
             AND day >= ?4 AND day < ?5 ORDER BY day LIMIT ?6";
@@ -443,11 +497,11 @@ impl Store for SqlStore {
         Ok(rows.iter().map(|row| (row.int(0), row.text(1))).collect())
     }
 
-    async fn update(&self, home: &str, updates: &[Update]) -> Result<(), Problem> {
+    async fn update_summaries(&self, home: &str, updates: &[SummaryUpdate]) -> Result<(), Problem> {
         // A copy from another store can bring a point that has summaries but no readings, and so has no series yet.
         let new = updates
             .iter()
-            .filter(|it| !it.readings.is_empty() || it.base == Progress::default());
+            .filter(|it| !it.readings.is_empty() || it.base == SummaryProgress::default());
         let new = new.map(|it| cells![home, &it.name.0, &it.name.1]);
         let create_and_select = vec![
             Statement::Many(
@@ -464,7 +518,7 @@ impl Store for SqlStore {
             .write(create_and_select)
             .await?
             .iter()
-            .map(|row| (name(row), row.int(2)))
+            .map(|row| (name_from_row(row), row.int(2)))
             .collect();
 
         let mut statements = Vec::new();
@@ -474,9 +528,9 @@ impl Store for SqlStore {
         for update in updates {
             let id = *ids
                 .get(&update.name)
-                .ok_or_else(|| self.sql.problem(Failure::Conflict))?;
-            readings.extend(update.readings.iter().map(|(at, value)| reading(id, *at, value)));
-            progress.push(cells![id, update.progress.until, &update.progress.json()]);
+                .ok_or_else(|| self.sql.report_failure(SqlError::Conflict))?;
+            readings.extend(update.readings.iter().map(|(at, value)| reading_cells(id, *at, value)));
+            progress.push(cells![id, update.progress.until, &update.progress.to_json()]);
             for (day, hours) in &update.days {
                 if hours.is_empty() {
                     let delete = "DELETE FROM home_summaries WHERE series = ?1 AND day = ?2";
@@ -513,7 +567,8 @@ impl Store for SqlStore {
         let series = self
             .read_long("SELECT id FROM home_series WHERE home = ?1", cells![home])
             .await?;
-        self.delete(&READINGS, each(&series, &range)).await
+        self.delete_ranges(&READINGS_DELETION, with_range(&series, &range))
+            .await
     }
 
     /// The emptied series stay, because collectors have cached their ids.
@@ -521,7 +576,7 @@ impl Store for SqlStore {
         let select = "SELECT id FROM home_series WHERE home = ?1 AND device = ?2";
         let series = self.read_long(select, cells![home, device]).await?;
         self.empty_series(&series).await?;
-        let delete = |row: &Row| Statement::One("DELETE FROM home_progress WHERE series = ?1", cells![row.int(0)]);
+        let delete = |row: &SqlRow| Statement::One("DELETE FROM home_progress WHERE series = ?1", cells![row.int(0)]);
         self.sql
             .with_timeout(LONG_TIMEOUT)
             .write(series.iter().map(delete).collect())
@@ -534,7 +589,7 @@ impl Store for SqlStore {
         let sql = self.sql.with_timeout(LONG_TIMEOUT);
         let select = "SELECT id FROM home_series WHERE home = ?1";
         let mut series = self.read(&self.sql, select, cells![home]).await?;
-        lock(&self.known).remove(home);
+        lock(&self.cached_ids).remove(home);
 
         loop {
             sql.write(vec![Statement::One(
@@ -559,7 +614,7 @@ impl Store for SqlStore {
 
     /// Deletes the readings whose series no longer exists. This is safe because a series is committed before its
     /// readings and its cursor, and its id is never reused.
-    async fn sweep(&self) -> Result<(), Problem> {
+    async fn delete_orphans(&self) -> Result<(), Problem> {
         // This query takes one step in the index for each series, instead of reading the whole table.
         let orphans = "WITH RECURSIVE used (id) AS (
                 SELECT min(series) FROM home_readings UNION ALL
@@ -581,7 +636,7 @@ impl Store for SqlStore {
             "deleted the readings that were left of {} points of deleted homes",
             orphans.len()
         );
-        sql.scrub(Rewrite::IfSmall).await.map(drop)
+        sql.scrub(VacuumPolicy::IfSmall).await.map(drop)
     }
 
     async fn prune(&self, before: i64, spared: &BTreeSet<String>) -> Result<(), Problem> {
@@ -593,14 +648,15 @@ impl Store for SqlStore {
             let Some(last) = rows.last() else { return Ok(()) };
             after = last.int(0);
 
-            let due_range = |row: &Row| {
+            let due_range = |row: &SqlRow| {
                 // Only readings that are already in the summaries may be deleted.
                 let before = before.min(row.maybe_int(3)?);
                 let end = before.min(row.maybe_int(1).filter(|&oldest| oldest < before)? + DAY);
                 Some((row.int(0), i64::MIN..end))
             };
             let prunable = rows.iter().filter(|row| !spared.contains(&row.text(2)));
-            self.delete(&READINGS, prunable.filter_map(due_range).collect()).await?;
+            self.delete_ranges(&READINGS_DELETION, prunable.filter_map(due_range).collect())
+                .await?;
         }
     }
 }

@@ -15,22 +15,22 @@ use std::sync::Arc;
 use clap::value_parser;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use crate::limits::Limits;
+use crate::limits::LimitCounters;
 use crate::problem::Problem;
-pub(super) use company::Company;
+pub(super) use company::ActiveHomes;
 pub(super) use quota::Quotas;
-pub(super) use reserve::Reserve;
-pub(super) use slices::save;
-pub(super) use turns::Turns;
+pub(super) use reserve::DiskReserve;
+pub(super) use slices::save_in_slices;
+pub(super) use turns::QueryScheduler;
 
 /// The connections that a listener keeps for other requests when the limit of event streams is reached.
 const SPARE_CONNECTIONS: usize = 2048;
 
 /// The default of `--max-streams`.
-const DEFAULT_STREAMS: usize = 2048;
+const DEFAULT_STREAMS_MAX: usize = 2048;
 
 #[derive(Clone, Copy, clap::Args)]
-pub(super) struct Shares {
+pub(super) struct FairShareOptions {
     /// Most readings a second that are taken from one home; the others wait at its module [default: no limit]
     #[arg(
         long,
@@ -78,19 +78,19 @@ pub(super) struct Shares {
     max_streams: Option<u32>,
 }
 
-impl Shares {
+impl FairShareOptions {
     fn stream_limit(self) -> usize {
-        self.max_streams.map_or(DEFAULT_STREAMS, |count| count as usize)
+        self.max_streams.map_or(DEFAULT_STREAMS_MAX, |count| count as usize)
     }
 
     /// Returns the number of connections that an HTTP listener accepts.
-    pub(super) fn connections(self) -> usize {
+    pub(super) fn connection_limit(self) -> usize {
         self.stream_limit() + SPARE_CONNECTIONS
     }
 
-    pub(super) fn streams(self) -> Streams {
-        Streams {
-            room: Arc::new(Semaphore::new(self.stream_limit())),
+    pub(super) fn stream_limiter(self) -> StreamLimiter {
+        StreamLimiter {
+            permits: Arc::new(Semaphore::new(self.stream_limit())),
             counts_grpc: self.max_streams.is_some(),
         }
     }
@@ -98,29 +98,33 @@ impl Shares {
 
 /// The protocol by which a request has reached this process.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Protocol {
+pub(super) enum ApiProtocol {
     Http,
     Grpc,
 }
 
 /// The limit on the number of event streams in one process.
-pub(super) struct Streams {
-    room: Arc<Semaphore>,
+pub(super) struct StreamLimiter {
+    permits: Arc<Semaphore>,
     /// True if gRPC streams count towards the limit, which they do only with an explicit `--max-streams`. They use no
     /// connection of the HTTP listener, and earlier releases have no total limit for them.
     counts_grpc: bool,
 }
 
-impl Streams {
+impl StreamLimiter {
     /// Admits a new stream, or fails with 429. Returns a permit to hold while the stream is open, or `None` if the
     /// stream does not count towards the limit.
-    pub(super) fn admit(&self, protocol: Protocol, limits: &Limits) -> Result<Option<OwnedSemaphorePermit>, Problem> {
-        if protocol == Protocol::Grpc && !self.counts_grpc {
+    pub(super) fn admit(
+        &self,
+        protocol: ApiProtocol,
+        limits: &LimitCounters,
+    ) -> Result<Option<OwnedSemaphorePermit>, Problem> {
+        if protocol == ApiProtocol::Grpc && !self.counts_grpc {
             return Ok(None);
         }
 
-        Arc::clone(&self.room).try_acquire_owned().map(Some).map_err(|_| {
-            limits.exceed("all_streams", "refused a stream: raise --max-streams, or add a replica");
+        Arc::clone(&self.permits).try_acquire_owned().map(Some).map_err(|_| {
+            limits.count_excess("all_streams", "refused a stream: raise --max-streams, or add a replica");
             Problem::new(
                 429,
                 "too many streams",
@@ -131,8 +135,8 @@ impl Streams {
 }
 
 /// Reports to the operator that a batch of readings is held back, and returns the error that tells the module why.
-fn held(limits: &Limits, counter: &'static str, subject: &str, reason: &str) -> Problem {
-    limits.exceed(
+fn hold_back_readings(limits: &LimitCounters, counter: &'static str, subject: &str, reason: &str) -> Problem {
+    limits.count_excess(
         counter,
         format_args!("the readings of {subject} are held back: {reason}"),
     );
@@ -146,22 +150,24 @@ fn held(limits: &Limits, counter: &'static str, subject: &str, reason: &str) -> 
 #[test]
 fn only_an_explicit_limit_applies_to_grpc_streams() {
     for (max_streams, expected) in [(None, [3000, 2048]), (Some(5), [5, 0])] {
-        let shares = Shares {
+        let shares = FairShareOptions {
             quota_rate: None,
             quota_points: None,
             disk_reserve: None,
             max_database_size: None,
             max_streams,
         };
-        let streams = shares.streams();
-        let limits = Limits::new(&[]);
+        let streams = shares.stream_limiter();
+        let limits = LimitCounters::new(&[]);
         let open = |protocol| {
             (0..3000)
                 .map_while(|_| streams.admit(protocol, &limits).ok())
                 .collect::<Vec<_>>()
         };
         assert_eq!(
-            [Protocol::Grpc, Protocol::Http].map(open).map(|permits| permits.len()),
+            [ApiProtocol::Grpc, ApiProtocol::Http]
+                .map(open)
+                .map(|permits| permits.len()),
             expected
         );
     }

@@ -6,59 +6,59 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Mutex;
 use std::time::Duration;
 
-use super::pace::Pace;
-use super::{Shares, held};
+use super::pace::RateLimiter;
+use super::{FairShareOptions, hold_back_readings};
 use crate::clock;
-use crate::limits::Limits;
+use crate::limits::LimitCounters;
 use crate::mutex::lock;
 use crate::problem::Problem;
 use crate::provider::database::Home;
-use crate::provider::series::Store;
-use crate::uplink::Readings;
+use crate::provider::series::HistoryStore;
+use crate::uplink::ReadingsBatch;
 
 /// The number of homes beyond which a collector drops the entries that it can do without.
 const HOMES_MAX: usize = 20_000;
 
 pub(in crate::provider) struct Quotas {
-    shares: Shares,
-    limits: Limits,
+    options: FairShareOptions,
+    limits: LimitCounters,
     /// The rate limiter of each home, by the home's id.
-    paces: Mutex<HashMap<String, Pace>>,
+    limiters: Mutex<HashMap<String, RateLimiter>>,
     /// The points (values of devices) that are known to be within each home's quota, as hashes, by the home's id.
-    points: Mutex<HashMap<String, HashSet<u64>>>,
+    known_points: Mutex<HashMap<String, HashSet<u64>>>,
     hasher: RandomState,
 }
 
 impl Quotas {
-    pub(in crate::provider) fn new(shares: Shares, limits: Limits) -> Self {
+    pub(in crate::provider) fn new(shares: FairShareOptions, limits: LimitCounters) -> Self {
         Self {
-            shares,
+            options: shares,
             limits,
-            paces: Mutex::default(),
-            points: Mutex::default(),
+            limiters: Mutex::default(),
+            known_points: Mutex::default(),
             hasher: RandomState::new(),
         }
     }
 
     /// Shortens a batch to the home's rate. If the batch must wait, returns the delay and a reason to show. Fails if
     /// the wait would be too long.
-    pub(in crate::provider) fn pace(
+    pub(in crate::provider) fn limit_rate(
         &self,
         home: &Home,
-        batch: &mut Readings,
+        batch: &mut ReadingsBatch,
     ) -> Result<Option<(Duration, String)>, Problem> {
-        let Some(rate) = self.shares.quota_rate else {
+        let Some(rate) = self.options.quota_rate else {
             return Ok(None);
         };
 
-        let mut limiters = lock(&self.paces);
+        let mut limiters = lock(&self.limiters);
         let now = clock::now().ticks * 1000;
         if limiters.len() > HOMES_MAX {
-            limiters.retain(|_, limiter| !limiter.is_rested(now));
+            limiters.retain(|_, limiter| !limiter.is_idle(now));
         }
 
         let hold_back = || {
-            self.hold(
+            self.hold_back(
                 home,
                 "quota_rate",
                 &format!("it has over {rate} a second (--quota-rate)"),
@@ -66,7 +66,7 @@ impl Quotas {
         };
         let delay = limiters
             .entry(home.id.clone())
-            .or_insert(Pace::RESTED)
+            .or_insert(RateLimiter::IDLE)
             .admit(rate.into(), batch, now);
         let delay = delay.ok_or_else(hold_back)?;
         Ok((delay > 0).then(|| (Duration::from_micros(delay as u64), hold_back().detail)))
@@ -75,11 +75,11 @@ impl Quotas {
     /// Fails if a batch would add points beyond the quota.
     pub(in crate::provider) async fn check_points(
         &self,
-        store: &dyn Store,
+        store: &dyn HistoryStore,
         home: &Home,
-        batch: &Readings,
+        batch: &ReadingsBatch,
     ) -> Result<(), Problem> {
-        let Some(points_max) = self.shares.quota_points else {
+        let Some(points_max) = self.options.quota_points else {
             return Ok(());
         };
         let batch_points = || {
@@ -88,7 +88,7 @@ impl Quotas {
                 .iter()
                 .map(|(device, point, ..)| self.hasher.hash_one((device, point)))
         };
-        let are_all_known = lock(&self.points)
+        let are_all_known = lock(&self.known_points)
             .get(&home.id)
             .is_some_and(|known| batch_points().all(|hash| known.contains(&hash)));
         if are_all_known {
@@ -96,7 +96,7 @@ impl Quotas {
         }
 
         let mut points: HashSet<_> = store
-            .names(&home.id)
+            .series_names(&home.id)
             .await?
             .iter()
             .map(|name| self.hasher.hash_one(name))
@@ -107,10 +107,10 @@ impl Quotas {
         if points.len() > stored_count.max(points_max as usize) {
             let remedy = "The operator can raise that, or delete the history of former devices";
             let reason = format!("it would have history of over {points_max} points (--quota-points). {remedy}");
-            return Err(self.hold(home, "quota_points", &reason));
+            return Err(self.hold_back(home, "quota_points", &reason));
         }
 
-        let mut homes = lock(&self.points);
+        let mut homes = lock(&self.known_points);
         if homes.len() > HOMES_MAX {
             homes.clear();
         }
@@ -119,7 +119,7 @@ impl Quotas {
     }
 
     /// Reports that a home's readings are held back, and returns the error for its module.
-    fn hold(&self, home: &Home, counter: &'static str, reason: &str) -> Problem {
-        held(&self.limits, counter, &format!("the home {}", home.name), reason)
+    fn hold_back(&self, home: &Home, counter: &'static str, reason: &str) -> Problem {
+        hold_back_readings(&self.limits, counter, &format!("the home {}", home.name), reason)
     }
 }

@@ -7,9 +7,9 @@ use std::time::Duration;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
-use super::{Shares, held};
+use super::{FairShareOptions, hold_back_readings};
 use crate::problem::Problem;
-use crate::provider::context::Context;
+use crate::provider::context::ProviderContext;
 use crate::provider::series::Shard;
 use crate::provider::sql::{Sql, cells};
 use crate::store::PROVIDER_FILE;
@@ -18,52 +18,56 @@ const MEGABYTE: u64 = 1_000_000;
 const DEFAULT_RESERVE: u64 = 100 * MEGABYTE;
 
 /// The free bytes below which the disk counts as full, because a command or the settings of a home may not fit.
-const FULL: u64 = 512 << 10;
+const FREE_BYTES_MIN: u64 = 512 << 10;
 
 /// How long a measurement of the database's size is reused.
 const SIZE_LIFETIME: Duration = Duration::from_millis(250);
 
-pub(in crate::provider) struct Reserve {
-    shares: Shares,
+pub(in crate::provider) struct DiskReserve {
+    options: FairShareOptions,
     /// The folder of the SQLite database. It is `None` with PostgreSQL, which does not report its free disk space.
     folder: Option<PathBuf>,
     /// The time and the result of the last measurement of the database's size.
-    size: Mutex<Option<(Instant, u64)>>,
+    cached_size: Mutex<Option<(Instant, u64)>>,
 }
 
 /// The state of SQLite's disk, in bytes.
-struct Disk {
+struct DiskSpace {
     free: u64,
     reserve: u64,
     /// The size of the write-ahead log. A checkpoint can grow the database file by this much.
-    log: u64,
+    wal_size: u64,
 }
 
-impl Disk {
+impl DiskSpace {
     /// Returns whether more readings fit. The `unused` bytes inside the database file count as room, because the file
     /// does not shrink when history is deleted. The log cannot use them, so half of the reserve must really be free.
     fn has_room(&self, unused: u64) -> bool {
-        self.free + unused >= self.reserve + self.log && self.free >= self.reserve / 2
+        self.free + unused >= self.reserve + self.wal_size && self.free >= self.reserve / 2
     }
 }
 
-impl Reserve {
-    pub(in crate::provider) fn new(shares: Shares, folder: Option<PathBuf>) -> Self {
-        Self { shares, folder, size: Mutex::default() }
+impl DiskReserve {
+    pub(in crate::provider) fn new(shares: FairShareOptions, folder: Option<PathBuf>) -> Self {
+        Self {
+            options: shares,
+            folder,
+            cached_size: Mutex::default(),
+        }
     }
 
     /// Measures SQLite's disk. Returns `None` with PostgreSQL, or if the file system reports no size.
-    fn disk(&self) -> Option<Disk> {
+    fn measure_disk(&self) -> Option<DiskSpace> {
         let folder = self.folder.as_ref()?;
         let disk = rustix::fs::statvfs(folder).ok().filter(|disk| disk.f_blocks > 0)?;
         let default = DEFAULT_RESERVE.min(disk.f_blocks * disk.f_frsize / 4);
-        Some(Disk {
+        Some(DiskSpace {
             free: disk.f_bavail * disk.f_frsize,
             reserve: self
-                .shares
+                .options
                 .disk_reserve
                 .map_or(default, |megabytes| u64::from(megabytes) * MEGABYTE),
-            log: folder
+            wal_size: folder
                 .join(format!("{PROVIDER_FILE}-wal"))
                 .metadata()
                 .map_or(0, |log| log.len()),
@@ -71,8 +75,8 @@ impl Reserve {
     }
 
     /// Fails if the disk is so full that even the reserve is used up.
-    pub(in crate::provider) fn check_full(&self) -> Result<(), Problem> {
-        if self.disk().is_some_and(|disk| disk.free < FULL) {
+    pub(in crate::provider) fn check_not_full(&self) -> Result<(), Problem> {
+        if self.measure_disk().is_some_and(|disk| disk.free < FREE_BYTES_MIN) {
             return Err(Problem::new(
                 503,
                 "part unavailable",
@@ -83,7 +87,11 @@ impl Reserve {
     }
 
     /// Fails if more readings in the shard's store would use up the reserve or exceed the database's maximum size.
-    pub(in crate::provider) async fn check(&self, context: &Context, shard: &Shard) -> Result<(), Problem> {
+    pub(in crate::provider) async fn check_room(
+        &self,
+        context: &ProviderContext,
+        shard: &Shard,
+    ) -> Result<(), Problem> {
         let sql = &context.database.0;
         // The limits do not apply to a store outside the provider's own database.
         if shard
@@ -94,16 +102,23 @@ impl Reserve {
             return Ok(());
         }
 
-        let hold_back = |reason: &str| Err(held(&context.limits, "disk", "all homes in the database", reason));
+        let hold_back = |reason: &str| {
+            Err(hold_back_readings(
+                &context.limits,
+                "disk",
+                "all homes in the database",
+                reason,
+            ))
+        };
         let select_unused = "SELECT freelist_count * page_size FROM pragma_freelist_count, pragma_page_size";
-        if let Some(disk) = self.disk().filter(|disk| !disk.has_room(0))
-            && !disk.has_room(bytes(sql, select_unused).await?)
+        if let Some(disk) = self.measure_disk().filter(|disk| !disk.has_room(0))
+            && !disk.has_room(query_bytes(sql, select_unused).await?)
         {
             return hold_back("the provider's disk is nearly full (--disk-reserve). Its operator must make room");
         }
 
-        if let Some(megabytes) = self.shares.max_database_size
-            && self.size(sql).await? >= u64::from(megabytes) * MEGABYTE
+        if let Some(megabytes) = self.options.max_database_size
+            && self.database_size(sql).await? >= u64::from(megabytes) * MEGABYTE
         {
             return hold_back(
                 "the provider's database is at its limit (--max-database-size). Its operator must make room",
@@ -114,8 +129,8 @@ impl Reserve {
     }
 
     /// Returns the size of the database in bytes, from a recent measurement if there is one.
-    async fn size(&self, sql: &Sql) -> Result<u64, Problem> {
-        let mut cached = self.size.lock().await;
+    async fn database_size(&self, sql: &Sql) -> Result<u64, Problem> {
+        let mut cached = self.cached_size.lock().await;
         if let Some((_, size)) = cached.filter(|(at, _)| at.elapsed() < SIZE_LIFETIME) {
             return Ok(size);
         }
@@ -127,21 +142,21 @@ impl Reserve {
             "SELECT pg_database_size(current_database())"
         };
 
-        let size = bytes(sql, select).await?;
+        let size = query_bytes(sql, select).await?;
         *cached = Some((Instant::now(), size));
         Ok(size)
     }
 }
 
 /// Runs a query whose result is one number of bytes.
-async fn bytes(sql: &Sql, select: &'static str) -> Result<u64, Problem> {
+async fn query_bytes(sql: &Sql, select: &'static str) -> Result<u64, Problem> {
     let rows = sql.read(select, cells![]).await?;
     Ok(rows.first().map_or(0, |row| row.int(0) as u64))
 }
 
 #[test]
 fn deleted_history_makes_room_unless_the_log_has_none() {
-    let has_room = |(free, unused)| Disk { free, reserve: 100, log: 30 }.has_room(unused);
+    let has_room = |(free, unused)| DiskSpace { free, reserve: 100, wal_size: 30 }.has_room(unused);
     assert_eq!(
         [(130, 0), (129, 0), (50, 80), (49, 1000)].map(has_room),
         [true, false, true, false]

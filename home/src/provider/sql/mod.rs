@@ -13,12 +13,12 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::limits::Limits;
+use crate::limits::LimitCounters;
 use crate::problem::Problem;
 pub(super) use transaction::Transaction;
 
 /// The default timeout for a statement, including the wait for a connection.
-const TIMEOUT: Duration = Duration::from_secs(5);
+const STATEMENT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The extra time that a commit gets after the timeout, so that its outcome is rarely unknown.
 const COMMIT_GRACE: Duration = Duration::from_secs(1);
@@ -33,43 +33,49 @@ enum Lane {
     Ingest,
     /// Long statements about history: up to three charts, and background work.
     Bulk,
-    /// The transactions that hold the locks of [`Sql::locking`]. Each history store uses one or two at a time.
-    Holders,
-    /// The transactions that wait for locks in [`Sql::await_sharers`].
-    Waiters,
+    /// The transactions that hold the locks of [`Sql::with_locks`]. Each history store uses one or two at a time.
+    LockHolders,
+    /// The transactions that wait for locks in [`Sql::wait_until_unlocked`].
+    LockWaiters,
 }
 
 impl Lane {
-    const ALL: [Self; 5] = [Self::Control, Self::Ingest, Self::Bulk, Self::Holders, Self::Waiters];
+    const ALL: [Self; 5] = [
+        Self::Control,
+        Self::Ingest,
+        Self::Bulk,
+        Self::LockHolders,
+        Self::LockWaiters,
+    ];
 
-    fn connections(self) -> usize {
+    fn pool_size(self) -> usize {
         match self {
             Self::Control | Self::Bulk => 5,
-            Self::Ingest | Self::Waiters => 2,
-            Self::Holders => 16,
+            Self::Ingest | Self::LockWaiters => 2,
+            Self::LockHolders => 16,
         }
     }
 }
 
 /// Creates the table that records the schema version of each part of the database.
-pub(super) const VERSIONS: &str =
+pub(super) const CREATE_VERSIONS_TABLE: &str =
     "CREATE TABLE IF NOT EXISTS home_versions (part TEXT PRIMARY KEY, version BIGINT NOT NULL)";
 
 /// A parameter, or a column of a result. A null has a type too.
 #[derive(Debug, Clone)]
-pub(super) enum Cell {
+pub(super) enum SqlCell {
     Int(Option<i64>),
     Float(Option<f64>),
     Text(Option<String>),
 }
 
-/// Builds the parameters of a statement, converting each value into a `Cell`.
+/// Builds the parameters of a statement, converting each value into a `SqlCell`.
 macro_rules! cells {
-    ($($value:expr),*) => { vec![$($crate::provider::sql::Cell::from($value)),*] };
+    ($($value:expr),*) => { vec![$($crate::provider::sql::SqlCell::from($value)),*] };
 }
 pub(super) use cells;
 
-impl Cell {
+impl SqlCell {
     fn int(&self) -> Option<i64> {
         if let Self::Int(number) = self { *number } else { None }
     }
@@ -87,28 +93,28 @@ impl Cell {
     }
 }
 
-impl From<i64> for Cell {
+impl From<i64> for SqlCell {
     fn from(number: i64) -> Self {
         Self::Int(Some(number))
     }
 }
 
-impl From<&str> for Cell {
+impl From<&str> for SqlCell {
     fn from(text: &str) -> Self {
         Self::Text(Some(text.to_owned()))
     }
 }
 
-impl From<&String> for Cell {
+impl From<&String> for SqlCell {
     fn from(text: &String) -> Self {
         text.as_str().into()
     }
 }
 
 /// A row of a result. A column that is null or has another type reads as `None`.
-pub(super) struct Row(Vec<Cell>);
+pub(super) struct SqlRow(Vec<SqlCell>);
 
-impl Row {
+impl SqlRow {
     pub(super) fn maybe_int(&self, column: usize) -> Option<i64> {
         self.0.get(column)?.int()
     }
@@ -133,14 +139,14 @@ impl Row {
 /// A statement of a transaction.
 pub(super) enum Statement {
     /// A single statement with its parameters.
-    One(&'static str, Vec<Cell>),
-    /// Like `One`, but the transaction fails with [`Failure::Conflict`] unless the statement returns a row.
-    Required(&'static str, Vec<Cell>),
+    One(&'static str, Vec<SqlCell>),
+    /// Like `One`, but the transaction fails with [`SqlError::Conflict`] unless the statement returns a row.
+    Required(&'static str, Vec<SqlCell>),
     /// An insert in which `{rows}` stands for any number of rows.
-    Many(&'static str, Vec<Vec<Cell>>),
+    Many(&'static str, Vec<Vec<SqlCell>>),
     /// The name of a table, and rows with all its columns. This is faster than an insert, but fails with
-    /// [`Failure::Taken`] if one of the rows already exists.
-    Append(&'static str, Vec<Vec<Cell>>),
+    /// [`SqlError::Duplicate`] if one of the rows already exists.
+    Append(&'static str, Vec<Vec<SqlCell>>),
     /// Statements without parameters. The placeholder `{serial}` stands for the type of a generated key. `{clustered}`
     /// follows the definition of a table that needs no index besides its primary key.
     Schema(&'static str),
@@ -152,96 +158,97 @@ impl Statement {
     }
 }
 
-/// The reason why a transaction failed. The transaction has changed nothing, unless the reason is [`Self::Unknown`].
+/// The reason why a transaction failed. The transaction has changed nothing, unless the reason is
+/// [`Self::OutcomeUnknown`].
 #[derive(Debug, Clone)]
-pub(super) enum Failure {
+pub(super) enum SqlError {
     /// An expected row is missing, as when a `Required` statement returns none.
     Conflict,
     /// A unique constraint was violated.
-    Taken,
+    Duplicate,
     /// The connection was lost or could not be opened. A retry on another connection may succeed.
-    Lost(String),
+    ConnectionLost(String),
     /// The commit was started, so it may have taken effect or may still do so.
-    Unknown(String),
+    OutcomeUnknown(String),
     Other(String),
 }
 
-impl Failure {
-    pub(super) fn reason(self) -> String {
+impl SqlError {
+    pub(super) fn into_reason(self) -> String {
         match self {
-            Self::Lost(reason) | Self::Unknown(reason) | Self::Other(reason) => reason,
-            Self::Conflict | Self::Taken => "another process changed it at the same time".to_owned(),
+            Self::ConnectionLost(reason) | Self::OutcomeUnknown(reason) | Self::Other(reason) => reason,
+            Self::Conflict | Self::Duplicate => "another process changed it at the same time".to_owned(),
         }
     }
 }
 
 /// Returns the reason for a failure by timeout.
-fn late(limit: Duration) -> String {
+fn timeout_reason(limit: Duration) -> String {
     format!("no response within {} s", limit.as_secs())
 }
 
 /// Selects when SQLite's file is rewritten (with `VACUUM`) after a deletion. All writes wait during a rewrite.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Rewrite {
+pub(super) enum VacuumPolicy {
     IfSmall,
     Always,
 }
 
 /// The mode of a lock, which decides whether other processes may hold a lock on the same name.
 #[derive(Clone, Copy)]
-pub(super) enum Lock {
+pub(super) enum LockMode {
     Shared,
     Exclusive,
 }
 
-enum Engine {
-    Sqlite(sqlite::Pool),
-    Postgres(pool::Pool),
+enum SqlEngine {
+    Sqlite(sqlite::SqlitePool),
+    Postgres(pool::PostgresPool),
 }
 
 /// A handle to a database. Clones share the connections. Dropping the future of a statement cancels the statement.
 #[derive(Clone)]
 pub(super) struct Sql {
-    engine: Arc<Engine>,
+    engine: Arc<SqlEngine>,
     /// The database's name in error messages, such as "the database".
     name: Arc<str>,
     timeout: Duration,
     /// True if this handle uses the connections for history.
     is_history: bool,
-    limits: Limits,
+    limits: LimitCounters,
 }
 
 impl Sql {
-    pub(super) fn sqlite(file: &Path, name: &str, limits: Limits) -> Self {
-        let engine = Arc::new(Engine::Sqlite(sqlite::Pool::new(file)));
+    pub(super) fn sqlite(file: &Path, name: &str, limits: LimitCounters) -> Self {
+        let engine = Arc::new(SqlEngine::Sqlite(sqlite::SqlitePool::new(file)));
         Self {
             engine,
             name: format!("{name} (SQLite)").into(),
-            timeout: TIMEOUT,
+            timeout: STATEMENT_TIMEOUT,
             is_history: false,
             limits,
         }
     }
 
-    pub(super) fn postgres(url: &str, name: &str, limits: Limits) -> Result<Self, String> {
+    pub(super) fn postgres(url: &str, name: &str, limits: LimitCounters) -> Result<Self, String> {
         let name = format!("{name} (PostgreSQL)").into();
-        let engine = Arc::new(Engine::Postgres(pool::Pool::new(url, Arc::clone(&name))?));
+        let engine = Arc::new(SqlEngine::Postgres(pool::PostgresPool::new(url, Arc::clone(&name))?));
         Ok(Self {
             engine,
             name,
-            timeout: TIMEOUT,
+            timeout: STATEMENT_TIMEOUT,
             is_history: false,
             limits,
         })
     }
 
     pub(super) fn is_sqlite(&self) -> bool {
-        matches!(*self.engine, Engine::Sqlite(_))
+        matches!(*self.engine, SqlEngine::Sqlite(_))
     }
 
     /// Returns the servers and the database name for PostgreSQL, or `None` for SQLite.
     pub(super) fn location(&self) -> Option<String> {
-        if let Engine::Postgres(pool) = &*self.engine {
+        if let SqlEngine::Postgres(pool) = &*self.engine {
             Some(pool.location())
         } else {
             None
@@ -259,41 +266,41 @@ impl Sql {
         Self { timeout, ..self.clone() }
     }
 
-    pub(super) async fn read(&self, sql: &'static str, parameters: Vec<Cell>) -> Result<Vec<Row>, Problem> {
+    pub(super) async fn read(&self, sql: &'static str, parameters: Vec<SqlCell>) -> Result<Vec<SqlRow>, Problem> {
         self.run(vec![Statement::One(sql, parameters)], false)
             .await
-            .map_err(|failure| self.problem(failure))
+            .map_err(|failure| self.report_failure(failure))
     }
 
     /// Runs statements in one transaction, and returns the rows of all of them.
-    pub(super) async fn write(&self, statements: Vec<Statement>) -> Result<Vec<Row>, Problem> {
+    pub(super) async fn write(&self, statements: Vec<Statement>) -> Result<Vec<SqlRow>, Problem> {
         self.try_write(statements)
             .await
-            .map_err(|failure| self.problem(failure))
+            .map_err(|failure| self.report_failure(failure))
     }
 
-    /// Like [`Self::write`], but returns the `Failure` itself, for callers that expect conflicts.
-    pub(super) async fn try_write(&self, statements: Vec<Statement>) -> Result<Vec<Row>, Failure> {
+    /// Like [`Self::write`], but returns the `SqlError` itself, for callers that expect conflicts.
+    pub(super) async fn try_write(&self, statements: Vec<Statement>) -> Result<Vec<SqlRow>, SqlError> {
         self.run(statements, true).await
     }
 
-    async fn run(&self, mut statements: Vec<Statement>, writes: bool) -> Result<Vec<Row>, Failure> {
+    async fn run(&self, mut statements: Vec<Statement>, writes: bool) -> Result<Vec<SqlRow>, SqlError> {
         statements.retain(|statement| !statement.is_empty());
         if statements.is_empty() {
             return Ok(Vec::new());
         }
 
         match &*self.engine {
-            Engine::Sqlite(pool) => pool.run(self.lane(), self.timeout, statements, writes).await,
+            SqlEngine::Sqlite(pool) => pool.run(self.lane(), self.timeout, statements, writes).await,
             // The future is boxed, because its size would otherwise be added to the future of every caller.
-            Engine::Postgres(pool) => {
+            SqlEngine::Postgres(pool) => {
                 Box::pin(transaction::run(pool, self.lane(), self.timeout, &statements, writes)).await
             }
         }
     }
 
     fn lane(&self) -> Lane {
-        if self.timeout > TIMEOUT {
+        if self.timeout > STATEMENT_TIMEOUT {
             Lane::Bulk
         } else if self.is_history {
             Lane::Ingest
@@ -303,9 +310,9 @@ impl Sql {
     }
 
     /// Begins a transaction in which each statement gets the whole timeout. Fails with SQLite.
-    pub(super) async fn begin(&self) -> Result<Transaction, Failure> {
-        let Engine::Postgres(pool) = &*self.engine else {
-            return Err(Failure::Other("this needs PostgreSQL".into()));
+    pub(super) async fn begin(&self) -> Result<Transaction, SqlError> {
+        let SqlEngine::Postgres(pool) = &*self.engine else {
+            return Err(SqlError::Other("this needs PostgreSQL".into()));
         };
         Transaction::begin(pool, self.lane(), self.timeout).await
     }
@@ -314,72 +321,74 @@ impl Sql {
     /// process uses it.
     ///
     /// `work` is cancelled if the locks are lost. It must not call this function itself.
-    pub(super) async fn locking<T>(
+    pub(super) async fn with_locks<T>(
         &self,
-        mode: Lock,
+        mode: LockMode,
         names: &[&str],
         work: impl Future<Output = Result<T, Problem>>,
     ) -> Result<T, Problem> {
-        let Engine::Postgres(pool) = &*self.engine else {
+        let SqlEngine::Postgres(pool) = &*self.engine else {
             return work.await;
         };
 
-        let holder = Transaction::begin(pool, Lane::Holders, TIMEOUT).await;
-        let mut holder = holder.map_err(|failure| self.problem(failure))?;
+        let holder = Transaction::begin(pool, Lane::LockHolders, STATEMENT_TIMEOUT).await;
+        let mut holder = holder.map_err(|failure| self.report_failure(failure))?;
         holder
-            .execute(transaction::locks(mode, names))
+            .execute(transaction::lock_statement(mode, names))
             .await
-            .map_err(|failure| self.problem(failure))?;
+            .map_err(|failure| self.report_failure(failure))?;
 
-        let result = holder.lease.guard(Box::pin(work)).await;
+        let result = holder.lease.run_while_open(Box::pin(work)).await;
         // A failed commit can be ignored, because it closes the connection, which also releases the locks.
         let _ = holder.commit().await;
-        result.map_err(|lost| self.problem(Failure::Unknown(lost.reason())))?
+        result.map_err(|lost| self.report_failure(SqlError::OutcomeUnknown(lost.into_reason())))?
     }
 
     /// Waits until no process holds a lock on `name` through [`Self::locking`].
-    pub(super) async fn await_sharers(&self, name: &str) -> Result<(), Problem> {
-        let Engine::Postgres(pool) = &*self.engine else {
+    pub(super) async fn wait_until_unlocked(&self, name: &str) -> Result<(), Problem> {
+        let SqlEngine::Postgres(pool) = &*self.engine else {
             return Ok(());
         };
-        let wait = [transaction::locks(Lock::Exclusive, &[name])];
-        transaction::run(pool, Lane::Waiters, TIMEOUT, &wait, false)
+        let wait = [transaction::lock_statement(LockMode::Exclusive, &[name])];
+        transaction::run(pool, Lane::LockWaiters, STATEMENT_TIMEOUT, &wait, false)
             .await
             .map(drop)
-            .map_err(|failure| self.problem(failure))
+            .map_err(|failure| self.report_failure(failure))
     }
 
     /// Removes the remains of deleted rows from SQLite's files. Returns false if fragments may be left because the file
     /// was not rewritten. With PostgreSQL, it does nothing and returns true.
-    pub(super) async fn scrub(&self, rewrite: Rewrite) -> Result<bool, Problem> {
-        let Engine::Sqlite(pool) = &*self.engine else {
+    pub(super) async fn scrub(&self, rewrite: VacuumPolicy) -> Result<bool, Problem> {
+        let SqlEngine::Sqlite(pool) = &*self.engine else {
             return Ok(true);
         };
-        pool.scrub(rewrite).await.map_err(|failure| self.problem(failure))
+        pool.scrub(rewrite)
+            .await
+            .map_err(|failure| self.report_failure(failure))
     }
 
     /// Counts a failure in the metrics, and turns it into an error for the API.
-    pub(super) fn problem(&self, failure: Failure) -> Problem {
-        let Failure::Unknown(reason) = failure else {
-            return super::unavailable(&self.limits, "database", &self.name, failure.reason());
+    pub(super) fn report_failure(&self, failure: SqlError) -> Problem {
+        let SqlError::OutcomeUnknown(reason) = failure else {
+            return super::report_unavailable(&self.limits, "database", &self.name, failure.into_reason());
         };
 
         let detail = format!(
             "{} may or may not have saved a change: {reason}. Check before you repeat it",
             self.name
         );
-        self.limits.exceed("database", &detail);
+        self.limits.count_excess("database", &detail);
         Problem::new(502, "outcome unknown", detail)
     }
 
     /// Creates the tables of one separately versioned part of the database, unless they exist. Fails if they have a
     /// version other than 1. `schema` must be safe to run twice.
-    pub(super) async fn prepare(&self, part: &str, schema: &'static str) -> Result<(), Problem> {
+    pub(super) async fn ensure_schema(&self, part: &str, schema: &'static str) -> Result<(), Problem> {
         let select_version = Statement::One("SELECT version FROM home_versions WHERE part = ?1", cells![part]);
         let rows = self.run(vec![select_version], false).await.ok();
         match rows.and_then(|rows| rows.first()?.maybe_int(0)) {
             Some(1) => Ok(()),
-            Some(version) => Err(self.problem(Failure::Other(format!(
+            Some(version) => Err(self.report_failure(SqlError::Other(format!(
                 "its tables have version {version}, and this release reads version 1: use a newer hearsay-home"
             )))),
             None => {
@@ -388,7 +397,7 @@ impl Sql {
                     cells![part],
                 );
                 self.write(vec![
-                    Statement::Schema(VERSIONS),
+                    Statement::Schema(CREATE_VERSIONS_TABLE),
                     Statement::Schema(schema),
                     insert_version,
                 ])

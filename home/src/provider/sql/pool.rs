@@ -1,15 +1,15 @@
 //! The provider's pool of connections to PostgreSQL, with failover between the servers of a URL. The connections keep
 //! no session state, so a pooler such as PgBouncer may sit in between.
 //!
-//! A monitor task chooses a server and watches it. All connections belong to one [`Term`], the period in which that
-//! server is in use, and are closed together when the term ends.
+//! A monitor task chooses a server and watches it. All connections belong to one [`ServerTerm`], the period in which
+//! that server is in use, and are closed together when the term ends.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use deadpool::Runtime;
 use deadpool::managed::{self, Metrics, Object, PoolError, QueueMode, RecycleError, RecycleResult, Timeouts};
-use server_base::postgres::{self, Fit, Server, Session, Target};
+use server_base::postgres::{self, PostgresSession, PostgresTarget, ServerAddress, ServerFit};
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -17,7 +17,7 @@ use tokio_postgres::Client;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
-use super::{Failure, Lane, TIMEOUT};
+use super::{Lane, STATEMENT_TIMEOUT, SqlError};
 
 /// The interval between two probes of the server. It is also how long the monitor waits for the response to a probe
 /// before it looks for another server.
@@ -28,65 +28,65 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 const SEARCH_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The minimum pause after a failed search.
-const PAUSE: Duration = Duration::from_millis(200);
+const SEARCH_RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// Time after which an unused connection is closed.
-const IDLE_MAX: Duration = Duration::from_secs(60);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The result of the last search for a server: the new term, or the reason for the failure. It is `None` until the
 /// first search has ended.
-type Found = Option<Result<Arc<Term>, String>>;
+type SearchResult = Option<Result<Arc<ServerTerm>, String>>;
 
-pub(super) struct Pool {
-    monitor: Arc<Monitor>,
+pub(super) struct PostgresPool {
+    monitor: Arc<ServerMonitor>,
     /// The monitor's task, which starts with the first statement.
     task: OnceLock<JoinSet<()>>,
 }
 
 /// Chooses the server to use, and replaces it when it fails.
-struct Monitor {
-    target: Arc<Target>,
+struct ServerMonitor {
+    target: Arc<PostgresTarget>,
     /// The database's name in the log.
     name: Arc<str>,
-    found: watch::Sender<Found>,
+    last_search: watch::Sender<SearchResult>,
     /// Signals that a statement is waiting for a server.
     demand: Notify,
 }
 
 /// The period in which one server is in use, with the connections to that server.
-struct Term {
+struct ServerTerm {
     /// One pool for each [`Lane`], which is a kind of work with its own connections.
-    pools: Vec<managed::Pool<Dialler>>,
+    pools: Vec<managed::Pool<SessionManager>>,
     /// The time that the monitor's own connection to this server took to open.
-    handshake: Duration,
+    handshake_time: Duration,
     /// Cancelled when the term ends.
-    end: CancellationToken,
+    ended: CancellationToken,
 }
 
 /// Opens the connections of one term.
 #[derive(Clone)]
-struct Dialler {
-    target: Arc<Target>,
-    server: Server,
+struct SessionManager {
+    target: Arc<PostgresTarget>,
+    server: ServerAddress,
     /// How well the server's role matched the URL when the term began.
-    fit: Fit,
-    end: CancellationToken,
+    fit: ServerFit,
+    term_ended: CancellationToken,
 }
 
 /// A connection in use. If the lease is dropped without `release`, the connection is closed, but it keeps its slot in
 /// the pool until the server has ended its statement.
-pub(super) struct Lease {
-    place: Option<Object<Dialler>>,
-    end: CancellationToken,
+pub(super) struct ConnectionLease {
+    slot: Option<Object<SessionManager>>,
+    term_ended: CancellationToken,
 }
 
-impl Pool {
+impl PostgresPool {
     pub(super) fn new(url: &str, name: Arc<str>) -> Result<Self, String> {
-        let target = Arc::new(Target::parse(url).map_err(|failure| failure.to_string())?);
-        let monitor = Arc::new(Monitor {
+        let target = Arc::new(PostgresTarget::parse(url).map_err(|failure| failure.to_string())?);
+        let monitor = Arc::new(ServerMonitor {
             target,
             name,
-            found: watch::Sender::new(None),
+            last_search: watch::Sender::new(None),
             demand: Notify::new(),
         });
         Ok(Self { monitor, task: OnceLock::new() })
@@ -98,12 +98,12 @@ impl Pool {
 
     /// Waits for a connection. Extends `deadline` by the duration of the very first search for a server, and by the
     /// wait for the connection, up to the time that a handshake with this server has taken.
-    pub(super) async fn lease(&self, lane: Lane, deadline: &mut Instant) -> Result<Lease, Failure> {
-        let term = self.term(deadline).await?;
+    pub(super) async fn lease(&self, lane: Lane, deadline: &mut Instant) -> Result<ConnectionLease, SqlError> {
+        let term = self.current_term(deadline).await?;
         let start = Instant::now();
-        let latest_deadline = *deadline + term.handshake;
+        let latest_deadline = *deadline + term.handshake_time;
         let pool = term.pools[lane as usize].clone();
-        let term_ended = term.end.clone();
+        let term_ended = term.ended.clone();
         let timeouts = Timeouts {
             wait: Some(latest_deadline.saturating_duration_since(start)),
             ..Timeouts::new()
@@ -115,31 +115,31 @@ impl Pool {
         *deadline = latest_deadline.min(*deadline + start.elapsed());
 
         match acquired {
-            Ok(Ok(Some(Ok(slot)))) => Ok(Lease { place: Some(slot), end: term.end.clone() }),
-            Ok(Ok(Some(Err(PoolError::Backend(reason))))) => Err(Failure::Lost(reason.to_string())),
-            Ok(Ok(None | Some(Err(PoolError::Closed)))) => Err(lost()),
-            _ => Err(Failure::Other(
+            Ok(Ok(Some(Ok(slot)))) => Ok(ConnectionLease { slot: Some(slot), term_ended: term.ended.clone() }),
+            Ok(Ok(Some(Err(PoolError::Backend(reason))))) => Err(SqlError::ConnectionLost(reason.to_string())),
+            Ok(Ok(None | Some(Err(PoolError::Closed)))) => Err(connection_lost()),
+            _ => Err(SqlError::Other(
                 "no connection was free in time: it is silent, overloaded or locked".to_owned(),
             )),
         }
     }
 
     /// Returns the current term. If there is none, it waits for the result of the monitor's next search.
-    async fn term(&self, deadline: &mut Instant) -> Result<Arc<Term>, Failure> {
+    async fn current_term(&self, deadline: &mut Instant) -> Result<Arc<ServerTerm>, SqlError> {
         let start = Instant::now();
-        let mut searches = self.monitor.found.subscribe();
+        let mut searches = self.monitor.last_search.subscribe();
         let last = searches.borrow_and_update().clone();
         let reason = match last {
-            Some(Ok(term)) if !term.end.is_cancelled() => return Ok(term),
+            Some(Ok(term)) if !term.ended.is_cancelled() => return Ok(term),
             Some(last) => Some(last.err().unwrap_or_else(|| "none of its servers responds".to_owned())),
             None => None,
         };
 
         if let Some(reason) = reason {
             self.monitor.demand.notify_one();
-            let _ = timeout_at((start + TIMEOUT).min(*deadline), searches.changed())
+            let _ = timeout_at((start + STATEMENT_TIMEOUT).min(*deadline), searches.changed())
                 .await
-                .map_err(|_| Failure::Other(reason))?;
+                .map_err(|_| SqlError::Other(reason))?;
         } else {
             // No search has ended yet, so this may be the first statement.
             self.task
@@ -148,18 +148,22 @@ impl Pool {
             *deadline += start.elapsed();
         }
 
-        searches.borrow().clone().ok_or_else(lost)?.map_err(Failure::Other)
+        searches
+            .borrow()
+            .clone()
+            .ok_or_else(connection_lost)?
+            .map_err(SqlError::Other)
     }
 }
 
-fn lost() -> Failure {
-    Failure::Lost("the connection to its server is lost".to_owned())
+fn connection_lost() -> SqlError {
+    SqlError::ConnectionLost("the connection to its server is lost".to_owned())
 }
 
-impl Monitor {
+impl ServerMonitor {
     /// Begins a term with the best server, and a new term whenever that server is lost or a better one appears.
     async fn run(self: Arc<Self>) {
-        let mut next = self.find().await;
+        let mut next = self.find_server().await;
         let mut is_first = true;
         loop {
             let (session, fit) = next;
@@ -168,17 +172,17 @@ impl Monitor {
             }
             is_first = false;
 
-            let term = Arc::new(Term::new(&self.target, &session, fit));
-            self.found.send_replace(Some(Ok(Arc::clone(&term))));
+            let term = Arc::new(ServerTerm::new(&self.target, &session, fit));
+            self.last_search.send_replace(Some(Ok(Arc::clone(&term))));
 
             let successor = tokio::select! {
-                successor = self.watch(&session, fit, &term) => successor,
-                better = self.find_at_least(Fit::Best), if fit < Fit::Best => Ok(better),
+                successor = self.probe_server(&session, fit, &term) => successor,
+                better = self.find_at_least(ServerFit::Best), if fit < ServerFit::Best => Ok(better),
                 () = session.closed() => Err("the connection is lost".to_owned()),
-                () = term.end.cancelled() => Err("its role has changed".to_owned()),
+                () = term.ended.cancelled() => Err("its role has changed".to_owned()),
             };
 
-            term.end.cancel();
+            term.ended.cancel();
             term.pools.iter().for_each(managed::Pool::close);
             let reason = successor
                 .as_ref()
@@ -188,46 +192,51 @@ impl Monitor {
 
             next = match successor {
                 Ok(successor) => successor,
-                Err(_) => self.find().await,
+                Err(_) => self.find_server().await,
             };
         }
     }
 
     /// Probes the current server until it must be left. Returns a session that replaces the current one, or else the
     /// reason for leaving. A slow server is left only if a search succeeds before the probe is answered.
-    async fn watch(&self, session: &Session, fit: Fit, term: &Term) -> Result<(Session, Fit), String> {
+    async fn probe_server(
+        &self,
+        session: &PostgresSession,
+        fit: ServerFit,
+        term: &ServerTerm,
+    ) -> Result<(PostgresSession, ServerFit), String> {
         loop {
             sleep(PROBE_INTERVAL).await;
             tokio::select! {
                 biased;
-                current_fit = session.fit() => if current_fit.map_err(|reason| reason.to_string())? != fit {
+                current_fit = session.query_fit() => if current_fit.map_err(|reason| reason.to_string())? != fit {
                     return Err("its role has changed".to_owned());
                 },
                 successor = self.find_at_least(fit) => return Ok(successor),
             }
 
             for pool in &term.pools {
-                pool.retain(|_, metrics| metrics.last_used() < IDLE_MAX);
+                pool.retain(|_, metrics| metrics.last_used() < IDLE_TIMEOUT);
             }
         }
     }
 
     /// Searches until it finds a server. Each failure is published to the waiting statements, and the next search
     /// starts only when a statement needs a server.
-    async fn find(&self) -> (Session, Fit) {
+    async fn find_server(&self) -> (PostgresSession, ServerFit) {
         loop {
             match self.search().await {
                 Ok(found) => return found,
-                Err(reason) => drop(self.found.send_replace(Some(Err(reason.to_string())))),
+                Err(reason) => drop(self.last_search.send_replace(Some(Err(reason.to_string())))),
             }
 
-            sleep(PAUSE).await;
+            sleep(SEARCH_RETRY_DELAY).await;
             self.demand.notified().await;
         }
     }
 
     /// Searches at intervals until it finds a server that matches the URL at least as well as `fit_min`.
-    async fn find_at_least(&self, fit_min: Fit) -> (Session, Fit) {
+    async fn find_at_least(&self, fit_min: ServerFit) -> (PostgresSession, ServerFit) {
         loop {
             sleep(PROBE_INTERVAL).await;
             if let Some(found) = self.search().await.ok().filter(|(_, fit)| *fit >= fit_min) {
@@ -238,36 +247,36 @@ impl Monitor {
 
     /// Searches the servers of the URL. While the first search waits for an unresponsive server, further short searches
     /// run, so that the promotion of a standby that the first search has already passed is noticed.
-    async fn search(&self) -> Result<(Session, Fit), postgres::Failure> {
+    async fn search(&self) -> Result<(PostgresSession, ServerFit), postgres::PostgresError> {
         let short_searches = async {
             let mut deadline = Instant::now() + SEARCH_INTERVAL;
             loop {
                 tokio::time::sleep_until(deadline).await;
                 deadline = Instant::now() + SEARCH_INTERVAL;
-                if let Ok(Ok(found)) = timeout_at(deadline, self.target.search()).await {
+                if let Ok(Ok(found)) = timeout_at(deadline, self.target.connect_best()).await {
                     return Ok(found);
                 }
             }
         };
 
         tokio::select! {
-            found = self.target.search() => found,
+            found = self.target.connect_best() => found,
             found = short_searches => found,
         }
     }
 }
 
-impl Term {
-    fn new(target: &Arc<Target>, session: &Session, fit: Fit) -> Self {
+impl ServerTerm {
+    fn new(target: &Arc<PostgresTarget>, session: &PostgresSession, fit: ServerFit) -> Self {
         let end = CancellationToken::new();
-        let dialler = Dialler {
+        let dialler = SessionManager {
             target: Arc::clone(target),
             server: session.server().clone(),
             fit,
-            end: end.clone(),
+            term_ended: end.clone(),
         };
         let pool = |lane: Lane| {
-            let builder = managed::Pool::builder(dialler.clone()).max_size(lane.connections());
+            let builder = managed::Pool::builder(dialler.clone()).max_size(lane.pool_size());
             builder
                 .queue_mode(QueueMode::Lifo)
                 .runtime(Runtime::Tokio1)
@@ -276,23 +285,23 @@ impl Term {
         };
         Self {
             pools: Lane::ALL.map(pool).into(),
-            handshake: session.handshake(),
-            end,
+            handshake_time: session.handshake_time(),
+            ended: end,
         }
     }
 }
 
-impl managed::Manager for Dialler {
-    /// The session is `None` after a dropped [`Lease`] has taken it to close it.
-    type Type = Option<Session>;
-    type Error = postgres::Failure;
+impl managed::Manager for SessionManager {
+    /// The session is `None` after a dropped [`ConnectionLease`] has taken it to close it.
+    type Type = Option<PostgresSession>;
+    type Error = postgres::PostgresError;
 
     async fn create(&self) -> Result<Self::Type, Self::Error> {
         let (session, fit) = self.target.open(&self.server).await?;
         // A proxy or a setting can give new connections a worse role than the monitor's connection has, which ends the
         // term.
         if !fit.as_ref().is_ok_and(|&fit| fit >= self.fit) {
-            self.end.cancel();
+            self.term_ended.cancel();
         }
         fit.map(|_| Some(session))
     }
@@ -307,9 +316,9 @@ impl managed::Manager for Dialler {
     }
 }
 
-impl Lease {
-    fn session(&self) -> &Session {
-        self.place
+impl ConnectionLease {
+    fn session(&self) -> &PostgresSession {
+        self.slot
             .as_deref()
             .and_then(Option::as_ref)
             .expect("only the end of a lease takes its session")
@@ -320,45 +329,45 @@ impl Lease {
     }
 
     /// Fails if the connection is closed or its term has ended.
-    pub(super) fn check(&self) -> Result<(), Failure> {
-        if self.end.is_cancelled() || self.client().is_closed() {
-            Err(lost())
+    pub(super) fn check_open(&self) -> Result<(), SqlError> {
+        if self.term_ended.is_cancelled() || self.client().is_closed() {
+            Err(connection_lost())
         } else {
             Ok(())
         }
     }
 
     /// Runs `work`, but cancels it and fails if the connection is lost or the term ends.
-    pub(super) async fn guard<T>(&self, work: impl Future<Output = T>) -> Result<T, Failure> {
+    pub(super) async fn run_while_open<T>(&self, work: impl Future<Output = T>) -> Result<T, SqlError> {
         tokio::select! {
             biased;
             result = work => Ok(result),
-            _ = self.end.run_until_cancelled(self.session().closed()) => Err(lost()),
+            _ = self.term_ended.run_until_cancelled(self.session().closed()) => Err(connection_lost()),
         }
     }
 
     /// Returns the connection to the pool. It must have no running statement and no open transaction.
     pub(super) fn release(mut self) {
-        self.place = None;
+        self.slot = None;
     }
 }
 
-impl Drop for Lease {
+impl Drop for ConnectionLease {
     /// Closes a connection that was not released. It cannot be reused, because a late cancellation of its statement
     /// could hit the next statement.
     fn drop(&mut self) {
-        let (Some(mut slot), Ok(runtime)) = (self.place.take(), tokio::runtime::Handle::try_current()) else {
+        let (Some(mut slot), Ok(runtime)) = (self.slot.take(), tokio::runtime::Handle::try_current()) else {
             return;
         };
         let Some(session) = Option::take(&mut slot) else {
             return;
         };
 
-        let term_ended = self.end.clone();
+        let term_ended = self.term_ended.clone();
         runtime.spawn(async move {
             let mut close = std::pin::pin!(session.close());
             if term_ended.run_until_cancelled(&mut close).await.is_none() {
-                let _ = timeout(TIMEOUT, close).await;
+                let _ = timeout(STATEMENT_TIMEOUT, close).await;
             }
             drop(slot);
         });

@@ -9,7 +9,7 @@ use tokio_postgres::binary_copy::BinaryCopyInWriter;
 use tokio_postgres::error::{Severity, SqlState};
 use tokio_postgres::types::{ToSql, Type};
 
-use super::{Cell, Failure, Row, Statement};
+use super::{SqlCell, SqlError, SqlRow, Statement};
 
 /// The escape character for NUL, which PostgreSQL cannot store. This character followed by `0` stands for NUL, and the
 /// character doubled stands for itself.
@@ -18,22 +18,22 @@ const ESCAPE: char = '\u{ffff}';
 /// Makes processes that start together create the tables in turn. The number has no meaning.
 const SCHEMA_LOCK: &str = "SELECT pg_advisory_xact_lock(7490);";
 
-type Parameter = (Box<dyn ToSql + Send + Sync>, Type);
+type TypedParameter = (Box<dyn ToSql + Send + Sync>, Type);
 
-pub(super) async fn execute(client: &Client, statement: &Statement) -> Result<Vec<Row>, Failure> {
+pub(super) async fn execute(client: &Client, statement: &Statement) -> Result<Vec<SqlRow>, SqlError> {
     if statement.is_empty() {
         return Ok(Vec::new());
     }
 
     let is_required = matches!(statement, Statement::Required(..));
-    let (sql, parameters): (_, Vec<Parameter>) = match statement {
+    let (sql, parameters): (_, Vec<TypedParameter>) = match statement {
         Statement::One(sql, cells) | Statement::Required(sql, cells) => {
-            (sql.replace('?', "$"), cells.iter().map(scalar).collect())
+            (sql.replace('?', "$"), cells.iter().map(scalar_parameter).collect())
         }
         Statement::Many(sql, rows) => {
             // Each column is passed as one array, which `unnest` turns back into rows.
             let columns: Vec<_> = (0..rows.first().map_or(0, Vec::len))
-                .map(|column| array(rows, column))
+                .map(|column| array_parameter(rows, column))
                 .collect();
             let placeholders: Vec<_> = (1..=columns.len()).map(|number| format!("${number}")).collect();
             (
@@ -41,7 +41,7 @@ pub(super) async fn execute(client: &Client, statement: &Statement) -> Result<Ve
                 columns,
             )
         }
-        Statement::Append(table, rows) => return copy(client, table, rows).await.map(|()| Vec::new()),
+        Statement::Append(table, rows) => return copy_rows(client, table, rows).await.map(|()| Vec::new()),
         Statement::Schema(sql) => {
             let sql = sql.replace("{serial}", "BIGINT GENERATED ALWAYS AS IDENTITY PRIMARY KEY");
             client
@@ -57,15 +57,15 @@ pub(super) async fn execute(client: &Client, statement: &Statement) -> Result<Ve
         .collect();
     let rows = client.query_typed(&sql, &typed).await?;
     if is_required && rows.is_empty() {
-        return Err(Failure::Conflict);
+        return Err(SqlError::Conflict);
     }
 
     let read_cell = |row: &tokio_postgres::Row, column: usize| match *row.columns()[column].type_() {
-        Type::INT8 => row.try_get(column).map(Cell::Int),
-        Type::FLOAT8 => row.try_get(column).map(Cell::Float),
+        Type::INT8 => row.try_get(column).map(SqlCell::Int),
+        Type::FLOAT8 => row.try_get(column).map(SqlCell::Float),
         _ => row
             .try_get(column)
-            .map(|text: Option<&str>| Cell::Text(text.map(unescape))),
+            .map(|text: Option<&str>| SqlCell::Text(text.map(unescape))),
     };
     let read_row = |row: &tokio_postgres::Row| {
         (0..row.len())
@@ -74,13 +74,18 @@ pub(super) async fn execute(client: &Client, statement: &Statement) -> Result<Ve
     };
     Ok(rows
         .iter()
-        .map(|row| read_row(row).map(Row))
+        .map(|row| read_row(row).map(SqlRow))
         .collect::<Result<_, _>>()?)
 }
 
 /// Appends rows to a table with a binary `COPY`. The first row determines the types of the columns.
-async fn copy(client: &Client, table: &str, rows: &[Vec<Cell>]) -> Result<(), Failure> {
-    let kinds: Vec<_> = rows.iter().take(1).flatten().map(|cell| scalar(cell).1).collect();
+async fn copy_rows(client: &Client, table: &str, rows: &[Vec<SqlCell>]) -> Result<(), SqlError> {
+    let kinds: Vec<_> = rows
+        .iter()
+        .take(1)
+        .flatten()
+        .map(|cell| scalar_parameter(cell).1)
+        .collect();
     let sink = client
         .copy_in(&format!("COPY {table} FROM STDIN (FORMAT binary)"))
         .await?;
@@ -90,7 +95,7 @@ async fn copy(client: &Client, table: &str, rows: &[Vec<Cell>]) -> Result<(), Fa
     for original in rows {
         row.clone_from(original);
         for cell in &mut row {
-            if let Cell::Text(Some(text)) = cell {
+            if let SqlCell::Text(Some(text)) = cell {
                 *text = escape(text);
             }
         }
@@ -100,29 +105,32 @@ async fn copy(client: &Client, table: &str, rows: &[Vec<Cell>]) -> Result<(), Fa
     Ok(writer.finish().await.map(drop)?)
 }
 
-fn as_sql(cell: &Cell) -> &(dyn ToSql + Sync) {
+fn as_sql(cell: &SqlCell) -> &(dyn ToSql + Sync) {
     match cell {
-        Cell::Int(number) => number,
-        Cell::Float(number) => number,
-        Cell::Text(text) => text,
+        SqlCell::Int(number) => number,
+        SqlCell::Float(number) => number,
+        SqlCell::Text(text) => text,
     }
 }
 
-fn scalar(cell: &Cell) -> Parameter {
+fn scalar_parameter(cell: &SqlCell) -> TypedParameter {
     match cell {
-        Cell::Int(number) => (Box::new(*number), Type::INT8),
-        Cell::Float(number) => (Box::new(*number), Type::FLOAT8),
-        Cell::Text(text) => (Box::new(text.as_deref().map(escape)), Type::TEXT),
+        SqlCell::Int(number) => (Box::new(*number), Type::INT8),
+        SqlCell::Float(number) => (Box::new(*number), Type::FLOAT8),
+        SqlCell::Text(text) => (Box::new(text.as_deref().map(escape)), Type::TEXT),
     }
 }
 
 /// Returns one column of the rows as an array parameter. The first row determines its type.
-fn array(rows: &[Vec<Cell>], column: usize) -> Parameter {
+fn array_parameter(rows: &[Vec<SqlCell>], column: usize) -> TypedParameter {
     let cells = rows.iter().map(|row| &row[column]);
     match rows[0][column] {
-        Cell::Int(_) => (Box::new(cells.map(Cell::int).collect::<Vec<_>>()), Type::INT8_ARRAY),
-        Cell::Float(_) => (Box::new(cells.map(Cell::float).collect::<Vec<_>>()), Type::FLOAT8_ARRAY),
-        Cell::Text(_) => (
+        SqlCell::Int(_) => (Box::new(cells.map(SqlCell::int).collect::<Vec<_>>()), Type::INT8_ARRAY),
+        SqlCell::Float(_) => (
+            Box::new(cells.map(SqlCell::float).collect::<Vec<_>>()),
+            Type::FLOAT8_ARRAY,
+        ),
+        SqlCell::Text(_) => (
             Box::new(cells.map(|cell| cell.text().map(escape)).collect::<Vec<_>>()),
             Type::TEXT_ARRAY,
         ),
@@ -144,14 +152,14 @@ fn unescape(text: &str) -> String {
     std::iter::from_fn(next).collect()
 }
 
-impl From<tokio_postgres::Error> for Failure {
+impl From<tokio_postgres::Error> for SqlError {
     fn from(error: tokio_postgres::Error) -> Self {
         if error.code() == Some(&SqlState::UNIQUE_VIOLATION) {
-            return Self::Taken;
+            return Self::Duplicate;
         }
 
         let Some(db_error) = error.as_db_error() else {
-            return Self::Lost(postgres::Failure::from(error).to_string());
+            return Self::ConnectionLost(postgres::PostgresError::from(error).to_string());
         };
 
         // Only the message is kept, because the details of an error can quote a row.
@@ -162,7 +170,7 @@ impl From<tokio_postgres::Error> for Failure {
         if is_connection_usable {
             Self::Other(message)
         } else {
-            Self::Lost(message)
+            Self::ConnectionLost(message)
         }
     }
 }

@@ -16,90 +16,92 @@ use tokio::sync::{Mutex, OwnedMutexGuard};
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::checkpoint::{Checkpoints, LONG_READ};
-use super::{COMMIT_GRACE, Cell, Failure, Lane, Rewrite, Row, Statement, TIMEOUT, late};
+use super::checkpoint::{Checkpointer, LONG_READ_TIME};
+use super::{
+    COMMIT_GRACE, Lane, STATEMENT_TIMEOUT, SqlCell, SqlError, SqlRow, Statement, VacuumPolicy, timeout_reason,
+};
 
 /// The number of SQLite's virtual machine instructions between two checks whether the caller has abandoned a statement.
-const CHECK_INTERVAL: i32 = 1000;
+const ABANDON_CHECK_INTERVAL: i32 = 1000;
 
 /// The longest pause between two scrubs. During the pause, writes catch up and further deletions accumulate.
-const REST_MAX: Duration = Duration::from_secs(1);
+const SCRUB_PAUSE_MAX: Duration = Duration::from_secs(1);
 
-/// The maximum number of bytes in use at which [`Rewrite::IfSmall`] still rewrites the file.
-const REWRITE_MAX: i64 = 32 << 20;
+/// The maximum number of bytes in use at which [`VacuumPolicy::IfSmall`] still rewrites the file.
+const REWRITE_BYTES_MAX: i64 = 32 << 20;
 
 /// A pool of connections, each of which is opened at its first use.
-pub(super) type Slots = unmanaged::Pool<Option<Connection>>;
+pub(super) type ConnectionSlots = unmanaged::Pool<Option<Connection>>;
 
-pub(super) struct Pool {
+pub(super) struct SqlitePool {
     file: Arc<Path>,
-    writer: Slots,
+    writer: ConnectionSlots,
     /// Writes of history take this lock before they queue for the writer, so at most one of them is ahead of a command.
-    history: Arc<Mutex<()>>,
-    checkpoints: Arc<Checkpoints>,
+    history_lock: Arc<Mutex<()>>,
+    checkpointer: Arc<Checkpointer>,
     /// The connections that read, indexed by [`Lane`].
-    readers: [Slots; 3],
+    readers: [ConnectionSlots; 3],
     /// The number of scrubs that have begun.
-    pub(super) scrubs: AtomicU64,
-    last_scrub: Arc<Mutex<Option<Scrub>>>,
+    pub(super) scrub_count: AtomicU64,
+    last_scrub: Arc<Mutex<Option<FinishedScrub>>>,
 }
 
 /// A connection in use. The order of the fields matters: the connection is freed before the next write of history may
 /// ask for it.
-struct Turn {
+struct SqliteLease {
     slot: unmanaged::Object<Option<Connection>>,
     _history: Option<OwnedMutexGuard<()>>,
 }
 
 /// The record of a finished scrub.
-struct Scrub {
-    /// The value of `Pool::scrubs` once this scrub had begun.
+struct FinishedScrub {
+    /// The value of `Pool::scrub_count` once this scrub had begun.
     number: u64,
-    result: Result<bool, Failure>,
+    result: Result<bool, SqlError>,
     /// The time before which no further scrub starts.
-    rests_until: Instant,
+    pause_end: Instant,
 }
 
 /// Settles the race between a caller that gives up and the blocking thread that commits. Whichever sets the value first
 /// decides.
 #[derive(PartialEq, Eq)]
-enum Fate {
+enum CommitDecision {
     Abandoned,
     Committing,
 }
 
 /// A guard that abandons the transaction when it is dropped, unless the commit has begun.
-struct Caller(Arc<OnceLock<Fate>>);
+struct AbandonGuard(Arc<OnceLock<CommitDecision>>);
 
-impl Drop for Caller {
+impl Drop for AbandonGuard {
     fn drop(&mut self) {
-        let _ = self.0.set(Fate::Abandoned);
+        let _ = self.0.set(CommitDecision::Abandoned);
     }
 }
 
-impl Pool {
+impl SqlitePool {
     pub(super) fn new(file: &Path) -> Self {
-        let slots = |count: usize| Slots::from((0..count).map(|_| None));
-        let readers = [Lane::Control, Lane::Ingest, Lane::Bulk].map(|lane| slots(lane.connections()));
+        let slots = |count: usize| ConnectionSlots::from((0..count).map(|_| None));
+        let readers = [Lane::Control, Lane::Ingest, Lane::Bulk].map(|lane| slots(lane.pool_size()));
         let writer = slots(1);
         let history = Arc::new(Mutex::new(()));
-        let checkpoints = Arc::new(Checkpoints::new(file.into(), writer.clone(), Arc::clone(&history)));
+        let checkpoints = Arc::new(Checkpointer::new(file.into(), writer.clone(), Arc::clone(&history)));
         Self {
             file: file.into(),
             writer,
-            history,
-            checkpoints,
+            history_lock: history,
+            checkpointer: checkpoints,
             readers,
-            scrubs: AtomicU64::new(0),
+            scrub_count: AtomicU64::new(0),
             last_scrub: Arc::default(),
         }
     }
 
     /// Waits for the writer, or for a reader of the lane.
-    async fn turn(&self, lane: Lane, writes: bool) -> Result<Turn, Failure> {
+    async fn lease(&self, lane: Lane, writes: bool) -> Result<SqliteLease, SqlError> {
         let is_history_write = writes && lane != Lane::Control;
         let history = if is_history_write {
-            Some(Arc::clone(&self.history).lock_owned().await)
+            Some(Arc::clone(&self.history_lock).lock_owned().await)
         } else {
             None
         };
@@ -108,8 +110,8 @@ impl Pool {
         } else {
             &self.readers[lane as usize]
         };
-        Ok(Turn {
-            slot: slots.get().await.map_err(|error| Failure::Other(error.to_string()))?,
+        Ok(SqliteLease {
+            slot: slots.get().await.map_err(|error| SqlError::Other(error.to_string()))?,
             _history: history,
         })
     }
@@ -121,86 +123,87 @@ impl Pool {
         limit: Duration,
         statements: Vec<Statement>,
         writes: bool,
-    ) -> Result<Vec<Row>, Failure> {
-        let guard = Caller(Arc::default());
+    ) -> Result<Vec<SqlRow>, SqlError> {
+        let guard = AbandonGuard(Arc::default());
         let start = Instant::now();
         let mut work = pin!(async {
-            let lease = self.turn(lane, writes).await?;
+            let lease = self.lease(lane, writes).await?;
             let file = Arc::clone(&self.file);
             let decision = Arc::clone(&guard.0);
-            let checkpointer = Arc::clone(&self.checkpoints);
+            let checkpointer = Arc::clone(&self.checkpointer);
             let work = spawn_blocking(move || lease.run(&file, &statements, writes, &decision, &checkpointer));
-            work.await.map_err(|error| Failure::Other(error.to_string()))?
+            work.await.map_err(|error| SqlError::Other(error.to_string()))?
         });
 
         match timeout(limit, &mut work).await {
             Ok(result) => {
-                if lane == Lane::Bulk && !writes && start.elapsed() >= LONG_READ {
-                    self.checkpoints.after_long_read().await;
+                if lane == Lane::Bulk && !writes && start.elapsed() >= LONG_READ_TIME {
+                    self.checkpointer.after_long_read().await;
                 }
                 result
             }
-            Err(_) if guard.0.set(Fate::Abandoned).is_ok() => Err(Failure::Other(late(limit))),
+            Err(_) if guard.0.set(CommitDecision::Abandoned).is_ok() => Err(SqlError::Other(timeout_reason(limit))),
             // The commit has already begun, so it gets a little more time.
             Err(_) => timeout(COMMIT_GRACE, work)
                 .await
-                .unwrap_or_else(|_| Err(Failure::Unknown(late(limit)))),
+                .unwrap_or_else(|_| Err(SqlError::OutcomeUnknown(timeout_reason(limit)))),
         }
     }
 
     /// Removes the remains of deleted rows, and returns whether the file was rewritten. All callers that asked before a
     /// scrub began share its result, unless one needs a rewrite that the scrub has skipped.
-    pub(super) async fn scrub(&self, rewrite: Rewrite) -> Result<bool, Failure> {
-        let earlier_scrubs = self.scrubs.load(Ordering::SeqCst);
+    pub(super) async fn scrub(&self, rewrite: VacuumPolicy) -> Result<bool, SqlError> {
+        let earlier_scrubs = self.scrub_count.load(Ordering::SeqCst);
         let mut last = Arc::clone(&self.last_scrub).lock_owned().await;
-        if let Some(Scrub { number, result, rests_until: pause_end }) = &*last {
-            if *number > earlier_scrubs && (rewrite == Rewrite::IfSmall || !matches!(result, Ok(false))) {
+        if let Some(FinishedScrub { number, result, pause_end }) = &*last {
+            if *number > earlier_scrubs && (rewrite == VacuumPolicy::IfSmall || !matches!(result, Ok(false))) {
                 return result.clone();
             }
             sleep_until(*pause_end).await;
         }
 
-        let lease = self.turn(Lane::Bulk, true).await?;
+        let lease = self.lease(Lane::Bulk, true).await?;
         let file = Arc::clone(&self.file);
-        let number = self.scrubs.fetch_add(1, Ordering::SeqCst) + 1;
+        let number = self.scrub_count.fetch_add(1, Ordering::SeqCst) + 1;
         let start = Instant::now();
         let work = spawn_blocking(move || {
-            let result = scrub(&file, rewrite);
+            let result = scrub_file(&file, rewrite);
             drop(lease);
-            let pause_end = Instant::now() + start.elapsed().min(REST_MAX);
-            last.insert(Scrub { number, result, rests_until: pause_end })
-                .result
-                .clone()
+            let pause_end = Instant::now() + start.elapsed().min(SCRUB_PAUSE_MAX);
+            last.insert(FinishedScrub { number, result, pause_end }).result.clone()
         });
-        work.await.map_err(|error| Failure::Other(error.to_string()))?
+        work.await.map_err(|error| SqlError::Other(error.to_string()))?
     }
 }
 
-impl Turn {
+impl SqliteLease {
     fn run(
         mut self,
         file: &Path,
         statements: &[Statement],
         writes: bool,
-        decision: &Arc<OnceLock<Fate>>,
-        checkpointer: &Arc<Checkpoints>,
-    ) -> Result<Vec<Row>, Failure> {
-        let mut connection = Option::take(&mut self.slot).map_or_else(|| open(file, writes), Ok)?;
+        decision: &Arc<OnceLock<CommitDecision>>,
+        checkpointer: &Arc<Checkpointer>,
+    ) -> Result<Vec<SqlRow>, SqlError> {
+        let mut connection = Option::take(&mut self.slot).map_or_else(|| open_connection(file, writes), Ok)?;
 
         // Unlike an interrupt, a progress handler also stops a statement that has not begun yet.
         let shared = Arc::clone(decision);
-        connection.progress_handler(CHECK_INTERVAL, Some(move || shared.get() == Some(&Fate::Abandoned)))?;
+        connection.progress_handler(
+            ABANDON_CHECK_INTERVAL,
+            Some(move || shared.get() == Some(&CommitDecision::Abandoned)),
+        )?;
 
         let result = if writes {
-            write(&connection, statements, decision)
+            run_transaction(&connection, statements, decision)
         } else {
-            run(&connection, statements)
+            run_statements(&connection, statements)
         };
 
         // If the rollback fails, the connection is dropped, which also rolls back.
         if connection.is_autocommit() || connection.execute_batch("ROLLBACK").is_ok() {
             if writes {
-                checkpointer.after_write(&connection, matches!(result, Err(Failure::Other(_))));
+                checkpointer.after_write(&connection, matches!(result, Err(SqlError::Other(_))));
             }
             *self.slot = Some(connection);
         }
@@ -209,20 +212,24 @@ impl Turn {
     }
 }
 
-fn write(connection: &Connection, statements: &[Statement], decision: &OnceLock<Fate>) -> Result<Vec<Row>, Failure> {
+fn run_transaction(
+    connection: &Connection,
+    statements: &[Statement],
+    decision: &OnceLock<CommitDecision>,
+) -> Result<Vec<SqlRow>, SqlError> {
     connection.execute_batch("BEGIN IMMEDIATE")?;
-    let rows = run(connection, statements)?;
+    let rows = run_statements(connection, statements)?;
 
     decision
-        .set(Fate::Committing)
-        .map_err(|_| Failure::Other("the statement was abandoned".to_owned()))?;
+        .set(CommitDecision::Committing)
+        .map_err(|_| SqlError::Other("the statement was abandoned".to_owned()))?;
     connection.execute_batch("COMMIT").map(|()| rows).map_err(|error| {
         // If only the fsync has failed, the log holds the whole transaction, so a recovery may still apply it.
         let is_written = error
             .sqlite_error()
             .is_some_and(|cause| cause.extended_code.get() == ffi::SQLITE_IOERR_FSYNC);
         if is_written {
-            Failure::Unknown(error.to_string())
+            SqlError::OutcomeUnknown(error.to_string())
         } else {
             error.into()
         }
@@ -233,14 +240,14 @@ fn write(connection: &Connection, statements: &[Statement], decision: &OnceLock<
 ///
 /// `secure_delete` is not enough: it overwrites a row, but neither its copies in the log nor the copies that remain
 /// when rows move between pages.
-fn scrub(file: &Path, rewrite: Rewrite) -> Result<bool, Failure> {
-    let connection = open(file, true)?;
-    connection.busy_timeout(TIMEOUT / 2)?;
+fn scrub_file(file: &Path, rewrite: VacuumPolicy) -> Result<bool, SqlError> {
+    let connection = open_connection(file, true)?;
+    connection.busy_timeout(STATEMENT_TIMEOUT / 2)?;
 
     let select_used_bytes = "SELECT (page_count - freelist_count) * page_size
         FROM pragma_page_count, pragma_freelist_count, pragma_page_size";
-    let is_small = connection.query_row(select_used_bytes, [], |row| row.get::<_, i64>(0))? <= REWRITE_MAX;
-    let rewrites = is_small || rewrite == Rewrite::Always;
+    let is_small = connection.query_row(select_used_bytes, [], |row| row.get::<_, i64>(0))? <= REWRITE_BYTES_MAX;
+    let rewrites = is_small || rewrite == VacuumPolicy::Always;
     if rewrites {
         connection.execute_batch(if is_small {
             "VACUUM"
@@ -252,16 +259,16 @@ fn scrub(file: &Path, rewrite: Rewrite) -> Result<bool, Failure> {
     // The first column is true if a reader has blocked the checkpoint.
     let is_blocked: bool = connection.query_row("PRAGMA wal_checkpoint(TRUNCATE)", [], |row| row.get(0))?;
     if is_blocked {
-        return Err(Failure::Other(
+        return Err(SqlError::Other(
             "a backup or a long query still reads the deleted rows".to_owned(),
         ));
     }
     Ok(rewrites)
 }
 
-fn open(file: &Path, writes: bool) -> rusqlite::Result<Connection> {
+fn open_connection(file: &Path, writes: bool) -> rusqlite::Result<Connection> {
     let connection = Connection::open(file)?;
-    connection.busy_timeout(TIMEOUT)?;
+    connection.busy_timeout(STATEMENT_TIMEOUT)?;
     connection.set_prepared_statement_cache_capacity(64);
     if writes {
         connection.execute_batch(
@@ -273,20 +280,20 @@ fn open(file: &Path, writes: bool) -> rusqlite::Result<Connection> {
     Ok(connection)
 }
 
-fn run(connection: &Connection, statements: &[Statement]) -> Result<Vec<Row>, Failure> {
+fn run_statements(connection: &Connection, statements: &[Statement]) -> Result<Vec<SqlRow>, SqlError> {
     let mut found = Vec::new();
     for statement in statements {
         match statement {
             Statement::One(sql, cells) | Statement::Required(sql, cells) => {
                 let before = found.len();
-                query(&mut *connection.prepare_cached(sql)?, cells, &mut found)?;
+                collect_rows(&mut *connection.prepare_cached(sql)?, cells, &mut found)?;
                 if matches!(statement, Statement::Required(..)) && found.len() == before {
-                    return Err(Failure::Conflict);
+                    return Err(SqlError::Conflict);
                 }
             }
-            Statement::Many(sql, rows) => insert(connection, sql, rows, &mut found)?,
+            Statement::Many(sql, rows) => insert_rows(connection, sql, rows, &mut found)?,
             Statement::Append(table, rows) => {
-                insert(connection, &format!("INSERT INTO {table} {{rows}}"), rows, &mut found)?;
+                insert_rows(connection, &format!("INSERT INTO {table} {{rows}}"), rows, &mut found)?;
             }
             Statement::Schema(sql) => {
                 let sql = sql.replace("{serial}", "INTEGER PRIMARY KEY AUTOINCREMENT");
@@ -298,30 +305,40 @@ fn run(connection: &Connection, statements: &[Statement]) -> Result<Vec<Row>, Fa
 }
 
 /// Runs an insert with the placeholder `{rows}` once for each row.
-fn insert(connection: &Connection, sql: &str, rows: &[Vec<Cell>], found: &mut Vec<Row>) -> rusqlite::Result<()> {
+fn insert_rows(
+    connection: &Connection,
+    sql: &str,
+    rows: &[Vec<SqlCell>],
+    found: &mut Vec<SqlRow>,
+) -> rusqlite::Result<()> {
     let placeholders = vec!["?"; rows.first().map_or(0, Vec::len)].join(", ");
     let mut prepared = connection.prepare_cached(&sql.replace("{rows}", &format!("VALUES ({placeholders})")))?;
-    rows.iter().try_for_each(|cells| query(&mut prepared, cells, found))
+    rows.iter()
+        .try_for_each(|cells| collect_rows(&mut prepared, cells, found))
 }
 
 /// Runs a prepared statement, and appends its rows to `found`.
-fn query(statement: &mut rusqlite::Statement<'_>, cells: &[Cell], found: &mut Vec<Row>) -> rusqlite::Result<()> {
+fn collect_rows(
+    statement: &mut rusqlite::Statement<'_>,
+    cells: &[SqlCell],
+    found: &mut Vec<SqlRow>,
+) -> rusqlite::Result<()> {
     let columns = statement.column_count();
     let mut rows = statement.query(params_from_iter(cells))?;
     while let Some(row) = rows.next()? {
         let cell = |column| {
             Ok(match row.get_ref(column)? {
-                ValueRef::Integer(number) => Cell::Int(Some(number)),
-                ValueRef::Real(number) => Cell::Float(Some(number)),
-                _ => Cell::Text(row.get(column)?),
+                ValueRef::Integer(number) => SqlCell::Int(Some(number)),
+                ValueRef::Real(number) => SqlCell::Float(Some(number)),
+                _ => SqlCell::Text(row.get(column)?),
             })
         };
-        found.push(Row((0..columns).map(cell).collect::<rusqlite::Result<_>>()?));
+        found.push(SqlRow((0..columns).map(cell).collect::<rusqlite::Result<_>>()?));
     }
     Ok(())
 }
 
-impl ToSql for Cell {
+impl ToSql for SqlCell {
     fn to_sql(&self, target: Assign<'_>) -> rusqlite::Result<()> {
         match self {
             Self::Int(number) => number.to_sql(target),
@@ -331,10 +348,10 @@ impl ToSql for Cell {
     }
 }
 
-impl From<Error> for Failure {
+impl From<Error> for SqlError {
     fn from(error: Error) -> Self {
         match error.sqlite_error().map(|error| error.extended_code.get()) {
-            Some(ffi::SQLITE_CONSTRAINT_PRIMARYKEY | ffi::SQLITE_CONSTRAINT_UNIQUE) => Self::Taken,
+            Some(ffi::SQLITE_CONSTRAINT_PRIMARYKEY | ffi::SQLITE_CONSTRAINT_UNIQUE) => Self::Duplicate,
             _ => Self::Other(error.to_string()),
         }
     }

@@ -20,22 +20,24 @@ use crate::mutex::lock;
 const HOUR: Duration = Duration::from_secs(3600);
 
 /// A query that runs until it is cancelled.
-const ENDLESS: &str = "WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) SELECT count(*) FROM n";
+const ENDLESS_QUERY: &str = "WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) SELECT count(*) FROM n";
 
-/// Opens a database with the empty table `notes`.
-async fn sqlite() -> (TempDir, Sql) {
+/// Opens a database with the empty table `read_notes`.
+async fn open_sqlite() -> (TempDir, Sql) {
     let folder = TempDir::new().unwrap();
-    let sql = Sql::sqlite(&folder.path().join("test.db"), "it", Limits::new(&["database"]));
-    sql.prepare("test", "CREATE TABLE notes (text TEXT)").await.unwrap();
+    let sql = Sql::sqlite(&folder.path().join("test.db"), "it", LimitCounters::new(&["database"]));
+    sql.ensure_schema("test", "CREATE TABLE notes (text TEXT)")
+        .await
+        .unwrap();
     (folder, sql)
 }
 
 /// Returns the statement that inserts a note.
-fn note(text: &str) -> Statement {
+fn insert_note(text: &str) -> Statement {
     Statement::One("INSERT INTO notes VALUES (?1)", cells![text])
 }
 
-async fn notes(sql: &Sql) -> Vec<String> {
+async fn read_notes(sql: &Sql) -> Vec<String> {
     sql.read("SELECT text FROM notes ORDER BY rowid", cells![])
         .await
         .unwrap()
@@ -45,7 +47,7 @@ async fn notes(sql: &Sql) -> Vec<String> {
 }
 
 /// Polls a future once so that its work begins, and returns it unfinished.
-fn start<F: Future>(future: F) -> std::pin::Pin<Box<F>> {
+fn poll_once<F: Future>(future: F) -> std::pin::Pin<Box<F>> {
     let mut future = Box::pin(future);
     assert!((&mut future).now_or_never().is_none());
     future
@@ -53,23 +55,25 @@ fn start<F: Future>(future: F) -> std::pin::Pin<Box<F>> {
 
 #[tokio::test]
 async fn charts_leave_room_and_end_when_they_are_abandoned() {
-    let (_folder, sql) = sqlite().await;
+    let (_folder, sql) = open_sqlite().await;
     let charts = sql.for_history().with_timeout(HOUR);
     // More long queries than there are connections for them. Commands and short work on history must still get through.
-    let running: Vec<_> = (0..12).map(|_| start(charts.read(ENDLESS, cells![]))).collect();
+    let running: Vec<_> = (0..12)
+        .map(|_| poll_once(charts.read(ENDLESS_QUERY, cells![])))
+        .collect();
 
-    notes(&sql).await;
-    notes(&sql.for_history()).await;
+    read_notes(&sql).await;
+    read_notes(&sql.for_history()).await;
 
     drop(running);
-    notes(&sql.with_timeout(2 * TIMEOUT)).await;
+    read_notes(&sql.with_timeout(2 * STATEMENT_TIMEOUT)).await;
 }
 
 #[tokio::test]
 async fn a_command_overtakes_history_and_failed_writes_leave_nothing() {
-    let (_folder, sql) = sqlite().await;
+    let (_folder, sql) = open_sqlite().await;
     let history = sql.for_history();
-    let endless = || vec![note("never"), Statement::One(ENDLESS, cells![])];
+    let endless = || vec![insert_note("never"), Statement::One(ENDLESS_QUERY, cells![])];
     assert_eq!(
         sql.with_timeout(Duration::from_millis(20))
             .write(endless())
@@ -80,18 +84,18 @@ async fn a_command_overtakes_history_and_failed_writes_leave_nothing() {
         503
     );
 
-    let running = start(history.write(endless()));
+    let running = poll_once(history.write(endless()));
     let waiting = [(&history, "a"), (&history, "b"), (&sql, "command")]
-        .map(|(handle, text)| start(handle.write(vec![note(text)])));
+        .map(|(handle, text)| poll_once(handle.write(vec![insert_note(text)])));
 
     drop(running);
     join_all(waiting).await;
-    assert_eq!(notes(&sql).await, ["command", "a", "b"]);
+    assert_eq!(read_notes(&sql).await, ["command", "a", "b"]);
 }
 
 #[tokio::test]
 async fn the_log_starts_again() {
-    let (folder, sql) = sqlite().await;
+    let (folder, sql) = open_sqlite().await;
     for _ in 0..60 {
         let insert = Statement::One("INSERT INTO notes VALUES (zeroblob(1000000))", cells![]);
         sql.for_history().with_timeout(HOUR).write(vec![insert]).await.unwrap();
@@ -103,25 +107,25 @@ async fn the_log_starts_again() {
 
 #[tokio::test]
 async fn deletions_share_only_a_rewrite_that_begins_after_them() {
-    let (_folder, sql) = sqlite().await;
-    let Engine::Sqlite(pool) = &*sql.engine else {
+    let (_folder, sql) = open_sqlite().await;
+    let SqlEngine::Sqlite(pool) = &*sql.engine else {
         unreachable!()
     };
 
     for round in 1..=2 {
         // A scrub removes the remains of deleted rows. The endless write holds all ten back, so that they share one.
-        let writer = start(sql.write(vec![Statement::One(ENDLESS, cells![])]));
-        let scrubs: Vec<_> = (0..10).map(|_| start(sql.scrub(Rewrite::IfSmall))).collect();
+        let writer = poll_once(sql.write(vec![Statement::One(ENDLESS_QUERY, cells![])]));
+        let scrubs: Vec<_> = (0..10).map(|_| poll_once(sql.scrub(VacuumPolicy::IfSmall))).collect();
         drop(writer);
 
         assert!(join_all(scrubs).await.into_iter().all(Result::unwrap));
-        assert_eq!(pool.scrubs.load(Ordering::SeqCst), round);
+        assert_eq!(pool.scrub_count.load(Ordering::SeqCst), round);
     }
 }
 
 /// A fake server that speaks enough of PostgreSQL's protocol for statements without parameters and results.
 #[derive(Default)]
-struct Fake {
+struct FakePostgres {
     /// The server never responds to a query that contains this text. An empty text matches every query.
     hangs_at: Mutex<Option<&'static str>>,
     /// The server closes the connection at the next query that contains this text.
@@ -130,7 +134,7 @@ struct Fake {
     log: watch::Sender<Vec<String>>,
 }
 
-impl Fake {
+impl FakePostgres {
     /// Starts `N` servers, and returns them with a client whose URL lists them all.
     async fn start<const N: usize>() -> ([Arc<Self>; N], Sql) {
         let fakes = std::array::from_fn(|_| Arc::<Self>::default());
@@ -146,12 +150,15 @@ impl Fake {
         }
 
         let url = format!("postgres://u@{}/d?sslmode=disable", hosts.join(","));
-        (fakes, Sql::postgres(&url, "it", Limits::new(&["database"])).unwrap())
+        (
+            fakes,
+            Sql::postgres(&url, "it", LimitCounters::new(&["database"])).unwrap(),
+        )
     }
 
     async fn serve(self: Arc<Self>, mut socket: TcpStream) -> std::io::Result<()> {
         // This code marks a CancelRequest.
-        if Self::body(&mut socket)
+        if Self::read_message(&mut socket)
             .await?
             .starts_with(&80_877_102_u32.to_be_bytes())
         {
@@ -164,7 +171,7 @@ impl Fake {
         loop {
             socket.write_all(b"Z\0\0\0\x05I").await?;
             socket.read_u8().await?;
-            let query = String::from_utf8(Self::body(&mut socket).await?).unwrap();
+            let query = String::from_utf8(Self::read_message(&mut socket).await?).unwrap();
             self.log.send_modify(|log| log.push(query.clone()));
 
             if lock(&self.closes_at).take_if(|text| query.contains(*text)).is_some() {
@@ -177,20 +184,20 @@ impl Fake {
     }
 
     /// Reads a message's length, which includes its own four bytes, and returns the rest of the message.
-    async fn body(socket: &mut TcpStream) -> std::io::Result<Vec<u8>> {
+    async fn read_message(socket: &mut TcpStream) -> std::io::Result<Vec<u8>> {
         let mut body = vec![0; socket.read_u32().await? as usize - 4];
         socket.read_exact(&mut body).await.map(|_| body)
     }
 
-    fn count(&self, text: &str) -> usize {
+    fn count_queries(&self, text: &str) -> usize {
         self.log.borrow().iter().filter(|query| query.contains(text)).count()
     }
 
     /// Waits until `count` entries of the log contain `text`.
-    async fn has_seen(&self, text: &str, count: usize) {
+    async fn await_queries(&self, text: &str, count: usize) {
         let mut changes = self.log.subscribe();
-        while self.count(text) < count {
-            tokio::time::timeout(10 * TIMEOUT, changes.changed())
+        while self.count_queries(text) < count {
+            tokio::time::timeout(10 * STATEMENT_TIMEOUT, changes.changed())
                 .await
                 .expect(text)
                 .unwrap();
@@ -199,7 +206,7 @@ impl Fake {
 }
 
 /// Runs `text` as a write, and returns 200 or the status of the error.
-async fn status(sql: Sql, text: &'static str) -> u16 {
+async fn write_status(sql: Sql, text: &'static str) -> u16 {
     sql.write(vec![Statement::Schema(text)])
         .await
         .map_or_else(|problem| problem.status, |_| 200)
@@ -207,19 +214,28 @@ async fn status(sql: Sql, text: &'static str) -> u16 {
 
 #[tokio::test]
 async fn only_a_write_that_was_not_committed_is_repeated() {
-    let ([server], sql) = Fake::start().await;
+    let ([server], sql) = FakePostgres::start().await;
 
     *lock(&server.closes_at) = Some("first");
-    assert_eq!((status(sql.clone(), "first").await, server.count("first")), (200, 2));
+    assert_eq!(
+        (write_status(sql.clone(), "first").await, server.count_queries("first")),
+        (200, 2)
+    );
 
     *lock(&server.closes_at) = Some("COMMIT");
-    assert_eq!((status(sql.clone(), "second").await, server.count("second")), (502, 1));
+    assert_eq!(
+        (
+            write_status(sql.clone(), "second").await,
+            server.count_queries("second")
+        ),
+        (502, 1)
+    );
 
     *lock(&server.hangs_at) = Some("third");
     assert_eq!(
         (
-            status(sql.with_timeout(Duration::from_millis(50)), "third").await,
-            server.count("COMMIT")
+            write_status(sql.with_timeout(Duration::from_millis(50)), "third").await,
+            server.count_queries("COMMIT")
         ),
         (503, 2)
     );
@@ -227,36 +243,39 @@ async fn only_a_write_that_was_not_committed_is_repeated() {
 
 #[tokio::test]
 async fn abandoned_statements_are_cancelled_and_count_until_they_end() {
-    let ([server], sql) = Fake::start().await;
+    let ([server], sql) = FakePostgres::start().await;
     *lock(&server.hangs_at) = Some("locked");
 
     // Short work on history has two connections, and these statements take both.
-    let tasks = [(); 2].map(|()| tokio::spawn(status(sql.for_history(), "locked")));
-    server.has_seen("locked", 2).await;
+    let tasks = [(); 2].map(|()| tokio::spawn(write_status(sql.for_history(), "locked")));
+    server.await_queries("locked", 2).await;
 
     tasks.iter().for_each(tokio::task::JoinHandle::abort);
-    server.has_seen("cancel", 2).await;
+    server.await_queries("cancel", 2).await;
 
     assert_eq!(
-        status(sql.for_history().with_timeout(Duration::from_millis(100)), "more").await,
+        write_status(sql.for_history().with_timeout(Duration::from_millis(100)), "more").await,
         503
     );
-    assert_eq!((status(sql, "command").await, server.count("more")), (200, 0));
+    assert_eq!(
+        (write_status(sql, "command").await, server.count_queries("more")),
+        (200, 0)
+    );
 }
 
 #[tokio::test]
 async fn all_connections_to_a_silent_server_are_left_at_once() {
-    let ([first, second], sql) = Fake::start().await;
+    let ([first, second], sql) = FakePostgres::start().await;
 
     // The second server is silent at first, so that the client settles on the first. Then they swap.
     *lock(&second.hangs_at) = Some("");
-    assert_eq!(status(sql.clone(), "before").await, 200);
+    assert_eq!(write_status(sql.clone(), "before").await, 200);
 
     *lock(&first.hangs_at) = Some("");
     *lock(&second.hangs_at) = None;
     assert_eq!(
-        join_all((0..12).map(|_| status(sql.with_timeout(10 * TIMEOUT), "after"))).await,
+        join_all((0..12).map(|_| write_status(sql.with_timeout(10 * STATEMENT_TIMEOUT), "after"))).await,
         [200; 12]
     );
-    assert_eq!(second.count("after"), 12);
+    assert_eq!(second.count_queries("after"), 12);
 }

@@ -19,7 +19,7 @@ use super::answers::{RELEASE_0_1_3, assert_kept, create_database, move_times};
 use super::assert_responses;
 use super::times::Shift;
 use crate::support::assert_fits;
-use crate::support::house::Devices;
+use crate::support::house::FakeDevices;
 use crate::support::module::Module;
 use crate::support::process::{program, run};
 use crate::support::provider::Provider;
@@ -30,7 +30,7 @@ const KEEP_ALL: &str = "--keep=200y";
 const STORED_CHANNEL_ADDRESS: &str = "127.0.215.251:28489";
 
 /// The stored files, as one test uses them.
-struct Sample {
+struct ReleaseSample {
     /// The shift that moves the sample's commands to the present.
     shift: Shift,
     /// Takes the place of the channels' servers. It never responds, so the queued alarm stays queued.
@@ -39,7 +39,7 @@ struct Sample {
 
 #[test]
 fn the_module_opens_whole_and_sends_its_queued_alarm() {
-    let sample = Sample::new();
+    let sample = ReleaseSample::new();
     let folder = tempfile::tempdir().unwrap();
     sample.create_database("home/database.sql", &folder.path().join("home.db"));
     fs::write(folder.path().join("owner-key"), "sample-owner-key-1\n").unwrap();
@@ -49,13 +49,13 @@ fn the_module_opens_whole_and_sends_its_queued_alarm() {
 
 #[test]
 fn the_backup_restores_whole_and_sends_its_queued_alarm() {
-    let sample = Sample::new();
+    let sample = ReleaseSample::new();
     let backups = tempfile::tempdir().unwrap();
     let backup = backups.path().join("backup");
     sample.create_database("home/backup.sql", &backup);
 
     let folder = tempfile::tempdir().unwrap();
-    run(program().arg("restore").arg(&backup).arg("--data").arg(folder.path())).success();
+    run(program().arg("restore").arg(&backup).arg("--data").arg(folder.path())).assert_success();
 
     let module = assert_module_whole(&sample, folder);
     assert_eq!(module.mqtt_password(), "sample-mqtt-password-1");
@@ -63,22 +63,22 @@ fn the_backup_restores_whole_and_sends_its_queued_alarm() {
 
 #[test]
 fn the_provider_opens_whole_and_exports_what_its_release_did() {
-    let sample = Sample::new();
+    let sample = ReleaseSample::new();
     let folder = tempfile::tempdir().unwrap();
     sample.create_database("provider/database.sql", &folder.path().join("provider.db"));
     fs::write(folder.path().join("operator-key"), "sample-operator-key-1\n").unwrap();
 
-    let provider = Provider::with(folder, &[KEEP_ALL]);
+    let provider = Provider::open_with_flags(folder, &[KEEP_ALL]);
     assert_responses(&provider.operator, &sample.responses("provider/answers.json"));
 
-    let (status, export) = provider.operator.text("GET", "/api/homes/sample/export", "");
+    let (status, export) = provider.operator.send_text("GET", "/api/homes/sample/export", "");
     assert_eq!(status, 200, "{export}");
     assert_export_kept(&export, sample.shift);
 }
 
 /// Starts a module on `folder`, and asserts that it gives the stored responses, sends its queued alarm and runs its
 /// rule.
-fn assert_module_whole(sample: &Sample, folder: TempDir) -> Module {
+fn assert_module_whole(sample: &ReleaseSample, folder: TempDir) -> Module {
     let module = Module::open(folder, &[KEEP_ALL]);
     assert_responses(&module.api, &sample.responses("home/answers.json"));
 
@@ -93,10 +93,10 @@ fn assert_module_whole(sample: &Sample, folder: TempDir) -> Module {
     );
 
     // The rule `plain` needs the tank's description, and the type that the owner gave to its point.
-    let mut devices = Devices::connect(&module);
+    let mut devices = FakeDevices::connect(&module);
     devices.0.subscribe("lamp/set", QoS::AtMostOnce);
     devices.0.publish("tank", "95");
-    assert_eq!(devices.commands(1), ["lamp/set OFF"]);
+    assert_eq!(devices.await_commands(1), ["lamp/set OFF"]);
 
     module
 }
@@ -124,7 +124,7 @@ fn assert_export_kept(export: &str, shift: Shift) {
     }
 }
 
-impl Sample {
+impl ReleaseSample {
     fn new() -> Self {
         let receiver = TcpListener::bind("127.0.0.1:0").unwrap();
         receiver.set_nonblocking(true).unwrap();

@@ -5,9 +5,9 @@ use rumqttc::QoS;
 use serde_json::{Value, json};
 use test_support::until_seen;
 
-use super::http::Api;
+use super::http::ApiClient;
 use super::module::Module;
-use super::mqtt::Mqtt;
+use super::mqtt::MqttClient;
 
 /// The point of a lamp, which reports on `ID/power` and listens on `ID/power/set`.
 pub(crate) const POWER: &str = "switch.power";
@@ -17,15 +17,15 @@ pub(crate) const LEVEL: &str = "sensor.level";
 pub(crate) const PRESS: &str = "device_automation.press";
 
 /// Returns a command for a lamp.
-pub(crate) fn switch(lamp: &str, on: bool) -> Value {
+pub(crate) fn switch_command(lamp: &str, on: bool) -> Value {
     json!({ "device": lamp, "point": POWER, "value": on })
 }
 
 /// Sends a command that switches a lamp on, with a deadline that leaves time for its report even on a slow machine.
 /// Returns the new command.
 #[track_caller]
-pub(crate) fn switch_on(api: &Api, id: &str, lamp: &str) -> Value {
-    let mut command = switch(lamp, true);
+pub(crate) fn switch_on(api: &ApiClient, id: &str, lamp: &str) -> Value {
+    let mut command = switch_command(lamp, true);
     // Just below the longest allowed deadline of 60 s.
     command["expires_at"] = json!(api.now() + 59_000);
     api.expect(201, "PUT", &format!("/api/commands/{id}"), &command)
@@ -33,9 +33,9 @@ pub(crate) fn switch_on(api: &Api, id: &str, lamp: &str) -> Value {
 
 /// One MQTT connection that plays any number of devices. They report only when the test tells them to, and never
 /// respond to a command by themselves.
-pub(crate) struct Devices(pub(crate) Mqtt);
+pub(crate) struct FakeDevices(pub(crate) MqttClient);
 
-impl Devices {
+impl FakeDevices {
     /// Connects to the embedded broker of a module.
     pub(crate) fn connect(module: &Module) -> Self {
         let mut client = module.connect();
@@ -56,7 +56,7 @@ impl Devices {
         );
     }
 
-    pub(crate) fn lamp(&mut self, id: &str) {
+    pub(crate) fn add_lamp(&mut self, id: &str) {
         self.describe(
             id,
             POWER,
@@ -64,11 +64,11 @@ impl Devices {
         );
     }
 
-    pub(crate) fn meter(&mut self, id: &str) {
+    pub(crate) fn add_meter(&mut self, id: &str) {
         self.describe(id, LEVEL, json!({ "name": "Level", "unit_of_meas": "L" }));
     }
 
-    pub(crate) fn button(&mut self, id: &str) {
+    pub(crate) fn add_button(&mut self, id: &str) {
         let trigger = json!({
             "automation_type": "trigger", "type": "action", "subtype": "single", "payload": "single",
             "topic": format!("{id}/press"), "dev": { "ids": id },
@@ -80,7 +80,7 @@ impl Devices {
     }
 
     /// Reports the levels of a meter, and waits for the broker's acknowledgement after each.
-    pub(crate) fn levels(&mut self, meter: &str, levels: impl IntoIterator<Item = i32>) {
+    pub(crate) fn report_levels(&mut self, meter: &str, levels: impl IntoIterator<Item = i32>) {
         for level in levels {
             self.0.publish(&format!("{meter}/level"), &level.to_string());
         }
@@ -89,7 +89,7 @@ impl Devices {
     /// Waits for at least `count` commands, and returns all commands that this connection has received, as
     /// `TOPIC PAYLOAD`.
     #[track_caller]
-    pub(crate) fn commands(&mut self, count: usize) -> Vec<String> {
+    pub(crate) fn await_commands(&mut self, count: usize) -> Vec<String> {
         let received = || {
             self.0
                 .messages()
@@ -99,7 +99,7 @@ impl Devices {
         };
         until_seen(&format!("{count} commands"), received, |&received| received >= count);
         self.0
-            .drain()
+            .flushed_messages()
             .iter()
             .map(|message| format!("{} {}", message.topic, message.payload))
             .collect()
@@ -107,11 +107,11 @@ impl Devices {
 }
 
 /// Starts a module, the smart home's process for one household, with the devices `lamp` and `meter`.
-pub(crate) fn house() -> (Module, Devices) {
+pub(crate) fn start_house() -> (Module, FakeDevices) {
     let module = Module::start();
-    let mut devices = Devices::connect(&module);
-    devices.lamp("lamp");
-    devices.meter("meter");
+    let mut devices = FakeDevices::connect(&module);
+    devices.add_lamp("lamp");
+    devices.add_meter("meter");
     module.api.await_point("meter", LEVEL, &json!({ "available": true }));
     (module, devices)
 }

@@ -9,17 +9,17 @@ use serde_json::{Value, json};
 use test_support::TIMEOUT;
 use test_support::http::{Request, connect};
 
-use super::{becomes, column, fits, items};
+use super::{await_match, column, fits, items};
 
 /// A client of one server, with one API key or none.
 #[derive(Clone)]
-pub(crate) struct Api {
+pub(crate) struct ApiClient {
     pub(crate) address: String,
     pub(crate) key: Option<String>,
 }
 
 /// Encodes an id for a path or a query.
-pub(crate) fn encode(id: &str) -> String {
+pub(crate) fn percent_encode(id: &str) -> String {
     utf8_percent_encode(id, NON_ALPHANUMERIC).to_string()
 }
 
@@ -27,12 +27,12 @@ pub(crate) fn encode(id: &str) -> String {
 pub(crate) fn history_path(device: &str, point: &str, parameters: &str) -> String {
     format!(
         "/api/history?device={}&point={}{parameters}",
-        encode(device),
-        encode(point)
+        percent_encode(device),
+        percent_encode(point)
     )
 }
 
-impl Api {
+impl ApiClient {
     pub(crate) fn with_key(&self, key: Option<&str>) -> Self {
         Self {
             address: self.address.clone(),
@@ -60,7 +60,7 @@ impl Api {
 
     /// Returns the status and the body of the response.
     #[track_caller]
-    pub(crate) fn text(&self, method: &str, path: &str, body: &str) -> (u16, String) {
+    pub(crate) fn send_text(&self, method: &str, path: &str, body: &str) -> (u16, String) {
         let response = self.request(method, path).body(body).send(connect(&self.address));
         (response.status, response.body)
     }
@@ -74,7 +74,7 @@ impl Api {
         } else {
             body.to_string()
         };
-        let (status, text) = self.text(method, path, &body);
+        let (status, text) = self.send_text(method, path, &body);
         (status, serde_json::from_str(&text).unwrap_or(Value::String(text)))
     }
 
@@ -98,12 +98,12 @@ impl Api {
 
     #[track_caller]
     pub(crate) fn status(&self, method: &str, path: &str) -> u16 {
-        self.text(method, path, "").0
+        self.send_text(method, path, "").0
     }
 
     /// Checks that a request is refused with 400, and that the problem names the field.
     #[track_caller]
-    pub(crate) fn refuses(&self, field: &str, method: &str, path: &str, body: &Value) {
+    pub(crate) fn assert_refuses(&self, field: &str, method: &str, path: &str, body: &Value) {
         let problem = self.expect(400, method, path, body);
         assert_eq!(
             problem["field"],
@@ -127,14 +127,14 @@ impl Api {
     }
 
     /// Returns the devices, commands, rules and keys.
-    pub(crate) fn everything(&self) -> Value {
+    pub(crate) fn snapshot(&self) -> Value {
         let [commands, rules, keys] = ["commands", "rules", "keys"].map(|list| self.get(&format!("/api/{list}")));
         json!({ "devices": self.devices(), "commands": commands, "rules": rules, "keys": keys })
     }
 
     /// Returns a point of a device, or null if the point or the device does not exist.
     pub(crate) fn point(&self, device: &str, point: &str) -> Value {
-        let (status, body) = self.send("GET", &format!("/api/devices/{}", encode(device)), &Value::Null);
+        let (status, body) = self.send("GET", &format!("/api/devices/{}", percent_encode(device)), &Value::Null);
         assert!(status == 200 || status == 404, "{status}: {body}");
         body["points"][point].clone()
     }
@@ -173,18 +173,18 @@ impl Api {
     /// Waits until a point has these fields, and returns it.
     #[track_caller]
     pub(crate) fn await_point(&self, device: &str, point: &str, fields: &Value) -> Value {
-        becomes(fields, || self.point(device, point))
+        await_match(fields, || self.point(device, point))
     }
 
     #[track_caller]
     pub(crate) fn await_state(&self, command: &str, state: &str) -> Value {
-        becomes(&json!({ "state": state }), || self.command(command))
+        await_match(&json!({ "state": state }), || self.command(command))
     }
 
     /// Returns the value of a sample in `/metrics`. `name` includes the sample's labels.
     #[track_caller]
     pub(crate) fn metric(&self, name: &str) -> f64 {
-        let (status, text) = self.with_key(None).text("GET", "/metrics", "");
+        let (status, text) = self.with_key(None).send_text("GET", "/metrics", "");
         let value = text
             .lines()
             .find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok());
@@ -195,12 +195,12 @@ impl Api {
     }
 
     /// Opens `/api/stream`, or returns the status of the refusal.
-    pub(crate) fn stream(&self) -> Result<Stream, u16> {
+    pub(crate) fn open_stream(&self) -> Result<EventStream, u16> {
         let (response, reader) = self.request("GET", "/api/stream").open(connect(&self.address));
         match response.status {
             200 => {
                 assert!(response.head.contains("text/event-stream"), "{response:?}");
-                Ok(Stream(reader))
+                Ok(EventStream(reader))
             }
             refusal => Err(refusal),
         }
@@ -208,13 +208,13 @@ impl Api {
 }
 
 /// An open stream of server-sent events.
-pub(crate) struct Stream(BufReader<TcpStream>);
+pub(crate) struct EventStream(BufReader<TcpStream>);
 
-impl Stream {
+impl EventStream {
     /// Returns the next event as `{NAME: DATA}`, or `None` at the end of the stream. Panics if the stream is still
     /// sending lines when `TIMEOUT` has passed since `start`.
     #[track_caller]
-    fn event(&mut self, start: Instant) -> Option<Value> {
+    fn next_event(&mut self, start: Instant) -> Option<Value> {
         let mut name = String::new();
         for line in (&mut self.0).lines() {
             assert!(
@@ -232,11 +232,11 @@ impl Stream {
 
     /// Returns the events up to and including the first that matches `expected`. An event may have further fields.
     #[track_caller]
-    pub(crate) fn through(&mut self, expected: &Value) -> Vec<Value> {
+    pub(crate) fn read_until(&mut self, expected: &Value) -> Vec<Value> {
         let start = Instant::now();
         let mut events = Vec::new();
         while !events.last().is_some_and(|event| fits(event, expected)) {
-            let Some(event) = self.event(start) else {
+            let Some(event) = self.next_event(start) else {
                 panic!("the stream ended before {expected}: {events:?}")
             };
             events.push(event);
@@ -246,8 +246,8 @@ impl Stream {
 
     /// Waits for the end of the stream, and returns the remaining events.
     #[track_caller]
-    pub(crate) fn rest(mut self) -> Vec<Value> {
+    pub(crate) fn read_to_end(mut self) -> Vec<Value> {
         let start = Instant::now();
-        std::iter::from_fn(|| self.event(start)).collect()
+        std::iter::from_fn(|| self.next_event(start)).collect()
     }
 }

@@ -10,14 +10,14 @@ use test_support::until_seen;
 use super::module::Module;
 
 /// A meter that counts upwards on its own thread and MQTT connection, until it is stopped or the connection ends.
-pub(crate) struct Counter {
+pub(crate) struct CountingMeter {
     /// The last level that the broker has acknowledged.
     acknowledged: Arc<AtomicI64>,
     stop: Arc<AtomicBool>,
     thread: JoinHandle<()>,
 }
 
-impl Counter {
+impl CountingMeter {
     /// Starts counting at the level `first`.
     pub(crate) fn start(module: &Module, meter: &str, qos: QoS, first: i64) -> Self {
         let mut client = module.connect();
@@ -30,7 +30,7 @@ impl Counter {
         let thread = thread::spawn(move || {
             while !stopped.load(SeqCst) {
                 let level = last.load(SeqCst) + 1;
-                if !client.offer(&topic, &level.to_string(), qos, false) {
+                if !client.try_publish(&topic, &level.to_string(), qos, false) {
                     break;
                 }
                 last.fetch_add(1, SeqCst);
@@ -41,7 +41,7 @@ impl Counter {
 
     /// Waits until `more` further levels are acknowledged, and returns the last one.
     #[track_caller]
-    pub(crate) fn advance(&self, more: i64) -> i64 {
+    pub(crate) fn await_more(&self, more: i64) -> i64 {
         let goal = self.acknowledged.load(SeqCst) + more;
         until_seen(
             "acknowledgements",

@@ -17,7 +17,7 @@ use test_support::until_seen;
 /// Polls `observe` until its result matches `expected` in the sense of `fits`, and returns that result. Panics on a
 /// timeout.
 #[track_caller]
-pub(crate) fn becomes(expected: &Value, observe: impl FnMut() -> Value) -> Value {
+pub(crate) fn await_match(expected: &Value, observe: impl FnMut() -> Value) -> Value {
     until_seen(&expected.to_string(), observe, |seen| fits(seen, expected))
 }
 

@@ -9,8 +9,8 @@ use serde_json::Value;
 use tempfile::TempDir;
 use test_support::until_seen;
 
-use super::http::{Api, encode};
-use super::mqtt::Mqtt;
+use super::http::{ApiClient, percent_encode};
+use super::mqtt::MqttClient;
 use super::process::{Process, program};
 
 /// A module with its own data folder. Each start takes new ports, since another test may have taken the old ones.
@@ -24,15 +24,15 @@ pub(crate) struct Module {
     /// The line of JSON that the module printed when it was ready, with the URLs of its listeners.
     pub(crate) ready: Value,
     /// A client with the owner's key.
-    pub(crate) api: Api,
+    pub(crate) api: ApiClient,
 }
 
 impl Module {
     pub(crate) fn start() -> Self {
-        Self::with(&[])
+        Self::with_flags(&[])
     }
 
-    pub(crate) fn with(flags: &[&str]) -> Self {
+    pub(crate) fn with_flags(flags: &[&str]) -> Self {
         Self::open(tempfile::tempdir().unwrap(), flags)
     }
 
@@ -59,7 +59,7 @@ impl Module {
     }
 
     pub(crate) fn mqtt_password(&self) -> String {
-        secret(&self.file("mqtt-password"))
+        read_secret(&self.file("mqtt-password"))
     }
 
     /// Returns the URL of `http`, `grpc` or `mqtt`.
@@ -69,17 +69,17 @@ impl Module {
 
     /// Returns the host and port of `http`, `grpc` or `mqtt`.
     pub(crate) fn address(&self, protocol: &str) -> &str {
-        address(self.url(protocol))
+        loopback_address(self.url(protocol))
     }
 
     /// Returns the value of `--broker` for another module that reaches this one's broker at `address`.
     pub(crate) fn broker_url(&self, address: &str) -> String {
-        format!("mqtt://devices:{}@{address}", encode(&self.mqtt_password()))
+        format!("mqtt://devices:{}@{address}", percent_encode(&self.mqtt_password()))
     }
 
     /// Returns a command that runs the command-line client against this module, with the owner's key.
-    pub(crate) fn client(&self, arguments: &[&str]) -> Command {
-        client(&self.api, self.url("grpc"), arguments)
+    pub(crate) fn client_command(&self, arguments: &[&str]) -> Command {
+        client_command(&self.api, self.url("grpc"), arguments)
     }
 
     /// Returns the log of all runs of the module.
@@ -88,13 +88,13 @@ impl Module {
     }
 
     /// Connects to the embedded broker.
-    pub(crate) fn connect(&self) -> Mqtt {
-        Mqtt::connect(self.address("mqtt"), self.login()).unwrap()
+    pub(crate) fn connect(&self) -> MqttClient {
+        MqttClient::connect(self.address("mqtt"), self.login()).unwrap()
     }
 
     /// Returns an MQTT CONNECT packet with the login for the embedded broker.
     pub(crate) fn login(&self) -> rumqttc::Connect {
-        let mut connect = Mqtt::anonymous();
+        let mut connect = MqttClient::anonymous_connect();
         connect.set_login("devices", self.mqtt_password());
         connect
     }
@@ -102,7 +102,7 @@ impl Module {
     #[track_caller]
     pub(crate) fn stop(&mut self) {
         assert_eq!(
-            self.process.end(Signal::TERM).code(),
+            self.process.stop_with(Signal::TERM).code(),
             Some(0),
             "exit code after SIGTERM"
         );
@@ -110,7 +110,7 @@ impl Module {
 
     #[track_caller]
     pub(crate) fn kill(&mut self) {
-        self.process.end(Signal::KILL);
+        self.process.stop_with(Signal::KILL);
     }
 
     /// Starts the module again after its process has exited.
@@ -143,7 +143,7 @@ pub(crate) fn module_command(data: &Path, flags: &[String]) -> Command {
 }
 
 /// Returns a command that runs the command-line client against the URL `direct`, with the key of `holder`.
-pub(crate) fn client(holder: &Api, direct: &str, arguments: &[&str]) -> Command {
+pub(crate) fn client_command(holder: &ApiClient, direct: &str, arguments: &[&str]) -> Command {
     let mut command = program();
     command
         .args(arguments)
@@ -152,13 +152,13 @@ pub(crate) fn client(holder: &Api, direct: &str, arguments: &[&str]) -> Command 
     command
 }
 
-fn launch(data: &Path, flags: &[String]) -> (Process, Value, Api) {
+fn launch(data: &Path, flags: &[String]) -> (Process, Value, ApiClient) {
     start_server(&mut module_command(data, flags), &data.join("owner-key"))
 }
 
 /// Starts a module or a provider, and waits until it is ready. Returns the process, the line of JSON that it printed,
 /// and a client with the key from the file `key`.
-pub(crate) fn start_server(command: &mut Command, key: &Path) -> (Process, Value, Api) {
+pub(crate) fn start_server(command: &mut Command, key: &Path) -> (Process, Value, ApiClient) {
     let mut process = Process::start(command);
     let (_, line) = until_seen(
         "the line of a ready server",
@@ -167,17 +167,17 @@ pub(crate) fn start_server(command: &mut Command, key: &Path) -> (Process, Value
     );
 
     let ready: Value = serde_json::from_str(&line).expect("the server starts and prints one line of JSON");
-    let address = address(ready["http"].as_str().unwrap()).to_owned();
-    (process, ready, Api { address, key: Some(secret(key)) })
+    let address = loopback_address(ready["http"].as_str().unwrap()).to_owned();
+    (process, ready, ApiClient { address, key: Some(read_secret(key)) })
 }
 
 /// Returns the host and port of a URL, which must be on loopback.
-pub(crate) fn address(url: &str) -> &str {
+pub(crate) fn loopback_address(url: &str) -> &str {
     let address = url.split_once("://").unwrap().1;
     assert!(address.starts_with("127.0.0.1:"), "{url} is not on loopback");
     address
 }
 
-fn secret(file: &Path) -> String {
+fn read_secret(file: &Path) -> String {
     fs::read_to_string(file).unwrap().trim_end().to_owned()
 }

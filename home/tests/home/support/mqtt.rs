@@ -13,24 +13,24 @@ use test_support::{TIMEOUT, until_seen};
 
 /// A message from a subscription.
 #[derive(Debug, Clone)]
-pub(crate) struct Message {
+pub(crate) struct MqttMessage {
     pub(crate) topic: String,
     pub(crate) payload: String,
 }
 
 /// A connection. Dropping it cuts the connection without DISCONNECT, as a power cut does.
-pub(crate) struct Mqtt {
+pub(crate) struct MqttClient {
     socket: TcpStream,
     /// The packets from the broker other than PUBLISH.
     replies: Receiver<Packet>,
     /// The messages from subscriptions.
-    messages: Arc<Mutex<Vec<Message>>>,
+    messages: Arc<Mutex<Vec<MqttMessage>>>,
     last_id: u16,
 }
 
-impl Mqtt {
+impl MqttClient {
     /// Returns a CONNECT packet with a new client id and no login.
-    pub(crate) fn anonymous() -> Connect {
+    pub(crate) fn anonymous_connect() -> Connect {
         static CLIENTS: AtomicU32 = AtomicU32::new(0);
         Connect {
             keep_alive: 600,
@@ -40,11 +40,11 @@ impl Mqtt {
 
     /// Connects, or returns the code with which the broker refused.
     pub(crate) fn connect(address: &str, connect: Connect) -> Result<Self, ConnectReturnCode> {
-        Self::over(TcpStream::connect(address).unwrap(), connect)
+        Self::connect_over(TcpStream::connect(address).unwrap(), connect)
     }
 
     /// Does the same as `connect`, over a socket that is already open.
-    pub(crate) fn over(socket: TcpStream, connect: Connect) -> Result<Self, ConnectReturnCode> {
+    pub(crate) fn connect_over(socket: TcpStream, connect: Connect) -> Result<Self, ConnectReturnCode> {
         socket.set_nodelay(true).unwrap();
         socket.set_write_timeout(Some(TIMEOUT)).unwrap();
 
@@ -56,7 +56,7 @@ impl Mqtt {
             while let Ok(packet) = read_packet(&mut reader) {
                 if let Packet::Publish(Publish { topic, payload, .. }) = packet {
                     let payload = String::from_utf8_lossy(&payload).into_owned();
-                    received.lock().unwrap().push(Message { topic, payload });
+                    received.lock().unwrap().push(MqttMessage { topic, payload });
                 } else if sender.send(packet).is_err() {
                     break;
                 }
@@ -94,7 +94,7 @@ impl Mqtt {
 
     /// Publishes a message, and returns whether the broker acknowledged it with PUBACK or PUBREC. QoS 0 has no
     /// acknowledgement, so there it returns whether the message could be written.
-    pub(crate) fn offer(&mut self, topic: &str, payload: &str, qos: QoS, retain: bool) -> bool {
+    pub(crate) fn try_publish(&mut self, topic: &str, payload: &str, qos: QoS, retain: bool) -> bool {
         let pkid = self.next_id();
         let publish = Packet::Publish(Publish { pkid, retain, ..Publish::new(topic, qos, payload) });
         if qos == QoS::AtMostOnce {
@@ -121,7 +121,7 @@ impl Mqtt {
     #[track_caller]
     pub(crate) fn publish(&mut self, topic: &str, payload: &str) {
         assert!(
-            self.offer(topic, payload, QoS::AtLeastOnce, false),
+            self.try_publish(topic, payload, QoS::AtLeastOnce, false),
             "the broker acknowledges"
         );
     }
@@ -136,7 +136,7 @@ impl Mqtt {
     #[track_caller]
     pub(crate) fn retain(&mut self, topic: &str, payload: &str) {
         assert!(
-            self.offer(topic, payload, QoS::AtLeastOnce, true),
+            self.try_publish(topic, payload, QoS::AtLeastOnce, true),
             "the broker acknowledges"
         );
     }
@@ -144,14 +144,14 @@ impl Mqtt {
     #[track_caller]
     pub(crate) fn subscribe(&mut self, filter: &str, qos: QoS) {
         assert!(
-            self.may_subscribe(filter, qos),
+            self.try_subscribe(filter, qos),
             "the subscription to {filter} is refused"
         );
     }
 
     /// Subscribes, and returns whether the broker granted the subscription with this QoS.
     #[track_caller]
-    pub(crate) fn may_subscribe(&mut self, filter: &str, qos: QoS) -> bool {
+    pub(crate) fn try_subscribe(&mut self, filter: &str, qos: QoS) -> bool {
         let pkid = self.next_id();
         match self.request(&Packet::Subscribe(Subscribe { pkid, ..Subscribe::new(filter, qos) })) {
             Some(Packet::SubAck(ack)) => ack.return_codes == [SubscribeReasonCode::Success(qos)],
@@ -160,22 +160,22 @@ impl Mqtt {
     }
 
     /// Returns all messages so far.
-    pub(crate) fn messages(&self) -> Vec<Message> {
+    pub(crate) fn messages(&self) -> Vec<MqttMessage> {
         self.messages.lock().unwrap().clone()
     }
 
     /// Removes and returns all messages so far.
-    pub(crate) fn take(&self) -> Vec<Message> {
+    pub(crate) fn take_messages(&self) -> Vec<MqttMessage> {
         std::mem::take(&mut self.messages.lock().unwrap())
     }
 
     /// Returns all messages so far, including those still on their way from the broker, without removing them. To flush
     /// the broker, the client sends itself a marker and waits for it.
     #[track_caller]
-    pub(crate) fn drain(&mut self) -> Vec<Message> {
-        let marker = format!("marker/{}", Self::anonymous().client_id);
+    pub(crate) fn flushed_messages(&mut self) -> Vec<MqttMessage> {
+        let marker = format!("marker/{}", Self::anonymous_connect().client_id);
         self.subscribe(&marker, QoS::AtMostOnce);
-        assert!(self.offer(&marker, "", QoS::AtLeastOnce, false));
+        assert!(self.try_publish(&marker, "", QoS::AtLeastOnce, false));
 
         let mut messages = until_seen(
             "the marker",
@@ -197,7 +197,7 @@ impl Mqtt {
     }
 }
 
-impl Drop for Mqtt {
+impl Drop for MqttClient {
     fn drop(&mut self) {
         let _ = self.socket.shutdown(Shutdown::Both);
     }

@@ -19,23 +19,23 @@ pub(crate) fn program() -> Command {
 
 /// The exit code and output of a program.
 #[derive(Debug)]
-pub(crate) struct Outcome {
+pub(crate) struct ProcessOutput {
     pub(crate) code: Option<i32>,
     pub(crate) stdout: String,
     pub(crate) stderr: String,
 }
 
-impl Outcome {
+impl ProcessOutput {
     /// Checks that the program succeeded, and returns its output.
     #[track_caller]
-    pub(crate) fn success(self) -> String {
+    pub(crate) fn assert_success(self) -> String {
         assert_eq!(self.code, Some(0), "{self:?}");
         self.stdout
     }
 
     /// Checks that the program failed with this exit code, and that its stderr contains `words`.
     #[track_caller]
-    pub(crate) fn failure(&self, code: i32, words: &str) {
+    pub(crate) fn assert_failure(&self, code: i32, words: &str) {
         assert!(
             self.code == Some(code) && self.stderr.contains(words),
             "expected {code} and {words:?}, got {self:?}"
@@ -45,7 +45,7 @@ impl Outcome {
 
 /// Runs a program until it exits.
 #[track_caller]
-pub(crate) fn run(command: &mut Command) -> Outcome {
+pub(crate) fn run(command: &mut Command) -> ProcessOutput {
     Process::start(command).finish()
 }
 
@@ -98,8 +98,8 @@ impl Process {
     }
 
     #[track_caller]
-    pub(crate) fn finish(mut self) -> Outcome {
-        Outcome {
+    pub(crate) fn finish(mut self) -> ProcessOutput {
+        ProcessOutput {
             code: self.wait().code(),
             stdout: self.stdout(),
             stderr: self.stderr(),
@@ -112,7 +112,7 @@ impl Process {
 
     /// Sends a signal, and waits until the program exits.
     #[track_caller]
-    pub(crate) fn end(&mut self, signal: Signal) -> ExitStatus {
+    pub(crate) fn stop_with(&mut self, signal: Signal) -> ExitStatus {
         assert!(!self.has_ended(), "the program ended by itself");
         self.signal(signal);
         self.wait()

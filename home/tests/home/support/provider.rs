@@ -11,9 +11,9 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use test_support::until_seen;
 
-use super::house::{Devices, LEVEL};
-use super::http::Api;
-use super::module::{Module, address, start_server};
+use super::house::{FakeDevices, LEVEL};
+use super::http::ApiClient;
+use super::module::{Module, loopback_address, start_server};
 use super::process::{Process, program};
 use super::relay::{Relay, Route};
 
@@ -24,13 +24,13 @@ pub(crate) struct Provider {
     /// The line of JSON that the provider printed when it was ready, with the URLs of its listeners.
     pub(crate) ready: Value,
     /// A client with the operator's key.
-    pub(crate) operator: Api,
+    pub(crate) operator: ApiClient,
 }
 
 /// A module that has joined the provider. It has a lamp and a meter, whose ids start with the home's name.
 pub(crate) struct Household {
     pub(crate) module: Module,
-    pub(crate) devices: Devices,
+    pub(crate) devices: FakeDevices,
     /// The password with which the module logs in to the provider's broker.
     pub(crate) password: String,
 }
@@ -41,14 +41,14 @@ impl Provider {
     }
 
     pub(crate) fn with_flags(flags: &[&str]) -> Self {
-        Self::with(tempfile::tempdir().unwrap(), flags)
+        Self::open_with_flags(tempfile::tempdir().unwrap(), flags)
     }
 
     pub(crate) fn open(folder: TempDir) -> Self {
-        Self::with(folder, &[])
+        Self::open_with_flags(folder, &[])
     }
 
-    pub(crate) fn with(folder: TempDir, flags: &[&str]) -> Self {
+    pub(crate) fn open_with_flags(folder: TempDir, flags: &[&str]) -> Self {
         let relay = Relay::start(Route::Close);
         let (process, ready, operator) = launch(folder.path(), &relay, flags);
         Self { process, folder, relay, ready, operator }
@@ -60,19 +60,20 @@ impl Provider {
 
     /// Cuts the connections of all modules, and lets new ones through.
     pub(crate) fn reconnect(&self) {
-        self.relay.switch(Route::To(address(self.url("mqtt")).to_owned()));
+        self.relay
+            .set_route(Route::To(loopback_address(self.url("mqtt")).to_owned()));
     }
 
     /// Kills the process, and starts another with this data folder.
-    pub(crate) fn replace(&mut self, folder: TempDir) {
-        self.process.end(Signal::KILL);
+    pub(crate) fn restart_in(&mut self, folder: TempDir) {
+        self.process.stop_with(Signal::KILL);
         (self.process, self.ready, self.operator) = launch(folder.path(), &self.relay, &[]);
         self.folder = folder;
     }
 
     /// Kills the process, and starts another with these flags.
     pub(crate) fn restart(&mut self, flags: &[&str]) {
-        self.process.end(Signal::KILL);
+        self.process.stop_with(Signal::KILL);
         (self.process, self.ready, self.operator) = launch(self.folder.path(), &self.relay, flags);
     }
 
@@ -92,7 +93,7 @@ impl Provider {
     }
 
     /// Returns a client of the provider with the key of a module's owner.
-    pub(crate) fn api(&self, module: &Module) -> Api {
+    pub(crate) fn api(&self, module: &Module) -> ApiClient {
         self.operator.with_key(module.api.key.as_deref())
     }
 
@@ -101,13 +102,13 @@ impl Provider {
         let created = self
             .operator
             .expect(201, "POST", "/api/homes", &json!({ "name": name }));
-        let module = Module::with(&["--provider", created["token"].as_str().unwrap()]);
+        let module = Module::with_flags(&["--provider", created["token"].as_str().unwrap()]);
 
-        let mut devices = Devices::connect(&module);
+        let mut devices = FakeDevices::connect(&module);
         let meter = format!("{name}-meter");
         let api = self.api(&module);
-        devices.lamp(&format!("{name}-lamp"));
-        devices.meter(&meter);
+        devices.add_lamp(&format!("{name}-lamp"));
+        devices.add_meter(&meter);
 
         until_seen(
             "the owner's key",
@@ -124,7 +125,7 @@ impl Provider {
 }
 
 /// Starts a provider whose tokens name the relay's address, and points the relay at it.
-fn launch(data: &Path, relay: &Relay, flags: &[&str]) -> (Process, Value, Api) {
+fn launch(data: &Path, relay: &Relay, flags: &[&str]) -> (Process, Value, ApiClient) {
     let mut command = program();
     command
         .arg("provider")
@@ -136,7 +137,7 @@ fn launch(data: &Path, relay: &Relay, flags: &[&str]) -> (Process, Value, Api) {
         .args(flags);
 
     let (process, ready, operator) = start_server(&mut command, &data.join("operator-key"));
-    let broker = address(ready["mqtt"].as_str().unwrap()).to_owned();
-    relay.switch(Route::To(broker));
+    let broker = loopback_address(ready["mqtt"].as_str().unwrap()).to_owned();
+    relay.set_route(Route::To(broker));
     (process, ready, operator)
 }

@@ -18,10 +18,10 @@ pub(crate) enum Route {
     Close,
 }
 
-struct State {
+struct RelayState {
     /// The current route, or `None` once the relay is dropped.
     route: Option<Route>,
-    /// The sockets of all connections, which `switch` cuts.
+    /// The sockets of all connections, which `set_route` cuts.
     sockets: Vec<TcpStream>,
     /// Data from the server waits while this is locked.
     gate: Arc<Mutex<()>>,
@@ -29,14 +29,14 @@ struct State {
 
 pub(crate) struct Relay {
     pub(crate) address: String,
-    state: Arc<Mutex<State>>,
+    state: Arc<Mutex<RelayState>>,
 }
 
 impl Relay {
     pub(crate) fn start(route: Route) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap().to_string();
-        let state = Arc::new(Mutex::new(State {
+        let state = Arc::new(Mutex::new(RelayState {
             route: Some(route),
             sockets: Vec::new(),
             gate: Arc::default(),
@@ -51,7 +51,7 @@ impl Relay {
                     Some(Route::Close) => {}
                     Some(Route::Hang) => state.sockets.push(client),
                     Some(Route::To(target)) => {
-                        let sockets = join(client, &target, Arc::clone(&state.gate));
+                        let sockets = proxy_connection(client, &target, Arc::clone(&state.gate));
                         state.sockets.extend(sockets.into_iter().flatten());
                     }
                 }
@@ -74,7 +74,7 @@ impl Relay {
     }
 
     /// Cuts all connections, and applies `route` to new ones.
-    pub(crate) fn switch(&self, route: Route) {
+    pub(crate) fn set_route(&self, route: Route) {
         let mut state = self.state.lock().unwrap();
         state.route = Some(route);
         for socket in state.sockets.drain(..) {
@@ -85,7 +85,7 @@ impl Relay {
 
 impl Drop for Relay {
     fn drop(&mut self) {
-        self.switch(Route::Close);
+        self.set_route(Route::Close);
         // The thread is blocked in `accept`, so a connection must wake it. It keeps the port until it gets the lock and
         // sees that there is no route.
         let mut state = self.state.lock().unwrap();
@@ -95,7 +95,7 @@ impl Drop for Relay {
 }
 
 /// Connects a client to `target`, and forwards data in both directions. Returns both sockets.
-fn join(client: TcpStream, target: &str, gate: Arc<Mutex<()>>) -> io::Result<[TcpStream; 2]> {
+fn proxy_connection(client: TcpStream, target: &str, gate: Arc<Mutex<()>>) -> io::Result<[TcpStream; 2]> {
     let server = TcpStream::connect(target)?;
     forward(&client, &server, Arc::default())?;
     forward(&server, &client, gate)?;

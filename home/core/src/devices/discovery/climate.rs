@@ -1,28 +1,33 @@
-//! Builds the points of a thermostat from its `climate` entity in Home Assistant's MQTT discovery. A point is one value
-//! that is read or set, such as the mode or a target temperature.
+//! Builds the points of a thermostat from its `climate_points` entity in Home Assistant's MQTT discovery. A point is
+//! one value that is read or set, such as the mode or a target temperature.
 
 use super::entity::Entity;
-use super::kinds::{Points, choice, encode_options, options, range};
-use crate::devices::command::Encode;
-use crate::devices::decode::{Decode, Scale};
-use crate::devices::spec::{Input, Spec};
-use crate::model::point::Kind;
+use super::kinds::{EntityPoints, choice_point, encode_options, parse_options, parse_range};
+use crate::devices::command::ValueEncoder;
+use crate::devices::decode::{NumberScale, ValueDecoder};
+use crate::devices::spec::{PointInput, PointSpec};
+use crate::model::point::PointKind;
 
 /// The modes of a thermostat whose description lists none.
-const MODES: [&str; 6] = ["auto", "off", "cool", "heat", "dry", "fan_only"];
+const DEFAULT_MODES: [&str; 6] = ["auto", "off", "cool", "heat", "dry", "fan_only"];
 /// The target temperatures that a thermostat may have. Each entry has the prefix of its options, the suffix of the
 /// point's id, and the point's name.
-const TARGETS: [(&str, &str, &str); 3] = [
+const TARGET_TEMPERATURES: [(&str, &str, &str); 3] = [
     ("temperature", "target", "Target temperature"),
     ("temperature_low", "target_low", "Heating target"),
     ("temperature_high", "target_high", "Cooling target"),
 ];
 
-pub(super) fn climate(entity: &mut Entity<'_>) -> Points {
+pub(super) fn climate_points(entity: &mut Entity<'_>) -> EntityPoints {
     let config = entity.config;
     let mut points = Vec::new();
 
-    let mut main_point = mode(entity, entity.part("mode", "Mode", Kind::Text), "mode", &MODES)?;
+    let mut main_point = mode_point(
+        entity,
+        entity.secondary_point("mode", "Mode", PointKind::Text),
+        "mode",
+        &DEFAULT_MODES,
+    )?;
     if !main_point.inputs.is_empty() || main_point.command.is_some() {
         // The mode is the main point, so its id has no suffix.
         main_point.description.point.clone_from(&entity.id);
@@ -35,16 +40,18 @@ pub(super) fn climate(entity: &mut Entity<'_>) -> Points {
     } else {
         ("°C", 7.0, 35.0)
     };
-    for (key, suffix, name) in TARGETS {
-        let input = state(entity, key)?;
-        let command = entity.command_for(key, Encode::Number(Scale::Same))?;
+    for (key, suffix, name) in TARGET_TEMPERATURES {
+        let input = state_input(entity, key)?;
+        let command = entity.command_for(key, ValueEncoder::Number(NumberScale::Identity))?;
         if input.is_some() || command.is_some() {
-            let (min, max, step) = range(entity, [("min_temp", min), ("max_temp", max), ("temp_step", 1.0)])?;
-            let point = entity.part(suffix, name, Kind::Number).with_class("target_temperature");
+            let (min, max, step) = parse_range(entity, [("min_temp", min), ("max_temp", max), ("temp_step", 1.0)])?;
+            let point = entity
+                .secondary_point(suffix, name, PointKind::Number)
+                .with_class("target_temperature");
             let point = point.with_unit(Some(unit)).with_range(min, max, step);
             points.push(
                 point
-                    .with_inputs(input, Decode::Number(Scale::Same))
+                    .with_inputs(input, ValueDecoder::Number(NumberScale::Identity))
                     .with_command(command),
             );
         }
@@ -53,21 +60,21 @@ pub(super) fn climate(entity: &mut Entity<'_>) -> Points {
     let templates = ["current_temperature_template", "value_template"];
     if let Some(input) = entity.input("current_temperature_topic", &templates)? {
         let point = entity
-            .part("current", "Temperature", Kind::Number)
+            .secondary_point("current", "Temperature", PointKind::Number)
             .with_class("temperature")
             .with_unit(Some(unit));
-        points.push(point.with_inputs([input], Decode::Number(Scale::Same)));
+        points.push(point.with_inputs([input], ValueDecoder::Number(NumberScale::Identity)));
     }
 
-    points.extend(preset(entity)?);
-    add_extras(entity);
+    points.extend(preset_point(entity)?);
+    add_optional_points(entity);
     Ok(points)
 }
 
 /// Returns the point for a thermostat's preset, if that can be set. Many radiator valves follow their own schedule
 /// until the preset is changed.
-fn preset(entity: &mut Entity<'_>) -> Result<Option<Spec>, String> {
-    let mut presets = options(entity.config.list("preset_modes"))?;
+fn preset_point(entity: &mut Entity<'_>) -> Result<Option<PointSpec>, String> {
+    let mut presets = parse_options(entity.config.list("preset_modes"))?;
     if presets.is_empty() {
         return Ok(None);
     }
@@ -82,12 +89,12 @@ fn preset(entity: &mut Entity<'_>) -> Result<Option<Spec>, String> {
         &["preset_mode_value_template", "value_template"],
     )?;
     let command = entity.command_for("preset_mode", encode_options(&presets))?;
-    let point = entity.part("preset", "Preset", Kind::Text);
-    Ok(command.map(|command| choice(point, &presets, input, Some(command))))
+    let point = entity.secondary_point("preset", "Preset", PointKind::Text);
+    Ok(command.map(|command| choice_point(point, &presets, input, Some(command))))
 }
 
 /// Returns the input of `KEY_state_topic`, through `KEY_state_template` or else `value_template`.
-fn state(entity: &mut Entity<'_>, key: &str) -> Result<Option<Input>, String> {
+fn state_input(entity: &mut Entity<'_>, key: &str) -> Result<Option<PointInput>, String> {
     entity.input(
         &format!("{key}_state_topic"),
         &[&format!("{key}_state_template"), "value_template"],
@@ -96,57 +103,61 @@ fn state(entity: &mut Entity<'_>, key: &str) -> Result<Option<Input>, String> {
 
 /// Turns `point` into a choice among the modes that the option `KEYs` lists, or else the `default` modes. If there are
 /// no modes, the point gets no topics.
-fn mode(entity: &mut Entity<'_>, point: Spec, key: &str, default: &[&str]) -> Result<Spec, String> {
+fn mode_point(entity: &mut Entity<'_>, point: PointSpec, key: &str, default: &[&str]) -> Result<PointSpec, String> {
     let modes = match entity.config.get(&format!("{key}s")) {
-        Some(_) => options(entity.config.list(&format!("{key}s")))?,
+        Some(_) => parse_options(entity.config.list(&format!("{key}s")))?,
         None => default.iter().map(|&mode| mode.to_owned()).collect(),
     };
-    let input = state(entity, key)?;
+    let input = state_input(entity, key)?;
     let command = entity.command_for(key, encode_options(&modes))?;
     Ok(if modes.is_empty() {
         point
     } else {
-        choice(point, &modes, input, command)
+        choice_point(point, &modes, input, command)
     })
 }
 
 /// Adds the optional points: fan mode, swing mode, activity and humidity.
-fn add_extras(entity: &mut Entity<'_>) {
+fn add_optional_points(entity: &mut Entity<'_>) {
     let fan_modes = ["auto", "low", "medium", "high"];
     for (key, name, default) in [
         ("fan_mode", "Fan mode", &fan_modes[..]),
         ("swing_mode", "Swing mode", &["on", "off"]),
     ] {
-        entity.extra(|entity| mode(entity, entity.part(key, name, Kind::Text), key, default));
+        entity.add_optional_point(|entity| {
+            mode_point(entity, entity.secondary_point(key, name, PointKind::Text), key, default)
+        });
     }
 
-    entity.extra(|entity| {
+    entity.add_optional_point(|entity| {
         let input = entity.input("action_topic", &["action_template", "value_template"])?;
         Ok(entity
-            .part("action", "Activity", Kind::Text)
-            .with_inputs(input, Decode::Text))
+            .secondary_point("action", "Activity", PointKind::Text)
+            .with_inputs(input, ValueDecoder::Text))
     });
 
-    entity.extra(|entity| {
+    entity.add_optional_point(|entity| {
         let input = entity.input(
             "current_humidity_topic",
             &["current_humidity_template", "value_template"],
         )?;
-        let point = entity.part("humidity", "Humidity", Kind::Number).with_unit(Some("%"));
-        Ok(point.with_inputs(input, Decode::Number(Scale::Same)))
+        let point = entity
+            .secondary_point("humidity", "Humidity", PointKind::Number)
+            .with_unit(Some("%"));
+        Ok(point.with_inputs(input, ValueDecoder::Number(NumberScale::Identity)))
     });
 
-    entity.extra(|entity| {
-        let (min, max, step) = range(
+    entity.add_optional_point(|entity| {
+        let (min, max, step) = parse_range(
             entity,
             [("min_humidity", 30.0), ("max_humidity", 99.0), ("humidity_step", 1.0)],
         )?;
         let key = "target_humidity";
         let point = entity
-            .part(key, "Target humidity", Kind::Number)
+            .secondary_point(key, "Target humidity", PointKind::Number)
             .with_unit(Some("%"))
             .with_range(min, max, step);
-        let point = point.with_inputs(state(entity, key)?, Decode::Number(Scale::Same));
-        Ok(point.with_command(entity.command_for(key, Encode::Number(Scale::Same))?))
+        let point = point.with_inputs(state_input(entity, key)?, ValueDecoder::Number(NumberScale::Identity));
+        Ok(point.with_command(entity.command_for(key, ValueEncoder::Number(NumberScale::Identity))?))
     });
 }

@@ -6,10 +6,10 @@ use std::borrow::Cow;
 use serde_json::Value as Json;
 
 use crate::devices::limits;
-use crate::devices::reading::{self, Object, scalar};
+use crate::devices::reading::{self, JsonObject, scalar_text};
 
 /// The options that the components of a device inherit from the top level of its description.
-const SHARED: [&str; 9] = [
+const SHARED_KEYS: [&str; 9] = [
     "~",
     "availability",
     "availability_mode",
@@ -23,7 +23,7 @@ const SHARED: [&str; 9] = [
 
 /// The keys that the parsers use and that have an abbreviation, each with that abbreviation. The table is sorted by
 /// full key, for binary search.
-const SHORT: &[(&str, &str)] = &[
+const ABBREVIATIONS: &[(&str, &str)] = &[
     ("action_template", "act_tpl"),
     ("action_topic", "act_t"),
     ("availability", "avty"),
@@ -205,28 +205,28 @@ const SHORT: &[(&str, &str)] = &[
 ];
 
 /// Returns the value of a full key. The abbreviated form wins if both are present.
-fn lookup<'a>(object: &'a Object, key: &str) -> Option<&'a Json> {
-    let short = SHORT.binary_search_by_key(&key, |&(full, _)| full).ok();
+fn lookup<'a>(object: &'a JsonObject, key: &str) -> Option<&'a Json> {
+    let short = ABBREVIATIONS.binary_search_by_key(&key, |&(full, _)| full).ok();
     short
-        .and_then(|index| object.get(SHORT[index].1))
+        .and_then(|index| object.get(ABBREVIATIONS[index].1))
         .or_else(|| object.get(key))
 }
 
 /// The options of a component, a device or an entry of `availability`.
 #[derive(Clone, Copy)]
-pub(super) struct Config<'a> {
-    own: &'a Object,
-    /// The top level of a whole device's description, from which the `SHARED` options are inherited.
-    shared: Option<&'a Object>,
+pub(super) struct DiscoveryConfig<'a> {
+    own: &'a JsonObject,
+    /// The top level of a whole device's description, from which the `SHARED_KEYS` options are inherited.
+    shared: Option<&'a JsonObject>,
 }
 
-impl<'a> Config<'a> {
-    pub(super) fn new(own: &'a Object, shared: Option<&'a Object>) -> Self {
+impl<'a> DiscoveryConfig<'a> {
+    pub(super) fn new(own: &'a JsonObject, shared: Option<&'a JsonObject>) -> Self {
         Self { own, shared }
     }
 
     pub(super) fn get(self, key: &str) -> Option<&'a Json> {
-        lookup(self.own, key).or_else(|| lookup(self.shared.filter(|_| SHARED.contains(&key))?, key))
+        lookup(self.own, key).or_else(|| lookup(self.shared.filter(|_| SHARED_KEYS.contains(&key))?, key))
     }
 
     pub(super) fn object(self, key: &str) -> Option<Self> {
@@ -244,16 +244,16 @@ impl<'a> Config<'a> {
 
     /// Returns an option as a text. A number or bool is converted as Python would print it.
     pub(super) fn text(self, key: &str) -> Option<Cow<'a, str>> {
-        scalar(self.get(key)?)
+        scalar_text(self.get(key)?)
     }
 
     /// Returns an option as a text, unless it is absent or empty.
-    pub(super) fn filled(self, key: &str) -> Option<Cow<'a, str>> {
+    pub(super) fn non_empty_text(self, key: &str) -> Option<Cow<'a, str>> {
         self.text(key).filter(|text| !text.is_empty())
     }
 
     /// Returns an option as a text, or else the default.
-    pub(super) fn word(self, key: &str, default: &'a str) -> Cow<'a, str> {
+    pub(super) fn text_or(self, key: &str, default: &'a str) -> Cow<'a, str> {
         self.text(key).unwrap_or(Cow::Borrowed(default))
     }
 
@@ -273,8 +273,8 @@ impl<'a> Config<'a> {
         let Some(json) = self.get(key).filter(|json| !json.is_null()) else {
             return Ok(None);
         };
-        let number = scalar(json)
-            .and_then(|text| reading::setting(&text))
+        let number = scalar_text(json)
+            .and_then(|text| reading::parse_setting(&text))
             .filter(|number| number.is_finite());
         number
             .map(Some)
@@ -283,11 +283,13 @@ impl<'a> Config<'a> {
 
     /// Returns an option as a topic, with `~` expanded. An empty topic counts as absent.
     pub(super) fn topic(self, key: &str) -> Result<Option<String>, String> {
-        self.filled(key).map(|topic| self.expand(&topic)).transpose()
+        self.non_empty_text(key)
+            .map(|topic| self.expand_topic(&topic))
+            .transpose()
     }
 
     /// Replaces `~` at the start or the end of a topic with the base topic, the value of the option `~`.
-    pub(super) fn expand(self, topic: &str) -> Result<String, String> {
+    pub(super) fn expand_topic(self, topic: &str) -> Result<String, String> {
         let base = self.text("~");
         let parts = match (base.as_deref(), topic.strip_prefix('~'), topic.strip_suffix('~')) {
             (Some(base), Some(rest), _) => [base, rest],
@@ -295,7 +297,7 @@ impl<'a> Config<'a> {
             _ => [topic, ""],
         };
 
-        if parts[0].len() + parts[1].len() > limits::TOPIC_BYTES {
+        if parts[0].len() + parts[1].len() > limits::TOPIC_BYTES_MAX {
             return Err("A topic is longer than 1,024 bytes.".to_owned());
         }
         Ok(parts.concat())
@@ -306,6 +308,6 @@ impl<'a> Config<'a> {
 mod tests {
     #[test]
     fn short_keys_are_sorted() {
-        assert!(super::SHORT.is_sorted_by(|a, b| a.0 < b.0));
+        assert!(super::ABBREVIATIONS.is_sorted_by(|a, b| a.0 < b.0));
     }
 }

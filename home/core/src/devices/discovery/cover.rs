@@ -4,15 +4,15 @@
 use serde_json::Value as Json;
 
 use super::entity::Entity;
-use super::kinds::{Points, action, state};
-use crate::devices::command::Encode;
-use crate::devices::decode::{Decode, Scale};
-use crate::devices::reading::{Bare, Extract};
-use crate::devices::spec::{Input, Spec};
+use super::kinds::{EntityPoints, action_point, state_input};
+use crate::devices::command::ValueEncoder;
+use crate::devices::decode::{NumberScale, ValueDecoder};
+use crate::devices::reading::{BareText, Extractor};
+use crate::devices::spec::{PointInput, PointSpec};
 use crate::devices::template;
-use crate::model::point::{Kind, Value};
+use crate::model::point::{PointKind, Value};
 
-pub(super) fn cover(entity: &mut Entity<'_>) -> Points {
+pub(super) fn cover_points(entity: &mut Entity<'_>) -> EntityPoints {
     let config = entity.config;
     let actions = [
         ("open", "payload_open"),
@@ -31,64 +31,66 @@ pub(super) fn cover(entity: &mut Entity<'_>) -> Points {
         .unzip();
 
     let mut points = Vec::new();
-    if let Some(command) = entity.command("command_topic", None, Encode::Words(payloads))?
+    if let Some(command) = entity.command("command_topic", None, ValueEncoder::Table(payloads))?
         && !options.is_empty()
     {
-        let mut point = entity.point(Kind::Action).with_command(Some(command));
+        let mut point = entity.main_point(PointKind::Action).with_command(Some(command));
         point.description.options = options;
         points.push(point);
     }
 
     let input = entity.input("position_topic", &["position_template"])?;
     if input.is_none() {
-        points.extend(cover_state(entity)?);
+        points.extend(state_point(entity)?);
     }
-    if input.is_some() || config.filled("set_position_topic").is_some() {
-        let (closed, open) = travel(entity, "position_closed", "position_open")?;
-        let scale = Scale::Position { closed, open };
+    if input.is_some() || config.non_empty_text("set_position_topic").is_some() {
+        let (closed, open) = travel_ends(entity, "position_closed", "position_open")?;
+        let scale = NumberScale::Position { closed, open };
         let input = input.map(|input| with_travel(input, closed, open));
         let command = entity.command(
             "set_position_topic",
             Some("set_position_template"),
-            Encode::Number(scale),
+            ValueEncoder::Number(scale),
         )?;
         points.push(
-            percent(entity, "position", "Position")
-                .with_inputs(input, Decode::Number(scale))
+            percent_point(entity, "position", "Position")
+                .with_inputs(input, ValueDecoder::Number(scale))
                 .with_command(command),
         );
     }
 
-    entity.extra(tilt);
+    entity.add_optional_point(tilt_point);
     Ok(points)
 }
 
 /// Returns the point that tells whether a cover without a position, such as a garage door, is open.
-fn cover_state(entity: &mut Entity<'_>) -> Result<Option<Spec>, String> {
-    let Some(input) = state(entity)? else { return Ok(None) };
+fn state_point(entity: &mut Entity<'_>) -> Result<Option<PointSpec>, String> {
+    let Some(input) = state_input(entity)? else {
+        return Ok(None);
+    };
     let table = ["open", "closed", "opening", "closing", "stopped"].map(|state| {
         (
-            entity.config.word(&format!("state_{state}"), state).into_owned(),
+            entity.config.text_or(&format!("state_{state}"), state).into_owned(),
             Some(Value::Text(state.to_owned())),
         )
     });
     Ok(Some(
         entity
-            .part("state", "State", Kind::Text)
-            .with_inputs([input], Decode::Words(table.into())),
+            .secondary_point("state", "State", PointKind::Text)
+            .with_inputs([input], ValueDecoder::Table(table.into())),
     ))
 }
 
 /// Passes the device's numbers for closed and open to an input's template, as additional variables.
-fn with_travel(mut input: Input, closed: f64, open: f64) -> Input {
-    if let Extract::Template(inner) = input.extract {
-        input.extract = Extract::TemplateWith(inner, template::travel(closed, open));
+fn with_travel(mut input: PointInput, closed: f64, open: f64) -> PointInput {
+    if let Extractor::Template(inner) = input.extract {
+        input.extract = Extractor::TemplateWith(inner, template::travel_variables(closed, open));
     }
     input
 }
 
 /// Reads the device's numbers for closed and open from the options with these keys. They default to 0 and 100.
-fn travel(entity: &Entity<'_>, closed_key: &str, open_key: &str) -> Result<(f64, f64), String> {
+fn travel_ends(entity: &Entity<'_>, closed_key: &str, open_key: &str) -> Result<(f64, f64), String> {
     let closed = entity.config.number(closed_key)?.unwrap_or(0.0);
     let open = entity.config.number(open_key)?.unwrap_or(100.0);
     if closed == open {
@@ -99,61 +101,71 @@ fn travel(entity: &Entity<'_>, closed_key: &str, open_key: &str) -> Result<(f64,
 }
 
 /// Returns a secondary point with whole percent from 0 to 100.
-fn percent(entity: &Entity<'_>, suffix: &str, name: &str) -> Spec {
+fn percent_point(entity: &Entity<'_>, suffix: &str, name: &str) -> PointSpec {
     entity
-        .part(suffix, name, Kind::Number)
+        .secondary_point(suffix, name, PointKind::Number)
         .with_unit(Some("%"))
         .with_range(0.0, 100.0, 1.0)
 }
 
-fn tilt(entity: &mut Entity<'_>) -> Result<Spec, String> {
-    let (closed, open) = travel(entity, "tilt_min", "tilt_max")?;
-    let scale = Scale::Position { closed, open };
+fn tilt_point(entity: &mut Entity<'_>) -> Result<PointSpec, String> {
+    let (closed, open) = travel_ends(entity, "tilt_min", "tilt_max")?;
+    let scale = NumberScale::Position { closed, open };
     let input = entity
         .input("tilt_status_topic", &["tilt_status_template"])?
         .map(|input| with_travel(input, closed, open));
-    let command = entity.command_for("tilt", Encode::Number(scale))?;
-    Ok(percent(entity, "tilt", "Tilt")
-        .with_inputs(input, Decode::Number(scale))
+    let command = entity.command_for("tilt", ValueEncoder::Number(scale))?;
+    Ok(percent_point(entity, "tilt", "Tilt")
+        .with_inputs(input, ValueDecoder::Number(scale))
         .with_command(command))
 }
 
-pub(super) fn valve(entity: &mut Entity<'_>) -> Points {
+pub(super) fn valve_points(entity: &mut Entity<'_>) -> EntityPoints {
     let config = entity.config;
     let (point, key, decode, encode) = if config.flag("reports_position") {
-        let (closed, open) = travel(entity, "position_closed", "position_open")?;
-        let scale = Scale::Position { closed, open };
+        let (closed, open) = travel_ends(entity, "position_closed", "position_open")?;
+        let scale = NumberScale::Position { closed, open };
         (
-            percent(entity, "position", "Position"),
+            percent_point(entity, "position", "Position"),
             "position",
-            Decode::Number(scale),
-            Encode::Number(scale),
+            ValueDecoder::Number(scale),
+            ValueEncoder::Number(scale),
         )
     } else {
-        let decode = Decode::on_off(
-            &config.word("state_open", "open"),
-            &config.word("state_closed", "closed"),
+        let decode = ValueDecoder::on_off(
+            &config.text_or("state_open", "open"),
+            &config.text_or("state_closed", "closed"),
         );
         let payloads = [(true, "payload_open", "OPEN"), (false, "payload_close", "CLOSE")].into_iter();
         let offered = payloads.filter(|(_, key, _)| !config.get(key).is_some_and(Json::is_null));
-        let table = offered.map(|(open, key, default)| (Value::Bool(open), config.word(key, default).into_owned()));
+        let table = offered.map(|(open, key, default)| (Value::Bool(open), config.text_or(key, default).into_owned()));
         (
-            entity.point(Kind::Bool),
+            entity.main_point(PointKind::Bool),
             "state",
             decode,
-            Encode::Words(table.collect()),
+            ValueEncoder::Table(table.collect()),
         )
     };
 
-    let point = point.with_inputs(state(entity)?.map(|input| input.field(key, Bare::Value)), decode);
-    let point = point.with_passing([
-        config.word("state_opening", "opening"),
-        config.word("state_closing", "closing"),
+    let point = point.with_inputs(
+        state_input(entity)?.map(|input| input.field(key, BareText::Value)),
+        decode,
+    );
+    let point = point.with_ignored_payloads([
+        config.text_or("state_opening", "opening"),
+        config.text_or("state_closing", "closing"),
     ]);
     let point = point.with_command(entity.command("command_topic", Some("command_template"), encode)?);
 
     if let Some(payload) = config.text("payload_stop") {
-        entity.extra(|entity| action(entity, entity.part("stop", "Stop", Kind::Action), "stop", &payload));
+        entity.add_optional_point(|entity| {
+            action_point(
+                entity,
+                entity.secondary_point("stop", "Stop", PointKind::Action),
+                "stop",
+                &payload,
+            )
+        });
     }
 
     Ok(if point.inputs.is_empty() && point.command.is_none() {

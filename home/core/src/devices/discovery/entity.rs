@@ -6,20 +6,23 @@
 
 use std::sync::Arc;
 
-use super::Address;
-use super::config::Config;
-use crate::devices::command::{Command, Encode};
-use crate::devices::ids::Origin;
-use crate::devices::limits::{self, Meter};
-use crate::devices::reading::{Extract, scalar};
-use crate::devices::spec::{self, Availability, Device, Input, Mode, Signal, Spec, cut, readable, text};
-use crate::devices::template::{Template, Templates};
-use crate::model::point::{Category, Kind, TEXT_MAX};
+use super::DiscoveryTopic;
+use super::config::DiscoveryConfig;
+use crate::devices::command::{CommandSpec, ValueEncoder};
+use crate::devices::ids::EntityOrigin;
+use crate::devices::limits::{self, FuelMeter};
+use crate::devices::reading::{Extractor, scalar_text};
+use crate::devices::spec::{
+    self, Availability, AvailabilityMode, AvailabilitySignal, DeviceSpec, PointInput, PointSpec, bounded_text,
+    humanize, truncate,
+};
+use crate::devices::template::{Template, TemplateCache};
+use crate::model::point::{PointCategory, PointKind, TEXT_BYTES_MAX};
 
 /// An entity whose points are being built.
 pub(super) struct Entity<'a> {
-    pub(super) config: Config<'a>,
-    pub(super) device: Device,
+    pub(super) config: DiscoveryConfig<'a>,
+    pub(super) device: DeviceSpec,
     /// The id of the main point.
     pub(super) id: String,
     pub(super) name: String,
@@ -27,34 +30,36 @@ pub(super) struct Entity<'a> {
     has_name: bool,
     /// True if the smart home's first release refused this entity. This decides which entity keeps a contested id after
     /// an upgrade.
-    pub(super) is_recent: bool,
+    pub(super) is_newly_supported: bool,
     /// The optional points, without which the entity still works.
-    pub(super) extras: Vec<Spec>,
+    pub(super) optional_points: Vec<PointSpec>,
     /// The reasons why optional points are left out.
-    pub(super) notes: Vec<String>,
-    templates: &'a mut Templates,
-    meter: &'a mut Meter,
+    pub(super) problems: Vec<String>,
+    templates: &'a mut TemplateCache,
+    meter: &'a mut FuelMeter,
 }
 
 impl<'a> Entity<'a> {
     pub(super) fn new(
-        address: Address<'_>,
-        config: Config<'a>,
-        device: Option<Config<'_>>,
-        templates: &'a mut Templates,
-        meter: &'a mut Meter,
+        address: DiscoveryTopic<'_>,
+        config: DiscoveryConfig<'a>,
+        device: Option<DiscoveryConfig<'_>>,
+        templates: &'a mut TemplateCache,
+        meter: &'a mut FuelMeter,
     ) -> Result<Self, String> {
-        let identifier = device.and_then(|device| scalar(device.list("identifiers").first()?));
+        let identifier = device.and_then(|device| scalar_text(device.list("identifiers").first()?));
         let identifier = identifier.as_deref().filter(|device_id| !device_id.is_empty());
         let device_id = identifier.or(address.node).unwrap_or(address.object);
-        if device_id.len() > TEXT_MAX {
+        if device_id.len() > TEXT_BYTES_MAX {
             return Err("The id of the device is longer than 255 bytes.".to_owned());
         }
 
-        let device_name = device.and_then(|device| device.filled("name")).map(|name| text(&name));
+        let device_name = device
+            .and_then(|device| device.non_empty_text("name"))
+            .map(|name| bounded_text(&name));
         let own_name = config
-            .filled("name")
-            .map(|name| without_prefix(cut(&name, TEXT_MAX), device_name.as_deref()));
+            .non_empty_text("name")
+            .map(|name| strip_device_name(truncate(&name, TEXT_BYTES_MAX), device_name.as_deref()));
         let own_name = own_name.filter(|name| !name.is_empty());
         let has_name = own_name.is_some();
         // If the topic's object only repeats the device's id, the class or the kind makes a better name.
@@ -63,15 +68,15 @@ impl<'a> Entity<'a> {
         } else {
             address.object
         };
-        let name = own_name.unwrap_or_else(|| match config.filled("device_class") {
-            Some(class) if !object.contains(cut(&class, TEXT_MAX)) => readable(&class),
-            _ => readable(object),
+        let name = own_name.unwrap_or_else(|| match config.non_empty_text("device_class") {
+            Some(class) if !object.contains(truncate(&class, TEXT_BYTES_MAX)) => humanize(&class),
+            _ => humanize(object),
         });
 
-        let device = Device {
+        let device = DeviceSpec {
             id: device_id.to_owned(),
             name: device_name,
-            connection: device.and_then(connection),
+            connection: device.and_then(preferred_connection),
             availability: Arc::default(),
             expire_after: None,
         };
@@ -82,70 +87,72 @@ impl<'a> Entity<'a> {
             id: format!("{}.{}", address.kind, address.object),
             name,
             has_name,
-            is_recent: false,
-            extras: Vec::new(),
-            notes: Vec::new(),
+            is_newly_supported: false,
+            optional_points: Vec::new(),
+            problems: Vec::new(),
             templates,
             meter,
         };
         if address.kind != "device_automation" {
-            entity.device.availability = Arc::new(entity.availability()?);
+            entity.device.availability = Arc::new(entity.parse_availability()?);
         }
         Ok(entity)
     }
 
     /// Returns the main point, as yet without inputs or a command.
-    pub(super) fn point(&self, kind: Kind) -> Spec {
+    pub(super) fn main_point(&self, kind: PointKind) -> PointSpec {
         self.device
-            .point(self.id.clone(), &self.name, kind)
-            .with_class(&self.config.word("device_class", ""))
+            .new_point(self.id.clone(), &self.name, kind)
+            .with_class(&self.config.text_or("device_class", ""))
     }
 
     /// Returns a secondary point. The suffix extends the main point's id, and is also the point's class.
-    pub(super) fn part(&self, suffix: &str, name: &str, kind: Kind) -> Spec {
+    pub(super) fn secondary_point(&self, suffix: &str, name: &str, kind: PointKind) -> PointSpec {
         let name = if self.has_name {
             format!("{} {}", self.name, name.to_lowercase())
         } else {
             name.to_owned()
         };
         self.device
-            .point(format!("{}.{suffix}", self.id), &name, kind)
+            .new_point(format!("{}.{suffix}", self.id), &name, kind)
             .with_class(suffix)
     }
 
     /// Builds an optional point, and adds it if it has a topic. An error in its options is only noted, so that the
     /// entity keeps its other points.
-    pub(super) fn extra(&mut self, build: impl FnOnce(&mut Self) -> Result<Spec, String>) {
+    pub(super) fn add_optional_point(&mut self, build: impl FnOnce(&mut Self) -> Result<PointSpec, String>) {
         // A template that only an optional point uses must not mark the whole entity as newly supported.
-        let was_newly_supported = self.is_recent;
+        let was_newly_supported = self.is_newly_supported;
         match build(self) {
             Ok(spec) if spec.inputs.is_empty() && spec.command.is_none() => {}
-            Ok(spec) => self.extras.push(Spec { is_recent: true, ..spec }),
-            Err(reason) => self.notes.push(reason),
+            Ok(spec) => self
+                .optional_points
+                .push(PointSpec { is_newly_supported: true, ..spec }),
+            Err(reason) => self.problems.push(reason),
         }
-        self.is_recent = was_newly_supported;
+        self.is_newly_supported = was_newly_supported;
     }
 
     /// Returns the data by which this entity is told apart from others that want the same point ids.
-    pub(super) fn origin(&self, place: &str) -> Origin {
-        let option = |key| self.config.filled(key).map(|value| text(&value));
+    pub(super) fn origin(&self, place: &str) -> EntityOrigin {
+        let option = |key| self.config.non_empty_text(key).map(|value| bounded_text(&value));
         let trigger = option("type")
             .zip(option("subtype"))
             .map(|(kind, subtype)| format!("{kind}/{subtype}"));
-        Origin {
+        EntityOrigin {
             identity: trigger.or(option("unique_id")),
-            node: text(place),
-            stem: self.id.len(),
+            node: bounded_text(place),
+            main_id_len: self.id.len(),
         }
     }
 
     /// Returns the input of `KEY_state_topic`, through `KEY_value_template`.
-    pub(super) fn input_for(&mut self, key: &str) -> Result<Option<Input>, String> {
+    pub(super) fn input_for(&mut self, key: &str) -> Result<Option<PointInput>, String> {
         self.input(&format!("{key}_state_topic"), &[&format!("{key}_value_template")])
     }
 
     /// Returns the command of `KEY_command_topic`, through `KEY_command_template`.
-    pub(super) fn command_for(&mut self, key: &str, encode: Encode) -> Result<Option<Command>, String> {
+    pub(super) fn command_for(&mut self, key: &str, encode: ValueEncoder) -> Result<Option<CommandSpec>, String> {
         self.command(
             &format!("{key}_command_topic"),
             Some(&format!("{key}_command_template")),
@@ -155,25 +162,29 @@ impl<'a> Entity<'a> {
 
     /// Returns the category of all the entity's points. An entity that is disabled by default gets a category even if
     /// it names none.
-    pub(super) fn category(&self, is_writable: bool) -> Option<Category> {
+    pub(super) fn category(&self, is_writable: bool) -> Option<PointCategory> {
         let is_disabled = self.config.text("enabled_by_default").is_some() && !self.config.flag("enabled_by_default");
         match self.config.text("entity_category").as_deref() {
-            Some("config") => Some(Category::Config),
-            Some("diagnostic") => Some(Category::Diagnostic),
+            Some("config") => Some(PointCategory::Config),
+            Some("diagnostic") => Some(PointCategory::Diagnostic),
             _ => is_disabled.then_some(if is_writable {
-                Category::Config
+                PointCategory::Config
             } else {
-                Category::Diagnostic
+                PointCategory::Diagnostic
             }),
         }
     }
 
     /// Compiles the template in the option `key`, if it is given.
-    pub(super) fn template(&mut self, config: Config<'_>, key: &str) -> Result<Option<Arc<Template>>, String> {
+    pub(super) fn compile_template(
+        &mut self,
+        config: DiscoveryConfig<'_>,
+        key: &str,
+    ) -> Result<Option<Arc<Template>>, String> {
         let compiled = config
-            .filled(key)
+            .non_empty_text(key)
             .map(|source| self.templates.compile(&source, self.meter));
-        self.is_recent |= matches!(&compiled, Some(Ok(template)) if template.is_recent());
+        self.is_newly_supported |= matches!(&compiled, Some(Ok(template)) if template.is_newly_supported());
         compiled
             .transpose()
             .map_err(|reason| format!("The option {key} cannot be used: {reason}."))
@@ -181,15 +192,18 @@ impl<'a> Entity<'a> {
 
     /// Returns the input for the topic in the option `topic`, or `None` if that is absent. It uses the first of the
     /// options `templates` that is given.
-    pub(super) fn input(&mut self, topic: &str, templates: &[&str]) -> Result<Option<Input>, String> {
+    pub(super) fn input(&mut self, topic: &str, templates: &[&str]) -> Result<Option<PointInput>, String> {
         let Some(topic) = self.config.topic(topic)? else {
             return Ok(None);
         };
-        let key = templates.iter().find(|key| self.config.filled(key).is_some());
-        let template = key.map(|key| self.template(self.config, key)).transpose()?.flatten();
-        Ok(Some(Input {
+        let key = templates.iter().find(|key| self.config.non_empty_text(key).is_some());
+        let template = key
+            .map(|key| self.compile_template(self.config, key))
+            .transpose()?
+            .flatten();
+        Ok(Some(PointInput {
             topic,
-            extract: template.map_or(Extract::Whole, Extract::Template),
+            extract: template.map_or(Extractor::Whole, Extractor::Template),
         }))
     }
 
@@ -199,64 +213,78 @@ impl<'a> Entity<'a> {
         &mut self,
         topic: &str,
         template: Option<&str>,
-        encode: Encode,
-    ) -> Result<Option<Command>, String> {
+        encode: ValueEncoder,
+    ) -> Result<Option<CommandSpec>, String> {
         let Some(topic) = self.config.topic(topic)? else {
             return Ok(None);
         };
         let template = template
-            .map(|key| self.template(self.config, key))
+            .map(|key| self.compile_template(self.config, key))
             .transpose()?
             .flatten();
-        Ok(Some(Command { template, ..Command::new(topic, encode) }))
+        Ok(Some(CommandSpec { template, ..CommandSpec::new(topic, encode) }))
     }
 
     /// Reads the topics that say whether the entity is available, from the list `availability` or else from
     /// `availability_topic`.
-    fn availability(&mut self) -> Result<Availability, String> {
+    fn parse_availability(&mut self) -> Result<Availability, String> {
         let config = self.config;
         let entries = config.list("availability");
-        if entries.len() > limits::AVAILABILITY_TOPICS {
+        if entries.len() > limits::AVAILABILITY_TOPICS_MAX {
             return Err("There are more than 16 topics for availability.".to_owned());
         }
 
         let mut signals = Vec::with_capacity(entries.len().max(1));
         for entry in entries {
-            let entry = Config::new(
+            let entry = DiscoveryConfig::new(
                 entry.as_object().ok_or("An entry of availability is not an object.")?,
                 None,
             );
-            let topic = config.expand(&entry.filled("topic").ok_or("An entry of availability has no topic.")?)?;
-            signals.push(self.signal(topic, entry, "value_template")?);
+            let topic = config.expand_topic(
+                &entry
+                    .non_empty_text("topic")
+                    .ok_or("An entry of availability has no topic.")?,
+            )?;
+            signals.push(self.parse_signal(topic, entry, "value_template")?);
         }
         if let Some(topic) = config.topic("availability_topic")?.filter(|_| entries.is_empty()) {
-            signals.push(self.signal(topic, config, "availability_template")?);
+            signals.push(self.parse_signal(topic, config, "availability_template")?);
         }
         signals.shrink_to_fit();
 
         let mode = match config.text("availability_mode").as_deref() {
-            Some("all") => Mode::All,
-            Some("any") => Mode::Any,
-            _ => Mode::Latest,
+            Some("all") => AvailabilityMode::All,
+            Some("any") => AvailabilityMode::Any,
+            _ => AvailabilityMode::Latest,
         };
         Ok(Availability { signals, mode, ..Availability::default() })
     }
 
     /// Builds one availability signal. Its words for online and offline come from `config`, or else from the entity's
     /// options.
-    fn signal(&mut self, topic: String, config: Config<'_>, template_key: &str) -> Result<Signal, String> {
+    fn parse_signal(
+        &mut self,
+        topic: String,
+        config: DiscoveryConfig<'_>,
+        template_key: &str,
+    ) -> Result<AvailabilitySignal, String> {
         let extract = self
-            .template(config, template_key)?
-            .map_or(Extract::Whole, Extract::Template);
-        let payload = |key, default| text(&config.text(key).unwrap_or_else(|| self.config.word(key, default)));
+            .compile_template(config, template_key)?
+            .map_or(Extractor::Whole, Extractor::Template);
+        let payload =
+            |key, default| bounded_text(&config.text(key).unwrap_or_else(|| self.config.text_or(key, default)));
         let online = payload("payload_available", "online");
         let offline = payload("payload_not_available", "offline");
-        Ok(Signal { input: Input { topic, extract }, online, offline })
+        Ok(AvailabilitySignal {
+            input: PointInput { topic, extract },
+            online,
+            offline,
+        })
     }
 }
 
 /// Returns the MAC address of a device, or else its first connection.
-fn connection(device: Config<'_>) -> Option<String> {
+fn preferred_connection(device: DiscoveryConfig<'_>) -> Option<String> {
     let pairs = device
         .list("connections")
         .iter()
@@ -265,13 +293,13 @@ fn connection(device: Config<'_>) -> Option<String> {
     let (kind, address) = pairs
         .filter(|(_, address)| !address.is_empty())
         .min_by_key(|&(kind, _)| kind != "mac")?;
-    Some(spec::connection(kind, address))
+    Some(spec::connection_id(kind, address))
 }
 
 /// Removes the device's name from the start of an entity's name, where older firmware repeats it.
-fn without_prefix(name: &str, device: Option<&str>) -> String {
+fn strip_device_name(name: &str, device: Option<&str>) -> String {
     match device.and_then(|device| name.strip_prefix(device)) {
-        Some(rest) if rest.is_empty() || rest.starts_with(' ') => readable(rest.trim()),
+        Some(rest) if rest.is_empty() || rest.starts_with(' ') => humanize(rest.trim()),
         _ => name.trim().to_owned(),
     }
 }

@@ -6,15 +6,15 @@
 use serde_json::{Value as Json, json};
 
 use super::entity::Entity;
-use crate::devices::command::{Command, Encode};
-use crate::devices::decode::{Decode, Scale};
+use crate::devices::command::{CommandSpec, ValueEncoder};
+use crate::devices::decode::{NumberScale, ValueDecoder};
 use crate::devices::limits;
-use crate::devices::reading::{Bare, scalar};
-use crate::devices::spec::{Input, Spec, cut, readable, text};
-use crate::model::point::{Category, Counter, Kind, TEXT_MAX, Value};
+use crate::devices::reading::{BareText, scalar_text};
+use crate::devices::spec::{PointInput, PointSpec, bounded_text, humanize, truncate};
+use crate::model::point::{CounterKind, PointCategory, PointKind, TEXT_BYTES_MAX, Value};
 
 /// The points of an entity, or the reason why the entity cannot be used.
-pub(super) type Points = Result<Vec<Spec>, String>;
+pub(super) type EntityPoints = Result<Vec<PointSpec>, String>;
 
 /// The device classes of sensors whose values are not numbers.
 const TEXT_CLASSES: [&str; 4] = ["date", "enum", "timestamp", "uptime"];
@@ -25,12 +25,12 @@ pub(super) fn required<T>(option: Option<T>, key: &str) -> Result<T, String> {
 }
 
 /// Returns the input of `state_topic`, through `value_template`.
-pub(super) fn state(entity: &mut Entity<'_>) -> Result<Option<Input>, String> {
+pub(super) fn state_input(entity: &mut Entity<'_>) -> Result<Option<PointInput>, String> {
     entity.input("state_topic", &["value_template"])
 }
 
 /// Returns the command of `command_topic`, which is required. The `Option` is always `Some`, to suit `with_command`.
-fn command(entity: &mut Entity<'_>, encode: Encode) -> Result<Option<Command>, String> {
+fn required_command(entity: &mut Entity<'_>, encode: ValueEncoder) -> Result<Option<CommandSpec>, String> {
     required(
         entity.command("command_topic", Some("command_template"), encode)?,
         "command_topic",
@@ -38,79 +38,82 @@ fn command(entity: &mut Entity<'_>, encode: Encode) -> Result<Option<Command>, S
     .map(Some)
 }
 
-fn milliseconds(seconds: f64) -> i64 {
+fn seconds_to_millis(seconds: f64) -> i64 {
     (seconds.min(1e9) * 1000.0) as i64
 }
 
 /// Returns the required input of an entity that only reports, and applies its option `expire_after`.
-fn sensor_state(entity: &mut Entity<'_>) -> Result<[Input; 1], String> {
+fn sensor_input(entity: &mut Entity<'_>) -> Result<[PointInput; 1], String> {
     let seconds = entity.config.number("expire_after")?.filter(|&seconds| seconds >= 1.0);
-    entity.device.expire_after = seconds.map(milliseconds);
-    Ok([required(state(entity)?, "state_topic")?])
+    entity.device.expire_after = seconds.map(seconds_to_millis);
+    Ok([required(state_input(entity)?, "state_topic")?])
 }
 
-pub(super) fn sensor(entity: &mut Entity<'_>) -> Points {
+pub(super) fn sensor_points(entity: &mut Entity<'_>) -> EntityPoints {
     let config = entity.config;
-    let input = sensor_state(entity)?;
+    let input = sensor_input(entity)?;
 
-    let unit = config.filled("unit_of_measurement");
+    let unit = config.non_empty_text("unit_of_measurement");
     let is_numeric = unit.is_some()
-        || config.filled("state_class").is_some()
+        || config.non_empty_text("state_class").is_some()
         || config
-            .filled("device_class")
+            .non_empty_text("device_class")
             .is_some_and(|class| !TEXT_CLASSES.contains(&&*class));
     let (kind, decode) = if is_numeric {
-        (Kind::Number, Decode::Number(Scale::Same))
+        (PointKind::Number, ValueDecoder::Number(NumberScale::Identity))
     } else {
-        (Kind::Text, Decode::Text)
+        (PointKind::Text, ValueDecoder::Text)
     };
-    let mut point = entity.point(kind).with_unit(unit.as_deref()).with_inputs(input, decode);
+    let mut point = entity
+        .main_point(kind)
+        .with_unit(unit.as_deref())
+        .with_inputs(input, decode);
 
     point.description.traits.counter = match config.text("state_class").as_deref() {
-        Some("total") if config.filled("last_reset_value_template").is_none() => Some(Counter::Net),
-        Some("total" | "total_increasing") => Some(Counter::Increasing),
+        Some("total") if config.non_empty_text("last_reset_value_template").is_none() => Some(CounterKind::Net),
+        Some("total" | "total_increasing") => Some(CounterKind::Increasing),
         _ => None,
     };
     Ok(vec![point])
 }
 
-pub(super) fn binary_sensor(entity: &mut Entity<'_>) -> Points {
-    let input = sensor_state(entity)?;
-    let decode = Decode::on_off(
-        &entity.config.word("payload_on", "ON"),
-        &entity.config.word("payload_off", "OFF"),
+pub(super) fn binary_sensor_points(entity: &mut Entity<'_>) -> EntityPoints {
+    let input = sensor_input(entity)?;
+    let decode = ValueDecoder::on_off(
+        &entity.config.text_or("payload_on", "ON"),
+        &entity.config.text_or("payload_off", "OFF"),
     );
-    let mut point = entity.point(Kind::Bool).with_inputs(input, decode);
+    let mut point = entity.main_point(PointKind::Bool).with_inputs(input, decode);
     point.description.off_delay = entity
         .config
         .number("off_delay")?
         .filter(|&seconds| seconds >= 0.0)
-        .map(milliseconds);
+        .map(seconds_to_millis);
     Ok(vec![point])
 }
 
-pub(super) fn switch(entity: &mut Entity<'_>) -> Points {
+pub(super) fn switch_points(entity: &mut Entity<'_>) -> EntityPoints {
     let config = entity.config;
-    let on = config.word("payload_on", "ON");
-    let off = config.word("payload_off", "OFF");
-    let command = command(entity, Encode::on_off(&on, &off))?;
-    let decode = Decode::on_off(
-        &config.filled("state_on").unwrap_or(on),
-        &config.filled("state_off").unwrap_or(off),
+    let on = config.text_or("payload_on", "ON");
+    let off = config.text_or("payload_off", "OFF");
+    let command = required_command(entity, ValueEncoder::on_off(&on, &off))?;
+    let decode = ValueDecoder::on_off(
+        &config.non_empty_text("state_on").unwrap_or(on),
+        &config.non_empty_text("state_off").unwrap_or(off),
     );
     Ok(vec![
         entity
-            .point(Kind::Bool)
-            .with_inputs(state(entity)?, decode)
+            .main_point(PointKind::Bool)
+            .with_inputs(state_input(entity)?, decode)
             .with_command(command),
     ])
 }
 
-pub(super) fn lock(entity: &mut Entity<'_>) -> Points {
+pub(super) fn lock_points(entity: &mut Entity<'_>) -> EntityPoints {
     let config = entity.config;
-    let encode = Encode::on_off(
-        &config.word("payload_lock", "LOCK"),
-        &config.word("payload_unlock", "UNLOCK"),
+    let encode = ValueEncoder::on_off(
+        &config.text_or("payload_lock", "LOCK"),
+        &config.text_or("payload_unlock", "UNLOCK"),
     );
 
     // The states of a moving lock give no value, because they must not confirm a command.
@@ -121,13 +124,14 @@ pub(super) fn lock(entity: &mut Entity<'_>) -> Points {
         ("state_jammed", "JAMMED", None),
         ("payload_reset", "None", None),
     ];
-    let table = states.map(|(key, default, locked)| (config.word(key, default).into_owned(), locked.map(Value::Bool)));
+    let table =
+        states.map(|(key, default, locked)| (config.text_or(key, default).into_owned(), locked.map(Value::Bool)));
     let moving = [
         ("state_locking", "LOCKING"),
         ("state_unlocking", "UNLOCKING"),
         ("state_opening", "OPENING"),
     ];
-    let moving = moving.map(|(key, default)| config.word(key, default));
+    let moving = moving.map(|(key, default)| config.text_or(key, default));
 
     // The values of the point `jammed`, in the order of `states`.
     let jammed = [Some(false), Some(false), Some(false), Some(true), None];
@@ -135,65 +139,90 @@ pub(super) fn lock(entity: &mut Entity<'_>) -> Points {
         .iter()
         .zip(jammed)
         .map(|((payload, _), jammed)| (payload.clone(), jammed.map(Value::Bool)));
-    let input = state(entity)?;
+    let input = state_input(entity)?;
     let alarm = entity
-        .part("jammed", "Jammed", Kind::Bool)
-        .with_inputs(input.clone(), Decode::Words(jammed.collect()));
-    entity.extra(|_| Ok(alarm.with_passing(&moving)));
+        .secondary_point("jammed", "Jammed", PointKind::Bool)
+        .with_inputs(input.clone(), ValueDecoder::Table(jammed.collect()));
+    entity.add_optional_point(|_| Ok(alarm.with_ignored_payloads(&moving)));
 
     let point = entity
-        .point(Kind::Bool)
-        .with_inputs(input, Decode::Words(table.into()))
-        .with_passing(moving);
-    Ok(vec![point.with_command(command(entity, encode)?)])
+        .main_point(PointKind::Bool)
+        .with_inputs(input, ValueDecoder::Table(table.into()))
+        .with_ignored_payloads(moving);
+    Ok(vec![point.with_command(required_command(entity, encode)?)])
 }
 
-pub(super) fn number(entity: &mut Entity<'_>) -> Points {
+pub(super) fn number_points(entity: &mut Entity<'_>) -> EntityPoints {
     let config = entity.config;
-    let (min, max, step) = range(entity, [("min", 0.0), ("max", 100.0), ("step", 1.0)])?;
-    let decode = Decode::Setting(
-        Scale::Within(min, max),
-        config.word("payload_reset", "None").into_owned(),
+    let (min, max, step) = parse_range(entity, [("min", 0.0), ("max", 100.0), ("step", 1.0)])?;
+    let decode = ValueDecoder::Setting(
+        NumberScale::Within(min, max),
+        config.text_or("payload_reset", "None").into_owned(),
     );
     let point = entity
-        .point(Kind::Number)
+        .main_point(PointKind::Number)
         .with_unit(config.text("unit_of_measurement").as_deref());
-    let point = point.with_range(min, max, step).with_inputs(state(entity)?, decode);
-    Ok(vec![point.with_command(command(entity, Encode::Number(Scale::Same))?)])
+    let point = point
+        .with_range(min, max, step)
+        .with_inputs(state_input(entity)?, decode);
+    Ok(vec![point.with_command(required_command(
+        entity,
+        ValueEncoder::Number(NumberScale::Identity),
+    )?)])
 }
 
-pub(super) fn select(entity: &mut Entity<'_>) -> Points {
+pub(super) fn select_points(entity: &mut Entity<'_>) -> EntityPoints {
     let options = required_options(entity, "options")?;
-    let input = state(entity)?;
-    let command = command(entity, encode_options(&options))?;
-    Ok(vec![choice(entity.point(Kind::Text), &options, input, command)])
+    let input = state_input(entity)?;
+    let command = required_command(entity, encode_options(&options))?;
+    Ok(vec![choice_point(
+        entity.main_point(PointKind::Text),
+        &options,
+        input,
+        command,
+    )])
 }
 
-pub(super) fn button(entity: &mut Entity<'_>) -> Points {
-    let payload = entity.config.word("payload_press", "PRESS");
-    Ok(vec![action(entity, entity.point(Kind::Action), "press", &payload)?])
+pub(super) fn button_points(entity: &mut Entity<'_>) -> EntityPoints {
+    let payload = entity.config.text_or("payload_press", "PRESS");
+    Ok(vec![action_point(
+        entity,
+        entity.main_point(PointKind::Action),
+        "press",
+        &payload,
+    )?])
 }
 
-pub(super) fn scene(entity: &mut Entity<'_>) -> Points {
-    let payload = entity.config.word("payload_on", "ON");
-    Ok(vec![action(entity, entity.point(Kind::Action), "activate", &payload)?])
+pub(super) fn scene_points(entity: &mut Entity<'_>) -> EntityPoints {
+    let payload = entity.config.text_or("payload_on", "ON");
+    Ok(vec![action_point(
+        entity,
+        entity.main_point(PointKind::Action),
+        "activate",
+        &payload,
+    )?])
 }
 
 /// Makes `point` an action with the single option `name`, which sends `payload`.
-pub(super) fn action(entity: &mut Entity<'_>, mut point: Spec, name: &str, payload: &str) -> Result<Spec, String> {
+pub(super) fn action_point(
+    entity: &mut Entity<'_>,
+    mut point: PointSpec,
+    name: &str,
+    payload: &str,
+) -> Result<PointSpec, String> {
     point.description.options = vec![name.to_owned()];
-    let encode = Encode::Words(vec![(Value::Text(name.to_owned()), payload.to_owned())]);
-    Ok(point.with_command(command(entity, encode)?))
+    let encode = ValueEncoder::Table(vec![(Value::Text(name.to_owned()), payload.to_owned())]);
+    Ok(point.with_command(required_command(entity, encode)?))
 }
 
-pub(super) fn siren(entity: &mut Entity<'_>) -> Points {
+pub(super) fn siren_points(entity: &mut Entity<'_>) -> EntityPoints {
     let config = entity.config;
-    let on = config.word("payload_on", "ON");
-    let off = config.word("payload_off", "OFF");
+    let on = config.text_or("payload_on", "ON");
+    let off = config.text_or("payload_off", "OFF");
 
     // Without a command template, the payload is wrapped in a JSON object.
-    let has_template = config.filled("command_template").is_some();
-    let off_template = entity.template(config, "command_off_template")?;
+    let has_template = config.non_empty_text("command_template").is_some();
+    let off_template = entity.compile_template(config, "command_off_template")?;
     let payload = |state_text: &str, has_template| {
         if has_template {
             state_text.to_owned()
@@ -201,82 +230,84 @@ pub(super) fn siren(entity: &mut Entity<'_>) -> Points {
             json!({ "state": state_text }).to_string()
         }
     };
-    let encode = Encode::on_off(
+    let encode = ValueEncoder::on_off(
         &payload(&on, has_template),
         &payload(&off, has_template || off_template.is_some()),
     );
-    let command = command(entity, encode)?.map(|command| Command { off_template, ..command });
+    let command = required_command(entity, encode)?.map(|command| CommandSpec { off_template, ..command });
 
     let input = entity
         .input("state_topic", &["state_value_template"])?
-        .map(|input| input.field("state", Bare::Value));
-    let decode = Decode::on_off(
-        &config.filled("state_on").unwrap_or(on),
-        &config.filled("state_off").unwrap_or(off),
+        .map(|input| input.field("state", BareText::Value));
+    let decode = ValueDecoder::on_off(
+        &config.non_empty_text("state_on").unwrap_or(on),
+        &config.non_empty_text("state_off").unwrap_or(off),
     );
     Ok(vec![
         entity
-            .point(Kind::Bool)
+            .main_point(PointKind::Bool)
             .with_inputs(input, decode)
             .with_command(command),
     ])
 }
 
 /// Builds the point of a `text` entity.
-pub(super) fn free_text(entity: &mut Entity<'_>) -> Points {
+pub(super) fn text_points(entity: &mut Entity<'_>) -> EntityPoints {
     let config = entity.config;
-    let (min, max, _) = range(entity, [("min", 0.0), ("max", 255.0), ("step", 1.0)])?;
-    let encode = Encode::Text {
+    let (min, max, _) = parse_range(entity, [("min", 0.0), ("max", 255.0), ("step", 1.0)])?;
+    let encode = ValueEncoder::Text {
         min: min as usize,
         max: max as usize,
-        pattern: config.filled("pattern").map(Into::into),
+        pattern: config.non_empty_text("pattern").map(Into::into),
     };
     // The state of a password is never read, because it must not reach the history.
-    let input = state(entity)?.filter(|_| config.word("mode", "text") != "password");
+    let input = state_input(entity)?.filter(|_| config.text_or("mode", "text") != "password");
     Ok(vec![
         entity
-            .point(Kind::Text)
-            .with_inputs(input, Decode::Text)
-            .with_command(command(entity, encode)?),
+            .main_point(PointKind::Text)
+            .with_inputs(input, ValueDecoder::Text)
+            .with_command(required_command(entity, encode)?),
     ])
 }
 
-/// Builds the points of an `update` entity: whether a newer version exists, and both versions.
-pub(super) fn update(entity: &mut Entity<'_>) -> Points {
-    let state = required(state(entity)?, "state_topic")?;
-    let installed = state.field("installed_version", Bare::Value);
-    let mut latest = vec![state.field("latest_version", Bare::Unrelated)];
+/// Builds the points of an `update_points` entity: whether a newer version exists, and both versions.
+pub(super) fn update_points(entity: &mut Entity<'_>) -> EntityPoints {
+    let state = required(state_input(entity)?, "state_topic")?;
+    let installed = state.field("installed_version", BareText::Value);
+    let mut latest = vec![state.field("latest_version", BareText::Unrelated)];
     latest.extend(entity.input("latest_version_topic", &["latest_version_template"])?);
     let both_versions = [&installed].into_iter().chain(&latest).cloned();
 
     let mut points = vec![
-        entity.point(Kind::Bool).with_inputs(both_versions, Decode::Versions),
         entity
-            .part("installed_version", "Installed version", Kind::Text)
-            .with_inputs([installed], Decode::Text),
+            .main_point(PointKind::Bool)
+            .with_inputs(both_versions, ValueDecoder::Versions),
         entity
-            .part("latest_version", "Latest version", Kind::Text)
-            .with_inputs(latest, Decode::Text),
+            .secondary_point("installed_version", "Installed version", PointKind::Text)
+            .with_inputs([installed], ValueDecoder::Text),
+        entity
+            .secondary_point("latest_version", "Latest version", PointKind::Text)
+            .with_inputs(latest, ValueDecoder::Text),
     ];
     for point in &mut points {
-        point.description.traits.category = Some(Category::Diagnostic);
+        point.description.traits.category = Some(PointCategory::Diagnostic);
     }
     Ok(points)
 }
 
 /// Builds one event point for each event type of the entity.
-pub(super) fn event(entity: &mut Entity<'_>) -> Points {
-    let input = required(state(entity)?, "state_topic")?.field("event_type", Bare::Fault);
+pub(super) fn event_points(entity: &mut Entity<'_>) -> EntityPoints {
+    let input = required(state_input(entity)?, "state_topic")?.field("event_type", BareText::Invalid);
     let types = required_options(entity, "event_types")?;
 
     let points = types.iter().enumerate().map(|(index, kind)| {
         let point = entity
-            .part(kind, &readable(kind), Kind::Event)
-            .with_class(&entity.config.word("device_class", ""));
-        let point = point.with_inputs([input.clone()], Decode::Trigger(Some(kind.clone())));
+            .secondary_point(kind, &humanize(kind), PointKind::Event)
+            .with_class(&entity.config.text_or("device_class", ""));
+        let point = point.with_inputs([input.clone()], ValueDecoder::Trigger(Some(kind.clone())));
         // Only the first point is told all event types, so that it alone reports an unknown type.
         if index == 0 {
-            point.with_passing(types.iter().map(String::as_str).chain(["None"]))
+            point.with_ignored_payloads(types.iter().map(String::as_str).chain(["None"]))
         } else {
             point
         }
@@ -285,26 +316,26 @@ pub(super) fn event(entity: &mut Entity<'_>) -> Points {
 }
 
 /// Builds the event point of a `device_automation`, such as one kind of press on a remote control.
-pub(super) fn trigger(entity: &mut Entity<'_>) -> Points {
+pub(super) fn trigger_points(entity: &mut Entity<'_>) -> EntityPoints {
     let config = entity.config;
     let input = required(entity.input("topic", &["value_template"])?, "topic")?;
 
-    if let (Some(kind), Some(subtype)) = (config.filled("type"), config.filled("subtype")) {
-        let kind = cut(&kind, TEXT_MAX);
-        let subtype = cut(&subtype, TEXT_MAX);
-        entity.name = readable(&match kind {
+    if let (Some(kind), Some(subtype)) = (config.non_empty_text("type"), config.non_empty_text("subtype")) {
+        let kind = truncate(&kind, TEXT_BYTES_MAX);
+        let subtype = truncate(&subtype, TEXT_BYTES_MAX);
+        entity.name = humanize(&match kind {
             "action" => subtype.to_owned(),
             _ => format!("{subtype} {}", kind.strip_prefix("button_").unwrap_or(kind)),
         });
     }
 
-    let decode = Decode::Trigger(config.filled("payload").map(Into::into));
-    Ok(vec![entity.point(Kind::Event).with_inputs([input], decode)])
+    let decode = ValueDecoder::Trigger(config.non_empty_text("payload").map(Into::into));
+    Ok(vec![entity.main_point(PointKind::Event).with_inputs([input], decode)])
 }
 
 /// Reads a minimum, maximum and step. `keys` has the option's key and the default for each. A step that is not positive
 /// is replaced by its default.
-pub(super) fn range(entity: &Entity<'_>, keys: [(&str, f64); 3]) -> Result<(f64, f64, f64), String> {
+pub(super) fn parse_range(entity: &Entity<'_>, keys: [(&str, f64); 3]) -> Result<(f64, f64, f64), String> {
     let [min, max, step] = keys.map(|(key, default)| entity.config.number(key).map(|given| given.unwrap_or(default)));
     let min = min?;
     let max = max?;
@@ -316,43 +347,48 @@ pub(super) fn range(entity: &Entity<'_>, keys: [(&str, f64); 3]) -> Result<(f64,
 }
 
 /// Returns the items of a list of options as texts, without duplicates.
-pub(super) fn options(items: &[Json]) -> Result<Vec<String>, String> {
-    if items.len() > limits::OPTIONS {
+pub(super) fn parse_options(items: &[Json]) -> Result<Vec<String>, String> {
+    if items.len() > limits::OPTIONS_MAX {
         return Err("There are more than 1,000 options.".to_owned());
     }
     let mut seen = std::collections::BTreeSet::new();
     Ok(items
         .iter()
-        .filter_map(scalar)
-        .filter(|option| seen.insert(text(option)))
+        .filter_map(scalar_text)
+        .filter(|option| seen.insert(bounded_text(option)))
         .map(Into::into)
         .collect())
 }
 
 /// Returns the list of options under `key`. An empty list counts as missing.
 fn required_options(entity: &Entity<'_>, key: &str) -> Result<Vec<String>, String> {
-    let listed = options(entity.config.list(key))?;
+    let listed = parse_options(entity.config.list(key))?;
     required((!listed.is_empty()).then_some(listed), key)
 }
 
 /// Returns an encoding that sends each option exactly as the description spells it.
-pub(super) fn encode_options(options: &[String]) -> Encode {
-    Encode::Words(
+pub(super) fn encode_options(options: &[String]) -> ValueEncoder {
+    ValueEncoder::Table(
         options
             .iter()
-            .map(|option| (Value::Text(text(option)), option.clone()))
+            .map(|option| (Value::Text(bounded_text(option)), option.clone()))
             .collect(),
     )
 }
 
 /// Turns a text point into a choice among `options`. The report `none` makes its value unknown, unless that is one of
 /// the options.
-pub(super) fn choice(point: Spec, options: &[String], input: Option<Input>, command: Option<Command>) -> Spec {
+pub(super) fn choice_point(
+    point: PointSpec,
+    options: &[String],
+    input: Option<PointInput>,
+    command: Option<CommandSpec>,
+) -> PointSpec {
     let known = options
         .iter()
-        .map(|option| (option.clone(), Some(Value::Text(text(option)))));
-    let decode = Decode::Words(known.chain([("none".to_owned(), None)]).collect());
+        .map(|option| (option.clone(), Some(Value::Text(bounded_text(option)))));
+    let decode = ValueDecoder::Table(known.chain([("none".to_owned(), None)]).collect());
     let mut point = point.with_inputs(input, decode).with_command(command);
-    point.description.options = options.iter().map(|option| text(option)).collect();
+    point.description.options = options.iter().map(|option| bounded_text(option)).collect();
     point
 }

@@ -16,31 +16,31 @@ use std::sync::Arc;
 
 use serde_json::Value as Json;
 
-use self::config::Config;
+use self::config::DiscoveryConfig;
 use self::entity::Entity;
-use super::limits::Meter;
-use super::reading::Object;
-use super::spec::{Found, cut};
-use super::template::Templates;
+use super::limits::FuelMeter;
+use super::reading::JsonObject;
+use super::spec::{ParsedDescription, truncate};
+use super::template::TemplateCache;
 
-pub(super) const PREFIX: &str = "homeassistant";
+pub(super) const DEFAULT_PREFIX: &str = "homeassistant";
 
 /// The parts of a description's topic, `PREFIX/KIND/[NODE/]OBJECT/config`.
 #[derive(Clone, Copy)]
-pub(super) struct Address<'a> {
+pub(super) struct DiscoveryTopic<'a> {
     /// The text that distinguishes this entity from others with the same kind and object: usually the node, or else the
     /// prefix.
-    place: &'a str,
+    qualifier: &'a str,
     kind: &'a str,
     node: Option<&'a str>,
     object: &'a str,
 }
 
-impl<'a> Address<'a> {
+impl<'a> DiscoveryTopic<'a> {
     /// Parses a topic under the usual prefix or one of the `extra_prefixes`. The longest matching prefix wins.
     pub(super) fn parse(topic: &'a str, extra_prefixes: &[String]) -> Option<Self> {
         let path = topic.strip_suffix("/config")?;
-        let prefixes = extra_prefixes.iter().map(String::as_str).chain([PREFIX]);
+        let prefixes = extra_prefixes.iter().map(String::as_str).chain([DEFAULT_PREFIX]);
         let rest = prefixes
             .filter_map(|prefix| path.strip_prefix(prefix)?.strip_prefix('/'))
             .min_by_key(|rest| rest.len())?;
@@ -52,7 +52,12 @@ impl<'a> Address<'a> {
         let (node, object) = rest
             .split_once('/')
             .map_or((None, rest), |(node, object)| (Some(node), object));
-        Some(Self { place: node.unwrap_or(prefix), kind, node, object })
+        Some(Self {
+            qualifier: node.unwrap_or(prefix),
+            kind,
+            node,
+            object,
+        })
     }
 }
 
@@ -64,7 +69,7 @@ pub(super) fn prefix_of(topic: &str) -> Option<&str> {
     with_node
         .into_iter()
         .chain([without_node])
-        .find(|&(_, kind)| kind == "device" || builder(kind).is_some())
+        .find(|&(_, kind)| kind == "device" || points_builder(kind).is_some())
         .map(|(prefix, _)| prefix)
 }
 
@@ -76,18 +81,18 @@ pub(super) fn is_description(json: &Json) -> bool {
 }
 
 /// Returns the points of a description. An error means that an earlier description on the topic stays in use.
-pub(super) fn describe(
-    address: &Address<'_>,
-    root: &Object,
-    templates: &mut Templates,
-    meter: &mut Meter,
-) -> Result<Found, String> {
+pub(super) fn parse_description(
+    address: &DiscoveryTopic<'_>,
+    root: &JsonObject,
+    templates: &mut TemplateCache,
+    meter: &mut FuelMeter,
+) -> Result<ParsedDescription, String> {
     if address.object.is_empty() || address.object.contains('/') || address.node == Some("") {
         return Err("The topic is not of the form PREFIX/KIND/[NODE/]OBJECT/config.".to_owned());
     }
 
-    let mut parsed = Found::default();
-    let config = Config::new(root, None);
+    let mut parsed = ParsedDescription::default();
+    let config = DiscoveryConfig::new(root, None);
     // A migration withdraws the description, so that another topic can take over.
     if root.is_empty() || config.flag("migrate_discovery") {
         return Ok(parsed);
@@ -110,7 +115,7 @@ pub(super) fn describe(
         .list("child_devices")
         .iter()
         .filter_map(Json::as_object)
-        .map(|options| Config::new(options, None));
+        .map(|options| DiscoveryConfig::new(options, None));
     let devices = [(config, config.object("device"))]
         .into_iter()
         .chain(children.map(|child| (child, Some(child))));
@@ -125,17 +130,17 @@ pub(super) fn describe(
             let qualifier = address
                 .node
                 .map_or_else(|| node.to_owned(), |node| format!("{node}-{}", address.object));
-            let address = Address {
-                place: &qualifier,
+            let address = DiscoveryTopic {
+                qualifier: &qualifier,
                 kind: "",
                 node: Some(node),
                 object: id,
             };
             if let Err(reason) = add_component(address, component, root, device, templates, meter, &mut parsed) {
-                parsed.note(&format!("{}: {reason}", cut(id, 80)));
+                parsed.note_problem(&format!("{}: {reason}", truncate(id, 80)));
             }
-            if parsed.exceeded.is_some() || meter.is_spent() {
-                parsed.note("The remaining components were not read.");
+            if parsed.exceeded_limit.is_some() || meter.is_exhausted() {
+                parsed.note_problem("The remaining components were not read.");
                 return Ok(parsed);
             }
         }
@@ -150,16 +155,16 @@ pub(super) fn describe(
 
 /// Adds the points of a component within the description of a whole device.
 fn add_component(
-    address: Address<'_>,
+    address: DiscoveryTopic<'_>,
     component: &Json,
-    root: &Object,
-    device: Option<Config<'_>>,
-    templates: &mut Templates,
-    meter: &mut Meter,
-    parsed: &mut Found,
+    root: &JsonObject,
+    device: Option<DiscoveryConfig<'_>>,
+    templates: &mut TemplateCache,
+    meter: &mut FuelMeter,
+    parsed: &mut ParsedDescription,
 ) -> Result<(), String> {
     let options = component.as_object().ok_or("The component is not a JSON object.")?;
-    let config = Config::new(options, Some(root));
+    let config = DiscoveryConfig::new(options, Some(root));
     let kind = config.text("platform").ok_or("The component has no platform.")?;
     // A component that names only its platform is being removed.
     if options.len() == 1 {
@@ -168,7 +173,7 @@ fn add_component(
 
     meter.spend(100);
     add_entity(
-        Address { kind: &kind, ..address },
+        DiscoveryTopic { kind: &kind, ..address },
         config,
         device,
         templates,
@@ -179,35 +184,35 @@ fn add_component(
 
 /// Adds the points of one entity to `parsed`.
 fn add_entity(
-    address: Address<'_>,
-    config: Config<'_>,
-    device: Option<Config<'_>>,
-    templates: &mut Templates,
-    meter: &mut Meter,
-    parsed: &mut Found,
+    address: DiscoveryTopic<'_>,
+    config: DiscoveryConfig<'_>,
+    device: Option<DiscoveryConfig<'_>>,
+    templates: &mut TemplateCache,
+    meter: &mut FuelMeter,
+    parsed: &mut ParsedDescription,
 ) -> Result<(), String> {
-    let build =
-        builder(address.kind).ok_or_else(|| format!("The kind \"{}\" is not supported.", cut(address.kind, 40)))?;
+    let build = points_builder(address.kind)
+        .ok_or_else(|| format!("The kind \"{}\" is not supported.", truncate(address.kind, 40)))?;
 
     let mut entity = Entity::new(address, config, device, templates, meter)?;
     let mut specs = build(&mut entity)?;
     for spec in &mut specs {
-        spec.is_recent = entity.is_recent;
+        spec.is_newly_supported = entity.is_newly_supported;
     }
-    specs.append(&mut entity.extras);
-    for problem in &entity.notes {
-        parsed.note(problem);
+    specs.append(&mut entity.optional_points);
+    for problem in &entity.problems {
+        parsed.note_problem(problem);
     }
 
     if specs.is_empty() {
         return Err(entity
-            .notes
+            .problems
             .pop()
             .unwrap_or_else(|| "The description has no topic for a state or a command.".to_owned()));
     }
 
     let category = entity.category(specs.iter().any(|spec| spec.description.writable));
-    let origin = Arc::new(entity.origin(address.place));
+    let origin = Arc::new(entity.origin(address.qualifier));
     for mut spec in specs {
         spec.description.traits.category = category.or(spec.description.traits.category);
         spec.origin = Some(origin.clone());
@@ -217,26 +222,26 @@ fn add_entity(
 }
 
 /// Returns the function that builds the points of a kind of entity, or `None` if the kind is not supported.
-fn builder(kind: &str) -> Option<fn(&mut Entity<'_>) -> kinds::Points> {
+fn points_builder(kind: &str) -> Option<fn(&mut Entity<'_>) -> kinds::EntityPoints> {
     Some(match kind {
-        "sensor" => kinds::sensor,
-        "binary_sensor" => kinds::binary_sensor,
-        "switch" => kinds::switch,
-        "lock" => kinds::lock,
-        "light" => light::light,
-        "cover" => cover::cover,
-        "valve" => cover::valve,
-        "fan" => fan::fan,
-        "siren" => kinds::siren,
-        "climate" => climate::climate,
-        "number" => kinds::number,
-        "select" => kinds::select,
-        "button" => kinds::button,
-        "device_automation" => kinds::trigger,
-        "event" => kinds::event,
-        "text" => kinds::free_text,
-        "scene" => kinds::scene,
-        "update" => kinds::update,
+        "sensor" => kinds::sensor_points,
+        "binary_sensor" => kinds::binary_sensor_points,
+        "switch" => kinds::switch_points,
+        "lock" => kinds::lock_points,
+        "light" => light::light_points,
+        "cover" => cover::cover_points,
+        "valve" => cover::valve_points,
+        "fan" => fan::fan_points,
+        "siren" => kinds::siren_points,
+        "climate" => climate::climate_points,
+        "number" => kinds::number_points,
+        "select" => kinds::select_points,
+        "button" => kinds::button_points,
+        "device_automation" => kinds::trigger_points,
+        "event" => kinds::event_points,
+        "text" => kinds::text_points,
+        "scene" => kinds::scene_points,
+        "update" => kinds::update_points,
         _ => return None,
     })
 }

@@ -6,16 +6,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value as Json;
 
 use super::given_name;
-use super::points::Component;
-use crate::devices::spec::{Spec, readable};
-use crate::model::point::Kind;
+use super::points::ShellyComponent;
+use crate::devices::spec::{PointSpec, humanize};
+use crate::model::point::PointKind;
 
 /// The object ids that BTHome gives to a battery level and a button.
-const BATTERY: u64 = 0x01;
-const BUTTON: u64 = 0x3a;
+const BATTERY_OBJECT_ID: u64 = 0x01;
+const BUTTON_OBJECT_ID: u64 = 0x3a;
 /// The device classes of BTHome's binary objects, from the object id 0x15 on.
 #[rustfmt::skip]
-const FLAGS: [&str; 25] = [
+const BINARY_CLASSES: [&str; 25] = [
     "battery", "battery_charging", "carbon_monoxide", "cold", "connectivity", "door", "garage_door", "gas", "heat",
     "light", "lock", "moisture", "motion", "moving", "occupancy", "plug", "presence", "problem", "running", "safety",
     "smoke", "sound", "tamper", "vibration", "window",
@@ -24,20 +24,20 @@ const FLAGS: [&str; 25] = [
 /// Returns the points of a component, or `None` unless it is a Bluetooth device or a known sensor. `siblings` has the
 /// settings of the Shelly's Bluetooth and virtual components, by key.
 pub(super) fn points(
-    component: &Component<'_>,
+    component: &ShellyComponent<'_>,
     settings: &Json,
     siblings: &BTreeMap<&str, &Json>,
-) -> Option<Vec<Spec>> {
+) -> Option<Vec<PointSpec>> {
     let same_address = siblings.iter().filter(|(_, other)| other["addr"] == settings["addr"]);
     match component.kind {
         "bthomedevice" => {
             let sensors: Vec<_> = same_address.map(|(_, &other)| other).collect();
-            Some(device(component, settings, &sensors))
+            Some(device_points(component, settings, &sensors))
         }
         // A button's events are points of its `bthomedevice`.
-        "bthomesensor" if settings["obj_id"] == BUTTON => Some(Vec::new()),
+        "bthomesensor" if settings["obj_id"] == BUTTON_OBJECT_ID => Some(Vec::new()),
         "bthomesensor" => {
-            let (kind, class, unit) = object(settings["obj_id"].as_u64()?)?;
+            let (kind, class, unit) = object_type(settings["obj_id"].as_u64()?)?;
             let quantity = if class.is_empty() { "value" } else { class };
 
             let mut devices = same_address.filter(|(key, _)| key.starts_with("bthomedevice:"));
@@ -46,15 +46,15 @@ pub(super) fn points(
                 (Some(device), Some(name)) => format!("{device} {name}"),
                 (Some(device), None) => format!("{device} {}", quantity.replace('_', " ")),
                 (None, Some(name)) => name.to_owned(),
-                (None, None) => format!("{} {}", readable(quantity), component.n),
+                (None, None) => format!("{} {}", humanize(quantity), component.number),
             };
 
-            let is_counter = kind == Kind::Number && matches!(class, "energy" | "gas" | "water");
+            let is_counter = kind == PointKind::Number && matches!(class, "energy" | "gas" | "water");
             Some(vec![
                 component
-                    .dynamic("value", &name, kind)
+                    .dynamic_point("value", &name, kind)
                     .with_unit(Some(unit))
-                    .measuring(class, is_counter),
+                    .into_sensor(class, is_counter),
             ])
         }
         _ => None,
@@ -63,19 +63,19 @@ pub(super) fn points(
 
 /// Returns the points of a Bluetooth device itself: signal strength, battery and buttons. `sensors` has the settings of
 /// the components with the same address.
-fn device(component: &Component<'_>, settings: &Json, sensors: &[&Json]) -> Vec<Spec> {
+fn device_points(component: &ShellyComponent<'_>, settings: &Json, sensors: &[&Json]) -> Vec<PointSpec> {
     let name = component
         .name
-        .map_or_else(|| format!("Bluetooth device {}", component.n), str::to_owned);
+        .map_or_else(|| format!("Bluetooth device {}", component.number), str::to_owned);
     let measurement = |key, quantity, unit, class| {
         component
-            .dynamic(key, &format!("{name} {quantity}"), Kind::Number)
+            .dynamic_point(key, &format!("{name} {quantity}"), PointKind::Number)
             .with_unit(Some(unit))
-            .measuring(class, false)
+            .into_sensor(class, false)
     };
 
     let mut points = vec![measurement("rssi", "signal", "dBm", "signal_strength")];
-    if !sensors.iter().any(|sensor| sensor["obj_id"] == BATTERY) {
+    if !sensors.iter().any(|sensor| sensor["obj_id"] == BATTERY_OBJECT_ID) {
         points.push(measurement("battery", "battery", "%", "battery"));
     }
 
@@ -87,22 +87,22 @@ fn device(component: &Component<'_>, settings: &Json, sensors: &[&Json]) -> Vec<
     };
     let added = sensors
         .iter()
-        .filter(|sensor| sensor["obj_id"] == BUTTON)
+        .filter(|sensor| sensor["obj_id"] == BUTTON_OBJECT_ID)
         .filter_map(|sensor| sensor["idx"].as_u64());
     let buttons: BTreeSet<_> = added.chain(built_in).filter(|&button| button < 8).collect();
     for button in buttons {
-        let id = format!("bthomedevice.{}.{button}", component.n);
-        points.extend(component.presses(&id, &format!("{name} button {}", button + 1), button as u8));
+        let id = format!("bthomedevice.{}.{button}", component.number);
+        points.extend(component.press_points(&id, &format!("{name} button {}", button + 1), button as u8));
     }
     points
 }
 
 /// Returns the point's type, device class and unit for a BTHome object id, or `None` if the id is not supported.
-fn object(id: u64) -> Option<(Kind, &'static str, &'static str)> {
+fn object_type(id: u64) -> Option<(PointKind, &'static str, &'static str)> {
     let (class, unit) = match id {
-        0x0f..=0x11 => return Some((Kind::Bool, ["", "power", "opening"][id as usize - 0x0f], "")),
-        0x15..=0x2d => return Some((Kind::Bool, FLAGS[id as usize - 0x15], "")),
-        BATTERY => ("battery", "%"),
+        0x0f..=0x11 => return Some((PointKind::Bool, ["", "power", "opening"][id as usize - 0x0f], "")),
+        0x15..=0x2d => return Some((PointKind::Bool, BINARY_CLASSES[id as usize - 0x15], "")),
+        BATTERY_OBJECT_ID => ("battery", "%"),
         0x02 | 0x08 | 0x45 | 0x57 | 0x58 => ("temperature", "°C"),
         0x03 | 0x2e => ("humidity", "%"),
         0x04 => ("pressure", "hPa"),
@@ -126,5 +126,5 @@ fn object(id: u64) -> Option<(Kind, &'static str, &'static str)> {
         0x09 | 0x3d | 0x3e | 0x46 | 0x59..=0x5b | 0x60 | 0x64 => ("", ""),
         _ => return None,
     };
-    Some((Kind::Number, class, unit))
+    Some((PointKind::Number, class, unit))
 }

@@ -3,15 +3,15 @@
 
 use serde_json::Value as Json;
 
-use self::Role::{Brightness, Buttons, Color, Flag, Kelvins, Motor, Number, Output, Position, Text};
+use self::FieldRole::{Brightness, Buttons, Color, Flag, Kelvins, Motor, Number, Output, Position, Text};
 
 /// The key that marks an input as a button in an outline, the saved summary of a device's status. In the status itself,
 /// a button is an input whose `state` is null.
-const BUTTON: &str = "button";
+const BUTTON_KEY: &str = "button";
 
 /// The meaning of a value, and the way to set it.
 #[derive(Clone, Copy, PartialEq)]
-pub(super) enum Role {
+pub(super) enum FieldRole {
     /// A measurement in this unit.
     Number(&'static str),
     Flag,
@@ -30,7 +30,7 @@ pub(super) enum Role {
 }
 
 /// A field of a status that becomes a point.
-pub(super) struct Field {
+pub(super) struct StatusField {
     /// The kinds of components that may have the field.
     components: &'static [&'static str],
     /// The keys that lead to the value within a component's status.
@@ -38,7 +38,7 @@ pub(super) struct Field {
     /// The suffix of the point's id.
     pub(super) suffix: &'static str,
     pub(super) name: &'static str,
-    pub(super) role: Role,
+    pub(super) role: FieldRole,
 }
 
 const fn field(
@@ -46,19 +46,19 @@ const fn field(
     path: &'static [&'static str],
     suffix: &'static str,
     name: &'static str,
-    role: Role,
-) -> Field {
-    Field { components, path, suffix, name, role }
+    role: FieldRole,
+) -> StatusField {
+    StatusField { components, path, suffix, name, role }
 }
 
-const LIGHTS: &[&str] = &["light", "cct", "rgb", "rgbw", "rgbcct"];
+const LIGHT_KINDS: &[&str] = &["light", "cct", "rgb", "rgbw", "rgbcct"];
 /// The kinds of components that may measure a single load.
-const METERED: &[&str] = &["switch", "cover", "pm1", "em1", "light", "cct", "rgb", "rgbw", "rgbcct"];
+const METERED_KINDS: &[&str] = &["switch", "cover", "pm1", "em1", "light", "cct", "rgb", "rgbw", "rgbcct"];
 
-const FIELDS: &[Field] = &[
+const FIELDS: &[StatusField] = &[
     field(&["switch"], &["output"], "", "Switch", Output),
-    field(LIGHTS, &["output"], "", "Light", Output),
-    field(LIGHTS, &["brightness"], ".brightness", "Brightness", Brightness),
+    field(LIGHT_KINDS, &["output"], "", "Light", Output),
+    field(LIGHT_KINDS, &["brightness"], ".brightness", "Brightness", Brightness),
     field(&["rgb", "rgbw", "rgbcct"], &["rgb"], ".color", "Colour", Color),
     field(
         &["cct", "rgbcct"],
@@ -71,12 +71,12 @@ const FIELDS: &[Field] = &[
     field(&["cover"], &["state"], ".state", "State", Text),
     // Only a calibrated cover has a position.
     field(&["cover"], &["current_pos"], ".position", "Position", Position),
-    field(METERED, &["apower"], ".apower", "Power", Number("W")),
-    field(METERED, &["voltage"], ".voltage", "Voltage", Number("V")),
-    field(METERED, &["current"], ".current", "Current", Number("A")),
-    field(METERED, &["aenergy", "total"], ".aenergy", "Energy", Number("Wh")),
+    field(METERED_KINDS, &["apower"], ".apower", "Power", Number("W")),
+    field(METERED_KINDS, &["voltage"], ".voltage", "Voltage", Number("V")),
+    field(METERED_KINDS, &["current"], ".current", "Current", Number("A")),
+    field(METERED_KINDS, &["aenergy", "total"], ".aenergy", "Energy", Number("Wh")),
     field(
-        METERED,
+        METERED_KINDS,
         &["ret_aenergy", "total"],
         ".ret_aenergy",
         "Returned energy",
@@ -117,7 +117,7 @@ const FIELDS: &[Field] = &[
     ),
     field(&["input"], &["state"], "", "Input", Flag),
     field(&["input"], &["percent"], "", "Input", Number("%")),
-    field(&["input"], &[BUTTON], "", "Button", Buttons),
+    field(&["input"], &[BUTTON_KEY], "", "Button", Buttons),
     field(&["temperature"], &["tC"], "", "Temperature", Number("°C")),
     field(&["humidity"], &["rh"], "", "Humidity", Number("%")),
     field(&["illuminance"], &["lux"], "", "Illuminance", Number("lx")),
@@ -128,8 +128,8 @@ const FIELDS: &[Field] = &[
 ];
 
 /// Returns the fields that are present in `values`, the status or the outline of a component of this kind.
-pub(super) fn present<'a>(kind: &'a str, values: &'a Json) -> impl Iterator<Item = &'static Field> + 'a {
-    let is_present = move |field: &Field| {
+pub(super) fn present_fields<'a>(kind: &'a str, values: &'a Json) -> impl Iterator<Item = &'static StatusField> + 'a {
+    let is_present = move |field: &StatusField| {
         field.path.iter().try_fold(values, |json, &key| json.get(key)).is_some()
             || field.role == Buttons && values.get("state").is_some_and(Json::is_null)
     };

@@ -1,7 +1,7 @@
 //! Supports Shelly devices of the second generation and later, which speak JSON-RPC over MQTT.
 //!
 //! A Shelly publishes no description, so it is asked for its status, components and configuration. The answers are
-//! reduced to an *outline*, from which `describe` builds the device's *points*, the values that are read or set.
+//! reduced to an *outline*, from which `parse_outline` builds the device's *points*, the values that are read or set.
 //! A *prefix* is the start of a device's MQTT topics. *Dynamic* components are its Bluetooth and virtual ones.
 
 mod bluetooth;
@@ -15,48 +15,51 @@ use std::sync::Arc;
 
 use serde_json::{Value as Json, json};
 
-use self::outline::Answer;
-use self::points::Component;
-use super::limits::Meter;
-use super::reading::{self, Extract, Message, Object};
-use super::spec::{Availability, Device, Found, Input, Signal, connection, cut, readable, text};
-use super::{Encoded, Publish, topics};
-use crate::model::point::TEXT_MAX;
+use self::outline::RpcAnswer;
+use self::points::ShellyComponent;
+use super::limits::FuelMeter;
+use super::reading::{self, DeviceMessage, Extractor, JsonObject};
+use super::spec::{
+    Availability, AvailabilitySignal, DeviceSpec, ParsedDescription, PointInput, bounded_text, connection_id, humanize,
+    truncate,
+};
+use super::{EncodedCommand, Publish, topics};
+use crate::model::point::TEXT_BYTES_MAX;
 
 /// The start of the field `src` in requests, which the device's prefix follows. A device answers on the topic
 /// `SRC/rpc`.
-const CALLER: &str = "hearsay/shelly/";
+const RPC_SOURCE_PREFIX: &str = "hearsay/shelly/";
 
 /// The kinds of numbered components that neither measure nor switch anything.
-const SERVICES: [&str; 3] = ["script", "bthomedevice", "group"];
+const SERVICE_KINDS: [&str; 3] = ["script", "bthomedevice", "group"];
 
 /// The number of the first dynamic component of a kind.
-const DYNAMIC: u16 = 200;
+const DYNAMIC_NUMBER_MIN: u16 = 200;
 
 /// The id of the request for the status. The next three constants are the ids of the other fixed requests.
-/// Commands get the ids between `STATUS` and `CONFIG`, so that an error identifies its command.
-const STATUS: u32 = 1;
-const CONFIG: u32 = 1_000_000;
-const LIST: u32 = 1_000_001;
-const LOOKUP: u32 = 1_000_002;
+/// Commands get the ids between `STATUS_ID` and `CONFIG_ID`, so that an error identifies its command.
+const STATUS_ID: u32 = 1;
+const CONFIG_ID: u32 = 1_000_000;
+const LIST_ID: u32 = 1_000_001;
+const LOOKUP_ID: u32 = 1_000_002;
 
 /// A message from a Shelly that carries more than values.
-pub(super) struct Notice<'a> {
+pub(super) struct ShellyNotice<'a> {
     pub(super) prefix: &'a str,
     /// The device's id, or an empty text if the message does not name it.
     pub(super) device: &'a str,
-    pub(super) event: News<'a>,
+    pub(super) event: ShellyEvent<'a>,
 }
 
-/// The meaning of a `Notice`.
-pub(super) enum News<'a> {
+/// The meaning of a `ShellyNotice`.
+pub(super) enum ShellyEvent<'a> {
     /// Something came online and may be a Shelly, or a Shelly has new settings.
     Changed,
-    Answer(Answer<'a>),
+    Answer(RpcAnswer<'a>),
     /// A notification concerns the dynamic component with this key.
-    Mentions(&'a str),
+    ComponentMentioned(&'a str),
     /// A command has been carried out.
-    Done,
+    CommandDone,
     /// The device has answered with an error. `call` is the id of the command, or `None` for the request for the
     /// status.
     Error {
@@ -66,66 +69,74 @@ pub(super) enum News<'a> {
 }
 
 /// Recognises a message from a Shelly that carries more than values. Returns `None` for all other messages.
-pub(super) fn notice<'a>(topic: &'a str, message: &'a Message<'_>, meter: &mut Meter) -> Option<Notice<'a>> {
+pub(super) fn parse_notice<'a>(
+    topic: &'a str,
+    message: &'a DeviceMessage<'_>,
+    meter: &mut FuelMeter,
+) -> Option<ShellyNotice<'a>> {
     let notice = if let Some(prefix) = topic.strip_suffix("/online") {
-        if message.readable() != b"true" {
+        if message.readable_payload() != b"true" {
             return None;
         }
-        Notice { prefix, device: "", event: News::Changed }
+        ShellyNotice { prefix, device: "", event: ShellyEvent::Changed }
     } else {
         let prefix = prefix_of(topic).or_else(|| topic.strip_suffix("/events/rpc"))?;
         let json = message.json(meter)?;
-        let event = if topic.starts_with(CALLER) {
-            answer(json)?
+        let event = if topic.starts_with(RPC_SOURCE_PREFIX) {
+            parse_answer(json)?
         } else {
-            notification(json)?
+            parse_notification(json)?
         };
-        Notice { prefix, device: json["src"].as_str()?, event }
+        ShellyNotice { prefix, device: json["src"].as_str()?, event }
     };
 
-    is_prefix(notice.prefix).then_some(notice)
+    is_valid_prefix(notice.prefix).then_some(notice)
 }
 
 /// Interprets a device's answer to a request.
-fn answer(json: &Json) -> Option<News<'_>> {
+fn parse_answer(json: &Json) -> Option<ShellyEvent<'_>> {
     let Some(error) = json.get("error") else {
-        let is_call = json["id"].as_u64().is_some_and(|id| (2..CONFIG.into()).contains(&id));
+        let is_call = json["id"]
+            .as_u64()
+            .is_some_and(|id| (2..CONFIG_ID.into()).contains(&id));
         // The answer to a lookup lists only one component, so it must not be taken for the whole list.
-        let answer = Answer::parse(&json["result"], json).filter(|_| json["id"] != LOOKUP);
-        return answer.map(News::Answer).or(is_call.then_some(News::Done));
+        let answer = RpcAnswer::parse(&json["result"], json).filter(|_| json["id"] != LOOKUP_ID);
+        return answer
+            .map(ShellyEvent::Answer)
+            .or(is_call.then_some(ShellyEvent::CommandDone));
     };
 
     // Errors for the other fixed requests are ignored. Older firmware has no dynamic components, and so no method that
     // lists them.
     let id = u32::try_from(json["id"].as_u64()?)
         .ok()
-        .filter(|id| (STATUS..CONFIG).contains(id))?;
-    let message = cut(error["message"].as_str().unwrap_or("no message"), 160);
+        .filter(|id| (STATUS_ID..CONFIG_ID).contains(id))?;
+    let message = truncate(error["message"].as_str().unwrap_or("no message"), 160);
     let text = format!("{message} (code {})", error["code"].as_i64().unwrap_or(0));
-    Some(News::Error { call: (id != STATUS).then_some(id), text })
+    Some(ShellyEvent::Error { call: (id != STATUS_ID).then_some(id), text })
 }
 
 /// Interprets a notification that a device has sent by itself.
-fn notification(json: &Json) -> Option<News<'_>> {
+fn parse_notification(json: &Json) -> Option<ShellyEvent<'_>> {
     if json.get("method")? == "NotifyFullStatus" {
-        return Answer::parse(&json["params"], json).map(News::Answer);
+        return RpcAnswer::parse(&json["params"], json).map(ShellyEvent::Answer);
     }
 
     // Settings decide which points exist, and some apply without a restart.
     let change_events = ["config_changed", "component_added", "component_removed"];
-    if reading::events(json)
+    if reading::notification_events(json)
         .iter()
         .any(|event| change_events.iter().any(|change| event["event"] == *change))
     {
-        return Some(News::Changed);
+        return Some(ShellyEvent::Changed);
     }
 
-    let senders = reading::events(json)
+    let senders = reading::notification_events(json)
         .iter()
         .filter_map(|event| event["component"].as_str());
     let mut keys = json["params"].as_object()?.keys().map(String::as_str).chain(senders);
-    keys.find(|key| component(key).is_some_and(|(_, number)| number >= DYNAMIC))
-        .map(News::Mentions)
+    keys.find(|key| parse_component_key(key).is_some_and(|(_, number)| number >= DYNAMIC_NUMBER_MIN))
+        .map(ShellyEvent::ComponentMentioned)
 }
 
 /// Returns whether an outline mentions the component with this key.
@@ -134,11 +145,11 @@ pub(super) fn has_component(outline: &[u8], key: &str) -> bool {
 }
 
 /// Inserts an id into the RPC call of an encoded command. The id derives from the number of earlier calls.
-pub(super) fn number_call(encoded: &mut Encoded, earlier_calls: u32) {
-    let id = 2 + earlier_calls % (CONFIG - 2);
+pub(super) fn assign_call_id(encoded: &mut EncodedCommand, earlier_calls: u32) {
+    let id = 2 + earlier_calls % (CONFIG_ID - 2);
     if let Some(call) = encoded.messages.first_mut() {
         call.payload.insert_str(1, &format!(r#""id":{id},"#));
-        encoded.call = Some(id);
+        encoded.call_id = Some(id);
     }
 }
 
@@ -148,41 +159,42 @@ pub(super) fn online_topic(source: &str) -> Option<String> {
 }
 
 /// Returns the points of an outline. `topic` is the topic on which the device answers.
-pub(super) fn describe(topic: &str, root: &Object) -> Result<Found, String> {
+pub(super) fn parse_outline(topic: &str, root: &JsonObject) -> Result<ParsedDescription, String> {
     let (Some(prefix), Some(Json::String(id)), Some(Json::Object(status))) =
         (prefix_of(topic), root.get("src"), root.get("result"))
     else {
         return Err("The status lacks src or result.".to_owned());
     };
-    if id.len() > TEXT_MAX {
+    if id.len() > TEXT_BYTES_MAX {
         return Err("The id of the device is longer than 255 bytes.".to_owned());
     }
 
     let name_of = |key: &str| given_name(&root.get("names")?[key]);
     let device = build_device(id, prefix, name_of("sys"), status);
 
-    let mut parsed = Found::default();
-    parsed.requests = requests(prefix).into();
+    let mut parsed = ParsedDescription::default();
+    parsed.requests = describing_requests(prefix).into();
 
     let listed = root
         .get("dynamic")
         .and_then(Json::as_array)
         .into_iter()
         .flatten()
-        .take(super::limits::COMPONENTS);
+        .take(super::limits::DYNAMIC_COMPONENTS_MAX);
     let dynamic: BTreeMap<_, _> = listed.filter_map(|item| Some((item["key"].as_str()?, item))).collect();
     let mut covered = Vec::new();
     for (&key, settings) in &dynamic {
-        let Some((kind, number @ DYNAMIC..)) = component(key).filter(|&(kind, _)| kind != "group") else {
+        let Some((kind, number @ DYNAMIC_NUMBER_MIN..)) = parse_component_key(key).filter(|&(kind, _)| kind != "group")
+        else {
             continue;
         };
-        let component = Component {
+        let component = ShellyComponent {
             device: &device,
             prefix,
             key,
             kind,
-            n: number,
-            numbered: true,
+            number,
+            is_numbered: true,
             name: given_name(&settings["name"]),
         };
         match bluetooth::points(&component, settings, &dynamic).or_else(|| virtuals::points(&component, settings)) {
@@ -191,25 +203,25 @@ pub(super) fn describe(topic: &str, root: &Object) -> Result<Found, String> {
                 covered.push(key);
             }
             None if status.contains_key(key) => {}
-            None => parsed.note(&format!("The component {} is not supported.", cut(key, 40))),
+            None => parsed.note_problem(&format!("The component {} is not supported.", truncate(key, 40))),
         }
     }
 
     for (key, values) in status.iter().filter(|(key, _)| !covered.contains(&key.as_str())) {
-        let Some((kind, number)) = component(key).filter(|_| parsed.exceeded.is_none()) else {
+        let Some((kind, number)) = parse_component_key(key).filter(|_| parsed.exceeded_limit.is_none()) else {
             continue;
         };
-        let mut fields = fields::present(kind, values).peekable();
+        let mut fields = fields::present_fields(kind, values).peekable();
         if fields.peek().is_none() {
-            parsed.note(&format!("The component {} is not supported.", cut(key, 40)));
+            parsed.note_problem(&format!("The component {} is not supported.", truncate(key, 40)));
         }
-        let component = Component {
+        let component = ShellyComponent {
             device: &device,
             prefix,
             key,
             kind,
-            n: number,
-            numbered: number > 0 || status.contains_key(&format!("{kind}:1")),
+            number,
+            is_numbered: number > 0 || status.contains_key(&format!("{kind}:1")),
             name: name_of(key),
         };
         fields
@@ -218,20 +230,20 @@ pub(super) fn describe(topic: &str, root: &Object) -> Result<Found, String> {
     }
 
     if parsed.specs.is_empty() && parsed.problems.is_none() {
-        parsed.note("The device has no supported component.");
+        parsed.note_problem("The device has no supported component.");
     }
     Ok(parsed)
 }
 
 /// Returns the properties that all points of a Shelly share. `own_name` is the name that the owner has given it.
-fn build_device(id: &str, prefix: &str, own_name: Option<&str>, status: &Object) -> Device {
+fn build_device(id: &str, prefix: &str, own_name: Option<&str>, status: &JsonObject) -> DeviceSpec {
     // A battery device sleeps, so its topic `online` is not used. It is available until two wake-up periods pass in
     // silence.
     let period = wakeup_period(status);
-    let signal = Signal {
-        input: Input {
+    let signal = AvailabilitySignal {
+        input: PointInput {
             topic: format!("{prefix}/online"),
-            extract: Extract::Whole,
+            extract: Extractor::Whole,
         },
         online: "true".to_owned(),
         offline: "false".to_owned(),
@@ -241,88 +253,92 @@ fn build_device(id: &str, prefix: &str, own_name: Option<&str>, status: &Object)
     // The prefix makes a better name than the id, because the owner chooses it, whereas the id is the model and the MAC
     // address.
     let name = own_name
-        .map(text)
-        .or_else(|| (prefix != id).then(|| readable(prefix.rsplit('/').next().unwrap_or(prefix))));
+        .map(bounded_text)
+        .or_else(|| (prefix != id).then(|| humanize(prefix.rsplit('/').next().unwrap_or(prefix))));
     let mac = id
         .rsplit('-')
         .next()
         .filter(|mac| mac.len() == 12 && mac.bytes().all(|byte| byte.is_ascii_hexdigit()));
 
-    Device {
+    DeviceSpec {
         id: id.to_owned(),
         name,
-        connection: mac.map(|mac| connection("mac", mac)),
-        availability: Arc::new(Availability { signals, presumed: true, ..Availability::default() }),
+        connection: mac.map(|mac| connection_id("mac", mac)),
+        availability: Arc::new(Availability {
+            signals,
+            is_presumed_online: true,
+            ..Availability::default()
+        }),
         expire_after: period.map(|seconds| 2000 * i64::from(seconds)),
     }
 }
 
 /// Returns a name that the owner has given in the device, unless it is blank.
 fn given_name(name: &Json) -> Option<&str> {
-    Some(cut(name.as_str()?.trim(), TEXT_MAX)).filter(|name| !name.is_empty())
+    Some(truncate(name.as_str()?.trim(), TEXT_BYTES_MAX)).filter(|name| !name.is_empty())
 }
 
 /// Splits a component's key, such as `switch:0`, into its kind and number.
-fn component(key: &str) -> Option<(&str, u16)> {
+fn parse_component_key(key: &str) -> Option<(&str, u16)> {
     let (kind, n) = key.split_once(':')?;
     Some((kind, n.parse().ok()?))
 }
 
 /// Returns the seconds between two wake-ups, if the device is one that sleeps.
-fn wakeup_period(status: &Object) -> Option<u32> {
+fn wakeup_period(status: &JsonObject) -> Option<u32> {
     u32::try_from(status.get("sys")?.get("wakeup_period")?.as_u64()?)
         .ok()
         .filter(|&seconds| seconds > 0)
 }
 
-fn is_prefix(prefix: &str) -> bool {
+fn is_valid_prefix(prefix: &str) -> bool {
     // The firmware allows 300 characters.
-    prefix.len() <= 300 && !prefix.starts_with(CALLER) && topics::check_name(prefix).is_ok()
+    prefix.len() <= 300 && !prefix.starts_with(RPC_SOURCE_PREFIX) && topics::check_name(prefix).is_ok()
 }
 
 /// Returns the device's prefix, if `source` is a topic on which a Shelly answers.
 pub(super) fn prefix_of(source: &str) -> Option<&str> {
-    source.strip_prefix(CALLER)?.strip_suffix("/rpc")
+    source.strip_prefix(RPC_SOURCE_PREFIX)?.strip_suffix("/rpc")
 }
 
 pub(super) fn answer_topic(prefix: &str) -> String {
-    format!("{CALLER}{prefix}/rpc")
+    format!("{RPC_SOURCE_PREFIX}{prefix}/rpc")
 }
 
 /// Returns the requests whose answers describe a device. The configuration, which has the names, is requested last,
 /// because it is only kept for a device that has points.
-pub(super) fn requests(prefix: &str) -> [Publish; 3] {
+pub(super) fn describing_requests(prefix: &str) -> [Publish; 3] {
     [
         status_request(prefix),
         page_request(prefix, 0),
-        request(prefix, json!({ "id": CONFIG, "method": "Shelly.GetConfig" })),
+        rpc_request(prefix, json!({ "id": CONFIG_ID, "method": "Shelly.GetConfig" })),
     ]
 }
 
 /// Returns the request for one page of the list of dynamic components.
 pub(super) fn page_request(prefix: &str, offset: usize) -> Publish {
     let params = json!({ "dynamic_only": true, "offset": offset });
-    request(
+    rpc_request(
         prefix,
-        json!({ "id": LIST, "method": "Shelly.GetComponents", "params": params }),
+        json!({ "id": LIST_ID, "method": "Shelly.GetComponents", "params": params }),
     )
 }
 
 /// Returns the request for a single dynamic component.
 fn lookup_request(prefix: &str, key: &str) -> Publish {
     let params = json!({ "dynamic_only": true, "keys": [key] });
-    request(
+    rpc_request(
         prefix,
-        json!({ "id": LOOKUP, "method": "Shelly.GetComponents", "params": params }),
+        json!({ "id": LOOKUP_ID, "method": "Shelly.GetComponents", "params": params }),
     )
 }
 
 fn status_request(prefix: &str) -> Publish {
-    request(prefix, json!({ "id": STATUS, "method": "Shelly.GetStatus" }))
+    rpc_request(prefix, json!({ "id": STATUS_ID, "method": "Shelly.GetStatus" }))
 }
 
-fn request(prefix: &str, mut call: Json) -> Publish {
-    call["src"] = format!("{CALLER}{prefix}").into();
+fn rpc_request(prefix: &str, mut call: Json) -> Publish {
+    call["src"] = format!("{RPC_SOURCE_PREFIX}{prefix}").into();
     Publish {
         topic: format!("{prefix}/rpc"),
         payload: call.to_string(),

@@ -6,13 +6,13 @@
 
 use serde_json::{Value as Json, json};
 
-use super::{SERVICES, component, fields, wakeup_period};
+use super::{SERVICE_KINDS, fields, parse_component_key, wakeup_period};
 use crate::devices::limits;
-use crate::devices::reading::{self, Object};
+use crate::devices::reading::{self, JsonObject};
 
 /// JSON pointers to those settings of a dynamic component that determine its points. Other settings, such as encryption
 /// keys, are not kept.
-const SETTINGS: [&str; 12] = [
+const KEPT_SETTINGS: [&str; 12] = [
     "/key",
     "/attrs/model_id",
     "/config/addr",
@@ -28,10 +28,10 @@ const SETTINGS: [&str; 12] = [
 ];
 
 /// An answer of a Shelly that contributes to its outline.
-pub(in crate::devices) enum Answer<'a> {
+pub(in crate::devices) enum RpcAnswer<'a> {
     /// The status, and the whole message, which may be a saved outline.
-    Status(&'a Object, &'a Json),
-    Config(&'a Object),
+    Status(&'a JsonObject, &'a Json),
+    Config(&'a JsonObject),
     /// One page of the list of dynamic components.
     Page {
         items: &'a [Json],
@@ -40,24 +40,28 @@ pub(in crate::devices) enum Answer<'a> {
     },
 }
 
-impl<'a> Answer<'a> {
+impl<'a> RpcAnswer<'a> {
     /// Classifies the `result` within a message. Returns `None` if it is none of the three answers.
     pub(super) fn parse(result: &'a Json, message: &'a Json) -> Option<Self> {
         let object = result.as_object()?;
         if let Some(items) = result["components"].as_array() {
-            let count =
-                |key: &str, default| result[key].as_u64().unwrap_or(default).min(limits::COMPONENTS as u64) as usize;
+            let count = |key: &str, default| {
+                result[key]
+                    .as_u64()
+                    .unwrap_or(default)
+                    .min(limits::DYNAMIC_COMPONENTS_MAX as u64) as usize
+            };
             Some(Self::Page {
                 items,
                 offset: count("offset", 0),
                 total: count("total", items.len() as u64),
             })
-        } else if result["sys"]["device"].is_object() || message["id"] == super::CONFIG {
+        } else if result["sys"]["device"].is_object() || message["id"] == super::CONFIG_ID {
             Some(Self::Config(object))
         } else {
             object
                 .keys()
-                .any(|key| key == "sys" || component(key).is_some())
+                .any(|key| key == "sys" || parse_component_key(key).is_some())
                 .then_some(Self::Status(object, message))
         }
     }
@@ -68,7 +72,7 @@ impl<'a> Answer<'a> {
     }
 
     /// Returns the offset of the next page of the list, if there is one.
-    pub(in crate::devices) fn next_page(&self) -> Option<usize> {
+    pub(in crate::devices) fn next_page_offset(&self) -> Option<usize> {
         let Self::Page { items: items @ [_, ..], offset, total } = *self else {
             return None;
         };
@@ -78,15 +82,16 @@ impl<'a> Answer<'a> {
     /// Merges this answer into the `known` outline, and returns the result. A known outline of another device is
     /// discarded.
     pub(in crate::devices) fn merge(&self, device: &str, known: &[u8]) -> Vec<u8> {
-        let known = reading::object(known)
+        let known = reading::parse_object(known)
             .ok()
             .map(Json::Object)
             .filter(|known| known["src"] == device);
-        let mut merged = known.unwrap_or_else(|| json!({ "src": device, "result": outline(&Object::new()) }));
+        let mut merged =
+            known.unwrap_or_else(|| json!({ "src": device, "result": outline_status(&JsonObject::new()) }));
 
         match *self {
             Self::Status(status, message) => {
-                merged["result"] = outline(status).into();
+                merged["result"] = outline_status(status).into();
                 for key in ["names", "dynamic"].into_iter().filter(|&key| !message[key].is_null()) {
                     merged[key] = message[key].clone();
                 }
@@ -102,7 +107,7 @@ impl<'a> Answer<'a> {
                 list.resize(total, Json::Null);
                 for (kept, item) in list.iter_mut().skip(offset).zip(items) {
                     let setting = |path: &'static str| Some((path.rsplit('/').next()?, item.pointer(path)?.clone()));
-                    *kept = SETTINGS.into_iter().filter_map(setting).collect();
+                    *kept = KEPT_SETTINGS.into_iter().filter_map(setting).collect();
                 }
                 merged["dynamic"] = list.into();
             }
@@ -114,14 +119,14 @@ impl<'a> Answer<'a> {
 
 /// Reduces a status to the keys that make points. Each value is replaced by an empty object, so that replaying the
 /// outline reports no value.
-fn outline(status: &Object) -> Object {
-    let mut outline = Object::new();
+fn outline_status(status: &JsonObject) -> JsonObject {
+    let mut outline = JsonObject::new();
     for (key, values) in status {
-        let Some((kind, _)) = component(key).filter(|(kind, _)| !SERVICES.contains(kind)) else {
+        let Some((kind, _)) = parse_component_key(key).filter(|(kind, _)| !SERVICE_KINDS.contains(kind)) else {
             continue;
         };
         let mut kept = json!({});
-        for field in fields::present(kind, values) {
+        for field in fields::present_fields(kind, values) {
             // Indexing creates the objects along the path.
             let leaf = field.path.iter().fold(&mut kept, |json, &key| &mut json[key]);
             *leaf = json!({});

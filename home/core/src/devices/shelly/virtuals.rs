@@ -3,38 +3,43 @@
 
 use serde_json::Value as Json;
 
-use super::points::Component;
-use crate::devices::command::Encode;
-use crate::devices::decode::Scale;
+use super::points::ShellyComponent;
+use crate::devices::command::ValueEncoder;
+use crate::devices::decode::NumberScale;
 use crate::devices::limits;
-use crate::devices::spec::{Spec, readable, text};
-use crate::model::point::{Kind, Value};
+use crate::devices::spec::{PointSpec, bounded_text, humanize};
+use crate::model::point::{PointKind, Value};
 
 /// Returns the points of a component, or `None` if it is not a virtual one.
-pub(super) fn points(component: &Component<'_>, settings: &Json) -> Option<Vec<Spec>> {
-    let name = component
-        .name
-        .map_or_else(|| format!("{} {}", readable(component.kind), component.n), text);
-    let set_request = component.call("Set") + r#","value":"#;
+pub(super) fn points(component: &ShellyComponent<'_>, settings: &Json) -> Option<Vec<PointSpec>> {
+    let name = component.name.map_or_else(
+        || format!("{} {}", humanize(component.kind), component.number),
+        bounded_text,
+    );
+    let set_request = component.request_start("Set") + r#","value":"#;
     let (kind, domain, encode) = match component.kind {
         "boolean" => (
-            Kind::Bool,
+            PointKind::Bool,
             "switch",
-            Encode::on_off(&(set_request.clone() + "true}}"), &(set_request + "false}}")),
+            ValueEncoder::on_off(&(set_request.clone() + "true}}"), &(set_request + "false}}")),
         ),
-        "number" => (Kind::Number, "number", Encode::Between(set_request, Scale::Same, "}}")),
-        "text" => (Kind::Text, "text", Encode::Quoted(set_request, "}}")),
-        "enum" => (Kind::Text, "select", Encode::Quoted(set_request, "}}")),
-        "button" => return Some(button(component, &name)),
+        "number" => (
+            PointKind::Number,
+            "number",
+            ValueEncoder::WrappedNumber(set_request, NumberScale::Identity, "}}"),
+        ),
+        "text" => (PointKind::Text, "text", ValueEncoder::QuotedText(set_request, "}}")),
+        "enum" => (PointKind::Text, "select", ValueEncoder::QuotedText(set_request, "}}")),
+        "button" => return Some(button_points(component, &name)),
         _ => return None,
     };
 
     let mut point = component
-        .dynamic("value", &name, kind)
+        .dynamic_point("value", &name, kind)
         .with_unit(settings["unit"].as_str());
     // These views are read-only, because the device's own web UI offers no control for them either.
     if matches!(settings["view"].as_str(), Some("label" | "progressbar")) {
-        return Some(vec![point.measuring("", false)]);
+        return Some(vec![point.into_sensor("", false)]);
     }
 
     if let (Some(min), Some(max)) = (settings["min"].as_f64(), settings["max"].as_f64())
@@ -48,22 +53,26 @@ pub(super) fn points(component: &Component<'_>, settings: &Json) -> Option<Vec<S
         .as_array()
         .into_iter()
         .flatten()
-        .take(limits::OPTIONS);
-    point.description.options = options.filter_map(Json::as_str).map(text).collect();
+        .take(limits::OPTIONS_MAX);
+    point.description.options = options.filter_map(Json::as_str).map(bounded_text).collect();
     Some(vec![
         point.with_component(domain).with_command(component.command(encode)),
     ])
 }
 
 /// Returns the events of a virtual button, and the action that presses it.
-fn button(component: &Component<'_>, name: &str) -> Vec<Spec> {
-    let id = format!("button.{}", component.n);
-    let call = component.call("Trigger") + r#","event":"single_push"}}"#;
-    let command = component.command(Encode::Words(vec![(Value::Text("press".to_owned()), call)]));
+fn button_points(component: &ShellyComponent<'_>, name: &str) -> Vec<PointSpec> {
+    let id = format!("button.{}", component.number);
+    let call = component.request_start("Trigger") + r#","event":"single_push"}}"#;
+    let command = component.command(ValueEncoder::Table(vec![(Value::Text("press".to_owned()), call)]));
     let mut point = component
         .device
-        .point(id.clone(), name, Kind::Action)
+        .new_point(id.clone(), name, PointKind::Action)
         .with_command(command);
     point.description.options = vec!["press".to_owned()];
-    component.presses(&id, name, 0).into_iter().chain([point]).collect()
+    component
+        .press_points(&id, name, 0)
+        .into_iter()
+        .chain([point])
+        .collect()
 }

@@ -10,31 +10,34 @@ use std::sync::Arc;
 
 use serde_json::Value as Json;
 
-use super::color::Space;
-use super::command::{Command, Encode};
-use super::decode::{Decode, Scale};
-use super::reading::{Extract, Object, Step};
-use super::spec::{Availability, Device, Found, Input, Signal, Spec, connection, cut, readable, text};
+use super::color::ColorSpace;
+use super::command::{CommandSpec, ValueEncoder};
+use super::decode::{NumberScale, ValueDecoder};
+use super::reading::{Extractor, JsonObject, PathStep};
+use super::spec::{
+    Availability, AvailabilitySignal, DeviceSpec, ParsedDescription, PointInput, PointSpec, bounded_text,
+    connection_id, humanize, truncate,
+};
 use super::{Publish, limits, topics};
-use crate::model::point::{Kind, TEXT_MAX};
+use crate::model::point::{PointKind, TEXT_BYTES_MAX};
 
 /// The most relays, switches or buttons that the firmware supports.
-const RELAYS: usize = 32;
+const RELAYS_MAX: usize = 32;
 /// The deepest nesting of sensor values that is followed.
-const DEPTH: usize = 6;
+const SENSOR_DEPTH_MAX: usize = 6;
 
 /// One of the two descriptions of a device.
 #[derive(PartialEq, Eq)]
-pub(super) enum Part {
+pub(super) enum DescriptionPart {
     Config,
     Sensors,
 }
 
 /// Returns the MAC address and the part, if the topic is that of a description.
-pub(super) fn address(topic: &str) -> Option<(&str, Part)> {
+pub(super) fn parse_topic(topic: &str) -> Option<(&str, DescriptionPart)> {
     match topic.strip_prefix("tasmota/discovery/")?.split_once('/')? {
-        (mac, "config") => Some((mac, Part::Config)),
-        (mac, "sensors") => Some((mac, Part::Sensors)),
+        (mac, "config") => Some((mac, DescriptionPart::Config)),
+        (mac, "sensors") => Some((mac, DescriptionPart::Sensors)),
         _ => None,
     }
 }
@@ -48,29 +51,34 @@ pub(super) fn sensors_topic(mac: &str) -> String {
 }
 
 /// Returns the topic on which a device reports its sensors.
-pub(super) fn report_topic(mac: &str, config: &Object) -> Option<String> {
-    Some(Tasmota::new(mac, config).ok()?.telemetry + "SENSOR")
+pub(super) fn report_topic(mac: &str, config: &JsonObject) -> Option<String> {
+    Some(Tasmota::new(mac, config).ok()?.telemetry_prefix + "SENSOR")
 }
 
 /// A device, as its `config` describes it.
 struct Tasmota<'a> {
-    config: &'a Object,
-    device: Device,
+    config: &'a JsonObject,
+    device: DeviceSpec,
     /// The prefix of the topics for commands.
-    command: String,
+    command_prefix: String,
     /// The prefix of the topics for the results of commands.
-    result: String,
+    result_prefix: String,
     /// The prefix of the topics for periodic reports.
-    telemetry: String,
+    telemetry_prefix: String,
 }
 
 impl<'a> Tasmota<'a> {
-    fn new(mac: &str, config: &'a Object) -> Result<Self, String> {
-        if mac.is_empty() || mac.len() > TEXT_MAX {
+    fn new(mac: &str, config: &'a JsonObject) -> Result<Self, String> {
+        if mac.is_empty() || mac.len() > TEXT_BYTES_MAX {
             return Err("The id of the device is empty or longer than 255 bytes.".to_owned());
         }
 
-        let field = |key| config.get(key).and_then(Json::as_str).map(|value| cut(value, TEXT_MAX));
+        let field = |key| {
+            config
+                .get(key)
+                .and_then(Json::as_str)
+                .map(|value| truncate(value, TEXT_BYTES_MAX))
+        };
         // `ft` is the setting FullTopic, a pattern for all topics, and `t` is the setting Topic.
         let (Some(pattern), Some(topic)) = (field("ft"), field("t")) else {
             return Err("The description lacks ft or t.".to_owned());
@@ -78,7 +86,7 @@ impl<'a> Tasmota<'a> {
 
         let [command_prefix, result_prefix, telemetry_prefix] =
             [(0, "cmnd"), (1, "stat"), (2, "tele")].map(|(index, default)| {
-                let prefix = item(config, "tp", index).unwrap_or(default);
+                let prefix = config_item(config, "tp", index).unwrap_or(default);
                 let host = field("hn").unwrap_or_default();
                 // The firmware keeps commands apart from reports, by appending the prefix if FullTopic lacks it.
                 let end = if index == 0 && !pattern.contains("%prefix%") {
@@ -86,7 +94,7 @@ impl<'a> Tasmota<'a> {
                 } else {
                     ""
                 };
-                start_of_topics(
+                expand_full_topic(
                     &format!("{pattern}{end}"),
                     [
                         ("%prefix%", prefix),
@@ -108,13 +116,13 @@ impl<'a> Tasmota<'a> {
         } else {
             field("ofln").unwrap_or("Offline").to_owned()
         };
-        let input = Input {
+        let input = PointInput {
             topic: format!("{telemetry_prefix}LWT"),
-            extract: Extract::Whole,
+            extract: Extractor::Whole,
         };
         let availability = Arc::new(Availability {
-            signals: vec![Signal { input, online, offline }],
-            presumed: sleeps,
+            signals: vec![AvailabilitySignal { input, online, offline }],
+            is_presumed_online: sleeps,
             request: Some(Publish {
                 topic: format!("{command_prefix}STATE"),
                 payload: String::new(),
@@ -122,46 +130,46 @@ impl<'a> Tasmota<'a> {
             ..Availability::default()
         });
 
-        let device = Device {
+        let device = DeviceSpec {
             id: mac.to_owned(),
-            name: field("dn").map(text),
-            connection: Some(connection("mac", mac)),
+            name: field("dn").map(bounded_text),
+            connection: Some(connection_id("mac", mac)),
             availability,
             expire_after: None,
         };
         Ok(Self {
             config,
             device,
-            command: command_prefix,
-            result: result_prefix,
-            telemetry: telemetry_prefix,
+            command_prefix,
+            result_prefix,
+            telemetry_prefix,
         })
     }
 
     /// Returns an integer from the config, or 0 if it is absent.
-    fn number(&self, key: &str) -> i64 {
+    fn config_number(&self, key: &str) -> i64 {
         self.config.get(key).and_then(Json::as_i64).unwrap_or(0)
     }
 
     /// Returns the inputs for a key of the device's state. With `SetOption4`, results arrive on a topic that is named
     /// after their `command`.
-    fn inputs(&self, key: &str, command: &str) -> Vec<Input> {
-        let input = |start: &str, end: &str, keys: &[&str]| Input {
+    fn state_inputs(&self, key: &str, command: &str) -> Vec<PointInput> {
+        let input = |start: &str, end: &str, keys: &[&str]| PointInput {
             topic: format!("{start}{end}"),
-            extract: Extract::keys(keys),
+            extract: Extractor::from_keys(keys),
         };
         let mut inputs = vec![
-            input(&self.result, "RESULT", &[key]),
-            input(&self.telemetry, "STATE", &[key]),
-            input(&self.result, "STATUS11", &["StatusSTS", key]),
+            input(&self.result_prefix, "RESULT", &[key]),
+            input(&self.telemetry_prefix, "STATE", &[key]),
+            input(&self.result_prefix, "STATUS11", &["StatusSTS", key]),
         ];
 
         if self.has_option("4") {
             let mut ends = vec!["STATE", command];
-            if key.starts_with("POWER") && self.number("lt_st") > 0 {
+            if key.starts_with("POWER") && self.config_number("lt_st") > 0 {
                 ends.extend(["DIMMER", "CT", "HSBCOLOR"]);
             }
-            inputs.extend(ends.into_iter().map(|end| input(&self.result, end, &[key])));
+            inputs.extend(ends.into_iter().map(|end| input(&self.result_prefix, end, &[key])));
         }
         inputs
     }
@@ -175,67 +183,70 @@ impl<'a> Tasmota<'a> {
     }
 
     /// Returns the device's payloads for on and off.
-    fn words(&self) -> (&str, &str) {
+    fn on_off_payloads(&self) -> (&str, &str) {
         (
-            item(self.config, "state", 1).unwrap_or("ON"),
-            item(self.config, "state", 0).unwrap_or("OFF"),
+            config_item(self.config, "state", 1).unwrap_or("ON"),
+            config_item(self.config, "state", 0).unwrap_or("OFF"),
         )
     }
 
     /// Returns the point of relay `n`, counted from 1.
-    fn relay(&self, n: usize, kind: &str, name: &str) -> Spec {
-        let (on, off) = self.words();
+    fn relay_point(&self, n: usize, kind: &str, name: &str) -> PointSpec {
+        let (on, off) = self.on_off_payloads();
         // A single relay has no number in reports, unless SetOption26 is on.
         let keys = [format!("POWER{n}")]
             .into_iter()
             .chain((n == 1).then(|| "POWER".to_owned()));
         let inputs = keys.flat_map(|key| {
-            let bare = Input {
-                topic: format!("{}{key}", self.result),
-                extract: Extract::Whole,
+            let bare = PointInput {
+                topic: format!("{}{key}", self.result_prefix),
+                extract: Extractor::Whole,
             };
-            self.inputs(&key, &key).into_iter().chain([bare])
+            self.state_inputs(&key, &key).into_iter().chain([bare])
         });
 
-        let command = Command::new(format!("{}Power{n}", self.command), Encode::on_off(on, off));
-        let point = self.device.point(format!("{kind}.{n}"), name, Kind::Bool);
+        let command = CommandSpec::new(
+            format!("{}Power{n}", self.command_prefix),
+            ValueEncoder::on_off(on, off),
+        );
+        let point = self.device.new_point(format!("{kind}.{n}"), name, PointKind::Bool);
         point
-            .with_inputs(inputs, Decode::on_off(on, off))
+            .with_inputs(inputs, ValueDecoder::on_off(on, off))
             .with_command(Some(command))
     }
 
     /// Returns the points for the brightness and any colours of relay `n`. `lights` is the number of the device's
     /// lights, and `rank` is this relay's position among them, counted from 1.
-    fn levels(&self, n: usize, rank: usize, lights: usize, name: &str) -> Vec<Spec> {
+    fn level_points(&self, n: usize, rank: usize, lights: usize, name: &str) -> Vec<PointSpec> {
         // `lt_st` is the number of the light's channels. With `SetOption68`, each channel is a separate light.
-        let channels = self.number("lt_st");
+        let channels = self.config_number("lt_st");
         let is_separate = self.has_option("68");
         // Colour and white may be split into two lights, of which the first is the colour.
-        let is_split = lights == 2 && self.number("lk") == 0 && channels >= 4;
+        let is_split = lights == 2 && self.config_number("lk") == 0 && channels >= 4;
 
-        let level_point = |suffix: &str, title: &str, key: &str, result: &str, scale: Scale| {
+        let level_point = |suffix: &str, title: &str, key: &str, result: &str, scale: NumberScale| {
             // With `SetOption20`, a new level does not turn the light on, so a command for that follows.
             let turn_on = Publish {
-                topic: format!("{}Power{n}", self.command),
-                payload: self.words().0.to_owned(),
+                topic: format!("{}Power{n}", self.command_prefix),
+                payload: self.on_off_payloads().0.to_owned(),
             };
-            let command = Command {
+            let command = CommandSpec {
                 after: self.has_option("20").then_some(turn_on),
                 turns_on: Some(format!("light.{n}")),
-                ..Command::new(format!("{}{key}", self.command), Encode::Number(scale))
+                ..CommandSpec::new(format!("{}{key}", self.command_prefix), ValueEncoder::Number(scale))
             };
 
             let name = if lights == 1 {
-                readable(title)
+                humanize(title)
             } else {
                 format!("{name} {title}")
             };
             let point = self
                 .device
-                .point(format!("light.{n}.{suffix}"), &name, Kind::Number)
+                .new_point(format!("light.{n}.{suffix}"), &name, PointKind::Number)
                 .with_class(suffix);
             point
-                .with_inputs(self.inputs(key, result), Decode::Number(scale))
+                .with_inputs(self.state_inputs(key, result), ValueDecoder::Number(scale))
                 .with_command(Some(command))
         };
 
@@ -244,7 +255,7 @@ impl<'a> Tasmota<'a> {
             (_, true) => (format!("Dimmer{rank}"), "DIMMER"),
             _ => ("Dimmer".to_owned(), "DIMMER"),
         };
-        let brightness = level_point("brightness", "brightness", &key, result, Scale::Brightness(100.0));
+        let brightness = level_point("brightness", "brightness", &key, result, NumberScale::Brightness(100.0));
         let mut points = vec![brightness.with_unit(Some("%")).with_range(1.0, 100.0, 1.0)];
 
         if matches!(channels, 2 | 5) && !is_separate && !(is_split && rank == 1) {
@@ -253,7 +264,7 @@ impl<'a> Tasmota<'a> {
             } else {
                 (153.0, 500.0)
             };
-            let point = level_point("color_temp", "colour temperature", "CT", "CT", Scale::Mireds);
+            let point = level_point("color_temp", "colour temperature", "CT", "CT", NumberScale::Mireds);
             points.push(point.with_unit(Some("mired")).with_range(min, max, 1.0));
         }
         if channels >= 3 && !is_separate && !(is_split && rank == 2) {
@@ -262,39 +273,45 @@ impl<'a> Tasmota<'a> {
             } else {
                 format!("{name} colour")
             };
-            points.push(self.color(n, &color_name));
+            points.push(self.color_point(n, &color_name));
         }
         points
     }
 
     /// Returns the point for the colour of relay `n`. Its command sets hue and saturation separately, which leaves the
     /// brightness alone.
-    fn color(&self, n: usize, name: &str) -> Spec {
-        let start = format!("NoDelay;Power{n} {};NoDelay;HsbColor1 ", self.words().0);
-        let encode = Encode::Color(Space::Hsb, vec![start, ";NoDelay;HsbColor2 ".to_owned(), String::new()]);
-        let command = Command::new(format!("{}Backlog", self.command), encode);
+    fn color_point(&self, n: usize, name: &str) -> PointSpec {
+        let start = format!("NoDelay;Power{n} {};NoDelay;HsbColor1 ", self.on_off_payloads().0);
+        let encode = ValueEncoder::Color(
+            ColorSpace::Hsb,
+            vec![start, ";NoDelay;HsbColor2 ".to_owned(), String::new()],
+        );
+        let command = CommandSpec::new(format!("{}Backlog", self.command_prefix), encode);
         let point = self
             .device
-            .point(format!("light.{n}.color"), name, Kind::Text)
+            .new_point(format!("light.{n}.color"), name, PointKind::Text)
             .with_class("color");
-        let point = point.with_inputs(self.inputs("HSBColor", "HSBCOLOR"), Decode::Color(Space::Hsb));
-        point.with_command(Some(Command { turns_on: Some(format!("light.{n}")), ..command }))
+        let point = point.with_inputs(
+            self.state_inputs("HSBColor", "HSBCOLOR"),
+            ValueDecoder::Color(ColorSpace::Hsb),
+        );
+        point.with_command(Some(CommandSpec { turns_on: Some(format!("light.{n}")), ..command }))
     }
 
     /// Returns the action and the position of shutter `n`, counted from 1. `shutters` is the number of the device's
     /// shutters.
-    fn shutter(&self, n: usize, shutters: usize) -> [Spec; 2] {
+    fn shutter_points(&self, n: usize, shutters: usize) -> [PointSpec; 2] {
         let name = if shutters == 1 {
             "Shutter".to_owned()
         } else {
             format!("Shutter {n}")
         };
-        let topic = |verb: &str| format!("{}Shutter{}{n}", self.command, readable(verb));
+        let topic = |verb: &str| format!("{}Shutter{}{n}", self.command_prefix, humanize(verb));
         let actions = ["open", "close", "stop"];
-        let topics = Encode::Topics(actions.map(|action| (action, topic(action))).into());
+        let topics = ValueEncoder::Topics(actions.map(|action| (action, topic(action))).into());
         let mut cover = self
             .device
-            .point(format!("cover.{n}"), &name, Kind::Action)
+            .new_point(format!("cover.{n}"), &name, PointKind::Action)
             .with_class("shutter");
         cover.description.options = actions.map(str::to_owned).into();
 
@@ -305,25 +322,30 @@ impl<'a> Tasmota<'a> {
         } else {
             (0.0, 100.0)
         };
-        let scale = Scale::Position { closed, open };
+        let scale = NumberScale::Position { closed, open };
 
-        let path = [Step::Key(format!("Shutter{n}").into()), Step::Key("Position".into())];
+        let path = [
+            PathStep::Key(format!("Shutter{n}").into()),
+            PathStep::Key("Position".into()),
+        ];
         let end = if self.has_option("4") { "SHUTTER" } else { "RESULT" };
-        let result = Input {
-            topic: format!("{}{end}", self.result),
-            extract: Extract::Path(path.clone().into()),
+        let result = PointInput {
+            topic: format!("{}{end}", self.result_prefix),
+            extract: Extractor::Path(path.clone().into()),
         };
-        let position = self
-            .device
-            .point(format!("cover.{n}.position"), &format!("{name} position"), Kind::Number);
+        let position = self.device.new_point(
+            format!("cover.{n}.position"),
+            &format!("{name} position"),
+            PointKind::Number,
+        );
         let position = position.with_inputs(
             self.sensor_inputs(&path).into_iter().chain([result]),
-            Decode::Number(scale),
+            ValueDecoder::Number(scale),
         );
-        let position = position.with_command(Some(Command::new(topic("position"), Encode::Number(scale))));
+        let position = position.with_command(Some(CommandSpec::new(topic("position"), ValueEncoder::Number(scale))));
 
         [
-            cover.with_command(Some(Command::new(topic("stop"), topics))),
+            cover.with_command(Some(CommandSpec::new(topic("stop"), topics))),
             position
                 .with_class("position")
                 .with_unit(Some("%"))
@@ -333,44 +355,48 @@ impl<'a> Tasmota<'a> {
 
     /// Returns the input for the actions of a switch or a button. With `SetOption4`, they arrive on a topic that ends
     /// with `own_suffix`.
-    fn actions(&self, key: &str, own_suffix: &str) -> Input {
+    fn action_input(&self, key: &str, own_suffix: &str) -> PointInput {
         let end = if self.has_option("4") { own_suffix } else { "RESULT" };
-        Input {
-            topic: format!("{}{end}", self.result),
-            extract: Extract::keys(&[key, "Action"]),
+        PointInput {
+            topic: format!("{}{end}", self.result_prefix),
+            extract: Extractor::from_keys(&[key, "Action"]),
         }
     }
 
     /// Returns the point of switch `n`, which `SetOption114` has detached from its relay. Depending on `mode`, its
     /// `SwitchMode`, the point is a bool or an event for each toggle.
-    fn switch(&self, n: usize, mode: i64) -> Spec {
-        let key = item(self.config, "swn", n - 1).map_or_else(|| format!("Switch{n}"), str::to_owned);
-        let actions = self.actions(&key, &format!("SWITCH{n}"));
+    fn switch_point(&self, n: usize, mode: i64) -> PointSpec {
+        let key = config_item(self.config, "swn", n - 1).map_or_else(|| format!("Switch{n}"), str::to_owned);
+        let actions = self.action_input(&key, &format!("SWITCH{n}"));
 
         if !matches!(mode, 1 | 2 | 9 | 10 | 13..=16) {
-            let toggle = Decode::Trigger(Some(item(self.config, "state", 2).unwrap_or("TOGGLE").to_owned()));
-            let point = self.device.point(format!("input.{n}.toggle"), &key, Kind::Event);
+            let toggle = ValueDecoder::Trigger(Some(
+                config_item(self.config, "state", 2).unwrap_or("TOGGLE").to_owned(),
+            ));
+            let point = self
+                .device
+                .new_point(format!("input.{n}.toggle"), &key, PointKind::Event);
             return point.with_component("event").with_inputs([actions], toggle);
         }
 
         // The modes for motion sensors report only the start of a motion, so the point turns itself off after a second.
         let pulses = matches!(mode, 13 | 14);
         let levels = self
-            .sensor_inputs(&[Step::Key(key.as_str().into())])
+            .sensor_inputs(&[PathStep::Key(key.as_str().into())])
             .into_iter()
             .filter(|_| !pulses);
-        let (on, off) = self.words();
+        let (on, off) = self.on_off_payloads();
         let mut point = self
             .device
-            .point(format!("input.{n}"), &key, Kind::Bool)
-            .measuring("", false);
+            .new_point(format!("input.{n}"), &key, PointKind::Bool)
+            .into_sensor("", false);
         point.description.off_delay = pulses.then_some(1000);
-        point.with_inputs(levels.chain([actions]), Decode::on_off(on, off))
+        point.with_inputs(levels.chain([actions]), ValueDecoder::on_off(on, off))
     }
 
     /// Returns the events of button `n`, which `SetOption73` has detached from its relay.
-    fn button(&self, n: usize) -> [Spec; 4] {
-        let hold = item(self.config, "state", 3).unwrap_or("HOLD");
+    fn button_points(&self, n: usize) -> [PointSpec; 4] {
+        let hold = config_item(self.config, "state", 3).unwrap_or("HOLD");
         [
             ("single", "SINGLE"),
             ("double", "DOUBLE"),
@@ -378,41 +404,41 @@ impl<'a> Tasmota<'a> {
             ("hold", hold),
         ]
         .map(|(press, payload)| {
-            let point = self.device.point(
+            let point = self.device.new_point(
                 format!("button.{n}.{press}"),
                 &format!("Button {n} {press}"),
-                Kind::Event,
+                PointKind::Event,
             );
-            let actions = self.actions(&format!("Button{n}"), &format!("BUTTON{n}"));
+            let actions = self.action_input(&format!("Button{n}"), &format!("BUTTON{n}"));
             point
                 .with_component("event")
                 .with_class("button")
-                .with_inputs([actions], Decode::Trigger(Some(payload.to_owned())))
+                .with_inputs([actions], ValueDecoder::Trigger(Some(payload.to_owned())))
         })
     }
 
     /// Returns the inputs for a path within the report of all sensors.
-    fn sensor_inputs(&self, path: &[Step]) -> [Input; 4] {
+    fn sensor_inputs(&self, path: &[PathStep]) -> [PointInput; 4] {
         let input_at = |topic: String, outer: Option<&str>| {
             let steps = outer
-                .map(|key| Step::Key(key.into()))
+                .map(|key| PathStep::Key(key.into()))
                 .into_iter()
                 .chain(path.iter().cloned());
-            Input { topic, extract: Extract::Path(steps.collect()) }
+            PointInput { topic, extract: Extractor::Path(steps.collect()) }
         };
         [
-            input_at(format!("{}SENSOR", self.telemetry), None),
-            input_at(format!("{}STATUS8", self.result), Some("StatusSNS")),
-            input_at(format!("{}STATUS10", self.result), Some("StatusSNS")),
+            input_at(format!("{}SENSOR", self.telemetry_prefix), None),
+            input_at(format!("{}STATUS8", self.result_prefix), Some("StatusSNS")),
+            input_at(format!("{}STATUS10", self.result_prefix), Some("StatusSNS")),
             input_at(sensors_topic(&self.device.id), Some("sn")),
         ]
     }
 
     /// Returns the point for the number at `path` in the sample of sensor values.
-    fn sensor(&self, path: &[Step], sample: &Object) -> Spec {
+    fn sensor_point(&self, path: &[PathStep], sample: &JsonObject) -> PointSpec {
         let mut inputs = Vec::from(self.sensor_inputs(path));
         // A meter may announce several phases, and then report only one, without a list.
-        if let [list @ .., Step::Index(0)] = path {
+        if let [list @ .., PathStep::Index(0)] = path {
             inputs.extend(self.sensor_inputs(list));
         }
 
@@ -420,8 +446,8 @@ impl<'a> Tasmota<'a> {
         let mut words = Vec::new();
         for step in path {
             let (part, word) = match step {
-                Step::Key(key) => (key.to_string(), key.to_string()),
-                Step::Index(index) => (index.to_string(), (index + 1).to_string()),
+                PathStep::Key(key) => (key.to_string(), key.to_string()),
+                PathStep::Index(index) => (index.to_string(), (index + 1).to_string()),
             };
             id = format!("{id}.{part}");
             if word != "ENERGY" || path.len() == 1 {
@@ -429,33 +455,38 @@ impl<'a> Tasmota<'a> {
             }
         }
 
-        let point = self.device.point(id, &readable(&words.join(" ")), Kind::Number);
-        let point = units::classify(point, path, sample).with_inputs(inputs, Decode::Number(Scale::Same));
-        Spec { is_listed: true, ..point }
+        let point = self
+            .device
+            .new_point(id, &humanize(&words.join(" ")), PointKind::Number);
+        let point =
+            units::classify(point, path, sample).with_inputs(inputs, ValueDecoder::Number(NumberScale::Identity));
+        PointSpec { is_in_periodic_report: true, ..point }
     }
 
     /// Recursively adds a point for each number within `json`, the part of the sample at `path`.
-    fn add_sensors(&self, json: &Json, path: &mut Vec<Step>, sample: &Object, parsed: &mut Found) {
-        let children: Vec<(Step, &Json)> = match json {
-            _ if parsed.exceeded.is_some() => return,
-            Json::Number(_) => return parsed.add(self.sensor(path, sample)),
+    fn add_sensors(&self, json: &Json, path: &mut Vec<PathStep>, sample: &JsonObject, parsed: &mut ParsedDescription) {
+        let children: Vec<(PathStep, &Json)> = match json {
+            _ if parsed.exceeded_limit.is_some() => return,
+            Json::Number(_) => return parsed.add(self.sensor_point(path, sample)),
             // A null with a known unit is a sensor that has no reading at the moment, but will have one later.
-            Json::Null if units::unit(path, sample).is_some() => return parsed.add(self.sensor(path, sample)),
-            _ if path.len() >= DEPTH => return,
+            Json::Null if units::sensor_unit(path, sample).is_some() => {
+                return parsed.add(self.sensor_point(path, sample));
+            }
+            _ if path.len() >= SENSOR_DEPTH_MAX => return,
             // A key that is cut here still makes an id that is too long, so its point is skipped.
             Json::Object(object) => object
                 .iter()
-                .map(|(key, value)| (Step::Key(cut(key, TEXT_MAX).into()), value))
+                .map(|(key, value)| (PathStep::Key(truncate(key, TEXT_BYTES_MAX).into()), value))
                 .collect(),
             Json::Array(items) => items
                 .iter()
                 .enumerate()
-                .map(|(index, item)| (Step::Index(index), item))
+                .map(|(index, item)| (PathStep::Index(index), item))
                 .collect(),
             _ => return,
         };
 
-        for (step, child) in children.into_iter().take(limits::POINTS + 1) {
+        for (step, child) in children.into_iter().take(limits::POINTS_MAX + 1) {
             path.push(step);
             self.add_sensors(child, path, sample, parsed);
             path.pop();
@@ -463,22 +494,23 @@ impl<'a> Tasmota<'a> {
     }
 }
 
-/// Returns a list from the config, cut to `RELAYS` items.
-fn list<'a>(config: &'a Object, key: &str) -> &'a [Json] {
+/// Returns a list from the config, cut to `RELAYS_MAX` items.
+fn config_list<'a>(config: &'a JsonObject, key: &str) -> &'a [Json] {
     config
         .get(key)
         .and_then(Json::as_array)
-        .map_or(&[], |items| &items[..items.len().min(RELAYS)])
+        .map_or(&[], |items| &items[..items.len().min(RELAYS_MAX)])
 }
 
 /// Returns the text at an index of a list in the config, unless it is absent or empty.
-fn item<'a>(config: &'a Object, key: &str, index: usize) -> Option<&'a str> {
-    Some(cut(config.get(key)?.get(index)?.as_str()?, TEXT_MAX)).filter(|item| !item.is_empty())
+fn config_item<'a>(config: &'a JsonObject, key: &str, index: usize) -> Option<&'a str> {
+    Some(truncate(config.get(key)?.get(index)?.as_str()?, TEXT_BYTES_MAX)).filter(|item| !item.is_empty())
 }
 
 /// Fills in the tokens of the pattern `FullTopic`. Returns a prefix for topics, which ends with a slash.
-fn start_of_topics(pattern: &str, tokens: [(&str, &str); 4]) -> String {
-    let fill = |topic: String, (token, value)| cut(&topic.replace(token, value), 2 * limits::TOPIC_BYTES).to_owned();
+fn expand_full_topic(pattern: &str, tokens: [(&str, &str); 4]) -> String {
+    let fill =
+        |topic: String, (token, value)| truncate(&topic.replace(token, value), 2 * limits::TOPIC_BYTES_MAX).to_owned();
     let mut start = tokens.into_iter().fold(pattern.to_owned(), fill).replace("//", "/");
     if !start.ends_with('/') {
         start.push('/');
@@ -487,14 +519,14 @@ fn start_of_topics(pattern: &str, tokens: [(&str, &str); 4]) -> String {
 }
 
 /// Returns the points of a `config` message: relays, lights, shutters, switches and buttons.
-pub(super) fn describe_relays(mac: &str, config: &Object) -> Result<Found, String> {
+pub(super) fn parse_config(mac: &str, config: &JsonObject) -> Result<ParsedDescription, String> {
     let tasmota = Tasmota::new(mac, config)?;
-    let mut parsed = Found::default();
+    let mut parsed = ParsedDescription::default();
     parsed.keep_empty = true;
     parsed.requests.extend(tasmota.device.availability.request.clone());
 
     // `rl` has the type of each relay: 0 for none, 1 for a switch, 2 for a light and 3 for a shutter.
-    let relays = list(config, "rl");
+    let relays = config_list(config, "rl");
     let is_only_relay = relays.iter().filter(|&relay| relay != 0).count() == 1;
     let lights = relays.iter().filter(|&relay| relay == 2).count();
     let mut rank = 0;
@@ -504,19 +536,19 @@ pub(super) fn describe_relays(mac: &str, config: &Object) -> Result<Found, Strin
             Some(2) => "light",
             _ => continue,
         };
-        let given = item(config, "fn", n - 1).filter(|&name| Some(name) != tasmota.device.name.as_deref());
+        let given = config_item(config, "fn", n - 1).filter(|&name| Some(name) != tasmota.device.name.as_deref());
         let name = match given {
-            Some(given) => text(given),
-            None if is_only_relay => readable(kind),
-            None => readable(&format!("{kind} {n}")),
+            Some(given) => bounded_text(given),
+            None if is_only_relay => humanize(kind),
+            None => humanize(&format!("{kind} {n}")),
         };
 
-        parsed.add(tasmota.relay(n, kind, &name));
-        if kind == "light" && tasmota.number("if") == 1 {
-            parsed.note("The fan of an iFan is not supported.");
-        } else if kind == "light" && tasmota.number("lt_st") > 0 {
+        parsed.add(tasmota.relay_point(n, kind, &name));
+        if kind == "light" && tasmota.config_number("if") == 1 {
+            parsed.note_problem("The fan of an iFan is not supported.");
+        } else if kind == "light" && tasmota.config_number("lt_st") > 0 {
             rank += 1;
-            for spec in tasmota.levels(n, rank, lights, &name) {
+            for spec in tasmota.level_points(n, rank, lights, &name) {
                 parsed.add(spec);
             }
         }
@@ -524,36 +556,40 @@ pub(super) fn describe_relays(mac: &str, config: &Object) -> Result<Found, Strin
 
     // Each shutter has two relays.
     let shutters = relays.iter().filter(|&relay| relay == 3).count() / 2;
-    for spec in (1..=shutters).flat_map(|n| tasmota.shutter(n, shutters)) {
+    for spec in (1..=shutters).flat_map(|n| tasmota.shutter_points(n, shutters)) {
         parsed.add(spec);
     }
 
-    for (mode, n) in list(config, "swc").iter().zip(1..) {
+    for (mode, n) in config_list(config, "swc").iter().zip(1..) {
         if let Some(mode @ 0..) = mode.as_i64() {
-            parsed.add(tasmota.switch(n, mode));
+            parsed.add(tasmota.switch_point(n, mode));
         }
     }
 
-    let buttons = list(config, "btn")
+    let buttons = config_list(config, "btn")
         .iter()
         .zip(1..)
         .filter(|&(flag, _)| flag == 1 && tasmota.has_option("73"));
-    for spec in buttons.flat_map(|(_, n)| tasmota.button(n)) {
+    for spec in buttons.flat_map(|(_, n)| tasmota.button_points(n)) {
         parsed.add(spec);
     }
     Ok(parsed)
 }
 
 /// Returns the points of a `sensors` message. There are none until the device's `config` is known.
-pub(super) fn describe_sensors(mac: &str, config: Option<&Object>, root: &Object) -> Result<Found, String> {
+pub(super) fn parse_sensors(
+    mac: &str,
+    config: Option<&JsonObject>,
+    root: &JsonObject,
+) -> Result<ParsedDescription, String> {
     let Some(json @ Json::Object(sample)) = root.get("sn") else {
         return Err("The description lacks sn.".to_owned());
     };
-    let mut parsed = Found::default();
+    let mut parsed = ParsedDescription::default();
     parsed.keep_empty = true;
     match config {
         Some(config) => Tasmota::new(mac, config)?.add_sensors(json, &mut Vec::new(), sample, &mut parsed),
-        None => parsed.note("The config of the device has not arrived."),
+        None => parsed.note_problem("The config of the device has not arrived."),
     }
     Ok(parsed)
 }

@@ -5,14 +5,14 @@
 
 use serde_json::Value as Json;
 
-use crate::devices::reading::{Object, Step};
-use crate::devices::spec::{Spec, cut};
-use crate::model::point::{Category, TEXT_MAX};
+use crate::devices::reading::{JsonObject, PathStep};
+use crate::devices::spec::{PointSpec, truncate};
+use crate::model::point::{PointCategory, TEXT_BYTES_MAX};
 
 /// Adds the unit and the traits (class, counter and category) to the point that represents a sensor value.
-pub(super) fn classify(point: Spec, path: &[Step], sample: &Object) -> Spec {
-    let has_any_key = |wanted: &[&str]| keys(path).any(|key| wanted.contains(&key));
-    let unit = unit(path, sample);
+pub(super) fn classify(point: PointSpec, path: &[PathStep], sample: &JsonObject) -> PointSpec {
+    let has_any_key = |wanted: &[&str]| path_keys(path).any(|key| wanted.contains(&key));
+    let unit = sensor_unit(path, sample);
     let class = match unit.as_deref().unwrap_or_default() {
         "°C" | "°F" => "temperature",
         "hPa" | "mmHg" | "inHg" => "pressure",
@@ -39,28 +39,39 @@ pub(super) fn classify(point: Spec, path: &[Step], sample: &Object) -> Spec {
     let is_counter = (class == "energy" && !has_any_key(&["Today", "Yesterday", "Period"]))
         || has_any_key(&["COUNTER", "Total_in", "Total_out"]);
 
-    let mut point = point.with_unit(unit.as_deref()).measuring(class, is_counter);
-    if has_any_key(&["ESP32", "Yesterday", "Period"]) || keys(path).any(|key| key.starts_with("Shutter")) {
-        point.description.traits.category = Some(Category::Diagnostic);
+    let mut point = point.with_unit(unit.as_deref()).into_sensor(class, is_counter);
+    if has_any_key(&["ESP32", "Yesterday", "Period"]) || path_keys(path).any(|key| key.starts_with("Shutter")) {
+        point.description.traits.category = Some(PointCategory::Diagnostic);
     }
     point
 }
 
 /// Returns the object keys in a path, without its array indices.
-fn keys(path: &[Step]) -> impl DoubleEndedIterator<Item = &str> {
-    path.iter()
-        .filter_map(|step| if let Step::Key(key) = step { Some(&**key) } else { None })
+fn path_keys(path: &[PathStep]) -> impl DoubleEndedIterator<Item = &str> {
+    path.iter().filter_map(|step| {
+        if let PathStep::Key(key) = step {
+            Some(&**key)
+        } else {
+            None
+        }
+    })
 }
 
 /// Returns the unit of a sensor, from the innermost key that implies one.
-pub(super) fn unit(path: &[Step], sample: &Object) -> Option<String> {
-    let setting = |key, default| cut(sample.get(key).and_then(Json::as_str).unwrap_or(default), TEXT_MAX).to_owned();
-    let sensor = keys(path).next()?;
+pub(super) fn sensor_unit(path: &[PathStep], sample: &JsonObject) -> Option<String> {
+    let setting = |key, default| {
+        truncate(
+            sample.get(key).and_then(Json::as_str).unwrap_or(default),
+            TEXT_BYTES_MAX,
+        )
+        .to_owned()
+    };
+    let sensor = path_keys(path).next()?;
 
     // The outermost key names the sensor, and is only considered if it is the only key.
-    keys(path)
+    path_keys(path)
         .rev()
-        .take(keys(path).count().saturating_sub(1).max(1))
+        .take(path_keys(path).count().saturating_sub(1).max(1))
         .find_map(|key| {
             // Several inputs of one kind are numbered, as in Temperature1.
             match key.trim_end_matches(|c: char| c.is_ascii_digit()) {

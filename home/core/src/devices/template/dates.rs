@@ -12,7 +12,9 @@ use jiff::{SignedDuration, Timestamp, ZonedDateTime, civil};
 use minijinja::value::{DynObject, Kwargs, Object, ObjectRepr, Rest, from_args, merge_maps};
 use minijinja::{Environment, Error, ErrorKind, State, Value, context};
 
-use super::filters::{Arguments, Outcome, argument, defined, invalid, or_default, to_float};
+use super::filters::{
+    FilterArguments, FilterResult, argument, invalid_operation, or_default, require_defined, to_float,
+};
 
 /// The filters for dates that a template may use.
 pub(super) const FILTERS: &[&str] = &[
@@ -47,35 +49,35 @@ pub(super) const METHODS: &[&str] = &[
 ];
 
 /// The maximum length of a date text or a format string, in bytes.
-const TEXT_BYTES: usize = 100;
+const TEXT_BYTES_MAX: usize = 100;
 /// One second, in microseconds.
-const SECOND: i64 = 1_000_000;
+const MICROS_PER_SECOND: i64 = 1_000_000;
 /// One day, in microseconds.
-const DAY: i64 = 86_400 * SECOND;
+const MICROS_PER_DAY: i64 = 86_400 * MICROS_PER_SECOND;
 
 /// The time that templates see.
 #[derive(Debug, Clone, Default)]
-pub(in crate::devices) struct Clock {
+pub(in crate::devices) struct TemplateClock {
     /// Unix time in milliseconds.
     pub(in crate::devices) wall: i64,
     /// The home's time zone. Without a zone, local time is UTC.
     pub(in crate::devices) zone: Option<TimeZone>,
 }
 
-impl Clock {
+impl TemplateClock {
     /// Adds the current time to a template's variables, as `_now`.
     ///
     /// The time is in whole seconds, so that a start time that a template computes from an uptime rarely changes.
     pub(super) fn add_to(&self, variables: Value) -> Value {
         let now = Timestamp::from_second(self.wall / 1000).unwrap_or_default();
-        let now = Date::from(now.to_zoned_datetime(self.zone.clone().unwrap_or(TimeZone::UTC)));
+        let now = PyDateTime::from(now.to_zoned_datetime(self.zone.clone().unwrap_or(TimeZone::UTC)));
         merge_maps([variables, context! { _now => Value::from(now) }])
     }
 }
 
 /// The equivalent of Python's `datetime`.
 #[derive(Debug, Clone)]
-struct Date {
+struct PyDateTime {
     time: ZonedDateTime,
     /// True if the date was given without a UTC offset. It is then in the home's zone, and is printed without an
     /// offset.
@@ -84,9 +86,9 @@ struct Date {
 
 /// The `tzinfo` of a date.
 #[derive(Debug)]
-struct Zone(TimeZone);
+struct PyTzInfo(TimeZone);
 
-impl Object for Zone {
+impl Object for PyTzInfo {
     fn repr(self: &Arc<Self>) -> ObjectRepr {
         ObjectRepr::Plain
     }
@@ -98,12 +100,12 @@ impl Object for Zone {
 
 /// The equivalent of Python's `timedelta`: a time span in microseconds.
 #[derive(Debug)]
-struct Delta(i64);
+struct PyTimeDelta(i64);
 
 pub(super) fn register(environment: &mut Environment<'static>) {
-    environment.add_function("now", |state: &State<'_, '_>| now(state).map(Value::from));
+    environment.add_function("now", |state: &State<'_, '_>| current_time(state).map(Value::from));
     environment.add_function("utcnow", |state: &State<'_, '_>| {
-        now(state).map(|now| Value::from(now.within(TimeZone::UTC)))
+        current_time(state).map(|now| Value::from(now.in_zone(TimeZone::UTC)))
     });
     environment.add_function("strptime", strptime);
     environment.add_function("timedelta", timedelta);
@@ -112,7 +114,7 @@ pub(super) fn register(environment: &mut Environment<'static>) {
     environment.add_function("_sum", |first: Value, Rest(rest): Rest<Value>| {
         rest.chunks_exact(2).try_fold(first, |sum, next| {
             let sign = if next[0].as_str() == Some("-") { -1 } else { 1 };
-            add(&sum, sign, &next[1])
+            add_values(&sum, sign, &next[1])
         })
     });
 
@@ -125,81 +127,88 @@ pub(super) fn register(environment: &mut Environment<'static>) {
 
     environment.add_filter("timestamp_custom", timestamp_custom);
     for (name, is_local) in [("timestamp_local", true), ("timestamp_utc", false)] {
-        environment.add_filter(name, move |state: &State<'_, '_>, value: &Value, default: Arguments| {
-            or_default(
-                value,
-                Date::from_seconds(state, value, is_local).map(|date| date.iso("T").into()),
-                &default,
-            )
-        });
+        environment.add_filter(
+            name,
+            move |state: &State<'_, '_>, value: &Value, default: FilterArguments| {
+                or_default(
+                    value,
+                    PyDateTime::from_seconds(state, value, is_local).map(|date| date.to_iso("T").into()),
+                    &default,
+                )
+            },
+        );
     }
 }
 
 /// Replaces any error with the template error for an invalid date.
-fn no_date<E>(_: E) -> Error {
-    invalid("not a valid date")
+fn invalid_date<E>(_: E) -> Error {
+    invalid_operation("not a valid date")
 }
 
-/// Returns the text, or fails if it is missing or longer than `TEXT_BYTES`.
-fn short(text: Option<&str>) -> Result<&str, Error> {
-    text.filter(|text| text.len() <= TEXT_BYTES)
-        .ok_or_else(|| invalid("not a date or a format of at most 100 bytes"))
+/// Returns the text, or fails if it is missing or longer than `TEXT_BYTES_MAX`.
+fn check_length(text: Option<&str>) -> Result<&str, Error> {
+    text.filter(|text| text.len() <= TEXT_BYTES_MAX)
+        .ok_or_else(|| invalid_operation("not a date or a format of at most 100 bytes"))
 }
 
 /// Converts seconds to microseconds. Fails for numbers that are too large or not finite.
-fn microseconds(seconds: f64) -> Result<i64, Error> {
+fn seconds_to_micros(seconds: f64) -> Result<i64, Error> {
     if seconds.abs() < 1e12 {
         Ok((seconds * 1e6).round() as i64)
     } else {
-        Err(no_date(()))
+        Err(invalid_date(()))
     }
 }
 
-/// Returns the current time, which `Clock::add_to` has put among the template's variables.
-fn now(state: &State<'_, '_>) -> Result<Date, Error> {
+/// Returns the current time, which `TemplateClock::add_to` has put among the template's variables.
+fn current_time(state: &State<'_, '_>) -> Result<PyDateTime, Error> {
     state
         .lookup("_now")
         .and_then(|now| now.downcast_object_ref().cloned())
-        .ok_or_else(|| no_date(()))
+        .ok_or_else(|| invalid_date(()))
 }
 
 /// Returns the home's time zone.
-fn zone(state: &State<'_, '_>) -> Result<TimeZone, Error> {
-    Ok(now(state)?.time.time_zone().clone())
+fn home_zone(state: &State<'_, '_>) -> Result<TimeZone, Error> {
+    Ok(current_time(state)?.time.time_zone().clone())
 }
 
 /// Converts a Unix time or an ISO 8601 text to a date. Without a default, a text that is not a date gives `None`.
-fn as_datetime(state: &State<'_, '_>, value: &Value, Rest(default): Arguments) -> Outcome {
-    let date = Date::from_seconds(state, value, false).or_else(|_| Date::read(state, value));
+fn as_datetime(state: &State<'_, '_>, value: &Value, Rest(default): FilterArguments) -> FilterResult {
+    let date = PyDateTime::from_seconds(state, value, false).or_else(|_| PyDateTime::from_value(state, value));
     or_default(value, date.map(Value::from), &default)
         .or_else(|error| value.as_str().map(|_| Value::from(())).ok_or(error))
 }
 
-fn as_timestamp(state: &State<'_, '_>, value: &Value, Rest(default): Arguments) -> Outcome {
-    or_default(value, Date::read(state, value).map(|date| date.seconds()), &default)
+fn as_timestamp(state: &State<'_, '_>, value: &Value, Rest(default): FilterArguments) -> FilterResult {
+    or_default(
+        value,
+        PyDateTime::from_value(state, value).map(|date| date.unix_seconds()),
+        &default,
+    )
 }
 
-fn as_local(state: &State<'_, '_>, value: &Value) -> Outcome {
-    Ok(Date::read(state, value)?.within(zone(state)?).into())
+fn as_local(state: &State<'_, '_>, value: &Value) -> FilterResult {
+    Ok(PyDateTime::from_value(state, value)?.in_zone(home_zone(state)?).into())
 }
 
-fn timestamp_custom(state: &State<'_, '_>, value: &Value, Rest(arguments): Arguments) -> Outcome {
+fn timestamp_custom(state: &State<'_, '_>, value: &Value, Rest(arguments): FilterArguments) -> FilterResult {
     let format = argument(&arguments, 0, "date_format").unwrap_or_else(|| "%Y-%m-%d %H:%M:%S".into());
     let is_local = argument(&arguments, 1, "local").is_none_or(|local| local.is_true());
-    match Date::from_seconds(state, defined(value)?, is_local) {
+    match PyDateTime::from_seconds(state, require_defined(value)?, is_local) {
         Ok(date) => date.format(state, format.as_str()),
         Err(error) => argument(&arguments, 2, "default").ok_or(error),
     }
 }
 
-fn strptime(state: &State<'_, '_>, value: &Value, format: &str, Rest(default): Arguments) -> Outcome {
+fn strptime(state: &State<'_, '_>, value: &Value, format: &str, Rest(default): FilterArguments) -> FilterResult {
     let parse = || {
-        let text = short(value.as_str())?;
-        let format = short(Some(format))?;
+        let text = check_length(value.as_str())?;
+        let format = check_length(Some(format))?;
         // Python's `%z` accepts an offset with or without a colon, or the letter Z.
         let parts = strtime::parse(format, text)
             .or_else(|_| strtime::parse(format.replace("%z", "%:z"), text.replace('Z', "+00:00")))
-            .map_err(no_date)?;
+            .map_err(invalid_date)?;
 
         let date_with_defaults = || {
             civil::Date::new(
@@ -208,18 +217,21 @@ fn strptime(state: &State<'_, '_>, value: &Value, format: &str, Rest(default): A
                 parts.day().unwrap_or(1),
             )
         };
-        let date = parts.to_date().or_else(|_| date_with_defaults()).map_err(no_date)?;
+        let date = parts
+            .to_date()
+            .or_else(|_| date_with_defaults())
+            .map_err(invalid_date)?;
         let [hour, minute, second] = [parts.hour(), parts.minute(), parts.second()].map(|part| part.unwrap_or(0));
         let time = parts
             .to_time()
             .or_else(|_| civil::Time::new(hour, minute, second, parts.subsec_nanosecond().unwrap_or(0)));
-        Date::new(state, date.to_datetime(time.map_err(no_date)?), parts.offset())
+        PyDateTime::new(state, date.to_datetime(time.map_err(invalid_date)?), parts.offset())
     };
 
     or_default(value, parse().map(Value::from), &default)
 }
 
-fn timedelta(Rest(arguments): Arguments) -> Outcome {
+fn timedelta(Rest(arguments): FilterArguments) -> FilterResult {
     // The parameters in the order of their positions, each with the seconds in its unit.
     let parameters = [
         ("days", 86_400.0),
@@ -240,27 +252,34 @@ fn timedelta(Rest(arguments): Arguments) -> Outcome {
     for named in arguments.iter().filter(|argument| argument.is_kwargs()) {
         named
             .try_iter()?
-            .try_for_each(|name| defined(&named.get_item(&name)?).map(drop))?;
+            .try_for_each(|name| require_defined(&named.get_item(&name)?).map(drop))?;
     }
 
-    Ok(Value::from_object(Delta(microseconds(seconds)?)))
+    Ok(Value::from_object(PyTimeDelta(seconds_to_micros(seconds)?)))
 }
 
 /// Adds (`sign` is 1) or subtracts (`sign` is -1) two values, each of which may be a date, a time span, a number or a
 /// text.
 ///
 /// This replaces the operators `+` and `-` in every template that uses dates.
-fn add(left: &Value, sign: i8, right: &Value) -> Outcome {
-    let delta = |value: &Value| value.downcast_object_ref::<Delta>().map(|delta| delta.0);
+fn add_values(left: &Value, sign: i8, right: &Value) -> FilterResult {
+    let delta = |value: &Value| value.downcast_object_ref::<PyTimeDelta>().map(|delta| delta.0);
     let lengths = (delta(left), delta(right).map(|length| length * i64::from(sign)));
-    let dates = (left.downcast_object_ref::<Date>(), right.downcast_object_ref::<Date>());
+    let dates = (
+        left.downcast_object_ref::<PyDateTime>(),
+        right.downcast_object_ref::<PyDateTime>(),
+    );
 
     match (dates, lengths, sign) {
         ((Some(date), _), (_, Some(length)), _) | ((_, Some(date)), (Some(length), _), 1) => {
-            date.at(date.time.datetime().checked_add(SignedDuration::from_micros(length)))
+            date.with_wall_time(date.time.datetime().checked_add(SignedDuration::from_micros(length)))
         }
-        ((Some(end), Some(start)), _, -1) => Ok(Value::from_object(Delta(end.microseconds() - start.microseconds()))),
-        (_, (Some(one), Some(other)), _) => Ok(Value::from_object(Delta(microseconds((one + other) as f64 / 1e6)?))),
+        ((Some(end), Some(start)), _, -1) => {
+            Ok(Value::from_object(PyTimeDelta(end.unix_micros() - start.unix_micros())))
+        }
+        (_, (Some(one), Some(other)), _) => Ok(Value::from_object(PyTimeDelta(seconds_to_micros(
+            (one + other) as f64 / 1e6,
+        )?))),
         _ if left.is_integer() && right.is_integer() => {
             let [left, right] = [left, right].map(|number| i64::try_from(number.clone()).map(i128::from));
             Ok(Value::from(left? + i128::from(sign) * right?))
@@ -268,39 +287,39 @@ fn add(left: &Value, sign: i8, right: &Value) -> Outcome {
         _ => match (left.as_str(), right.as_str(), sign) {
             (Some(left), Some(right), 1) => Ok(Value::from([left, right].concat())),
             (None, None, _) => Ok(Value::from(
-                to_float(defined(left)?)? + f64::from(sign) * to_float(defined(right)?)?,
+                to_float(require_defined(left)?)? + f64::from(sign) * to_float(require_defined(right)?)?,
             )),
-            _ => Err(invalid("a text can only be added to a text")),
+            _ => Err(invalid_operation("a text can only be added to a text")),
         },
     }
 }
 
-impl From<ZonedDateTime> for Date {
+impl From<ZonedDateTime> for PyDateTime {
     fn from(time: ZonedDateTime) -> Self {
         Self { time, is_naive: false }
     }
 }
 
-impl From<Date> for Value {
-    fn from(date: Date) -> Self {
+impl From<PyDateTime> for Value {
+    fn from(date: PyDateTime) -> Self {
         Self::from_object(date)
     }
 }
 
-impl Date {
+impl PyDateTime {
     fn new(state: &State<'_, '_>, time: civil::DateTime, offset: Option<Offset>) -> Result<Self, Error> {
         let time = time
-            .to_zoned_datetime(offset.map_or(zone(state)?, TimeZone::fixed))
-            .map_err(no_date)?;
+            .to_zoned_datetime(offset.map_or(home_zone(state)?, TimeZone::fixed))
+            .map_err(invalid_date)?;
         Ok(Self { time, is_naive: offset.is_none() })
     }
 
     /// Converts a value that is either a date already or a text in ISO 8601.
-    fn read(state: &State<'_, '_>, value: &Value) -> Result<Self, Error> {
+    fn from_value(state: &State<'_, '_>, value: &Value) -> Result<Self, Error> {
         if let Some(date) = value.downcast_object_ref::<Self>() {
             return Ok(date.clone());
         }
-        let pieces = Pieces::parse(short(value.as_str())?).map_err(no_date)?;
+        let pieces = Pieces::parse(check_length(value.as_str())?).map_err(invalid_date)?;
         Self::new(
             state,
             pieces.date().to_datetime(pieces.time().unwrap_or_default()),
@@ -310,33 +329,33 @@ impl Date {
 
     /// Converts a Unix time in seconds to a date in the home's zone if `is_local`, or else in UTC.
     fn from_seconds(state: &State<'_, '_>, seconds: &Value, is_local: bool) -> Result<Self, Error> {
-        let time = Timestamp::from_microsecond(microseconds(to_float(seconds)?)?).map_err(no_date)?;
+        let time = Timestamp::from_microsecond(seconds_to_micros(to_float(seconds)?)?).map_err(invalid_date)?;
         Ok(time
-            .to_zoned_datetime(if is_local { zone(state)? } else { TimeZone::UTC })
+            .to_zoned_datetime(if is_local { home_zone(state)? } else { TimeZone::UTC })
             .into())
     }
 
     /// Returns the same instant in another time zone.
-    fn within(&self, zone: TimeZone) -> Self {
+    fn in_zone(&self, zone: TimeZone) -> Self {
         self.time.with_time_zone(zone).into()
     }
 
     /// Returns the date that has the wall-clock time `time` in the zone of this date.
-    fn at(&self, time: Result<civil::DateTime, jiff::Error>) -> Outcome {
+    fn with_wall_time(&self, time: Result<civil::DateTime, jiff::Error>) -> FilterResult {
         let time = time
             .and_then(|time| time.to_zoned_datetime(self.time.time_zone().clone()))
-            .map_err(no_date)?;
+            .map_err(invalid_date)?;
         Ok(Self { time, is_naive: self.is_naive }.into())
     }
 
     /// Returns the Unix time in microseconds.
-    fn microseconds(&self) -> i64 {
+    fn unix_micros(&self) -> i64 {
         self.time.timestamp().as_microsecond()
     }
 
     /// Returns the Unix time in seconds.
-    fn seconds(&self) -> Value {
-        Value::from(self.microseconds() as f64 / 1e6)
+    fn unix_seconds(&self) -> Value {
+        Value::from(self.unix_micros() as f64 / 1e6)
     }
 
     fn time_of_day(&self) -> String {
@@ -347,21 +366,21 @@ impl Date {
     }
 
     /// Formats the date in ISO 8601, with `separator` between the day and the time.
-    fn iso(&self, separator: &str) -> String {
+    fn to_iso(&self, separator: &str) -> String {
         let offset = self.time.strftime(if self.is_naive { "" } else { "%:z" });
         format!("{}{separator}{}{offset}", self.time.date(), self.time_of_day())
     }
 
-    fn format(&self, state: &State<'_, '_>, format: Option<&str>) -> Outcome {
-        let format = short(format)?;
+    fn format(&self, state: &State<'_, '_>, format: Option<&str>) -> FilterResult {
+        let format = check_length(format)?;
         state.consume_fuel(format.len() as u64)?;
         let text = strtime::format(format.replace("%f", "%6f"), &self.time);
         text.map(Value::from)
-            .map_err(|_| invalid("the format is not supported"))
+            .map_err(|_| invalid_operation("the format is not supported"))
     }
 
     /// Implements Python's `datetime.replace`.
-    fn replace(&self, fields: &Kwargs) -> Outcome {
+    fn replace(&self, fields: &Kwargs) -> FilterResult {
         let field = |name, present: i8| fields.get::<Option<i8>>(name).map(|given| given.unwrap_or(present));
         let time = &self.time;
         let replaced = civil::DateTime::new(
@@ -376,22 +395,22 @@ impl Date {
                 .map_or(time.subsec_nanosecond(), |micros| micros.saturating_mul(1000)),
         );
 
-        let zone = fields.get::<Option<&Zone>>("tzinfo")?;
+        let zone = fields.get::<Option<&PyTzInfo>>("tzinfo")?;
         fields.assert_all_used()?;
 
-        zone.map_or_else(|| self.clone(), |zone| self.within(zone.0.clone()))
-            .at(replaced)
+        zone.map_or_else(|| self.clone(), |zone| self.in_zone(zone.0.clone()))
+            .with_wall_time(replaced)
     }
 }
 
-impl Object for Date {
+impl Object for PyDateTime {
     fn repr(self: &Arc<Self>) -> ObjectRepr {
         ObjectRepr::Plain
     }
 
     fn get_value(self: &Arc<Self>, key: &Value) -> Option<Value> {
         Some(match key.as_str()? {
-            "tzinfo" => Value::from_object(Zone(self.time.time_zone().clone())),
+            "tzinfo" => Value::from_object(PyTzInfo(self.time.time_zone().clone())),
             "year" => self.time.year().into(),
             "month" => self.time.month().into(),
             "day" => self.time.day().into(),
@@ -403,23 +422,27 @@ impl Object for Date {
         })
     }
 
-    fn call_method(self: &Arc<Self>, state: &mut State<'_, '_>, name: &str, arguments: &[Value]) -> Outcome {
+    fn call_method(self: &Arc<Self>, state: &mut State<'_, '_>, name: &str, arguments: &[Value]) -> FilterResult {
         Ok(match (name, arguments) {
-            ("astimezone", []) => self.within(zone(state)?).into(),
+            ("astimezone", []) => self.in_zone(home_zone(state)?).into(),
             ("date", []) => self.time.date().to_string().into(),
             ("time", []) => self.time_of_day().into(),
-            ("isoformat", []) => self.iso("T").into(),
+            ("isoformat", []) => self.to_iso("T").into(),
             ("isoformat", [named])
                 if named.len() == Some(1) && named.get_attr("timespec")?.as_str() == Some("seconds") =>
             {
                 self.format(state, Some(if self.is_naive { "%FT%T" } else { "%FT%T%:z" }))?
             }
-            ("timestamp", []) => self.seconds(),
+            ("timestamp", []) => self.unix_seconds(),
             ("weekday", []) => self.time.weekday().to_monday_zero_offset().into(),
             ("isoweekday", []) => self.time.weekday().to_monday_one_offset().into(),
             ("strftime", [format]) => self.format(state, format.as_str())?,
             ("replace", _) => self.replace(&from_args::<(Kwargs,)>(arguments)?.0)?,
-            _ => return Err(invalid("a date does not support this method with these arguments")),
+            _ => {
+                return Err(invalid_operation(
+                    "a date does not support this method with these arguments",
+                ));
+            }
         })
     }
 
@@ -428,24 +451,24 @@ impl Object for Date {
     }
 
     fn render(self: &Arc<Self>, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str(&self.iso(" "))
+        formatter.write_str(&self.to_iso(" "))
     }
 }
 
-impl Object for Delta {
+impl Object for PyTimeDelta {
     fn repr(self: &Arc<Self>) -> ObjectRepr {
         ObjectRepr::Plain
     }
 
     fn get_value(self: &Arc<Self>, key: &Value) -> Option<Value> {
         match key.as_str()? {
-            "days" => Some(self.0.div_euclid(DAY).into()),
-            "seconds" => Some((self.0.rem_euclid(DAY) / SECOND).into()),
+            "days" => Some(self.0.div_euclid(MICROS_PER_DAY).into()),
+            "seconds" => Some((self.0.rem_euclid(MICROS_PER_DAY) / MICROS_PER_SECOND).into()),
             _ => None,
         }
     }
 
-    fn call_method(self: &Arc<Self>, _: &mut State<'_, '_>, name: &str, _: &[Value]) -> Outcome {
+    fn call_method(self: &Arc<Self>, _: &mut State<'_, '_>, name: &str, _: &[Value]) -> FilterResult {
         if name == "total_seconds" {
             Ok(Value::from(self.0 as f64 / 1e6))
         } else {
@@ -458,9 +481,9 @@ impl Object for Delta {
     }
 
     fn render(self: &Arc<Self>, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let days = self.0.div_euclid(DAY);
-        let seconds = self.0.rem_euclid(DAY) / SECOND;
-        let fraction = self.0.rem_euclid(SECOND);
+        let days = self.0.div_euclid(MICROS_PER_DAY);
+        let seconds = self.0.rem_euclid(MICROS_PER_DAY) / MICROS_PER_SECOND;
+        let fraction = self.0.rem_euclid(MICROS_PER_SECOND);
 
         if days != 0 {
             write!(formatter, "{days} day{}, ", if days.abs() == 1 { "" } else { "s" })?;

@@ -42,17 +42,17 @@ pub(super) const TESTS: &[&str] = &[
 ];
 
 /// The fuel that each placeholder in a format string costs, because printing all digits of a large number is slow.
-pub(super) const FIELD_FUEL: u64 = 200;
+pub(super) const PLACEHOLDER_FUEL: u64 = 200;
 
 /// The engine's built-in filters that templates may not use. They are removed because `map` could still call them by
 /// name.
-const REMOVED: [&str; 8] = [
+const REMOVED_FILTERS: [&str; 8] = [
     "batch", "chain", "dictsort", "groupby", "indent", "pprint", "slice", "zip",
 ];
 
 /// The remaining arguments of a filter or function. Keyword arguments come last, as one item.
-pub(super) type Arguments = Rest<ValueOrKwargs>;
-pub(super) type Outcome = Result<Value, Error>;
+pub(super) type FilterArguments = Rest<ValueOrKwargs>;
+pub(super) type FilterResult = Result<Value, Error>;
 
 pub(super) fn register(environment: &mut Environment<'static>) {
     macro_rules! filter_and_function {
@@ -66,21 +66,23 @@ pub(super) fn register(environment: &mut Environment<'static>) {
         "sqrt" => |value: &Value| to_float(value).map(f64::sqrt)
     );
     environment.add_function("min", |state: &mut State<'_, '_>, items: Rest<Value>| {
-        extreme(state, "min", items)
+        min_or_max(state, "min", items)
     });
     environment.add_function("max", |state: &mut State<'_, '_>, items: Rest<Value>| {
-        extreme(state, "max", items)
+        min_or_max(state, "max", items)
     });
 
-    REMOVED.into_iter().for_each(|name| environment.remove_filter(name));
+    REMOVED_FILTERS
+        .into_iter()
+        .for_each(|name| environment.remove_filter(name));
     environment.remove_global("debug");
 
-    environment.add_filter("is_defined", |value: &Value| defined(value).cloned());
+    environment.add_filter("is_defined", |value: &Value| require_defined(value).cloned());
     environment.add_filter("round", round);
-    environment.add_filter("multiply", |value: &Value, by: f64, default: Arguments| {
+    environment.add_filter("multiply", |value: &Value, by: f64, default: FilterArguments| {
         or_default(value, to_float(value).map(|number| Value::from(number * by)), &default)
     });
-    environment.add_filter("add", |value: &Value, by: f64, default: Arguments| {
+    environment.add_filter("add", |value: &Value, by: f64, default: FilterArguments| {
         or_default(value, to_float(value).map(|number| Value::from(number + by)), &default)
     });
     environment.add_filter("bitwise_and", |left: i64, right: i64| left & right);
@@ -88,13 +90,13 @@ pub(super) fn register(environment: &mut Environment<'static>) {
     environment.add_filter("bitwise_xor", |left: i64, right: i64| left ^ right);
 
     environment.add_filter("trim", |state: &mut State<'_, '_>, text: String, rest: Rest<Value>| {
-        super::methods::call(state, &Value::from(text), "strip", &rest)
+        super::methods::call_method(state, &Value::from(text), "strip", &rest)
     });
     environment.add_filter(
         "format",
-        |state: &mut State<'_, '_>, pattern: &Value, arguments: Arguments| {
+        |state: &mut State<'_, '_>, pattern: &Value, arguments: FilterArguments| {
             let placeholders = pattern.as_str().map_or(0, |pattern| pattern.matches('%').count());
-            state.consume_fuel(FIELD_FUEL * placeholders as u64)?;
+            state.consume_fuel(PLACEHOLDER_FUEL * placeholders as u64)?;
             minijinja::filters::format(state, pattern, arguments)
         },
     );
@@ -107,12 +109,12 @@ pub(super) fn register(environment: &mut Environment<'static>) {
     environment.add_test("is_number", is_number);
 }
 
-pub(super) fn invalid(detail: &'static str) -> Error {
+pub(super) fn invalid_operation(detail: &'static str) -> Error {
     Error::new(ErrorKind::InvalidOperation, detail)
 }
 
 /// Returns the value, or fails if it is undefined.
-pub(super) fn defined(value: &Value) -> Result<&Value, Error> {
+pub(super) fn require_defined(value: &Value) -> Result<&Value, Error> {
     if value.is_undefined() {
         Err(ErrorKind::UndefinedError.into())
     } else {
@@ -124,9 +126,9 @@ pub(super) fn to_float(value: &Value) -> Result<f64, Error> {
     let number = match value.kind() {
         ValueKind::Number => f64::try_from(value.clone()).ok(),
         ValueKind::Bool => Some(f64::from(value.is_true())),
-        _ => value.as_str().and_then(reading::number),
+        _ => value.as_str().and_then(reading::parse_number),
     };
-    number.ok_or_else(|| invalid("not a number"))
+    number.ok_or_else(|| invalid_operation("not a number"))
 }
 
 /// Returns an argument that is given by position or by name.
@@ -141,25 +143,25 @@ pub(super) fn argument(arguments: &[ValueOrKwargs], position: usize, name: &str)
 /// Returns the result of a conversion or, if it failed, the default that is the first of `arguments`.
 ///
 /// An undefined `value` is an error even if there is a default.
-pub(super) fn or_default(value: &Value, converted: Outcome, arguments: &[ValueOrKwargs]) -> Outcome {
-    defined(value)?;
+pub(super) fn or_default(value: &Value, converted: FilterResult, arguments: &[ValueOrKwargs]) -> FilterResult {
+    require_defined(value)?;
     converted.or_else(|error| argument(arguments, 0, "default").ok_or(error))
 }
 
-fn float(value: &Value, Rest(arguments): Arguments) -> Outcome {
+fn float(value: &Value, Rest(arguments): FilterArguments) -> FilterResult {
     or_default(value, to_float(value).map(Value::from), &arguments)
 }
 
 /// Converts a number to an integer by dropping its fraction.
-fn truncate(number: f64) -> Outcome {
+fn truncate_to_int(number: f64) -> FilterResult {
     if number.abs() < 1e38 {
         Ok(Value::from(number as i128))
     } else {
-        Err(invalid("not a finite number"))
+        Err(invalid_operation("not a finite number"))
     }
 }
 
-fn int(value: &Value, Rest(arguments): Arguments) -> Outcome {
+fn int(value: &Value, Rest(arguments): FilterArguments) -> FilterResult {
     let base = argument(&arguments, 1, "base").map_or(Ok(10), u32::try_from)?;
     let exact = value
         .as_str()
@@ -178,12 +180,12 @@ fn int(value: &Value, Rest(arguments): Arguments) -> Outcome {
     let converted = match exact {
         Some(number) => Ok(Value::from(number)),
         None if value.is_integer() => Ok(value.clone()),
-        None => to_float(value).and_then(truncate),
+        None => to_float(value).and_then(truncate_to_int),
     };
     or_default(value, converted, &arguments)
 }
 
-fn boolean(value: &Value, Rest(arguments): Arguments) -> Outcome {
+fn boolean(value: &Value, Rest(arguments): FilterArguments) -> FilterResult {
     let is_one_of = |words: [&str; 5]| {
         value
             .as_str()
@@ -193,7 +195,7 @@ fn boolean(value: &Value, Rest(arguments): Arguments) -> Outcome {
         ValueKind::Bool | ValueKind::Number => Ok(value.is_true()),
         _ if is_one_of(["1", "true", "yes", "on", "enable"]) => Ok(true),
         _ if is_one_of(["0", "false", "no", "off", "disable"]) => Ok(false),
-        _ => Err(invalid("not a truth value")),
+        _ => Err(invalid_operation("not a truth value")),
     };
 
     converted
@@ -201,7 +203,7 @@ fn boolean(value: &Value, Rest(arguments): Arguments) -> Outcome {
         .or_else(|error| argument(&arguments, 0, "default").ok_or(error))
 }
 
-fn round(value: &Value, Rest(arguments): Arguments) -> Outcome {
+fn round(value: &Value, Rest(arguments): FilterArguments) -> FilterResult {
     let precision = argument(&arguments, 0, "precision")
         .map_or(Ok(0), i32::try_from)?
         .clamp(-20, 20);
@@ -219,13 +221,13 @@ fn round(value: &Value, Rest(arguments): Arguments) -> Outcome {
             _ => (number * factor).round_ties_even() / factor,
         };
         if precision == 0 && rounded.is_finite() {
-            truncate(rounded)
+            truncate_to_int(rounded)
         } else {
             Ok(Value::from(rounded))
         }
     });
 
-    defined(value)?;
+    require_defined(value)?;
     rounded.or_else(|error| argument(&arguments, 2, "default").ok_or(error))
 }
 
@@ -234,12 +236,12 @@ fn log(value: &Value, base: Option<f64>) -> Result<f64, Error> {
     if number > 0.0 {
         Ok(base.map_or(number.ln(), |base| number.log(base)))
     } else {
-        Err(invalid("not positive"))
+        Err(invalid_operation("not positive"))
     }
 }
 
 /// Implements Home Assistant's "immediate if", which chooses among the arguments `if_true`, `if_false` and `if_none`.
-fn iif(value: &Value, Rest(arguments): Arguments) -> Value {
+fn iif(value: &Value, Rest(arguments): FilterArguments) -> Value {
     let if_none = argument(&arguments, 2, "if_none").filter(|_| value.is_none());
     let (position, name) = if value.is_true() {
         (0, "if_true")
@@ -252,11 +254,11 @@ fn iif(value: &Value, Rest(arguments): Arguments) -> Value {
 }
 
 fn is_number(value: &Value) -> Result<bool, Error> {
-    Ok(to_float(defined(value)?).is_ok_and(f64::is_finite))
+    Ok(to_float(require_defined(value)?).is_ok_and(f64::is_finite))
 }
 
 /// Applies `min` or `max` to several values, or to one list.
-fn extreme(state: &mut State<'_, '_>, filter: &str, Rest(mut items): Rest<Value>) -> Outcome {
+fn min_or_max(state: &mut State<'_, '_>, filter: &str, Rest(mut items): Rest<Value>) -> FilterResult {
     let list = if items.len() == 1 {
         items.remove(0)
     } else {
@@ -265,8 +267,9 @@ fn extreme(state: &mut State<'_, '_>, filter: &str, Rest(mut items): Rest<Value>
     state.apply_filter(filter, &[list])
 }
 
-/// Implements the filter `truncate`. Unlike Jinja, it ignores word boundaries and allows no leeway in the length.
-fn truncate_text(text: &str, Rest(arguments): Arguments) -> Result<String, Error> {
+/// Implements the filter `truncate_to_int`. Unlike Jinja, it ignores word boundaries and allows no leeway in the
+/// length.
+fn truncate_text(text: &str, Rest(arguments): FilterArguments) -> Result<String, Error> {
     let length = argument(&arguments, 0, "length").map_or(Ok(255), usize::try_from)?;
     let end = argument(&arguments, 2, "end").unwrap_or(Value::from("..."));
     let end = end.as_str().unwrap_or_default();
@@ -280,18 +283,18 @@ fn truncate_text(text: &str, Rest(arguments): Arguments) -> Result<String, Error
 
 /// Serialises a value as compact JSON. The option `indent` costs fuel but is not applied, and other options are
 /// ignored.
-fn to_json(state: &State<'_, '_>, value: &Value, Rest(arguments): Arguments) -> Result<String, Error> {
+fn to_json(state: &State<'_, '_>, value: &Value, Rest(arguments): FilterArguments) -> Result<String, Error> {
     state.consume_fuel(
         argument(&arguments, 0, "indent")
             .and_then(|indent| indent.try_into().ok())
             .unwrap_or(0),
     )?;
-    serde_json::to_string(defined(value)?).map_err(|_| invalid("not representable as JSON"))
+    serde_json::to_string(require_defined(value)?).map_err(|_| invalid_operation("not representable as JSON"))
 }
 
-fn from_json(state: &State<'_, '_>, value: &Value, Rest(arguments): Arguments) -> Outcome {
+fn from_json(state: &State<'_, '_>, value: &Value, Rest(arguments): FilterArguments) -> FilterResult {
     let text = value.as_str().unwrap_or_default();
     state.consume_fuel(text.len() as u64 / 2)?;
-    let parsed = serde_json::from_str::<serde_json::Value>(text).map_err(|_| invalid("not JSON"));
+    let parsed = serde_json::from_str::<serde_json::Value>(text).map_err(|_| invalid_operation("not JSON"));
     or_default(value, parsed.map(|json| Value::from(Serde(json))), &arguments)
 }

@@ -8,29 +8,29 @@
 use minijinja::value::ValueKind;
 use minijinja::{Environment, Error, State, Value};
 
-use super::filters::{FILTERS, FUNCTIONS, TESTS, defined, invalid};
+use super::filters::{FILTERS, FUNCTIONS, TESTS, invalid_operation, require_defined};
 use super::methods::METHODS;
-use super::scan::{self, DEPTH, Tag, Token};
+use super::scan::{self, NESTING_DEPTH_MAX, TemplateTag, Token};
 use super::{collections, dates};
 use crate::devices::limits;
-use crate::devices::spec::cut;
+use crate::devices::spec::truncate;
 
 /// The maximum number of operators, brackets and branches in a template, which bounds the depth of its syntax tree.
-const OPERATORS: usize = 256;
+const OPERATORS_MAX: usize = 256;
 /// The maximum nesting depth of a value. A deeper value uses up all fuel.
-const VALUE_DEPTH: usize = 32;
+const VALUE_DEPTH_MAX: usize = 32;
 /// The operators and keywords that stand between two operands.
-const BINARY: [&str; 19] = [
+const BINARY_OPERATORS: [&str; 19] = [
     "+", "-", "*", "/", "//", "%", "**", "~", "==", "!=", "<", "<=", ">", ">=", "and", "or", "in", "if", "else",
 ];
-const ARITHMETIC: [&str; 8] = ["+", "-", "*", "/", "//", "%", "**", "~"];
+const ARITHMETIC_OPERATORS: [&str; 8] = ["+", "-", "*", "/", "//", "%", "**", "~"];
 
 /// Rewritten template text, or the reason why the template is refused.
-type Text = Result<String, String>;
+type RewriteResult = Result<String, String>;
 
 /// The optional parts of the language that a template uses.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Uses {
+pub(super) struct UsedFeatures {
     pub(super) dates: bool,
     pub(super) collections: bool,
 }
@@ -38,21 +38,21 @@ pub(super) struct Uses {
 /// Adds the filters that rewritten templates use.
 pub(super) fn register(environment: &mut Environment<'static>) {
     environment.add_filter("_paid", |state: &State<'_, '_>, value: &Value| {
-        pay(state, value, 0).map(|()| value.clone())
+        charge_for_value(state, value, 0).map(|()| value.clone())
     });
 
     // This filter is applied to both operands of `*`.
     environment.add_filter("_factor", |value: &Value| match value.as_object() {
-        Some(_) => Err(invalid("lists cannot be multiplied")),
+        Some(_) => Err(invalid_operation("lists cannot be multiplied")),
         None => Ok(value.clone()),
     });
 
     // Python refuses to compare a missing value with `<` or `>`, whereas the engine would treat it as the smallest.
     environment.add_filter("_ordered", |value: &Value| {
         if value.is_none() {
-            Err(invalid("None has no order"))
+            Err(invalid_operation("None has no order"))
         } else {
-            defined(value).cloned()
+            require_defined(value).cloned()
         }
     });
 
@@ -65,16 +65,16 @@ pub(super) fn register(environment: &mut Environment<'static>) {
             } else {
                 vec![values]
             };
-            values.iter().try_for_each(|value| defined(value).map(drop))?;
+            values.iter().try_for_each(|value| require_defined(value).map(drop))?;
             state.apply_filter("format", &[vec![pattern], values].concat())
         },
     );
 }
 
 /// Charges fuel for a value and for everything that it contains.
-pub(super) fn pay(state: &State<'_, '_>, value: &Value, depth: usize) -> Result<(), Error> {
-    if depth > VALUE_DEPTH {
-        return state.consume_fuel(limits::TEMPLATE_FUEL);
+pub(super) fn charge_for_value(state: &State<'_, '_>, value: &Value, depth: usize) -> Result<(), Error> {
+    if depth > VALUE_DEPTH_MAX {
+        return state.consume_fuel(limits::TEMPLATE_FUEL_MAX);
     }
 
     let item_fuel = u64::from(depth > 0);
@@ -85,26 +85,26 @@ pub(super) fn pay(state: &State<'_, '_>, value: &Value, depth: usize) -> Result<
     }
 
     for item in value.try_iter()? {
-        pay(state, &item, depth + 1)?;
+        charge_for_value(state, &item, depth + 1)?;
         if value.kind() == ValueKind::Map {
-            pay(state, &value.get_item(&item)?, depth + 1)?;
+            charge_for_value(state, &value.get_item(&item)?, depth + 1)?;
         }
     }
     Ok(())
 }
 
 /// Returns the template with each of its tags rewritten, and the optional features that it uses.
-pub(super) fn rewrite(source: &str, tags: &[Tag<'_>]) -> Result<(String, Uses), String> {
+pub(super) fn rewrite(source: &str, tags: &[TemplateTag<'_>]) -> Result<(String, UsedFeatures), String> {
     let is_operator = |token: &&Token<'_>| match token {
-        Token::Sign(sign) => !",:)]}".contains(sign),
-        Token::Word(word) => BINARY.contains(word) || matches!(*word, "not" | "is" | "elif"),
+        Token::Punct(sign) => !",:)]}".contains(sign),
+        Token::Word(word) => BINARY_OPERATORS.contains(word) || matches!(*word, "not" | "is" | "elif"),
         Token::Number(_) | Token::Quoted(_) => false,
     };
-    if tags.iter().flat_map(|tag| &tag.tokens).filter(is_operator).count() > OPERATORS {
+    if tags.iter().flat_map(|tag| &tag.tokens).filter(is_operator).count() > OPERATORS_MAX {
         return Err("the template has more than 256 operators".to_owned());
     }
 
-    let mut uses = Uses::default();
+    let mut uses = UsedFeatures::default();
     let mut output = rewrite_tags(source, tags, &mut uses)?;
     // A second pass is needed, because the first did not rewrite the sums that precede the first use of a date.
     if uses.dates {
@@ -113,20 +113,20 @@ pub(super) fn rewrite(source: &str, tags: &[Tag<'_>]) -> Result<(String, Uses), 
     Ok((output, uses))
 }
 
-fn rewrite_tags(source: &str, tags: &[Tag<'_>], uses: &mut Uses) -> Text {
+fn rewrite_tags(source: &str, tags: &[TemplateTag<'_>], uses: &mut UsedFeatures) -> RewriteResult {
     let mut output = String::new();
     let mut copied_up_to = 0;
     let mut open_blocks = 0;
 
     for tag in tags {
-        let mut parser = Parser { rest: &tag.tokens, uses };
-        let content = if tag.statement {
-            parser.statement(&mut open_blocks)?
+        let mut parser = TagRewriter { rest: &tag.tokens, uses };
+        let content = if tag.is_statement {
+            parser.rewrite_statement(&mut open_blocks)?
         } else {
-            parser.expression()?
+            parser.rewrite_expression()?
         };
         if !parser.rest.is_empty() {
-            return Err(parser.unexpected());
+            return Err(parser.unexpected_token());
         }
         output.extend([&source[copied_up_to..tag.content.start], " ", &content, " "]);
         copied_up_to = tag.content.end;
@@ -134,27 +134,27 @@ fn rewrite_tags(source: &str, tags: &[Tag<'_>], uses: &mut Uses) -> Text {
     output.push_str(&source[copied_up_to..]);
 
     // Rewriting adds brackets, so the output is scanned again to check the limit on their depth.
-    scan::tags(&output)?;
+    scan::scan_tags(&output)?;
     Ok(output)
 }
 
 /// Returns `name` if it is among `names`, or else an error that calls it an unsupported `kind`.
-fn known<'a>(kind: &str, name: &'a str, names: &[&str]) -> Result<&'a str, String> {
+fn check_supported<'a>(kind: &str, name: &'a str, names: &[&str]) -> Result<&'a str, String> {
     if names.contains(&name) {
         Ok(name)
     } else {
-        Err(format!("the {kind} {} is not supported", cut(name, 40)))
+        Err(format!("the {kind} {} is not supported", truncate(name, 40)))
     }
 }
 
 /// Parses the tokens of one tag and returns their rewritten text. Operators keep their order, so precedence is left to
 /// the engine.
-struct Parser<'a> {
+struct TagRewriter<'a> {
     rest: &'a [Token<'a>],
-    uses: &'a mut Uses,
+    uses: &'a mut UsedFeatures,
 }
 
-impl<'a> Parser<'a> {
+impl<'a> TagRewriter<'a> {
     fn peek(&self) -> &'a str {
         self.rest.first().map_or("", |token| token.text())
     }
@@ -166,47 +166,53 @@ impl<'a> Parser<'a> {
     }
 
     /// Consumes the next token if it is `text`. Returns whether it was consumed.
-    fn skip(&mut self, text: &str) -> bool {
+    fn eat(&mut self, text: &str) -> bool {
         self.peek() == text && !self.advance().is_empty()
     }
 
-    fn unexpected(&self) -> String {
+    fn unexpected_token(&self) -> String {
         match self.peek() {
             "" => "an expression is incomplete".to_owned(),
-            text => format!("{} is not expected", cut(text, 40)),
+            text => format!("{} is not expected", truncate(text, 40)),
         }
     }
 
-    fn word(&mut self) -> Result<&'a str, String> {
+    fn expect_word(&mut self) -> Result<&'a str, String> {
         if matches!(self.rest, [Token::Word(_), ..]) {
             Ok(self.advance())
         } else {
-            Err(self.unexpected())
+            Err(self.unexpected_token())
         }
     }
 
     /// Checks that the name of a filter, function or method is in `common` or in `dated`. A name in `dated` marks the
     /// template as using dates.
-    fn callable(&mut self, kind: &str, name: &'a str, common: &[&str], dated: &[&str]) -> Result<&'a str, String> {
+    fn check_callable(
+        &mut self,
+        kind: &str,
+        name: &'a str,
+        common: &[&str],
+        dated: &[&str],
+    ) -> Result<&'a str, String> {
         self.uses.dates |= dated.contains(&name);
-        known(kind, name, common).or_else(|_| known(kind, name, dated))
+        check_supported(kind, name, common).or_else(|_| check_supported(kind, name, dated))
     }
 
     /// Reads the content of a `{% %}` tag. `open_blocks` counts the `if` and `for` blocks that are open.
-    fn statement(&mut self, open_blocks: &mut usize) -> Text {
+    fn rewrite_statement(&mut self, open_blocks: &mut usize) -> RewriteResult {
         let keywords = [
             "if", "elif", "else", "endif", "for", "break", "continue", "endfor", "set",
         ];
-        let keyword = known("statement", self.word()?, &keywords)?;
+        let keyword = check_supported("statement", self.expect_word()?, &keywords)?;
         self.uses.collections |= matches!(keyword, "break" | "continue");
 
         if let (
             "set",
             [
                 Token::Word(namespace),
-                Token::Sign("."),
+                Token::Punct("."),
                 Token::Word(name),
-                Token::Sign("="),
+                Token::Punct("="),
                 rest @ ..,
             ],
         ) = (keyword, self.rest)
@@ -214,32 +220,32 @@ impl<'a> Parser<'a> {
             self.rest = rest;
             return Ok(format!(
                 "set {namespace}.{name} = ({})|_paid|_copied",
-                self.expression()?
+                self.rewrite_expression()?
             ));
         }
 
         match keyword {
-            "if" | "for" if *open_blocks == DEPTH => return Err("blocks are nested too deeply".to_owned()),
+            "if" | "for" if *open_blocks == NESTING_DEPTH_MAX => return Err("blocks are nested too deeply".to_owned()),
             "if" | "for" => *open_blocks += 1,
             "endif" | "endfor" => *open_blocks = open_blocks.saturating_sub(1),
             _ => {}
         }
 
         match keyword {
-            "if" | "elif" => Ok(format!("{keyword} {}", self.expression()?)),
+            "if" | "elif" => Ok(format!("{keyword} {}", self.rewrite_expression()?)),
             "for" | "set" => {
-                let mut names = vec![self.word()?];
-                while self.skip(",") {
-                    names.push(self.word()?);
+                let mut names = vec![self.expect_word()?];
+                while self.eat(",") {
+                    names.push(self.expect_word()?);
                 }
                 let separator = if keyword == "for" { "in" } else { "=" };
-                if !self.skip(separator) {
-                    return Err(self.unexpected());
+                if !self.eat(separator) {
+                    return Err(self.unexpected_token());
                 }
                 Ok(format!(
                     "{keyword} {} {separator} {}",
                     names.join(", "),
-                    self.expression()?
+                    self.rewrite_expression()?
                 ))
             }
             _ => Ok(keyword.to_owned()),
@@ -247,7 +253,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Reads operands and the binary operators between them.
-    fn expression(&mut self) -> Text {
+    fn rewrite_expression(&mut self) -> RewriteResult {
         let mut output = String::new();
         let mut operator_before = "";
         // The engine cannot add dates, so in a template with dates each sum becomes a call of `_sum`. That call would
@@ -256,14 +262,14 @@ impl<'a> Parser<'a> {
         let mut is_summing = false;
 
         loop {
-            while self.skip("not") {
+            while self.eat("not") {
                 output.push_str("not ");
             }
-            if !ARITHMETIC.contains(&operator_before) {
+            if !ARITHMETIC_OPERATORS.contains(&operator_before) {
                 sum_start = output.len();
             }
 
-            let operand = self.operand()?;
+            let operand = self.rewrite_operand()?;
             let token_after = self.peek();
             output.push_str(&operand);
 
@@ -283,7 +289,7 @@ impl<'a> Parser<'a> {
                 output.extend([", '", operator_before, "', "]);
                 continue;
             }
-            if is_summing && !ARITHMETIC.contains(&token_after) {
+            if is_summing && !ARITHMETIC_OPERATORS.contains(&token_after) {
                 is_summing = false;
                 output.insert_str(sum_start, "_sum(");
                 output.push_str(")|_paid");
@@ -291,7 +297,7 @@ impl<'a> Parser<'a> {
 
             if matches!(self.rest, [Token::Word("not"), Token::Word("in"), ..]) {
                 output.extend([" ", self.advance()]);
-            } else if !BINARY.contains(&token_after) {
+            } else if !BINARY_OPERATORS.contains(&token_after) {
                 return Ok(output);
             }
             operator_before = self.advance();
@@ -300,10 +306,10 @@ impl<'a> Parser<'a> {
     }
 
     /// Reads a value with its signs, subscripts, filters and tests.
-    fn operand(&mut self) -> Text {
-        if let [Token::Quoted(pattern), Token::Sign("%"), rest @ ..] = self.rest {
+    fn rewrite_operand(&mut self) -> RewriteResult {
+        if let [Token::Quoted(pattern), Token::Punct("%"), rest @ ..] = self.rest {
             self.rest = rest;
-            return Ok(format!("{pattern}|_percent({})", self.operand()?));
+            return Ok(format!("{pattern}|_percent({})", self.rewrite_operand()?));
         }
 
         let mut output = String::new();
@@ -312,7 +318,7 @@ impl<'a> Parser<'a> {
         }
 
         let tokens = self.rest;
-        output += &self.primary()?;
+        output += &self.rewrite_primary()?;
         let is_literal = matches!(
             tokens[..tokens.len() - self.rest.len()],
             [Token::Number(_) | Token::Quoted(_)]
@@ -322,17 +328,17 @@ impl<'a> Parser<'a> {
         }
 
         loop {
-            if self.skip("|") {
-                let filter = self.word()?;
-                self.callable("filter", filter, FILTERS, dates::FILTERS)?;
+            if self.eat("|") {
+                let filter = self.expect_word()?;
+                self.check_callable("filter", filter, FILTERS, dates::FILTERS)?;
                 let arguments = if self.peek() == "(" {
-                    self.brackets()?
+                    self.rewrite_brackets()?
                 } else {
                     String::new()
                 };
                 output.extend(["|", filter, &arguments, "|_paid"]);
-            } else if self.skip("is") {
-                output += &self.test()?;
+            } else if self.eat("is") {
+                output += &self.rewrite_test()?;
             } else {
                 return Ok(output);
             }
@@ -340,17 +346,17 @@ impl<'a> Parser<'a> {
     }
 
     /// Reads the Jinja test that follows `is`, with its arguments.
-    fn test(&mut self) -> Text {
-        let not = if self.skip("not") { "not " } else { "" };
-        let test = known("test", self.word()?, TESTS)?;
+    fn rewrite_test(&mut self) -> RewriteResult {
+        let not = if self.eat("not") { "not " } else { "" };
+        let test = check_supported("test", self.expect_word()?, TESTS)?;
         let arguments = match self.rest {
-            [Token::Sign("("), ..] => self.brackets()?,
-            [Token::Word(word), ..] if BINARY.contains(word) || *word == "is" => "()".to_owned(),
+            [Token::Punct("("), ..] => self.rewrite_brackets()?,
+            [Token::Word(word), ..] if BINARY_OPERATORS.contains(word) || *word == "is" => "()".to_owned(),
             [
-                Token::Word(_) | Token::Number(_) | Token::Quoted(_) | Token::Sign("[" | "{"),
+                Token::Word(_) | Token::Number(_) | Token::Quoted(_) | Token::Punct("[" | "{"),
                 ..,
             ] => {
-                format!("({}|_paid)", self.primary()?)
+                format!("({}|_paid)", self.rewrite_primary()?)
             }
             _ => "()".to_owned(),
         };
@@ -359,48 +365,50 @@ impl<'a> Parser<'a> {
     }
 
     /// Reads a literal, name, call or bracket, with its attributes, methods and subscripts.
-    fn primary(&mut self) -> Text {
+    fn rewrite_primary(&mut self) -> RewriteResult {
         let mut output = match self.rest {
-            [Token::Word(word), ..] if BINARY.contains(word) || *word == "not" => return Err(self.unexpected()),
+            [Token::Word(word), ..] if BINARY_OPERATORS.contains(word) || *word == "not" => {
+                return Err(self.unexpected_token());
+            }
             // Zigbee2MQTT writes `dict.from_keys(pairs)` for `dict(pairs)`, which is what it happens to mean in Python.
             [
                 Token::Word("dict"),
-                Token::Sign("."),
+                Token::Punct("."),
                 Token::Word("from_keys"),
-                Token::Sign("("),
+                Token::Punct("("),
                 ..,
             ] => {
                 self.rest = &self.rest[3..];
                 self.uses.collections = true;
-                "_pairs".to_owned() + &self.brackets()?
+                "_pairs".to_owned() + &self.rewrite_brackets()?
             }
-            [Token::Word(name), Token::Sign("("), ..] => {
+            [Token::Word(name), Token::Punct("("), ..] => {
                 if collections::FUNCTIONS.contains(name) {
                     self.uses.collections = true;
                 } else {
-                    self.callable("function", name, FUNCTIONS, dates::FUNCTIONS)?;
+                    self.check_callable("function", name, FUNCTIONS, dates::FUNCTIONS)?;
                 }
-                self.advance().to_owned() + &self.brackets()?
+                self.advance().to_owned() + &self.rewrite_brackets()?
             }
             [Token::Word(_) | Token::Number(_) | Token::Quoted(_), ..] => self.advance().to_owned(),
-            [Token::Sign("(" | "[" | "{"), ..] => self.brackets()?,
-            _ => return Err(self.unexpected()),
+            [Token::Punct("(" | "[" | "{"), ..] => self.rewrite_brackets()?,
+            _ => return Err(self.unexpected_token()),
         };
 
         loop {
             match self.rest {
-                [Token::Sign("."), Token::Word(name), rest @ ..] => {
+                [Token::Punct("."), Token::Word(name), rest @ ..] => {
                     self.rest = rest;
                     output.extend([".", name]);
                     if self.peek() == "(" {
-                        self.callable("method", name, METHODS, dates::METHODS)?;
-                        output += &self.brackets()?;
+                        self.check_callable("method", name, METHODS, dates::METHODS)?;
+                        output += &self.rewrite_brackets()?;
                     }
                 }
-                [Token::Sign("["), Token::Quoted(_), Token::Sign("]"), ..] => output += &self.brackets()?,
+                [Token::Punct("["), Token::Quoted(_), Token::Punct("]"), ..] => output += &self.rewrite_brackets()?,
                 // Indexing a text takes as long as reading it, so the indexed value is charged for.
-                [Token::Sign("["), ..] => output = format!("({output}|_paid){}", self.brackets()?),
-                [Token::Sign("."), Token::Number(index), rest @ ..] => {
+                [Token::Punct("["), ..] => output = format!("({output}|_paid){}", self.rewrite_brackets()?),
+                [Token::Punct("."), Token::Number(index), rest @ ..] => {
                     self.rest = rest;
                     output = format!("({output}|_paid)[{index}]");
                 }
@@ -410,17 +418,17 @@ impl<'a> Parser<'a> {
     }
 
     /// Reads arguments, a subscript, a list, a tuple or a dictionary. The engine checks the separators.
-    fn brackets(&mut self) -> Text {
+    fn rewrite_brackets(&mut self) -> RewriteResult {
         let mut output = self.advance().to_owned();
         loop {
             match self.rest {
-                [Token::Sign(")" | "]" | "}"), ..] => return Ok(output + self.advance()),
-                [Token::Sign("," | ":"), ..] => output.push_str(self.advance()),
-                [Token::Word(_), Token::Sign("="), ..] => output.extend([self.advance(), self.advance()]),
+                [Token::Punct(")" | "]" | "}"), ..] => return Ok(output + self.advance()),
+                [Token::Punct("," | ":"), ..] => output.push_str(self.advance()),
+                [Token::Word(_), Token::Punct("="), ..] => output.extend([self.advance(), self.advance()]),
                 _ => {
-                    output += &self.expression()?;
+                    output += &self.rewrite_expression()?;
                     if !matches!(self.peek(), "," | ":" | ")" | "]" | "}") {
-                        return Err(self.unexpected());
+                        return Err(self.unexpected_token());
                     }
                 }
             }

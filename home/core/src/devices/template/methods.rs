@@ -6,7 +6,7 @@ use minijinja::formatting::{self, FormatStyle};
 use minijinja::value::{ValueKind, from_args};
 use minijinja::{Error, ErrorKind, State, Value};
 
-use super::filters::{FIELD_FUEL, invalid};
+use super::filters::{PLACEHOLDER_FUEL, invalid_operation};
 
 /// The methods that a template may call.
 #[rustfmt::skip]
@@ -16,9 +16,14 @@ pub(super) const METHODS: &[&str] = &[
 ];
 
 /// Calls the method `name` on a value. The template engine uses this for every method that it does not know itself.
-pub(super) fn call(state: &mut State<'_, '_>, value: &Value, name: &str, arguments: &[Value]) -> Result<Value, Error> {
+pub(super) fn call_method(
+    state: &mut State<'_, '_>,
+    value: &Value,
+    name: &str,
+    arguments: &[Value],
+) -> Result<Value, Error> {
     match (value.kind(), name) {
-        (ValueKind::String, _) => text(state, value, name, arguments),
+        (ValueKind::String, _) => call_string_method(state, value, name, arguments),
         (ValueKind::Map, "get") => {
             let (key, default): (&Value, Option<&Value>) = from_args(arguments)?;
             let found = Some(value.get_item(key)?).filter(|found| !found.is_undefined());
@@ -36,19 +41,24 @@ pub(super) fn call(state: &mut State<'_, '_>, value: &Value, name: &str, argumen
         }
         (ValueKind::Seq, "index") => {
             let (wanted,): (&Value,) = from_args(arguments)?;
-            super::guard::pay(state, value, 0)?;
+            super::guard::charge_for_value(state, value, 0)?;
             value
                 .try_iter()?
                 .position(|item| item == *wanted)
                 .map(Value::from)
-                .ok_or_else(|| invalid("not in the list"))
+                .ok_or_else(|| invalid_operation("not in the list"))
         }
         _ => Err(ErrorKind::UnknownMethod.into()),
     }
 }
 
 /// Calls the method `name` on a string.
-fn text(state: &mut State<'_, '_>, value: &Value, name: &str, arguments: &[Value]) -> Result<Value, Error> {
+fn call_string_method(
+    state: &mut State<'_, '_>,
+    value: &Value,
+    name: &str,
+    arguments: &[Value],
+) -> Result<Value, Error> {
     let text = value.as_str().unwrap_or_default();
     state.consume_fuel(text.len() as u64 / 64)?;
 
@@ -101,18 +111,20 @@ fn text(state: &mut State<'_, '_>, value: &Value, name: &str, arguments: &[Value
         }
         "isdigit" | "isnumeric" | "isdecimal" => all_chars(|c| c.is_ascii_digit()),
         "isalpha" => all_chars(char::is_alphabetic),
-        "format" => format(state, text, arguments),
+        "format" => format_string(state, text, arguments),
         _ => Err(ErrorKind::UnknownMethod.into()),
     }
 }
 
 /// Formats as Python's `str.format` does, after charging fuel for the largest possible result.
-fn format(state: &State<'_, '_>, pattern: &str, arguments: &[Value]) -> Result<Value, Error> {
+fn format_string(state: &State<'_, '_>, pattern: &str, arguments: &[Value]) -> Result<Value, Error> {
     if arguments
         .iter()
         .any(|argument| argument.as_object().is_some() || argument.is_undefined())
     {
-        return Err(invalid("only texts and numbers can be formatted, by position"));
+        return Err(invalid_operation(
+            "only texts and numbers can be formatted, by position",
+        ));
     }
 
     let longest = arguments
@@ -131,7 +143,7 @@ fn format(state: &State<'_, '_>, pattern: &str, arguments: &[Value]) -> Result<V
         let widths = numbers
             .map(|digits| digits.parse::<u32>().map_or(u64::from(u32::MAX), u64::from))
             .sum::<u64>();
-        fuel = fuel.saturating_add(FIELD_FUEL + (4 * widths + longest) / 64);
+        fuel = fuel.saturating_add(PLACEHOLDER_FUEL + (4 * widths + longest) / 64);
     }
     state.consume_fuel(fuel)?;
 

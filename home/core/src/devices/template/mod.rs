@@ -20,18 +20,18 @@ use minijinja::value::Serde;
 use minijinja::{Environment, ErrorKind, Value, context};
 use serde_json::Value as Json;
 
-pub(super) use self::dates::Clock;
+pub(super) use self::dates::TemplateClock;
 pub(super) use self::patterns::compile as compile_pattern;
-use super::limits::{self, Limit, Meter};
-use super::reading::{Miss, Step};
-use super::spec::cut;
-use crate::model::point::whole;
+use super::limits::{self, FuelMeter, Limit};
+use super::reading::{ExtractError, PathStep};
+use super::spec::truncate;
+use crate::model::point::exact_integer;
 
 /// The environment with all filters, tests and functions. Each template has a clone of it, which shares them.
 static ENVIRONMENT: LazyLock<Environment<'static>> = LazyLock::new(|| {
     let mut environment = Environment::new();
-    environment.set_fuel(Some(limits::TEMPLATE_FUEL));
-    environment.set_unknown_method_callback(methods::call);
+    environment.set_fuel(Some(limits::TEMPLATE_FUEL_MAX));
+    environment.set_unknown_method_callback(methods::call_method);
     filters::register(&mut environment);
     collections::register(&mut environment);
     dates::register(&mut environment);
@@ -41,33 +41,33 @@ static ENVIRONMENT: LazyLock<Environment<'static>> = LazyLock::new(|| {
 });
 
 /// The name under which a template is stored in its own environment.
-const NAME: &str = "template";
+const TEMPLATE_NAME: &str = "template";
 
 /// A compiled template, which all uses of its text share.
-enum Compiled {
+enum CompiledTemplate {
     /// A template that only prints this part of `value_json`, and so does not need the template engine.
-    Path(Box<[Step]>),
+    Path(Box<[PathStep]>),
     /// Any other template: an environment that contains it, and the optional features that it uses.
-    Program(Box<Environment<'static>>, guard::Uses),
+    Program(Box<Environment<'static>>, guard::UsedFeatures),
 }
 
-impl Compiled {
+impl CompiledTemplate {
     fn new(source: &str) -> Result<Self, String> {
-        let tags = scan::tags(source)?;
-        if let Some(path) = scan::path(source, &tags) {
+        let tags = scan::scan_tags(source)?;
+        if let Some(path) = scan::printed_path(source, &tags) {
             return Ok(Self::Path(path));
         }
 
         let mut environment = ENVIRONMENT.clone();
         let (rewritten, uses) = guard::rewrite(source, &tags)?;
         environment
-            .add_template_owned(NAME, rewritten)
-            .map_err(|error| explain(&error))?;
+            .add_template_owned(TEMPLATE_NAME, rewritten)
+            .map_err(|error| describe_error(&error))?;
         Ok(Self::Program(Box::new(environment), uses))
     }
 
     /// Estimates the memory that the compiled template takes, in bytes.
-    fn weight(&self, source: &str) -> usize {
+    fn estimated_bytes(&self, source: &str) -> usize {
         match self {
             Self::Path(_) => 256 + 24 * source.len(),
             Self::Program(..) => 8192 + 96 * source.len(),
@@ -78,7 +78,7 @@ impl Compiled {
 /// One use of a compiled template. Each use is stopped separately, so that the payloads of one device cannot disable
 /// the same template for other devices.
 pub(super) struct Template {
-    compiled: Arc<Compiled>,
+    compiled: Arc<CompiledTemplate>,
     /// True once a run has exhausted its fuel. This use of the template is then never run again.
     stopped: AtomicBool,
 }
@@ -90,13 +90,13 @@ impl PartialEq for Template {
 }
 
 impl Template {
-    fn new(compiled: Arc<Compiled>) -> Arc<Self> {
+    fn new(compiled: Arc<CompiledTemplate>) -> Arc<Self> {
         Arc::new(Self { compiled, stopped: AtomicBool::new(false) })
     }
 
     /// Returns the path within `value_json`, if the template does nothing but print what is there.
-    pub(super) fn path(&self) -> Option<&[Step]> {
-        if let Compiled::Path(path) = &*self.compiled {
+    pub(super) fn path(&self) -> Option<&[PathStep]> {
+        if let CompiledTemplate::Path(path) = &*self.compiled {
             Some(path)
         } else {
             None
@@ -104,8 +104,8 @@ impl Template {
     }
 
     /// Returns whether the template uses dates or collections, which the smart home's first release did not support.
-    pub(super) fn is_recent(&self) -> bool {
-        matches!(&*self.compiled, Compiled::Program(_, uses) if uses.dates || uses.collections)
+    pub(super) fn is_newly_supported(&self) -> bool {
+        matches!(&*self.compiled, CompiledTemplate::Program(_, uses) if uses.dates || uses.collections)
     }
 
     pub(super) fn is_stopped(&self) -> bool {
@@ -115,12 +115,12 @@ impl Template {
     /// Runs the template, charges its fuel to `meter`, and returns its output without surrounding white space.
     ///
     /// A template that only has a `path` cannot be run: the caller must look that path up itself.
-    pub(super) fn render(&self, variables: Value, meter: &mut Meter) -> Result<String, Miss> {
+    pub(super) fn render(&self, variables: Value, meter: &mut FuelMeter) -> Result<String, ExtractError> {
         if self.is_stopped() {
-            return Err(Miss::Failed("it ran out of fuel before".into()));
+            return Err(ExtractError::Failed("it ran out of fuel before".into()));
         }
-        let Compiled::Program(environment, uses) = &*self.compiled else {
-            return Err(Miss::Undefined);
+        let CompiledTemplate::Program(environment, uses) = &*self.compiled else {
+            return Err(ExtractError::Undefined);
         };
 
         let variables = if uses.dates {
@@ -129,7 +129,7 @@ impl Template {
             variables
         };
         match environment
-            .get_template(NAME)
+            .get_template(TEMPLATE_NAME)
             .and_then(|template| template.render_captured(variables))
         {
             Ok(captured) => {
@@ -139,16 +139,16 @@ impl Template {
 
             Err(error) => {
                 // The engine does not report how much fuel a failed run used, so the maximum is charged.
-                meter.spend(limits::TEMPLATE_FUEL as usize);
+                meter.spend(limits::TEMPLATE_FUEL_MAX as usize);
                 if error.kind() == ErrorKind::OutOfFuel {
                     self.stopped.store(true, Ordering::Relaxed);
-                    meter.exceed(Limit::TemplateFuel);
+                    meter.count_excess(Limit::TemplateFuel);
                 }
 
                 Err(if error.kind() == ErrorKind::UndefinedError {
-                    Miss::Undefined
+                    ExtractError::Undefined
                 } else {
-                    Miss::Failed(explain(&error).into())
+                    ExtractError::Failed(describe_error(&error).into())
                 })
             }
         }
@@ -156,28 +156,28 @@ impl Template {
 }
 
 /// Describes an error of the template engine, with at most 120 bytes of detail.
-fn explain(error: &minijinja::Error) -> String {
+fn describe_error(error: &minijinja::Error) -> String {
     match error.detail() {
-        Some(detail) => format!("{}, {}", error.kind(), cut(detail, 120)),
+        Some(detail) => format!("{}, {}", error.kind(), truncate(detail, 120)),
         None => error.kind().to_string(),
     }
 }
 
 /// A cache of compiled templates, keyed by their text.
 #[derive(Default)]
-pub(super) struct Templates {
-    compiled: HashMap<Box<str>, Arc<Compiled>>,
+pub(super) struct TemplateCache {
+    compiled: HashMap<Box<str>, Arc<CompiledTemplate>>,
     /// Estimated memory of `compiled`, in bytes.
-    weight: usize,
+    estimated_bytes: usize,
     /// The estimated memory just after unused templates were last removed.
-    swept: usize,
+    bytes_after_sweep: usize,
 }
 
-impl Templates {
+impl TemplateCache {
     /// Returns a new use of the template with the text `source`, and compiles the text unless it is in the cache.
-    pub(super) fn compile(&mut self, source: &str, meter: &mut Meter) -> Result<Arc<Template>, String> {
-        if source.len() > limits::TEMPLATE_BYTES {
-            meter.exceed(Limit::TemplateSize);
+    pub(super) fn compile(&mut self, source: &str, meter: &mut FuelMeter) -> Result<Arc<Template>, String> {
+        if source.len() > limits::TEMPLATE_BYTES_MAX {
+            meter.count_excess(Limit::TemplateSize);
             return Err("the template is longer than 8 KiB".to_owned());
         }
 
@@ -187,46 +187,46 @@ impl Templates {
         }
 
         meter.spend(100 + 4 * source.len());
-        let compiled = Arc::new(Compiled::new(source)?);
-        let new_bytes = compiled.weight(source);
+        let compiled = Arc::new(CompiledTemplate::new(source)?);
+        let new_bytes = compiled.estimated_bytes(source);
 
         // Unused templates are removed when the cache has about doubled since the last removal, or is full.
-        let sweep_threshold = (2 * self.swept + (256 << 10)).min(limits::TEMPLATES_BYTES);
-        if self.weight + new_bytes > sweep_threshold {
+        let sweep_threshold = (2 * self.bytes_after_sweep + (256 << 10)).min(limits::ALL_TEMPLATES_BYTES_MAX);
+        if self.estimated_bytes + new_bytes > sweep_threshold {
             meter.spend(self.compiled.len());
             self.compiled.retain(|_, compiled| Arc::strong_count(compiled) > 1);
-            self.weight = self
+            self.estimated_bytes = self
                 .compiled
                 .iter()
-                .map(|(source, compiled)| compiled.weight(source))
+                .map(|(source, compiled)| compiled.estimated_bytes(source))
                 .sum();
-            self.swept = self.weight;
+            self.bytes_after_sweep = self.estimated_bytes;
         }
 
-        if self.weight + new_bytes > limits::TEMPLATES_BYTES {
-            meter.exceed(Limit::DescriptionMemory);
+        if self.estimated_bytes + new_bytes > limits::ALL_TEMPLATES_BYTES_MAX {
+            meter.count_excess(Limit::DescriptionMemory);
             return Err("all templates together would take more than 32 MiB".to_owned());
         }
 
-        self.weight += new_bytes;
+        self.estimated_bytes += new_bytes;
         self.compiled.insert(source.into(), compiled.clone());
         Ok(Template::new(compiled))
     }
 }
 
 /// Formats a JSON value as a template would print it.
-pub(super) fn print(json: &Json) -> String {
+pub(super) fn format_json(json: &Json) -> String {
     Value::from(Serde(json)).to_string()
 }
 
 /// Returns the variables of a template that reads a message.
-pub(super) fn variables(text: &str, json: Option<&Json>) -> Value {
+pub(super) fn message_variables(text: &str, json: Option<&Json>) -> Value {
     context! { value => text, value_json => json.map_or(Value::UNDEFINED, |json| Value::from(Serde(json))) }
 }
 
 /// Returns the additional variables for the templates of a cover, such as a blind: the two ends of its travel.
-pub(super) fn travel(closed: f64, open: f64) -> Value {
-    numbers([
+pub(super) fn travel_variables(closed: f64, open: f64) -> Value {
+    number_variables([
         ("position_closed", closed),
         ("position_open", open),
         ("tilt_min", closed),
@@ -235,16 +235,16 @@ pub(super) fn travel(closed: f64, open: f64) -> Value {
 }
 
 /// Returns template variables with numeric values. If a name occurs twice, the later value is used.
-pub(super) fn numbers(named: impl IntoIterator<Item = (&'static str, f64)>) -> Value {
+pub(super) fn number_variables(named: impl IntoIterator<Item = (&'static str, f64)>) -> Value {
     Value::from(
         named
             .into_iter()
-            .map(|(name, value)| (Value::from(name), number(value)))
+            .map(|(name, value)| (Value::from(name), number_value(value)))
             .collect::<BTreeMap<_, _>>(),
     )
 }
 
 /// Converts a number to a template value that is printed without a fraction if the number is whole.
-pub(super) fn number(number: f64) -> Value {
-    whole(number).map_or(Value::from(number), Value::from)
+pub(super) fn number_value(number: f64) -> Value {
+    exact_integer(number).map_or(Value::from(number), Value::from)
 }

@@ -7,33 +7,33 @@ use minijinja::value::{Rest, ValueOrKwargs};
 use minijinja::{Environment, Error, State, Value};
 use regex::bytes::{Captures, Match, Regex, RegexBuilder};
 
-use super::filters::{Arguments, argument, defined, invalid};
+use super::filters::{FilterArguments, argument, invalid_operation, require_defined};
 
 /// The maximum length of a pattern's text, in bytes.
-const PATTERN_BYTES: usize = 256;
+const PATTERN_BYTES_MAX: usize = 256;
 /// The maximum size of a compiled pattern, in bytes.
-const COMPILED_BYTES: usize = 16 << 10;
+const COMPILED_BYTES_MAX: usize = 16 << 10;
 
 pub(super) fn register(environment: &mut Environment<'static>) {
-    environment.add_filter("regex_replace", replace);
+    environment.add_filter("regex_replace", regex_replace);
     environment.add_filter(
         "regex_findall",
-        |state: &State<'_, '_>, text: &Value, arguments: Arguments| {
-            Search::new(state, text, &arguments, 1)?.find_all(state)
+        |state: &State<'_, '_>, text: &Value, arguments: FilterArguments| {
+            RegexSearch::new(state, text, &arguments, 1)?.find_all(state)
         },
     );
     environment.add_filter(
         "regex_findall_index",
-        |state: &State<'_, '_>, text: &Value, arguments: Arguments| {
-            let found = Search::new(state, text, &arguments, 2)?.find_all(state)?;
+        |state: &State<'_, '_>, text: &Value, arguments: FilterArguments| {
+            let found = RegexSearch::new(state, text, &arguments, 2)?.find_all(state)?;
             let index = argument(&arguments, 1, "index").unwrap_or(Value::from(0));
-            defined(&found.get_item(&index)?).cloned()
+            require_defined(&found.get_item(&index)?).cloned()
         },
     );
 
     for (filter, test, anchored) in [("regex_match", "match", true), ("regex_search", "search", false)] {
-        let search = move |state: &State<'_, '_>, text: &Value, arguments: Arguments| {
-            let Search { regex, text } = Search::new(state, text, &arguments, 1)?;
+        let search = move |state: &State<'_, '_>, text: &Value, arguments: FilterArguments| {
+            let RegexSearch { regex, text } = RegexSearch::new(state, text, &arguments, 1)?;
             Ok::<_, Error>(regex.find(&text).is_some_and(|found| !anchored || found.start() == 0))
         };
         environment.add_filter(filter, search);
@@ -50,7 +50,7 @@ pub(in crate::devices) fn compile(pattern: &str, ignore_case: bool) -> Option<Re
             .take_while(char::is_ascii_alphabetic)
             .any(|flag| flag == 'u')
     };
-    if pattern.len() > PATTERN_BYTES || pattern.split("(?").skip(1).any(enables_unicode) {
+    if pattern.len() > PATTERN_BYTES_MAX || pattern.split("(?").skip(1).any(enables_unicode) {
         return None;
     }
 
@@ -58,19 +58,19 @@ pub(in crate::devices) fn compile(pattern: &str, ignore_case: bool) -> Option<Re
     builder
         .unicode(false)
         .case_insensitive(ignore_case)
-        .size_limit(COMPILED_BYTES)
+        .size_limit(COMPILED_BYTES_MAX)
         .nest_limit(16)
         .build()
         .ok()
 }
 
 /// A compiled pattern and the text to search with it.
-struct Search {
+struct RegexSearch {
     regex: Regex,
     text: Vec<u8>,
 }
 
-impl Search {
+impl RegexSearch {
     /// Compiles the pattern in the first argument, and charges fuel for one search. `flag_position` is the position of
     /// the argument `ignorecase`.
     fn new(
@@ -86,7 +86,7 @@ impl Search {
         let ignore_case = argument(arguments, flag_position, "ignorecase").is_some_and(|flag| flag.is_true());
         let regex = pattern.as_str().and_then(|pattern| compile(pattern, ignore_case));
         Ok(Self {
-            regex: regex.ok_or_else(|| invalid("the pattern is not supported"))?,
+            regex: regex.ok_or_else(|| invalid_operation("the pattern is not supported"))?,
             text,
         })
     }
@@ -103,7 +103,7 @@ impl Search {
     /// pattern has no groups.
     fn find_all(&self, state: &State<'_, '_>) -> Result<Value, Error> {
         let match_value = |captures: Captures<'_>| {
-            let text = |group| Value::from(&*String::from_utf8_lossy(bytes(group)));
+            let text = |group| Value::from(&*String::from_utf8_lossy(group_bytes(group)));
             let mut groups: Vec<_> = captures.iter().map(text).collect();
             if groups.len() <= 2 {
                 groups.pop().unwrap_or_default()
@@ -119,13 +119,13 @@ impl Search {
 }
 
 /// Returns the bytes of a group, which are empty if the group did not match.
-fn bytes(group: Option<Match<'_>>) -> &[u8] {
+fn group_bytes(group: Option<Match<'_>>) -> &[u8] {
     group.map_or(&[], |group| group.as_bytes())
 }
 
 /// Implements `regex_replace`. In the replacement, `\1` to `\9` stand for the groups of the match.
-fn replace(state: &State<'_, '_>, text: &Value, Rest(arguments): Arguments) -> Result<String, Error> {
-    let search = Search::new(state, text, &arguments, 2)?;
+fn regex_replace(state: &State<'_, '_>, text: &Value, Rest(arguments): FilterArguments) -> Result<String, Error> {
+    let search = RegexSearch::new(state, text, &arguments, 2)?;
     let replacement = argument(&arguments, 1, "replace").unwrap_or_default();
     let replacement = replacement.as_str().unwrap_or_default().as_bytes();
 
@@ -140,7 +140,9 @@ fn replace(state: &State<'_, '_>, text: &Value, Rest(arguments): Arguments) -> R
         loop {
             let (part, others) = match rest {
                 [] => break,
-                [b'\\', digit @ b'1'..=b'9', others @ ..] => (bytes(captures.get(usize::from(digit - b'0'))), others),
+                [b'\\', digit @ b'1'..=b'9', others @ ..] => {
+                    (group_bytes(captures.get(usize::from(digit - b'0'))), others)
+                }
                 _ => rest.split_at(1),
             };
             state.consume_fuel(1 + part.len() as u64 / 64)?;

@@ -1,12 +1,12 @@
 //! Splits a device's Jinja template into tags and tokens, and recognises templates that only print a field of the
 //! message.
 
-use crate::devices::reading::Step;
+use crate::devices::reading::PathStep;
 
 /// The maximum nesting depth of brackets, and also of `if` and `for` blocks.
-pub(super) const DEPTH: usize = 12;
+pub(super) const NESTING_DEPTH_MAX: usize = 12;
 /// The operators that consist of two characters.
-const PAIRS: [&str; 6] = ["**", "//", "==", "!=", "<=", ">="];
+const TWO_CHAR_OPERATORS: [&str; 6] = ["**", "//", "==", "!=", "<=", ">="];
 
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(super) enum Token<'a> {
@@ -16,20 +16,20 @@ pub(super) enum Token<'a> {
     /// A string literal, with its quotes.
     Quoted(&'a str),
     /// An operator, a bracket or another punctuation mark.
-    Sign(&'a str),
+    Punct(&'a str),
 }
 
 impl<'a> Token<'a> {
     pub(super) fn text(self) -> &'a str {
-        let (Self::Word(text) | Self::Number(text) | Self::Quoted(text) | Self::Sign(text)) = self;
+        let (Self::Word(text) | Self::Number(text) | Self::Quoted(text) | Self::Punct(text)) = self;
         text
     }
 }
 
 /// The content between `{{` and `}}`, or `{%` and `%}`.
-pub(super) struct Tag<'a> {
+pub(super) struct TemplateTag<'a> {
     /// True for `{% %}`, and false for `{{ }}`.
-    pub(super) statement: bool,
+    pub(super) is_statement: bool,
     pub(super) tokens: Vec<Token<'a>>,
     /// The byte range of the tokens in the template, without the delimiters and their `-` or `+` for white space
     /// control.
@@ -39,7 +39,7 @@ pub(super) struct Tag<'a> {
 }
 
 /// Returns the tags of a template. Comments and plain text are skipped.
-pub(super) fn tags(source: &str) -> Result<Vec<Tag<'_>>, String> {
+pub(super) fn scan_tags(source: &str) -> Result<Vec<TemplateTag<'_>>, String> {
     let mut tags = Vec::new();
     let mut offset = 0;
     while let Some(found) = source[offset..].find('{') {
@@ -47,7 +47,7 @@ pub(super) fn tags(source: &str) -> Result<Vec<Tag<'_>>, String> {
         match source.as_bytes().get(offset) {
             Some(b'#') => offset += 3 + source[offset + 1..].find("#}").ok_or("a comment is not closed")?,
             Some(kind @ (b'{' | b'%')) => {
-                let tag = tag(source, offset + 1, *kind == b'%')?;
+                let tag = scan_tag(source, offset + 1, *kind == b'%')?;
                 offset = tag.end;
                 tags.push(tag);
             }
@@ -58,7 +58,7 @@ pub(super) fn tags(source: &str) -> Result<Vec<Tag<'_>>, String> {
 }
 
 /// Reads the tag whose opening delimiter ends at the offset `opened`.
-fn tag(source: &str, opened: usize, is_statement: bool) -> Result<Tag<'_>, String> {
+fn scan_tag(source: &str, opened: usize, is_statement: bool) -> Result<TemplateTag<'_>, String> {
     let closing = if is_statement { "%}" } else { "}}" };
     let start = opened + usize::from(source[opened..].starts_with(['-', '+']));
 
@@ -71,19 +71,21 @@ fn tag(source: &str, opened: usize, is_statement: bool) -> Result<Tag<'_>, Strin
             && let Some(after) = rest.strip_prefix(['-', '+']).unwrap_or(rest).strip_prefix(closing)
         {
             let content = start..source.len() - rest.len();
-            return Ok(Tag {
-                statement: is_statement,
+            return Ok(TemplateTag {
+                is_statement,
                 tokens,
                 content,
                 end: source.len() - after.len(),
             });
         }
 
-        let token = token(rest, tokens.last() == Some(&Token::Sign(".")))?;
+        let token = scan_token(rest, tokens.last() == Some(&Token::Punct(".")))?;
         match token {
-            Token::Sign("(" | "[" | "{") if depth == DEPTH => return Err("brackets are nested too deeply".to_owned()),
-            Token::Sign("(" | "[" | "{") => depth += 1,
-            Token::Sign(")" | "]" | "}") => depth = depth.checked_sub(1).ok_or("a bracket is not opened")?,
+            Token::Punct("(" | "[" | "{") if depth == NESTING_DEPTH_MAX => {
+                return Err("brackets are nested too deeply".to_owned());
+            }
+            Token::Punct("(" | "[" | "{") => depth += 1,
+            Token::Punct(")" | "]" | "}") => depth = depth.checked_sub(1).ok_or("a bracket is not opened")?,
             _ => {}
         }
 
@@ -93,7 +95,7 @@ fn tag(source: &str, opened: usize, is_statement: bool) -> Result<Tag<'_>, Strin
 }
 
 /// Reads the token at the start of a text. After a dot, digits are an index and have no fraction.
-fn token(text: &str, after_dot: bool) -> Result<Token<'_>, &'static str> {
+fn scan_token(text: &str, after_dot: bool) -> Result<Token<'_>, &'static str> {
     let first = text.chars().next().ok_or("a tag is not closed")?;
     let word_length = text
         .find(|c: char| !c.is_ascii_alphanumeric() && c != '_')
@@ -102,8 +104,8 @@ fn token(text: &str, after_dot: bool) -> Result<Token<'_>, &'static str> {
         '\'' | '"' => Token::Quoted(&text[..quoted_length(text).ok_or("a string is not closed")?]),
         '0'..='9' => Token::Number(&text[..number_length(text.as_bytes(), after_dot)]),
         _ if word_length > 0 => Token::Word(&text[..word_length]),
-        _ => Token::Sign(
-            PAIRS
+        _ => Token::Punct(
+            TWO_CHAR_OPERATORS
                 .into_iter()
                 .find(|pair| text.starts_with(pair))
                 .unwrap_or(&text[..first.len_utf8()]),
@@ -143,26 +145,26 @@ fn quoted_length(text: &str) -> Option<usize> {
 }
 
 /// Returns the path within `value_json`, if the template does nothing but print what is there.
-pub(super) fn path(source: &str, tags: &[Tag<'_>]) -> Option<Box<[Step]>> {
+pub(super) fn printed_path(source: &str, tags: &[TemplateTag<'_>]) -> Option<Box<[PathStep]>> {
     let [tag] = tags else { return None };
     if source.trim_start().starts_with("{{") && source[tag.end..].trim().is_empty() {
-        field(&tag.tokens)
+        field_path(&tag.tokens)
     } else {
         None
     }
 }
 
 /// Returns the path of a tag such as `{{ value_json.a["b"] }}`.
-fn field(tokens: &[Token<'_>]) -> Option<Box<[Step]>> {
+fn field_path(tokens: &[Token<'_>]) -> Option<Box<[PathStep]>> {
     let mut rest = tokens.strip_prefix(&[Token::Word("value_json")])?;
     let mut steps = Vec::new();
 
     loop {
         let (step, length) = match *rest {
-            [] | [Token::Sign("|"), Token::Word("is_defined")] => return Some(steps.into()),
-            [Token::Sign("."), Token::Word(key), ..] => (Step::Key(key.into()), 2),
-            [Token::Sign("["), Token::Quoted(key), Token::Sign("]"), ..] if !key.contains('\\') => {
-                (Step::Key(key[1..key.len() - 1].into()), 3)
+            [] | [Token::Punct("|"), Token::Word("is_defined")] => return Some(steps.into()),
+            [Token::Punct("."), Token::Word(key), ..] => (PathStep::Key(key.into()), 2),
+            [Token::Punct("["), Token::Quoted(key), Token::Punct("]"), ..] if !key.contains('\\') => {
+                (PathStep::Key(key[1..key.len() - 1].into()), 3)
             }
             _ => return None,
         };

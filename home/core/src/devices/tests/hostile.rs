@@ -3,18 +3,18 @@
 
 use serde_json::{Map, Value as Json, json};
 
-use super::{Home, topic};
+use super::{TestHome, discovery_topic};
 use crate::devices::limits;
 
 /// Returns a home with one sensor that uses this value template, and that has received a message of 100 kB.
-fn run(template: &str) -> Home {
-    let mut home = Home::with("sensor", json!({"stat_t": "s", "val_tpl": template}));
+fn run_template(template: &str) -> TestHome {
+    let mut home = TestHome::with_entity("sensor", json!({"stat_t": "s", "val_tpl": template}));
     home.send("s", json!({"text": "é".repeat(50_000), "list": [1]}));
     home
 }
 
 /// Describes a device with `count` components in one message. `component` returns the description for each index.
-fn add_many(home: &mut Home, device: &str, count: usize, component: impl Fn(usize) -> Json) {
+fn add_components(home: &mut TestHome, device: &str, count: usize, component: impl Fn(usize) -> Json) {
     let components: Map<_, _> = (0..count).map(|n| (n.to_string(), component(n))).collect();
     home.send(
         &format!("homeassistant/device/{device}/config"),
@@ -55,11 +55,17 @@ fn costly_templates_are_stopped_for_good() {
         ]);
 
     for template in templates {
-        let mut home = run(&template);
+        let mut home = run_template(&template);
         home.send("s", "again");
-        assert!(home.reason(&topic("sensor")).contains("fuel"), "{template}");
+        assert!(
+            home.skip_reason(&discovery_topic("sensor")).contains("fuel"),
+            "{template}"
+        );
         assert_eq!(
-            (home.exceeded("template_fuel"), home.point("sensor.x").fresh.len()),
+            (
+                home.times_exceeded("template_fuel"),
+                home.point("sensor.x").fresh_values.len()
+            ),
             (1, 0),
             "{template}"
         );
@@ -68,12 +74,12 @@ fn costly_templates_are_stopped_for_good() {
 
 #[test]
 fn a_stopped_template_still_runs_for_other_points() {
-    let mut home = run("{{ value | list | last }}");
+    let mut home = run_template("{{ value | list | last }}");
     home.send(
         "homeassistant/sensor/y/config",
         json!({"stat_t": "t", "val_tpl": "{{ value | list | last }}"}),
     );
-    assert_eq!(home.after("t", "ab", "sensor.y"), "b");
+    assert_eq!(home.value_after("t", "ab", "sensor.y"), "b");
     assert_eq!(home.devices.skipped().len(), 1);
 }
 
@@ -88,13 +94,13 @@ fn unbounded_constructs_are_refused_or_fail() {
         format!("{{{{ {}1{} }}}}", "(".repeat(200), ")".repeat(200)),
         format!("{{{{ 1{} }}}}", "+1".repeat(2000)),
         "{% if 1 %}".repeat(100) + &"{% endif %}".repeat(100),
-        "x".repeat(limits::TEMPLATE_BYTES + 1),
+        "x".repeat(limits::TEMPLATE_BYTES_MAX + 1),
     ];
 
     for template in refused {
-        let home = run(&template);
+        let home = run_template(&template);
         assert!(
-            home.points.is_empty() && !home.reason(&topic("sensor")).is_empty(),
+            home.points.is_empty() && !home.skip_reason(&discovery_topic("sensor")).is_empty(),
             "{template}"
         );
     }
@@ -115,7 +121,9 @@ fn unbounded_constructs_are_refused_or_fail() {
         r"'a' | regex_search('(?iu)' ~ '[\s\S]' * 40)",
     ] {
         assert_eq!(
-            run(&format!("{{{{ {failing} }}}}")).point("sensor.x").fresh,
+            run_template(&format!("{{{{ {failing} }}}}"))
+                .point("sensor.x")
+                .fresh_values,
             [],
             "{failing}"
         );
@@ -144,9 +152,9 @@ fn the_longest_chains_fit_the_stack() {
     );
 
     for template in expressions.into_iter().chain([branches, nested]) {
-        let home = run(&template);
+        let home = run_template(&template);
         assert!(
-            home.points.len() == 1 || home.reason(&topic("sensor")).contains("too deeply"),
+            home.points.len() == 1 || home.skip_reason(&discovery_topic("sensor")).contains("too deeply"),
             "{template}"
         );
     }
@@ -154,45 +162,51 @@ fn the_longest_chains_fit_the_stack() {
 
 #[test]
 fn odd_bytes_do_no_harm() {
-    let mut home = Home::default();
+    let mut home = TestHome::default();
     home.receive(
-        &topic("sensor"),
+        &discovery_topic("sensor"),
         b"\xef\xbb\xbf{\"stat_t\":\"s\",\"name\":\"a\xff\",\"val_tpl\":\"{{value_json}}\"}",
         true,
     );
     assert_eq!(home.point("sensor.x").description.name, "a\u{fffd}");
 
     home.receive("s", b"\xef\xbb\xbf\"b\xc3\"", true);
-    assert_eq!(home.after("s", "[".repeat(100_000), "sensor.x"), "b\u{fffd}");
+    assert_eq!(home.value_after("s", "[".repeat(100_000), "sensor.x"), "b\u{fffd}");
     // Text is cut to 255 bytes, which hold 85 characters of 3 bytes.
     assert_eq!(
-        home.after("s", format!("\"{}\"", "€".repeat(100)), "sensor.x"),
+        home.value_after("s", format!("\"{}\"", "€".repeat(100)), "sensor.x"),
         "€".repeat(85)
     );
 }
 
 #[test]
 fn points_beyond_the_limit_are_skipped_until_there_is_room() {
-    let mut home = Home::default();
+    let mut home = TestHome::default();
     for device in ["a", "b", "c"] {
-        add_many(&mut home, device, 4000, |_| json!({"p": "sensor", "name": "N"}));
+        add_components(&mut home, device, 4000, |_| json!({"p": "sensor", "name": "N"}));
     }
-    assert_eq!((home.points.len(), home.exceeded("points")), (limits::POINTS, 1));
-    assert!(home.reason("homeassistant/device/c/config").contains("10,000 points"));
+    assert_eq!(
+        (home.points.len(), home.times_exceeded("points")),
+        (limits::POINTS_MAX, 1)
+    );
+    assert!(
+        home.skip_reason("homeassistant/device/c/config")
+            .contains("10,000 points")
+    );
 
     home.send("s", "x".repeat(4 << 20));
-    assert_eq!(home.exceeded("state_size"), 1);
-    assert_eq!(home.send("s", "1").len(), limits::POINTS);
+    assert_eq!(home.times_exceeded("state_size"), 1);
+    assert_eq!(home.send("s", "1").len(), limits::POINTS_MAX);
 
     home.send("homeassistant/device/a/config", "");
-    add_many(&mut home, "c", 4000, |_| json!({"p": "sensor", "name": "N"}));
+    add_components(&mut home, "c", 4000, |_| json!({"p": "sensor", "name": "N"}));
     assert_eq!((home.points.len(), home.devices.skipped()), (8000, Vec::new()));
 }
 
 #[test]
 fn the_work_for_one_message_is_bounded() {
-    let mut home = Home::default();
-    add_many(
+    let mut home = TestHome::default();
+    add_components(
         &mut home,
         "a",
         2000,
@@ -200,57 +214,63 @@ fn the_work_for_one_message_is_bounded() {
     );
     assert!(home.send("s", "x".repeat(50_000)).len() < 2000);
     assert_eq!(home.send("s", "x").len(), 2000);
-    assert_eq!(home.exceeded("message_fuel"), 1);
+    assert_eq!(home.times_exceeded("message_fuel"), 1);
 }
 
 #[test]
 fn descriptions_are_bounded_singly_and_together() {
-    let mut home = Home::with(
+    let mut home = TestHome::with_entity(
         "sensor",
-        json!({"stat_t": "s", "name": "n".repeat(limits::DESCRIPTION_BYTES)}),
+        json!({"stat_t": "s", "name": "n".repeat(limits::DESCRIPTION_BYTES_MAX)}),
     );
-    assert!(home.reason(&topic("sensor")).contains("256 KiB"));
+    assert!(home.skip_reason(&discovery_topic("sensor")).contains("256 KiB"));
 
     let padded = format!("{{\"stat_t\":\"s\"}}{}", " ".repeat(250_000));
     for n in 0..300 {
         home.receive(&format!("homeassistant/sensor/{n}/config"), padded.as_bytes(), true);
     }
-    assert!(home.points.len() > 250 && home.points.len() * padded.len() < limits::DESCRIPTIONS_BYTES);
-    assert_eq!(home.exceeded("description_memory") as usize, 300 - home.points.len());
+    assert!(home.points.len() > 250 && home.points.len() * padded.len() < limits::ALL_DESCRIPTIONS_BYTES_MAX);
+    assert_eq!(
+        home.times_exceeded("description_memory") as usize,
+        300 - home.points.len()
+    );
 }
 
 #[test]
 fn skipped_topics_and_wildcards_are_bounded() {
-    let mut home = Home::default();
-    add_many(
+    let mut home = TestHome::default();
+    add_components(
         &mut home,
         "a",
         1001,
         |n| json!({"p": "sensor", "stat_t": format!("+/{n}")}),
     );
-    assert_eq!((home.points.len(), home.exceeded("wildcards")), (limits::WILDCARDS, 1));
+    assert_eq!(
+        (home.points.len(), home.times_exceeded("wildcards")),
+        (limits::WILDCARD_FILTERS_MAX, 1)
+    );
 
     for n in 0..1005 {
         home.send(&format!("homeassistant/fan/{n}/config"), "?");
     }
     assert_eq!(
-        (home.devices.skipped().len(), home.exceeded("skipped")),
-        (limits::SKIPPED, 5)
+        (home.devices.skipped().len(), home.times_exceeded("skipped")),
+        (limits::SKIPPED_TOPICS_MAX, 5)
     );
 }
 
 #[test]
 fn topics_with_listeners_work_when_no_more_can_be_remembered() {
-    let mut home = Home::default();
-    for n in 0..=limits::REMEMBERED_TOPICS {
+    let mut home = TestHome::default();
+    for n in 0..=limits::REMEMBERED_TOPICS_MAX {
         home.receive(&n.to_string(), b"lost", true);
     }
-    assert_eq!(home.exceeded("remembered_messages"), 1);
+    assert_eq!(home.times_exceeded("remembered_messages"), 1);
 
     // The topic `20000` was the first one beyond the limit.
-    home.add("sensor", json!({"stat_t": "20000"}));
+    home.add_entity("sensor", json!({"stat_t": "20000"}));
     assert_eq!(home.value("sensor.x"), Json::Null);
-    assert_eq!(home.after("20000", "kept", "sensor.x"), "kept");
+    assert_eq!(home.value_after("20000", "kept", "sensor.x"), "kept");
     home.send("homeassistant/sensor/y/config", json!({"stat_t": "20000"}));
     assert_eq!(home.value("sensor.y"), "kept");
 }

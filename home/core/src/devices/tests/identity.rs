@@ -4,20 +4,20 @@
 
 use serde_json::json;
 
-use super::{Home, Kind, shelly, tasmota, topic};
+use super::{PointKind, TestHome, discovery_topic, shelly, tasmota};
 
 /// Describes a switch of the device `d` under the discovery node `node`, which is also its command topic. All these
 /// switches want the point id `switch.x`.
-fn relay(home: &mut Home, node: &str) {
+fn add_relay(home: &mut TestHome, node: &str) {
     let config = json!({"cmd_t": node, "uniq_id": node, "dev": {"ids": "d"}});
     home.send(&format!("homeassistant/switch/{node}/x/config"), config);
 }
 
 #[test]
 fn entities_keep_their_ids_in_any_order() {
-    let mut home = Home::default();
-    relay(&mut home, "a");
-    relay(&mut home, "b");
+    let mut home = TestHome::default();
+    add_relay(&mut home, "a");
+    add_relay(&mut home, "b");
     assert_eq!(home.devices.skipped(), []);
 
     home.send("homeassistant/switch/a/x/config", "");
@@ -25,22 +25,22 @@ fn entities_keep_their_ids_in_any_order() {
     assert_eq!(home.ids(), ["d/switch.x@b"]);
 
     home.send("homeassistant/switch/b/x/config", "");
-    ["c", "b", "a"].into_iter().for_each(|node| relay(&mut home, node));
+    ["c", "b", "a"].into_iter().for_each(|node| add_relay(&mut home, node));
     let mut home = home.restart();
     assert_eq!(
-        ["switch.x", "switch.x@b", "switch.x@c"].map(|id| home.set(id, true)),
+        ["switch.x", "switch.x@b", "switch.x@c"].map(|id| home.command_messages(id, true)),
         [["a ON"], ["b ON"], ["c ON"]]
     );
 
-    home.act(|devices, changes| devices.forget("d", changes));
+    home.call_translator(|devices, changes| devices.forget_device("d", changes));
     assert_eq!(home.saved, []);
-    relay(&mut home, "b");
+    add_relay(&mut home, "b");
     assert_eq!(home.ids(), ["d/switch.x"]);
 }
 
 #[test]
 fn the_buttons_of_a_remote_and_the_parts_of_a_lamp_stay_apart() {
-    let mut home = Home::default();
+    let mut home = TestHome::default();
     for node in ["a", "b"] {
         let trigger = json!({"t": node, "type": "press", "stype": node, "dev": {"ids": "d"}});
         home.send(&format!("homeassistant/device_automation/{node}/x/config"), trigger);
@@ -50,7 +50,7 @@ fn the_buttons_of_a_remote_and_the_parts_of_a_lamp_stay_apart() {
 
     home.send("b", "pressed");
     assert_eq!(
-        ["device_automation.x", "device_automation.x@b"].map(|id| home.point(id).fresh.len()),
+        ["device_automation.x", "device_automation.x@b"].map(|id| home.point(id).fresh_values.len()),
         [0, 1]
     );
     assert_eq!(
@@ -70,12 +70,12 @@ fn an_upgrade_takes_no_id_from_a_point() {
         ("light/d/x", json!({"cmd_t": "old"})),
         ("switch/d/y", json!({"cmd_t": "second", "uniq_id": "2"})),
     ];
-    let saved = saved.map(|(path, config)| (format!("homeassistant/{path}/config"), super::bytes(&config)));
-    let mut home = Home { saved: saved.into(), ..Home::default() };
+    let saved = saved.map(|(path, config)| (format!("homeassistant/{path}/config"), super::payload_bytes(&config)));
+    let mut home = TestHome { saved: saved.into(), ..TestHome::default() };
 
     for _ in 0..2 {
         home = home.restart();
-        let commands = ["light.x", "light.x@d", "switch.y", "switch.y@d"].map(|id| home.set(id, true));
+        let commands = ["light.x", "light.x@d", "switch.y", "switch.y@d"].map(|id| home.command_messages(id, true));
         assert_eq!(commands, [["old ON"], ["new 1"], ["first ON"], ["second ON"]]);
         home.saved.reverse();
     }
@@ -83,7 +83,7 @@ fn an_upgrade_takes_no_id_from_a_point() {
 
 #[test]
 fn a_mac_address_groups_devices_of_all_families() {
-    let mut home = Home::default();
+    let mut home = TestHome::default();
     for (object, mac) in [("t", "02:AA:00:00:00:01"), ("h", "02aa00000001")] {
         let device = json!({"name": "Box", "cns": [["ip", object], ["mac", mac]]});
         home.send(
@@ -96,7 +96,7 @@ fn a_mac_address_groups_devices_of_all_families() {
         tasmota::config(&json!({"rl": [1]})),
     );
     home.send(
-        shelly::ANSWER,
+        shelly::ANSWER_TOPIC,
         json!({"src": "shelly1-02aa00000001", "result": {"switch:0": {"output": true}}}),
     );
 
@@ -111,14 +111,15 @@ fn a_mac_address_groups_devices_of_all_families() {
 
 #[test]
 fn points_say_what_they_are_for() {
-    let mut home =
-        shelly::with(&json!({"pm1:0": {"voltage": 1, "aenergy": {"total": 1}}, "flood:0": {"alarm": false}}));
-    home.add(
+    let mut home = shelly::home_with_components(
+        &json!({"pm1:0": {"voltage": 1, "aenergy": {"total": 1}}, "flood:0": {"alarm": false}}),
+    );
+    home.add_entity(
         "sensor",
         json!({"stat_t": "s", "dev_cla": "gas", "stat_cla": "total", "en": "false"}),
     );
-    home.add("light", json!({"cmd_t": "c", "bri_stat_t": "s", "en": false}));
-    home.add("switch", json!({"cmd_t": "c", "ent_cat": "diagnostic"}));
+    home.add_entity("light", json!({"cmd_t": "c", "bri_stat_t": "s", "en": false}));
+    home.add_entity("switch", json!({"cmd_t": "c", "ent_cat": "diagnostic"}));
     home.send("tasmota/discovery/t/config", tasmota::config(&json!({})));
     home.send(
         "tasmota/discovery/t/sensors",
@@ -156,33 +157,39 @@ fn points_say_what_they_are_for() {
 
 #[test]
 fn the_owner_chooses_the_type_of_a_read_only_point() {
-    let choose = |home: &mut Home, types: &[(&str, Kind)]| {
+    let choose = |home: &mut TestHome, types: &[(&str, PointKind)]| {
         let types = types
             .iter()
             .map(|&(point, kind)| (("d".to_owned(), point.to_owned()), kind))
             .collect();
-        home.act(|devices, changes| devices.set_types(types, changes));
+        home.call_translator(|devices, changes| devices.set_types(types, changes));
     };
 
-    let mut home = Home::with("sensor", json!({"stat_t": "s"}));
+    let mut home = TestHome::with_entity("sensor", json!({"stat_t": "s"}));
     home.send("s", "142");
-    choose(&mut home, &[("sensor.x", Kind::Number), ("text.x", Kind::Number)]);
+    choose(
+        &mut home,
+        &[("sensor.x", PointKind::Number), ("text.x", PointKind::Number)],
+    );
     assert_eq!(home.value("sensor.x"), 142);
 
-    home.add("sensor", json!({"stat_t": "s", "name": "Later"}));
-    home.add("text", json!({"stat_t": "s", "cmd_t": "c"}));
+    home.add_entity("sensor", json!({"stat_t": "s", "name": "Later"}));
+    home.add_entity("text", json!({"stat_t": "s", "cmd_t": "c"}));
     assert_eq!(
-        [home.after("s", "7", "sensor.x"), home.value("text.x")],
+        [home.value_after("s", "7", "sensor.x"), home.value("text.x")],
         [json!(7), json!("7")]
     );
 
     choose(&mut home, &[]);
     assert_eq!(home.value("sensor.x"), "7");
 
-    home.add("sensor", json!({"stat_t": "s", "unit_of_meas": " "}));
+    home.add_entity("sensor", json!({"stat_t": "s", "unit_of_meas": " "}));
     home.send("s", "idle");
-    assert!(home.reason(&topic("sensor")).contains("set its type to text"));
-    choose(&mut home, &[("sensor.x", Kind::Text)]);
+    assert!(
+        home.skip_reason(&discovery_topic("sensor"))
+            .contains("set its type to text")
+    );
+    choose(&mut home, &[("sensor.x", PointKind::Text)]);
     assert_eq!(
         (home.value("sensor.x"), home.devices.skipped()),
         (json!("idle"), vec![])

@@ -1,7 +1,7 @@
-//! Tests the translation between MQTT messages and points, through the interface of [`Devices`]. A *point* is one value
-//! of a device, and a *description* is the message in which a device announces its points.
+//! Tests the translation between MQTT messages and points, through the interface of [`DeviceTranslator`]. A *point* is
+//! one value of a device, and a *description* is the message in which a device announces its points.
 //!
-//! This file has the fixture `Home`, which the submodules share.
+//! This file has the fixture `TestHome`, which the submodules share.
 
 mod bridges;
 mod colors;
@@ -19,32 +19,32 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value as Json, json};
 
-use super::{Change, Devices, Encoded, Handle, Publish};
-use crate::model::point::{Description, Kind, TEXT_MAX, Value};
+use super::{DeviceChange, DeviceTranslator, EncodedCommand, PointHandle, Publish};
+use crate::model::point::{Description, PointKind, TEXT_BYTES_MAX, Value};
 
-/// The state of a point, as a caller of [`Devices`] learns it from the changes.
-struct Seen {
+/// The state of a point, as a caller of [`DeviceTranslator`] learns it from the changes.
+struct ObservedPoint {
     description: Description,
     value: Option<Value>,
     available: bool,
     /// The values of all fresh reports so far. A report is fresh if it is not a replay of an earlier message.
-    fresh: Vec<Option<Value>>,
+    fresh_values: Vec<Option<Value>>,
 }
 
-/// Acts as the caller of `Devices`. It applies each change to its own copy of the points, and asserts that the change
-/// is valid.
+/// Acts as the caller of `DeviceTranslator`. It applies each change to its own copy of the points, and asserts that the
+/// change is valid.
 #[derive(Default)]
-struct Home {
-    devices: Devices,
-    points: BTreeMap<Handle, Seen>,
-    /// The requests for the state of devices that `Devices` has asked to publish.
-    asked: Vec<Publish>,
-    /// The topics and payloads that `Devices` has asked to save for the next start.
+struct TestHome {
+    devices: DeviceTranslator,
+    points: BTreeMap<PointHandle, ObservedPoint>,
+    /// The requests for the state of devices that `DeviceTranslator` has asked to publish.
+    state_requests: Vec<Publish>,
+    /// The topics and payloads that `DeviceTranslator` has asked to save for the next start.
     saved: Vec<(String, Vec<u8>)>,
 }
 
 /// Returns a JSON value as an MQTT payload. A JSON string gives its content, without quotes.
-fn bytes(payload: &Json) -> Vec<u8> {
+fn payload_bytes(payload: &Json) -> Vec<u8> {
     payload
         .as_str()
         .map_or_else(|| payload.to_string(), str::to_owned)
@@ -52,72 +52,76 @@ fn bytes(payload: &Json) -> Vec<u8> {
 }
 
 /// Returns the Home Assistant discovery topic for the entity `x` of the device `d`. `kind` is, for example, `sensor`.
-fn topic(kind: &str) -> String {
+fn discovery_topic(kind: &str) -> String {
     format!("homeassistant/{kind}/d/x/config")
 }
 
-impl Home {
-    /// Returns a home with one entity, which `add` has described.
-    fn with(kind: &str, config: Json) -> Self {
+impl TestHome {
+    /// Returns a home with one entity, which `add_entity` has described.
+    fn with_entity(kind: &str, config: Json) -> Self {
         let mut home = Self::default();
-        home.add(kind, config);
+        home.add_entity(kind, config);
         home
     }
 
     /// Delivers a fresh message, and returns the changes that it causes. A JSON string is sent without its quotes.
-    fn send(&mut self, topic: &str, payload: impl Into<Json>) -> Vec<Change> {
-        self.receive(topic, &bytes(&payload.into()), true)
+    fn send(&mut self, topic: &str, payload: impl Into<Json>) -> Vec<DeviceChange> {
+        self.receive(topic, &payload_bytes(&payload.into()), true)
     }
 
     /// Delivers the description of the entity `x` of the device `d`. Its main point gets the id `KIND.x`.
-    fn add(&mut self, kind: &str, config: Json) -> Vec<Change> {
-        self.send(&topic(kind), config)
+    fn add_entity(&mut self, kind: &str, config: Json) -> Vec<DeviceChange> {
+        self.send(&discovery_topic(kind), config)
     }
 
     /// Delivers a message, and returns the value that `point` has afterwards.
-    fn after(&mut self, topic: &str, payload: impl Into<Json>, point: &str) -> Json {
+    fn value_after(&mut self, topic: &str, payload: impl Into<Json>, point: &str) -> Json {
         self.send(topic, payload);
         self.value(point)
     }
 
-    fn receive(&mut self, topic: &str, payload: &[u8], fresh: bool) -> Vec<Change> {
+    fn receive(&mut self, topic: &str, payload: &[u8], fresh: bool) -> Vec<DeviceChange> {
         let mut changes = Vec::new();
         self.devices.receive(topic, payload, fresh, &mut changes);
-        self.follow(&changes);
+        self.apply_changes(&changes);
         changes
     }
 
     /// Applies changes to the copy of the points and the saved messages, and asserts that each change is valid.
-    fn follow(&mut self, changes: &[Change]) {
+    fn apply_changes(&mut self, changes: &[DeviceChange]) {
         for (index, change) in changes.iter().enumerate() {
             match change.clone() {
-                Change::Described(handle, description) => {
-                    assert!(matches!(changes[index + 1], Change::Available(next, _) if next == handle));
+                DeviceChange::Described(handle, description) => {
+                    assert!(matches!(changes[index + 1], DeviceChange::Available(next, _) if next == handle));
                     self.describe(handle, *description);
                 }
 
-                Change::Removed(handle) => assert!(self.points.remove(&handle).is_some()),
+                DeviceChange::Removed(handle) => assert!(self.points.remove(&handle).is_some()),
 
-                Change::Report { point, value, fresh } => {
+                DeviceChange::Report { point, value, fresh } => {
                     let seen = self.points.get_mut(&point).unwrap();
                     match (seen.description.kind, &value) {
-                        (Kind::Bool, Some(Value::Bool(_))) | (Kind::Bool | Kind::Number | Kind::Text, None) => {}
-                        (Kind::Number, Some(Value::Number(number))) => assert!(number.is_finite()),
-                        (Kind::Text, Some(Value::Text(text))) => assert!(text.len() <= TEXT_MAX),
-                        (Kind::Event, Some(Value::Bool(true))) => assert!(fresh),
+                        (PointKind::Bool, Some(Value::Bool(_)))
+                        | (PointKind::Bool | PointKind::Number | PointKind::Text, None) => {}
+                        (PointKind::Number, Some(Value::Number(number))) => assert!(number.is_finite()),
+                        (PointKind::Text, Some(Value::Text(text))) => assert!(text.len() <= TEXT_BYTES_MAX),
+                        (PointKind::Event, Some(Value::Bool(true))) => assert!(fresh),
                         unfit => panic!("{unfit:?}"),
                     }
 
                     if fresh {
-                        seen.fresh.push(value.clone());
+                        seen.fresh_values.push(value.clone());
                     }
                     seen.value = value;
                 }
 
-                Change::Available(handle, available) => self.points.get_mut(&handle).unwrap().available = available,
-                Change::Refused { .. } => {}
-                Change::Ask(request) => self.asked.push(request),
-                Change::Save { topic, payload } => match self.saved.iter().position(|(saved, _)| *saved == topic) {
+                DeviceChange::Available(handle, available) => {
+                    self.points.get_mut(&handle).unwrap().available = available
+                }
+                DeviceChange::Refused { .. } => {}
+                DeviceChange::RequestState(request) => self.state_requests.push(request),
+                DeviceChange::Save { topic, payload } => match self.saved.iter().position(|(saved, _)| *saved == topic)
+                {
                     Some(index) if payload.is_empty() => drop(self.saved.remove(index)),
                     Some(index) => self.saved[index].1 = payload,
                     None => self.saved.push((topic, payload)),
@@ -127,7 +131,7 @@ impl Home {
     }
 
     /// Adds or updates a point, and asserts that its description is within the limits.
-    fn describe(&mut self, handle: Handle, description: Description) {
+    fn describe(&mut self, handle: PointHandle, description: Description) {
         let Description {
             device,
             device_name,
@@ -145,10 +149,10 @@ impl Home {
             .chain(unit)
             .chain(options)
         {
-            assert!(text.len() <= TEXT_MAX, "{description:?}");
+            assert!(text.len() <= TEXT_BYTES_MAX, "{description:?}");
         }
         assert!(!device.is_empty() && min <= max, "{description:?}");
-        assert!(handle.0 < super::limits::POINTS);
+        assert!(handle.0 < super::limits::POINTS_MAX);
 
         if let Some(seen) = self.points.get_mut(&handle) {
             assert_eq!((&seen.description.device, &seen.description.point), (device, point));
@@ -156,11 +160,11 @@ impl Home {
         } else {
             self.points.insert(
                 handle,
-                Seen {
+                ObservedPoint {
                     description,
                     value: None,
                     available: false,
-                    fresh: Vec::new(),
+                    fresh_values: Vec::new(),
                 },
             );
         }
@@ -181,7 +185,7 @@ impl Home {
         }
 
         let changes = home.devices.end_restore();
-        home.follow(&changes);
+        home.apply_changes(&changes);
         home
     }
 
@@ -196,14 +200,14 @@ impl Home {
     }
 
     /// Returns the handle of the point with this id, on any device.
-    fn handle(&self, point: &str) -> Handle {
+    fn handle(&self, point: &str) -> PointHandle {
         let found = self.points.iter().find(|(_, seen)| seen.description.point == point);
         let (handle, _) =
             found.unwrap_or_else(|| panic!("no {point} in {:?}; {:?}", self.ids(), self.devices.skipped()));
         *handle
     }
 
-    fn point(&self, point: &str) -> &Seen {
+    fn point(&self, point: &str) -> &ObservedPoint {
         &self.points[&self.handle(point)]
     }
 
@@ -212,7 +216,7 @@ impl Home {
     }
 
     /// Returns the MQTT messages that would set a point to `value`, each as `TOPIC PAYLOAD`.
-    fn set(&self, point: &str, value: impl Into<Json>) -> Vec<String> {
+    fn command_messages(&self, point: &str, value: impl Into<Json>) -> Vec<String> {
         let encoded = self.encode(point, value).unwrap();
         encoded
             .messages
@@ -230,16 +234,16 @@ impl Home {
             .is_some_and(|value| encoded.is_reached_by(value))
     }
 
-    fn encode(&self, point: &str, value: impl Into<Json>) -> Result<Encoded, String> {
+    fn encode(&self, point: &str, value: impl Into<Json>) -> Result<EncodedCommand, String> {
         self.devices
             .encode(self.handle(point), &serde_json::from_value(value.into()).unwrap())
     }
 
-    /// Calls a method of `Devices`, and applies the changes that it produces.
-    fn act<T>(&mut self, action: impl FnOnce(&mut Devices, &mut Vec<Change>) -> T) {
+    /// Calls a method of `DeviceTranslator`, and applies the changes that it produces.
+    fn call_translator<T>(&mut self, action: impl FnOnce(&mut DeviceTranslator, &mut Vec<DeviceChange>) -> T) {
         let mut changes = Vec::new();
         action(&mut self.devices, &mut changes);
-        self.follow(&changes);
+        self.apply_changes(&changes);
     }
 
     fn traits(&self, point: &str) -> Json {
@@ -247,7 +251,7 @@ impl Home {
     }
 
     /// Returns why `topic` is listed as skipped, or an empty string if it is not.
-    fn reason(&self, topic: &str) -> String {
+    fn skip_reason(&self, topic: &str) -> String {
         self.devices
             .skipped()
             .into_iter()
@@ -257,9 +261,9 @@ impl Home {
     }
 
     /// Returns how often the limit with this name was exceeded.
-    fn exceeded(&self, limit: &str) -> u64 {
+    fn times_exceeded(&self, limit: &str) -> u64 {
         self.devices
-            .exceeded()
+            .exceeded_limits()
             .into_iter()
             .find(|(name, _)| *name == limit)
             .unwrap()

@@ -1,11 +1,11 @@
 //! Fuzzes the translation of MQTT messages with seeded mutations of device descriptions and state reports. The test
-//! harness `Home` asserts that every change which they cause is valid.
+//! harness `TestHome` asserts that every change which they cause is valid.
 
 use rand::{RngExt, SeedableRng};
 use rand_xoshiro::Xoshiro256PlusPlus as Rng;
 use serde_json::{Value as Json, json};
 
-use super::{Home, Kind, Value, bytes, shelly, tasmota, topic};
+use super::{PointKind, TestHome, Value, discovery_topic, payload_bytes, shelly, tasmota};
 
 /// Returns the topics and payloads that are mutated: descriptions and reports of Home Assistant's discovery, Tasmota
 /// and Shelly.
@@ -24,11 +24,14 @@ fn corpus() -> Vec<(String, Json)> {
     let date_template = "{{ (strptime('1.2.2026', '%d.%m.%Y') - timedelta(days=value_json.a)).strftime('%F %T') }}";
 
     let kinds = "sensor binary_sensor switch lock light cover climate number select button device_automation";
-    let mut corpus: Vec<_> = kinds.split(' ').map(|kind| (topic(kind), options.clone())).collect();
+    let mut corpus: Vec<_> = kinds
+        .split(' ')
+        .map(|kind| (discovery_topic(kind), options.clone()))
+        .collect();
     corpus.extend(
         "event fan valve text scene update siren"
             .split(' ')
-            .map(|kind| (topic(kind), other_options.clone())),
+            .map(|kind| (discovery_topic(kind), other_options.clone())),
     );
 
     let components = json!({"x": {"p": "sensor", "name": "X"}, "y": {"p": "light", "schema": "json", "cmd_t": "c"}});
@@ -54,8 +57,8 @@ fn corpus() -> Vec<(String, Json)> {
         ),
         ("tele/strip/SENSOR", json!({"x": 2, "ENERGY": {"Power": [3, 4]}})),
         ("tele/strip/LWT", json!("Online")),
-        (shelly::ANSWER, shelly::status(1)),
-        ("hearsay/shelly/other/rpc", shelly::status(2)),
+        (shelly::ANSWER_TOPIC, shelly::status_answer(1)),
+        ("hearsay/shelly/other/rpc", shelly::status_answer(2)),
         (
             "hearsay/shelly/third/rpc",
             json!({"src": "third", "result": shelly_status}),
@@ -85,10 +88,10 @@ fn corpus() -> Vec<(String, Json)> {
             json!({"cmd_t": "c", "uniq_id": "e", "dev": {"ids": "d", "cns": [["mac", "1"]]}}),
         ),
         ("other/switch/e/x/config", json!({"cmd_t": "c"})),
-        (shelly::ANSWER, shelly::page(0..7, 7)),
-        (shelly::ANSWER, shelly::names()),
+        (shelly::ANSWER_TOPIC, shelly::page_answer(0..7, 7)),
+        (shelly::ANSWER_TOPIC, shelly::config_answer()),
         (
-            shelly::ANSWER,
+            shelly::ANSWER_TOPIC,
             json!({"id": 2, "src": "s", "error": {"code": 1, "message": "m"}}),
         ),
     ];
@@ -141,7 +144,7 @@ fn mutate(json: &mut Json, rng: &mut Rng) {
 fn mutated_messages_keep_the_invariants() {
     let corpus = corpus();
     let mut rng = Rng::seed_from_u64(31);
-    let mut home = Home::default();
+    let mut home = TestHome::default();
     let mut commands = 0;
     let rounds = test_support::size(3000, 6000);
     for round in 0..rounds {
@@ -149,7 +152,7 @@ fn mutated_messages_keep_the_invariants() {
         for _ in 0..rng.random_range(0..5) {
             mutate(&mut payload, &mut rng);
         }
-        let mut payload = bytes(&payload);
+        let mut payload = payload_bytes(&payload);
         if rng.random_range(0..10) == 0 {
             payload.truncate(rng.random_range(0..=payload.len()));
             payload.push(rng.random());
@@ -163,7 +166,7 @@ fn mutated_messages_keep_the_invariants() {
             .filter(|(_, seen)| seen.description.writable && round % 20 == 0)
         {
             let point = &seen.description;
-            let color = (point.kind == Kind::Text).then(|| "#80ff00".to_owned());
+            let color = (point.kind == PointKind::Text).then(|| "#80ff00".to_owned());
             let option = point.options.first().cloned().or(color).map(Value::Text);
             let value = option.or(point.max.map(Value::Number)).unwrap_or(Value::Bool(true));
             for message in home
@@ -178,7 +181,7 @@ fn mutated_messages_keep_the_invariants() {
         }
 
         if round % 200 == 0 {
-            // 500 bytes is `limits::REASON_BYTES`.
+            // 500 bytes is `limits::REASON_BYTES_MAX`.
             assert!(home.devices.skipped().iter().all(|(_, reason)| reason.len() <= 500));
             assert_eq!(home.restart().ids(), home.ids());
         }
@@ -189,8 +192,8 @@ fn mutated_messages_keep_the_invariants() {
 
     while let Some(device) = home.points.values().next().map(|seen| seen.description.device.clone()) {
         let mut changes = Vec::new();
-        assert!(!home.devices.forget(&device, &mut changes).is_empty());
-        home.follow(&changes);
+        assert!(!home.devices.forget_device(&device, &mut changes).is_empty());
+        home.apply_changes(&changes);
     }
     assert!(home.restart().points.is_empty());
 }

@@ -1,11 +1,11 @@
 //! Tests that input which the smart home ignores appears in the list of skipped topics until the device corrects it.
 //!
-//! `Home::reason` returns the explanation that the list gives for a topic. The keys in descriptions are Home
+//! `TestHome::skip_reason` returns the explanation that the list gives for a topic. The keys in descriptions are Home
 //! Assistant's abbreviations, such as `stat_t` for `state_topic`.
 
 use serde_json::json;
 
-use super::{Home, tasmota, topic};
+use super::{TestHome, discovery_topic, tasmota};
 use crate::devices::limits;
 
 #[test]
@@ -54,11 +54,11 @@ fn an_ignored_report_is_listed_until_a_good_one() {
     ] {
         config["stat_t"] = json!("s");
         config["cmd_t"] = json!("c");
-        let mut home = Home::with(kind, config);
+        let mut home = TestHome::with_entity(kind, config);
 
         home.send("s", bad);
         assert!(
-            home.reason(&topic(kind)).contains(reason),
+            home.skip_reason(&discovery_topic(kind)).contains(reason),
             "{reason}: {:?}",
             home.devices.skipped()
         );
@@ -70,7 +70,7 @@ fn an_ignored_report_is_listed_until_a_good_one() {
 
 #[test]
 fn a_template_that_has_worked_may_fail_for_a_while() {
-    let mut home = Home::with("sensor", json!({"stat_t": "s", "val_tpl": "{{ value_json.a + 1 }}"}));
+    let mut home = TestHome::with_entity("sensor", json!({"stat_t": "s", "val_tpl": "{{ value_json.a + 1 }}"}));
     home.send("s", json!({"a": 1}));
 
     // The template is listed only after ten failures in a row.
@@ -78,61 +78,63 @@ fn a_template_that_has_worked_may_fail_for_a_while() {
         assert_eq!(home.devices.skipped(), []);
         home.send("s", "{}");
     }
-    assert!(home.reason(&topic("sensor")).contains("cannot be read"));
+    assert!(home.skip_reason(&discovery_topic("sensor")).contains("cannot be read"));
 }
 
 #[test]
 fn another_prefix_is_listed_or_used() {
-    let mut home = Home::default();
+    let mut home = TestHome::default();
     let other = "my/ha/sensor/d/x/config";
     let config = json!({"stat_t": "s"});
 
     home.send("my/light/hall/config", json!({"level": 3}));
     home.send(other, config.clone());
-    assert!(home.reason(other).ends_with("--discovery-prefix my/ha"));
+    assert!(home.skip_reason(other).ends_with("--discovery-prefix my/ha"));
     home.send(other, "");
     assert_eq!(home.devices.skipped(), []);
 
     home.devices.set_prefixes(vec!["my/ha".to_owned()]);
     home.send(other, config.clone());
-    home.add("binary_sensor", config.clone());
+    home.add_entity("binary_sensor", config.clone());
     assert_eq!(home.restart().ids(), ["d/binary_sensor.x", "d/sensor.x"]);
-    assert_eq!(home.devices.requests()[0].topic, "my/ha/status");
+    assert_eq!(home.devices.state_requests()[0].topic, "my/ha/status");
 
     // One topic more than the list accepts.
-    for n in 0..=limits::NOTICES {
+    for n in 0..=limits::NOTICES_MAX {
         home.send(&format!("third/sensor/{n}/config"), config.clone());
     }
     assert_eq!(
-        (home.devices.skipped().len(), home.exceeded("skipped")),
-        (limits::NOTICES, 1)
+        (home.devices.skipped().len(), home.times_exceeded("skipped")),
+        (limits::NOTICES_MAX, 1)
     );
 }
 
 #[test]
 fn the_troubles_of_tasmotas_are_listed() {
-    let mut home = Home::default();
+    let mut home = TestHome::default();
     let [first, second, sensors] = ["a/config", "b/config", "a/sensors"].map(|end| format!("tasmota/discovery/{end}"));
 
-    // Both devices have the same Tasmota `Topic` (the key `t`), until the second gets its own.
+    // Both devices have the same Tasmota `TopicEntry` (the key `t`), until the second gets its own.
     home.send(&first, tasmota::config(&json!({"rl": [1]})));
     home.send(&second, tasmota::config(&json!({"rl": [1]})));
-    assert!(home.reason(&first).contains("Tasmota b has the same") && home.reason(&second).contains("Tasmota a"));
+    assert!(
+        home.skip_reason(&first).contains("Tasmota b has the same") && home.skip_reason(&second).contains("Tasmota a")
+    );
 
     home.send(&second, tasmota::config(&json!({"rl": [1], "t": "own"})));
     home.send(&sensors, json!({"sn": {}}));
     home.send("tele/strip/SENSOR", json!({"Meter": {"Power": 1}}));
-    assert!(home.reason(&sensors).contains("Meter reports"));
+    assert!(home.skip_reason(&sensors).contains("Meter reports"));
     home.send(&sensors, json!({"sn": {"Meter": {"Power": 1}}}));
 
     home.send("tele/own/SENSOR", json!({"ZbReceived": {"0x1234": {"Power": 1}}}));
-    assert!(home.reason("tele/own/SENSOR").contains("ZbReceived"));
+    assert!(home.skip_reason("tele/own/SENSOR").contains("ZbReceived"));
     for receiver in ["RfReceived", "IrReceived"] {
         home.send(
             &format!("tele/{receiver}/RESULT"),
             json!({receiver: {"Data": "A1B2C3"}}),
         );
-        assert!(home.reason(&format!("tele/{receiver}/RESULT")).contains(receiver));
+        assert!(home.skip_reason(&format!("tele/{receiver}/RESULT")).contains(receiver));
     }
 
     home.send(&second, "");
@@ -141,16 +143,19 @@ fn the_troubles_of_tasmotas_are_listed() {
 
 #[test]
 fn messages_for_others_on_a_shared_topic_are_not_listed() {
-    let mut home = Home::with("binary_sensor", json!({"stat_t": "s", "pl_on": "A1", "off_dly": 5}));
-    home.add(
+    let mut home = TestHome::with_entity("binary_sensor", json!({"stat_t": "s", "pl_on": "A1", "off_dly": 5}));
+    home.add_entity(
         "event",
         json!({"stat_t": "s", "evt_typ": ["a"], "val_tpl": "{{ value_json.events.0 | to_json }}"}),
     );
-    home.add("sensor", json!({"stat_t": "s", "val_tpl": "{{ value_json.a }}"}));
+    home.add_entity("sensor", json!({"stat_t": "s", "val_tpl": "{{ value_json.a }}"}));
 
     home.send("s", json!({"b": 1}));
     home.send("tasmota/discovery/a/config", tasmota::config(&json!({"so": {"4": 1}})));
-    assert_eq!(home.after("stat/strip/POWER", json!({"POWER": "ON"}), "switch.1"), true);
+    assert_eq!(
+        home.value_after("stat/strip/POWER", json!({"POWER": "ON"}), "switch.1"),
+        true
+    );
 
     assert_eq!(home.devices.skipped(), []);
 }

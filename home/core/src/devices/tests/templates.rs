@@ -2,12 +2,12 @@
 
 use serde_json::{Value as Json, json};
 
-use super::{Home, topic};
+use super::{TestHome, discovery_topic};
 
 /// Runs a text sensor's template on a fixed JSON message. Returns the template's output, JSON null if the value becomes
 /// unknown, or `None` if the sensor reports nothing.
-fn report(template: &str) -> Option<Json> {
-    let mut home = Home::with("sensor", json!({"stat_t": "s", "val_tpl": template}));
+fn run_template(template: &str) -> Option<Json> {
+    let mut home = TestHome::with_entity("sensor", json!({"stat_t": "s", "val_tpl": template}));
     assert_eq!(home.devices.skipped(), [], "{template}");
 
     // 2026-07-01 10:00:00.4 UTC.
@@ -17,12 +17,12 @@ fn report(template: &str) -> Option<Json> {
     let state =
         json!({"f": 21.456, "i": 5, "n": null, "t": true, "s": "Ab,c", "d": "12", "l": [1, 2], "o": {"k": "v"}});
     home.send("s", state);
-    home.point("sensor.x").fresh.first().map(|value| json!(value))
+    home.point("sensor.x").fresh_values.first().map(|value| json!(value))
 }
 
-/// Evaluates one expression with `report`. `@` is short for `value_json`.
-fn expression(expression: &str) -> Option<Json> {
-    report(&format!("{{{{ {} }}}}", expression.replace('@', "value_json")))
+/// Evaluates one expression with `run_template`. `@` is short for `value_json`.
+fn evaluate(expression: &str) -> Option<Json> {
+    run_template(&format!("{{{{ {} }}}}", expression.replace('@', "value_json")))
 }
 
 #[test]
@@ -46,7 +46,7 @@ fn numbers_are_converted_and_rounded() {
         ("'%02x:%s' % (@.i, @.d)", "05:12"),
         ("'{:.2f}'.format(@.f)", "21.46"),
     ] {
-        assert_eq!(expression(source), Some(json!(expected)), "{source}");
+        assert_eq!(evaluate(source), Some(json!(expected)), "{source}");
     }
 }
 
@@ -76,7 +76,7 @@ fn texts_and_collections_have_their_filters_and_methods() {
             "True",
         ),
     ] {
-        assert_eq!(expression(source), Some(json!(expected)), "{source}");
+        assert_eq!(evaluate(source), Some(json!(expected)), "{source}");
     }
 }
 
@@ -93,14 +93,14 @@ fn a_missing_field_changes_nothing_unless_the_template_handles_it() {
         "@.n | int",
     ];
     for source in sources {
-        assert_eq!(expression(source), None, "{source}");
+        assert_eq!(evaluate(source), None, "{source}");
     }
 
     for source in ["@.n", "@.get('x')", "@.x | default(None)", "'nan' | float"] {
-        assert_eq!(expression(source), Some(Json::Null), "{source}");
+        assert_eq!(evaluate(source), Some(Json::Null), "{source}");
     }
 
-    assert_eq!(expression("'on' if @.x is defined else 'off'"), Some(json!("off")));
+    assert_eq!(evaluate("'on' if @.x is defined else 'off'"), Some(json!("off")));
 }
 
 #[test]
@@ -119,7 +119,7 @@ fn statements_comments_and_white_space_work() {
         ("{\"a\":{\"b\":{{value_json.i}}}}", "{\"a\":{\"b\":5}}"),
         ("{{ value_json.i }} W", "5 W"),
     ] {
-        assert_eq!(report(template), Some(json!(expected)), "{template}");
+        assert_eq!(run_template(template), Some(json!(expected)), "{template}");
     }
 }
 
@@ -134,9 +134,9 @@ fn what_is_not_supported_is_named() {
         ("{{ value", "not closed"),
         ("{% if value %}", "syntax error"),
     ] {
-        let home = Home::with("sensor", json!({"stat_t": "s", "val_tpl": template}));
+        let home = TestHome::with_entity("sensor", json!({"stat_t": "s", "val_tpl": template}));
         assert!(
-            home.reason(&topic("sensor")).contains(reason),
+            home.skip_reason(&discovery_topic("sensor")).contains(reason),
             "{template}: {:?}",
             home.devices.skipped()
         );
@@ -174,7 +174,7 @@ fn dates_are_in_the_zone_of_the_home() {
             "2",
         ),
     ] {
-        assert_eq!(expression(source), Some(json!(expected)), "{source}");
+        assert_eq!(evaluate(source), Some(json!(expected)), "{source}");
     }
 
     for source in [
@@ -183,7 +183,7 @@ fn dates_are_in_the_zone_of_the_home() {
         "@.x | timestamp_local",
         "now() + 1",
     ] {
-        assert_eq!(expression(source), None, "{source}");
+        assert_eq!(evaluate(source), None, "{source}");
     }
 }
 
@@ -192,10 +192,10 @@ fn a_loop_can_collect_pairs() {
     let template = "{% set n = namespace(all=[]) %}{% for k, v in zip('abc', [1, 0, 3]) %}\
         {% if not v %}{% continue %}{% endif %}{% set n.all = n.all + [(k, v)] %}{% endfor %}\
         {{ dict.from_keys(n.all | reject('eq', ('c', 3))) | to_json }}";
-    assert_eq!(report(template), Some(json!(r#"{"a":1}"#)));
+    assert_eq!(run_template(template), Some(json!(r#"{"a":1}"#)));
     // A value is copied when it is stored in a namespace, so this makes no cycle.
     assert_eq!(
-        report("{% set n = namespace(a=1) %}{% set n.a = n %}{{ n.a.a }}"),
+        run_template("{% set n = namespace(a=1) %}{% set n.a = n %}{{ n.a.a }}"),
         Some(json!("1"))
     );
 }

@@ -2,59 +2,61 @@
 //!
 //! Each run of a rule is identified by a `serial` number.
 
-use super::Origin;
-use super::entry::Entry;
+use super::CommandOrigin;
+use super::entry::RuleEntry;
 use crate::house::House;
-use crate::house::commands::{Ending, NEVER_REPORTS, Silence};
+use crate::house::commands::{CommandOutcome, NEVER_REPORTS, UnconfirmedReason};
 use crate::model::Now;
-use crate::model::channel::{Alert, Cause, Notification};
-use crate::model::command::{Command, DEFAULT_LIFETIME, Order, State};
+use crate::model::channel::{Alert, Notification, NotificationCause};
+use crate::model::command::{Command, CommandState, DEFAULT_LIFETIME, Order};
 use crate::model::point::Value;
-use crate::model::rule::{Action, Condition, Target};
-use crate::model::status::Outcome;
+use crate::model::rule::{Action, Condition, PointTarget};
+use crate::model::status::RunOutcome;
 
 /// The detail of a run whose command stayed unconfirmed because the point already had the value.
-pub(super) const HAD_VALUE: &str = "it had this value already, and did not report it again";
+pub(super) const HAD_VALUE_DETAIL: &str = "it had this value already, and did not report it again";
 
-impl Entry {
+impl RuleEntry {
     /// Carries out one action of a run. The lifetime of a command counts from `due`, the Unix time at which the run was
     /// due.
-    pub(super) fn act(&mut self, house: &mut House, action: Action, serial: u64, due: i64, now: Now) {
-        let Target { device, point, value } = match action {
+    pub(super) fn run_action(&mut self, house: &mut House, action: Action, serial: u64, due: i64, now: Now) {
+        let PointTarget { device, point, value } = match action {
             Action::Set(target) => target,
             Action::Toggle { device, point } => {
-                let is_on = house.intended(&device, &point) == Some(&Value::Bool(true));
-                Target { device, point, value: Value::Bool(!is_on) }
+                let is_on = house.intended_value(&device, &point) == Some(&Value::Bool(true));
+                PointTarget { device, point, value: Value::Bool(!is_on) }
             }
             // Existing scenes have been replaced by their values, so this scene does not exist.
-            Action::Scene(name) => return self.fail(house, serial, &format!("there is no scene {name}"), now),
-            Action::Notify { text, channel } => return self.notify(house, text, channel.as_deref(), serial, now),
+            Action::Scene(name) => return self.fail_action(house, serial, &format!("there is no scene {name}"), now),
+            Action::Notify { text, channel } => {
+                return self.send_notification(house, text, channel.as_deref(), serial, now);
+            }
         };
 
-        house.rule_commands += 1;
-        let id = format!("rule-{}-{}", house.boot(), house.rule_commands);
+        house.rule_command_count += 1;
+        let id = format!("rule-{}-{}", house.boot_id(), house.rule_command_count);
         let order = Order {
             device,
             point,
             value,
             expires_at: Some(due + DEFAULT_LIFETIME),
         };
-        let command = order.into_command(id, State::Sent, format!("rule:{}", self.name), now.wall);
+        let command = order.into_command(id, CommandState::Sent, format!("rule:{}", self.name), now.wall);
         let chain = self.chain.iter().chain([&self.name]).cloned().collect();
-        let origin = Origin { rule: self.name.clone(), serial, chain };
+        let origin = CommandOrigin { rule: self.name.clone(), serial, chain };
 
-        if let Err(error) = house.issue(command.clone(), Some(origin.clone()), now) {
-            house.finish(command, Some(origin), Ending::Refused(&error.to_string()));
+        if let Err(error) = house.issue_command(command.clone(), Some(origin.clone()), now) {
+            house.finish_command(command, Some(origin), CommandOutcome::Refused(&error.to_string()));
         }
     }
 
-    fn notify(&mut self, house: &mut House, text: String, channel: Option<&str>, serial: u64, now: Now) {
-        let mut notification = Notification::new(Cause::Message, self.name.clone(), text, now.wall);
+    fn send_notification(&mut self, house: &mut House, text: String, channel: Option<&str>, serial: u64, now: Now) {
+        let mut notification = Notification::new(NotificationCause::Message, self.name.clone(), text, now.wall);
         notification.rule = Some(self.name.clone());
         if let Condition::Point(test) = &self.rule.when {
             notification.title = house.device_title(&test.device);
             notification.value = house
-                .find(&test.device, &test.point)
+                .find_point(&test.device, &test.point)
                 .ok()
                 .and_then(|(_, point)| point.series.value.clone());
             notification.device = Some(test.device.clone());
@@ -63,21 +65,21 @@ impl Entry {
 
         let is_queued = house
             .channels
-            .post(&notification, |name, _| channel.is_none_or(|channel| channel == name));
+            .enqueue(&notification, |name, _| channel.is_none_or(|channel| channel == name));
         if is_queued {
             self.progress
-                .conclude(serial, Outcome::Done, Some("the notification was queued".to_owned()));
+                .conclude_action(serial, RunOutcome::Done, Some("the notification was queued".to_owned()));
         } else {
-            self.fail(house, serial, "no channel has taken its notification", now);
+            self.fail_action(house, serial, "no channel has taken its notification", now);
         }
     }
 
     /// Records the result of one of the rule's commands.
-    pub(super) fn on_ended(
+    pub(super) fn on_command_ended(
         &mut self,
         house: &mut House,
         command: &Command,
-        silence: Option<Silence>,
+        silence: Option<UnconfirmedReason>,
         serial: u64,
         now: Now,
     ) {
@@ -86,20 +88,23 @@ impl Entry {
             return;
         }
 
-        let title = house.title(&command.device, &command.point);
+        let title = house.point_title(&command.device, &command.point);
         let target = command.target();
         let detail = match (&command.reason, silence) {
             (None, _) => None,
-            (_, Some(Silence::NeverReports)) => Some(format!("{title}: {NEVER_REPORTS}")),
-            (_, Some(Silence::NoReport)) if house.certainly_has(&target, now) => Some(format!("{title}: {HAD_VALUE}")),
-            (Some(reason), _) => return self.fail(house, serial, &format!("{title}: {reason}"), now),
+            (_, Some(UnconfirmedReason::NeverReports)) => Some(format!("{title}: {NEVER_REPORTS}")),
+            (_, Some(UnconfirmedReason::NoReport)) if house.certainly_has_value(&target, now) => {
+                Some(format!("{title}: {HAD_VALUE_DETAIL}"))
+            }
+            (Some(reason), _) => return self.fail_action(house, serial, &format!("{title}: {reason}"), now),
         };
-        self.progress.conclude(serial, Outcome::Done, detail);
+        self.progress.conclude_action(serial, RunOutcome::Done, detail);
     }
 
     /// Records that an action of a run has failed, and reports the failure.
-    pub(super) fn fail(&mut self, house: &mut House, serial: u64, detail: &str, now: Now) {
-        self.progress.conclude(serial, Outcome::Failed, Some(detail.to_owned()));
+    pub(super) fn fail_action(&mut self, house: &mut House, serial: u64, detail: &str, now: Now) {
+        self.progress
+            .conclude_action(serial, RunOutcome::Failed, Some(detail.to_owned()));
         self.report_failure(house, detail, now);
     }
 
@@ -112,12 +117,12 @@ impl Entry {
         }
 
         house.warnings.push(format!("the rule {} fails: {detail}", self.name));
-        let cause = Cause::Alert(Alert::Rule);
+        let cause = NotificationCause::Alert(Alert::Rule);
         let title = format!("The rule {} fails", self.name);
         let notification = Notification::new(cause, title, detail.to_owned(), now.wall);
         let notification = Notification { rule: Some(self.name.clone()), ..notification };
         house
             .channels
-            .post(&notification, |_, channel| channel.wants(Alert::Rule));
+            .enqueue(&notification, |_, channel| channel.wants(Alert::Rule));
     }
 }

@@ -1,20 +1,20 @@
-//! Defines `Entry`, an automation rule together with its runtime state, and evaluates the conditions of rules.
+//! Defines `RuleEntry`, an automation rule together with its runtime state, and evaluates the conditions of rules.
 
 use sha2::{Digest as _, Sha256};
 
-use super::progress::Progress;
-use crate::devices::Handle;
-use crate::house::causes::Chain;
-use crate::house::{House, Point};
+use super::progress::RuleProgress;
+use crate::devices::PointHandle;
+use crate::house::causes::RuleChain;
+use crate::house::{House, LivePoint};
 use crate::model::Error;
 use crate::model::Now;
 use crate::model::alert::SILENCE_MAX;
-use crate::model::point::{Kind, Value};
+use crate::model::point::{PointKind, Value};
 use crate::model::rule::{Action, Condition, Rule};
 
 /// The start of the year 2024 in Unix milliseconds. An earlier time means that the clock is not set: a machine without
 /// a clock battery starts earlier, until NTP corrects it.
-pub(super) const CLOCK_MIN: i64 = 1_704_067_200_000;
+pub(super) const VALID_CLOCK_MIN: i64 = 1_704_067_200_000;
 
 /// The result of a condition. The variants are ordered so that the minimum is the result of several conditions
 /// together.
@@ -29,36 +29,36 @@ pub(super) enum Truth {
 /// A rule with its runtime state.
 ///
 /// Its times are ticks, which are milliseconds on the monotonic clock. The times in `progress` are Unix time instead.
-pub(super) struct Entry {
+pub(super) struct RuleEntry {
     pub(super) name: String,
     pub(super) rule: Rule,
     /// The rule's actions, with each scene replaced by the values that it sets.
     pub(super) steps: Vec<Action>,
     /// The part of the state that is saved in the database.
-    pub(super) progress: Progress,
+    pub(super) progress: RuleProgress,
     /// True if `progress` has changed and must be saved.
     pub(super) is_dirty: bool,
     /// The time at which the rule must next be evaluated.
-    pub(super) due: i64,
+    pub(super) due_at: i64,
     /// The time at which `when` will have held for its duration. It is `progress.timer` in ticks.
     pub(super) timer: Option<i64>,
     /// True if the timer was started in this process. An older timer follows the wall clock, which NTP may still
     /// correct.
     pub(super) is_timer_exact: bool,
     /// True if the next time of day was computed with the present clock and place.
-    pub(super) is_planned: bool,
+    pub(super) is_scheduled: bool,
     /// True if a replayed value has made `when` true. The next fresh report decides whether the rule runs.
     pub(super) is_armed: bool,
     /// True if a report has triggered the rule, and the rule has not been evaluated since.
     pub(super) is_triggered: bool,
     /// True if all conditions of a rule with `keep` are known to hold.
-    pub(super) holds: bool,
+    pub(super) conditions_hold: bool,
     /// The point that has just made a condition true.
-    pub(super) cause: Option<Handle>,
+    pub(super) causing_point: Option<PointHandle>,
     /// The names of the rules that have led to this rule's present run.
-    pub(super) chain: Chain,
+    pub(super) chain: RuleChain,
     /// The time at which the rule last acted.
-    pub(super) last_run: Option<i64>,
+    pub(super) last_run_at: Option<i64>,
     /// The error if a condition no longer fits its point.
     pub(super) defect: Option<String>,
     /// An explanation, if a point's unit is no longer the unit of the rule's number for that point.
@@ -67,25 +67,25 @@ pub(super) struct Entry {
     pub(super) troubled_since: Option<i64>,
 }
 
-impl Entry {
+impl RuleEntry {
     /// Creates an entry without steps. The caller must then call [`Self::update`].
-    pub(super) fn new(name: &str, rule: &Rule, progress: Progress, now: Now) -> Self {
+    pub(super) fn new(name: &str, rule: &Rule, progress: RuleProgress, now: Now) -> Self {
         Self {
             name: name.to_owned(),
             rule: rule.clone(),
             steps: Vec::new(),
             progress,
             is_dirty: false,
-            due: now.ticks,
+            due_at: now.ticks,
             timer: None,
             is_timer_exact: false,
-            is_planned: false,
+            is_scheduled: false,
             is_armed: false,
             is_triggered: false,
-            holds: false,
-            cause: None,
-            chain: Chain::new(),
-            last_run: None,
+            conditions_hold: false,
+            causing_point: None,
+            chain: RuleChain::new(),
+            last_run_at: None,
             defect: None,
             changed_unit: None,
             troubled_since: None,
@@ -94,8 +94,8 @@ impl Entry {
 
     /// Applies the version of the rule in new settings. Returns whether the rule has changed.
     pub(super) fn update(&mut self, house: &House, rule: &Rule) -> bool {
-        let steps = rule.steps(&house.settings.extended);
-        self.is_planned = false;
+        let steps = rule.expanded_actions(&house.settings.extended);
+        self.is_scheduled = false;
         if (rule, &steps) == (&self.rule, &self.steps) {
             return false;
         }
@@ -130,27 +130,27 @@ impl Entry {
 
     /// Returns the device id and point id of each point that the rule's conditions and actions name.
     pub(super) fn points(&self) -> impl Iterator<Item = (&String, &String)> {
-        let tests = self.rule.tests().map(|(_, test)| (&test.device, &test.point));
+        let tests = self.rule.point_tests().map(|(_, test)| (&test.device, &test.point));
         tests.chain(self.steps.iter().filter_map(Action::point))
     }
 
     /// Checks the rule against the present points, and updates `defect` and `changed_unit`.
-    pub(super) fn inspect(&mut self, house: &House) {
-        self.defect = self.rule.tests().find_map(|(position, test)| {
+    pub(super) fn check_points(&mut self, house: &House) {
+        self.defect = self.rule.point_tests().find_map(|(position, test)| {
             let reason = match test.check(position == 0, house).err()? {
                 Error::NoDevice(_) | Error::NoPoint(_) => "it does not exist".to_owned(),
                 error => error.to_string(),
             };
             Some(format!(
                 "it cannot test {}: {reason}",
-                house.title(&test.device, &test.point)
+                house.point_title(&test.device, &test.point)
             ))
         });
-        self.inspect_units(house);
+        self.check_units(house);
     }
 
     pub(super) fn wake_at(&mut self, ticks: i64) {
-        self.due = self.due.min(ticks);
+        self.due_at = self.due_at.min(ticks);
     }
 
     /// Sets `is_armed` if a replayed `value` makes `when` true, and the `previous` value did not.
@@ -165,8 +165,8 @@ impl Entry {
     pub(super) fn on_report(
         &mut self,
         position: usize,
-        handle: Handle,
-        point: &Point,
+        handle: PointHandle,
+        point: &LivePoint,
         previous: Option<&Value>,
     ) -> bool {
         let Some(Condition::Point(test)) = self.rule.conditions().nth(position) else {
@@ -175,10 +175,11 @@ impl Entry {
         let [held_before, holds_now] =
             [previous, point.series.value.as_ref()].map(|value| value.map(|value| test.holds(value)));
         let is_trigger = position == 0 && !self.rule.keep && holds_now.is_some();
-        let needs_no_edge = is_trigger && (std::mem::take(&mut self.is_armed) || point.description.kind == Kind::Event);
+        let needs_no_edge =
+            is_trigger && (std::mem::take(&mut self.is_armed) || point.description.kind == PointKind::Event);
 
         if holds_now == Some(true) && (needs_no_edge || held_before != holds_now) && (is_trigger || self.rule.keep) {
-            self.cause = Some(handle);
+            self.causing_point = Some(handle);
             self.is_triggered = is_trigger;
             return true;
         }
@@ -188,7 +189,7 @@ impl Entry {
     /// Handles a step of the wall clock. A timer that was started in this process keeps its length, whereas older
     /// timers and times of day follow the clock.
     pub(super) fn on_clock_step(&mut self, now: Now) {
-        self.is_planned = false;
+        self.is_scheduled = false;
         self.timer = self.timer.filter(|&end| self.is_timer_exact || end <= now.ticks);
         if let Some(end) = self.timer {
             self.progress.timer = Some(now.wall + end - now.ticks);
@@ -199,10 +200,10 @@ impl Entry {
 
 impl House {
     /// Evaluates a condition at the present time.
-    pub(super) fn truth(&self, condition: &Condition, now: Now) -> Truth {
+    pub(super) fn evaluate_condition(&self, condition: &Condition, now: Now) -> Truth {
         match condition {
             Condition::Point(test) => {
-                let Ok((_, point)) = self.find(&test.device, &test.point) else {
+                let Ok((_, point)) = self.find_point(&test.device, &test.point) else {
                     return Truth::Unknown;
                 };
                 match &point.series.value {
@@ -213,8 +214,8 @@ impl House {
                     _ => Truth::Unknown,
                 }
             }
-            _ if now.wall < CLOCK_MIN || self.calendar.is_none() => Truth::Unknown,
-            Condition::Window(_) if self.period(condition, now).is_none() => Truth::False,
+            _ if now.wall < VALID_CLOCK_MIN || self.calendar.is_none() => Truth::Unknown,
+            Condition::Window(_) if self.window_start(condition, now).is_none() => Truth::False,
             _ => Truth::True,
         }
     }
@@ -222,13 +223,13 @@ impl House {
     /// Returns the class, such as `motion`, of the point that a condition tests.
     pub(super) fn class_of(&self, condition: &Condition) -> Option<&str> {
         let Condition::Point(test) = condition else { return None };
-        let (_, point) = self.find(&test.device, &test.point).ok()?;
+        let (_, point) = self.find_point(&test.device, &test.point).ok()?;
         point.description.traits.class.as_deref()
     }
 
     /// Returns whether a point's value is outdated because the point has long been silent and its device counts as
     /// dead.
-    fn is_outdated(&self, point: &Point, now: Now) -> bool {
+    fn is_outdated(&self, point: &LivePoint, now: Now) -> bool {
         point.series.at.is_some_and(|at| now.wall - at >= SILENCE_MAX)
             && self
                 .devices
@@ -238,15 +239,15 @@ impl House {
 
     /// Returns the time at which a condition's time window began, or `None` if the window is closed or the condition is
     /// not a window.
-    pub(super) fn period(&self, condition: &Condition, now: Now) -> Option<i64> {
+    pub(super) fn window_start(&self, condition: &Condition, now: Now) -> Option<i64> {
         let Condition::Window(window) = condition else {
             return None;
         };
-        self.calendar.as_ref()?.window_at(window, now.wall)
+        self.calendar.as_ref()?.window_start_at(window, now.wall)
     }
 
     /// Returns the first time after `after` at which a condition on the time becomes true.
-    pub(super) fn next_time(&self, condition: &Condition, after: i64) -> Option<i64> {
+    pub(super) fn next_time_true(&self, condition: &Condition, after: i64) -> Option<i64> {
         match condition {
             Condition::Point(_) => None,
             Condition::Window(window) => self.calendar.as_ref()?.next_window(window, after),

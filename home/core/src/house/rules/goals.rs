@@ -8,18 +8,18 @@ use std::mem;
 
 use serde::{Deserialize, Serialize};
 
-use super::actions::HAD_VALUE;
-use super::entry::Entry;
-use super::reached::Reached;
-use super::triggers::INTERVAL;
-use crate::house::causes::Source;
-use crate::house::commands::Silence;
-use crate::house::{House, Point};
+use super::actions::HAD_VALUE_DETAIL;
+use super::entry::RuleEntry;
+use super::reached::ReachedGoal;
+use super::triggers::RUN_INTERVAL_MIN;
+use crate::house::causes::ChangeSource;
+use crate::house::commands::UnconfirmedReason;
+use crate::house::{House, LivePoint};
 use crate::model::Now;
-use crate::model::command::{Command, State};
+use crate::model::command::{Command, CommandState};
 use crate::model::point::Value;
-use crate::model::rule::{Action, Comparison, Target};
-use crate::model::status::Outcome;
+use crate::model::rule::{Action, Comparison, PointTarget};
+use crate::model::status::RunOutcome;
 
 /// The shortest pause between two tries, in milliseconds. The pause doubles with each try.
 const RETRY_DELAY_MIN: i64 = 5000;
@@ -29,14 +29,14 @@ const RETRY_DELAY_MAX: i64 = 300_000;
 
 /// The number of unconfirmed tries after which a goal counts as reached if the point already has the value. Many
 /// devices report only changes, and so never confirm such a command.
-const SILENT_TRIES: u32 = 3;
+const SILENT_TRIES_MAX: u32 = 3;
 
 /// The time for which a rule may be unable to work before that is reported as a failure, in milliseconds.
-const TROUBLE_GRACE: i64 = 60_000;
+const TROUBLE_GRACE_PERIOD: i64 = 60_000;
 
 #[derive(Serialize, Deserialize)]
 pub(super) struct Goal {
-    pub(super) target: Target,
+    pub(super) target: PointTarget,
     tries: u32,
     /// True if the point was set to something else at the device. This overrides the goal once no try is open.
     is_moved: bool,
@@ -58,7 +58,7 @@ pub(super) struct Goal {
 }
 
 impl Goal {
-    pub(super) fn new(target: Target) -> Self {
+    pub(super) fn new(target: PointTarget) -> Self {
         Self {
             target,
             tries: 0,
@@ -72,20 +72,21 @@ impl Goal {
     }
 
     /// Processes the queued reports. Returns the goal's outcome and the reason for it, if the goal has now ended.
-    fn review(&mut self, house: &House, now: Now) -> Option<(Outcome, &'static str)> {
+    fn review_reports(&mut self, house: &House, now: Now) -> Option<(RunOutcome, &'static str)> {
         for (point, is_manual) in mem::take(&mut self.reports) {
             let is_target_point = point == self.target.point;
-            let has_value = house.has(&self.target);
+            let has_value = house.has_value(&self.target);
             if is_target_point && has_value && (self.tries > 0 || is_manual) && !self.is_open {
-                return Some((Outcome::Done, "it reported the value later"));
+                return Some((RunOutcome::Done, "it reported the value later"));
             }
 
             let contradicts_goal = if is_target_point {
                 !has_value
             } else {
-                house.is_dark(&self.target)
+                house.is_lamp_off(&self.target)
             };
-            self.is_moved |= is_manual && contradicts_goal && house.recent_cause(&self.target.device, now).is_none();
+            self.is_moved |=
+                is_manual && contradicts_goal && house.recent_device_chain(&self.target.device, now).is_none();
 
             // A device without availability messages shows its return only by a report, so the first report ends the
             // pause.
@@ -93,21 +94,25 @@ impl Goal {
                 self.retry = None;
             }
         }
-        (self.is_moved && !self.is_open).then_some((Outcome::Overridden, "it was set otherwise at the device"))
+        (self.is_moved && !self.is_open).then_some((RunOutcome::Overridden, "it was set otherwise at the device"))
     }
 }
 
-impl Entry {
+impl RuleEntry {
     pub(super) fn goals(&self) -> &[Goal] {
         self.progress.episode.as_ref().map_or(&[], |episode| &episode.goals)
     }
 
     /// Records a fresh report of a point that the rule sets. Returns whether the rule must be evaluated.
-    pub(super) fn on_goal_report(&mut self, Point { description, .. }: &Point, source: Option<Source>) -> bool {
+    pub(super) fn on_goal_report(
+        &mut self,
+        LivePoint { description, .. }: &LivePoint,
+        source: Option<ChangeSource>,
+    ) -> bool {
         let Some(episode) = &mut self.progress.episode else {
             return false;
         };
-        let is_manual = source == Some(Source::Device);
+        let is_manual = source == Some(ChangeSource::Device);
 
         for reached in &mut episode.reached {
             let is_reported = reached.target.device == description.device && reached.target.point == description.point;
@@ -129,21 +134,21 @@ impl Entry {
     }
 
     /// Removes the goals that have ended, tries those that are due, and reports lasting trouble.
-    pub(super) fn pursue(&mut self, house: &mut House, now: Now) {
+    pub(super) fn pursue_goals(&mut self, house: &mut House, now: Now) {
         self.review_reached(house);
 
         if let Some(mut episode) = self.progress.episode.take() {
-            let earliest = self.last_run.map(|last| last + INTERVAL);
+            let earliest = self.last_run_at.map(|last| last + RUN_INTERVAL_MIN);
             episode.goals.retain_mut(|goal| {
-                if let Some((outcome, reason)) = goal.review(house, now) {
-                    self.conclude(house, episode.serial, goal, outcome, reason);
-                    if outcome == Outcome::Done {
-                        episode.reached.push(Reached::new(goal.target.clone()));
+                if let Some((outcome, reason)) = goal.review_reports(house, now) {
+                    self.conclude_goal(house, episode.serial, goal, outcome, reason);
+                    if outcome == RunOutcome::Done {
+                        episode.reached.push(ReachedGoal::new(goal.target.clone()));
                     }
                     return false;
                 }
 
-                if self.holds && !goal.is_open {
+                if self.conditions_hold && !goal.is_open {
                     self.try_goal(house, goal, episode.serial, earliest, now);
                 }
                 true
@@ -159,7 +164,7 @@ impl Entry {
 
     /// Sends a command for a goal, unless its point is unreachable, or its pause or the time `earliest` has not passed.
     fn try_goal(&mut self, house: &mut House, goal: &mut Goal, serial: u64, earliest: Option<i64>, now: Now) {
-        if let Some(reason) = house.absence(&goal.target.device, &goal.target.point, now) {
+        if let Some(reason) = house.unreachable_reason(&goal.target.device, &goal.target.point, now) {
             goal.retry = None;
             goal.problem = Some(reason.to_owned());
         } else if let Some(later) = goal.retry.max(earliest).filter(|&time| time > now.ticks) {
@@ -168,17 +173,17 @@ impl Entry {
             goal.tries = goal.tries.saturating_add(1);
             goal.is_open = true;
             goal.retry = None;
-            self.last_run = Some(now.ticks);
+            self.last_run_at = Some(now.ticks);
             self.is_dirty = true;
-            self.act(house, Action::Set(goal.target.clone()), serial, now.wall, now);
+            self.run_action(house, Action::Set(goal.target.clone()), serial, now.wall, now);
         }
     }
 
     /// Records the outcome of a goal in the run with the number `serial`.
-    fn conclude(&mut self, house: &House, serial: u64, goal: &Goal, outcome: Outcome, reason: &str) {
-        let title = house.title(&goal.target.device, &goal.target.point);
+    fn conclude_goal(&mut self, house: &House, serial: u64, goal: &Goal, outcome: RunOutcome, reason: &str) {
+        let title = house.point_title(&goal.target.device, &goal.target.point);
         self.progress
-            .conclude(serial, outcome, Some(format!("{title}: {reason}")));
+            .conclude_action(serial, outcome, Some(format!("{title}: {reason}")));
         self.is_dirty = true;
     }
 
@@ -188,7 +193,7 @@ impl Entry {
         &mut self,
         house: &House,
         command: &Command,
-        silence: Option<Silence>,
+        silence: Option<UnconfirmedReason>,
         serial: u64,
         now: Now,
     ) -> bool {
@@ -211,16 +216,16 @@ impl Entry {
             return true;
         };
         let goal = &mut episode.goals[index];
-        let is_silent = silence == Some(Silence::NoReport);
+        let is_silent = silence == Some(UnconfirmedReason::NoReport);
 
-        if command.state == State::Confirmed {
+        if command.state == CommandState::Confirmed {
             episode.goals.remove(index);
-            episode.reached.push(Reached::new(target));
-            self.progress.conclude(serial, Outcome::Done, None);
-        } else if is_silent && goal.tries >= SILENT_TRIES && house.certainly_has(&target, now) {
+            episode.reached.push(ReachedGoal::new(target));
+            self.progress.conclude_action(serial, RunOutcome::Done, None);
+        } else if is_silent && goal.tries >= SILENT_TRIES_MAX && house.certainly_has_value(&target, now) {
             let goal = episode.goals.remove(index);
-            episode.reached.push(Reached::new(target));
-            self.conclude(house, serial, &goal, Outcome::Done, HAD_VALUE);
+            episode.reached.push(ReachedGoal::new(target));
+            self.conclude_goal(house, serial, &goal, RunOutcome::Done, HAD_VALUE_DETAIL);
         } else {
             let doublings = goal.tries.saturating_sub(1).min(16);
             let pause = (RETRY_DELAY_MIN << doublings).min(RETRY_DELAY_MAX);
@@ -229,7 +234,7 @@ impl Entry {
             goal.problem = command
                 .reason
                 .clone()
-                .filter(|_| !(is_silent && house.probably_has(&target)));
+                .filter(|_| !(is_silent && house.probably_has_value(&target)));
         }
         true
     }
@@ -239,17 +244,23 @@ impl Entry {
     ///
     /// `run` is the serial number of the run that issued the command, or `u64::MAX` for a person's command. The
     /// commands of this episode's own run and of earlier runs are ignored.
-    pub(super) fn yield_to(&mut self, house: &House, command: &Command, turns_on: Option<&String>, run: u64) -> bool {
+    pub(super) fn yield_to_command(
+        &mut self,
+        house: &House,
+        command: &Command,
+        turns_on: Option<&String>,
+        run: u64,
+    ) -> bool {
         let Some(episode) = self.progress.episode.as_mut().filter(|episode| episode.serial < run) else {
             return false;
         };
 
         let off = Value::Bool(false);
-        let is_contradicted = |target: &Target| {
+        let is_contradicted = |target: &PointTarget| {
             target.device == command.device
                 && ((target.point == command.point && !target.value.matches(&command.value))
                     || (turns_on == Some(&target.point) && target.value == off)
-                    || (command.value == off && house.lamp_of(target).as_ref() == Some(&command.point)))
+                    || (command.value == off && house.lamp_turned_on_by(target).as_ref() == Some(&command.point)))
         };
 
         let contradicted = episode.reached.extract_if(.., |goal| is_contradicted(&goal.target));
@@ -260,7 +271,7 @@ impl Entry {
         let dropped_goals = Vec::from_iter(episode.goals.extract_if(.., |goal| is_contradicted(&goal.target)));
         for goal in &dropped_goals {
             let reason = format!("{} set it otherwise", command.by.replace("rule:", "the rule "));
-            self.conclude(house, serial, goal, Outcome::Overridden, &reason);
+            self.conclude_goal(house, serial, goal, RunOutcome::Overridden, &reason);
         }
         dropped_reached || !dropped_goals.is_empty()
     }
@@ -275,19 +286,19 @@ impl Entry {
 
         for goal in episode.goals.iter().filter(|goal| !goal.is_open) {
             let (outcome, detail) = match &goal.problem {
-                Some(problem) => (Outcome::Failed, format!("{problem}; then {reason}")),
-                None => (Outcome::Skipped, format!("{reason} before it confirmed")),
+                Some(problem) => (RunOutcome::Failed, format!("{problem}; then {reason}")),
+                None => (RunOutcome::Skipped, format!("{reason} before it confirmed")),
             };
-            self.conclude(house, episode.serial, goal, outcome, &detail);
+            self.conclude_goal(house, episode.serial, goal, outcome, &detail);
         }
     }
 
     /// Returns an explanation of what prevents the rule from working at present, if anything does.
-    pub(super) fn trouble(&self, house: &House, now: Now) -> Option<String> {
+    pub(super) fn describe_trouble(&self, house: &House, now: Now) -> Option<String> {
         let explain = |Goal { target, problem, .. }: &Goal| {
             problem
                 .as_ref()
-                .map(|problem| format!("{}: {problem}", house.title(&target.device, &target.point)))
+                .map(|problem| format!("{}: {problem}", house.point_title(&target.device, &target.point)))
         };
         let episode = self.progress.episode.as_ref();
 
@@ -295,17 +306,21 @@ impl Entry {
         // because without the sensor nothing ends what the rule has begun.
         let has_limit = || {
             self.rule
-                .tests()
+                .point_tests()
                 .any(|(_, test)| !matches!(test.comparison, Comparison::Is(_)))
         };
-        let is_blind = !self.holds
+        let is_blind = !self.conditions_hold
             && episode.is_some_and(|episode| !episode.goals.is_empty() || (!episode.reached.is_empty() && has_limit()));
-        let obstacle = || is_blind.then(|| house.obstacle(self.rule.conditions(), now)).flatten();
+        let obstacle = || {
+            is_blind
+                .then(|| house.explain_unmet_condition(self.rule.conditions(), now))
+                .flatten()
+        };
         let astray = || {
-            let Target { device, point, .. } = &episode?.reached.iter().find(|reached| reached.is_astray)?.target;
+            let PointTarget { device, point, .. } = &episode?.reached.iter().find(|reached| reached.is_astray)?.target;
             Some(format!(
                 "{} returned with another value, which stands: set it yourself",
-                house.title(device, point)
+                house.point_title(device, point)
             ))
         };
 
@@ -316,17 +331,17 @@ impl Entry {
             .or_else(astray)
     }
 
-    /// Reports the rule as failing once it has been in trouble for `TROUBLE_GRACE`, and clears the failure when it
-    /// recovers.
+    /// Reports the rule as failing once it has been in trouble for `TROUBLE_GRACE_PERIOD`, and clears the failure when
+    /// it recovers.
     fn watch_trouble(&mut self, house: &mut House, now: Now) {
-        let Some(trouble) = self.trouble(house, now) else {
-            if self.troubled_since.take().is_some() && self.holds && self.goals().is_empty() {
+        let Some(trouble) = self.describe_trouble(house, now) else {
+            if self.troubled_since.take().is_some() && self.conditions_hold && self.goals().is_empty() {
                 self.is_dirty |= mem::take(&mut self.progress.is_failing);
             }
             return;
         };
 
-        let end = *self.troubled_since.get_or_insert(now.ticks) + TROUBLE_GRACE;
+        let end = *self.troubled_since.get_or_insert(now.ticks) + TROUBLE_GRACE_PERIOD;
         if now.ticks < end {
             return self.wake_at(end);
         }
@@ -343,41 +358,42 @@ impl Entry {
 
 impl House {
     /// Returns the id of the lamp's point that a command for the target would also turn on, if there is one.
-    pub(super) fn lamp_of(&self, Target { device, point, value }: &Target) -> Option<String> {
-        self.encode(device, point, value).ok()?.turns_on
+    pub(super) fn lamp_turned_on_by(&self, PointTarget { device, point, value }: &PointTarget) -> Option<String> {
+        self.encode_command(device, point, value).ok()?.turns_on
     }
 
     /// Returns whether the lamp that a command for the target would also turn on is off.
-    fn is_dark(&self, target: &Target) -> bool {
-        self.lamp_of(target)
+    fn is_lamp_off(&self, target: &PointTarget) -> bool {
+        self.lamp_turned_on_by(target)
             .is_some_and(|lamp| self.is_off(&target.device, &lamp))
     }
 
     /// Returns whether a point's last value is the value that a command for the target would give it.
-    pub(super) fn has(&self, target @ Target { device, point, value }: &Target) -> bool {
+    pub(super) fn has_value(&self, target @ PointTarget { device, point, value }: &PointTarget) -> bool {
         let present = self
-            .find(device, point)
+            .find_point(device, point)
             .ok()
             .and_then(|(_, point)| point.series.value.as_ref());
-        let encoded = self.encode(device, point, value).ok();
+        let encoded = self.encode_command(device, point, value).ok();
         let is_reached = encoded
             .zip(present)
             .is_some_and(|(encoded, present)| encoded.is_reached_by(present));
-        is_reached && !self.is_dark(target)
+        is_reached && !self.is_lamp_off(target)
     }
 
     /// Works like `has_value`, but also requires that no unconfirmed command may have changed the value.
-    fn probably_has(&self, target: &Target) -> bool {
-        let is_undisturbed = |point: &Point| point.series.value.iter().all(|value| point.causes.awaits_only(value));
-        self.has(target)
+    fn probably_has_value(&self, target: &PointTarget) -> bool {
+        let is_undisturbed = |point: &LivePoint| point.series.value.iter().all(|value| point.causes.awaits_only(value));
+        self.has_value(target)
             && self
-                .find(&target.device, &target.point)
+                .find_point(&target.device, &target.point)
                 .is_ok_and(|(_, point)| is_undisturbed(point))
     }
 
-    /// Works like `probably_has`, but also requires that the point has been reachable ever since its last report.
-    pub(super) fn certainly_has(&self, target: &Target, now: Now) -> bool {
-        let point = self.find(&target.device, &target.point);
-        self.probably_has(target) && point.is_ok_and(|(_, point)| point.causes.is_current && point.is_available(now))
+    /// Works like `probably_has_value`, but also requires that the point has been reachable ever since its last report.
+    pub(super) fn certainly_has_value(&self, target: &PointTarget, now: Now) -> bool {
+        let point = self.find_point(&target.device, &target.point);
+        self.probably_has_value(target)
+            && point.is_ok_and(|(_, point)| point.causes.is_current && point.is_available(now))
     }
 }

@@ -19,48 +19,48 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 
-use super::causes::{Chain, Source};
-use super::commands::Silence;
-use super::{House, Unsaved};
-use crate::devices::Handle;
+use super::causes::{ChangeSource, RuleChain};
+use super::commands::UnconfirmedReason;
+use super::{House, UnsavedChanges};
+use crate::devices::PointHandle;
 use crate::model::command::Command;
 use crate::model::point::{Description, Value};
-use crate::model::rule::{Action, Points};
+use crate::model::rule::{Action, PointDescriptions};
 use crate::model::{Error, Now};
-use entry::Entry;
+use entry::RuleEntry;
 
 /// The prefix of the name under which a rule's progress is saved in the database.
 const STATE_PREFIX: &str = "rule/";
 
 /// The change in the offset between the wall clock and the ticks that counts as a clock step, in milliseconds.
-const CLOCK_STEP: i64 = 500;
+const CLOCK_STEP_MIN: i64 = 500;
 
 /// The run of a rule that has issued a command.
 #[derive(Clone)]
-pub(super) struct Origin {
+pub(super) struct CommandOrigin {
     rule: String,
     /// The serial number of the run.
     serial: u64,
     /// The names of the rules that have led to the command, ending with `rule`.
-    pub(super) chain: Chain,
+    pub(super) chain: RuleChain,
 }
 
 /// News about a command.
-pub(super) enum Event {
+pub(super) enum CommandEvent {
     /// The command has been accepted, and will be published.
     Issued {
         command: Command,
         /// The id of a lamp's point that the command also turns on.
         turns_on: Option<String>,
-        origin: Option<Origin>,
+        origin: Option<CommandOrigin>,
     },
-    /// A command of a rule has reached its final state. The `Silence` explains the state `Unconfirmed`.
-    Ended(Command, Origin, Option<Silence>),
+    /// A command of a rule has reached its final state. The `UnconfirmedReason` explains the state `Unconfirmed`.
+    Ended(Command, CommandOrigin, Option<UnconfirmedReason>),
 }
 
 /// The way in which a rule uses a point.
 #[derive(Clone, Copy)]
-enum Part {
+enum PointUse {
     /// The condition at this position tests the point. Position 0 is `when`.
     Condition(usize),
     /// A goal of the rule sets the point.
@@ -69,36 +69,36 @@ enum Part {
 
 /// All rules of a home, with their state.
 #[derive(Default)]
-pub(super) struct Rules {
+pub(super) struct RuleEngine {
     /// The rules, sorted by name. The other fields refer to them by index.
-    entries: Vec<Entry>,
+    entries: Vec<RuleEntry>,
     /// The entries that use each point, indexed by the point's handle.
-    users: Vec<Vec<(usize, Part)>>,
+    point_users: Vec<Vec<(usize, PointUse)>>,
     /// The devices that any rule names.
     devices: BTreeSet<String>,
     /// True if the points of those devices have changed since `users` was built.
-    is_stale: bool,
+    is_index_stale: bool,
     /// The entries that must be evaluated.
     awake: BTreeSet<usize>,
     /// The entries whose progress is not saved.
     dirty: BTreeSet<usize>,
     /// A time in ticks before which no entry is due.
-    due: i64,
+    next_due_at: i64,
     /// The wall clock minus the ticks.
     clock_offset: i64,
 }
 
-impl Points for House {
+impl PointDescriptions for House {
     fn description(&self, device: &str, point: &str) -> Result<&Description, Error> {
-        self.find(device, point).map(|(_, point)| &point.description)
+        self.find_point(device, point).map(|(_, point)| &point.description)
     }
 
     fn check_command(&self, device: &str, point: &str, value: &Value) -> Result<(), Error> {
-        self.encode(device, point, value).map(drop)
+        self.encode_command(device, point, value).map(drop)
     }
 }
 
-impl Rules {
+impl RuleEngine {
     fn position(&self, name: &str) -> Option<usize> {
         self.entries
             .binary_search_by(|entry| entry.name.as_str().cmp(name))
@@ -107,13 +107,18 @@ impl Rules {
 
     /// Notes that the points of a device have changed.
     pub(super) fn on_described(&mut self, device: &str) {
-        self.is_stale |= self.devices.contains(device);
+        self.is_index_stale |= self.devices.contains(device);
     }
 
     /// Wakes the rules that use a point.
-    pub(super) fn wake(&mut self, handle: Handle) {
-        self.awake
-            .extend(self.users.get(handle.0).into_iter().flatten().map(|(index, _)| index));
+    pub(super) fn wake(&mut self, handle: PointHandle) {
+        self.awake.extend(
+            self.point_users
+                .get(handle.0)
+                .into_iter()
+                .flatten()
+                .map(|(index, _)| index),
+        );
     }
 
     pub(super) fn wake_all(&mut self) {
@@ -124,15 +129,15 @@ impl Rules {
         !self.dirty.is_empty()
     }
 
-    pub(super) fn save(&mut self, unsaved: &mut Unsaved) {
+    pub(super) fn save(&mut self, unsaved: &mut UnsavedChanges) {
         for entry in mem::take(&mut self.dirty).into_iter().map(|index| &self.entries[index]) {
             unsaved.set_state(format!("{STATE_PREFIX}{}", entry.name), &entry.progress);
         }
     }
 
     /// Rebuilds `users` and `devices`, checks each rule against the present points, and wakes all rules.
-    fn index(&mut self, house: &House) {
-        self.users = vec![Vec::new(); house.points.len()];
+    fn rebuild_index(&mut self, house: &House) {
+        self.point_users = vec![Vec::new(); house.points.len()];
         self.devices.clear();
 
         for (index, entry) in self
@@ -142,47 +147,47 @@ impl Rules {
             .filter(|(_, entry)| !entry.rule.paused)
         {
             self.devices.extend(entry.points().map(|(device, _)| device.clone()));
-            entry.inspect(house);
+            entry.check_points(house);
 
             let mut add_user = |device: &str, point: &str, point_use| {
-                if let Ok((handle, _)) = house.find(device, point) {
-                    self.users[handle.0].push((index, point_use));
+                if let Ok((handle, _)) = house.find_point(device, point) {
+                    self.point_users[handle.0].push((index, point_use));
                 }
             };
-            for (position, test) in entry.rule.tests() {
-                add_user(&test.device, &test.point, Part::Condition(position));
+            for (position, test) in entry.rule.point_tests() {
+                add_user(&test.device, &test.point, PointUse::Condition(position));
             }
 
             if entry.rule.keep {
                 for target in entry.steps.iter().filter_map(Action::target) {
-                    add_user(&target.device, &target.point, Part::Goal);
-                    if let Some(lamp) = house.lamp_of(target) {
-                        add_user(&target.device, &lamp, Part::Goal);
+                    add_user(&target.device, &target.point, PointUse::Goal);
+                    if let Some(lamp) = house.lamp_turned_on_by(target) {
+                        add_user(&target.device, &lamp, PointUse::Goal);
                     }
                 }
             }
         }
 
-        self.is_stale = false;
+        self.is_index_stale = false;
         self.wake_all();
     }
 
     /// Passes the house's news about commands to the rules, and wakes those that are affected.
-    fn take_events(&mut self, house: &mut House, now: Now) {
-        for event in mem::take(&mut house.events) {
+    fn dispatch_events(&mut self, house: &mut House, now: Now) {
+        for event in mem::take(&mut house.rule_events) {
             match event {
-                Event::Issued { command, turns_on, origin } => {
+                CommandEvent::Issued { command, turns_on, origin } => {
                     // A command that comes from no rule counts as later than every run.
                     let serial = origin.map_or(u64::MAX, |origin| origin.serial);
                     for (index, entry) in self.entries.iter_mut().enumerate() {
-                        if entry.yield_to(house, &command, turns_on.as_ref(), serial) {
+                        if entry.yield_to_command(house, &command, turns_on.as_ref(), serial) {
                             self.awake.insert(index);
                         }
                     }
                 }
-                Event::Ended(command, origin, silence) => {
+                CommandEvent::Ended(command, origin, silence) => {
                     if let Some(index) = self.position(&origin.rule) {
-                        self.entries[index].on_ended(house, &command, silence, origin.serial, now);
+                        self.entries[index].on_command_ended(house, &command, silence, origin.serial, now);
                         self.awake.insert(index);
                     }
                 }
@@ -192,19 +197,19 @@ impl Rules {
 
     /// Evaluates the rules that are awake, until none is awake any more.
     fn run(&mut self, house: &mut House, now: Now) {
-        self.take_events(house, now);
+        self.dispatch_events(house, now);
 
         while !self.awake.is_empty() {
             let mut awake = Vec::from_iter(mem::take(&mut self.awake));
             for &index in &awake {
-                if let Err(loop_names) = self.entries[index].decide(house, now) {
+                if let Err(loop_names) = self.entries[index].evaluate(house, now) {
                     for member in Vec::from_iter(loop_names.iter().filter_map(|name| self.position(name))) {
                         self.entries[member].progress.loop_of.clone_from(&loop_names);
                         self.dirty.insert(member);
                     }
                 }
             }
-            self.take_events(house, now);
+            self.dispatch_events(house, now);
 
             // If several rules wait for one device, the rule with the latest run sends its command first, and the
             // others yield to it.
@@ -219,12 +224,12 @@ impl Rules {
             });
             for index in awake {
                 let entry = &mut self.entries[index];
-                entry.pursue(house, now);
-                self.due = self.due.min(entry.due);
+                entry.pursue_goals(house, now);
+                self.next_due_at = self.next_due_at.min(entry.due_at);
                 if mem::take(&mut entry.is_dirty) {
                     self.dirty.insert(index);
                 }
-                self.take_events(house, now);
+                self.dispatch_events(house, now);
             }
         }
     }
@@ -232,7 +237,7 @@ impl Rules {
 
 impl House {
     /// Takes the rules out of the house while `work` runs, so that it can borrow both mutably.
-    fn with_rules(&mut self, work: impl FnOnce(&mut Rules, &mut Self)) {
+    fn with_rules(&mut self, work: impl FnOnce(&mut RuleEngine, &mut Self)) {
         let mut rules = mem::take(&mut self.rules);
         work(&mut rules, self);
         self.rules = rules;
@@ -240,8 +245,8 @@ impl House {
 
     /// Rebuilds the index from points to rules if it is out of date.
     fn index_rules(&mut self) {
-        if self.rules.is_stale {
-            self.with_rules(|rules, house| rules.index(house));
+        if self.rules.is_index_stale {
+            self.with_rules(|rules, house| rules.rebuild_index(house));
         }
     }
 
@@ -259,15 +264,15 @@ impl House {
                 continue;
             };
 
-            let mut entry = Entry::new(name, rule, progress, now);
-            self.last_run = entry
+            let mut entry = RuleEntry::new(name, rule, progress, now);
+            self.last_run_serial = entry
                 .progress
                 .runs
                 .iter()
                 .map(|record| record.serial)
-                .fold(self.last_run, u64::max);
-            for serial in entry.progress.interrupted() {
-                entry.fail(
+                .fold(self.last_run_serial, u64::max);
+            for serial in entry.progress.interrupted_runs() {
+                entry.fail_action(
                     self,
                     serial,
                     "the module restarted before the device confirmed, but it may have acted",
@@ -288,14 +293,14 @@ impl House {
 
         let rules = self.settings.all_rules();
         let mut entries = mem::take(&mut self.rules.entries);
-        for Entry { name, .. } in entries.extract_if(.., |entry| !rules.contains_key(&entry.name)) {
+        for RuleEntry { name, .. } in entries.extract_if(.., |entry| !rules.contains_key(&entry.name)) {
             self.unsaved.remove_state(format!("{STATE_PREFIX}{name}"));
         }
 
         let mut unchanged = BTreeSet::new();
         for (index, (name, rule)) in rules.into_iter().enumerate() {
             if entries.get(index).is_none_or(|entry| entry.name != *name) {
-                entries.insert(index, Entry::new(name, rule, Default::default(), now));
+                entries.insert(index, RuleEntry::new(name, rule, Default::default(), now));
             }
             let has_changed = entries[index].update(self, rule);
             if !has_changed {
@@ -311,27 +316,32 @@ impl House {
             entry.resume();
         }
 
-        self.rules = Rules {
+        self.rules = RuleEngine {
             entries,
-            is_stale: true,
+            is_index_stale: true,
             clock_offset: self.rules.clock_offset,
-            ..Rules::default()
+            ..RuleEngine::default()
         };
     }
 
     /// Passes a fresh report to the rules that use the point. The point must already have the new value. `source` is
     /// `None` unless the value has changed.
-    pub(super) fn note_report(&mut self, handle: Handle, previous: Option<&Value>, source: Option<Source>) {
+    pub(super) fn pass_report_to_rules(
+        &mut self,
+        handle: PointHandle,
+        previous: Option<&Value>,
+        source: Option<ChangeSource>,
+    ) {
         self.index_rules();
-        let Rules { entries, users, awake, .. } = &mut self.rules;
+        let RuleEngine { entries, point_users: users, awake, .. } = &mut self.rules;
         let (Some(users), Some(Some(point))) = (users.get(handle.0), self.points.get(handle.0)) else {
             return;
         };
 
         for &(index, point_use) in users {
             let must_evaluate = match point_use {
-                Part::Condition(position) => entries[index].on_report(position, handle, point, previous),
-                Part::Goal => entries[index].on_goal_report(point, source),
+                PointUse::Condition(position) => entries[index].on_report(position, handle, point, previous),
+                PointUse::Goal => entries[index].on_goal_report(point, source),
             };
             if must_evaluate {
                 awake.insert(index);
@@ -340,10 +350,10 @@ impl House {
     }
 
     /// Arms the rules whose `when` a replayed value makes true, so that the next fresh report still triggers them.
-    pub(super) fn arm(&mut self, handle: Handle, previous: Option<&Value>, value: &Value) {
+    pub(super) fn arm_rules(&mut self, handle: PointHandle, previous: Option<&Value>, value: &Value) {
         self.index_rules();
-        for &(index, point_use) in self.rules.users.get(handle.0).into_iter().flatten() {
-            if matches!(point_use, Part::Condition(0)) {
+        for &(index, point_use) in self.rules.point_users.get(handle.0).into_iter().flatten() {
+            if matches!(point_use, PointUse::Condition(0)) {
                 self.rules.entries[index].arm(previous, value);
             }
         }
@@ -352,7 +362,7 @@ impl House {
     /// Evaluates the rules that have been woken, and lets them act.
     pub(super) fn run_rules(&mut self, now: Now) {
         self.index_rules();
-        if !self.rules.awake.is_empty() || !self.events.is_empty() {
+        if !self.rules.awake.is_empty() || !self.rule_events.is_empty() {
             self.with_rules(|rules, house| rules.run(house, now));
         }
     }
@@ -360,14 +370,14 @@ impl House {
     /// Runs the rules whose time has come.
     pub(super) fn run_timers(&mut self, now: Now) {
         let rules = &mut self.rules;
-        if (now.wall - now.ticks - rules.clock_offset).abs() >= CLOCK_STEP {
+        if (now.wall - now.ticks - rules.clock_offset).abs() >= CLOCK_STEP_MIN {
             rules.clock_offset = now.wall - now.ticks;
             rules.entries.iter_mut().for_each(|entry| entry.on_clock_step(now));
             rules.wake_all();
         }
 
-        if now.ticks >= rules.due {
-            let due_times = rules.entries.iter().map(|entry| entry.due);
+        if now.ticks >= rules.next_due_at {
+            let due_times = rules.entries.iter().map(|entry| entry.due_at);
             rules.awake.extend(
                 due_times
                     .clone()
@@ -375,17 +385,17 @@ impl House {
                     .filter(|&(_, due)| due <= now.ticks)
                     .map(|(index, _)| index),
             );
-            rules.due = due_times.filter(|&due| due > now.ticks).min().unwrap_or(i64::MAX);
+            rules.next_due_at = due_times.filter(|&due| due > now.ticks).min().unwrap_or(i64::MAX);
         }
 
         self.run_rules(now);
     }
 
     /// Returns the milliseconds until a rule has something to do.
-    pub(super) fn next_timer(&self, now: Now) -> i64 {
-        let is_idle = self.rules.awake.is_empty() && self.events.is_empty();
+    pub(super) fn time_to_next_timer(&self, now: Now) -> i64 {
+        let is_idle = self.rules.awake.is_empty() && self.rule_events.is_empty();
         if is_idle {
-            self.rules.due.saturating_sub(now.ticks)
+            self.rules.next_due_at.saturating_sub(now.ticks)
         } else {
             0
         }

@@ -7,16 +7,16 @@ use std::collections::VecDeque;
 use serde::{Deserialize, Serialize};
 
 use super::goals::Goal;
-use super::reached::Reached;
-use super::units::Quantity;
-use crate::model::status::{Outcome, Run};
+use super::reached::ReachedGoal;
+use super::units::RuleQuantity;
+use crate::model::status::{RuleRun, RunOutcome};
 
 /// The number of recent runs that are remembered for each rule.
 pub(super) const RUNS_MAX: usize = 10;
 
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct Progress {
+pub(super) struct RuleProgress {
     /// Identifies the version of the rule that this progress belongs to. The first hash covers `when`, `keep` and
     /// `paused`, and the second covers the whole rule with its scenes.
     pub(super) hashes: [String; 2],
@@ -33,12 +33,12 @@ pub(super) struct Progress {
     pub(super) is_failing: bool,
     /// The numbers that the rule compares or sets, with their units.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(super) quantities: Vec<Quantity>,
+    pub(super) quantities: Vec<RuleQuantity>,
     /// True if the present change of a unit has been reported.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_unit_reported: bool,
     /// The latest runs, newest first.
-    pub(super) runs: VecDeque<Record>,
+    pub(super) runs: VecDeque<RunRecord>,
 }
 
 /// A period throughout which the conditions of a rule with `keep` hold.
@@ -52,39 +52,43 @@ pub(super) struct Episode {
     /// The values that are not confirmed yet.
     pub(super) goals: Vec<Goal>,
     /// The confirmed values that nobody has changed since.
-    pub(super) reached: Vec<Reached>,
+    pub(super) reached: Vec<ReachedGoal>,
 }
 
 /// One run of a rule in its list of recent runs.
 #[derive(Serialize, Deserialize)]
-pub(super) struct Record {
+pub(super) struct RunRecord {
     /// The serial number, which orders the runs of all rules. It is 0 for a run that did not act.
     pub(super) serial: u64,
     /// The number of the run's actions that have no outcome yet.
     pub(super) open: usize,
-    pub(super) run: Run,
+    pub(super) run: RuleRun,
 }
 
-impl Record {
+impl RunRecord {
     /// Returns the run as the API shows it: as running while actions are open, unless one has failed.
-    pub(super) fn view(&self) -> Run {
-        let is_running = self.open > 0 && self.run.result < Outcome::Failed;
-        Run {
-            result: if is_running { Outcome::Running } else { self.run.result },
+    pub(super) fn view(&self) -> RuleRun {
+        let is_running = self.open > 0 && self.run.result < RunOutcome::Failed;
+        RuleRun {
+            result: if is_running {
+                RunOutcome::Running
+            } else {
+                self.run.result
+            },
             ..self.run.clone()
         }
     }
 }
 
-impl Progress {
+impl RuleProgress {
     /// Records the start of a run that has the given number of actions.
-    pub(super) fn begin(&mut self, serial: u64, actions: usize, at: i64) {
-        self.add(Record {
+    pub(super) fn begin_run(&mut self, serial: u64, actions: usize, at: i64) {
+        self.push_record(RunRecord {
             serial,
             open: actions,
-            run: Run {
+            run: RuleRun {
                 at,
-                result: Outcome::Running,
+                result: RunOutcome::Running,
                 detail: None,
                 times: 1,
             },
@@ -92,29 +96,29 @@ impl Progress {
     }
 
     /// Records a trigger that led to no action. Consecutive triggers with the same result and detail share one record.
-    pub(super) fn pass(&mut self, result: Outcome, detail: String, at: i64) {
+    pub(super) fn record_inaction(&mut self, result: RunOutcome, detail: String, at: i64) {
         let detail = Some(detail);
         match self.runs.front_mut() {
-            Some(Record { serial: 0, run, .. }) if (run.result, &run.detail) == (result, &detail) => {
+            Some(RunRecord { serial: 0, run, .. }) if (run.result, &run.detail) == (result, &detail) => {
                 run.at = at;
                 run.times = run.times.saturating_add(1);
             }
-            _ => self.add(Record {
+            _ => self.push_record(RunRecord {
                 serial: 0,
                 open: 0,
-                run: Run { at, result, detail, times: 1 },
+                run: RuleRun { at, result, detail, times: 1 },
             }),
         }
     }
 
-    fn add(&mut self, record: Record) {
+    fn push_record(&mut self, record: RunRecord) {
         self.runs.truncate(RUNS_MAX - 1);
         self.runs.push_front(record);
     }
 
     /// Records the outcome of one action of a run. The run keeps the most severe outcome among its actions.
-    pub(super) fn conclude(&mut self, serial: u64, result: Outcome, detail: Option<String>) {
-        let Some(Record { open, run, .. }) = self.runs.iter_mut().find(|record| record.serial == serial) else {
+    pub(super) fn conclude_action(&mut self, serial: u64, result: RunOutcome, detail: Option<String>) {
+        let Some(RunRecord { open, run, .. }) = self.runs.iter_mut().find(|record| record.serial == serial) else {
             return;
         };
         *open = open.saturating_sub(1);
@@ -124,12 +128,12 @@ impl Progress {
         }
 
         // A run that ends as done or overridden clears a reported failure.
-        self.is_failing &= *open > 0 || !matches!(run.result, Outcome::Done | Outcome::Overridden);
+        self.is_failing &= *open > 0 || !matches!(run.result, RunOutcome::Done | RunOutcome::Overridden);
     }
 
     /// Returns the serial numbers of the runs that a restart interrupted, and leaves each with one action for the
     /// caller to conclude. The run of the present episode is excluded, because its goals are tried again.
-    pub(super) fn interrupted(&mut self) -> Vec<u64> {
+    pub(super) fn interrupted_runs(&mut self) -> Vec<u64> {
         let episode_serial = self.episode.as_ref().map(|episode| episode.serial);
         let open = self
             .runs

@@ -4,47 +4,47 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::entry::Entry;
+use super::entry::RuleEntry;
 use super::goals::Goal;
 use crate::house::House;
-use crate::house::causes::Source;
-use crate::model::rule::{Points as _, Target};
+use crate::house::causes::ChangeSource;
+use crate::model::rule::{PointDescriptions as _, PointTarget};
 
 /// A goal that has been reached, and whose point is still being watched.
 #[derive(Serialize, Deserialize)]
-pub(super) struct Reached {
-    pub(super) target: Target,
+pub(super) struct ReachedGoal {
+    pub(super) target: PointTarget,
     /// True if the device has returned from an absence with another value. That value is left as it is, because a power
     /// cut cannot be distinguished from a change by a person.
     pub(super) is_astray: bool,
     /// The source of the change that the point has just reported, until `review_reached` handles it.
     #[serde(skip)]
-    pub(super) change: Option<Source>,
+    pub(super) change: Option<ChangeSource>,
 }
 
-impl Reached {
-    pub(super) fn new(target: Target) -> Self {
+impl ReachedGoal {
+    pub(super) fn new(target: PointTarget) -> Self {
         Self { target, is_astray: false, change: None }
     }
 }
 
-impl Entry {
+impl RuleEntry {
     /// Handles the changes that the points of reached goals have reported. If a point has lost its value, the source of
     /// the change decides whether the goal is tried again, marked as astray or dropped.
     pub(super) fn review_reached(&mut self, house: &House) {
         let Some(episode) = &mut self.progress.episode else {
             return;
         };
-        episode.reached.retain_mut(|Reached { target, is_astray, change }| {
+        episode.reached.retain_mut(|ReachedGoal { target, is_astray, change }| {
             let Some(source) = change.take() else { return true };
             self.is_dirty = true;
             *is_astray = false;
 
             match source {
-                _ if house.has(target) => return true,
+                _ if house.has_value(target) => return true,
                 // A later command would have ended the watch, so an earlier command must have taken effect after the
                 // confirmation. The goal is tried again.
-                Source::Command => {
+                ChangeSource::Command => {
                     episode.goals.push(Goal::new(target.clone()));
                     self.progress
                         .runs
@@ -54,11 +54,11 @@ impl Entry {
                 }
                 // Lights are not marked as astray, because a lamp behind a wall switch returns with another value every
                 // day.
-                Source::Unknown => {
+                ChangeSource::Unknown => {
                     let description = house.description(&target.device, &target.point);
                     *is_astray = description.is_ok_and(|point| point.traits.component.as_deref() != Some("light"));
                 }
-                Source::Device => {}
+                ChangeSource::Device => {}
             }
             *is_astray
         });

@@ -2,17 +2,17 @@
 
 use std::collections::BTreeMap;
 
-use super::entry::{CLOCK_MIN, Entry, Truth};
-use super::progress::{RUNS_MAX, Record};
+use super::entry::{RuleEntry, Truth, VALID_CLOCK_MIN};
+use super::progress::{RUNS_MAX, RunRecord};
 use crate::house::House;
 use crate::model::place::Calendar;
-use crate::model::point::{Kind, Value};
-use crate::model::rule::{Action, Comparison, Condition, Points as _, Test};
-use crate::model::status::{Outcome, RuleState, RuleStatus};
+use crate::model::point::{PointKind, Value};
+use crate::model::rule::{Action, Comparison, Condition, PointDescriptions as _, PointTest};
+use crate::model::status::{RuleState, RuleStatus, RunOutcome};
 use crate::model::{Error, Now};
 
 /// Returns the message for rules that were stopped because they trigger each other or themselves.
-pub(super) fn loop_text(names: &[String]) -> String {
+pub(super) fn loop_message(names: &[String]) -> String {
     match names {
         [first @ .., last] if !first.is_empty() => {
             format!(
@@ -28,7 +28,7 @@ pub(super) fn loop_text(names: &[String]) -> String {
 }
 
 /// Returns the words that describe the values `false` and `true` of a point with the given class.
-fn words(class: Option<&str>) -> [&'static str; 2] {
+fn bool_labels(class: Option<&str>) -> [&'static str; 2] {
     match class.unwrap_or_default() {
         "door" | "garage_door" | "window" | "opening" => ["closed", "open"],
         "motion" | "occupancy" | "presence" | "moisture" | "smoke" | "gas" => ["clear", "detected"],
@@ -36,7 +36,7 @@ fn words(class: Option<&str>) -> [&'static str; 2] {
     }
 }
 
-impl Entry {
+impl RuleEntry {
     /// Returns the rule's status, with at most `runs` of its latest runs.
     fn status(&self, house: &House, runs: usize, now: Now) -> RuleStatus {
         let wake_times = self
@@ -54,7 +54,7 @@ impl Entry {
             state,
             detail,
             next,
-            runs: self.progress.runs.iter().take(runs).map(Record::view).collect(),
+            runs: self.progress.runs.iter().take(runs).map(RunRecord::view).collect(),
         }
     }
 
@@ -64,45 +64,45 @@ impl Entry {
             .progress
             .runs
             .iter()
-            .map(Record::view)
-            .find(|run| run.result != Outcome::Skipped);
+            .map(RunRecord::view)
+            .find(|run| run.result != RunOutcome::Skipped);
         let (result, detail) = last_run.map_or((None, None), |run| (Some(run.result), run.detail));
-        let is_event = |test: &Test| {
+        let is_event = |test: &PointTest| {
             house
                 .description(&test.device, &test.point)
-                .is_ok_and(|description| description.kind == Kind::Event)
+                .is_ok_and(|description| description.kind == PointKind::Event)
         };
 
         let (state, text) = if self.rule.paused {
             (RuleState::Paused, "it is paused")
         } else if !self.progress.loop_of.is_empty() {
-            return (RuleState::Stopped, loop_text(&self.progress.loop_of));
+            return (RuleState::Stopped, loop_message(&self.progress.loop_of));
         } else if let Some(change) = &self.changed_unit {
             return (RuleState::Stopped, change.clone());
-        } else if let Some(trouble) = self.trouble(house, now) {
+        } else if let Some(trouble) = self.describe_trouble(house, now) {
             return (RuleState::Failing, trouble);
-        } else if result == Some(Outcome::Running) {
+        } else if result == Some(RunOutcome::Running) {
             (RuleState::Acting, "it waits for its devices to confirm")
         } else if self.timer.is_some_and(|end| end > now.ticks) {
             (RuleState::Waiting, "its condition has not held for long enough")
-        } else if self.progress.is_failing && result >= Some(Outcome::Failed) {
+        } else if self.progress.is_failing && result >= Some(RunOutcome::Failed) {
             return (RuleState::Failing, detail.unwrap_or_default());
-        } else if !self.rule.keep && self.progress.next.is_some() && now.wall >= CLOCK_MIN {
+        } else if !self.rule.keep && self.progress.next.is_some() && now.wall >= VALID_CLOCK_MIN {
             (RuleState::Waiting, "it waits for its time")
         } else if matches!(&self.rule.when, Condition::Point(test) if is_event(test)) {
-            let obstacle = house.obstacle(self.rule.only_if.iter(), now);
+            let obstacle = house.explain_unmet_condition(self.rule.only_if.iter(), now);
             return (
                 RuleState::Idle,
                 obstacle.unwrap_or_else(|| "it waits for its event".to_owned()),
             );
-        } else if let Some(obstacle) = house.obstacle(self.rule.conditions(), now) {
+        } else if let Some(obstacle) = house.explain_unmet_condition(self.rule.conditions(), now) {
             return (RuleState::Idle, obstacle);
         } else if !self.rule.keep {
             (
                 RuleState::Idle,
                 "its condition holds already, and it runs only when that becomes true",
             )
-        } else if result == Some(Outcome::Overridden) {
+        } else if result == Some(RunOutcome::Overridden) {
             return (RuleState::Idle, detail.unwrap_or_default());
         } else if self.progress.episode.is_none() {
             (
@@ -113,9 +113,9 @@ impl Entry {
             .steps
             .iter()
             .filter_map(Action::target)
-            .find(|target| !house.has(target))
+            .find(|target| !house.has_value(target))
         {
-            let title = house.title(&lost.device, &lost.point);
+            let title = house.point_title(&lost.device, &lost.point);
             return (
                 RuleState::Idle,
                 format!("{title} was set otherwise after the rule had acted, which stands"),
@@ -153,11 +153,11 @@ impl House {
             .entries
             .iter_mut()
             .filter(|entry| entry.progress.loop_of.iter().any(|member| member == name));
-        members.for_each(Entry::resume);
+        members.for_each(RuleEntry::resume);
 
         if let Some(index) = self.rules.position(name) {
             self.rules.entries[index].accept_units();
-            self.rules.is_stale = true;
+            self.rules.is_index_stale = true;
         }
 
         self.rules.wake_all();
@@ -166,37 +166,45 @@ impl House {
     }
 
     /// Formats a Unix time in the home's time zone, or in UTC if the home has none.
-    pub fn show_time(&self, time: i64) -> String {
-        self.calendar
-            .as_ref()
-            .map_or_else(|| Calendar::UTC.show(time) + " UTC", |calendar| calendar.show(time))
+    pub fn format_time(&self, time: i64) -> String {
+        self.calendar.as_ref().map_or_else(
+            || Calendar::UTC.format_time(time) + " UTC",
+            |calendar| calendar.format_time(time),
+        )
     }
 
     /// Explains the first condition that is false or, failing that, the first that is unknown. Returns `None` if all
     /// hold.
-    pub(super) fn obstacle<'a>(&self, conditions: impl Iterator<Item = &'a Condition>, now: Now) -> Option<String> {
+    pub(super) fn explain_unmet_condition<'a>(
+        &self,
+        conditions: impl Iterator<Item = &'a Condition>,
+        now: Now,
+    ) -> Option<String> {
         let (condition, truth) = conditions
-            .map(|condition| (condition, self.truth(condition, now)))
+            .map(|condition| (condition, self.evaluate_condition(condition, now)))
             .filter(|&(_, truth)| truth != Truth::True)
             .min_by_key(|&(_, truth)| truth)?;
 
-        let Condition::Point(Test { device, point, comparison, .. }) = condition else {
+        let Condition::Point(PointTest { device, point, comparison, .. }) = condition else {
             let text = match truth {
                 Truth::False => "it is outside its times or days",
-                _ if now.wall < CLOCK_MIN => "the module's clock is not set",
+                _ if now.wall < VALID_CLOCK_MIN => "the module's clock is not set",
                 _ => "the module does not know the home's time zone",
             };
             return Some(text.to_owned());
         };
 
-        let title = self.title(device, point);
-        Some(match (self.absence(device, point, now), truth, comparison) {
+        let title = self.point_title(device, point);
+        Some(match (self.unreachable_reason(device, point, now), truth, comparison) {
             (Some(absence), ..) => format!("{title}: {absence}"),
             (_, Truth::Unknown, _) => format!("{title} has no current value"),
             (.., Comparison::Above(limit)) => format!("{title} is not above {limit}"),
             (.., Comparison::Below(limit)) => format!("{title} is not below {limit}"),
             (.., Comparison::Is(Value::Bool(wanted))) => {
-                format!("{title} is {}", words(self.class_of(condition))[usize::from(!wanted)])
+                format!(
+                    "{title} is {}",
+                    bool_labels(self.class_of(condition))[usize::from(!wanted)]
+                )
             }
             (.., Comparison::Is(value)) => format!("{title} is not {}", serde_json::json!(value)),
         })

@@ -5,7 +5,7 @@ use std::mem;
 
 use serde::{Deserialize, Serialize};
 
-use super::entry::Entry;
+use super::entry::RuleEntry;
 use crate::house::House;
 use crate::model::Now;
 use crate::model::point::Value;
@@ -13,28 +13,29 @@ use crate::model::rule::{Action, Comparison};
 
 /// A number of a rule, with the unit that its point had when the rule first used that number.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
-pub(super) struct Quantity {
+pub(super) struct RuleQuantity {
     device: String,
     point: String,
     number: f64,
     unit: String,
 }
 
-impl Entry {
+impl RuleEntry {
     /// Remembers the units of the rule's new numbers, and compares the remembered units with the present units of the
     /// points.
     ///
     /// Only a new number gets a new unit. Pausing the rule, or editing another part, does not accept the change.
-    pub(super) fn inspect_units(&mut self, house: &House) {
+    pub(super) fn check_units(&mut self, house: &House) {
         let mut quantities = Vec::new();
         let mut change = None;
 
         for (device, point, number) in self.numbers() {
             let present = house
-                .find(device, point)
+                .find_point(device, point)
                 .ok()
                 .and_then(|(_, found)| found.description.unit.as_ref());
-            let is_same = |known: &&Quantity| (&known.device, &known.point, known.number) == (device, point, number);
+            let is_same =
+                |known: &&RuleQuantity| (&known.device, &known.point, known.number) == (device, point, number);
             let remembered = self
                 .progress
                 .quantities
@@ -49,10 +50,10 @@ impl Entry {
                 change = Some(format!(
                     "{} is now in {present}, but the rule's {number} is in {unit}: change that number, or resume the \
                      rule if it is still right",
-                    house.title(device, point)
+                    house.point_title(device, point)
                 ));
             }
-            quantities.push(Quantity {
+            quantities.push(RuleQuantity {
                 device: device.clone(),
                 point: point.clone(),
                 number,
@@ -71,19 +72,19 @@ impl Entry {
 
     /// Returns whether the rule must not act because a unit has changed. If so, drops its triggers, timers and goals,
     /// and reports the change once.
-    pub(super) fn halt_for_unit(&mut self, house: &mut House, now: Now) -> bool {
+    pub(super) fn halt_if_unit_changed(&mut self, house: &mut House, now: Now) -> bool {
         let Some(change) = self.changed_unit.clone() else {
             return false;
         };
 
         self.end_episode(house, "a unit changed");
-        self.holds = false;
-        self.cause = None;
+        self.conditions_hold = false;
+        self.causing_point = None;
         self.is_triggered = false;
         self.is_armed = false;
 
         self.timer = None;
-        self.is_planned = false;
+        self.is_scheduled = false;
         self.is_dirty |= self.progress.timer.take().is_some() | self.progress.next.take().is_some();
 
         // The change is reported even if another failure has already been reported.
@@ -94,7 +95,7 @@ impl Entry {
         true
     }
 
-    /// Accepts a change of units, so that the next `inspect_units` adopts the present units of the points.
+    /// Accepts a change of units, so that the next `check_units` adopts the present units of the points.
     pub(super) fn accept_units(&mut self) {
         if self.changed_unit.is_some() {
             self.progress.quantities.clear();
@@ -103,7 +104,7 @@ impl Entry {
 
     /// Returns the numbers that the rule compares or sets, each with its device id and point id.
     fn numbers(&self) -> impl Iterator<Item = (&String, &String, f64)> {
-        let compared = self.rule.tests().filter_map(|(_, test)| match test.comparison {
+        let compared = self.rule.point_tests().filter_map(|(_, test)| match test.comparison {
             Comparison::Above(number) | Comparison::Below(number) | Comparison::Is(Value::Number(number)) => {
                 Some((&test.device, &test.point, number))
             }

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value as Json, json};
 
-use super::owner;
-use crate::house::{House, Saved, Undelivered};
+use super::owner_key;
+use crate::house::{DeliveryError, House, SavedHouse};
 use crate::model::Now;
 use crate::model::channel::Notification;
 use crate::model::command::Command;
@@ -32,9 +32,9 @@ const SENSORS: [(&str, &str); 5] = [
 pub(super) struct Plug {
     pub(super) is_on: bool,
     /// Whether the plug is offline.
-    pub(super) is_away: bool,
+    pub(super) is_offline: bool,
     /// Whether the plug ignores commands, although it is online.
-    pub(super) is_deaf: bool,
+    pub(super) ignores_commands: bool,
     /// The time from a command to the plug's report of its new state.
     pub(super) delay: i64,
 }
@@ -44,10 +44,10 @@ pub(super) struct Household {
     pub(super) house: House,
     pub(super) now: Now,
     /// The saved state from which a restart builds the house.
-    pub(super) disk: Saved,
+    pub(super) disk: SavedHouse,
     pub(super) plugs: BTreeMap<&'static str, Plug>,
     /// The reports that are on their way to the house, each with its arrival time in ticks, its topic and its payload.
-    reports: Vec<(i64, String, String)>,
+    pending_reports: Vec<(i64, String, String)>,
     /// The commands in the database, by id.
     pub(super) commands: BTreeMap<String, Command>,
     /// The time, device and payload of each published command.
@@ -57,25 +57,25 @@ pub(super) struct Household {
     /// The delivered notifications, each with its time in ticks.
     pub(super) notified: Vec<(i64, Notification)>,
     /// The longest step by which `run` advances the time between two calls to the house.
-    pub(super) tick: i64,
+    pub(super) step_max: i64,
     /// Makes the process crash at its next command: before the commit (0), after it (1), or after publishing (2).
-    pub(super) crash: Option<u8>,
+    pub(super) crash_point: Option<u8>,
     /// The number of starts so far.
     pub(super) boots: u64,
 }
 
 /// Parses a timestamp into Unix milliseconds.
-pub(super) fn at(text: &str) -> i64 {
+pub(super) fn unix_millis(text: &str) -> i64 {
     text.parse::<jiff::Timestamp>().unwrap().as_millisecond()
 }
 
 /// Returns the JSON of an action or a command that switches a plug.
-pub(super) fn set(plug: &str, value: bool) -> Json {
+pub(super) fn set_plug(plug: &str, value: bool) -> Json {
     json!({"device": plug, "point": "switch.p", "value": value})
 }
 
 /// Returns the JSON of a rule's condition on a sensor or plug. `fields` holds the comparison, such as `{"below": 19}`.
-pub(super) fn test(device: &str, mut fields: Json) -> Json {
+pub(super) fn condition(device: &str, mut fields: Json) -> Json {
     let kind = SENSORS
         .iter()
         .find(|(name, _)| *name == device)
@@ -85,7 +85,7 @@ pub(super) fn test(device: &str, mut fields: Json) -> Json {
     fields
 }
 
-fn word(is_on: bool) -> &'static str {
+fn on_off(is_on: bool) -> &'static str {
     if is_on { "ON" } else { "OFF" }
 }
 
@@ -93,7 +93,7 @@ impl Household {
     /// Returns a household with the plugs, the sensors, a dimmer and the notification channel `phone`. Its clock starts
     /// on Friday, 1 January 2027, at midnight in Berlin.
     pub(super) fn new() -> Self {
-        let mut disk = Saved::default();
+        let mut disk = SavedHouse::default();
         let place = json!({"zone": "Europe/Berlin", "latitude": 52.52, "longitude": 13.4});
         let extended = json!({"place": place, "channels": {"phone": {"webhook": "http://127.0.0.1/"}}});
         disk.settings.extended = serde_json::from_value(extended).unwrap();
@@ -116,16 +116,16 @@ impl Household {
 
         let mut home = Self {
             house: House::default(),
-            now: Now { wall: at("2027-01-01T00:00+01"), ticks: 0 },
+            now: Now { wall: unix_millis("2027-01-01T00:00+01"), ticks: 0 },
             disk,
             plugs: PLUGS.map(|id| (id, Plug { delay: 50, ..Plug::default() })).into(),
-            reports: Vec::new(),
+            pending_reports: Vec::new(),
             commands: BTreeMap::new(),
             published: Vec::new(),
             receiver_status: 200,
             notified: Vec::new(),
-            tick: 1000,
-            crash: None,
+            step_max: 1000,
+            crash_point: None,
             boots: 0,
         };
         home.restart(0);
@@ -137,12 +137,14 @@ impl Household {
     pub(super) fn restart(&mut self, downtime: i64) {
         self.boots += 1;
         self.now = self.now.after(downtime);
-        self.reports.clear();
+        self.pending_reports.clear();
 
         self.house = House::new(self.disk.clone(), self.boots, self.now);
         self.house.advance(self.now);
         self.house.set_connected(true);
-        PLUGS.iter().for_each(|id| self.set_away(id, self.plugs[id].is_away));
+        PLUGS
+            .iter()
+            .for_each(|id| self.set_offline(id, self.plugs[id].is_offline));
     }
 
     pub(super) fn plug(&mut self, id: &str) -> &mut Plug {
@@ -151,21 +153,21 @@ impl Household {
 
     /// Takes a plug offline or brings it online, and drops its pending reports. A plug that comes online reports its
     /// state.
-    pub(super) fn set_away(&mut self, id: &str, is_offline: bool) {
-        self.plug(id).is_away = is_offline;
-        self.reports.retain(|(_, topic, _)| topic != id);
+    pub(super) fn set_offline(&mut self, id: &str, is_offline: bool) {
+        self.plug(id).is_offline = is_offline;
+        self.pending_reports.retain(|(_, topic, _)| topic != id);
 
         let is_on = self.plug(id).is_on;
         self.report(&format!("{id}/online"), if is_offline { "offline" } else { "online" });
         if !is_offline {
-            self.report(id, word(is_on));
+            self.report(id, on_off(is_on));
         }
     }
 
     /// Switches a plug as a person does with its button.
     pub(super) fn press(&mut self, id: &str, is_on: bool) {
         self.plug(id).is_on = is_on;
-        self.report(id, word(is_on));
+        self.report(id, on_off(is_on));
     }
 
     /// Delivers a fresh MQTT message to the house, and commits.
@@ -175,38 +177,44 @@ impl Household {
     }
 
     /// Requests a command as the owner, and commits.
-    pub(super) fn order(&mut self, order: Json) {
+    pub(super) fn submit_order(&mut self, order: Json) {
         let id = self.commands.len().to_string();
         self.house
-            .order(&id, serde_json::from_value(order).unwrap(), &owner(), None, self.now)
+            .submit_order(
+                &id,
+                serde_json::from_value(order).unwrap(),
+                &owner_key(),
+                None,
+                self.now,
+            )
             .unwrap();
         self.commit();
     }
 
     /// Adds or replaces a rule.
-    pub(super) fn rule(&mut self, name: &str, rule: Json) {
+    pub(super) fn put_rule(&mut self, name: &str, rule: Json) {
         self.disk
             .settings
             .put_rule(name, serde_json::from_value(rule).unwrap(), &self.house)
             .unwrap();
-        self.install();
+        self.install_settings();
     }
 
     /// Passes the settings on the disk to the house, and commits.
-    pub(super) fn install(&mut self) {
+    pub(super) fn install_settings(&mut self) {
         self.house.set_settings(self.disk.settings.clone(), self.now);
         self.commit();
     }
 
-    pub(super) fn status(&mut self, rule: &str) -> Json {
+    pub(super) fn rule_status(&mut self, rule: &str) -> Json {
         self.house
             .inquire(&Inquiry::Rule { name: rule.to_owned() }, self.now)
             .unwrap()
     }
 
     /// Returns the state of a rule and the results of its runs, newest first, as `STATE: RESULT RESULT …`.
-    pub(super) fn results(&mut self, rule: &str) -> String {
-        let status = self.status(rule);
+    pub(super) fn run_results(&mut self, rule: &str) -> String {
+        let status = self.rule_status(rule);
         let results = status["runs"]
             .as_array()
             .unwrap()
@@ -220,7 +228,7 @@ impl Household {
     }
 
     /// Returns the commands since the last call, as `SECOND DEVICE PAYLOAD`.
-    pub(super) fn sent(&mut self) -> Vec<String> {
+    pub(super) fn take_commands(&mut self) -> Vec<String> {
         self.published
             .drain(..)
             .map(|(now, device, payload)| format!("{} {device} {payload}", now.ticks / 1000))
@@ -228,7 +236,7 @@ impl Household {
     }
 
     /// Returns the notifications since the last call, as `SECOND TEXT`.
-    pub(super) fn told(&mut self) -> Vec<String> {
+    pub(super) fn take_notifications(&mut self) -> Vec<String> {
         self.notified
             .drain(..)
             .map(|(ticks, notification)| format!("{} {}", ticks / 1000, notification.text))
@@ -236,27 +244,31 @@ impl Household {
     }
 
     /// Advances the time, and stops at each deadline of the house and each arrival of a report.
-    pub(super) fn run(&mut self, milliseconds: i64) {
+    pub(super) fn run_for(&mut self, milliseconds: i64) {
         let end = self.now.ticks + milliseconds;
         while self.now.ticks < end {
-            let until_report = self.reports.iter().map(|report| report.0).fold(end, i64::min) - self.now.ticks;
-            let until_tick = self.tick - self.now.ticks % self.tick;
+            let until_report = self.pending_reports.iter().map(|report| report.0).fold(end, i64::min) - self.now.ticks;
+            let until_tick = self.step_max - self.now.ticks % self.step_max;
             let step = until_report.min(until_tick).min(self.house.next_deadline(self.now));
             self.now = self.now.after(step.max(0));
             self.house.advance(self.now);
             self.house.expire_points(self.now);
             self.commit();
 
-            while let Some(index) = self.reports.iter().position(|report| report.0 <= self.now.ticks) {
-                let (_, topic, payload) = self.reports.remove(index);
+            while let Some(index) = self
+                .pending_reports
+                .iter()
+                .position(|report| report.0 <= self.now.ticks)
+            {
+                let (_, topic, payload) = self.pending_reports.remove(index);
                 self.report(&topic, &payload);
             }
         }
     }
 
     /// Copies the house's unsaved changes to the disk.
-    fn write(&mut self) {
-        let unsaved = self.house.unsaved();
+    fn write_to_disk(&mut self) {
+        let unsaved = self.house.collect_unsaved();
         self.commands.extend(
             unsaved
                 .commands
@@ -276,18 +288,24 @@ impl Household {
     /// Saves the house's changes, publishes its commands and delivers its notifications, unless `crash` interrupts
     /// that.
     pub(super) fn commit(&mut self) {
-        let crash = self.crash.take_if(|_| !self.house.pending().commands.is_empty());
+        let crash = self
+            .crash_point
+            .take_if(|_| !self.house.unsaved_mut().commands.is_empty());
         if crash != Some(0) {
-            self.write();
-            self.house.saved(self.now);
+            self.write_to_disk();
+            self.house.on_saved(self.now);
         }
 
         for outgoing in self.house.take_outbox().into_iter().filter(|_| crash != Some(1)) {
             let id = outgoing.message.topic.trim_end_matches("/set");
             let payload = outgoing.message.payload;
-            if let Some(plug) = self.plugs.get_mut(id).filter(|plug| !plug.is_away && !plug.is_deaf) {
+            if let Some(plug) = self
+                .plugs
+                .get_mut(id)
+                .filter(|plug| !plug.is_offline && !plug.ignores_commands)
+            {
                 plug.is_on = payload == "ON";
-                self.reports
+                self.pending_reports
                     .push((self.now.ticks + plug.delay, id.to_owned(), payload.clone()));
             }
             self.published.push((self.now, id.to_owned(), payload));
@@ -300,7 +318,7 @@ impl Household {
         for delivery in self.house.channels.poll(self.now) {
             let result = match self.receiver_status {
                 200 => Ok(()),
-                status => Err(Undelivered::Status(status, (status == 429).then_some(5 * MINUTE))),
+                status => Err(DeliveryError::Status(status, (status == 429).then_some(5 * MINUTE))),
             };
             if result.is_ok() {
                 self.notified.push((self.now.ticks, delivery.notification.clone()));

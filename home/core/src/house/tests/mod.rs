@@ -18,7 +18,7 @@ use rand_xoshiro::Xoshiro256PlusPlus;
 use serde_json::json;
 
 use super::*;
-use crate::model::command::{Command, Order, State};
+use crate::model::command::{Command, CommandState, Order};
 use crate::model::point::Value;
 use crate::model::rule::Rule;
 use crate::model::settings::{Key, Role};
@@ -26,11 +26,11 @@ use crate::model::settings::{Key, Role};
 const START: Now = Now { wall: 1_800_000_000_000, ticks: 0 };
 
 /// A house, with a simulation of the thread that drives it and of its database.
-struct World {
+struct SimulatedHouse {
     house: House,
     now: Now,
     /// The saved state from which a restart builds the house.
-    disk: Saved,
+    disk: SavedHouse,
     /// The commands in the database, by id.
     commands: BTreeMap<String, Command>,
     /// The wall-clock time and value of each stored reading.
@@ -41,7 +41,7 @@ struct World {
     published: Vec<(i64, String)>,
 }
 
-impl World {
+impl SimulatedHouse {
     /// Returns a house with the device `d`: a number, a sensor that expires after a minute, a button, a siren, and
     /// a motion sensor that turns off after 30 s.
     fn new() -> Self {
@@ -63,9 +63,9 @@ impl World {
             (format!("homeassistant/{path}/config"), json.to_string().into())
         });
 
-        let disk = Saved {
+        let disk = SavedHouse {
             descriptions: descriptions.into(),
-            ..Saved::default()
+            ..SavedHouse::default()
         };
 
         let mut world = Self {
@@ -87,8 +87,8 @@ impl World {
         let open = self
             .commands
             .values_mut()
-            .filter(|command| command.state == State::Sent);
-        open.for_each(|command| command.state = State::Unconfirmed);
+            .filter(|command| command.state == CommandState::Sent);
+        open.for_each(|command| command.state = CommandState::Unconfirmed);
 
         self.boots += 1;
         self.house = House::new(self.disk.clone(), self.boots, self.now);
@@ -96,7 +96,7 @@ impl World {
     }
 
     /// Installs a rule that presses the siren's button on the trigger `when`.
-    fn rule(&mut self, when: serde_json::Value) {
+    fn put_rule(&mut self, when: serde_json::Value) {
         let mut rule = json!({"then": {"device": "d", "point": "button.siren", "value": "press"}});
         rule["when"] = when;
         let rule: Rule = serde_json::from_value(rule).unwrap();
@@ -107,8 +107,8 @@ impl World {
     }
 
     /// Copies the unsaved commands and points to the disk, without notifying the house.
-    fn write(&mut self) {
-        let unsaved = self.house.unsaved();
+    fn write_to_disk(&mut self) {
+        let unsaved = self.house.collect_unsaved();
         self.commands.extend(
             unsaved
                 .commands
@@ -123,11 +123,11 @@ impl World {
 
     /// Simulates a successful commit that takes `milliseconds`, and publishes the commands that waited for it.
     fn commit(&mut self, milliseconds: i64) {
-        self.write();
+        self.write_to_disk();
         self.now = self.now.after(milliseconds);
         self.readings.extend(
             self.house
-                .saved(self.now)
+                .on_saved(self.now)
                 .readings
                 .into_iter()
                 .map(|(_, at, value)| (at, value)),
@@ -153,7 +153,7 @@ impl World {
 
     /// Requests a command that sets the number to `n`, with `n` as its id. Returns true if the command is new, and
     /// false if the request repeats an earlier one.
-    fn order(&mut self, n: u32, expires_at: i64) -> Result<bool, Error> {
+    fn submit_order(&mut self, n: u32, expires_at: i64) -> Result<bool, Error> {
         let id = n.to_string();
         let order = Order {
             device: "d".to_owned(),
@@ -161,18 +161,19 @@ impl World {
             value: Value::Number(n.into()),
             expires_at: Some(expires_at),
         };
-        self.house.order(&id, order, &owner(), self.commands.get(&id), self.now)
+        self.house
+            .submit_order(&id, order, &owner_key(), self.commands.get(&id), self.now)
     }
 
     /// Writes to the disk, and returns the state of the command with the id `n`.
-    fn state(&mut self, n: u32) -> State {
-        self.write();
+    fn command_state(&mut self, n: u32) -> CommandState {
+        self.write_to_disk();
         self.commands[&n.to_string()].state
     }
 
-    fn sensor(&self) -> crate::model::view::Point {
+    fn sensor(&self) -> crate::model::view::PointView {
         self.house
-            .device("d", &owner(), self.now)
+            .device("d", &owner_key(), self.now)
             .unwrap()
             .points
             .remove("sensor.t")
@@ -180,7 +181,7 @@ impl World {
     }
 }
 
-fn owner() -> Key {
+fn owner_key() -> Key {
     Key {
         name: "owner".to_owned(),
         role: Role::Owner,
@@ -191,8 +192,8 @@ fn owner() -> Key {
 
 /// Runs a seeded mix of commands, commits, failures, restarts and clock steps, and asserts that no command is published
 /// late or twice. Returns the final state of each command.
-fn chaos(seed: u64) -> Vec<State> {
-    let mut world = World::new();
+fn run_chaos(seed: u64) -> Vec<CommandState> {
+    let mut world = SimulatedHouse::new();
     let mut random = Xoshiro256PlusPlus::seed_from_u64(seed);
     // For each command: its `expires_at` on the wall clock, and its real deadline in ticks, which is known once the
     // house has accepted it.
@@ -211,7 +212,7 @@ fn chaos(seed: u64) -> Vec<State> {
                 if n == orders.len() {
                     orders.push((world.now.wall + random.random_range(-100..3000), i64::MIN));
                 }
-                if world.order(n as u32, orders[n].0) == Ok(true) {
+                if world.submit_order(n as u32, orders[n].0) == Ok(true) {
                     orders[n].1 = world.now.ticks + orders[n].0 - world.now.wall;
                 }
             }
@@ -219,13 +220,13 @@ fn chaos(seed: u64) -> Vec<State> {
             9 => {
                 // A failed commit may have reached the disk.
                 if random.random_bool(0.5) {
-                    world.write();
+                    world.write_to_disk();
                 }
-                world.house.not_saved();
+                world.house.on_save_failed();
             }
             10 => {
                 if random.random_bool(0.5) {
-                    world.write();
+                    world.write_to_disk();
                 }
                 world.restart();
             }
@@ -241,7 +242,7 @@ fn chaos(seed: u64) -> Vec<State> {
         world.publish();
     }
 
-    world.write();
+    world.write_to_disk();
     for (n, &(_, deadline)) in orders.iter().enumerate() {
         let times: Vec<_> = world
             .published
@@ -256,10 +257,10 @@ fn chaos(seed: u64) -> Vec<State> {
         );
 
         let is_consistent = match state {
-            None | Some(State::Expired | State::Refused) => times.is_empty(),
-            Some(State::Confirmed) => !times.is_empty(),
-            Some(State::Sent | State::Unconfirmed) => true,
-            Some(State::Accepted | State::Unknown) => false,
+            None | Some(CommandState::Expired | CommandState::Refused) => times.is_empty(),
+            Some(CommandState::Confirmed) => !times.is_empty(),
+            Some(CommandState::Sent | CommandState::Unconfirmed) => true,
+            Some(CommandState::Accepted | CommandState::Unknown) => false,
         };
         assert!(
             is_consistent,
@@ -274,13 +275,13 @@ fn chaos(seed: u64) -> Vec<State> {
 #[test]
 fn crashes_repeats_and_clock_steps_never_publish_late_or_twice() {
     let seeds = std::env::var("HOME_TEST_SEEDS").map_or(test_support::size(60, 200), |seeds| seeds.parse().unwrap());
-    let states: Vec<_> = (0..seeds).flat_map(chaos).collect();
+    let states: Vec<_> = (0..seeds).flat_map(run_chaos).collect();
     for state in [
-        State::Sent,
-        State::Confirmed,
-        State::Unconfirmed,
-        State::Expired,
-        State::Refused,
+        CommandState::Sent,
+        CommandState::Confirmed,
+        CommandState::Unconfirmed,
+        CommandState::Expired,
+        CommandState::Refused,
     ] {
         assert!(
             states.iter().filter(|&&other| other == state).count() >= 10,
@@ -291,8 +292,8 @@ fn crashes_repeats_and_clock_steps_never_publish_late_or_twice() {
 
 #[test]
 fn a_command_is_published_after_its_commit_and_only_a_fresh_report_confirms_it() {
-    let mut world = World::new();
-    assert_eq!(world.order(7, START.wall + 1000), Ok(true));
+    let mut world = SimulatedHouse::new();
+    assert_eq!(world.submit_order(7, START.wall + 1000), Ok(true));
     assert_eq!(world.house.take_outbox(), []);
 
     world.commit(4);
@@ -300,26 +301,26 @@ fn a_command_is_published_after_its_commit_and_only_a_fresh_report_confirms_it()
 
     world.receive(1, "n", "7", false);
     world.receive(1, "n", "8", true);
-    assert_eq!(world.state(7), State::Sent);
+    assert_eq!(world.command_state(7), CommandState::Sent);
     world.receive(1, "n", "7.0", true);
-    assert_eq!(world.state(7), State::Confirmed);
+    assert_eq!(world.command_state(7), CommandState::Confirmed);
 }
 
 #[test]
 fn a_commit_that_reaches_the_deadline_expires_the_command() {
-    for (duration, state, published) in [(999, State::Sent, 1), (1000, State::Expired, 0)] {
-        let mut world = World::new();
-        world.order(7, START.wall + 1000).unwrap();
+    for (duration, state, published) in [(999, CommandState::Sent, 1), (1000, CommandState::Expired, 0)] {
+        let mut world = SimulatedHouse::new();
+        world.submit_order(7, START.wall + 1000).unwrap();
         // Setting the wall clock back by an hour must not extend the deadline.
         world.now.wall -= 3_600_000;
         world.commit(duration);
-        assert_eq!((world.state(7), world.published.len()), (state, published));
+        assert_eq!((world.command_state(7), world.published.len()), (state, published));
     }
 }
 
 #[test]
 fn an_unchanged_value_is_stored_every_15_minutes_and_times_never_collide() {
-    let mut world = World::new();
+    let mut world = SimulatedHouse::new();
     for (after, value) in [
         (0, "1"),
         (0, "2"),
@@ -346,7 +347,7 @@ fn an_unchanged_value_is_stored_every_15_minutes_and_times_never_collide() {
 
 #[test]
 fn a_replay_sets_the_value_only_and_silence_counts_across_restarts() {
-    let mut world = World::new();
+    let mut world = SimulatedHouse::new();
     world.receive(0, "t", "1", false);
     let sensor = world.sensor();
     assert_eq!(
@@ -366,20 +367,34 @@ fn a_replay_sets_the_value_only_and_silence_counts_across_restarts() {
         (Some(Value::Number(2.0)), Some(START.wall), true)
     );
 
-    let mut cursor = Cursor::default();
-    assert_eq!(world.house.changes(&mut cursor, &owner(), world.now).len(), 1);
+    let mut cursor = StreamCursor::default();
+    assert_eq!(
+        world.house.changed_devices(&mut cursor, &owner_key(), world.now).len(),
+        1
+    );
     world.house.expire_points(world.now);
-    assert!(world.house.changes(&mut cursor, &owner(), world.now).is_empty());
+    assert!(
+        world
+            .house
+            .changed_devices(&mut cursor, &owner_key(), world.now)
+            .is_empty()
+    );
     world.house.expire_points(world.now.after(1));
-    assert!(!world.house.changes(&mut cursor, &owner(), world.now.after(1))[0].points["sensor.t"].available);
+    assert!(
+        !world
+            .house
+            .changed_devices(&mut cursor, &owner_key(), world.now.after(1))[0]
+            .points["sensor.t"]
+            .available
+    );
 }
 
 #[test]
 fn a_rule_runs_on_edges_and_events_at_most_once_a_second() {
-    let times = |world: &World| world.published.iter().map(|(ticks, _)| *ticks).collect::<Vec<_>>();
+    let times = |world: &SimulatedHouse| world.published.iter().map(|(ticks, _)| *ticks).collect::<Vec<_>>();
 
-    let mut world = World::new();
-    world.rule(json!({"device": "d", "point": "sensor.t", "above": 5}));
+    let mut world = SimulatedHouse::new();
+    world.put_rule(json!({"device": "d", "point": "sensor.t", "above": 5}));
     for (after, value) in [
         (0, "5"),
         (1000, "6"),
@@ -395,8 +410,8 @@ fn a_rule_runs_on_edges_and_events_at_most_once_a_second() {
     world.receive(5000, "t", "9", false);
     assert_eq!(times(&world), [1000, 2000]);
 
-    let mut world = World::new();
-    world.rule(json!({"device": "d", "point": "device_automation.b", "is": true}));
+    let mut world = SimulatedHouse::new();
+    world.put_rule(json!({"device": "d", "point": "device_automation.b", "is": true}));
     for (after, fresh) in [(0, true), (999, true), (1, true), (2000, false)] {
         world.receive(after, "b", "x", fresh);
     }
@@ -405,15 +420,15 @@ fn a_rule_runs_on_edges_and_events_at_most_once_a_second() {
 
 #[test]
 fn a_rule_whose_trigger_waited_too_long_publishes_nothing() {
-    let mut world = World::new();
-    world.rule(json!({"device": "d", "point": "sensor.t", "below": 0}));
+    let mut world = SimulatedHouse::new();
+    world.put_rule(json!({"device": "d", "point": "sensor.t", "below": 0}));
     world.house.receive("t", b"-1", true, START);
     // The commit takes the whole lifetime of a command.
     world.commit(10_000);
-    world.write();
+    world.write_to_disk();
     assert_eq!(
         world.commands.values().map(|command| command.state).collect::<Vec<_>>(),
-        [State::Expired]
+        [CommandState::Expired]
     );
     assert_eq!(world.published, []);
 }
@@ -421,19 +436,19 @@ fn a_rule_whose_trigger_waited_too_long_publishes_nothing() {
 #[test]
 fn off_delay_counts_from_the_last_report_and_records_nothing_after_a_replay() {
     // Advances the time. Returns whether motion is on, and the time of its last report since the start.
-    let tick = |world: &mut World, after| {
+    let tick = |world: &mut SimulatedHouse, after| {
         world.now = world.now.after(after);
         world.house.expire_points(world.now);
         world.commit(0);
-        let motion = &world.house.device("d", &owner(), world.now).unwrap().points["binary_sensor.m"];
+        let motion = &world.house.device("d", &owner_key(), world.now).unwrap().points["binary_sensor.m"];
         (
             motion.value == Some(Value::Bool(true)),
             motion.at.map(|at| at - START.wall),
         )
     };
 
-    let mut world = World::new();
-    world.rule(json!({"device": "d", "point": "binary_sensor.m", "is": false}));
+    let mut world = SimulatedHouse::new();
+    world.put_rule(json!({"device": "d", "point": "binary_sensor.m", "is": false}));
     world.receive(0, "m", "ON", false);
     assert_eq!(tick(&mut world, 0), (false, None));
     assert_eq!((world.readings.len(), world.published.len()), (0, 0));
@@ -455,8 +470,8 @@ fn off_delay_counts_from_the_last_report_and_records_nothing_after_a_replay() {
 #[test]
 fn a_replay_uses_up_a_trigger_only_across_a_restart() {
     for (restart, runs) in [("never", 1), ("after the replay", 0), ("before the replay", 0)] {
-        let mut world = World::new();
-        world.rule(json!({"device": "d", "point": "sensor.t", "above": 5}));
+        let mut world = SimulatedHouse::new();
+        world.put_rule(json!({"device": "d", "point": "sensor.t", "above": 5}));
         world.receive(0, "t", "1", true);
         if restart == "before the replay" {
             world.restart();

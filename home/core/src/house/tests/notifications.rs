@@ -5,7 +5,7 @@
 
 use serde_json::json;
 
-use super::household::{HOUR, Household, MINUTE, PLUGS, test};
+use super::household::{HOUR, Household, MINUTE, PLUGS, condition};
 use crate::model::Error;
 use crate::model::status::Inquiry;
 
@@ -24,7 +24,7 @@ fn an_alert_is_told_once_for_as_long_as_it_lasts() {
         home.report("moisture", leak);
         home.report("battery", level);
         home.restart(0);
-        home.run(10_000);
+        home.run_for(10_000);
     }
 
     let [leak, low] = ["Leak: moisture", "Low battery"];
@@ -34,7 +34,7 @@ fn an_alert_is_told_once_for_as_long_as_it_lasts() {
         format!("30 {leak}"),
     ];
     assert_eq!(
-        home.told(),
+        home.take_notifications(),
         [&expected[..], &[format!("50 {low} (4 %): battery")]].concat()
     );
 }
@@ -44,29 +44,29 @@ fn a_new_channel_gets_the_present_alerts_that_it_wants() {
     let mut home = Household::new();
     home.report("moisture", "ON");
     home.report("battery", "3");
-    home.told();
+    home.take_notifications();
 
     let channel = serde_json::from_value(json!({"webhook": "http://127.0.0.1/", "alerts": ["battery"]})).unwrap();
     home.disk.settings.extended.put_channel("other", channel).unwrap();
-    home.install();
-    home.run(MINUTE);
-    assert_eq!(home.told(), ["0 Low battery (3 %): battery"]);
+    home.install_settings();
+    home.run_for(MINUTE);
+    assert_eq!(home.take_notifications(), ["0 Low battery (3 %): battery"]);
 }
 
 #[test]
 fn devices_that_die_together_get_one_notification_and_a_short_absence_none() {
     let mut home = Household::new();
     for (is_away, time) in [(true, MINUTE), (false, MINUTE), (true, HOUR)] {
-        PLUGS[..3].iter().for_each(|id| home.set_away(id, is_away));
-        home.run(time);
+        PLUGS[..3].iter().for_each(|id| home.set_offline(id, is_away));
+        home.run_for(time);
     }
 
     home.restart(0);
     home.house.set_connected(false);
-    home.run(HOUR);
+    home.run_for(HOUR);
     // An alert needs an absence of two minutes. The plugs left at second 120, and the broker at second 3720.
     assert_eq!(
-        home.told(),
+        home.take_notifications(),
         [
             "241 Not responding: heater, lamp, porch",
             "3841 Not responding: The MQTT broker"
@@ -77,17 +77,17 @@ fn devices_that_die_together_get_one_notification_and_a_short_absence_none() {
 #[test]
 fn a_flapping_sensor_is_limited_and_counted_and_delays_no_alarm() {
     let mut home = Household::new();
-    home.rule(
+    home.put_rule(
         "r",
-        json!({"when": test("motion", json!({"is": true})), "then": {"notify": "Motion"}}),
+        json!({"when": condition("motion", json!({"is": true})), "then": {"notify": "Motion"}}),
     );
 
     for _ in 0..500 {
         ["OFF", "ON"].iter().for_each(|value| home.report("motion", value));
-        home.run(1000);
+        home.run_for(1000);
     }
     home.report("moisture", "ON");
-    home.run(HOUR);
+    home.run_for(HOUR);
 
     // One subject gets 10 notifications at once, and then one every 10 minutes, into which the other 490 merge. The
     // alarm at second 500 does not wait.
@@ -108,9 +108,9 @@ fn a_full_queue_survives_a_restart_keeps_the_alarm_and_drains_at_its_rate() {
     home.receiver_status = 429;
     for rule in 0..6 {
         let then = Vec::from_iter((0..20).map(|n| json!({"notify": format!("{rule}.{n}")})));
-        home.rule(
+        home.put_rule(
             &rule.to_string(),
-            json!({"when": test("motion", json!({"is": true})), "then": then}),
+            json!({"when": condition("motion", json!({"is": true})), "then": then}),
         );
     }
 
@@ -123,8 +123,8 @@ fn a_full_queue_survives_a_restart_keeps_the_alarm_and_drains_at_its_rate() {
     assert_eq!((status.queued, status.dropped), (100, 21));
 
     home.receiver_status = 200;
-    home.run(HOUR);
-    let delivered = home.told();
+    home.run_for(HOUR);
+    let delivered = home.take_notifications();
     // After the pause, a channel sends 20 notifications at once, and then one every 10 s.
     assert_eq!(
         [0, 19, 20, 99].map(|index| &delivered[index]),
@@ -158,22 +158,22 @@ fn a_busy_door_leaves_a_reserve_of_the_daily_quota_for_alarms() {
         let channel = serde_json::from_value(json!({"ntfy": format!("https://ntfy.sh/{topic}")})).unwrap();
         home.disk.settings.extended.put_channel(topic, channel).unwrap();
     }
-    home.rule(
+    home.put_rule(
         "door",
-        json!({"when": test("motion", json!({"is": true})), "then": {"notify": "Opened"}}),
+        json!({"when": condition("motion", json!({"is": true})), "then": {"notify": "Opened"}}),
     );
-    home.tick = MINUTE;
+    home.step_max = MINUTE;
 
     // The daily quota is renewed at midnight in UTC, an hour after the household's midnight.
-    home.run(HOUR);
+    home.run_for(HOUR);
     for _ in 0..130 {
         ["ON", "OFF"].iter().for_each(|value| home.report("motion", value));
-        home.run(10 * MINUTE);
+        home.run_for(10 * MINUTE);
     }
     home.restart(0);
-    home.run(MINUTE);
+    home.run_for(MINUTE);
     // The two channels share ntfy.sh's 250 messages a day, of which a fifth is reserved for alarms.
-    assert_eq!(home.told().len(), 200);
+    assert_eq!(home.take_notifications().len(), 200);
     assert!(
         home.house.channels.statuses()["phone"]
             .error
@@ -183,8 +183,8 @@ fn a_busy_door_leaves_a_reserve_of_the_daily_quota_for_alarms() {
     );
 
     home.report("moisture", "ON");
-    assert_eq!(home.told(), ["81660 Leak: moisture"; 2]);
-    home.run(3 * HOUR);
+    assert_eq!(home.take_notifications(), ["81660 Leak: moisture"; 2]);
+    home.run_for(3 * HOUR);
     // The 30 remaining openings of each channel arrive as one notification when the quota is renewed.
     assert_eq!(
         Vec::from_iter(

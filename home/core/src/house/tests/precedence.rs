@@ -6,15 +6,15 @@
 
 use serde_json::{Value as Json, json};
 
-use super::household::{Household, set, test};
-use crate::model::command::Remote;
+use super::household::{Household, condition, set_plug};
+use crate::model::command::RemoteCommand;
 
-/// Returns a command as the provider would accept it now. It reaches the house only when it is passed to `arrive`.
-fn take(home: &Household, id: &str, mut command: Json) -> Remote {
+/// Returns a command as the provider would accept it now. It reaches the house only when it is passed to `deliver`.
+fn accept_at_provider(home: &Household, id: &str, mut command: Json) -> RemoteCommand {
     let fields = json!({
         "id": id,
         "by": "phone",
-        "boot": home.house.boot(),
+        "boot": home.house.boot_id(),
         "deadline": home.now.ticks + 10_000,
         "issued": home.now.ticks,
         "at": home.now.wall,
@@ -27,9 +27,9 @@ fn take(home: &Household, id: &str, mut command: Json) -> Remote {
 }
 
 /// Delivers a command from the provider to the house. Returns its state, followed by the reason if there is one.
-fn arrive(home: &mut Household, remote: Remote) -> String {
+fn deliver(home: &mut Household, remote: RemoteCommand) -> String {
     let id = remote.id.clone();
-    home.house.order_remote(remote, None, home.now);
+    home.house.submit_remote_order(remote, None, home.now);
     home.commit();
 
     let command = &home.commands[&id];
@@ -45,35 +45,35 @@ fn arrive(home: &mut Household, remote: Remote) -> String {
 #[test]
 fn a_late_command_does_not_undo_that_of_a_person_or_a_rule() {
     let mut home = Household::new();
-    home.rule(
+    home.put_rule(
         "leak",
-        json!({"when": test("moisture", json!({"is": true})), "then": set("pump", false)}),
+        json!({"when": condition("moisture", json!({"is": true})), "then": set_plug("pump", false)}),
     );
 
-    let lamp = take(&home, "lamp", set("lamp", true));
-    let pump = take(&home, "pump", set("pump", true));
-    let agreeing = take(&home, "agreeing", set("lamp", false));
-    let other = take(&home, "other", set("porch", true));
-    home.run(2000);
-    home.order(set("lamp", false));
+    let lamp = accept_at_provider(&home, "lamp", set_plug("lamp", true));
+    let pump = accept_at_provider(&home, "pump", set_plug("pump", true));
+    let agreeing = accept_at_provider(&home, "agreeing", set_plug("lamp", false));
+    let other = accept_at_provider(&home, "other", set_plug("porch", true));
+    home.run_for(2000);
+    home.submit_order(set_plug("lamp", false));
     home.report("moisture", "ON");
-    home.run(1000);
+    home.run_for(1000);
 
-    assert_eq!(arrive(&mut home, agreeing), "sent");
+    assert_eq!(deliver(&mut home, agreeing), "sent");
     assert_eq!(
-        arrive(&mut home, lamp),
+        deliver(&mut home, lamp),
         "refused owner has sent a later command for this point"
     );
     assert_eq!(
-        arrive(&mut home, pump),
+        deliver(&mut home, pump),
         "refused the rule leak has sent a later command for this point"
     );
-    assert_eq!(arrive(&mut home, other), "sent");
+    assert_eq!(deliver(&mut home, other), "sent");
 
-    let later = take(&home, "later", set("lamp", true));
-    assert_eq!(arrive(&mut home, later), "sent");
+    let later = accept_at_provider(&home, "later", set_plug("lamp", true));
+    assert_eq!(deliver(&mut home, later), "sent");
     assert_eq!(
-        home.sent(),
+        home.take_commands(),
         ["2 lamp OFF", "2 pump OFF", "3 lamp OFF", "3 porch ON", "3 lamp ON"]
     );
 }
@@ -81,29 +81,29 @@ fn a_late_command_does_not_undo_that_of_a_person_or_a_rule() {
 #[test]
 fn a_late_brightness_does_not_turn_on_a_lamp_that_was_turned_off_since() {
     let mut home = Household::new();
-    let dim = take(
+    let dim = accept_at_provider(
         &home,
         "dim",
         json!({"device": "dimmer", "point": "light.p.brightness", "value": 30}),
     );
 
-    home.run(1000);
-    home.order(json!({"device": "dimmer", "point": "light.p", "value": false}));
-    assert!(arrive(&mut home, dim).starts_with("refused"));
+    home.run_for(1000);
+    home.submit_order(json!({"device": "dimmer", "point": "light.p", "value": false}));
+    assert!(deliver(&mut home, dim).starts_with("refused"));
 }
 
 #[test]
 fn commands_from_the_provider_keep_its_order_despite_wrong_estimates() {
     let mut home = Household::new();
-    let overtaken = take(&home, "overtaken", set("lamp", false));
-    home.run(1000);
-    let first = take(&home, "first", set("lamp", true));
-    home.run(100);
-    let mut second = take(&home, "second", set("lamp", false));
+    let overtaken = accept_at_provider(&home, "overtaken", set_plug("lamp", false));
+    home.run_for(1000);
+    let first = accept_at_provider(&home, "first", set_plug("lamp", true));
+    home.run_for(100);
+    let mut second = accept_at_provider(&home, "second", set_plug("lamp", false));
     // The provider's estimate puts `second` before `first`, but its own clock (`at`) has them in the right order.
     second.issued = Some(home.now.ticks - 500);
 
-    assert_eq!(arrive(&mut home, first), "sent");
-    assert!(arrive(&mut home, overtaken).starts_with("refused phone"));
-    assert_eq!(arrive(&mut home, second), "sent");
+    assert_eq!(deliver(&mut home, first), "sent");
+    assert!(deliver(&mut home, overtaken).starts_with("refused phone"));
+    assert_eq!(deliver(&mut home, second), "sent");
 }

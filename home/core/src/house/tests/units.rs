@@ -5,13 +5,13 @@
 
 use serde_json::json;
 
-use super::household::{Household, MINUTE, set, test};
+use super::household::{Household, MINUTE, condition, set_plug};
 use crate::model::status::Inquiry;
 
 const TOPIC: &str = "homeassistant/sensor/temperature/p/config";
 
 /// Describes the temperature sensor again with this unit, both to the running house and in its saved state.
-fn describe(home: &mut Household, unit: &str) {
+fn describe_with_unit(home: &mut Household, unit: &str) {
     let device = json!({"ids": "temperature", "name": "temperature"});
     let description = json!({"dev": device, "name": "temperature", "stat_t": "temperature", "unit_of_meas": unit});
 
@@ -24,60 +24,60 @@ fn describe(home: &mut Household, unit: &str) {
 
 /// Adds or replaces the rule `heat`, which turns the heater on below `limit`.
 fn heat_below(home: &mut Household, limit: u32, is_paused: bool) {
-    let when = test("temperature", json!({"below": limit}));
-    home.rule(
+    let when = condition("temperature", json!({"below": limit}));
+    home.put_rule(
         "heat",
-        json!({"when": when, "then": set("heater", true), "keep": true, "paused": is_paused}),
+        json!({"when": when, "then": set_plug("heater", true), "keep": true, "paused": is_paused}),
     );
 }
 
 /// Returns a home whose rule is in °F, and whose sensor now reports 21 °C.
-fn after_change() -> Household {
+fn home_with_changed_unit() -> Household {
     let mut home = Household::new();
-    describe(&mut home, "°F");
+    describe_with_unit(&mut home, "°F");
     home.report("temperature", "70");
     heat_below(&mut home, 66, false);
 
-    describe(&mut home, "°C");
+    describe_with_unit(&mut home, "°C");
     home.report("temperature", "21");
-    home.run(MINUTE);
+    home.run_for(MINUTE);
     home
 }
 
 #[test]
 fn a_changed_unit_stops_a_rule_until_its_number_is_changed() {
-    let mut home = after_change();
+    let mut home = home_with_changed_unit();
     home.restart(0);
     heat_below(&mut home, 66, true);
     heat_below(&mut home, 66, false);
     home.report("temperature", "20");
-    home.run(5 * MINUTE);
+    home.run_for(5 * MINUTE);
 
-    let notifications = home.told();
+    let notifications = home.take_notifications();
     assert!(
         notifications.len() == 1 && notifications[0].contains("is now in °C, but the rule's 66 is in °F"),
         "{notifications:?}"
     );
-    assert!(home.sent().is_empty());
-    assert_eq!(home.status("heat")["state"], "stopped");
+    assert!(home.take_commands().is_empty());
+    assert_eq!(home.rule_status("heat")["state"], "stopped");
 
     heat_below(&mut home, 19, false);
     home.report("temperature", "18");
-    assert_eq!(home.sent(), ["360 heater ON"]);
+    assert_eq!(home.take_commands(), ["360 heater ON"]);
 }
 
 #[test]
 fn a_rule_goes_on_when_its_unit_returns_or_the_owner_resumes_it() {
-    let mut home = after_change();
-    describe(&mut home, "°F");
-    assert!(home.sent().is_empty(), "its last value is in °C");
+    let mut home = home_with_changed_unit();
+    describe_with_unit(&mut home, "°F");
+    assert!(home.take_commands().is_empty(), "its last value is in °C");
     home.report("temperature", "60");
-    assert_eq!(home.sent(), ["60 heater ON"]);
+    assert_eq!(home.take_commands(), ["60 heater ON"]);
 
-    let mut home = after_change();
+    let mut home = home_with_changed_unit();
     home.house
         .inquire(&Inquiry::Resume { name: "heat".to_owned() }, home.now)
         .unwrap();
-    home.run(1000);
-    assert_eq!(home.sent(), ["61 heater ON"]);
+    home.run_for(1000);
+    assert_eq!(home.take_commands(), ["61 heater ON"]);
 }

@@ -10,15 +10,15 @@ use rand_xoshiro::Xoshiro256PlusPlus;
 use serde_json::json;
 use test_support::size;
 
-use super::household::{HOUR, Household, MINUTE, PLUGS, at, set, test};
+use super::household::{HOUR, Household, MINUTE, PLUGS, condition, set_plug, unix_millis};
 use crate::model::DAY;
 
 /// The undisturbed time after which every rule must have reached its goal. It covers the longest pause between tries
 /// and the five minutes that the lamp's rule waits, with time for the tries themselves.
-const SETTLE: i64 = 12 * MINUTE;
+const SETTLE_TIME: i64 = 12 * MINUTE;
 
 /// A simulated household, and the facts against which its commands are judged.
-struct Year {
+struct SimulatedYear {
     home: Household,
     random: Xoshiro256PlusPlus,
     /// The period of summer time, in Unix milliseconds.
@@ -30,44 +30,47 @@ struct Year {
     /// The periods of downtime, in which the kettle's command could not be published.
     outages: Vec<Range<i64>>,
     /// The number of times that a plug was checked against its goal.
-    goals: usize,
+    goals_checked: usize,
 }
 
-impl Year {
+impl SimulatedYear {
     fn new(seed: u64) -> Self {
         let mut home = Household::new();
-        home.tick = DAY;
+        home.step_max = DAY;
 
         for (name, when, plug, is_on) in [
-            ("cold", test("temperature", json!({"below": 19})), "heater", true),
-            ("warm", test("temperature", json!({"above": 21})), "heater", false),
-            ("motion", test("motion", json!({"is": true})), "lamp", true),
+            ("cold", condition("temperature", json!({"below": 19})), "heater", true),
+            ("warm", condition("temperature", json!({"above": 21})), "heater", false),
+            ("motion", condition("motion", json!({"is": true})), "lamp", true),
             (
                 "still",
-                test("motion", json!({"is": false, "for": 5 * MINUTE})),
+                condition("motion", json!({"is": false, "for": 5 * MINUTE})),
                 "lamp",
                 false,
             ),
             ("night", json!({"after": "22:00", "before": "06:00"}), "porch", true),
             ("day", json!({"after": "06:00", "before": "22:00"}), "porch", false),
         ] {
-            home.rule(name, json!({"when": when, "then": set(plug, is_on), "keep": true}));
+            home.put_rule(name, json!({"when": when, "then": set_plug(plug, is_on), "keep": true}));
         }
-        home.rule("early", json!({"when": {"at": "02:30"}, "then": set("kettle", true)}));
-        home.rule(
+        home.put_rule(
+            "early",
+            json!({"when": {"at": "02:30"}, "then": set_plug("kettle", true)}),
+        );
+        home.put_rule(
             "work",
-            json!({"when": {"at": "07:00", "days": ["mon", "fri"]}, "then": set("kettle", false)}),
+            json!({"when": {"at": "07:00", "days": ["mon", "fri"]}, "then": set_plug("kettle", false)}),
         );
 
         Self {
             home,
             random: Xoshiro256PlusPlus::seed_from_u64(seed),
-            summer: at("2027-03-28T01:00Z")..at("2027-10-31T01:00Z"),
+            summer: unix_millis("2027-03-28T01:00Z")..unix_millis("2027-10-31T01:00Z"),
             temperature: 20,
             has_motion: false,
             is_overruled: false,
             outages: Vec::new(),
-            goals: 0,
+            goals_checked: 0,
         }
     }
 
@@ -104,9 +107,9 @@ impl Year {
                 self.has_motion = !self.has_motion;
                 self.report("motion", if self.has_motion { "ON" } else { "OFF" });
             }
-            6 | 7 => self.home.set_away(plug, self.random.random_bool(0.3)),
-            8 | 9 => self.home.plug(plug).is_deaf = self.random.random_bool(0.3),
-            10 => self.home.crash = Some(self.random.random_range(0..3)),
+            6 | 7 => self.home.set_offline(plug, self.random.random_bool(0.3)),
+            8 | 9 => self.home.plug(plug).ignores_commands = self.random.random_bool(0.3),
+            10 => self.home.crash_point = Some(self.random.random_range(0..3)),
             _ => {
                 let downtime = [2000, 20_000, MINUTE, 3 * HOUR][self.random.random_range(0..4)];
                 self.outages.push(self.home.now.wall..self.home.now.wall + downtime);
@@ -117,7 +120,7 @@ impl Year {
 
     /// Checks that the rules with `keep` have sent only what their conditions ask for, from the published command with
     /// the index `first` onwards.
-    fn judge_commands(&self, first: usize) {
+    fn check_commands(&self, first: usize) {
         for (now, plug, payload) in &self.home.published[first..] {
             let wanted = match plug.as_str() {
                 "heater" => self.heater_goal().filter(|_| !self.is_overruled),
@@ -131,19 +134,19 @@ impl Year {
 
     /// Checks that each working plug is in the state that its rules ask for. Sometimes a person then switches the
     /// heater the other way.
-    fn judge_goals(&mut self) {
+    fn check_goals(&mut self) {
         let now = self.home.now.wall;
         let heater = self.heater_goal().map(|goal| goal != self.is_overruled);
-        let porch = Some(self.is_night(now)).filter(|&is_night| is_night == self.is_night(now - SETTLE));
+        let porch = Some(self.is_night(now)).filter(|&is_night| is_night == self.is_night(now - SETTLE_TIME));
 
         for (id, goal) in [("heater", heater), ("lamp", Some(self.has_motion)), ("porch", porch)] {
             let plug = self.home.plug(id);
-            let Some(goal) = goal.filter(|_| !plug.is_away && !plug.is_deaf) else {
+            let Some(goal) = goal.filter(|_| !plug.is_offline && !plug.ignores_commands) else {
                 continue;
             };
 
             assert_eq!(plug.is_on, goal, "{id} at {now}");
-            self.goals += 1;
+            self.goals_checked += 1;
 
             if id == "heater" && !self.is_overruled && self.random.random_bool(0.2) {
                 self.is_overruled = true;
@@ -154,7 +157,7 @@ impl Year {
 
     /// Checks that the kettle got each scheduled command of the first `days` days once and on time, unless an outage or
     /// a crash prevented it. Returns the number of missed commands.
-    fn judge_times(&self, days: i64) -> usize {
+    fn check_schedule(&self, days: i64) -> usize {
         let kettle = self.home.published.iter().filter(|(_, plug, _)| plug == "kettle");
         let mut sent = Vec::from_iter(kettle.map(|(now, _, payload)| (now.wall, payload.as_str())));
         let mut missed = 0;
@@ -163,7 +166,7 @@ impl Year {
             // The year starts on a Friday, so 0 is Friday and 3 is Monday.
             let work = matches!(day % 7, 0 | 3).then_some((7 * HOUR, "OFF"));
             for (time, payload) in work.into_iter().chain([(150 * MINUTE, "ON")]) {
-                let winter = at("2027-01-01T00:00+01") + day * DAY + time;
+                let winter = unix_millis("2027-01-01T00:00+01") + day * DAY + time;
                 // A time in the hour that daylight saving skips is due when summer time starts.
                 let due = if self.summer.contains(&(winter - HOUR)) {
                     winter - HOUR
@@ -210,25 +213,25 @@ fn in_a_year_no_command_is_late_or_twice_and_each_goal_is_reached() {
 
     // The small size ends soon after the change to summer time.
     let days = size(90, 365);
-    let last_noon = at("2027-01-01T12:00Z") + (days - 1) * DAY;
+    let last_noon = unix_millis("2027-01-01T12:00Z") + (days - 1) * DAY;
 
     for seed in 0..seeds {
         println!("seed {seed}");
-        let mut year = Year::new(seed);
+        let mut year = SimulatedYear::new(seed);
         while year.home.now.wall < last_noon {
             year.disturb();
             let first = year.home.published.len();
             let longest = [500, 20_000, 8 * HOUR][year.random.random_range(0..3)];
             let pause = year.random.random_range(0..longest);
-            year.home.run(pause);
-            year.judge_commands(first);
-            if pause > SETTLE {
-                year.judge_goals();
+            year.home.run_for(pause);
+            year.check_commands(first);
+            if pause > SETTLE_TIME {
+                year.check_goals();
             }
         }
 
-        let missed = year.judge_times(days);
-        let Year { home, goals, .. } = year;
+        let missed = year.check_schedule(days);
+        let SimulatedYear { home, goals_checked: goals, .. } = year;
         let reported = home
             .notified
             .iter()

@@ -1,10 +1,10 @@
 //! Validates rules and scenes before they are saved: their form, the other settings that they refer to, and their
 //! points (the values of devices that they test or set).
 
-use super::{Action, Comparison, Condition, Points, Rule, Scene, Target, Test};
-use crate::model::extended::Extended;
-use crate::model::place::{Moment, Time, Window};
-use crate::model::point::{Kind, Value};
+use super::{Action, Comparison, Condition, PointDescriptions, PointTarget, PointTest, Rule, Scene};
+use crate::model::extended::ExtendedSettings;
+use crate::model::place::{Moment, TimeOfDay, Window};
+use crate::model::point::{PointKind, Value};
 use crate::model::{DAY, Error, check_name, check_text, invalid};
 
 /// The maximum number of conditions in a rule's `if`.
@@ -19,7 +19,7 @@ const TARGETS_MAX: usize = 80;
 const DURATION_MAX: i64 = 30 * DAY;
 
 /// Prefixes the field that an error names with `part`, so that `for` becomes `when.for`, for example.
-fn within(part: &str, error: Error) -> Error {
+fn prefix_field(part: &str, error: Error) -> Error {
     let field = error
         .field()
         .map_or_else(|| part.to_owned(), |field| format!("{part}.{field}"));
@@ -27,7 +27,7 @@ fn within(part: &str, error: Error) -> Error {
 }
 
 /// Returns a validation error that names no field.
-fn refusal(detail: &str) -> Error {
+fn invalid_without_field(detail: &str) -> Error {
     Error::Invalid { field: None, detail: detail.to_owned() }
 }
 
@@ -42,9 +42,9 @@ impl Rule {
         check_condition: impl Fn(&Condition) -> Result<(), Error>,
         check_action: impl Fn(&Action) -> Result<(), Error>,
     ) -> Result<(), Error> {
-        check_condition(&self.when).map_err(|error| within("when", error))?;
+        check_condition(&self.when).map_err(|error| prefix_field("when", error))?;
         for (index, condition) in self.only_if.iter().enumerate() {
-            check_condition(condition).map_err(|error| within(&format!("if[{index}]"), error))?;
+            check_condition(condition).map_err(|error| prefix_field(&format!("if[{index}]"), error))?;
         }
 
         for (index, action) in self.then.iter().enumerate() {
@@ -55,7 +55,7 @@ impl Rule {
                     format!("then[{index}]")
                 }
             };
-            check_action(action).map_err(|error| within(&part(), error))?;
+            check_action(action).map_err(|error| prefix_field(&part(), error))?;
         }
         Ok(())
     }
@@ -76,7 +76,7 @@ impl Rule {
         for (index, condition) in self.only_if.iter().enumerate() {
             let (field, detail) = match condition {
                 Condition::Moment(_) => ("at", "only `when` takes it: use `after` and `before`"),
-                Condition::Point(Test { duration: Some(_), .. }) => ("for", "only `when` takes it"),
+                Condition::Point(PointTest { duration: Some(_), .. }) => ("for", "only `when` takes it"),
                 _ => continue,
             };
             return Err(invalid(&format!("if[{index}].{field}"), detail));
@@ -107,10 +107,12 @@ impl Rule {
     }
 
     /// Checks that the place, the scenes and the channels that the rule needs exist.
-    pub(crate) fn check_references(&self, settings: &Extended) -> Result<(), Error> {
+    pub(crate) fn check_references(&self, settings: &ExtendedSettings) -> Result<(), Error> {
         let check_place = |is_solar: bool| match settings.place.calendar() {
-            None => Err(refusal("it needs the home's time zone: set that at /api/place")),
-            Some(calendar) if is_solar && !calendar.has_sun() => Err(refusal(
+            None => Err(invalid_without_field(
+                "it needs the home's time zone: set that at /api/place",
+            )),
+            Some(calendar) if is_solar && !calendar.has_coordinates() => Err(invalid_without_field(
                 "it needs the home's latitude and longitude: set them at /api/place",
             )),
             Some(_) => Ok(()),
@@ -118,7 +120,9 @@ impl Rule {
         let check_condition = |condition: &Condition| match condition {
             Condition::Point(_) => Ok(()),
             Condition::Moment(moment) => check_place(moment.at.is_solar()),
-            Condition::Window(window) => check_place(window.after.into_iter().chain(window.before).any(Time::is_solar)),
+            Condition::Window(window) => {
+                check_place(window.after.into_iter().chain(window.before).any(TimeOfDay::is_solar))
+            }
         };
 
         self.check_parts(check_condition, |action| match action {
@@ -135,7 +139,7 @@ impl Rule {
             _ => Ok(()),
         })?;
 
-        if self.steps(settings).len() > TARGETS_MAX {
+        if self.expanded_actions(settings).len() > TARGETS_MAX {
             return Err(invalid(
                 "then",
                 format!("with its scenes it may have at most {TARGETS_MAX} actions"),
@@ -145,7 +149,12 @@ impl Rule {
     }
 
     /// Checks that the rule can become true and that its commands are valid.
-    pub(crate) fn check(&self, name: &str, settings: &Extended, points: &dyn Points) -> Result<(), Error> {
+    pub(crate) fn check(
+        &self,
+        name: &str,
+        settings: &ExtendedSettings,
+        points: &dyn PointDescriptions,
+    ) -> Result<(), Error> {
         self.check_form(name)?;
         self.check_references(settings)?;
         self.check_points(points)?;
@@ -153,7 +162,7 @@ impl Rule {
     }
 
     /// Checks the points that the rule names directly, rather than through a scene.
-    fn check_points(&self, points: &dyn Points) -> Result<(), Error> {
+    fn check_points(&self, points: &dyn PointDescriptions) -> Result<(), Error> {
         let check_condition = |condition: &Condition| match condition {
             Condition::Point(test) => {
                 let is_trigger = std::ptr::eq(condition, &raw const self.when);
@@ -163,10 +172,10 @@ impl Rule {
         };
 
         self.check_parts(check_condition, |action| match action {
-            Action::Set(Target { device, point, value }) => points.check_command(device, point, value),
+            Action::Set(PointTarget { device, point, value }) => points.check_command(device, point, value),
             Action::Toggle { device, point } => {
                 let description = points.description(device, point)?;
-                if description.kind != Kind::Bool || !description.reports {
+                if description.kind != PointKind::Bool || !description.reports {
                     return Err(invalid(
                         "toggle",
                         "this point does not report true or false: use `value`",
@@ -179,24 +188,24 @@ impl Rule {
     }
 
     /// Checks that `keep` is possible with the points that exist.
-    pub(crate) fn check_keep(&self, settings: &Extended, points: &dyn Points) -> Result<(), Error> {
+    pub(crate) fn check_keep(&self, settings: &ExtendedSettings, points: &dyn PointDescriptions) -> Result<(), Error> {
         if !self.keep {
             return Ok(());
         }
 
-        if let Condition::Point(Test { device, point, .. }) = &self.when
+        if let Condition::Point(PointTest { device, point, .. }) = &self.when
             && points
                 .description(device, point)
-                .is_ok_and(|description| description.kind == Kind::Event)
+                .is_ok_and(|description| description.kind == PointKind::Event)
         {
             return Err(invalid("keep", "an event does not last: omit `keep`"));
         }
 
-        for step in self.steps(settings) {
-            if let Action::Set(Target { device, point, .. }) = &step
+        for step in self.expanded_actions(settings) {
+            if let Action::Set(PointTarget { device, point, .. }) = &step
                 && points
                     .description(device, point)
-                    .is_ok_and(|description| !description.reports || description.kind == Kind::Action)
+                    .is_ok_and(|description| !description.reports || description.kind == PointKind::Action)
             {
                 return Err(invalid(
                     "keep",
@@ -209,7 +218,7 @@ impl Rule {
 
     /// Returns the actions, with each scene replaced by the values that it sets. If the rule has `keep`, only the last
     /// value for each point remains.
-    pub(crate) fn steps(&self, settings: &Extended) -> Vec<Action> {
+    pub(crate) fn expanded_actions(&self, settings: &ExtendedSettings) -> Vec<Action> {
         let mut steps = Vec::new();
         for action in &self.then {
             let scene = if let Action::Scene(name) = action {
@@ -222,7 +231,7 @@ impl Rule {
                 if self.keep
                     && let Action::Set(later) = &step
                 {
-                    steps.retain(|other| !matches!(other, Action::Set(earlier) if earlier.has_point_of(later)));
+                    steps.retain(|other| !matches!(other, Action::Set(earlier) if earlier.has_same_point(later)));
                 }
                 steps.push(step);
             }
@@ -234,7 +243,7 @@ impl Rule {
 impl Condition {
     fn check_form(&self) -> Result<(), Error> {
         match self {
-            Self::Point(Test { duration: Some(duration), .. }) if !(1000..=DURATION_MAX).contains(duration) => {
+            Self::Point(PointTest { duration: Some(duration), .. }) if !(1000..=DURATION_MAX).contains(duration) => {
                 Err(invalid("for", "use milliseconds, from 1000 (a second) to 30 days"))
             }
             Self::Point(test) => check_ids(&test.device, &test.point),
@@ -254,43 +263,43 @@ impl Condition {
             Self::Window(window) if window.after.is_some() && window.after == window.before => {
                 Err(invalid("before", "it equals `after`: use another time"))
             }
-            Self::Window(Window { after: None, before: Some(Time::Clock(time)), .. })
-                if *time == Default::default() =>
-            {
-                Err(invalid(
-                    "before",
-                    "nothing is before midnight without `after`: use a later time",
-                ))
-            }
+            Self::Window(Window {
+                after: None, before: Some(TimeOfDay::Clock(time)), ..
+            }) if *time == Default::default() => Err(invalid(
+                "before",
+                "nothing is before midnight without `after`: use a later time",
+            )),
             _ => Ok(()),
         }
     }
 }
 
-impl Test {
+impl PointTest {
     /// Checks that the comparison suits its point. `is_trigger` is true if the test is the rule's `when`.
-    pub(crate) fn check(&self, is_trigger: bool, points: &dyn Points) -> Result<(), Error> {
+    pub(crate) fn check(&self, is_trigger: bool, points: &dyn PointDescriptions) -> Result<(), Error> {
         let description = points.description(&self.device, &self.point)?;
         let kind = description.kind;
-        if kind == Kind::Action || !description.reports {
+        if kind == PointKind::Action || !description.reports {
             return Err(invalid("point", "this point never reports a value: use another"));
         }
 
         match (&self.comparison, kind) {
-            (_, Kind::Event) if !is_trigger => Err(invalid("point", "an event does not last: use it in `when`")),
-            (_, Kind::Event) if self.duration.is_some() => Err(invalid("for", "an event does not last: omit `for`")),
-            (Comparison::Is(Value::Bool(false)), Kind::Event) => Err(invalid("is", "an event is true")),
+            (_, PointKind::Event) if !is_trigger => Err(invalid("point", "an event does not last: use it in `when`")),
+            (_, PointKind::Event) if self.duration.is_some() => {
+                Err(invalid("for", "an event does not last: omit `for`"))
+            }
+            (Comparison::Is(Value::Bool(false)), PointKind::Event) => Err(invalid("is", "an event is true")),
             (Comparison::Is(value), _) => description.check(value).map_err(|reason| invalid("is", reason)),
-            (_, Kind::Number) => Ok(()),
+            (_, PointKind::Number) => Ok(()),
             (Comparison::Above(_), _) => Err(invalid("above", "this point is not a number: use `is`")),
             (Comparison::Below(_), _) => Err(invalid("below", "this point is not a number: use `is`")),
         }
     }
 }
 
-impl Target {
+impl PointTarget {
     /// Returns whether both targets set the same point.
-    pub(crate) fn has_point_of(&self, other: &Self) -> bool {
+    pub(crate) fn has_same_point(&self, other: &Self) -> bool {
         (&self.device, &self.point) == (&other.device, &other.point)
     }
 
@@ -306,10 +315,10 @@ impl Target {
 
 impl Scene {
     /// Applies `check` to each value of the scene, with its index. An error names the value that failed.
-    fn check_targets(&self, check: impl Fn(usize, &Target) -> Result<(), Error>) -> Result<(), Error> {
+    fn check_targets(&self, check: impl Fn(usize, &PointTarget) -> Result<(), Error>) -> Result<(), Error> {
         let mut targets = self.set.iter().enumerate();
         targets.try_for_each(|(index, target)| {
-            check(index, target).map_err(|error| within(&format!("set[{index}]"), error))
+            check(index, target).map_err(|error| prefix_field(&format!("set[{index}]"), error))
         })
     }
 
@@ -320,15 +329,15 @@ impl Scene {
         }
 
         self.check_targets(|index, target| {
-            if self.set[..index].iter().any(|earlier| earlier.has_point_of(target)) {
+            if self.set[..index].iter().any(|earlier| earlier.has_same_point(target)) {
                 return Err(invalid("point", "the scene sets this point already: list it once"));
             }
             target.check_form()
         })
     }
 
-    pub(crate) fn check(&self, name: &str, points: &dyn Points) -> Result<(), Error> {
+    pub(crate) fn check(&self, name: &str, points: &dyn PointDescriptions) -> Result<(), Error> {
         self.check_form(name)?;
-        self.check_targets(|_, Target { device, point, value }| points.check_command(device, point, value))
+        self.check_targets(|_, PointTarget { device, point, value }| points.check_command(device, point, value))
     }
 }

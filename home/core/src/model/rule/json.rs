@@ -5,10 +5,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Action, Comparison, Condition, Target, Test};
-use crate::model::place::{Days, Moment, Time, Window};
+use super::{Action, Comparison, Condition, PointTarget, PointTest};
+use crate::model::place::{Moment, TimeOfDay, Weekdays, Window};
 use crate::model::point::Value;
-use crate::model::view::number;
+use crate::model::view::serialize_number;
 
 /// The JSON form of a `Condition`, with the fields of all its kinds: a test of a point, a moment or a time window.
 #[derive(Default, Serialize, Deserialize)]
@@ -20,22 +20,22 @@ pub(super) struct ConditionFields {
     point: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     is: Option<Value>,
-    #[serde(skip_serializing_if = "Option::is_none", serialize_with = "number")]
+    #[serde(skip_serializing_if = "Option::is_none", serialize_with = "serialize_number")]
     above: Option<f64>,
-    #[serde(skip_serializing_if = "Option::is_none", serialize_with = "number")]
+    #[serde(skip_serializing_if = "Option::is_none", serialize_with = "serialize_number")]
     below: Option<f64>,
     #[serde(rename = "for", skip_serializing_if = "Option::is_none")]
     duration: Option<i64>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    at: Option<Time>,
+    at: Option<TimeOfDay>,
     #[serde(skip_serializing_if = "Option::is_none")]
     offset: Option<i64>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    after: Option<Time>,
+    after: Option<TimeOfDay>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    before: Option<Time>,
+    before: Option<TimeOfDay>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    days: Days,
+    days: Weekdays,
 }
 
 impl TryFrom<ConditionFields> for Condition {
@@ -68,7 +68,7 @@ impl TryFrom<ConditionFields> for Condition {
             let point = point.ok_or("missing field `point`")?;
             let comparison = comparisons.pop().filter(|_| comparisons.is_empty());
             let comparison = comparison.ok_or("use exactly one of `is`, `above` and `below`")?;
-            return Ok(Self::Point(Test { device, point, comparison, duration }));
+            return Ok(Self::Point(PointTest { device, point, comparison, duration }));
         }
 
         if device.is_some() || point.is_some() || duration.is_some() || !comparisons.is_empty() {
@@ -87,7 +87,7 @@ impl TryFrom<ConditionFields> for Condition {
 impl From<Condition> for ConditionFields {
     fn from(condition: Condition) -> Self {
         match condition {
-            Condition::Point(Test { device, point, comparison, duration }) => {
+            Condition::Point(PointTest { device, point, comparison, duration }) => {
                 let fields = Self {
                     device: Some(device),
                     point: Some(point),
@@ -154,7 +154,9 @@ impl TryFrom<ActionFields> for Action {
 
         match (value, toggle, scene, notify) {
             (_, _, _, None) if channel.is_some() => Err("`channel` needs `notify`"),
-            (Some(value), false, None, None) => ids().map(|(device, point)| Self::Set(Target { device, point, value })),
+            (Some(value), false, None, None) => {
+                ids().map(|(device, point)| Self::Set(PointTarget { device, point, value }))
+            }
             (None, true, None, None) => ids().map(|(device, point)| Self::Toggle { device, point }),
             (None, false, Some(scene), None) if !has_point => Ok(Self::Scene(scene)),
             (None, false, None, Some(text)) if !has_point => Ok(Self::Notify { text, channel }),
@@ -167,7 +169,7 @@ impl From<Action> for ActionFields {
     fn from(action: Action) -> Self {
         let none = Self::default();
         match action {
-            Action::Set(Target { device, point, value }) => Self {
+            Action::Set(PointTarget { device, point, value }) => Self {
                 device: Some(device),
                 point: Some(point),
                 value: Some(value),

@@ -33,7 +33,7 @@ pub struct Rule {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(try_from = "json::ConditionFields", into = "json::ConditionFields")]
 pub(crate) enum Condition {
-    Point(Test),
+    Point(PointTest),
     /// Holds between two times of day.
     Window(Window),
     /// Occurs at a time of day.
@@ -42,7 +42,7 @@ pub(crate) enum Condition {
 
 /// A condition that compares the value of a point.
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) struct Test {
+pub(crate) struct PointTest {
     pub(crate) device: String,
     pub(crate) point: String,
     pub(crate) comparison: Comparison,
@@ -57,7 +57,7 @@ pub(crate) enum Comparison {
     Below(f64),
 }
 
-impl Test {
+impl PointTest {
     pub(crate) fn holds(&self, value: &Value) -> bool {
         match (&self.comparison, value) {
             (Comparison::Is(is), _) => is.matches(value),
@@ -71,7 +71,7 @@ impl Test {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(try_from = "json::ActionFields", into = "json::ActionFields")]
 pub(crate) enum Action {
-    Set(Target),
+    Set(PointTarget),
     Toggle {
         device: String,
         point: String,
@@ -85,7 +85,7 @@ pub(crate) enum Action {
 }
 
 impl Action {
-    pub(crate) fn target(&self) -> Option<&Target> {
+    pub(crate) fn target(&self) -> Option<&PointTarget> {
         if let Self::Set(target) = self {
             Some(target)
         } else {
@@ -96,7 +96,7 @@ impl Action {
     /// Returns the device id and point id that the action sets, if it names a point.
     pub(crate) fn point(&self) -> Option<(&String, &String)> {
         match self {
-            Self::Set(Target { device, point, .. }) | Self::Toggle { device, point } => Some((device, point)),
+            Self::Set(PointTarget { device, point, .. }) | Self::Toggle { device, point } => Some((device, point)),
             Self::Scene(_) | Self::Notify { .. } => None,
         }
     }
@@ -105,7 +105,7 @@ impl Action {
 /// A point, and the value to set it to.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Target {
+pub struct PointTarget {
     pub device: String,
     pub point: String,
     pub value: Value,
@@ -118,11 +118,11 @@ pub struct Scene {
     /// The scene's name, which a request may repeat from its path. It is not stored.
     #[serde(default, skip_serializing)]
     pub(crate) name: Option<String>,
-    pub set: Vec<Target>,
+    pub set: Vec<PointTarget>,
 }
 
 /// Gives access to the descriptions of a home's points, against which rules and scenes are checked.
-pub trait Points {
+pub trait PointDescriptions {
     fn description(&self, device: &str, point: &str) -> Result<&Description, Error>;
 
     /// Checks that a point can be set to a value.
@@ -138,7 +138,7 @@ impl Rule {
     }
 
     /// Returns the conditions on points, each with its position among all conditions. Position 0 is `when`.
-    pub(crate) fn tests(&self) -> impl Iterator<Item = (usize, &Test)> {
+    pub(crate) fn point_tests(&self) -> impl Iterator<Item = (usize, &PointTest)> {
         self.conditions()
             .enumerate()
             .filter_map(|(position, condition)| match condition {
@@ -161,7 +161,7 @@ impl Rule {
     pub fn is_basic(&self) -> bool {
         matches!(
             (&self.when, &*self.then),
-            (Condition::Point(Test { duration: None, .. }), [Action::Set(_)])
+            (Condition::Point(PointTest { duration: None, .. }), [Action::Set(_)])
         ) && self.only_if.is_empty()
             && !(self.keep || self.paused)
     }

@@ -12,20 +12,20 @@ use super::day_of;
 use crate::model::DAY;
 
 /// Returns the time from which history counts as far ahead: the start of the day after tomorrow (UTC).
-pub fn horizon(now: i64) -> i64 {
+pub fn future_horizon(now: i64) -> i64 {
     day_of(now) + 2 * DAY
 }
 
 /// The readings and summaries of a home that are dated far ahead, if there are any. It is stored as JSON.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-pub struct Ahead {
-    pub readings: Option<Watch>,
-    pub summaries: Option<Watch>,
+pub struct FutureHistory {
+    pub readings: Option<FutureWatch>,
+    pub summaries: Option<FutureWatch>,
 }
 
 /// A range of far-future history that is under observation.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Watch {
+pub struct FutureWatch {
     /// The times that have been far ahead at every check so far.
     pub range: Range<i64>,
     /// The time for which the range has been observed, in milliseconds.
@@ -37,30 +37,33 @@ pub struct Watch {
     pub tally: Option<i64>,
 }
 
-impl Ahead {
+impl FutureHistory {
     /// Checks for history that is far ahead, and starts, ages or ends each watch accordingly. `readings` and
     /// `summaries` are the times just after the newest reading and the newest summary.
-    pub fn look(&mut self, now: i64, readings: i64, summaries: i64) {
+    pub fn update_watches(&mut self, now: i64, readings: i64, summaries: i64) {
         for (watch, end) in [
             (&mut self.readings, readings),
             (&mut self.summaries, summaries.max(readings)),
         ] {
-            let new = Watch {
-                range: horizon(now)..end,
+            let new = FutureWatch {
+                range: future_horizon(now)..end,
                 age: 0,
                 seen: now,
                 tally: None,
             };
-            let old = watch.take().map(|old| old.at(now)).filter(|old| !old.range.is_empty());
+            let old = watch
+                .take()
+                .map(|old| old.aged_to(now))
+                .filter(|old| !old.range.is_empty());
             *watch = (!new.range.is_empty()).then(|| old.unwrap_or(new));
         }
     }
 }
 
-impl Watch {
+impl FutureWatch {
     /// Returns the watch as of `now`. It ages by at most a day, so that a jump of the clock has little effect.
-    fn at(self, now: i64) -> Self {
-        let range = self.range.start.max(horizon(now))..self.range.end;
+    fn aged_to(self, now: i64) -> Self {
+        let range = self.range.start.max(future_horizon(now))..self.range.end;
         Self {
             range,
             age: self.age + (now - self.seen).clamp(0, DAY),
@@ -75,10 +78,10 @@ fn a_wrong_clock_neither_widens_nor_ages_a_watch() {
     // Each check is a pair of the current day and the day on which the readings end. The result is the range and the
     // age of the final watch, in days.
     let final_watch = |checks: &[(i64, i64)]| {
-        let mut ahead = Ahead::default();
+        let mut ahead = FutureHistory::default();
         checks
             .iter()
-            .for_each(|&(now, end)| ahead.look(now * DAY, end * DAY, 0));
+            .for_each(|&(now, end)| ahead.update_watches(now * DAY, end * DAY, 0));
         ahead
             .readings
             .map(|watch| (watch.range.start / DAY..watch.range.end / DAY, watch.age / DAY))

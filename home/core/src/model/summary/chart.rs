@@ -5,7 +5,7 @@
 
 use std::ops::Range;
 
-use super::{HOUR, Hour, Summaries, Totals, day_of};
+use super::{HOUR, HourSummary, Summaries, Totals, day_of};
 use crate::model::history::History;
 
 /// The maximum number of separate ranges in which readings are fetched. One further range covers all later readings.
@@ -24,7 +24,7 @@ impl Chart {
         Self {
             range,
             step,
-            buckets: vec![Totals::NONE; count as usize],
+            buckets: vec![Totals::EMPTY; count as usize],
         }
     }
 
@@ -34,14 +34,14 @@ impl Chart {
     }
 
     /// Returns the index of the bucket that contains `at`, or `None` outside the chart's range.
-    fn index(&self, at: i64) -> Option<usize> {
+    fn bucket_index(&self, at: i64) -> Option<usize> {
         self.range
             .contains(&at)
             .then(|| ((at - self.range.start) / self.step) as usize)
     }
 
     pub fn add(&mut self, at: i64, totals: Totals) {
-        if let Some(index) = self.index(at) {
+        if let Some(index) = self.bucket_index(at) {
             self.buckets[index].add(totals);
         }
     }
@@ -59,7 +59,7 @@ impl Chart {
         let has_expired = summaries
             .progress
             .oldest
-            .is_none_or(|oldest_summarised| oldest < oldest_summarised && first_hour.first <= oldest_summarised);
+            .is_none_or(|oldest_summarised| oldest < oldest_summarised && first_hour.first_at <= oldest_summarised);
         let start = if has_expired {
             first_hour.start() + HOUR
         } else {
@@ -67,11 +67,11 @@ impl Chart {
         };
 
         let mut ranges = Vec::new();
-        let mut end = last_hour.last + 1;
-        join(&mut ranges, from..start.min(to));
+        let mut end = last_hour.last_at + 1;
+        push_range(&mut ranges, from..start.min(to));
         for hour in summaries
             .hours()
-            .filter(|hour| hour.first >= start && hour.last >= from && hour.first < to)
+            .filter(|hour| hour.first_at >= start && hour.last_at >= from && hour.first_at < to)
         {
             if ranges.len() >= RANGES_MAX {
                 end = hour.start();
@@ -79,21 +79,21 @@ impl Chart {
             }
 
             // An hour whose readings have all been deleted counts as a whole, even if it does not fit one bucket.
-            if hour.last < oldest || self.fits(hour) {
-                self.add(hour.first.midpoint(hour.last), hour.totals);
+            if hour.last_at < oldest || self.fits_one_bucket(hour) {
+                self.add(hour.first_at.midpoint(hour.last_at), hour.totals);
             } else {
-                join(&mut ranges, hour.start().max(from)..(hour.start() + HOUR).min(to));
+                push_range(&mut ranges, hour.start().max(from)..(hour.start() + HOUR).min(to));
             }
         }
 
-        join(&mut ranges, end.max(from)..to);
+        push_range(&mut ranges, end.max(from)..to);
         ranges
     }
 
     /// Returns whether all readings of `hour` fall into the same bucket.
-    fn fits(&self, hour: &Hour) -> bool {
-        self.index(hour.first)
-            .is_some_and(|index| self.index(hour.last) == Some(index))
+    fn fits_one_bucket(&self, hour: &HourSummary) -> bool {
+        self.bucket_index(hour.first_at)
+            .is_some_and(|index| self.bucket_index(hour.last_at) == Some(index))
     }
 
     pub fn finish(self) -> History {
@@ -113,7 +113,7 @@ impl Chart {
 }
 
 /// Appends `next` to `ranges`, or merges it into the last range if the two touch. An empty range is ignored.
-fn join(ranges: &mut Vec<Range<i64>>, next: Range<i64>) {
+fn push_range(ranges: &mut Vec<Range<i64>>, next: Range<i64>) {
     match ranges.last_mut() {
         _ if next.is_empty() => {}
         Some(last) if next.start <= last.end => last.end = last.end.max(next.end),

@@ -1,7 +1,7 @@
 //! Answers queries for the consumption of a counter, such as an energy meter, per local day or month.
 //!
-//! `Query::prepare` validates a query and lays out its periods, and `Consumption::fill` takes their amounts from the
-//! point's hourly summaries.
+//! `ConsumptionQuery::prepare` validates a query and lays out its periods, and `Consumption::fill` takes their amounts
+//! from the point's hourly summaries.
 
 use std::ops::Range;
 
@@ -10,9 +10,9 @@ use jiff::tz::TimeZone;
 use jiff::{Span, Timestamp, ToSpan as _};
 use serde::{Deserialize, Serialize};
 
-use super::{Hour, Summaries, day_of};
-use crate::model::history::PAGE_MAX;
-use crate::model::point::{Counter, Description, Kind};
+use super::{HourSummary, Summaries, day_of};
+use crate::model::history::PAGE_ITEMS_MAX;
+use crate::model::point::{CounterKind, Description, PointKind};
 use crate::model::{Error, invalid};
 
 /// The latest time that a query may name: the start of the year 9999, whose last days not every time zone can express.
@@ -21,11 +21,11 @@ const TIME_MAX: i64 = 253_370_764_800_000;
 /// A query as the caller states it.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Query {
+pub struct ConsumptionQuery {
     pub device: String,
     pub point: String,
     #[serde(default)]
-    by: By,
+    by: PeriodUnit,
     from: Option<i64>,
     to: Option<i64>,
     zone: Option<String>,
@@ -34,7 +34,7 @@ pub struct Query {
 /// The length of each period.
 #[derive(Debug, Clone, Copy, Default, Deserialize)]
 #[serde(rename_all = "lowercase")]
-enum By {
+enum PeriodUnit {
     #[default]
     Day,
     Month,
@@ -44,13 +44,13 @@ enum By {
 #[derive(Debug, Serialize)]
 pub struct Consumption {
     zone: String,
-    periods: Vec<Period>,
+    periods: Vec<ConsumptionPeriod>,
     #[serde(skip)]
-    counter: Counter,
+    counter: CounterKind,
 }
 
 #[derive(Debug, Serialize)]
-struct Period {
+struct ConsumptionPeriod {
     date: String,
     from: i64,
     to: i64,
@@ -58,7 +58,7 @@ struct Period {
     amount: Option<f64>,
 }
 
-impl Query {
+impl ConsumptionQuery {
     /// Validates the query, and returns its periods without amounts. `description` is `None` for a point that no longer
     /// exists.
     pub fn prepare(
@@ -67,7 +67,10 @@ impl Query {
         home_zone: Option<TimeZone>,
         now: i64,
     ) -> Result<Consumption, Error> {
-        if let Some(kind) = description.map(|point| point.kind).filter(|&kind| kind != Kind::Number) {
+        if let Some(kind) = description
+            .map(|point| point.kind)
+            .filter(|&kind| kind != PointKind::Number)
+        {
             return Err(invalid(
                 "point",
                 format!("it has the type {}: use a number that adds up", kind.name()),
@@ -92,16 +95,16 @@ impl Query {
         let periods = self
             .periods(&zone, self.to.unwrap_or(now + 1))
             .map_err(|error| invalid("to", error))?;
-        if periods.len() > PAGE_MAX {
+        if periods.len() > PAGE_ITEMS_MAX {
             return Err(invalid(
                 "from",
-                format!("at most {PAGE_MAX} periods fit: use a later time"),
+                format!("at most {PAGE_ITEMS_MAX} periods fit: use a later time"),
             ));
         }
 
         let counter = description
             .and_then(|point| point.traits.counter)
-            .unwrap_or(Counter::Increasing);
+            .unwrap_or(CounterKind::Increasing);
         Ok(Consumption {
             zone: zone.iana_name().ok_or_else(unknown_zone)?.to_owned(),
             periods,
@@ -110,11 +113,11 @@ impl Query {
     }
 
     /// Returns the whole periods that overlap the query's range, which ends at `end`. Stops at one period more than
-    /// `PAGE_MAX`, so that the caller can detect a range that is too long.
-    fn periods(&self, zone: &TimeZone, end: i64) -> Result<Vec<Period>, jiff::Error> {
+    /// `PAGE_ITEMS_MAX`, so that the caller can detect a range that is too long.
+    fn periods(&self, zone: &TimeZone, end: i64) -> Result<Vec<ConsumptionPeriod>, jiff::Error> {
         let (length, default_span, format, period_start): (Span, Span, _, fn(Date) -> Date) = match self.by {
-            By::Day => (1.day(), 30.days(), "%Y-%m-%d", |date| date),
-            By::Month => (1.month(), 11.months(), "%Y-%m", Date::first_of_month),
+            PeriodUnit::Day => (1.day(), 30.days(), "%Y-%m-%d", |date| date),
+            PeriodUnit::Month => (1.month(), 11.months(), "%Y-%m", Date::first_of_month),
         };
         let date_at = |time| Timestamp::from_millisecond(time).map(|time| period_start(zone.to_datetime(time).date()));
         let start_of = |date: Date| zone.to_timestamp(date.into()).map(Timestamp::as_millisecond);
@@ -128,10 +131,10 @@ impl Query {
 
         let mut periods = Vec::new();
         let mut from = start_of(date)?;
-        while from < end && periods.len() <= PAGE_MAX {
+        while from < end && periods.len() <= PAGE_ITEMS_MAX {
             let next = date.checked_add(length)?;
             let to = start_of(next)?;
-            periods.push(Period {
+            periods.push(ConsumptionPeriod {
                 date: date.strftime(format).to_string(),
                 from,
                 to,
@@ -156,10 +159,10 @@ impl Consumption {
 
     /// Sets the amount of each period from the quarter hours in `summaries`.
     pub fn fill(mut self, summaries: &Summaries) -> Self {
-        for (start, change) in summaries.hours().flat_map(Hour::quarters) {
+        for (start, change) in summaries.hours().flat_map(HourSummary::quarters) {
             let index = self.periods.partition_point(|period| period.to <= start);
             if let Some(period) = self.periods.get_mut(index).filter(|period| period.from <= start) {
-                let amount = if self.counter == Counter::Net {
+                let amount = if self.counter == CounterKind::Net {
                     change.net
                 } else {
                     change.increase

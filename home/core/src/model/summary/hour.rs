@@ -14,19 +14,19 @@
 
 use bytes::{Buf as _, BufMut as _, TryGetError};
 
-use super::meter::Change;
+use super::meter::MeterChange;
 use super::{HOUR, day_of, hour_of};
 
 /// A quarter of an hour in milliseconds. Consumption is kept per quarter, because in every time zone a day starts at a
 /// multiple of this.
-const QUARTER: i64 = HOUR / 4;
+const QUARTER_HOUR: i64 = HOUR / 4;
 
 /// The number of f64 values of an hour: three statistics, and two values for each quarter.
-const WORDS: usize = 11;
+const WORDS_PER_HOUR: usize = 11;
 
 /// The error for a stored row that cannot be decoded.
 #[derive(Debug)]
-pub struct Damaged;
+pub struct DamagedRow;
 
 /// The statistics of a set of readings.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -39,14 +39,14 @@ pub struct Totals {
 
 impl Totals {
     /// The statistics of no readings.
-    pub(super) const NONE: Self = Self {
+    pub(super) const EMPTY: Self = Self {
         count: 0,
         min: f64::INFINITY,
         max: f64::NEG_INFINITY,
         sum: 0.0,
     };
 
-    pub fn of(number: f64) -> Self {
+    pub fn from_reading(number: f64) -> Self {
         Self { count: 1, min: number, max: number, sum: number }
     }
 
@@ -60,68 +60,61 @@ impl Totals {
 
 /// The summary of a point's readings in one hour.
 #[derive(Debug, Clone, PartialEq)]
-pub(super) struct Hour {
+pub(super) struct HourSummary {
     /// The time of the earliest reading.
-    pub(super) first: i64,
+    pub(super) first_at: i64,
     /// The time of the latest reading.
-    pub(super) last: i64,
+    pub(super) last_at: i64,
     pub(super) totals: Totals,
     /// A bit for each quarter that has readings.
-    seen: u8,
+    quarter_mask: u8,
     /// The consumption in each quarter.
-    changes: [Change; 4],
+    changes: [MeterChange; 4],
 }
 
-impl Hour {
+impl HourSummary {
     pub(super) fn new(at: i64) -> Self {
         Self {
-            first: at,
-            last: at,
-            totals: Totals::NONE,
-            seen: 0,
+            first_at: at,
+            last_at: at,
+            totals: Totals::EMPTY,
+            quarter_mask: 0,
             changes: Default::default(),
         }
     }
 
     pub(super) fn start(&self) -> i64 {
-        hour_of(self.first)
+        hour_of(self.first_at)
     }
 
-    pub(super) fn add(&mut self, at: i64, number: f64, change: Change) {
-        self.first = self.first.min(at);
-        self.last = self.last.max(at);
-        self.totals.add(Totals::of(number));
-        self.count(at, change);
+    pub(super) fn add(&mut self, at: i64, number: f64, change: MeterChange) {
+        self.first_at = self.first_at.min(at);
+        self.last_at = self.last_at.max(at);
+        self.totals.add(Totals::from_reading(number));
+        self.add_consumption(at, change);
     }
 
     /// Adds consumption to the quarter that contains `at`, without changing the hour's statistics.
-    pub(super) fn count(&mut self, at: i64, change: Change) {
-        let quarter = (at.rem_euclid(HOUR) / QUARTER) as usize;
-        self.seen |= 1 << quarter;
+    pub(super) fn add_consumption(&mut self, at: i64, change: MeterChange) {
+        let quarter = (at.rem_euclid(HOUR) / QUARTER_HOUR) as usize;
+        self.quarter_mask |= 1 << quarter;
         self.changes[quarter].net += change.net;
         self.changes[quarter].increase += change.increase;
     }
 
     /// Returns the start and the consumption of each quarter that has readings.
-    pub(super) fn quarters(&self) -> impl Iterator<Item = (i64, Change)> {
-        let seen = (0..4).filter(|quarter| self.seen & (1 << quarter) != 0);
-        seen.map(|quarter| (self.start() + quarter as i64 * QUARTER, self.changes[quarter]))
+    pub(super) fn quarters(&self) -> impl Iterator<Item = (i64, MeterChange)> {
+        let seen = (0..4).filter(|quarter| self.quarter_mask & (1 << quarter) != 0);
+        seen.map(|quarter| (self.start() + quarter as i64 * QUARTER_HOUR, self.changes[quarter]))
     }
 }
 
 /// Encodes the hours of the day that starts at `day` as a row.
-pub(super) fn encode(day: i64, hours: &[Hour]) -> Vec<u8> {
+pub(super) fn encode_row(day: i64, hours: &[HourSummary]) -> Vec<u8> {
     let pair = |one: f64, other: f64| [one.to_bits(), one.to_bits() ^ other.to_bits()];
 
     let mut row = Vec::new();
-    for Hour {
-        first: first_at,
-        last: last_at,
-        totals,
-        seen: quarter_mask,
-        changes,
-    } in hours
-    {
+    for HourSummary { first_at, last_at, totals, quarter_mask, changes } in hours {
         let changes = changes.iter().flat_map(|change| pair(change.net, change.increase));
         let words = pair(totals.min, totals.max)
             .into_iter()
@@ -144,29 +137,30 @@ pub(super) fn encode(day: i64, hours: &[Hour]) -> Vec<u8> {
     row
 }
 
-pub(super) fn decode(day: i64, mut row: &[u8]) -> Result<Vec<Hour>, Damaged> {
+pub(super) fn decode_row(day: i64, mut row: &[u8]) -> Result<Vec<HourSummary>, DamagedRow> {
     let mut hours = Vec::with_capacity(24);
     while !row.is_empty() {
-        hours.push(decode_hour(day, &mut row).map_err(|_| Damaged)?);
+        hours.push(decode_hour(day, &mut row).map_err(|_| DamagedRow)?);
     }
 
-    let is_valid =
-        |hour: &Hour| day_of(hour.first) == day && hour_of(hour.last) == hour.start() && hour.first <= hour.last;
+    let is_valid = |hour: &HourSummary| {
+        day_of(hour.first_at) == day && hour_of(hour.last_at) == hour.start() && hour.first_at <= hour.last_at
+    };
     if hours.iter().all(is_valid) {
         Ok(hours)
     } else {
-        Err(Damaged)
+        Err(DamagedRow)
     }
 }
 
-fn decode_hour(day: i64, row: &mut &[u8]) -> Result<Hour, TryGetError> {
+fn decode_hour(day: i64, row: &mut &[u8]) -> Result<HourSummary, TryGetError> {
     let first_at = day + i64::from(row.try_get_u32_le()?);
     let last_at = day + i64::from(row.try_get_u32_le()?);
     let count = row.try_get_u32_le()?.into();
     let quarter_mask = row.try_get_u8()?;
     let word_mask = row.try_get_u16_le()?;
 
-    let mut words = [0; WORDS];
+    let mut words = [0; WORDS_PER_HOUR];
     for (index, word) in words.iter_mut().enumerate() {
         if word_mask & (1 << index) != 0 {
             *word = row.try_get_u64_le()?;
@@ -175,17 +169,17 @@ fn decode_hour(day: i64, row: &mut &[u8]) -> Result<Hour, TryGetError> {
 
     let plain = |index: usize| f64::from_bits(words[index]);
     let paired = |index: usize| f64::from_bits(words[index] ^ words[index + 1]);
-    let changes = [3, 5, 7, 9].map(|index| Change { net: plain(index), increase: paired(index) });
-    Ok(Hour {
-        first: first_at,
-        last: last_at,
+    let changes = [3, 5, 7, 9].map(|index| MeterChange { net: plain(index), increase: paired(index) });
+    Ok(HourSummary {
+        first_at,
+        last_at,
         totals: Totals {
             count,
             min: plain(0),
             max: paired(0),
             sum: plain(2),
         },
-        seen: quarter_mask,
+        quarter_mask,
         changes,
     })
 }

@@ -7,21 +7,21 @@ use serde::{Deserialize, Serialize};
 use super::HOUR;
 
 /// An increasing counter that falls below this fraction of its value has been reset. Home Assistant has the same limit.
-const RESET: f64 = 0.9;
+const RESET_FRACTION: f64 = 0.9;
 
 /// A counter that returns from 0 to within this fraction of its former total has not been reset.
-const RETURN: f64 = 0.1;
+const RETURN_TOLERANCE: f64 = 0.1;
 
 /// An amount of consumption. It is computed for both kinds of counter, because a point can change its kind.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
-pub(super) struct Change {
+pub(super) struct MeterChange {
     pub(super) net: f64,
     pub(super) increase: f64,
 }
 
 /// A reading, with the state of an increasing counter after it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
-struct Mark {
+struct MeterReading {
     at: i64,
     number: f64,
     /// The last number that was not negative. An increasing counter ignores negative numbers.
@@ -33,7 +33,7 @@ struct Mark {
     first_step: Option<f64>,
 }
 
-impl Mark {
+impl MeterReading {
     /// Moves an increasing counter to `level`. Returns its increase, which is negative after a small fall.
     fn rise_to(&mut self, level: f64) -> f64 {
         let Some(before) = self.level.replace(level).filter(|&before| before != level) else {
@@ -45,7 +45,7 @@ impl Mark {
         } else if let Some(former) = self
             .former
             .take()
-            .filter(|former| (level - former).abs() <= RETURN * former)
+            .filter(|former| (level - former).abs() <= RETURN_TOLERANCE * former)
         {
             return level - former;
         } else if before == 0.0 {
@@ -53,32 +53,38 @@ impl Mark {
         }
 
         // After a reset, the counter has counted up from 0.
-        if level < RESET * before { level } else { level - before }
+        if level < RESET_FRACTION * before {
+            level
+        } else {
+            level - before
+        }
     }
 }
 
 /// The state that is needed to compute the consumption from one reading of a point to the next.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(super) struct Meter {
-    last: Option<Mark>,
+    last: Option<MeterReading>,
     /// The last reading before both the time and the number fell, as they do when old history arrives late.
-    interrupted: Option<Mark>,
+    interrupted: Option<MeterReading>,
 }
 
 impl Meter {
     /// Records a reading, and returns the consumption since the reading that it continues.
-    pub(super) fn read(&mut self, at: i64, number: f64) -> Change {
-        let base = self.base(at, number);
-        let last = self.last.insert(Mark { at, number, ..base.unwrap_or_default() });
+    pub(super) fn add_reading(&mut self, at: i64, number: f64) -> MeterChange {
+        let base = self.continued_reading(at, number);
+        let last = self
+            .last
+            .insert(MeterReading { at, number, ..base.unwrap_or_default() });
         let increase = if number < 0.0 { 0.0 } else { last.rise_to(number) };
-        Change {
+        MeterChange {
             net: base.map_or(0.0, |base| number - base.number),
             increase,
         }
     }
 
     /// Returns the reading that a new reading continues, or `None` if counting starts afresh.
-    fn base(&mut self, at: i64, number: f64) -> Option<Mark> {
+    fn continued_reading(&mut self, at: i64, number: f64) -> Option<MeterReading> {
         let last = self.last?;
         if at < last.at && number < last.number {
             self.interrupted.get_or_insert(last);
@@ -101,7 +107,7 @@ fn increases_follow_the_order_of_arrival() {
         Vec::from_iter(
             readings
                 .iter()
-                .map(|&(hour, number)| meter.read(hour * HOUR, number.into()).increase as i32),
+                .map(|&(hour, number)| meter.add_reading(hour * HOUR, number.into()).increase as i32),
         )
     };
 

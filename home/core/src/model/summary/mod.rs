@@ -19,14 +19,14 @@ use serde::{Deserialize, Serialize};
 use super::DAY;
 pub use chart::Chart;
 pub use hour::Totals;
-use hour::{Damaged, Hour};
+use hour::{DamagedRow, HourSummary};
 use meter::Meter;
 
 /// One hour in milliseconds.
 pub const HOUR: i64 = 3_600_000;
 
 /// The maximum number of days that are loaded or changed at a time, in operations that may cover any number of days.
-pub const DAYS_MAX: usize = 500;
+pub const BATCH_DAYS_MAX: usize = 500;
 
 /// Returns the start of the UTC day that contains `at`.
 pub fn day_of(at: i64) -> i64 {
@@ -40,7 +40,7 @@ pub(crate) fn hour_of(at: i64) -> i64 {
 
 /// Returns the ranges of the whole hours or days (according to `length`) that contain `times`. Adjacent ranges are
 /// merged.
-pub fn spans(times: impl IntoIterator<Item = i64>, length: i64) -> Vec<Range<i64>> {
+pub fn covering_ranges(times: impl IntoIterator<Item = i64>, length: i64) -> Vec<Range<i64>> {
     let mut starts: Vec<_> = times.into_iter().map(|at| at - at.rem_euclid(length)).collect();
     starts.sort_unstable();
     starts
@@ -51,7 +51,7 @@ pub fn spans(times: impl IntoIterator<Item = i64>, length: i64) -> Vec<Range<i64
 
 /// The state from which the summaries of a point continue. It is stored as JSON.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-pub struct Progress {
+pub struct SummaryProgress {
     /// The time of the oldest reading in the summaries.
     pub oldest: Option<i64>,
     /// The exclusive end of the summarised time: no reading at or after it is in the summaries.
@@ -62,19 +62,19 @@ pub struct Progress {
     is_cut: bool,
     /// The state of a resynchronisation, in which a module sends all its readings to the provider again.
     #[serde(skip_serializing_if = "Option::is_none")]
-    replay: Option<replay::Replay>,
+    replay: Option<replay::ResyncState>,
     /// The stored text, if it could not be parsed. The progress then starts afresh, and the stored days are kept.
     #[serde(skip)]
     pub damaged: Option<String>,
 }
 
-impl Progress {
+impl SummaryProgress {
     /// Parses a stored progress. Invalid JSON gives a fresh progress that has the text in `damaged`.
     pub fn parse(json: &str) -> Self {
         serde_json::from_str(json).unwrap_or_else(|_| Self { damaged: Some(json.to_owned()), ..Self::default() })
     }
 
-    pub fn json(&self) -> String {
+    pub fn to_json(&self) -> String {
         serde_json::json!(self).to_string()
     }
 }
@@ -83,26 +83,26 @@ impl Progress {
 /// loaded before readings are added to it.
 #[derive(Debug, Default)]
 pub struct Summaries {
-    pub progress: Progress,
+    pub progress: SummaryProgress,
     /// The hours of each day in order of time, by the start of the day.
-    days: BTreeMap<i64, Vec<Hour>>,
+    days: BTreeMap<i64, Vec<HourSummary>>,
     /// The stored rows that could not be read, each with its day. A damaged progress is listed without a day.
     pub damaged: Vec<(Option<i64>, String)>,
 }
 
 impl Summaries {
-    pub fn new(progress: Progress) -> Self {
+    pub fn new(progress: SummaryProgress) -> Self {
         let damaged = progress.damaged.iter().map(|text| (None, text.clone())).collect();
         Self { progress, days: BTreeMap::new(), damaged }
     }
 
     /// Decodes the stored row of a day, and adds it to the loaded days.
-    pub fn load(&mut self, day: i64, row: &[u8]) -> Result<(), Damaged> {
-        self.days.insert(day, hour::decode(day, row)?);
+    pub fn load_day(&mut self, day: i64, row: &[u8]) -> Result<(), DamagedRow> {
+        self.days.insert(day, hour::decode_row(day, row)?);
 
         // A damaged progress has lost the time of the oldest reading, so it is recovered from the hours.
         if self.progress.damaged.is_some() {
-            let oldest = self.hours().next().map(|hour| hour.first);
+            let oldest = self.hours().next().map(|hour| hour.first_at);
             self.progress.oldest = oldest;
         }
 
@@ -111,7 +111,7 @@ impl Summaries {
 
     /// Replaces the damaged `row` of `day` with that day from `new`, which the caller has computed from the remaining
     /// readings.
-    pub fn rebuild(&mut self, day: i64, row: String, mut new: Self) {
+    pub fn rebuild_day(&mut self, day: i64, row: String, mut new: Self) {
         self.days.insert(day, new.days.remove(&day).unwrap_or_default());
         self.damaged.push((Some(day), row));
     }
@@ -122,7 +122,7 @@ impl Summaries {
 
     /// Returns the loaded hours as JSON, in the format of a home's export.
     pub fn export(&self) -> Vec<serde_json::Value> {
-        let hour_json = |hour: &Hour| {
+        let hour_json = |hour: &HourSummary| {
             let Totals { count, min, max, sum } = hour.totals;
             let quarters = Vec::from_iter(hour.quarters().map(|(at, change)| (at, change.increase, change.net)));
             serde_json::json!({
@@ -134,15 +134,17 @@ impl Summaries {
 
     /// Returns each loaded day with its encoded row. The row is empty if the day has no summary left.
     pub fn rows(&self) -> impl Iterator<Item = (i64, Vec<u8>)> {
-        self.days.iter().map(|(&day, hours)| (day, hour::encode(day, hours)))
+        self.days
+            .iter()
+            .map(|(&day, hours)| (day, hour::encode_row(day, hours)))
     }
 
-    fn hours(&self) -> impl DoubleEndedIterator<Item = &Hour> {
+    fn hours(&self) -> impl DoubleEndedIterator<Item = &HourSummary> {
         self.days.values().flatten()
     }
 
     /// Returns the summary of the hour that contains `at`, if there is one among the loaded days.
-    fn hour(&self, at: i64) -> Option<&Hour> {
+    fn hour(&self, at: i64) -> Option<&HourSummary> {
         self.days
             .get(&day_of(at))?
             .iter()
@@ -156,12 +158,12 @@ impl Summaries {
     }
 
     /// Returns the summary of the hour that contains `at`, and creates it if it is missing.
-    fn hour_mut(&mut self, at: i64) -> &mut Hour {
+    fn hour_mut(&mut self, at: i64) -> &mut HourSummary {
         let hours = self.days.entry(day_of(at)).or_default();
         let start = hour_of(at);
-        let index = hours.partition_point(|hour| hour.first < start);
+        let index = hours.partition_point(|hour| hour.first_at < start);
         if hours.get(index).is_none_or(|hour| hour.start() != start) {
-            hours.insert(index, Hour::new(at));
+            hours.insert(index, HourSummary::new(at));
         }
         &mut hours[index]
     }
@@ -169,7 +171,7 @@ impl Summaries {
     /// Adds the next reading in order of time. If the stored days are ahead of the progress, the reading's hour may
     /// include it already, and then only the progress advances.
     pub fn append(&mut self, at: i64, number: f64) {
-        if self.hour(at).is_some_and(|hour| at <= hour.last) {
+        if self.hour(at).is_some_and(|hour| at <= hour.last_at) {
             self.advance(at, number);
         } else {
             self.add(at, number);
@@ -177,11 +179,11 @@ impl Summaries {
     }
 
     /// Advances the progress past a reading. Returns the consumption since the previous reading.
-    fn advance(&mut self, at: i64, number: f64) -> meter::Change {
-        let Progress { oldest, until, meter, .. } = &mut self.progress;
+    fn advance(&mut self, at: i64, number: f64) -> meter::MeterChange {
+        let SummaryProgress { oldest, until, meter, .. } = &mut self.progress;
         *oldest = Some(oldest.map_or(at, |oldest| oldest.min(at)));
         *until = (*until).max(at + 1);
-        meter.read(at, number)
+        meter.add_reading(at, number)
     }
 
     /// Returns whether the reading at `at` is a repeat. `stored` has the sorted times of the numeric readings that are
@@ -189,14 +191,15 @@ impl Summaries {
     ///
     /// If some readings of that hour have been deleted, every time between its first and last reading counts as a
     /// repeat.
-    pub fn has(&self, at: i64, stored: &[i64]) -> bool {
+    pub fn is_repeat(&self, at: i64, stored: &[i64]) -> bool {
         let count_before = |time| stored.partition_point(|&stored_at| stored_at < time);
-        let is_pruned =
-            |hour: &Hour| ((count_before(hour.last + 1) - count_before(hour.first)) as u64) < hour.totals.count;
+        let is_pruned = |hour: &HourSummary| {
+            ((count_before(hour.last_at + 1) - count_before(hour.first_at)) as u64) < hour.totals.count
+        };
         stored.binary_search(&at).is_ok()
             || self
                 .hour(at)
-                .is_some_and(|hour| (hour.first..=hour.last).contains(&at) && is_pruned(hour))
+                .is_some_and(|hour| (hour.first_at..=hour.last_at).contains(&at) && is_pruned(hour))
     }
 
     /// Deletes the hours that have a reading earlier than `before`.
@@ -206,9 +209,9 @@ impl Summaries {
     pub fn expire(&mut self, before: i64) {
         self.days
             .values_mut()
-            .for_each(|hours| hours.retain(|hour| hour.first >= before));
+            .for_each(|hours| hours.retain(|hour| hour.first_at >= before));
 
-        let oldest = self.hours().next().map(|hour| hour.first);
+        let oldest = self.hours().next().map(|hour| hour.first_at);
         self.progress.oldest = oldest;
         self.progress.is_cut = oldest.is_some();
         if oldest.is_none() {
@@ -219,13 +222,13 @@ impl Summaries {
         self.days.retain(|&day, _| day < before);
     }
 
-    /// Deletes the hours within `range`, which must begin at the start of a day. The first [`DAYS_MAX`] stored days of
-    /// the range must be loaded. Returns false if the range may have further days, which need another call.
+    /// Deletes the hours within `range`, which must begin at the start of a day. The first [`BATCH_DAYS_MAX`] stored
+    /// days of the range must be loaded. Returns false if the range may have further days, which need another call.
     pub fn discard(&mut self, range: &Range<i64>) -> bool {
         self.days
             .values_mut()
-            .for_each(|hours| hours.retain(|hour| !range.contains(&hour.last)));
-        if self.days.len() >= DAYS_MAX {
+            .for_each(|hours| hours.retain(|hour| !range.contains(&hour.last_at)));
+        if self.days.len() >= BATCH_DAYS_MAX {
             return false;
         }
 

@@ -5,13 +5,13 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::meter::{Change, Meter};
-use super::{Progress, Summaries};
+use super::meter::{Meter, MeterChange};
+use super::{Summaries, SummaryProgress};
 
 /// The position of the last resent reading, relative to the readings that the summaries already had.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(super) enum Replay {
+pub(super) enum ResyncState {
     /// No resent reading has arrived yet.
     Expected,
     /// The resent readings are older than the summarised ones, and have a meter of their own. The time is that of the
@@ -22,48 +22,52 @@ pub(super) enum Replay {
     Among,
 }
 
-impl Progress {
+impl SummaryProgress {
     /// Starts a resynchronisation of a point that has history. If an earlier one was still adding older readings, its
     /// state is kept.
-    pub fn expect_replay(&mut self) {
-        if !matches!(self.replay, Some(Replay::Before(..))) {
-            self.replay = Some(Replay::Expected);
+    pub fn begin_resync(&mut self) {
+        if !matches!(self.replay, Some(ResyncState::Before(..))) {
+            self.replay = Some(ResyncState::Expected);
         }
     }
 }
 
 impl Summaries {
     /// Processes the next reading of a resynchronisation. `is_repeat` is true if the provider has the reading already.
-    pub fn replay(&mut self, at: i64, number: f64, is_repeat: bool) {
+    pub fn add_resent(&mut self, at: i64, number: f64, is_repeat: bool) {
         let oldest = self.progress.oldest.unwrap_or(self.progress.until);
         let state = match self.progress.replay.take() {
-            Some(Replay::Expected) if at < oldest && !is_repeat => Some(Replay::Before(Box::default(), oldest)),
+            Some(ResyncState::Expected) if at < oldest && !is_repeat => {
+                Some(ResyncState::Before(Box::default(), oldest))
+            }
             state => state,
         };
 
         self.progress.replay = match state {
-            Some(Replay::Before(mut meter, end)) if at < end => {
+            Some(ResyncState::Before(mut meter, end)) if at < end => {
                 if !is_repeat {
-                    self.insert(at, number, meter.read(at, number));
+                    self.add_with_change(at, number, meter.add_reading(at, number));
                 }
-                Some(Replay::Before(meter, end))
+                Some(ResyncState::Before(meter, end))
             }
             // The formerly oldest reading counted no consumption, because it had no predecessor. Now it has one.
-            Some(Replay::Before(mut meter, end)) if at == end && !self.progress.is_cut && self.hour(at).is_some() => {
-                self.hour_mut(at).count(at, meter.read(at, number));
-                Some(Replay::Among)
+            Some(ResyncState::Before(mut meter, end))
+                if at == end && !self.progress.is_cut && self.hour(at).is_some() =>
+            {
+                self.hour_mut(at).add_consumption(at, meter.add_reading(at, number));
+                Some(ResyncState::Among)
             }
-            _ if is_repeat => Some(Replay::Among),
+            _ if is_repeat => Some(ResyncState::Among),
             Some(_) if at < self.progress.until => {
-                self.insert(at, number, Change::default());
-                Some(Replay::Among)
+                self.add_with_change(at, number, MeterChange::default());
+                Some(ResyncState::Among)
             }
             _ => return self.add(at, number),
         };
     }
 
     /// Adds a reading with the given consumption, without advancing the point's own meter.
-    fn insert(&mut self, at: i64, number: f64, change: Change) {
+    fn add_with_change(&mut self, at: i64, number: f64, change: MeterChange) {
         self.progress.oldest = Some(self.progress.oldest.map_or(at, |oldest| oldest.min(at)));
         self.hour_mut(at).add(at, number, change);
     }
@@ -79,9 +83,9 @@ fn the_total_is_right_whichever_readings_were_missing() {
             .filter(|&at| has(at))
             .for_each(|at| summaries.add(at, 100.0 + at as f64));
 
-        summaries.progress.expect_replay();
-        (0..6).for_each(|at| summaries.replay(at, 100.0 + at as f64, has(at)));
-        (0..6).for_each(|at| summaries.replay(at, 100.0 + at as f64, true));
+        summaries.progress.begin_resync();
+        (0..6).for_each(|at| summaries.add_resent(at, 100.0 + at as f64, has(at)));
+        (0..6).for_each(|at| summaries.add_resent(at, 100.0 + at as f64, true));
         summaries.add(6, 106.0);
 
         let hour = summaries.hour(0).unwrap();
