@@ -9,7 +9,7 @@ use crate::support::{CommandOutput, Process, Sandbox, hearsay, wait_for_text};
 /// A server process that listens on all addresses, and therefore serves HTTPS.
 struct HttpsServer {
     /// The temporary folder with the server's data, its log and the login files.
-    place: Sandbox,
+    sandbox: Sandbox,
     process: Process,
     /// The loopback address of the API.
     address: String,
@@ -18,9 +18,9 @@ struct HttpsServer {
 impl HttpsServer {
     /// Starts a server, and reads the port of its API from its log. `network` is passed to `Sandbox::new`.
     fn start(network: u8) -> Self {
-        let place = Sandbox::new(network);
-        let data = place.path("server");
-        let log = place.path("log");
+        let sandbox = Sandbox::new(network);
+        let data = sandbox.path("server");
+        let log = sandbox.path("log");
         let mut command = hearsay(&["server", "--http", "0.0.0.0:0", "--listen", "127.0.0.1:0"]);
         let process = command
             .arg("--data")
@@ -36,7 +36,7 @@ impl HttpsServer {
         Self {
             address: format!("127.0.0.1:{port}"),
             process: Process(process),
-            place,
+            sandbox,
         }
     }
 
@@ -44,7 +44,7 @@ impl HttpsServer {
     fn run(&self, login: &str, input: &str, arguments: &[&str]) -> CommandOutput {
         let mut command = hearsay(arguments);
         command
-            .env("HEARSAY_LOGIN", self.place.path(login))
+            .env("HEARSAY_LOGIN", self.sandbox.path(login))
             .stdin(Stdio::piped());
         let mut process = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
         // The write may fail, because the program may exit without reading its input.
@@ -68,14 +68,14 @@ impl HttpsServer {
 fn an_administrator_manages_accounts_from_another_machine() {
     let mut server = HttpsServer::start(110);
     let url = format!("https://{}", server.address);
-    let password = fs::read_to_string(server.place.path("server/first-password")).unwrap();
+    let password = fs::read_to_string(server.sandbox.path("server/first-password")).unwrap();
 
     let ended = server.run("login", &password, &["login", &url]);
     let from_fingerprint = ended.stderr.split(" is ").nth(1).unwrap_or_default();
     let fingerprint = from_fingerprint.split(':').take(32).collect::<Vec<_>>().join(":");
     // A fingerprint has 32 bytes, each as two digits, with colons between them.
     assert_eq!((ended.code, fingerprint.len()), (Some(0), 32 * 3 - 1), "{ended:?}");
-    wait_for_text(&server.place.path("log"), &fingerprint);
+    wait_for_text(&server.sandbox.path("log"), &fingerprint);
 
     let plain = server.run("other", &password, &["login", &server.address]);
     assert!(
@@ -95,10 +95,10 @@ fn an_administrator_manages_accounts_from_another_machine() {
 
     // Changing the password ends the current login, so the command logs in again.
     server.run_ok("another horse\n", &["account", "password", "admin"]);
-    assert!(!server.place.path("server/first-password").exists());
+    assert!(!server.sandbox.path("server/first-password").exists());
 
     let token = server.run_ok("", &["token", "add", "--valid", "90d", "--account", "ci"]);
-    server.place.write("ci.toml", &token);
+    server.sandbox.write("ci.toml", &token);
     assert_eq!(server.run("ci.toml", "", &["history"]).code, Some(0));
 
     let tokens = server.run_ok("", &["token", "ls"]);
@@ -138,10 +138,10 @@ fn an_administrator_manages_accounts_from_another_machine() {
     server.run_ok("", &["account", "rm", "olga"]);
 
     // The login pins the first server's certificate, so it must not trust another server that takes its place.
-    let login = fs::read_to_string(server.place.path("login")).unwrap();
+    let login = fs::read_to_string(server.sandbox.path("login")).unwrap();
     let other = HttpsServer::start(111);
     let login = login.replace(&server.address, &other.address);
-    other.place.write("login", &login);
+    other.sandbox.write("login", &login);
     for arguments in [
         &["account", "ls"][..],
         &["login", &format!("https://{}", other.address)],

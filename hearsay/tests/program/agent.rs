@@ -1,8 +1,8 @@
 //! Tests `hearsay agent` as a process: signals, restarts, notifications to systemd, its socket, and a log that cannot
 //! be written.
 //!
-//! `Place::new(N)` gives a test a temporary folder and its own loopback addresses, 127.0.N.x. Its agents are named n1,
-//! n2 and so on, and use n1 as their seed.
+//! `Sandbox::new(N)` gives a test a temporary folder and its own loopback addresses, 127.0.N.x. Its agents are named
+//! n1, n2 and so on, and use n1 as their seed.
 
 use std::fs::{self, File};
 use std::os::unix::fs::PermissionsExt as _;
@@ -17,23 +17,23 @@ use crate::support::{Process, Sandbox, Signal, clean_command, hearsay, run, wait
 
 #[test]
 fn signals_reload_count_and_end() {
-    let place = Sandbox::new(52);
-    let file = place.write("a.toml", "log = \"info\"\n");
-    let mut agent = place.start_agent(1, &["--config", &file]);
+    let sandbox = Sandbox::new(52);
+    let file = sandbox.write("a.toml", "log = \"info\"\n");
+    let mut agent = sandbox.start_agent(1, &["--config", &file]);
     agent.wait_for_log("started");
 
-    place.write(
+    sandbox.write(
         "a.toml",
         "log = \"info\"\ntags = { rack = \"7\" }\nnetwork = \"blue\"\n",
     );
     agent.process.signal(Signal::HUP);
     agent.wait_for_log("reloaded changed=\"tags\" restart=\"network\"");
 
-    place.write("a.toml", "log = \"info\"\nrack = 7\n");
+    sandbox.write("a.toml", "log = \"info\"\nrack = 7\n");
     agent.process.signal(Signal::HUP);
     agent.wait_for_log("a.toml:2: there is no setting `rack`");
 
-    place.write("a.toml", "log = \"debug\"\nleave_on_terminate = false\n");
+    sandbox.write("a.toml", "log = \"debug\"\nleave_on_terminate = false\n");
     agent.process.signal(Signal::HUP);
     agent.wait_for_log("reloaded changed=\"tags,log,leave_on_terminate\"");
 
@@ -48,26 +48,26 @@ fn signals_reload_count_and_end() {
 #[test]
 #[cfg(feature = "ssh")]
 fn every_reload_names_a_setting_that_waits_for_a_restart() {
-    let place = Sandbox::new(244);
-    let file = place.write("a.toml", "log = \"info\"\n");
-    let agent = place.start_agent(1, &["--config", &file]);
+    let sandbox = Sandbox::new(244);
+    let file = sandbox.write("a.toml", "log = \"info\"\n");
+    let agent = sandbox.start_agent(1, &["--config", &file]);
     agent.wait_for_log("started");
 
-    place.write("a.toml", "log = \"info\"\nssh = \"far\"\nssh_config = \"/none\"\n");
+    sandbox.write("a.toml", "log = \"info\"\nssh = \"far\"\nssh_config = \"/none\"\n");
     agent.process.signal(Signal::HUP);
     agent.wait_for_log("reloaded changed=\"\" restart=\"ssh,ssh_config\"");
 
-    place.write("a.toml", "log = \"debug\"\nssh = \"far\"\nssh_config = \"/none\"\n");
+    sandbox.write("a.toml", "log = \"debug\"\nssh = \"far\"\nssh_config = \"/none\"\n");
     agent.process.signal(Signal::HUP);
     agent.wait_for_log("reloaded changed=\"log\" restart=\"ssh,ssh_config\"");
 }
 
 #[test]
 fn a_reload_that_hangs_stops_neither_the_agent_nor_its_end() {
-    let place = Sandbox::new(58);
-    let pipe = place.path("a.toml");
+    let sandbox = Sandbox::new(58);
+    let pipe = sandbox.path("a.toml");
     mkfifo(&pipe);
-    let mut agent = place.start_agent(1, &["--config", pipe.to_str().unwrap()]);
+    let mut agent = sandbox.start_agent(1, &["--config", pipe.to_str().unwrap()]);
     fs::write(&pipe, "log = \"info\"\n").unwrap();
     agent.run_ok(&["members", "--wait", "1"]);
 
@@ -79,8 +79,8 @@ fn a_reload_that_hangs_stops_neither_the_agent_nor_its_end() {
 
 #[test]
 fn sigterm_is_a_goodbye_unless_the_settings_say_otherwise() {
-    let place = Sandbox::new(53);
-    let [n1, mut n2, mut n3] = place.start_three_agents();
+    let sandbox = Sandbox::new(53);
+    let [n1, mut n2, mut n3] = sandbox.start_three_agents();
 
     n2.process.terminate();
     until("n2 to be left", || {
@@ -93,11 +93,11 @@ fn sigterm_is_a_goodbye_unless_the_settings_say_otherwise() {
         n1.run_ok(&["members", "--state", "left"]).contains("n3")
     });
 
-    let mut n2 = place.start_agent(2, &["--leave-on-terminate", "false"]);
+    let mut n2 = sandbox.start_agent(2, &["--leave-on-terminate", "false"]);
     n1.run_ok(&["members", "--wait", "2"]);
     n2.process.terminate();
 
-    let n2 = place.start_agent(2, &[]);
+    let n2 = sandbox.start_agent(2, &[]);
     n2.run_ok(&["members", "--wait", "2"]);
 
     let lines = n1.run_ok(&["watch", "--after", "0", "--count", "6", "member"]);
@@ -121,9 +121,9 @@ fn sigterm_is_a_goodbye_unless_the_settings_say_otherwise() {
 
 #[test]
 fn leaving_with_events_that_nobody_took_is_a_failure() {
-    let place = Sandbox::new(180);
+    let sandbox = Sandbox::new(180);
     // Their seed n1 is not running, so each agent stays alone.
-    let [mut n2, n3] = [2, 3].map(|number| place.start_agent(number, &[]));
+    let [mut n2, n3] = [2, 3].map(|number| sandbox.start_agent(number, &[]));
     for agent in [&n2, &n3] {
         agent.run_ok(&["members", "--wait", "1"]);
         agent.run_ok(&["event", "lost"]);
@@ -136,8 +136,8 @@ fn leaving_with_events_that_nobody_took_is_a_failure() {
 
 #[test]
 fn a_log_that_cannot_be_written_ends_nothing() {
-    let place = Sandbox::new(54);
-    let pipe = place.path("pipe");
+    let sandbox = Sandbox::new(54);
+    let pipe = sandbox.path("pipe");
     mkfifo(&pipe);
     // The pipe has a reader that never reads.
     let _reader = File::options().read(true).write(true).open(&pipe).unwrap();
@@ -145,9 +145,9 @@ fn a_log_that_cannot_be_written_ends_nothing() {
     let full: Stdio = File::options().write(true).open("/dev/full").unwrap().into();
 
     for (number, stderr) in [(1, blocked), (2, full)] {
-        let api = place.path(&format!("{number}.sock"));
+        let api = sandbox.path(&format!("{number}.sock"));
         let api = api.to_str().unwrap();
-        let bind = place.address(number);
+        let bind = sandbox.address(number);
         let child = hearsay(&["agent", "--bind", &bind, "--api", api, "--log", "trace"])
             .stderr(stderr)
             .spawn();
@@ -170,11 +170,11 @@ fn a_log_that_cannot_be_written_ends_nothing() {
 
 #[test]
 fn a_killed_agent_returns_from_its_folder_without_a_seed() {
-    let place = Sandbox::new(55);
-    let n1 = place.start_agent(1, &[]);
-    let folder = place.path("data");
+    let sandbox = Sandbox::new(55);
+    let n1 = sandbox.start_agent(1, &[]);
+    let folder = sandbox.path("data");
     let data = folder.to_str().unwrap();
-    let mut n2 = place.start_agent(2, &["--data", data]);
+    let mut n2 = sandbox.start_agent(2, &["--data", data]);
     n2.run_ok(&["members", "--wait", "2"]);
 
     let snapshot = folder.join("snapshot");
@@ -186,15 +186,15 @@ fn a_killed_agent_returns_from_its_folder_without_a_seed() {
     n2.process.0.kill().unwrap();
     assert_eq!(n2.process.wait_for_exit(), None, "it was killed");
 
-    let api = place.path("again.sock");
-    let log = place.path("again.log");
+    let api = sandbox.path("again.sock");
+    let log = sandbox.path("again.log");
     let api = api.to_str().unwrap();
     let mut command = hearsay(&[
         "agent",
         "--name",
         "n2",
         "--bind",
-        &place.address(2),
+        &sandbox.address(2),
         "--data",
         data,
         "--api",
@@ -211,18 +211,18 @@ fn a_killed_agent_returns_from_its_folder_without_a_seed() {
 
 #[test]
 fn systemd_hears_when_the_agent_is_ready_and_that_it_lives() {
-    let place = Sandbox::new(56);
-    let path = place.path("notify");
+    let sandbox = Sandbox::new(56);
+    let path = sandbox.path("notify");
     let socket = UnixDatagram::bind(&path).unwrap();
     socket.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
 
-    let bind = place.address(1);
+    let bind = sandbox.address(1);
     let mut command = hearsay(&[
         "agent",
         "--bind",
         &bind,
         "--api",
-        place.path("n1.sock").to_str().unwrap(),
+        sandbox.path("n1.sock").to_str().unwrap(),
     ]);
     // systemd gives the watchdog's timeout in microseconds.
     let command = command
@@ -252,9 +252,9 @@ fn an_agent_without_a_named_socket_is_found() {
         return;
     }
 
-    let place = Sandbox::new(57);
-    let runtime = place.path("");
-    let folder = place.path("hearsay");
+    let sandbox = Sandbox::new(57);
+    let runtime = sandbox.path("");
+    let folder = sandbox.path("hearsay");
     let command = |arguments: &[&str]| {
         let mut command = hearsay(arguments);
         command.env("XDG_RUNTIME_DIR", &runtime).stderr(Stdio::null());
@@ -262,7 +262,7 @@ fn an_agent_without_a_named_socket_is_found() {
     };
 
     let mut agent = Process(
-        command(&["agent", "--name", "n1", "--bind", &place.address(1)])
+        command(&["agent", "--name", "n1", "--bind", &sandbox.address(1)])
             .spawn()
             .unwrap(),
     );
@@ -274,7 +274,7 @@ fn an_agent_without_a_named_socket_is_found() {
     agent.terminate();
 
     fs::set_permissions(&folder, fs::Permissions::from_mode(0o777)).unwrap();
-    let ended = command(&["agent", "--bind", &place.address(1)])
+    let ended = command(&["agent", "--bind", &sandbox.address(1)])
         .stderr(Stdio::piped())
         .output()
         .unwrap();
@@ -291,17 +291,17 @@ fn an_agent_that_started_before_the_network_follows_it() {
     if !require(&[need::USER_NAMESPACES]) {
         return;
     }
-    let place = Sandbox::new(185);
+    let sandbox = Sandbox::new(185);
 
     // The agent starts in a network namespace that has only loopback. Another address appears once it has begun to log.
     let script = r#"ip link set lo up
         (until [ -s log ] || [ ! -e log ]; do sleep 0.1; done; ip address add 10.9.0.1/24 dev lo) &
         exec "$0" agent --api socket --join 10.9.0.1:9"#;
 
-    let log = place.write("log", "");
+    let log = sandbox.write("log", "");
     let mut command = clean_command("unshare");
     command.args(["--map-root-user", "--net", "sh", "-ec", script]);
-    command.arg(env!("CARGO_BIN_EXE_hearsay")).current_dir(place.path(""));
+    command.arg(env!("CARGO_BIN_EXE_hearsay")).current_dir(sandbox.path(""));
     let mut agent = Process(command.stderr(fs::File::create(&log).unwrap()).spawn().unwrap());
 
     for text in [
@@ -316,8 +316,8 @@ fn an_agent_that_started_before_the_network_follows_it() {
 
 #[test]
 fn an_agent_removes_only_its_own_socket() {
-    let place = Sandbox::new(76);
-    let [mut n1, n2, _n3] = place.start_three_agents();
+    let sandbox = Sandbox::new(76);
+    let [mut n1, n2, _n3] = sandbox.start_three_agents();
 
     // The path of n1's socket now leads to n2, and must survive the exit of n1.
     std::fs::rename(&n2.api, &n1.api).unwrap();
