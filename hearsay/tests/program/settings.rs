@@ -76,12 +76,12 @@ fn a_wrong_value_is_named_with_its_place() {
 #[test]
 fn a_flag_goes_before_a_variable_and_that_before_the_file() {
     let sandbox = Sandbox::new(51);
-    let file = sandbox.write("a.toml", "name = \"file\"\ntags = { rack = \"1\" }\nlog = \"info\"\n");
+    let file = sandbox.write("a.toml", "name = \"file\"\nbind = \"somewhere\"\nlog = \"info\"\n");
     let mut agent = sandbox.start_agent(1, &["--config", &file]);
     agent.wait_for_log("started name=\"n1\" address=127.0.51.1:7400");
     agent.process.terminate();
 
-    // Both addresses are invalid, so the error shows which of them the agent has used.
+    // All three addresses are invalid, so the error shows which of them the agent has used.
     let mut command = hearsay(&["agent", "--config", &file, "--bind", "nowhere"]);
     let ended = command.env("HEARSAY_BIND", "elsewhere").output().unwrap();
     assert!(String::from_utf8_lossy(&ended.stderr).contains("nowhere"));
