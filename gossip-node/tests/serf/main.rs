@@ -150,10 +150,16 @@ impl RpcClient {
         self.read_value()
     }
 
-    /// Fails if the server sends more data. A closed connection passes, but so does any read error, including a
-    /// timeout.
+    /// Fails unless the server has closed the connection.
     fn expect_closed(&mut self) {
-        assert_eq!(self.stream.read(&mut [0; 1]).unwrap_or(0), 0);
+        // Waiting alone proves too little, because the server also closes a connection whose handshake or
+        // authentication is overdue. Until then, it would respond to this request.
+        self.send("handshake", Some(map([("Version", 1.into())])));
+
+        match self.stream.read(&mut [0; 1]) {
+            Ok(length) => assert_eq!(length, 0, "the server still responds"),
+            Err(error) => assert_eq!(error.kind(), ErrorKind::ConnectionReset, "{error}"),
+        }
     }
 }
 
