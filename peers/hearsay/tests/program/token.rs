@@ -1,7 +1,7 @@
 //! Tests that an agent with a token obeys only a master that proves that it knows the token. The master is the program
 //! that conducts an experiment, and the test itself acts as one.
 
-use std::io::{BufRead, BufReader, Write};
+use std::io::{BufRead, BufReader, ErrorKind, Write};
 use std::net::{TcpListener, TcpStream};
 use std::process::{Command, Stdio};
 
@@ -18,11 +18,16 @@ fn accept_agent(listener: &TcpListener) -> BufReader<TcpStream> {
     stream
 }
 
-/// Returns the next report, or `None` if the connection has ended, has failed or has timed out.
+/// Returns the next report, or `None` if the agent has closed the connection. Panics if the read times out.
 fn read_report(stream: &mut BufReader<TcpStream>) -> Option<Report> {
     let mut line = String::new();
-    let length = stream.read_line(&mut line).unwrap_or(0);
-    (length > 0).then(|| serde_json::from_str(&line).unwrap())
+    match stream.read_line(&mut line) {
+        Ok(0) => None,
+        Ok(_) => Some(serde_json::from_str(&line).unwrap()),
+        // The connection is reset if the agent closes it without having read all orders.
+        Err(error) if error.kind() == ErrorKind::ConnectionReset => None,
+        Err(error) => panic!("the agent has neither reported nor hung up: {error}"),
+    }
 }
 
 fn send_order(stream: &mut BufReader<TcpStream>, order: &Order) {
@@ -80,10 +85,13 @@ fn an_agent_with_a_token_obeys_only_a_master_that_knows_it() {
         );
         send_order(&mut master, &Order::Welcome);
         send_order(&mut master, &Order::View { list: false });
-        assert_eq!(
-            matches!(read_report(&mut master), Some(Report::View { alive: 1, .. })),
-            knows_token
-        );
+
+        let report = read_report(&mut master);
+        if knows_token {
+            assert!(matches!(report, Some(Report::View { alive: 1, .. })), "{report:?}");
+        } else {
+            assert_eq!(report, None, "it hangs up on a master with a wrong proof");
+        }
     }
 
     // An agent without a master exits after `--orphan-timeout`. Another program that accepts its connections must not
