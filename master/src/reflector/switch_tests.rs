@@ -249,5 +249,15 @@ fn damaged_frames_and_forged_senders_need_bounded_memory() {
 
     // The additional host is the entry that all hosts beyond the limit share.
     assert_eq!((switch.hosts.len(), switch.macs.len()), (HOSTS_MAX + 1, HOSTS_MAX));
-    assert!(switch.fragment_verdicts.len() <= FRAGMENTED_MAX);
+}
+
+#[test]
+fn datagrams_whose_last_fragment_never_comes_need_bounded_memory() {
+    let mut switch = Switch::new(OWN_MAC, 1);
+
+    for id in 0..u16::try_from(2 * FRAGMENTED_MAX).unwrap() {
+        switch.judge(ms(1), &ipv4_fragment(id, 0, true));
+    }
+
+    assert_eq!(switch.fragment_verdicts.len(), FRAGMENTED_MAX);
 }
