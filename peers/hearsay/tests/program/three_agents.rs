@@ -464,20 +464,20 @@ fn who_is_told_to_leave_says_goodbye_and_who_is_killed_is_declared_dead() {
 #[test]
 fn an_agent_comes_back_to_its_master_with_all_records_and_ends_without_one() {
     let mut master = Master::with_agents(1);
-    let records_before = {
-        let agent = &mut master.agents[0];
-        agent.send_order(&Order::StartEvent { index: 0, payload_bytes: 1 });
-        agent.connection = None;
-        agent.acknowledged
-    };
-    assert_eq!(records_before, 0);
+    let agent = &mut master.agents[0];
+    agent.collect_records();
+    let records_before = agent.records.len();
+    assert!(records_before > 0, "every collection brings the counters");
 
+    agent.send_order(&Order::StartEvent { index: 0, payload_bytes: 1 });
+    agent.connection = None;
     master.accept();
+
+    // Collecting fails unless the numbers of the records continue where those of the first connection ended.
     let agent = &mut master.agents[0];
     agent.collect_records();
     assert!(
-        agent
-            .records
+        agent.records[records_before..]
             .iter()
             .any(|record| matches!(record.what, RecordBody::EventStarted { index: 0, .. }))
     );
