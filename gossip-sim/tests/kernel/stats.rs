@@ -71,7 +71,8 @@ pub(crate) fn chi_square_tail(chi: f64, df: f64) -> f64 {
 }
 
 /// Returns the p-value of a χ² test of the counts in `seen` against the distribution `law` on the whole numbers.
-/// Neighbouring values are joined until each cell expects at least eight.
+/// Neighbouring values are joined until each cell expects at least eight. If that leaves a single cell, the result
+/// is that of `commonest_value_p`.
 pub(crate) fn goodness_of_fit_p(seen: &Counts, law: impl Fn(u64) -> f64) -> f64 {
     let total = seen.values().sum::<u64>() as f64;
     let last = seen.keys().max().copied().unwrap_or(0);
@@ -83,9 +84,7 @@ pub(crate) fn goodness_of_fit_p(seen: &Counts, law: impl Fn(u64) -> f64) -> f64 
 
     let joined = merge_cells(cells, |&(expected, _)| expected >= 8.0);
     if joined.len() < 2 {
-        // A single cell leaves nothing to test. This happens with few draws from a narrow distribution, as at the small
-        // test size.
-        return 1.0;
+        return commonest_value_p(seen, law);
     }
 
     let chi: f64 = joined
@@ -95,7 +94,24 @@ pub(crate) fn goodness_of_fit_p(seen: &Counts, law: impl Fn(u64) -> f64) -> f64 
     chi_square_tail(chi, joined.len() as f64 - 1.0)
 }
 
-/// Returns the p-value of a χ² test of whether two samples have the same distribution.
+/// Returns the two-sided p-value of the number of draws that differ from the commonest value in `seen`. This suits a
+/// `law` that is too narrow for a χ² test: such draws are then rare, so their number has a Poisson distribution.
+fn commonest_value_p(seen: &Counts, law: impl Fn(u64) -> f64) -> f64 {
+    let total = seen.values().sum::<u64>();
+    let (&commonest, &count) = seen.iter().max_by_key(|&(_, &count)| count).expect("there are draws");
+    let others = total - count;
+    let expected_others = (1.0 - law(commonest)).max(0.0) * total as f64;
+
+    // The distribution function of a Poisson variable is a tail of χ².
+    let at_most = |limit: u64| chi_square_tail(2.0 * expected_others, 2.0 * (limit + 1) as f64);
+    let lower_tail = at_most(others);
+    let upper_tail = if others == 0 { 1.0 } else { 1.0 - at_most(others - 1) };
+
+    (2.0 * lower_tail.min(upper_tail)).min(1.0)
+}
+
+/// Returns the p-value of a χ² test of whether two samples have the same distribution. Samples that fill only a single
+/// cell get the Kolmogorov-Smirnov test instead, which errs towards large p-values for whole numbers.
 pub(crate) fn two_sample_p(a: &Counts, b: &Counts) -> f64 {
     let total_a = a.values().sum::<u64>() as f64;
     let total_b = b.values().sum::<u64>() as f64;
@@ -110,6 +126,9 @@ pub(crate) fn two_sample_p(a: &Counts, b: &Counts) -> f64 {
         let both = a + b;
         both * total_a.min(total_b) / (total_a + total_b) >= 8.0
     });
+    if joined.len() < 2 {
+        return kolmogorov_p(draws(a), draws(b));
+    }
 
     let chi: f64 = joined
         .iter()
@@ -120,6 +139,14 @@ pub(crate) fn two_sample_p(a: &Counts, b: &Counts) -> f64 {
         .sum();
 
     chi_square_tail(chi, joined.len() as f64 - 1.0)
+}
+
+/// Returns each value as often as it was seen.
+fn draws(counts: &Counts) -> Vec<f64> {
+    counts
+        .iter()
+        .flat_map(|(&value, &count)| std::iter::repeat_n(value as f64, count as usize))
+        .collect()
 }
 
 /// Adds up neighbouring cells until each sum satisfies `enough`. A remainder at the end is added to the last sum.
@@ -204,4 +231,16 @@ fn the_tests_see_a_difference_of_a_tenth_of_a_standard_deviation() {
 
     let rounded = |values: &[f64]| counts(values.iter().map(|value| ((value + 10.0) * 2.0) as u64));
     assert!(two_sample_p(&rounded(&a), &rounded(&b)) > 1e-3 && two_sample_p(&rounded(&a), &rounded(&c)) < 1e-6);
+}
+
+#[test]
+fn the_tests_see_a_difference_in_samples_that_fill_a_single_cell() {
+    let always_30 = |value: u64| if value == 30 { 1.0 } else { 0.0 };
+    assert!(goodness_of_fit_p(&counts([30; 100]), always_30) > P_MIN);
+    assert!(goodness_of_fit_p(&counts([29; 100]), always_30) < P_MIN);
+    assert!(goodness_of_fit_p(&counts([29, 30, 30, 30].repeat(25)), always_30) < P_MIN);
+
+    let many = counts([6; 1600]);
+    assert!(two_sample_p(&counts([6; 16]), &many) > P_MIN);
+    assert!(two_sample_p(&counts([5; 16]), &many) < P_MIN);
 }
