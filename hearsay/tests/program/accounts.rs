@@ -142,13 +142,16 @@ fn an_administrator_manages_accounts_from_another_machine() {
     let other = HttpsServer::start(111);
     let login = login.replace(&server.address, &other.address);
     other.sandbox.write("login", &login);
+
+    // The password is right, so only the certificate can make the login fail.
+    let other_password = fs::read_to_string(other.sandbox.path("server/first-password")).unwrap();
     for arguments in [
         &["account", "ls"][..],
         &["login", &format!("https://{}", other.address)],
     ] {
-        let ended = other.run("login", "secret\n", arguments);
+        let ended = other.run("login", &other_password, arguments);
         assert!(
-            ended.code == Some(1) && ended.stderr.contains("certificate"),
+            ended.code == Some(1) && ended.stderr.contains("it has a new certificate"),
             "{ended:?}"
         );
     }
