@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use gossip_node::{Agent, Answers, EventKind, Events, Query};
+use gossip_node::{Agent, Answers, CommandError, Error, EventKind, Events, Query};
 
 use crate::{next_line, start_cluster};
 
@@ -73,14 +73,19 @@ async fn only_the_addressed_members_are_asked_and_the_time_is_limited() {
     assert_eq!(answers.members(), 2);
 
     let query = next_query_id(&mut agents[1].1).await;
-    next_query_id(&mut agents[2].1).await;
+    let unanswered_query = next_query_id(&mut agents[2].1).await;
+    // A member counts the time from the query's arrival, so the query may end later there than at the asking agent. The
+    // margin allows for the rounding of clocks.
+    let closed_on_n3 = tokio::time::Instant::now() + timeout + Duration::from_millis(20);
     agents[1].0.answer(query, "0.3").await.unwrap();
 
     let start = Instant::now();
     assert_eq!(collect_answers(answers).await, ["n2 0.3"]);
     assert!(start.elapsed() < Duration::from_secs(5), "the time is over");
-    let error = agents[1].0.answer(query, "late").await.unwrap_err().to_string();
-    assert!(error.contains("answered") || error.contains("closed"), "{error}");
+
+    tokio::time::sleep_until(closed_on_n3).await;
+    let error = agents[2].0.answer(unanswered_query, "late").await.unwrap_err();
+    assert!(matches!(error, Error::Refused(CommandError::NoSuchQuery)), "{error}");
 
     agents[0].0.event("end", "").await.unwrap();
     let mut lines = agents[0].0.events(Some(0));
