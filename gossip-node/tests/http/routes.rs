@@ -170,16 +170,40 @@ async fn an_agent_joins_and_leaves_when_it_is_told() {
     assert!(!two.socket.exists());
 }
 
-#[tokio::test]
-async fn each_error_names_the_field_and_the_remedy() {
+/// Sends requests to a new agent, and asserts that each is refused as expected. A case gives the request and its body,
+/// and the expected status, field and part of the error's detail.
+async fn assert_problems(cases: &[(&str, &str, u16, &str, &str)]) {
     let node = TestNode::start("n1", &[]).await;
+
+    for &(request, body, status, field, part) in cases {
+        let (method, path) = request.split_once(' ').unwrap();
+        let response = node.request(method, path, body).await;
+
+        let problem = response.json();
+        assert!(response.head.contains("application/problem+json"), "{response:?}");
+        assert_eq!(
+            (response.status, problem["status"].as_u64()),
+            (status, Some(status.into())),
+            "{request}: {problem}"
+        );
+        assert_eq!(
+            problem["field"].as_str().unwrap_or_default(),
+            field,
+            "{request} {body}: {problem}"
+        );
+        assert!(
+            problem["detail"].as_str().unwrap().contains(part),
+            "{request}: {problem}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn errors_in_events_and_messages_name_the_field_and_the_remedy() {
     let long_event = json!({"name": "a", "payload": "x".repeat(5000)}).to_string();
     let huge_event = json!({"name": "a", "payload": "x".repeat(100_000)}).to_string();
-    let long_tag = json!({"tags": {"a": "x".repeat(510)}}).to_string();
-    let many_seeds = json!({"seeds": vec!["h"; 100]}).to_string();
 
-    // Each case gives the request and its body, and the expected status, field and part of the error's detail.
-    for (request, body, status, field, part) in [
+    assert_problems(&[
         ("POST /api/events", "{}", 400, "name", "missing field `name`"),
         ("POST /api/events", "", 400, "", "EOF"),
         ("POST /api/events", r#"{"name":1}"#, 400, "name", "expected a string"),
@@ -213,6 +237,17 @@ async fn each_error_names_the_field_and_the_remedy() {
             "5000 bytes are more than the 10",
         ),
         ("POST /api/events", &huge_event, 413, "", "send less"),
+        ("POST /api/messages", r#"{"to":"n9"}"#, 404, "to", "no member n9"),
+    ])
+    .await;
+}
+
+#[tokio::test]
+async fn errors_in_tags_members_and_seeds_name_the_field_and_the_remedy() {
+    let long_tag = json!({"tags": {"a": "x".repeat(510)}}).to_string();
+    let many_seeds = json!({"seeds": vec!["h"; 100]}).to_string();
+
+    assert_problems(&[
         (
             "PATCH /api/self",
             r#"{"tags":{"a":7}}"#,
@@ -232,6 +267,15 @@ async fn each_error_names_the_field_and_the_remedy() {
         ("GET /api/members?stat=dead", "", 400, "stat", "unknown field"),
         ("DELETE /api/members/n9", "", 404, "", "no member n9"),
         ("DELETE /api/members/%ff", "", 400, "", "UTF-8"),
+        ("POST /api/join", r#"{"seeds":[]}"#, 400, "seeds", "at least one"),
+        ("POST /api/join", &many_seeds, 400, "seeds", "100 seeds, at most"),
+    ])
+    .await;
+}
+
+#[tokio::test]
+async fn errors_in_reading_the_history_name_the_field_and_the_remedy() {
+    assert_problems(&[
         (
             "GET /api/events?what=evnt",
             "",
@@ -242,6 +286,13 @@ async fn each_error_names_the_field_and_the_remedy() {
         ("GET /api/events?what=message:a", "", 400, "what", "none of"),
         ("GET /api/events?after=x", "", 400, "after", "not a whole number"),
         ("GET /api/events?limit=0", "", 400, "limit", "1 to 1000"),
+    ])
+    .await;
+}
+
+#[tokio::test]
+async fn errors_in_queries_and_answers_name_the_field_and_the_remedy() {
+    assert_problems(&[
         (
             "POST /api/queries",
             r#"{"name":"a","to":["n9"]}"#,
@@ -272,32 +323,17 @@ async fn each_error_names_the_field_and_the_remedy() {
         ),
         ("POST /api/queries/7/answer", "{}", 404, "", "unknown or over"),
         ("POST /api/queries/x/answer", "{}", 400, "id", "not a whole number"),
-        ("POST /api/messages", r#"{"to":"n9"}"#, 404, "to", "no member n9"),
-        ("POST /api/join", r#"{"seeds":[]}"#, 400, "seeds", "at least one"),
-        ("POST /api/join", &many_seeds, 400, "seeds", "100 seeds, at most"),
+    ])
+    .await;
+}
+
+#[tokio::test]
+async fn an_unknown_path_or_method_names_the_remedy() {
+    assert_problems(&[
         ("GET /api/nothing", "", 404, "", "openapi.json"),
         ("PUT /api/events", "", 405, "", "Allow"),
-    ] {
-        let (method, path) = request.split_once(' ').unwrap();
-        let response = node.request(method, path, body).await;
-
-        let problem = response.json();
-        assert!(response.head.contains("application/problem+json"), "{response:?}");
-        assert_eq!(
-            (response.status, problem["status"].as_u64()),
-            (status, Some(status.into())),
-            "{request}: {problem}"
-        );
-        assert_eq!(
-            problem["field"].as_str().unwrap_or_default(),
-            field,
-            "{request} {body}: {problem}"
-        );
-        assert!(
-            problem["detail"].as_str().unwrap().contains(part),
-            "{request}: {problem}"
-        );
-    }
+    ])
+    .await;
 }
 
 #[tokio::test]
