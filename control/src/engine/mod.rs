@@ -9,7 +9,7 @@
 //!                                                            └▶ every other one, after the transaction
 //! ```
 //!
-//! `tests/states.rs` has a test case for each rule.
+//! `tests/states/` has a test case for each rule.
 
 mod api;
 mod hosts;

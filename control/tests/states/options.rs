@@ -1,5 +1,5 @@
 //! Tests the rules for jobs with options, such as `keep_going` or `cwd`, and for hosts whose agents are too old for
-//! them. This is a module of `states.rs`, whose `World` is a server with hosts that do what a test says.
+//! them.
 
 use control::engine::{Answer, Call, Effect, Input, Refusal, Submission};
 use control::model::job::JobId;
@@ -7,7 +7,7 @@ use control::model::job::State::{self, Canceled, Failed, Pending, Running, Succe
 use control::model::spec::JobSpec;
 use control::session::{Outcome, ToHost};
 
-use super::World;
+use crate::World;
 
 /// Makes a call to the engine. Returns its response, and the actions, as JSON, of the orders that it sends to hosts.
 fn call_engine(world: &mut World, call: Call) -> (Result<Answer, Refusal>, Vec<String>) {

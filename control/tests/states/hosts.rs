@@ -1,0 +1,60 @@
+//! Tests the rules for an agent that opens a session although the server knows other orders, or has a session already.
+
+use control::engine::{Input, Problem};
+use control::model::job::State::{Failed, Running};
+
+use crate::{TWO_STAGE_JOB, World};
+
+#[test]
+fn an_agent_that_knows_fewer_orders_than_it_had_is_refused() {
+    let mut world = World::connected(1);
+    world.submit_exec("all", "");
+    // A report about the log proves that order 1 has reached the host.
+    world.handle_input(Input::Log { host: "h1".to_owned(), order: 1, saved: 0 });
+    world.close_session("h1");
+
+    let refusal = world.open_session("h1", 0, &[]).unwrap_err();
+    assert_eq!(refusal.problem, Problem::OldAgent);
+    assert!(refusal.detail.contains("Enrol it again"), "{refusal}");
+}
+
+#[test]
+fn an_agent_that_knows_later_orders_than_the_database_fails_its_open_tasks() {
+    let mut world = World::connected(2);
+    let running = world.submit_exec("h2", "");
+    let waiting = world.submit(TWO_STAGE_JOB).unwrap();
+    world.close_session("h2");
+    world.outbox.clear();
+
+    // The database has order 1, which has since ended on the host. It does not have order 7.
+    world.open_session("h2", 7, &[7]).unwrap();
+    assert_eq!(
+        [1, 2].map(|stage| world.task(waiting, stage, "h2").state),
+        [Failed, Failed]
+    );
+    assert_eq!(world.task_state(running, "h2"), Failed);
+    assert!(world.task_reason(running, "h2").contains("outcome unknown"));
+    assert_eq!(world.take_sent("h2"), ["cancel 7"]);
+
+    world.submit_exec("h2", "");
+    assert_eq!(world.take_sent("h2"), ["order 8"]);
+}
+
+#[test]
+fn an_order_that_an_old_database_knows_goes_on_while_the_agent_has_it() {
+    let mut world = World::connected(2);
+    let running = world.submit_exec("h2", "");
+    world.close_session("h2");
+    world.outbox.clear();
+
+    world.open_session("h2", 7, &[1, 7]).unwrap();
+    assert_eq!(world.task_state(running, "h2"), Running);
+    assert_eq!(world.take_sent("h2"), ["cancel 7"]);
+}
+
+#[test]
+fn a_second_agent_with_the_same_key_is_refused() {
+    let mut world = World::connected(1);
+    let refusal = world.open_session("h1", 0, &[]).unwrap_err();
+    assert!(refusal.detail.contains("h1 has a session already"), "{refusal}");
+}
