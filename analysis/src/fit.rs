@@ -135,9 +135,9 @@ pub fn compare(sizes: &[SizeTimes], seed: u64, label: &str) -> Result<Comparison
         let is_usable =
             size.size >= 2 && size.times_ms.len() >= EVENTS_MIN && median(&size.times_ms).is_some_and(f64::is_finite);
         if is_usable {
-            used.push(size)
+            used.push(size);
         } else {
-            left_out.push(size.size)
+            left_out.push(size.size);
         }
     }
 

@@ -126,7 +126,8 @@ fn record_scenario() -> String {
         let now = Instant::from_millis(ms);
         match ms {
             1_000 => {
-                (0..NODE_COUNT - 1).for_each(|i| execute(&mut nodes[i], now, Command::Join { seeds: vec![address(1)] }))
+                (0..NODE_COUNT - 1)
+                    .for_each(|i| execute(&mut nodes[i], now, Command::Join { seeds: vec![address(1)] }));
             }
             3_000 => {
                 nodes[1].request(now, Request::Stamp { stamp: 77 }).expect("a member");

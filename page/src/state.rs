@@ -152,9 +152,9 @@ impl ExperimentState {
 
         self.now = self.now.max(at);
         if node == MASTER {
-            self.on_master_record(run, what, at)
+            self.on_master_record(run, what, at);
         } else {
-            self.on_node_record(&node, what, at)
+            self.on_node_record(&node, what, at);
         }
     }
 

@@ -85,7 +85,7 @@ impl ChangeFeed {
         for write in writes {
             match write {
                 StoreWrite::Engine(Change::Job(job)) => {
-                    self.notify_subscribers(job.id, None, |changes| changes.job = Some(job.clone()))
+                    self.notify_subscribers(job.id, None, |changes| changes.job = Some(job.clone()));
                 }
                 StoreWrite::Engine(Change::Stage(stage)) => self.notify_subscribers(stage.job, None, |changes| {
                     changes.stages.insert(stage.number, stage.state);
@@ -93,13 +93,13 @@ impl ChangeFeed {
                 StoreWrite::Engine(Change::Task(task)) => {
                     self.notify_subscribers(task.job, Some(&task.host), |changes| {
                         changes.tasks.insert((task.stage, task.host.clone()), task.clone());
-                    })
+                    });
                 }
                 // This event may mean that the host has moved to another cluster, which has different viewers.
                 StoreWrite::Engine(Change::Event(event)) if event.what == What::HostLabelled => access_changed = true,
                 StoreWrite::Engine(Change::Event(_)) | StoreWrite::Fleet(fleet::Change::Event(_)) => has_events = true,
                 StoreWrite::Engine(Change::RemoveHost(_)) | StoreWrite::Access(_) | StoreWrite::RemoveJob(_) => {
-                    access_changed = true
+                    access_changed = true;
                 }
                 StoreWrite::Engine(Change::Host(_)) => self.hosts.send_replace(()),
                 StoreWrite::Webhook(_) => self.webhooks.send_replace(()),

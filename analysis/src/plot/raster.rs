@@ -111,9 +111,9 @@ fn element_outline(element: Node<'_, '_>) -> Result<Option<Path>, String> {
                 let x = x.parse().map_err(|_| "x is not a number")?;
                 let y = y.parse().map_err(|_| "y is not a number")?;
                 if index == 0 {
-                    path.move_to(x, y)
+                    path.move_to(x, y);
                 } else {
-                    path.line_to(x, y)
+                    path.line_to(x, y);
                 }
             }
             if kind == "polygon" {

@@ -75,7 +75,7 @@ pub fn model(plan: &Plan, setting: &Setting) -> Result<Model, String> {
         let is_everywhere_from_start = fault.nodes == Nodes::All && fault.at.get().is_zero();
         match fault.action() {
             Ok(Action::Loss(loss)) if is_everywhere_from_start && model.loss == 0.0 => {
-                model.loss = loss.probability.value()
+                model.loss = loss.probability.value();
             }
             Ok(Action::Delay(delay)) if is_everywhere_from_start && model.delay.is_none() => model.delay = Some(delay),
             _ => {

@@ -210,9 +210,9 @@ pub fn growth(fanout: u32, loss: f64, latency: f64) -> Option<f64> {
     for _ in 0..200 {
         let middle = f64::midpoint(low, high);
         if radius(middle) > 1.0 {
-            low = middle
+            low = middle;
         } else {
-            high = middle
+            high = middle;
         }
     }
     Some(f64::midpoint(low, high))

@@ -140,7 +140,7 @@ fn time_foca_updates(size: u32, chosen: &[u32], rounds: u64) -> Duration {
         took += timed(|| {
             datagrams
                 .iter()
-                .for_each(|bytes| _ = black_box(foca.handle_data(bytes, NullRuntime)))
+                .for_each(|bytes| _ = black_box(foca.handle_data(bytes, NullRuntime)));
         });
         assert_eq!(incarnation(&foca), base_incarnation + count, "the updates were fresh");
     }

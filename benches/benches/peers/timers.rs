@@ -454,6 +454,6 @@ fn time_foca_joins() -> Duration {
     timed(|| {
         datagrams
             .iter()
-            .for_each(|bytes| foca.handle_data(bytes, &mut runtime).expect("valid"))
+            .for_each(|bytes| foca.handle_data(bytes, &mut runtime).expect("valid"));
     })
 }

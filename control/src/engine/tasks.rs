@@ -147,7 +147,7 @@ impl Engine {
 
         if !self.jobs[&place.job].stages[place.stage].is_uninterruptible() {
             self.change_task(place, |task| {
-                task.deadline = task.deadline.min(Some(now.wall.after(GRACE_PERIOD)))
+                task.deadline = task.deadline.min(Some(now.wall.after(GRACE_PERIOD)));
             });
             self.timers
                 .bring_forward(&Timer::Task(place), now.steady + GRACE_PERIOD);

@@ -279,7 +279,7 @@ impl Fleet {
             match change {
                 engine::Change::Job(job) if self.rollouts.contains_key(&job.id) => self.on_update_job(&job.clone()),
                 engine::Change::Task(task) if self.rollouts.contains_key(&task.job) => {
-                    self.on_update_task(&task.clone())
+                    self.on_update_task(&task.clone());
                 }
                 engine::Change::Task(task) if self.restore_jobs.contains_key(&task.job) && !task.state.is_open() => {
                     self.on_restore_ended(now, &task.clone());

@@ -71,7 +71,7 @@ fn strip_retired(table: &mut DeTable<'_>) -> Vec<(usize, Retired)> {
     for (key, value) in table.iter_mut() {
         match (key.get_ref().as_ref(), value.get_mut()) {
             ("protocol", DeValue::Table(protocol)) => {
-                found.extend(take_retired_entries(protocol, Retired::from_protocol_entry))
+                found.extend(take_retired_entries(protocol, Retired::from_protocol_entry));
             }
             ("acts", DeValue::Array(acts)) => {
                 for act in acts.iter_mut() {

@@ -339,7 +339,7 @@ fn check_fault<'a>(
     match &fault.nodes {
         Nodes::Random(0) => return refuse_nodes("nodes = { random = 0 } affects no node".into()),
         Nodes::Random(count) if is_exclusive => {
-            unreachable.random_count = unreachable.random_count.saturating_add(*count)
+            unreachable.random_count = unreachable.random_count.saturating_add(*count);
         }
         Nodes::Random(count) if *count > smallest => {
             return refuse_nodes(format!(

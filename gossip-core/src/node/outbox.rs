@@ -177,9 +177,9 @@ mod tests {
         while let Some(outgoing) = outbox.pop(now, rate) {
             outbox.charge_datagram(now, rate);
             if outgoing.is_failure_detection() {
-                sent.0 += 1
+                sent.0 += 1;
             } else {
-                sent.1 += 1
+                sent.1 += 1;
             }
         }
         sent

@@ -140,7 +140,7 @@ impl SenderKey {
             assert!(
                 A::ENCODED_MAX <= ADDRESS_MAX,
                 "the feature `keyring` takes addresses of at most 103 bytes"
-            )
+            );
         };
 
         let mut input = [0; ADDRESS_MAX + 1 + 8];

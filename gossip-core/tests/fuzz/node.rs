@@ -32,9 +32,9 @@ const REMEMBERED: usize = 8;
 pub fn run(data: &[u8]) {
     let mut script = Script::new(data);
     if script.bool() {
-        Subject::<SocketAddr>::live(&mut script)
+        Subject::<SocketAddr>::live(&mut script);
     } else {
-        Subject::<u16>::live(&mut script)
+        Subject::<u16>::live(&mut script);
     }
 }
 

@@ -25,9 +25,9 @@ type Number<A> = (A, u8, u64, u64);
 pub fn run(data: &[u8]) {
     let mut script = Script::new(data);
     if script.bool() {
-        live::<SocketAddr>(&mut script)
+        live::<SocketAddr>(&mut script);
     } else {
-        live::<u16>(&mut script)
+        live::<u16>(&mut script);
     }
 }
 

@@ -20,9 +20,9 @@ pub fn run(data: &[u8]) {
         return;
     };
     if mode & 1 == 0 {
-        restore::<SocketAddr>(mode, body)
+        restore::<SocketAddr>(mode, body);
     } else {
-        restore::<u16>(mode, body)
+        restore::<u16>(mode, body);
     }
 }
 

@@ -171,7 +171,7 @@ pub(super) async fn answer(
             return Err(Problem::wrong("error", "there is a payload as well: send one of them"));
         }
         AnswerBody { payload: text, payload_base64, .. } => {
-            app.agent.answer(id, decode_payload(text, payload_base64)?).await?
+            app.agent.answer(id, decode_payload(text, payload_base64)?).await?;
         }
     }
 

@@ -95,9 +95,9 @@ impl Driver {
     /// Appends the postponed line once a member's long tags, which do not fit into its metadata, have been fetched.
     pub(crate) fn on_tags_fetched(&mut self, address: SocketAddr) {
         if self.is_newcomer(address) {
-            self.introduce(address)
+            self.introduce(address);
         } else {
-            self.report_member_change(address, Change::Tags)
+            self.report_member_change(address, Change::Tags);
         }
     }
 

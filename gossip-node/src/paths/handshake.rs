@@ -157,7 +157,7 @@ impl Paths {
             (HandshakeKind::Hello, Some(kind)) => self.send_refusal(view, source, Handshake { kind, ..message }),
             (HandshakeKind::Hello, None) => self.on_hello(view, source, message, bytes.len() + code.len()),
             (HandshakeKind::Welcome | HandshakeKind::Seen, None) if has_own_nonce => {
-                self.on_response(view, source, message)
+                self.on_response(view, source, message);
             }
             // This happens after a key rotation, for example: the peer accepts this agent's key, but responds with a
             // newer one.
@@ -168,7 +168,7 @@ impl Paths {
                 }
             }
             (HandshakeKind::Grant, None) if message.nonce == self.ticket_for(message.from) => {
-                self.store_ticket(view, &message)
+                self.store_ticket(view, &message);
             }
             // Anything else is a refusal of this agent's own `Hello`, or is invalid.
             (kind, _) => match refusal_warning(kind, called).filter(|_| has_own_nonce) {

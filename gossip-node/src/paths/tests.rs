@@ -50,7 +50,7 @@ impl Host {
         {
             match node.handle(now, Input::Datagram { from, bytes }) {
                 Err(InputError::Datagram(error)) => {
-                    paths.on_refused(AgentView { now, node, keyring }, from, bytes, error)
+                    paths.on_refused(AgentView { now, node, keyring }, from, bytes, error);
                 }
                 Ok(_) if is_stale => paths.renew_tickets(AgentView { now, node, keyring }, from),
                 _ => {}

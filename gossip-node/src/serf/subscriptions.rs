@@ -141,7 +141,7 @@ impl Subscriptions {
         };
         match &record {
             StreamRecord::User { name, coalesce: true, .. } => {
-                self.coalescer.hold(at, name.clone(), stamp.time, record)
+                self.coalescer.hold(at, name.clone(), stamp.time, record);
             }
             _ => self.append_for_subscribers(bytes, &record),
         }

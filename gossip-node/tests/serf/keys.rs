@@ -39,7 +39,7 @@ fn create_key_files<const N: usize>(texts: [&str; N]) -> (TempDir, [PathBuf; N])
 /// Starts a cluster with one agent for each key file.
 fn start_cluster(paths: &[PathBuf]) -> SerfCluster {
     SerfCluster::start_with(paths.len(), |number, config| {
-        config.keyring = Some(paths[number - 1].clone())
+        config.keyring = Some(paths[number - 1].clone());
     })
 }
 

@@ -296,7 +296,7 @@ impl ChaosRun<'_> {
     fn end_act(&mut self, index: usize, act: &Act) {
         match &act.what {
             ActKind::Crash { node, back } if !self.cluster.is_up(*node) => {
-                self.restart_crashed(index, act, *node, *back)
+                self.restart_crashed(index, act, *node, *back);
             }
             ActKind::Leave { node, back: true } if self.cluster.is_up(*node) => {
                 let seeds = self.draw_seeds(*node, "rejoin");

@@ -311,7 +311,7 @@ impl Server {
                     changed_jobs.push(job.id);
                 }
                 Change::Task(task) if task.reported_at.is_some() => {
-                    self.reported_tasks.push(self.store.task_name(task))
+                    self.reported_tasks.push(self.store.task_name(task));
                 }
                 _ => {}
             }

@@ -363,9 +363,9 @@ impl ObservedEvent {
             self.informed.resize(index + 1, 0);
         }
         if is_informed {
-            self.informed[index] |= bit
+            self.informed[index] |= bit;
         } else {
-            self.informed[index] &= !bit
+            self.informed[index] &= !bit;
         }
     }
 }

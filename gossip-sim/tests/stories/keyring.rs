@@ -135,7 +135,7 @@ fn a_key_is_replaced_under_traffic_without_losing_a_datagram() {
     for step in [&[1, 2][..], &[2, 1], &[2]] {
         let keyring = keyring(step);
         under_traffic(&mut cluster, SIZE, &mut events, |cluster, addr| {
-            set_keyring(cluster, addr, &keyring)
+            set_keyring(cluster, addr, &keyring);
         });
         // Let the datagrams in flight arrive, because they are sealed with the key that was in front when they were
         // sent.
@@ -164,7 +164,7 @@ fn encryption_is_introduced_without_losing_a_datagram() {
     for plain in [Plain::Sent, Plain::Accepted, Plain::Refused] {
         let keyring = keyring(&[1]).with_plain(plain);
         under_traffic(&mut cluster, SIZE, &mut events, |cluster, addr| {
-            set_keyring(cluster, addr, &keyring)
+            set_keyring(cluster, addr, &keyring);
         });
         cluster.run_for(MS(10));
     }

@@ -62,6 +62,6 @@ fn suspend(cluster: &mut Cluster, id: NodeId, span: Duration) {
     // A drift of −999,999 ppm all but stops the clock.
     cluster.set_clock(id, -999_999, Duration::ZERO);
     cluster.at(cluster.now() + span, move |cluster| {
-        cluster.set_clock(id, 0, Duration::ZERO)
+        cluster.set_clock(id, 0, Duration::ZERO);
     });
 }

@@ -136,9 +136,9 @@ impl<'a> Task<'a> {
     pub(super) fn warn(&mut self, warning: &str) {
         let line = format!("hearsay: warning: {warning}");
         if self.holds_errors() {
-            self.write_error(format!("{line}\n").as_bytes())
+            self.write_error(format!("{line}\n").as_bytes());
         } else {
-            self.log_line(&line)
+            self.log_line(&line);
         }
     }
 

@@ -24,9 +24,9 @@ impl WatchArguments {
         for _ in 0..self.count.unwrap_or(usize::MAX) {
             let (line, event) = lines.next().await?;
             if json {
-                output::print(line)?
+                output::print(line)?;
             } else {
-                output::print(event)?
+                output::print(event)?;
             }
         }
         Ok(())

@@ -166,7 +166,7 @@ impl FromRequestParts<Arc<ProviderContext>> for Caller {
         caller.inspect(|caller| {
             context
                 .active_homes
-                .record_request(&caller.home.name, clock::now().ticks)
+                .record_request(&caller.home.name, clock::now().ticks);
         })
     }
 }

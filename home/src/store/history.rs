@@ -96,7 +96,7 @@ impl HistoryReader {
         // The unary plus keeps SQLite from using the index on `point`, which would need a sort in memory.
         let backlog = "SELECT at, value FROM readings WHERE +point = ?1 AND n > (SELECT n FROM summarised) ORDER BY n";
         for_each_number(&connection, backlog, [self.point], |at, number| {
-            summaries.add(at, number)
+            summaries.add(at, number);
         })?;
         Ok(periods.fill(&summaries))
     }

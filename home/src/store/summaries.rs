@@ -198,7 +198,7 @@ fn recompute_day(connection: &Connection, point: i64, day: i64) -> Result<Summar
         WHERE point = ?1 AND at >= ?2 AND at < ?3 AND +n <= (SELECT n FROM summarised) ORDER BY at";
     let mut summaries = Summaries::default();
     for_each_number(connection, select, (point, day - DAY, day + DAY), |at, number| {
-        summaries.add(at, number)
+        summaries.add(at, number);
     })?;
     Ok(summaries)
 }

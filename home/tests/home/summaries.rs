@@ -287,7 +287,7 @@ fn a_provider_has_the_same_summaries_after_repeats_and_erases_them_with_their_ho
     provider.restart(&KEEP_ALL);
     for _ in 0..2 {
         edit_database(&mut module, |database| {
-            database.execute_batch("DELETE FROM journal").unwrap()
+            database.execute_batch("DELETE FROM journal").unwrap();
         });
         await_upload(&module);
         assert_eq!(count_rows(&database, "home_readings"), readings.len() as i64);
@@ -546,7 +546,7 @@ fn damaged_summaries_are_set_aside_and_stop_no_deletion() {
         let database = Connection::open(provider.folder.path().join("provider.db")).unwrap();
         database.execute_batch(&format!("UPDATE home_{}", damages[1])).unwrap();
         edit_database(&mut module, |database| {
-            database.execute_batch(&format!("UPDATE {}", damages[0])).unwrap()
+            database.execute_batch(&format!("UPDATE {}", damages[0])).unwrap();
         });
 
         insert_readings(&mut module, "meter", &readings[3..]);

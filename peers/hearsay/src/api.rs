@@ -138,7 +138,7 @@ async fn request_outage(
         None => {
             agent
                 .with(move |_| laboratory.lock().begin_outage(now(), SLEEP_FAULT_ID, outage))
-                .await?
+                .await?;
         }
     }
     Ok(StatusCode::ACCEPTED)

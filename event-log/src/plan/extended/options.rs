@@ -55,7 +55,7 @@ pub(in crate::plan) fn check_fault_options(
             return refuse("peers", "a node has no link to itself: name another peer");
         }
         (Some(Nodes::Named(names)), _) => {
-            check::check_node_names(names, smallest).map_err(|message| ("peers", message))?
+            check::check_node_names(names, smallest).map_err(|message| ("peers", message))?;
         }
         (Some(Nodes::Random(count)), _) if !(1..smallest).contains(count) => {
             return Err((

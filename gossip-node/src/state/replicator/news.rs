@@ -35,7 +35,7 @@ impl Replicator {
     pub(super) fn queue_news(&mut self, owner: SocketAddr, before: StateRank, source: SocketAddr) {
         self.news
             .push(owner, QueuedChange { before, source }, |waiting, later| {
-                waiting.source = later.source
+                waiting.source = later.source;
             });
     }
 

@@ -238,7 +238,7 @@ impl Surroundings for StepProcess {
 
     async fn remove(&mut self, record: &Record) -> Result<(), String> {
         self.try_with_software("remove the record", |software| {
-            software.records.retain(|other| other.ticket != record.ticket)
+            software.records.retain(|other| other.ticket != record.ticket);
         })
         .await
     }
@@ -331,7 +331,7 @@ impl Surroundings for StepProcess {
 
         if record.release.is_patch() {
             self.try_with_software("retrack", |software| {
-                software.replace_recorded_version(old_files(record)[0].as_ref(), Some(version))
+                software.replace_recorded_version(old_files(record)[0].as_ref(), Some(version));
             })
             .await?;
         }
@@ -362,7 +362,7 @@ impl Surroundings for StepProcess {
             self.with_software(|software| {
                 software
                     .events
-                    .push((record.ticket.clone(), MachineEvent::NewerVersionKept))
+                    .push((record.ticket.clone(), MachineEvent::NewerVersionKept));
             })
             .await;
         } else {
@@ -372,7 +372,7 @@ impl Surroundings for StepProcess {
             }
             if record.release.is_patch() {
                 self.try_with_software("retrack", |software| {
-                    software.replace_recorded_version(new.as_ref(), old[0].as_ref())
+                    software.replace_recorded_version(new.as_ref(), old[0].as_ref());
                 })
                 .await?;
             }

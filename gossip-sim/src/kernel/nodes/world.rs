@@ -127,7 +127,7 @@ impl World {
         self.round += 1;
         if result.learnt > 0 {
             self.map_chunks(0, |words, _| {
-                self.informed_before.copy_from(&self.informed_after, words)
+                self.informed_before.copy_from(&self.informed_after, words);
             });
         }
 

@@ -48,7 +48,7 @@ impl Conductor<'_> {
         match strike.action {
             Action::Loss(_) | Action::Delay(_) | Action::DropNext(_) => self.impair(strike, &victims, None),
             Action::Sleep(sleep) => {
-                self.impair(strike, &victims, Some((HostState::Asleep, now + sleep.duration.get())))
+                self.impair(strike, &victims, Some((HostState::Asleep, now + sleep.duration.get())));
             }
             Action::Partition(partition) => {
                 self.impair(

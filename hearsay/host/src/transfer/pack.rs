@@ -154,7 +154,7 @@ impl Packer<'_> {
                 Err(error) => return Err(read_error(&full_path, &error)),
                 Ok(found) if self.is_excluded(&path, found.is_dir()) => {}
                 Ok(found) if found.is_dir() && !self.request.recursive => {
-                    self.skip(&path, "a folder needs --recursive")
+                    self.skip(&path, "a folder needs --recursive");
                 }
                 Ok(metadata) if metadata.is_dir() || metadata.is_file() || metadata.is_symlink() => {
                     if metadata.is_dir() {

@@ -116,7 +116,7 @@ fn substitute_in_value(
         DeValue::String(text) => {
             *text = substitute_in_text(text, values, is_code)
                 .map_err(|message| JobFileError(Some(span), message))?
-                .into()
+                .into();
         }
         DeValue::Table(table) => {
             for (key, value) in table.iter_mut() {

@@ -92,9 +92,9 @@ pub(super) async fn run(
 
     for warning in notes::synced_copy_warnings(&text) {
         if json {
-            output::warn(warning)
+            output::warn(warning);
         } else {
-            print_line(warning)
+            print_line(warning);
         }
     }
     print_outcome(client, &saved, json.then_some(text), goal).await

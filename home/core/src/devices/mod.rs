@@ -485,7 +485,7 @@ impl DeviceTranslator {
 
         match event {
             shelly::ShellyEvent::Changed => {
-                changes.extend(shelly::describing_requests(prefix).map(DeviceChange::RequestState))
+                changes.extend(shelly::describing_requests(prefix).map(DeviceChange::RequestState));
             }
             shelly::ShellyEvent::Answer(answer) if answer.can_make_points() || !known_outline.is_empty() => {
                 let outline = answer.merge(device, known_outline);

@@ -97,7 +97,7 @@ impl PointRegistry {
         let mut delivery = MessageDelivery::new(&mut self.points, message, fresh, changes);
         self.topics
             .publish(topic, message.readable_payload(), meter, |listener, meter| {
-                delivery.apply(listener, meter)
+                delivery.apply(listener, meter);
             });
         delivery.finish(meter);
     }

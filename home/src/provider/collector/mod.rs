@@ -219,7 +219,7 @@ impl Collector {
         live.validate().map_err(|reason| self.report_malformed(&home, reason))?;
 
         self.context.activity.record_message(&home, |tally| {
-            tally.record_status(live.program.take(), live.backlog.take())
+            tally.record_status(live.program.take(), live.backlog.take());
         });
         home.check_active()?;
         if home.level != live.level {

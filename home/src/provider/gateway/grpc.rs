@@ -84,7 +84,7 @@ impl Gateway {
             match self.fetch_json::<Command>(&call).await {
                 Ok(command) if command.state.is_open() => last_response_at = Instant::now(),
                 Err(problem) if problem.status >= 500 && last_response_at.elapsed() < OUTAGE_MAX => {
-                    sleep(OUTAGE_MAX / 40).await
+                    sleep(OUTAGE_MAX / 40).await;
                 }
                 result => return result,
             }

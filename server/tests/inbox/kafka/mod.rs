@@ -153,7 +153,7 @@ async fn exactly_the_committed_jobs_run_also_across_restarts() {
 
     let site = site
         .restart(data.path(), kafka.options(), || {
-            kafka.append_tasks([commit(2), abort(3)])
+            kafka.append_tasks([commit(2), abort(3)]);
         })
         .await;
     assert_eq!(kafka.answers_up_to("c4").await, "c1 c2 plain c3 behind c4");
@@ -303,8 +303,8 @@ async fn the_brokers_time_tells_the_age_and_earlier_positions_hold() {
         kafka.with_topic("tasks", |log| {
             log.batches
                 .values_mut()
-                .for_each(|batch| batch.attributes = LOG_APPEND_TIME)
-        })
+                .for_each(|batch| batch.attributes = LOG_APPEND_TIME);
+        });
     };
     let site = site.restart(data.path(), kafka.options(), use_broker_time).await;
     kafka.append_tasks([job_batch("next")]);

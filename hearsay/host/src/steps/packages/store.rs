@@ -182,7 +182,7 @@ impl PackageStore {
         update().unwrap_or_else(|error| {
             context
                 .shell
-                .log(&format!("warning: a later update may lack these files: {error}"))
+                .log(&format!("warning: a later update may lack these files: {error}"));
         });
     }
 

@@ -116,7 +116,7 @@ impl TestHome {
                 }
 
                 DeviceChange::Available(handle, available) => {
-                    self.points.get_mut(&handle).unwrap().available = available
+                    self.points.get_mut(&handle).unwrap().available = available;
                 }
                 DeviceChange::Refused { .. } => {}
                 DeviceChange::RequestState(request) => self.state_requests.push(request),
