@@ -1,4 +1,4 @@
-//! Checks the invariants of the event store `Rumors`, in tests, in fuzzing and with the feature `check_invariants`.
+//! Checks the invariants of the event store `Rumors`, in tests, in fuzzing and with the feature `check`.
 
 use super::{Address, Config, Digests, Priority, Rumors, event_item, pool_of};
 

@@ -125,12 +125,12 @@ pub(super) fn decode_payload(text: Option<String>, base64: Option<String>) -> Re
     }
 }
 
-/// Parses the field `parse_timeout`.
+/// Parses the field `timeout`.
 pub(super) fn parse_timeout(text: &str) -> Result<Duration, Problem> {
     humantime::parse_duration(text).map_err(|error| Problem::wrong("timeout", format!("{text:?}: {error}, as in 5s")))
 }
 
-/// Parses the field `parse_timeout` of a request whose response is not streamed. The limit is low because the
+/// Parses the field `timeout` of a request whose response is not streamed. The limit is low because the
 /// connection is idle during the wait, and the server closes idle connections after a minute.
 pub(super) fn parse_short_timeout(text: &str) -> Result<Duration, Problem> {
     const TIMEOUT_MAX: Duration = Duration::from_secs(55);

@@ -13,7 +13,7 @@ fn patterned_bytes(len: usize) -> Vec<u8> {
     (0..len).map(|index| (index % 251) as u8).collect()
 }
 
-/// Spawns a task that serves queries. It answers `one_byte_query` with as many bytes as the payload says, answers
+/// Spawns a task that serves queries. It answers `get` with as many bytes as the payload says, answers
 /// `fail` with an error, and ignores all others. The task ends when responding fails, and returns that error.
 fn spawn_responder(agent: &Agent) -> JoinHandle<Error> {
     let agent = agent.clone();

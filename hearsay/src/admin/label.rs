@@ -117,7 +117,7 @@ impl HostLabelArguments {
 }
 
 impl LabelledHost {
-    /// Returns the key of a label that is given as `ENCRYPT_KEY` or `KEY=VALUE`, or `None` if the host does not have
+    /// Returns the key of a label that is given as `KEY` or `KEY=VALUE`, or `None` if the host does not have
     /// that label.
     fn matching_key<'a>(&self, label: &'a str) -> Option<&'a str> {
         let (key, value) = label

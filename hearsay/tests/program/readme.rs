@@ -97,7 +97,7 @@ fn code_blocks(section: &str, language: &str) -> String {
         .collect()
 }
 
-/// Runs a script with the built `hearsay` first in `SCHEDULES_PATH`, and returns its standard output and standard
+/// Runs a script with the built `hearsay` first in `PATH`, and returns its standard output and standard
 /// error. Lines with `cargo install` are skipped.
 fn run_script(script: &str, sandbox: &Sandbox) -> (String, String) {
     let script = script

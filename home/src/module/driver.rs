@@ -475,7 +475,7 @@ impl Driver {
         Ok(result)
     }
 
-    /// Installs the key with `hash` as the key named `owner_hash`, unless it is that already.
+    /// Installs the key with `hash` as the key named `owner`, unless it is that already.
     pub(super) fn set_owner(&mut self, hash: String) -> Result<(), Problem> {
         if self.house.settings().owner_hash() == Some(&hash) {
             return Ok(());

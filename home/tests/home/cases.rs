@@ -430,7 +430,7 @@ fn messages_match(messages: &[MqttMessage], expected: &[Value]) -> bool {
             .all(|(sent, pair)| message_matches(sent, &pair[0], &pair[1]))
 }
 
-/// Polls `observe` until its result matches `expected`. With `try_instant_query`, the first result must match.
+/// Polls `observe` until its result matches `expected`. With `at_once`, the first result must match.
 fn await_expected(step: &Value, expected: &Value, observe: impl FnMut() -> Value) {
     within(step_timeout(step), &expected.to_string(), observe, |seen| {
         fits(seen, expected)

@@ -31,7 +31,7 @@ impl Firewall {
     /// Starts to count the traffic of `port`.
     ///
     /// # Errors
-    /// Returns an error if `run_nft` is missing or fails.
+    /// Returns an error if `nft` is missing or fails.
     pub(crate) fn install(port: u16) -> io::Result<Self> {
         let tcp_or_udp = "meta l4proto { tcp, udp } th";
         // The script first deletes any table that a killed predecessor has left in this namespace, whose rules would
@@ -55,7 +55,7 @@ impl Firewall {
     /// Drops incoming datagrams with this probability from now on.
     ///
     /// # Errors
-    /// Returns an error if `run_nft` fails.
+    /// Returns an error if `nft` fails.
     pub(crate) fn set_loss(&self, port: u16, probability: f64) -> io::Result<()> {
         let per_million = (probability * 1e6).round() as u32;
         run_nft(&format!(
@@ -67,7 +67,7 @@ impl Firewall {
     /// Ends the loss.
     ///
     /// # Errors
-    /// Returns an error if `run_nft` fails.
+    /// Returns an error if `nft` fails.
     pub(crate) fn heal(&self) -> io::Result<()> {
         run_nft(&format!("flush chain inet {TABLE_NAME} loss"))
     }
@@ -75,7 +75,7 @@ impl Firewall {
     /// Returns the counts.
     ///
     /// # Errors
-    /// Returns an error if `run_nft` fails.
+    /// Returns an error if `nft` fails.
     pub(crate) fn counts(&self) -> io::Result<TrafficCounts> {
         let output = Command::new("nft")
             .args(["-j", "list", "counters", "table", "inet", TABLE_NAME])
@@ -107,7 +107,7 @@ fn parse_counts(json: &[u8]) -> Option<TrafficCounts> {
     Some(TrafficCounts { sent: count("sent")?, received: count("received")? })
 }
 
-/// Runs an nftables script. If it fails, the error has the output of `run_nft` on standard error.
+/// Runs an nftables script. If it fails, the error has the output of `nft` on standard error.
 fn run_nft(script: &str) -> io::Result<()> {
     let mut child = Command::new("nft")
         .args(["-f", "-"])

@@ -56,7 +56,7 @@ pub(crate) use streams::stream_permits;
 /// The largest number of elements that a request may ask for in a list.
 const LIST_LENGTH_MAX: u64 = 1000;
 
-/// The number of elements in a list if the request gives no `list_limit`.
+/// The number of elements in a list if the request gives no `limit`.
 const LIST_LENGTH_DEFAULT: u64 = 100;
 
 /// The state that all handlers share.
@@ -228,7 +228,7 @@ pub(crate) fn refusal_to_problem(refusal: Refusal) -> Problem {
     Problem::new(status, title, refusal.detail)
 }
 
-/// Returns the number of elements in a list, given the request's `list_limit`.
+/// Returns the number of elements in a list, given the request's `limit`.
 fn list_limit(wanted: Option<u64>) -> u64 {
     wanted.unwrap_or(LIST_LENGTH_DEFAULT).min(LIST_LENGTH_MAX)
 }

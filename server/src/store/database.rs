@@ -247,7 +247,7 @@ impl Database {
         self.connection.purge_deleted();
     }
 
-    /// Returns a value of the table `meta_value`.
+    /// Returns a value of the table `meta`.
     pub(super) fn meta_value(&self, name: &str) -> Result<Option<String>> {
         self.query_one("SELECT value FROM meta WHERE name = ?1", params![name], |row| {
             row.get(0)

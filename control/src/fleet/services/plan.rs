@@ -1,7 +1,7 @@
 //! Plans the job of an operation on a service: which members take part, and which stages run in which order.
 //!
 //! A member is one role of a service on one host, and a `Draft` describes the service as it should be after the
-//! operation. The operations `grow`, `shrink`, `replace` and `promotion_stages` have a *switch*, the point between two
+//! operation. The operations `grow`, `shrink`, `replace` and `promote` have a *switch*, the point between two
 //! stages at which the new members and roles take effect.
 
 use super::Fleet;

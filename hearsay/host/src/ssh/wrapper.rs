@@ -1,7 +1,7 @@
 //! Runs a script on a host that is reached by SSH, within the time limit of its task.
 //!
 //! `wrapper.sh` is the part that runs on the remote machine. It stops the script's processes when standard input
-//! closes, and answers with *reports*: an exit code, `send_script` (ready for a large file), `full` (no room), `short`
+//! closes, and answers with *reports*: an exit code, `send` (ready for a large file), `full` (no room), `short`
 //! (the file is incomplete) or `left` (processes have survived).
 
 use std::fs::File;

@@ -83,7 +83,7 @@ impl ComponentFolder {
         self.path.join("releases")
     }
 
-    /// Returns the path of a file in the private folder `state_file`.
+    /// Returns the path of a file in the private folder `state`.
     pub(super) fn state_file(&self, name: &str) -> PathBuf {
         self.path.join("state").join(name)
     }

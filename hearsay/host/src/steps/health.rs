@@ -21,7 +21,7 @@ use crate::tool_settings;
 /// The time limit for each part of a health check.
 pub(super) const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The fields that an update's record has in its `read_details`, whatever the kind of the update.
+/// The fields that an update's record has in its `details`, whatever the kind of the update.
 #[derive(Deserialize)]
 pub(super) struct CommonDetails {
     /// The systemd units of the new and the old release that were running when the update was prepared.

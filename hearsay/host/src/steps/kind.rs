@@ -24,7 +24,7 @@ use super::usage::without_usr_prefix;
 use super::{archive, container, driver, packages};
 use crate::transfer;
 
-/// A way to install a component. The caller stops and starts the services, runs the release's `check_health` command
+/// A way to install a component. The caller stops and starts the services, runs the release's `check` command
 /// and syncs the file systems, so an implementation does none of that.
 ///
 /// An implementation stores versions in the component's folder `releases`, named after the update's ticket (its random

@@ -58,7 +58,7 @@ struct SshHost {
     demo: Demo,
 }
 
-/// Returns the command for the agent of `db1`, with the stand-ins first in `SCHEDULES_PATH`.
+/// Returns the command for the agent of `db1`, with the stand-ins first in `PATH`.
 fn agent_command(demo: &Demo, flags: &[&str]) -> Command {
     let mut agent = hearsay(&["agent", "--data", demo.0.path("db1").to_str().unwrap()]);
     agent.args(flags).env(

@@ -46,7 +46,7 @@ impl StepHost {
         fs::set_permissions(path, Permissions::from_mode(0o755)).unwrap();
     }
 
-    /// Runs the step that prepares `release`, with the stand-ins first in `SCHEDULES_PATH`. `ticket` identifies the
+    /// Runs the step that prepares `release`, with the stand-ins first in `PATH`. `ticket` identifies the
     /// update.
     fn prepare_with_tools(&self, ticket: u64, release: &Release) -> CommandOutput {
         let step = Step::Prepare(ticket.into(), Box::new(release.clone()));

@@ -56,7 +56,7 @@ impl AgentFixture {
             .start_agent(1, &["--data", &self.data_folder(), "--server", &self.server.token])
     }
 
-    /// Returns the sorted names in the agent's folder `order_folders`, which has a subfolder for each order.
+    /// Returns the sorted names in the agent's folder `orders`, which has a subfolder for each order.
     fn order_folders(&self) -> Vec<String> {
         let names = fs::read_dir(self.sandbox.path("data/orders")).unwrap();
         let mut names: Vec<String> = names

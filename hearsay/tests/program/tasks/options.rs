@@ -17,7 +17,7 @@ use super::actions::{run_action, send_action};
 use super::{AgentFixture, find_processes};
 use crate::support::Signal;
 
-/// Returns an `exec` action that runs `line` with `shell_action`, and has the further fields in `options`.
+/// Returns an `exec` action that runs `line` with `sh`, and has the further fields in `options`.
 fn shell_action(line: &str, mut options: Value) -> Value {
     options["command"] = json!(["sh", "-c", line]);
     json!({ "exec": options })

@@ -124,7 +124,7 @@ impl DeviceTranslator {
         }
     }
 
-    /// Returns the problems of Tasmotas: two devices with the same `TopicEntry`, and sensors that report without being
+    /// Returns the problems of Tasmotas: two devices with the same `Topic`, and sensors that report without being
     /// described.
     fn tasmota_problems(&self) -> Vec<(&str, String)> {
         let mut problems = Vec::new();
@@ -133,7 +133,7 @@ impl DeviceTranslator {
             let (Some((mac, _)), [request]) = (tasmota::parse_topic(topic), &source.requests[..]) else {
                 continue;
             };
-            // Two devices whose requests for state go to the same topic have the same `TopicEntry`.
+            // Two devices whose requests for state go to the same topic have the same `Topic`.
             if let Some((other_topic, other_mac)) = by_topic.insert(&request.topic, (&**topic, mac)) {
                 let reason = |mac| {
                     format!(

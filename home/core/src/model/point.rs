@@ -96,7 +96,7 @@ pub struct Description {
 /// The purpose of a point, in the terms of Home Assistant.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PointTraits {
-    /// The kind of entity that the point belongs to, such as `light` or `binary_sensor_points`.
+    /// The kind of entity that the point belongs to, such as `light` or `binary_sensor`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub component: Option<String>,
     /// The point's device class or function, such as `door` or `brightness`.

@@ -145,7 +145,7 @@ impl Settings {
         }
     }
 
-    /// Installs the key with `hash` under the name `owner_hash`, replacing any earlier key of that name.
+    /// Installs the key with `hash` under the name `owner`, replacing any earlier key of that name.
     pub fn set_owner(&mut self, hash: String) {
         self.keys.retain(|_, key| key.name != OWNER_KEY_NAME);
         self.keys.insert(
@@ -159,7 +159,7 @@ impl Settings {
         );
     }
 
-    /// Returns the hash of the key named `owner_hash`.
+    /// Returns the hash of the key named `owner`.
     pub fn owner_hash(&self) -> Option<&String> {
         self.keys
             .iter()
@@ -340,7 +340,7 @@ impl Settings {
     }
 
     /// Returns whether the settings look unedited: they have no labels, no basic rules, no revoked keys and no key
-    /// other than `owner_hash`. The extended settings are not considered.
+    /// other than `owner`. The extended settings are not considered.
     pub fn is_blank(&self) -> bool {
         let has_keys = !self.revoked.is_empty() || self.keys.values().any(|key| key.name != OWNER_KEY_NAME);
         self.labels.is_empty() && self.rules.is_empty() && !has_keys

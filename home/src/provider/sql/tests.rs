@@ -22,7 +22,7 @@ const HOUR: Duration = Duration::from_secs(3600);
 /// A query that runs until it is cancelled.
 const ENDLESS_QUERY: &str = "WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) SELECT count(*) FROM n";
 
-/// Opens a database with the empty table `read_notes`.
+/// Opens a database with the empty table `notes`.
 async fn open_sqlite() -> (TempDir, Sql) {
     let folder = TempDir::new().unwrap();
     let sql = Sql::sqlite(&folder.path().join("test.db"), "it", LimitCounters::new(&["database"]));

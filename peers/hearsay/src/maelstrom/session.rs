@@ -62,7 +62,7 @@ struct ResponseBody {
     #[serde(rename = "type")]
     kind: String,
     in_reply_to: Option<Value>,
-    /// The values that a `respond_to_read` lists. A missing key must be told apart from `null`, because Go writes an
+    /// The values that a `read_ok` lists. A missing key must be told apart from `null`, because Go writes an
     /// empty list as `null`.
     #[serde(default = "missing_messages")]
     messages: Value,

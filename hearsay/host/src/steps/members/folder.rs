@@ -160,7 +160,7 @@ impl MemberFolder {
         self.archive(&release.stack).join(self.role_in(release))
     }
 
-    /// Returns the path of a file in `state_file`, the folder that only the agent uses.
+    /// Returns the path of a file in `state`, the folder that only the agent uses.
     pub(super) fn state_file(&self, name: &str) -> PathBuf {
         self.path.join("state").join(name)
     }

@@ -166,7 +166,7 @@ impl Packages {
                 .any(|found| found.is_complete)
         });
         let is_finished = is_complete && !changes.iter().any(|change| change.is_at(Side::Old, &installed));
-        // An agent of release 0.1.2 wrote no file `marked_file`, and marked the added packages only with apt.
+        // An agent of release 0.1.2 wrote no file `marked`, and marked the added packages only with apt.
         let is_marked =
             (is_finished || kept_before.is_some()) && (store.marked_file().exists() || self.0.kind() == Kind::Apt);
         let has_added = changes

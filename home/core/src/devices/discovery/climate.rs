@@ -1,4 +1,4 @@
-//! Builds the points of a thermostat from its `climate_points` entity in Home Assistant's MQTT discovery. A point is
+//! Builds the points of a thermostat from its `climate` entity in Home Assistant's MQTT discovery. A point is
 //! one value that is read or set, such as the mode or a target temperature.
 
 use super::entity::Entity;

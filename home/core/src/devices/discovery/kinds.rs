@@ -270,7 +270,7 @@ pub(super) fn text_points(entity: &mut Entity<'_>) -> EntityPoints {
     ])
 }
 
-/// Builds the points of an `update_points` entity: whether a newer version exists, and both versions.
+/// Builds the points of an `update` entity: whether a newer version exists, and both versions.
 pub(super) fn update_points(entity: &mut Entity<'_>) -> EntityPoints {
     let state = required(state_input(entity)?, "state_topic")?;
     let installed = state.field("installed_version", BareText::Value);

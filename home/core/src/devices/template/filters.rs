@@ -267,7 +267,7 @@ fn min_or_max(state: &mut State<'_, '_>, filter: &str, Rest(mut items): Rest<Val
     state.apply_filter(filter, &[list])
 }
 
-/// Implements the filter `truncate_to_int`. Unlike Jinja, it ignores word boundaries and allows no leeway in the
+/// Implements the filter `truncate`. Unlike Jinja, it ignores word boundaries and allows no leeway in the
 /// length.
 fn truncate_text(text: &str, Rest(arguments): FilterArguments) -> Result<String, Error> {
     let length = argument(&arguments, 0, "length").map_or(Ok(255), usize::try_from)?;

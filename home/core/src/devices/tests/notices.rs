@@ -114,7 +114,7 @@ fn the_troubles_of_tasmotas_are_listed() {
     let mut home = TestHome::default();
     let [first, second, sensors] = ["a/config", "b/config", "a/sensors"].map(|end| format!("tasmota/discovery/{end}"));
 
-    // Both devices have the same Tasmota `TopicEntry` (the key `t`), until the second gets its own.
+    // Both devices have the same Tasmota `Topic` (the key `t`), until the second gets its own.
     home.send(&first, tasmota::config(&json!({"rl": [1]})));
     home.send(&second, tasmota::config(&json!({"rl": [1]})));
     assert!(

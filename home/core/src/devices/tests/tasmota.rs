@@ -2,7 +2,7 @@
 //! message.
 //!
 //! The short keys are Tasmota's own. `rl` lists the relays (1 is a switch, 2 a light, 3 half of a shutter), `lt_st` is
-//! the number of a light's channels, `so` holds the `SetOption` flags by number, `t` is the setting `TopicEntry`, and
+//! the number of a light's channels, `so` holds the `SetOption` flags by number, `t` is the setting `Topic`, and
 //! `ft` is `FullTopic`, the pattern of all topics. `value_after` publishes a message and returns a point's value.
 //! `command_messages` returns the messages of a command, each as `TOPIC PAYLOAD`.
 
