@@ -25,7 +25,6 @@ fn assert_refused(prefix: &str, table: &[(&str, &str)]) {
 }
 
 #[test]
-#[expect(clippy::too_many_lines, reason = "a table of cases")]
 fn a_fault_that_makes_no_sense_is_refused_at_its_line() {
     assert_refused(
         FAULT_PREFIX,
@@ -113,7 +112,6 @@ fn a_fault_that_makes_no_sense_is_refused_at_its_line() {
 }
 
 #[test]
-#[expect(clippy::too_many_lines, reason = "a table of cases")]
 fn nodes_that_do_not_exist_or_would_be_too_many_are_refused() {
     assert_refused(
         &format!("{FAULT_PREFIX}sleep = {{ duration = \"3s\" }}\n"),

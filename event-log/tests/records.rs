@@ -103,7 +103,6 @@ fn fault_counts() -> impl Strategy<Value = FaultCounts> {
 }
 
 /// Generates record bodies of the kind with this number.
-#[expect(clippy::too_many_lines, reason = "a table of cases")]
 fn body_of_kind(kind: usize) -> BoxedStrategy<RecordBody> {
     let small = any::<u32>;
     match kind {

@@ -45,7 +45,6 @@ fn ring(script: &mut Script<'_>) -> (Vec<u8>, Keyring) {
 }
 
 /// Creates a node and runs the whole script against it.
-#[expect(clippy::too_many_lines, reason = "each step of a script is an arm of one match")]
 fn live<A: World>(script: &mut Script<'_>) {
     let config = Config {
         cluster: CLUSTER,
