@@ -28,8 +28,6 @@ const ATTEMPTS_MAX: usize = 6;
 /// The upper bound of the random pause between two attempts, in milliseconds.
 const BACKOFF_MAX_MS: u64 = 500;
 
-const BUSY_REASON: &str = "another key change is in progress: try again";
-
 /// The outcome of listing or changing the keys of all live members.
 #[derive(Debug, Default)]
 pub(crate) struct KeyReport {
@@ -38,11 +36,29 @@ pub(crate) struct KeyReport {
     /// Number of members that sent no response.
     pub(crate) silent: usize,
     /// The name of each member at which the operation failed, with the reason.
-    pub(crate) failures: Vec<(String, String)>,
+    pub(crate) failures: Vec<(String, MemberFailure)>,
     /// Whether any member was told to change its keys.
     pub(crate) is_applied: bool,
     /// The listed keys by id and fingerprint.
     pub(crate) keys: BTreeMap<(u8, u64), ListedKey>,
+}
+
+/// The reason why an operation failed at one member.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum MemberFailure {
+    /// Another change has reserved the member, so a later attempt may succeed.
+    Busy,
+    Other(String),
+}
+
+impl MemberFailure {
+    /// Returns the message for the user.
+    pub(crate) fn into_message(self) -> String {
+        match self {
+            Self::Busy => "another key change is in progress: try again".to_owned(),
+            Self::Other(reason) => reason,
+        }
+    }
 }
 
 /// One key in a listing.
@@ -103,7 +119,10 @@ pub(crate) async fn change(agent: &Agent, action: KeyAction, key: &Key) -> Resul
             .try_next_u64()
             .map_err(|error| Error::config("keyring", error.to_string()))?;
         let report = try_change(agent, ticket, action, key).await?;
-        let has_lasting_failure = report.failures.iter().any(|(_, reason)| reason != BUSY_REASON);
+        let has_lasting_failure = report
+            .failures
+            .iter()
+            .any(|(_, failure)| *failure != MemberFailure::Busy);
         if report.is_applied || attempts == ATTEMPTS_MAX || has_lasting_failure {
             return Ok(report);
         }
@@ -136,7 +155,7 @@ async fn try_change(agent: &Agent, ticket: u64, action: KeyAction, key: &Key) ->
         Err(objections) => {
             let named = objections
                 .into_iter()
-                .map(|(index, reason)| (reserved[index].name.clone(), reason.to_owned()));
+                .map(|(index, reason)| (reserved[index].name.clone(), MemberFailure::Other(reason.to_owned())));
             report.failures.extend(named);
         }
     }
@@ -166,13 +185,13 @@ impl KeyReport {
     /// Records a member's error, refusal or unexpected response as a failure.
     fn record_failure(&mut self, member: &Member, response: Result<Response, Error>) {
         self.silent += usize::from(response.is_err());
-        let reason = match response {
-            Err(error) => error.to_string(),
-            Ok(Response::Refused(reason)) => reason,
-            Ok(Response::Busy) => BUSY_REASON.to_owned(),
-            Ok(_) => "its response does not fit the request".to_owned(),
+        let failure = match response {
+            Ok(Response::Busy) => MemberFailure::Busy,
+            Ok(Response::Refused(reason)) => MemberFailure::Other(reason),
+            Ok(_) => MemberFailure::Other("its response does not fit the request".to_owned()),
+            Err(error) => MemberFailure::Other(error.to_string()),
         };
-        self.failures.push((member.name.clone(), reason));
+        self.failures.push((member.name.clone(), failure));
     }
 
     /// Records a failure for each live member that was not asked, because it joined during the change.
@@ -181,8 +200,9 @@ impl KeyReport {
         for member in live.into_iter().filter(|member| !asked.contains(&member.address)) {
             self.members += 1;
             self.silent += 1;
-            self.failures
-                .push((member.name, "it joined during the change: try again".to_owned()));
+
+            let failure = MemberFailure::Other("it joined during the change: try again".to_owned());
+            self.failures.push((member.name, failure));
         }
     }
 }

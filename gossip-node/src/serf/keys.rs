@@ -89,6 +89,10 @@ fn response_body(report: KeyReport) -> KeysResponse {
         num_nodes: report.members,
         num_resp: report.members - report.silent,
         num_err: report.failures.len(),
-        messages: report.failures.into_iter().collect(),
+        messages: report
+            .failures
+            .into_iter()
+            .map(|(name, failure)| (name, failure.into_message()))
+            .collect(),
     }
 }
