@@ -8,6 +8,8 @@ pub mod component;
 pub mod digest;
 pub mod duration;
 pub mod event;
+#[doc(hidden)]
+pub mod field;
 pub mod host;
 pub mod job;
 pub mod options;

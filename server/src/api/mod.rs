@@ -217,6 +217,13 @@ pub(crate) fn internal_error(error: impl std::fmt::Display) -> Problem {
     )
 }
 
+/// Converts an error of the check of a release or a batch into a response with status 400, which points to the field
+/// that is wrong.
+fn check_error_to_problem(error: &str) -> Problem {
+    let field = control::model::field::of_check_error(error).unwrap_or_default();
+    Problem::new(400, "not valid", error).at(field)
+}
+
 /// Converts a refusal by the driver into an error response.
 pub(crate) fn refusal_to_problem(refusal: Refusal) -> Problem {
     let (status, title) = match refusal.problem {

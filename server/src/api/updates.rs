@@ -24,7 +24,7 @@ use serde_json::{Map, Value};
 use super::access::Account;
 use super::jobs::{DryRunQuery, idempotency_key};
 use super::sync::SyncedCopy;
-use super::{App, AppState, internal_error, list_limit, refusal_to_problem};
+use super::{App, AppState, check_error_to_problem, internal_error, list_limit, refusal_to_problem};
 use crate::driver::{DriverMessage, no_such_update};
 use crate::secret;
 use crate::store::readers::ReadLane;
@@ -181,7 +181,7 @@ impl App {
         let key = key.map(|key| (key.to_owned(), hash()));
 
         self.restrict_to_operable(&account, vec![&mut update.on]).await?;
-        update.release.check().map_err(|detail| invalid(&detail))?;
+        update.release.check().map_err(|error| check_error_to_problem(&error))?;
 
         let earlier = self.earlier_request(&account, key.as_ref()).await?;
         let release = &update.release;
@@ -311,7 +311,7 @@ pub(crate) async fn start_on_host(app: Arc<App>, host: String, request: UpdateRe
 
     let Body(mut fields) = Body::<Map<String, Value>>::from_request(extract::Request::new(body.into()), &()).await?;
     if fields.insert("on".to_owned(), host.into()).is_some() {
-        return Err(invalid("`on` is not allowed: an agent updates only its own host"));
+        return Err(invalid("on", "is not allowed: an agent updates only its own host"));
     }
     let body = Body::from_request(extract::Request::new(Value::from(fields).to_string().into()), &()).await?;
 
@@ -319,7 +319,7 @@ pub(crate) async fn start_on_host(app: Arc<App>, host: String, request: UpdateRe
     if !idempotency_key.is_empty() {
         let value = idempotency_key
             .parse()
-            .map_err(|_| invalid("`Idempotency-Key` is no text"))?;
+            .map_err(|_| invalid("Idempotency-Key", "is no text"))?;
         headers.insert("idempotency-key", value);
     }
 
@@ -333,9 +333,9 @@ pub(crate) async fn start_on_host(app: Arc<App>, host: String, request: UpdateRe
     .await
 }
 
-/// Returns a 400 error that points to the field which `detail` names first in backticks.
-fn invalid(detail: &str) -> Problem {
-    Problem::new(400, "not valid", detail).at(detail.split('`').nth(1).unwrap_or_default())
+/// Returns a 400 error that points to `field`. Its message is the field's name, followed by `complaint`.
+fn invalid(field: &str, complaint: &str) -> Problem {
+    Problem::new(400, "not valid", format!("`{field}` {complaint}")).at(field)
 }
 
 /// `POST /api/updates/{id}/cancel`

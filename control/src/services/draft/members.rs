@@ -66,7 +66,7 @@ impl Placement {
         }
 
         let mut roster = Roster::default();
-        roster.add_chosen(manifest, &chosen, hosts)?;
+        roster.add_chosen("roles", manifest, &chosen, hosts)?;
         let members = roster.members;
         check_roles(manifest, &members)?;
 
@@ -131,8 +131,11 @@ impl Roster {
     }
 
     /// Adds each chosen member that does not exist yet. Returns the ids of all chosen members, both existing and new.
+    ///
+    /// Errors blame `field`, the field of the request that has chosen the hosts.
     pub(super) fn add_chosen(
         &mut self,
+        field: &str,
         manifest: &Manifest,
         chosen: &HostsByRole,
         hosts: &[Host],
@@ -152,11 +155,11 @@ impl Roster {
                     members_on_host().find(|member| member.folder() == role)
                 {
                     return Err(format!(
-                        "`roles`: the {present_role} on {host} began as {role} there: choose another host"
+                        "`{field}`: the {present_role} on {host} began as {role} there: choose another host"
                     ));
                 }
                 if self.members.len() == MEMBERS_MAX {
-                    return Err(format!("`roles`: a service may have {MEMBERS_MAX} members: split it"));
+                    return Err(format!("`{field}`: a service may have {MEMBERS_MAX} members: split it"));
                 }
 
                 let address = member_address(host)?;

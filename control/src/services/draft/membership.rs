@@ -2,7 +2,7 @@
 //! requests are `grow`, `shrink`, `replace`, `promote` and `restart`.
 //!
 //! The result is only a draft of the operation: nothing here contacts a host. An error is a message for the user, and
-//! usually begins with the request's field that is wrong.
+//! usually begins with the request's field that is wrong, in the format that [`crate::model::field`] reads.
 
 use std::collections::BTreeSet;
 
@@ -32,8 +32,11 @@ impl<'a> MembershipEdit<'a> {
     /// Applies the request as an operation of the given kind. Does nothing for a kind that names no members.
     pub(super) fn apply(&mut self, kind: Kind) -> Result<(), String> {
         match kind {
-            Kind::Grow => self.grow(&self.request.placement.hosts_by_role(self.manifest(), self.hosts)?),
-            Kind::Shrink => self.shrink(&self.choose_member_ids()?),
+            Kind::Grow => self.grow(
+                "roles",
+                &self.request.placement.hosts_by_role(self.manifest(), self.hosts)?,
+            ),
+            Kind::Shrink => self.shrink("on", &self.choose_member_ids()?),
             Kind::Replace => self.replace(),
             Kind::Promote => self.promote(),
             Kind::Restart if self.request.placement.on.is_some() => {
@@ -61,8 +64,9 @@ impl<'a> MembershipEdit<'a> {
         )
     }
 
-    /// Adds the chosen members, and marks the new ones as joining. Fails if one of their roles cannot grow.
-    fn grow(&mut self, chosen: &HostsByRole) -> Result<(), String> {
+    /// Adds the chosen members, and marks the new ones as joining. Fails if one of their roles cannot grow. Errors
+    /// blame `field`, the field of the request that has chosen the members.
+    fn grow(&mut self, field: &str, chosen: &HostsByRole) -> Result<(), String> {
         let manifest = self.manifest();
         if chosen.is_empty() {
             return Err("`roles` is missing: name the new members with --role ROLE=HOSTS".to_owned());
@@ -72,11 +76,11 @@ impl<'a> MembershipEdit<'a> {
             .iter()
             .find(|role| chosen.contains_key(&role.name) && !role.grow)
         {
-            return Err(self.unsupported_error("roles", &format!("the role {} cannot grow", role.name)));
+            return Err(self.unsupported_error(field, &format!("the role {} cannot grow", role.name)));
         }
 
         let former_count = self.roster.members.len();
-        self.named_ids = self.roster.add_chosen(manifest, chosen, self.hosts)?;
+        self.named_ids = self.roster.add_chosen(field, manifest, chosen, self.hosts)?;
         for member in &mut self.roster.members[former_count..] {
             member.joining = true;
         }
@@ -147,8 +151,9 @@ impl<'a> MembershipEdit<'a> {
             })
     }
 
-    /// Moves the members with these ids from the roster to `leaving`. Fails if one of them may not leave.
-    fn shrink(&mut self, ids: &[u32]) -> Result<(), String> {
+    /// Moves the members with these ids from the roster to `leaving`. Fails if one of them may not leave. Errors blame
+    /// `field`, the field of the request that has chosen the members.
+    fn shrink(&mut self, field: &str, ids: &[u32]) -> Result<(), String> {
         let manifest = self.manifest();
         let name = &self.service.name;
         self.leaving = self
@@ -162,14 +167,14 @@ impl<'a> MembershipEdit<'a> {
             let role = manifest.role(&member.role)?;
             if let Some(successor) = &role.successor {
                 let remedy = format!("first give its role to a {successor} with `hearsay service promote {name} HOST`");
-                return Err(format!("`on`: {host} is the {}: {remedy}", role.name));
+                return Err(format!("`{field}`: {host} is the {}: {remedy}", role.name));
             }
 
             let row = self.hosts.iter().find(|row| row.name == *host);
             // A member whose `grow` has failed may leave even a role that cannot shrink.
             let is_unused = member.joining && Report::of(row, true, name, member.folder()).state != State::Healthy;
             if !role.shrink && !is_unused {
-                return Err(self.unsupported_error("on", &format!("the role {} cannot shrink safely", role.name)));
+                return Err(self.unsupported_error(field, &format!("the role {} cannot shrink safely", role.name)));
             }
 
             let in_role = || self.roster.members.iter().filter(|other| other.role == role.name);
@@ -178,7 +183,7 @@ impl<'a> MembershipEdit<'a> {
             if staying + arriving < role.min || self.roster.members.is_empty() {
                 let least = role.min.max(1);
                 return Err(format!(
-                    "`on`: the role {} needs at least {least}: grow it first, or use rm",
+                    "`{field}`: the role {} needs at least {least}: grow it first, or use rm",
                     role.name
                 ));
             }
@@ -242,10 +247,8 @@ impl<'a> MembershipEdit<'a> {
             .filter(|member| !is_primary(member))
             .map(|member| (member.role.clone(), vec![new_host.clone()]))
             .collect();
-        // The errors of `grow` and `shrink` name fields that this request calls `new` and `old`.
-        let rename_fields = |detail: String| detail.replacen("`on`", "`old`", 1).replacen("`roles`", "`new`", 1);
         if !growing.is_empty() {
-            self.grow(&growing).map_err(rename_fields)?;
+            self.grow("new", &growing)?;
         }
 
         // The new host must not have the role already, because the service would then only shrink.
@@ -263,7 +266,7 @@ impl<'a> MembershipEdit<'a> {
         }
 
         let old_ids: Vec<u32> = old_members.iter().map(|member| member.id).collect();
-        self.shrink(&old_ids).map_err(rename_fields)
+        self.shrink("old", &old_ids)
     }
 
     /// Swaps the roles of the member on the request's host and the primary, which is the member whose role names a

@@ -24,7 +24,7 @@ use serde::{Deserialize, Serialize};
 use super::access::{Account, Visibility};
 use super::job_view::OptionsView;
 use super::jobs::idempotency_key;
-use super::{App, AppState, Routes, internal_error, list_limit, refusal_to_problem};
+use super::{App, AppState, Routes, check_error_to_problem, internal_error, list_limit, refusal_to_problem};
 use crate::driver::DriverMessage;
 use crate::driver::batches::{self, no_batch};
 use crate::secret;
@@ -244,10 +244,7 @@ async fn start(
     let key = idempotency_key(&headers)?.map(|key| (key.to_owned(), hash()));
 
     app.restrict_to_operable(&account, vec![&mut batch.on]).await?;
-    // The first name in backticks in the error message is the field that is wrong.
-    batch
-        .check()
-        .map_err(|detail| Problem::new(400, "not valid", &detail).at(detail.split('`').nth(1).unwrap_or_default()))?;
+    batch.check().map_err(|error| check_error_to_problem(&error))?;
 
     let request = key.clone().map(|(key, _)| (account.name.clone(), key));
     let earlier_batch = app

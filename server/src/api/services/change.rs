@@ -18,6 +18,7 @@ use control::fleet::Begin;
 use control::model::account::Role;
 use control::model::digest::Digest;
 use control::model::duration;
+use control::model::field::FieldRefusal;
 use control::model::select::Select;
 use control::services::draft::{Draft, Request};
 use control::services::member::Bundle;
@@ -368,18 +369,12 @@ impl OperationCall {
     }
 }
 
-/// Converts the refusal of a draft into an API error. If its text begins with a field name in backticks, the error
-/// points to that field.
+/// Converts the refusal of a draft into an API error, which points to the field that the refusal blames, if any.
 fn draft_refusal_problem(mut refusal: Refusal) -> Problem {
-    let field = refusal
-        .detail
-        .strip_prefix('`')
-        .and_then(|rest| rest.split_once('`'))
-        .map(|(name, _)| name.to_owned());
-    let Some(field) = field else {
+    let Some(FieldRefusal { field, detail }) = FieldRefusal::parse(&refusal.detail) else {
         return refusal_to_problem(refusal);
     };
 
-    refusal.detail = refusal.detail.trim_start_matches(&format!("`{field}`: ")).to_owned();
+    refusal.detail = detail;
     refusal_to_problem(refusal).at(field)
 }
