@@ -113,15 +113,7 @@ impl Fleet {
         }
 
         if task.state == job::State::Failed {
-            let host = &task.host;
-            let reason = task.reason.as_deref().unwrap_or_default();
-            let names_host = reason.starts_with(&format!("{host} "));
-            let reason = if names_host {
-                reason.to_owned()
-            } else {
-                format!("{host}: {reason}")
-            };
-            self.fail_update(task.job, reason);
+            self.fail_update(task.job, task.reason_with_host());
         }
 
         if !task.state.is_open() {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Record, Side, Surroundings};
+use super::{CANCELLED, Record, Side, Surroundings};
 
 /// The interval between two health checks. While a version is starting, the interval begins at
 /// `FIRST_CHECK_INTERVAL` and doubles up to this value.
@@ -16,7 +16,7 @@ pub(super) async fn await_ready_and_soak(host: &mut impl Surroundings, record: &
     let ready = await_ready(host, record, Side::New).await;
     ready.map_err(|reason| {
         if is_abandoned(host, record) {
-            "cancelled".to_owned()
+            CANCELLED.to_owned()
         } else {
             failed(reason)
         }
@@ -26,7 +26,7 @@ pub(super) async fn await_ready_and_soak(host: &mut impl Surroundings, record: &
     let end = host.now() + record.release.soak;
     while host.now() < end {
         if is_abandoned(host, record) {
-            return Err("cancelled".to_owned());
+            return Err(CANCELLED.to_owned());
         }
         host.sleep(CHECK_INTERVAL.min(end.saturating_sub(host.now()))).await;
         host.check(record, Side::New).await.map_err(failed)?;

@@ -27,6 +27,13 @@ use crate::model::step::Ticket;
 /// The maximum number of restores of one update that an agent begins by itself, without the server.
 pub const RECOVERIES_MAX: u32 = 3;
 
+/// The reason with which a step fails when it stops because its task was cancelled.
+///
+/// This text is a format: a step runs as a process of its own, and the agent, which may be of another release,
+/// recognises a cancellation by it.
+#[doc(hidden)]
+pub const CANCELLED: &str = "cancelled";
+
 /// The number of recent records that are always kept, so that a repeated restore still finds its record.
 const RECORDS_KEPT: usize = 4;
 

@@ -39,6 +39,22 @@ pub const RETRIES_MAX: u32 = 100;
 /// The text in an argument that stands for the item.
 pub const PLACEHOLDER: &str = "{}";
 
+/// The end of the reason of a batch that has failed only because some of its items did. Stored rows and the API have
+/// no other sign of this cause, so the text is a format.
+const FAILED_ITEMS_SUFFIX: &str = "items did not succeed";
+
+/// Returns the reason of a batch in which `missing` of `count` items did not succeed.
+pub(crate) fn failed_items_reason(missing: u32, count: u32) -> String {
+    format!("{missing} of {count} {FAILED_ITEMS_SUFFIX}")
+}
+
+/// Returns whether a batch's reason says only how many of its items did not succeed.
+#[doc(hidden)]
+#[must_use]
+pub fn is_failed_items_reason(reason: &str) -> bool {
+    reason.ends_with(FAILED_ITEMS_SUFFIX)
+}
+
 /// The maximum length of a custom placeholder, in bytes.
 const PLACEHOLDER_BYTES_MAX: usize = 64;
 

@@ -42,6 +42,19 @@ impl Task {
         self.state == State::Canceled && self.start_by.is_none() && has_prefix
     }
 
+    /// Returns the task's reason for a message about its whole job, which has to say which host is meant. The host's
+    /// name is put in front, unless it is already the subject of the reason, as in `h1 is dead`.
+    pub(crate) fn reason_with_host(&self) -> String {
+        let host = &self.host;
+        let reason = self.reason.as_deref().unwrap_or_default();
+
+        if reason.starts_with(&format!("{host} ")) {
+            reason.to_owned()
+        } else {
+            format!("{host}: {reason}")
+        }
+    }
+
     /// Returns the task's reason with `the host` in place of the host's name, so that hosts with the same outcome have
     /// equal reasons.
     #[doc(hidden)]

@@ -5,6 +5,7 @@
 
 use std::fs;
 
+use control::installer::CANCELLED;
 use control::model::action::Exec;
 use control::model::options::HostOptions;
 use control::model::step::Step;
@@ -18,9 +19,6 @@ use super::task::{Task, TaskStop};
 
 /// The largest env file (a file on the host with secret variables) that is read, in bytes.
 const ENV_FILE_BYTES_MAX: u64 = 1 << 20;
-
-/// The reason that a step gives when it stops because its task was cancelled.
-pub(super) const CANCELLED: &str = "cancelled";
 
 /// The failure that the process of a step has reported.
 enum StepFailure {

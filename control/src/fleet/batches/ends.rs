@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use super::{BatchRun, Change, Fleet};
-use crate::model::batch::{BatchId, Item};
+use crate::model::batch::{BatchId, Item, failed_items_reason};
 use crate::model::job::{JobId, State, Task};
 use crate::model::time::Now;
 
@@ -219,10 +219,7 @@ impl Fleet {
             _ if missing == 0 => (State::Successful, None),
             reason if progress.cancelled_at.is_some() => (State::Canceled, reason),
             Some(reason) => (State::Failed, Some(reason)),
-            None => (
-                State::Failed,
-                Some(format!("{missing} of {} items did not succeed", row.count)),
-            ),
+            None => (State::Failed, Some(failed_items_reason(missing, row.count))),
         };
         progress.ended_at = Some(now.wall);
 

@@ -191,14 +191,7 @@ impl Services {
         }
 
         if task.state == job::State::Failed {
-            let reason = task.reason.as_deref().unwrap_or_default();
-            let names_host = reason.starts_with(&format!("{host} "));
-            let reason = if names_host {
-                reason.to_owned()
-            } else {
-                format!("{host}: {reason}")
-            };
-            self.fail_operation(id, reason);
+            self.fail_operation(id, task.reason_with_host());
         }
     }
 }

@@ -19,7 +19,7 @@ pub use site::Site;
 
 use std::time::Duration;
 
-use crate::installer::Failure;
+use crate::installer::{CANCELLED, Failure};
 use crate::model::step::service::{ServiceStep, Verb};
 use crate::services::Script;
 
@@ -317,7 +317,7 @@ impl<S: Site> ActiveMember<'_, S> {
     /// cancellation.
     fn cancellable_sleep(&mut self, time: Duration) -> Result<(), String> {
         if self.site.is_cancelled() {
-            return Err("cancelled".to_owned());
+            return Err(CANCELLED.to_owned());
         }
         self.site.sleep(time);
         Ok(())

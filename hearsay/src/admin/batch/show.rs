@@ -1,7 +1,7 @@
 //! `hearsay batch ls` and `hearsay batch show`, and the formatting of batches that the other batch commands share. A
 //! batch runs one command once for each of many items.
 
-use control::model::batch::{BatchId, Item, PLACEHOLDER};
+use control::model::batch::{BatchId, Item, PLACEHOLDER, is_failed_items_reason};
 use control::model::job::State;
 use control::model::time::Time;
 use serde::Deserialize;
@@ -125,10 +125,7 @@ impl Batch {
             .unwrap_or_default();
 
         // The usual reason, that some items did not succeed, is left out because the counts already say so.
-        let reason = self
-            .reason
-            .as_ref()
-            .filter(|reason| !reason.ends_with("did not succeed"));
+        let reason = self.reason.as_ref().filter(|reason| !is_failed_items_reason(reason));
         let reason = reason
             .map(|reason| format!(" ({})", escape(reason)))
             .unwrap_or_default();

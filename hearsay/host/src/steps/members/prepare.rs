@@ -7,6 +7,7 @@ use std::io;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Component, Path};
 
+use control::installer::CANCELLED;
 use control::model::digest::Digest;
 use control::model::step::service::ServiceStep;
 use control::services::member::{Bundle, FORMAT, Rendered, Site as _};
@@ -14,7 +15,6 @@ use control::services::member::{Bundle, FORMAT, Rendered, Site as _};
 use super::folder::MemberFolder;
 use super::site::{MemberSite, sync_file_system};
 use super::{leftovers, redis, secrets};
-use crate::exec::CANCELLED;
 use crate::steps::cannot;
 use crate::steps::component::{create_folder, delete};
 use crate::transfer;
