@@ -295,11 +295,7 @@ impl OutputStream {
 impl CommandOutput {
     /// Returns the output if the command succeeded. Otherwise it returns an error that quotes the command's last line.
     pub(super) fn into_result(self, name: &str) -> Result<String, String> {
-        let last_line = quote_last_line(if self.stderr.trim().is_empty() {
-            &self.stdout
-        } else {
-            &self.stderr
-        });
+        let last_line = self.last_line().map(|line| format!(": {line}")).unwrap_or_default();
         match (self.status.code(), self.status.signal()) {
             (Some(0), _) => Ok(self.stdout),
             (Some(code), _) => Err(format!("{name} exited with code {code}{last_line}")),
@@ -309,13 +305,19 @@ impl CommandOutput {
             )),
         }
     }
-}
 
-/// Returns `": "` followed by the last non-empty line of the output, or an empty string if there is no such line.
-fn quote_last_line(output: &str) -> String {
-    let line = output.lines().rev().map(one_line).find(|line| !line.is_empty());
-    line.map(|line| format!(": {}", text::clean(&line, QUOTE_BYTES_MAX)))
-        .unwrap_or_default()
+    /// Returns the last non-empty line of standard error, or of standard output if standard error is blank. The line is
+    /// cleaned and truncated, so that a message can quote it.
+    pub(super) fn last_line(&self) -> Option<String> {
+        let output = if self.stderr.trim().is_empty() {
+            &self.stdout
+        } else {
+            &self.stderr
+        };
+
+        let line = output.lines().rev().map(one_line).find(|line| !line.is_empty())?;
+        Some(text::clean(&line, QUOTE_BYTES_MAX))
+    }
 }
 
 /// Reaps all children that have ended. Returns the status of `command` if it is among them.

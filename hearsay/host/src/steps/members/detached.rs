@@ -1,6 +1,7 @@
 //! Runs the `run.sh` of a service's member without systemd. A small supervisor process saves the script's output,
 //! adopts its orphaned processes, and records how it ended. Nothing restarts the script after an exit.
 
+use std::fmt;
 use std::fs;
 use std::io;
 use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
@@ -71,7 +72,7 @@ pub(in crate::steps) fn supervise(path: &Path) -> Result<(), Failure> {
     let _ = setsid();
     let _running = lock::try_take(&folder.state_file("running"))?.ok_or(Failure::Later)?;
 
-    let reason = run_script(&folder).unwrap_or_else(|error| error);
+    let reason = run_script(&folder).map_or_else(|error| error, |end| end.to_string());
     let exit = folder.state_file("exit");
     // The last output is already in the log when this file appears, so a reader of both sees the cause of the exit.
     let written = base::atomic::write(&exit, reason.as_bytes());
@@ -82,7 +83,7 @@ pub(in crate::steps) fn supervise(path: &Path) -> Result<(), Failure> {
 }
 
 /// Runs `run.sh`, and returns how it ended.
-fn run_script(folder: &MemberFolder) -> Result<String, String> {
+fn run_script(folder: &MemberFolder) -> Result<ScriptEnd, String> {
     let failed = |error: io::Error| format!("cannot start run.sh: {error}");
     set_child_subreaper(Some(getpid())).map_err(|error| failed(error.into()))?;
 
@@ -114,23 +115,55 @@ fn run_script(folder: &MemberFolder) -> Result<String, String> {
     // The wait for the last output is limited, because another process may still have the pipe open.
     let _ = drained_receiver.recv_timeout(Duration::from_millis(200));
     let status = std::process::ExitStatus::from_raw(status.as_raw());
-    Ok(describe_exit(status.code().ok_or(status.signal().unwrap_or_default())))
+    Ok(match status.code() {
+        Some(code) => ScriptEnd::Code(code),
+        None => ScriptEnd::Signal(status.signal().unwrap_or_default()),
+    })
 }
 
-/// Describes how `run.sh` ended. `end` is `Ok` with the exit code, or `Err` with the number of the signal.
-pub(super) fn describe_exit(end: Result<i32, i32>) -> String {
-    match end {
-        Ok(0) => "run.sh exited with code 0, but must stay in the foreground".to_owned(),
-        Ok(code) => format!("run.sh exited with code {code}"),
-        Err(signal) => format!("run.sh was ended by signal {signal}"),
+/// How `run.sh` ended.
+///
+/// Its text is a format: the supervisor, which may be of an older release, saves nothing else in the file `exit`.
+#[derive(Clone, Copy)]
+pub(super) enum ScriptEnd {
+    Code(i32),
+    Signal(i32),
+}
+
+impl ScriptEnd {
+    const CODE_PREFIX: &str = "run.sh exited with code ";
+    const SIGNAL_PREFIX: &str = "run.sh was ended by signal ";
+
+    /// Parses the file `exit`. Returns `None` if it has another text, such as the reason why `run.sh` could not start.
+    fn parse(text: &str) -> Option<Self> {
+        if let Some(signal) = text.strip_prefix(Self::SIGNAL_PREFIX) {
+            return signal.parse().ok().map(Self::Signal);
+        }
+
+        let rest = text.strip_prefix(Self::CODE_PREFIX)?;
+        let code = rest.split_once(',').map_or(rest, |(code, _)| code);
+        code.parse().ok().map(Self::Code)
+    }
+
+    /// Returns whether the cause was SIGKILL, which leaves a program no time to log why it ends.
+    pub(super) fn is_kill(self) -> bool {
+        let kill = Signal::KILL.as_raw();
+        match self {
+            Self::Signal(signal) => signal == kill,
+            // A shell reports the signal that killed its child as the exit code 128 plus the signal's number.
+            Self::Code(code) => code == 128 + kill,
+        }
     }
 }
 
-/// Returns whether a text from `describe_exit` reports SIGKILL, which leaves a program no time to log why it ends.
-pub(super) fn was_killed(reason: &str) -> bool {
-    // A shell reports the signal that killed its child as the exit code 128 plus the signal's number.
-    let number = Signal::KILL.as_raw();
-    reason == describe_exit(Err(number)) || reason == describe_exit(Ok(128 + number))
+impl fmt::Display for ScriptEnd {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Code(0) => write!(f, "{}0, but must stay in the foreground", Self::CODE_PREFIX),
+            Self::Code(code) => write!(f, "{}{code}", Self::CODE_PREFIX),
+            Self::Signal(signal) => write!(f, "{}{signal}", Self::SIGNAL_PREFIX),
+        }
+    }
 }
 
 /// Sends SIGTERM to each of the processes.
@@ -173,13 +206,14 @@ pub(super) fn read_exit(folder: &MemberFolder) -> Option<MemberExit> {
                 "not running: start it with `hearsay service start {}`",
                 folder.service()
             );
-            return Some(MemberExit { reason, output: String::new() });
+            return Some(MemberExit { reason, end: None, output: String::new() });
         }
     };
 
     let log = fs::read(folder.state_file("output.log")).unwrap_or_default();
     let tail = &log[log.len().saturating_sub(TAIL_BYTES_MAX)..];
     Some(MemberExit {
+        end: ScriptEnd::parse(&reason),
         reason,
         output: String::from_utf8_lossy(tail).into_owned(),
     })

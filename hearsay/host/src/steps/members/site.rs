@@ -11,6 +11,7 @@ use control::model::step::service::ServiceStep;
 use control::services::Script;
 use control::services::member::{self, Record, Release, Site as _, Verdict};
 
+use super::detached::ScriptEnd;
 use super::folder::MemberFolder;
 use super::redis::{self, RedisState};
 use super::scripts::Variables;
@@ -55,6 +56,8 @@ pub(super) struct MemberSite {
 /// The reason why `run.sh` is not running, and its output.
 pub(super) struct MemberExit {
     pub(super) reason: String,
+    /// How `run.sh` ended, if that is the reason.
+    pub(super) end: Option<ScriptEnd>,
     pub(super) output: String,
 }
 
@@ -191,15 +194,14 @@ impl MemberSite {
         // If a script fails in the ordinary way and says what is wrong, its own message is enough, without its name and
         // exit code. `init.sh` is always named.
         let ordinary_code = if self.has_timed_out { TIMEOUT_EXIT_CODE } else { 1 };
-        let prefix = format!("{name} exited with code {ordinary_code}: ");
-        let shorten = |error: String| {
-            error
-                .strip_prefix(&prefix)
-                .filter(|_| name != "init.sh")
-                .unwrap_or(&error)
-                .into()
-        };
-        ended.into_result(name).map_err(shorten)
+        if code == Some(ordinary_code)
+            && name != "init.sh"
+            && let Some(message) = ended.last_line()
+        {
+            return Err(message);
+        }
+
+        ended.into_result(name)
     }
 }
 
@@ -302,7 +304,7 @@ impl member::Site for MemberSite {
     }
 
     fn process(&mut self) -> Result<(), String> {
-        let Some(MemberExit { reason, output }) = self.find_exit()? else {
+        let Some(MemberExit { reason, end, output }) = self.find_exit()? else {
             return Ok(());
         };
         let lines = clean_lines(&output);
@@ -318,7 +320,7 @@ impl member::Site for MemberSite {
             }
         }
 
-        Err(if detached::was_killed(&reason) {
+        Err(if end.is_some_and(ScriptEnd::is_kill) {
             reason
         } else {
             format!("{reason}: {cause}")

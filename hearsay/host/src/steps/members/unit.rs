@@ -11,9 +11,10 @@ use control::services::Script;
 use control::services::member::Release;
 use rustix::process::geteuid;
 
+use super::detached::ScriptEnd;
 use super::folder::MemberFolder;
 use super::site::MemberExit;
-use super::{GUARD_VERB, STOP_TIMEOUT, detached, redis, scripts};
+use super::{GUARD_VERB, STOP_TIMEOUT, redis, scripts};
 use crate::steps::cannot;
 use crate::steps::component::{create_folder, delete, list_names};
 use crate::steps::shell::{Shell, tool_command};
@@ -230,18 +231,20 @@ pub(super) fn find_exit(shell: &mut Shell, folder: &MemberFolder) -> Result<Opti
     if field("SubState=") != "auto-restart" {
         return Ok(Some(MemberExit {
             reason: format!("{unit} is {}", field("ActiveState=")),
+            end: None,
             output: String::new(),
         }));
     }
 
     let status = field("ExecMainStatus=").parse().unwrap_or_default();
-    let reason = if field("ExecStartPre=").contains("status=1") {
-        "its restart is refused".to_owned()
+    let end = if field("ExecStartPre=").contains("status=1") {
+        None
     } else if field("ExecMainCode=") == CLD_EXITED {
-        detached::describe_exit(Ok(status))
+        Some(ScriptEnd::Code(status))
     } else {
-        detached::describe_exit(Err(status))
+        Some(ScriptEnd::Signal(status))
     };
+    let reason = end.map_or_else(|| "its restart is refused".to_owned(), |end| end.to_string());
 
     let invocation_filter = format!("_SYSTEMD_INVOCATION_ID={}", field("InvocationID="));
     let output = shell.capture(
@@ -251,5 +254,5 @@ pub(super) fn find_exit(shell: &mut Shell, folder: &MemberFolder) -> Result<Opti
             &["--quiet", "--output=cat", "--lines=150", &invocation_filter],
         ),
     );
-    Ok(Some(MemberExit { reason, output: output.unwrap_or_default() }))
+    Ok(Some(MemberExit { reason, end, output: output.unwrap_or_default() }))
 }
