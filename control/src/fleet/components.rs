@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use super::{Change, Fleet, HostComponent};
 use crate::model::component::{COMPONENTS_MAX, Component, Facts, Health};
+use crate::model::event_detail::ComponentSubject;
 use crate::model::host::Host;
 use crate::model::job::JobId;
 use crate::model::time::Now;
@@ -153,10 +154,9 @@ impl Fleet {
 
         let Component { name, version, state, reason } = &row.component;
         if old.map(|old| old.component.state) != Some(*state) {
-            let reason = reason.as_ref().map(|reason| format!(": {reason}")).unwrap_or_default();
             let who = if row.update.is_some() { "server" } else { &row.host };
             let what = format!("component.{}", state.name());
-            let detail = format!("{name} {version}{reason}");
+            let detail = ComponentSubject { name, version }.encode(reason.as_deref());
             self.record_event(now, who, &what, None, Some(&row.host), detail);
         }
 

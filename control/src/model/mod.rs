@@ -9,6 +9,8 @@ pub mod digest;
 pub mod duration;
 pub mod event;
 #[doc(hidden)]
+pub mod event_detail;
+#[doc(hidden)]
 pub mod field;
 pub mod host;
 pub mod job;

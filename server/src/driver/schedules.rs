@@ -17,8 +17,9 @@ impl Driver {
     ) {
         let now = self.now();
         let name = &change.0.name;
-        let record_event = |ScheduleNote { who, what, job, detail }| {
-            self.fleet.note(now, &who, what, job, format!("{name}: {detail}"))
+        let record_event = |note: ScheduleNote| {
+            self.fleet
+                .note(now, &note.who, note.what, note.job, note.event_detail(name))
         };
         let events = notes.into_iter().map(record_event).collect();
         self.pending_writes.push((StoreWrite::Schedule(change, events), reply));

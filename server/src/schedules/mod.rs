@@ -74,6 +74,17 @@ impl Schedule {
 }
 
 impl ScheduleNote {
+    /// Returns the `detail` of the saved event. The table of events has no column for the schedule, so this text is a
+    /// stored format.
+    pub(crate) fn event_detail(&self, schedule: &str) -> String {
+        format!("{schedule}: {}", self.detail)
+    }
+
+    /// Returns the name of the schedule in a text from [`Self::event_detail`].
+    pub(crate) fn schedule_name(event_detail: &str) -> &str {
+        event_detail.split_once(':').map_or(event_detail, |(name, _)| name)
+    }
+
     pub(crate) fn new(who: &str, what: &'static str, detail: impl Into<String>) -> Self {
         Self {
             who: who.to_owned(),

@@ -20,6 +20,7 @@ use std::time::Duration;
 
 use super::Fleet;
 use crate::engine;
+use crate::model::event_detail::MemberSubject;
 use crate::model::host::Host;
 use crate::model::job::{self, Job, JobId, Task};
 use crate::model::step::service::Verb;
@@ -394,9 +395,7 @@ impl Fleet {
                 continue;
             };
 
-            let description = format!("{service} {}: {detail}", member.role)
-                .trim_end_matches([':', ' '])
-                .to_owned();
+            let description = MemberSubject { service: &service, role: &member.role }.encode(&detail);
             let has_admission = known
                 .version()
                 .recipe

@@ -5,9 +5,11 @@
 
 use control::fleet::Event;
 use control::model::action::ActionView;
+use control::model::event_detail::{ComponentSubject, MemberSubject};
 use control::model::job::{JobId, State};
 use serde_json::{Value, json};
 
+use crate::schedules::ScheduleNote;
 use crate::store::{BatchEnding, HOST_LOST, JobEnding, Result, Store};
 use crate::webhooks::{WebhookEventKind, WebhookNotice};
 
@@ -41,8 +43,6 @@ pub(super) fn build(store: &Store, kind: WebhookEventKind, event: &Event) -> Res
     let job = event.job.unwrap_or(0);
     let host = event.host.as_deref().unwrap_or_default();
     let (noun, verb) = event.what.split_once('.').unwrap_or_default();
-    let mut words = event.detail.split([' ', ':']);
-    let mut next_word = || words.next().unwrap_or_default();
 
     let (text, mut data) = match kind {
         WebhookEventKind::JobFailed if store.batch_of_job(job)?.is_some() => return Ok(None),
@@ -56,17 +56,15 @@ pub(super) fn build(store: &Store, kind: WebhookEventKind, event: &Event) -> Res
         }
         WebhookEventKind::Rollback => describe_rollback(store, noun, job, &event.who)?,
         WebhookEventKind::Unhealthy if noun == "service" => {
-            let name = next_word();
-            let role = next_word();
-            let text = format!("The {role} of the service {name} is {verb} on {host}");
+            let MemberSubject { service, role } = MemberSubject::decode(&event.detail);
+            let text = format!("The {role} of the service {service} is {verb} on {host}");
             (
                 text,
-                json!({ "service": name, "role": role, "state": verb, "host": host }),
+                json!({ "service": service, "role": role, "state": verb, "host": host }),
             )
         }
         WebhookEventKind::Unhealthy => {
-            let (name, rest) = event.detail.split_once(' ').unwrap_or_default();
-            let version = rest.split_once(": ").map_or(rest, |(version, _)| version);
+            let ComponentSubject { name, version } = ComponentSubject::decode(&event.detail);
             let text = format!("The component {name} {version} is {verb} on {host}");
             (
                 text,
@@ -78,8 +76,9 @@ pub(super) fn build(store: &Store, kind: WebhookEventKind, event: &Event) -> Res
             json!({ "host": host }),
         ),
         WebhookEventKind::Skipped => {
+            let schedule = ScheduleNote::schedule_name(&event.detail);
             let text = format!("Schedule {}", event.detail);
-            (text, json!({ "schedule": next_word(), "detail": event.detail }))
+            (text, json!({ "schedule": schedule, "detail": event.detail }))
         }
     };
 
