@@ -12,6 +12,7 @@ mod check;
 mod extended;
 pub mod network;
 pub mod origins;
+mod outage_kind;
 mod outages;
 mod parse;
 pub mod schedule;
@@ -29,6 +30,8 @@ pub use extended::{
     SweepPoint,
 };
 pub use network::Network;
+#[doc(hidden)]
+pub use outage_kind::OutageKind;
 pub use parse::PlanError;
 pub use topology::{EdgeFile, Topology};
 pub use traffic::{Partners, Requests, Traffic};
@@ -342,18 +345,18 @@ impl fmt::Display for Fault {
             Ok(Action::Delay(delay)) if delay.jitter.get().is_zero() => write!(f, "delay {}", delay.mean)?,
             Ok(Action::Delay(delay)) => write!(f, "delay {} ± {}", delay.mean, delay.jitter)?,
             Ok(Action::DropNext(next)) => write!(f, "drop the next {} datagrams", next.count)?,
-            Ok(Action::Sleep(sleep)) => write!(f, "sleep {}", sleep.duration)?,
+            Ok(Action::Sleep(sleep)) => write!(f, "{} {}", OutageKind::Sleep, sleep.duration)?,
             Ok(Action::Partition(partition)) => write!(f, "partition for {}", partition.duration)?,
-            Ok(Action::Leave) => f.write_str("leave")?,
-            Ok(Action::Crash(Crash { restart: None, .. })) => f.write_str("crash")?,
+            Ok(Action::Leave) => write!(f, "{}", OutageKind::Leave)?,
+            Ok(Action::Crash(Crash { restart: None, .. })) => write!(f, "{}", OutageKind::Crash)?,
             Ok(Action::Crash(Crash { restart: Some(after), snapshot: false })) => {
-                write!(f, "crash and restart {after} later")?;
+                write!(f, "{} and restart {after} later", OutageKind::Crash)?;
             }
             Ok(Action::Crash(Crash { restart: Some(after), snapshot: true })) => {
-                write!(f, "crash and restart from a snapshot {after} later")?;
+                write!(f, "{} and restart from a snapshot {after} later", OutageKind::Crash)?;
             }
             Ok(Action::Churn(churn)) => {
-                write!(f, "churn for {}", churn.duration)?;
+                write!(f, "{} for {}", OutageKind::Churn, churn.duration)?;
                 let kinds = [
                     (churn.joins, "joins"),
                     (churn.leaves, "leaves"),

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use event_log::manifest::ExtendedManifest;
-use event_log::plan::Run;
+use event_log::plan::{OutageKind, Run};
 use event_log::record::{Line, MASTER, Record, RecordBody, network_victim};
 use serde::Serialize;
 
@@ -199,10 +199,12 @@ impl ExperimentState {
             }
 
             RecordBody::FaultOrdered { fault, text, target } => {
-                if text.starts_with("sleep") {
-                    self.set_true_state(&target, TrueState::Asleep, TrueState::is_running);
-                } else if text.starts_with("leave") || text.starts_with("churn") {
-                    self.set_true_state(&target, TrueState::Left, |truth| truth != TrueState::Dead);
+                match OutageKind::of_fault_text(&text) {
+                    Some(OutageKind::Sleep) => self.set_true_state(&target, TrueState::Asleep, TrueState::is_running),
+                    Some(OutageKind::Leave | OutageKind::Churn) => {
+                        self.set_true_state(&target, TrueState::Left, |truth| truth != TrueState::Dead);
+                    }
+                    Some(OutageKind::Crash) | None => {}
                 }
 
                 let entry = self.faults.entry(fault).or_default();
@@ -257,7 +259,7 @@ impl ExperimentState {
 
         if active {
             nodes.insert(name.to_owned());
-        } else if nodes.remove(name) && text.starts_with("sleep") {
+        } else if nodes.remove(name) && OutageKind::of_fault_text(text) == Some(OutageKind::Sleep) {
             self.set_true_state(name, TrueState::Alive, TrueState::is_running);
         }
     }

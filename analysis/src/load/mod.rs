@@ -17,7 +17,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use event_log::manifest::Manifest;
-use event_log::plan::{Action, Crash, RunKey, Setting};
+use event_log::plan::{Action, Crash, OutageKind, RunKey, Setting};
 use event_log::read::ReadError;
 use event_log::record::{APPLICATION_FAULTS, EventKey, FaultCounts, MemberState, Via};
 use netem::spec::Sleep;
@@ -283,15 +283,15 @@ impl Order {
     /// Returns the sleep, leave or crash that an application ordered. Such a fault is not in the plan, so its kind is
     /// parsed from the text of the order. Returns `None` for any other kind.
     fn application_action(&self) -> Option<Action> {
-        let mut words = self.text.split([' ', ',']);
-        match words.next()? {
-            "sleep" => {
+        match OutageKind::of_fault_text(&self.text)? {
+            OutageKind::Sleep => {
+                let mut words = self.text.split([' ', ',']);
                 let duration = words.find_map(|word| word.parse().ok()).unwrap_or_default();
                 Some(Action::Sleep(Sleep { duration }))
             }
-            "leave" => Some(Action::Leave),
-            "crash" => Some(Action::Crash(Crash::default())),
-            _ => None,
+            OutageKind::Leave => Some(Action::Leave),
+            OutageKind::Crash => Some(Action::Crash(Crash::default())),
+            OutageKind::Churn => None,
         }
     }
 }

@@ -12,7 +12,7 @@ use event_log::clock;
 use event_log::control::complete::NodeOrder;
 use event_log::control::extended::Outage;
 use event_log::plan::schedule::Strike;
-use event_log::plan::{Action, Crash, Place};
+use event_log::plan::{Action, Crash, OutageKind, Place};
 use event_log::record::{APPLICATION_FAULTS, RecordBody};
 use netem::spec::{Sleep, Span};
 use netem::{Effect, Fault};
@@ -101,9 +101,12 @@ impl<B: Backend> Conductor<B> {
         }
 
         let (action, text) = match outage {
-            Outage::Sleep(duration) => (Action::Sleep(Sleep { duration }), format!("sleep {duration}")),
-            Outage::Leave => (Action::Leave, "leave".to_owned()),
-            Outage::Crash => (Action::Crash(Crash::default()), "crash".to_owned()),
+            Outage::Sleep(duration) => (
+                Action::Sleep(Sleep { duration }),
+                format!("{} {duration}", OutageKind::Sleep),
+            ),
+            Outage::Leave => (Action::Leave, OutageKind::Leave.to_string()),
+            Outage::Crash => (Action::Crash(Crash::default()), OutageKind::Crash.to_string()),
             _ => return None,
         };
 
