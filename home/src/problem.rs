@@ -68,7 +68,7 @@ impl IntoResponse for Problem {
 
 fn status_and_title(error: &Error) -> (u16, &'static str) {
     match error {
-        Error::Invalid { .. } => (400, "not valid"),
+        Error::Invalid { .. } | Error::UnworkableRule { .. } => (400, "not valid"),
         Error::UnknownKey | Error::ExpiredKey => (401, "no valid key"),
         Error::NotAllowed { .. } => (403, "not allowed"),
         Error::NoDevice(_) => (404, "no such device"),

@@ -2,11 +2,13 @@
 //! to the same home, so failures distinguish a refusal from an unreachable address.
 
 use std::error::Error as _;
+use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::timeout;
+use tokio_rustls::rustls;
 use tonic::metadata::AsciiMetadataValue;
 use tonic::transport::{Channel, ClientTlsConfig, Endpoint, Uri};
 use tonic::{Code, Request, Status};
@@ -145,7 +147,7 @@ impl GrpcPath {
             | Code::ResourceExhausted => CallFailure::Refused(cause),
             // A status without a source was sent by the server, rather than caused by the connection.
             Code::Unavailable if status.source().is_none() => CallFailure::Unreachable(format!("{url}: {cause}")),
-            _ if cause.contains("certificate") => CallFailure::Unreachable(format!(
+            _ if is_certificate_failure(status) => CallFailure::Unreachable(format!(
                 "cannot trust {url}: {cause}. Name its certificate.pem with --trust"
             )),
             _ => CallFailure::Unreachable(format!(
@@ -154,6 +156,24 @@ impl GrpcPath {
             )),
         }
     }
+}
+
+/// Returns whether the call failed because TLS did not accept the server's certificate.
+fn is_certificate_failure(status: &Status) -> bool {
+    // `io::Error::source` skips the error that it wraps, so that error is taken from `get_ref`.
+    std::iter::successors(status.source(), |&error| error.source())
+        .filter_map(|error| {
+            error
+                .downcast_ref::<io::Error>()?
+                .get_ref()?
+                .downcast_ref::<rustls::Error>()
+        })
+        .any(|error| {
+            matches!(
+                error,
+                rustls::Error::InvalidCertificate(_) | rustls::Error::NoCertificatesPresented
+            )
+        })
 }
 
 /// Returns the message of the innermost error, because people can act on that one.

@@ -10,7 +10,9 @@ use super::precedence::IssueTime;
 use super::rules::{CommandEvent, CommandOrigin};
 use super::{House, LivePoint, OutgoingMessage};
 use crate::devices::{EncodedCommand, PointHandle};
-use crate::model::command::{Command, CommandState, LIFETIME_MAX, OPEN_COMMANDS_MAX, Order, RemoteCommand};
+use crate::model::command::{
+    Command, CommandState, LIFETIME_MAX, OPEN_COMMANDS_MAX, Order, RemoteCommand, describe_sender,
+};
 use crate::model::point::Value;
 use crate::model::settings::Key;
 use crate::model::{Error, Now, check_id, invalid, no_device};
@@ -214,10 +216,7 @@ impl House {
             .precedence
             .overruled_by(&command, encoded.turns_on.as_deref(), time)
         {
-            let reason = format!(
-                "{} has sent a later command for this point",
-                by.replace("rule:", "the rule ")
-            );
+            let reason = format!("{} has sent a later command for this point", describe_sender(by));
             self.finish_command(command, origin, CommandOutcome::Refused(&reason));
             return Ok(());
         }

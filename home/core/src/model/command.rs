@@ -25,6 +25,23 @@ pub const RECENT_COMMANDS_MAX: usize = 100;
 /// The age at which a command's id may be used again, in milliseconds.
 pub const ID_LIFETIME: i64 = 30 * DAY;
 
+/// The prefix that marks the sender of a command as a rule. The name of a key has no colon. `Command::by` is stored and
+/// sent to clients, so this text is a format.
+const RULE_SENDER_PREFIX: &str = "rule:";
+
+/// Returns the value of `Command::by` for the commands of a rule.
+pub(crate) fn rule_sender(rule: &str) -> String {
+    format!("{RULE_SENDER_PREFIX}{rule}")
+}
+
+/// Returns the words by which a message names the sender in `Command::by`.
+pub(crate) fn describe_sender(by: &str) -> String {
+    match by.strip_prefix(RULE_SENDER_PREFIX) {
+        Some(rule) => format!("the rule {rule}"),
+        None => by.to_owned(),
+    }
+}
+
 /// A request for a command, as the caller sends it.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]

@@ -11,6 +11,13 @@ pub enum Error {
     /// A request is malformed. `field` names the wrong part, if there is a single one.
     #[error("{detail}")]
     Invalid { field: Option<String>, detail: String },
+    /// A rule cannot work with the home's other settings or its devices. `remedy` is advice for the rule's author.
+    #[error("{reason}: {remedy}")]
+    UnworkableRule {
+        field: Option<String>,
+        reason: String,
+        remedy: &'static str,
+    },
 
     #[error("the key is missing, unknown or revoked: send `authorization: Bearer KEY`")]
     UnknownKey,
@@ -79,7 +86,7 @@ impl Error {
     /// Returns the field, parameter or header that is wrong.
     pub fn field(&self) -> Option<&str> {
         match self {
-            Self::Invalid { field, .. } => field.as_deref(),
+            Self::Invalid { field, .. } | Self::UnworkableRule { field, .. } => field.as_deref(),
             Self::UnknownKey | Self::ExpiredKey => Some("authorization"),
             Self::NoDevice(_) => Some("device"),
             Self::NoPoint(_) => Some("point"),

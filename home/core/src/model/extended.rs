@@ -262,8 +262,11 @@ impl ExtendedSettings {
     fn check_dependent_rules(&self, check: impl Fn(&Rule) -> Result<(), Error>) -> Result<(), Error> {
         for (name, rule) in &self.rules {
             if let Err(error) = check(rule) {
-                // The remedy after the colon is meant for the rule's author, so it is left out.
-                let reason = error.to_string().split(": ").next().unwrap_or_default().to_owned();
+                let reason = match error {
+                    // The remedy is meant for the rule's author, so it is left out.
+                    Error::UnworkableRule { reason, .. } => reason,
+                    other => other.to_string(),
+                };
                 return Err(Error::InUse { rule: name.clone(), reason });
             }
         }

@@ -8,7 +8,7 @@ use crate::house::House;
 use crate::house::commands::{CommandOutcome, NEVER_REPORTS, UnconfirmedReason};
 use crate::model::Now;
 use crate::model::channel::{Alert, Notification, NotificationCause};
-use crate::model::command::{Command, CommandState, DEFAULT_LIFETIME, Order};
+use crate::model::command::{Command, CommandState, DEFAULT_LIFETIME, Order, rule_sender};
 use crate::model::point::Value;
 use crate::model::rule::{Action, Condition, PointTarget};
 use crate::model::status::RunOutcome;
@@ -41,7 +41,7 @@ impl RuleEntry {
             value,
             expires_at: Some(due + DEFAULT_LIFETIME),
         };
-        let command = order.into_command(id, CommandState::Sent, format!("rule:{}", self.name), now.wall);
+        let command = order.into_command(id, CommandState::Sent, rule_sender(&self.name), now.wall);
         let chain = self.chain.iter().chain([&self.name]).cloned().collect();
         let origin = CommandOrigin { rule: self.name.clone(), serial, chain };
 

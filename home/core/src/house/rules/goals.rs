@@ -16,7 +16,7 @@ use crate::house::causes::ChangeSource;
 use crate::house::commands::UnconfirmedReason;
 use crate::house::{House, LivePoint};
 use crate::model::Now;
-use crate::model::command::{Command, CommandState};
+use crate::model::command::{Command, CommandState, describe_sender};
 use crate::model::point::Value;
 use crate::model::rule::{Action, Comparison, PointTarget};
 use crate::model::status::RunOutcome;
@@ -270,7 +270,7 @@ impl RuleEntry {
         let serial = episode.serial;
         let dropped_goals = Vec::from_iter(episode.goals.extract_if(.., |goal| is_contradicted(&goal.target)));
         for goal in &dropped_goals {
-            let reason = format!("{} set it otherwise", command.by.replace("rule:", "the rule "));
+            let reason = format!("{} set it otherwise", describe_sender(&command.by));
             self.conclude_goal(house, serial, goal, RunOutcome::Overridden, &reason);
         }
         dropped_reached || !dropped_goals.is_empty()

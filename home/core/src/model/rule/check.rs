@@ -23,12 +23,20 @@ fn prefix_field(part: &str, error: Error) -> Error {
     let field = error
         .field()
         .map_or_else(|| part.to_owned(), |field| format!("{part}.{field}"));
-    invalid(&field, error)
+
+    match error {
+        Error::UnworkableRule { reason, remedy, .. } => unworkable(Some(&field), &reason, remedy),
+        other => invalid(&field, other),
+    }
 }
 
-/// Returns a validation error that names no field.
-fn invalid_without_field(detail: &str) -> Error {
-    Error::Invalid { field: None, detail: detail.to_owned() }
+/// Returns the error for a rule that cannot work with the home's other settings or its devices.
+fn unworkable(field: Option<&str>, reason: &str, remedy: &'static str) -> Error {
+    Error::UnworkableRule {
+        field: field.map(str::to_owned),
+        reason: reason.to_owned(),
+        remedy,
+    }
 }
 
 fn check_ids(device: &str, point: &str) -> Result<(), Error> {
@@ -109,11 +117,15 @@ impl Rule {
     /// Checks that the place, the scenes and the channels that the rule needs exist.
     pub(crate) fn check_references(&self, settings: &ExtendedSettings) -> Result<(), Error> {
         let check_place = |is_solar: bool| match settings.place.calendar() {
-            None => Err(invalid_without_field(
-                "it needs the home's time zone: set that at /api/place",
+            None => Err(unworkable(
+                None,
+                "it needs the home's time zone",
+                "set that at /api/place",
             )),
-            Some(calendar) if is_solar && !calendar.has_coordinates() => Err(invalid_without_field(
-                "it needs the home's latitude and longitude: set them at /api/place",
+            Some(calendar) if is_solar && !calendar.has_coordinates() => Err(unworkable(
+                None,
+                "it needs the home's latitude and longitude",
+                "set them at /api/place",
             )),
             Some(_) => Ok(()),
         };
@@ -132,9 +144,10 @@ impl Rule {
             Action::Notify { channel: Some(channel), .. } if !settings.channels.contains_key(channel) => {
                 Err(invalid("channel", format!("it needs the channel {channel:?}")))
             }
-            Action::Notify { .. } if settings.channels.is_empty() => Err(invalid(
-                "notify",
-                "it needs a channel for notifications: add one at /api/channels",
+            Action::Notify { .. } if settings.channels.is_empty() => Err(unworkable(
+                Some("notify"),
+                "it needs a channel for notifications",
+                "add one at /api/channels",
             )),
             _ => Ok(()),
         })?;
@@ -198,7 +211,7 @@ impl Rule {
                 .description(device, point)
                 .is_ok_and(|description| description.kind == PointKind::Event)
         {
-            return Err(invalid("keep", "an event does not last: omit `keep`"));
+            return Err(unworkable(Some("keep"), "an event does not last", "omit `keep`"));
         }
 
         for step in self.expanded_actions(settings) {
@@ -207,10 +220,8 @@ impl Rule {
                     .description(device, point)
                     .is_ok_and(|description| !description.reports || description.kind == PointKind::Action)
             {
-                return Err(invalid(
-                    "keep",
-                    format!("{point} of {device} cannot confirm a command: omit `keep`"),
-                ));
+                let reason = format!("{point} of {device} cannot confirm a command");
+                return Err(unworkable(Some("keep"), &reason, "omit `keep`"));
             }
         }
         Ok(())
