@@ -187,7 +187,7 @@ impl App {
             if error.is_missing_key() {
                 Problem::new(409, "no key", error.to_string())
             } else {
-                internal_error(error)
+                database_error(error)
             }
         })
     }
@@ -208,8 +208,17 @@ impl App {
     }
 }
 
-/// Returns the response with status 503 for an internal failure, usually of the database.
+/// Returns the response with status 503 for a failure of the server that has nothing to do with its database.
 pub(crate) fn internal_error(error: impl std::fmt::Display) -> Problem {
+    Problem::new(
+        503,
+        "internal error",
+        format!("the server has an internal error: {error}"),
+    )
+}
+
+/// Returns the response with status 503 for a failure to read the database.
+fn database_error(error: impl std::fmt::Display) -> Problem {
     Problem::new(
         503,
         "no database",
