@@ -38,7 +38,10 @@ impl MachineProbe {
                 break;
             } else if connection.is_closed() {
                 return Err(format!("{destination} does not answer: {}", connection.close_reason()).into());
-            } else if Instant::now() >= deadline || answer.len() > OUTPUT_BYTES_MAX {
+            } else if answer.len() > OUTPUT_BYTES_MAX {
+                let limit = OUTPUT_BYTES_MAX >> 10;
+                return Err(format!("{destination} prints more than {limit} KiB when asked for its facts").into());
+            } else if Instant::now() >= deadline {
                 return Err(format!(
                     "{destination} does not tell its facts within {} s",
                     PROBE_TIMEOUT.as_secs()
