@@ -56,7 +56,8 @@ pub(crate) struct FinishedClusters {
 }
 
 impl ClusterGroup {
-    /// Returns the groups of `study`, ordered by setting and then by size. `timely` has an entry for each run.
+    /// Returns the groups of `study`, ordered by setting and then by size. `extras` holds the data of the log that
+    /// `study` lacks. `timely` has an entry for each run, which counts the deliveries that were due, in time and late.
     pub(crate) fn from_study(study: &Study, extras: &LogExtras, timely: &[TimelyDeliveries]) -> Vec<Self> {
         let mut groups = Vec::new();
         for (setting_index, setting) in study.settings.iter().enumerate() {

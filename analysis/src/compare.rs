@@ -120,7 +120,8 @@ impl Comparison {
         Self::with_extras([a.experiments(), b.experiments()], &extras)
     }
 
-    /// Compares the two sides. `extras` has an entry for each result, those of the first side first.
+    /// Compares the two sides. `extras` has an entry for each result, those of the first side first. An entry holds
+    /// what an `Experiment` lacks, such as the program and protocol of each setting.
     fn with_extras(sides: [&[Experiment]; 2], extras: &[&LogExtras]) -> Self {
         let first_manifests = sides.map(|side| &side.first().expect("a side has a result").manifest);
         let mut names = if first_manifests[0].backend == first_manifests[1].backend {
@@ -193,6 +194,7 @@ impl Comparison {
 /// Returns notes that warn the reader if the results' nodes were configured differently, used a behaviour that has
 /// since been removed, or ran another program than Hearsay.
 fn configuration_notes(results: &[(&Experiment, &LogExtras)]) -> Vec<String> {
+    // The released part of a plan is the part that the public type `Plan` can hold.
     let removed = |extras: &LogExtras| event_log::compat::manifest::removed(extras.plan.as_released());
     // Returns true if the plans that run Hearsay in this setting differ in protocol, traffic or removed behaviour.
     let differs = |name: &str| {

@@ -9,6 +9,9 @@
 //!   the plan's events do not wait for each other, a node that received the event before its outage is expected too.
 //! - `all_ms` covers every node that was in the cluster when the event started, including nodes that slept or left. The
 //!   thin curves in the figures show this list.
+//!
+//! An event starts at `t0`, and is *settled* when the master, which conducts the experiment, stops waiting for it. A
+//! `Stay` is the time of a node in the cluster, from one start to its end. A *nap* is one sleep of a node.
 
 use std::collections::{BTreeMap, BTreeSet};
 

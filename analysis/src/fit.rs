@@ -363,12 +363,13 @@ fn fit_law(law: Law, points: &[(u32, f64, f64)], errors: &[f64], resampled: &[Ve
         percentile_interval(&values)
     };
 
+    let parameter_count = 2;
     Some(Fitted {
         law,
         line: best,
         a: interval(|line| line.a)?,
         b: interval(|line| line.b)?,
-        aic: aic(best.chi2, 2),
+        aic: aic(best.chi2, parameter_count),
     })
 }
 
@@ -410,6 +411,7 @@ fn mistaken_share(truth: &Fitted, sizes: &[&SizeTimes], points: &[(u32, f64, f64
             .map(|(residuals, point)| {
                 let draw: Vec<f64> = residuals
                     .iter()
+                    // `below` draws a random index.
                     .map(|_| residuals[below(rng, residuals.len())])
                     .collect();
                 truth.at(f64::from(point.0)) + median(&draw).unwrap_or(0.0)

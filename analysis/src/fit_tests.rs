@@ -1,4 +1,7 @@
 //! Tests the fit of the log and log-log laws of growth to times that were generated for several cluster sizes.
+//!
+//! The last two arguments of `compare` only seed its bootstrap. A fitted line has the intercept `a` and the slope `b`.
+//! `unit` draws a random number between 0 and 1.
 
 use super::*;
 use crate::stats::unit;

@@ -14,8 +14,8 @@ pub(crate) struct CsvRow<'a> {
 }
 
 impl CsvRow<'_> {
-    /// Returns the cell of `column`, which should be one of the columns given to [`read`]. An unknown column gives
-    /// empty text.
+    /// Returns the cell of `column`, which should be one of the columns given to [`read_table`]. An unknown column
+    /// gives empty text.
     pub(crate) fn text(&self, column: &str) -> &str {
         self.header
             .iter()
@@ -63,7 +63,7 @@ pub(crate) fn read_file(path: &Path) -> Result<Vec<u8>, String> {
     std::fs::read(path).map_err(|error| format!("{}: {error}", path.display()))
 }
 
-/// Parses a table from `contents`, as [`read`] does from a file. `file` names the table in error messages.
+/// Parses a table from `contents`, as [`read_table`] does from a file. `file` names the table in error messages.
 pub(crate) fn parse_table<T>(
     file: &str,
     contents: &[u8],

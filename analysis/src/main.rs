@@ -208,7 +208,8 @@ fn print_summary(analysis: &Analysis, page: &Path) -> std::io::Result<()> {
     let mut out = std::io::stdout().lock();
     let study = analysis.study();
     write!(out, "{}", analysis.terminal())?;
-    for setting in event_log::compat::manifest::split_question(&study.experiment.manifest.plan).1 {
+    let (_, retired_options) = event_log::compat::manifest::split_question(&study.experiment.manifest.plan);
+    for setting in retired_options {
         writeln!(
             out,
             "This result was made with {setting}, which is retired: see docs/compatibility.md."

@@ -22,6 +22,10 @@ use crate::stats::{Interval, bootstrap_medians, median, percentile_interval, rng
 /// crashes, appear only in the tables, because they study something other than the spread of events.
 const FIGURE_EVENTS_MIN: usize = 5;
 
+/// The indices, among the times of a run, of the times to inform 50 % and 100 % of the nodes.
+const T50_INDEX: usize = 0;
+const T100_INDEX: usize = 3;
+
 /// The names of the CSV columns for a ratio and the two ends of its interval.
 const RATIO_COLUMNS: &str = "ratio ratio_low ratio_high";
 
@@ -205,7 +209,7 @@ impl Peers {
                 let plottable = measured.as_ref().filter(|side| {
                     side.metrics.times.events.len() >= FIGURE_EVENTS_MIN && side.metrics.detection.crashes.is_empty()
                 });
-                let Some(summary) = plottable.and_then(|measured| measured.time_summary(3)) else {
+                let Some(summary) = plottable.and_then(|measured| measured.time_summary(T100_INDEX)) else {
                     continue;
                 };
 
@@ -276,14 +280,18 @@ impl Peers {
 
         let pairs: [ColumnPair<'_>; 3] = [
             ("complete", "complete events", &|_, side| side.complete_cell()),
-            ("t50 ms", "t50_ms t50_low_ms t50_high_ms", &|_, side| time(side, 0)),
-            ("t100 ms", "t100_ms t100_low_ms t100_high_ms", &|_, side| time(side, 3)),
+            ("t50 ms", "t50_ms t50_low_ms t50_high_ms", &|_, side| {
+                time(side, T50_INDEX)
+            }),
+            ("t100 ms", "t100_ms t100_low_ms t100_high_ms", &|_, side| {
+                time(side, T100_INDEX)
+            }),
         ];
 
         let columns = self.build_columns(rows.collect(), &pairs);
         columns
             .add("ratio of t100", RATIO_COLUMNS, |row| {
-                self.ratio_cell(row, "t100", |side| side.metrics.times.column(3))
+                self.ratio_cell(row, "t100", |side| side.metrics.times.column(T100_INDEX))
             })
             .sheet
     }

@@ -82,7 +82,8 @@ impl fmt::Display for NoBandReason {
     }
 }
 
-/// Reads the bands of the result in `folder`.
+/// Reads the bands of the result in `folder`. `extras` tells which settings (variants of the plan) ran another program
+/// than Hearsay.
 pub(crate) fn read_bands(
     folder: &Path,
     manifest: &Manifest,

@@ -224,6 +224,7 @@ fn predict(model: Model, runs: &[usize], experiment: &Experiment, metrics: &[Run
 /// on the node's address.
 pub(crate) fn calls_per_round(model: &Model, experiment: &Experiment, run: &Run) -> Vec<u32> {
     let unknown_addr = SocketAddr::from(([0, 0, 0, 0], 0));
+    // A stay is the time of a node in the cluster, from one start to its end.
     let present = experiment.stays.iter().filter(|stay| stay.present(run.from));
     let addrs: Vec<SocketAddr> = present.map(|stay| stay.addr.unwrap_or(unknown_addr)).collect();
 

@@ -62,6 +62,7 @@ impl PooledUnits {
             for events in sample.iter().map(Vec::len).filter(|events| *events > 0) {
                 let units = if unit == Unit::Event { events } else { 1 };
                 let first_unit = pool.in_a.len();
+                // Either each event is a unit of its own, or all events of the cluster share `first_unit`.
                 pool.event_units
                     .extend((0..events).map(|event| first_unit + event.min(units - 1)));
                 pool.in_a.extend(std::iter::repeat_n(in_a, units));

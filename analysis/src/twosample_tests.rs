@@ -1,4 +1,7 @@
 //! Tests the comparison of two samples against small worked examples, and checks its error rates on random data.
+//!
+//! The number before the random generator in a call is the count of permutations or bootstrap replicates. It is 0 where
+//! only the statistic matters. `unit` draws a random number between 0 and 1.
 
 use super::*;
 use crate::stats::{rng, unit};

@@ -1,5 +1,8 @@
 //! Tests the analysis with a log whose answers are known. Every number in the metrics and in the report can be worked
-//! out by hand from the records in the function `script`.
+//! out by hand from the records in the function `full_script`.
+//!
+//! A `Script` is a log that is written by hand. The first argument of its `record_*` methods is the index of the run,
+//! which is always 0 here. The *master* is the program that conducts the experiment.
 
 mod synthetic;
 
@@ -427,6 +430,7 @@ fn an_event_that_misses_a_node_is_named_and_not_dropped() {
         (metrics.times.summary[3].median, metrics.times.summary[3].censored),
         (f64::INFINITY, 1)
     );
+    // When the master stopped waiting for event 1, one node still lacked it.
     assert_eq!(metrics.delivery.unsettled, [(1, 1)]);
 
     let words = report_texts(&study);

@@ -265,8 +265,8 @@ fn test_against_model(experiment: &Experiment, run: &Run, metrics: &RunMetrics) 
     let setting = run.setting.as_ref().ok_or("The plan has no such setting.")?;
     let model = theory::model(plan, setting)?;
     let size = run.key.size as usize;
-    let clusters = clusters(run.key.size);
-    if clusters == 0 {
+    let cluster_count = clusters(run.key.size);
+    if cluster_count == 0 {
         return Err(format!("N = {size} is too large to be simulated by the model."));
     }
 
@@ -275,7 +275,7 @@ fn test_against_model(experiment: &Experiment, run: &Run, metrics: &RunMetrics) 
     let label = format!("analysis/goodness/{}/{}", run.key.size, run.key.setting);
     let mut rng = rng(experiment.manifest.seed, &label);
     // The times of receipt, by simulated cluster and event.
-    let simulated_ms: Vec<Vec<Vec<f64>>> = (0..clusters)
+    let simulated_ms: Vec<Vec<Vec<f64>>> = (0..cluster_count)
         .map(|_| model.cluster(&calls, &starts, &mut rng))
         .collect();
 
@@ -313,6 +313,7 @@ fn test_against_model(experiment: &Experiment, run: &Run, metrics: &RunMetrics) 
 /// Returns the start of each event of the run in the form that the model takes: the milliseconds since the first event,
 /// and the index of the event's origin among the nodes that were in the cluster when the run began.
 fn event_starts(experiment: &Experiment, run: &Run, size: usize) -> Vec<(f64, usize)> {
+    // A stay is the time of a node in the cluster, from one start to its end.
     let present_stays: Vec<usize> = (0..experiment.stays.len())
         .filter(|stay| experiment.stays[*stay].present(run.from))
         .collect();
@@ -490,6 +491,7 @@ mod tests {
                 .collect()
         };
 
+        // `test_support::size` chooses between a value for quick test runs and one for thorough runs.
         let clusters = play(&model, test_support::size(99, 199));
         let (runs, rejected_max) = test_support::size((40, 8), (200, 22));
         let same = play(&model, runs);

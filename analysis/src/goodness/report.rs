@@ -1,6 +1,9 @@
 //! Writes the report of `gossip-analysis goodness`, which shows how well measured clusters agree with a theoretical
 //! model. It has a section for each setting (a named variant of the experiment), and each `Cell` holds the measurements
 //! and tests of one run.
+//!
+//! The tested quantities are the times to inform half and all of the nodes (`Half`, `All`), and the number of nodes
+//! that are informed after a quarter of a gossip interval (`Soon`).
 
 use std::path::{Path, PathBuf};
 
@@ -42,6 +45,8 @@ pub fn report(goodness: &Goodness) -> Result<Report, PlotError> {
         blocks.push(Block::List(untested_reasons(&cells)));
     }
 
+    // The model simulates the most clusters for small runs, such as one of 8 nodes.
+    let simulated_clusters_max = clusters(8);
     blocks.push(Block::Heading(2, "Method".to_owned()));
     blocks.push(Block::Text(format!(
         "The model has no fitted parameter: nodes, strategy, interval, loss, probes and anti-entropy are the plan's, the moments and origins of \
@@ -49,8 +54,8 @@ pub fn report(goodness: &Goodness) -> Result<Report, PlotError> {
          model (fewer bins where fewer than 5 events are expected), and p is the share of the model's own clusters, the run counted as one, \
          whose χ² is as great: so it knows that the events of one cluster share its phases, which the textbook's χ² does not. The least \
          that p can be is {:.3}. Median over events with its 95 % bootstrap interval.",
-        clusters(8),
-        1.0 / (clusters(8) + 1) as f64
+        simulated_clusters_max,
+1.0 / (simulated_clusters_max + 1) as f64
     )));
 
     Ok(Report {

@@ -1,5 +1,7 @@
 //! Writes the report of `gossip-analysis laws`, which shows how the number of gossip rounds grows with the number of
-//! nodes N. Each `Study` holds the runs and fitted laws of one strategy at one probability of loss.
+//! nodes N. Each `Study` holds the runs and fitted laws of one strategy at one probability of loss. Its fields
+//! `half`, `all` and `end` describe the rounds until half of the nodes know, until all know, and between the two. A
+//! `Cell` holds the runs of one size. `KNOWN` is the largest N that a law is fitted to before it predicts larger sizes.
 
 use std::path::{Path, PathBuf};
 

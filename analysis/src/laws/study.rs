@@ -96,6 +96,7 @@ impl Growth {
             .windows
             .first()
             .zip(self.windows.last())
+            // `b.0` is a window's estimate of the coefficient of log N.
             .is_some_and(|(first, last)| last.b.0 < 0.6 * first.b.0);
 
         match ratio {

@@ -96,6 +96,7 @@ fn few_doublings_cannot_tell_and_decades_can() {
         })
         .collect();
 
+    // `mistaken` estimates how often the second law fits better although the first is true.
     let few = mistaken(Form::Log, Form::LogLog, &doublings, &mut rng).expect("a share");
     assert!(few > 0.05, "three runs at 8 to 512 nodes: {few}");
     assert_eq!(
@@ -143,6 +144,7 @@ fn a_strategy_is_judged_by_its_phases() {
     assert_eq!(log.end.preferred(), Some(Form::LogLog), "the end phase by itself");
     assert_eq!(loglog.all.preferred(), Some(Form::LogLog));
 
+    // The first window is the fit over all sizes, and `b.1` is the interval of its coefficient of log N.
     let window = loglog.all.windows[0];
     assert!(
         window.b.1.low < 0.01 && window.b.1.high > -0.01 && window.p_no_log > 0.05,

@@ -1,4 +1,8 @@
 //! Tests how the lines of an experiment's log are turned into a model of its nodes and events.
+//!
+//! The *master* is the program that conducts the experiment. A *stay* is a node's time in the cluster, from its start
+//! to its end. Within a stay, each start of the node's process begins a new *life*, whose records are numbered from 0.
+//! A *nap* is a period in which a fault silences a node.
 
 use std::io::Cursor;
 
@@ -98,12 +102,12 @@ fn event_key() -> EventKey {
     EventKey::new(addr(1), 7)
 }
 
-/// Returns the origin's record that it has started `event()`.
+/// Returns the origin's record that it has started the event `event_key()`.
 fn event_started() -> RecordBody {
     RecordBody::EventStarted { event: event_key(), index: 0, payload_bytes: 1 }
 }
 
-/// Returns a node's record that it has received `event()`.
+/// Returns a node's record that it has received the event `event_key()`.
 fn event_received() -> RecordBody {
     RecordBody::EventReceived {
         event: event_key(),

@@ -26,7 +26,8 @@ pub(crate) struct TrafficCost {
 }
 
 impl TrafficCost {
-    /// Averages the traffic of the runs whose indices are in `run_indices`.
+    /// Averages the traffic of the runs whose indices are in `run_indices`. `extras` holds the parts of the log
+    /// that `study` lacks, such as where each fault is applied.
     pub(crate) fn from_runs(study: &Study, extras: &LogExtras, run_indices: &[usize]) -> Self {
         let mean = |value_of: &dyn Fn(usize) -> Option<f64>| {
             let values: Vec<f64> = run_indices

@@ -1,5 +1,8 @@
 //! Sums the named counters that the nodes and the reflector recorded during one run of an experiment. The reflector is
 //! the component that injects faults in the network, outside the nodes.
+//!
+//! A *stay* is a node's time in the cluster, and a *life* is one start of its process. `LogExtras` holds the parts of
+//! the log that `Experiment` lacks, such as the reflector's records.
 
 use std::collections::BTreeMap;
 

@@ -2,6 +2,7 @@
 //!
 //! An event spreads from its start until all awake nodes know it, or until its deadline. It met a fault if the fault
 //! was in effect at any node at any moment of that time. A leave or crash is in effect while its node is away.
+//! A *stay* is a node's time in the cluster, from its start to its end.
 
 use std::collections::BTreeMap;
 

@@ -5,6 +5,10 @@
 //! The shim's counts are cumulative since a node's process started. A run's share of them is the difference between the
 //! node's last snapshot in the run and its last snapshot before the run, if it has one. The last counts of a crashed
 //! node are lost, but the counts that it had reported before are included.
+//!
+//! A *stay* is a node's time in the cluster, and a *life* is one start of its process. `judged_out` and `judged_in`
+//! count the outgoing and incoming datagrams that were checked for faults. `LogExtras` holds the parts of the log that
+//! `Experiment` lacks, such as the reflector's records.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,5 @@
-//! Counts how the events of a run reached the nodes: by which kind of message, and over how many hops.
+//! Counts how the events of a run reached the nodes: by which kind of message, and over how many hops. A
+//! `learning` is a node's first receipt of an event, and a *stay* is a node's time in the cluster.
 
 use std::collections::BTreeMap;
 

@@ -4,6 +4,8 @@
 //! difference between a node's last and first snapshot in the run. If the run has only one snapshot, the cost is
 //! counted from the last snapshot before the run, or from the node's start. All traffic is included, also that of
 //! failure detection and of idle gossip rounds.
+//!
+//! A *stay* is a node's time in the cluster, and a *life* is one start of its process within a stay.
 
 use std::collections::BTreeMap;
 

@@ -44,7 +44,8 @@ pub(crate) fn figure(
         caption,
         small::CANVAS_SIZE,
         |area| {
-            let remaining = small::draw_header(area, &title, &[(label.to_owned(), sequential(0, 2), Mark::Line(6))])?;
+            let darkest_color = sequential(0, 2);
+            let remaining = small::draw_header(area, &title, &[(label.to_owned(), darkest_color, Mark::Line(6))])?;
             let x_title = format!("time since the {singular} (ms)");
             sizes::draw_curves(&remaining, curves, end, [&x_title, "informed nodes"], |size| {
                 format!("N = {size}")

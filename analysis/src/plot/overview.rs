@@ -97,11 +97,12 @@ pub(crate) fn informed_figure(series: &[OverviewSeries<'_>], group_count: usize)
             },
         )?;
 
+        let step_height = 1.0;
         for series in series {
             let color = qualitative(series.group.setting).mix(0.17);
             for curve in series.group.events.curves.iter().take(EVENT_LINES_MAX) {
                 chart.draw_series(LineSeries::new(
-                    step_corners(&curve.reached_ms, end, 1.0),
+                    step_corners(&curve.reached_ms, end, step_height),
                     color.stroke_width(2),
                 ))?;
             }

@@ -96,10 +96,11 @@ impl Scaling<'_> {
 
 impl Panel {
     fn paint(&self, area: &Area<'_>) -> Drawn {
+        let bold = true;
         area.draw(&Text::new(
             self.title.clone(),
             (30, 14),
-            text_style(27.0, INK, true, TOP_LEFT),
+            text_style(27.0, INK, bold, TOP_LEFT),
         ))?;
         match &self.fits {
             Ok(fits) => {

@@ -54,7 +54,8 @@ pub(crate) fn draw_curves(
         // The palette is asked for one colour more than there are sizes, so that its lightest colour stays unused.
         let color = sequential(rank, sizes.len() + 1);
         for curve in curves.iter().take(CURVES_MAX) {
-            let line = step_corners(&curve.reached_ms, end, 1.0);
+            let step_height = 1.0;
+            let line = step_corners(&curve.reached_ms, end, step_height);
             chart.draw_series(LineSeries::new(line, color.mix(0.22).stroke_width(2)))?;
         }
 

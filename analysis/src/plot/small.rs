@@ -38,10 +38,11 @@ pub(crate) fn draw_header<'a>(
     title: &str,
     entries: &[(String, RGBColor, Mark)],
 ) -> Result<Area<'a>, DrawingAreaErrorKind<SvgError>> {
+    let bold = true;
     area.draw(&Text::new(
         title.to_owned(),
         (30, TITLE_ROWS.start),
-        text_style(27.0, INK, true, TOP_LEFT),
+        text_style(27.0, INK, bold, TOP_LEFT),
     ))?;
 
     let shorten = |name: &str| match name.char_indices().nth(LEGEND_CHARS_MAX) {

@@ -13,7 +13,8 @@ pub(super) const TEXT: &str = "Can gossip inform all N nodes in O(log log N) rou
     random partners it takes log N. This comes from models, not from this run: see experiments/FINDINGS.md.";
 
 /// Returns true if the report should include the answer. That is the case if the experiment measures how Hearsay's time
-/// grows with N: it ran no other program, and at least one setting has several cluster sizes.
+/// grows with N: it ran no other program, and at least one setting has several cluster sizes. `supplement.groups` has
+/// an entry for each size of each setting (a variant of the experiment), ordered by setting.
 pub(super) fn is_relevant(supplement: &StudySupplement) -> bool {
     !supplement.has_programs()
         && supplement

@@ -1,6 +1,7 @@
 //! Writes the report of `gossip-analysis compare`, which compares two *sides*: a baseline A and a candidate B. Each
 //! side consists of one or more experiment results. The statistics are computed in `crate::compare`; this module
-//! presents them for each cluster size and setting.
+//! presents them for each cluster size and setting (a variant of the experiment). `LEVEL` is the significance level of
+//! the tests.
 
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
@@ -235,6 +236,7 @@ fn lowest_p_note(run: &RunComparison) -> String {
     match run.unit() {
         Unit::Event => String::new(),
         Unit::Cluster => {
+            // `ways` is the binomial coefficient: the number of ways to divide the clusters between the sides.
             let lowest_p = 1.0 / ways(a + b, a).min((1 + PERMUTATIONS) as f64);
             format!(
                 " (of clusters; {a} against {b} can give no less than {})",

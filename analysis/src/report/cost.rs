@@ -11,7 +11,7 @@ use crate::report::page::ReportPage;
 use crate::report::sheet::{Cell, SheetBuilder};
 use crate::study::Study;
 
-/// Adds the section to the report.
+/// Adds the section to the report. `extras` holds the parts of the log that `study` lacks, such as the idle traffic.
 pub(super) fn add_section(study: &Study, extras: &LogExtras, page: &mut ReportPage) {
     page.add_heading(2, "Cost per node");
 

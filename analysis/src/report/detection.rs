@@ -1,5 +1,8 @@
 //! Builds the report's section on failure detection: how fast the nodes learnt of crashes and of graceful leaves
 //! ("goodbyes"), and how often they suspected live nodes or declared them dead.
+//!
+//! A setting is a named variant of the experiment. `StudySupplement` and `LogExtras` hold what a `Study` lacks: the
+//! departed nodes of each run, and the program that the nodes of each setting ran.
 
 use std::collections::BTreeMap;
 

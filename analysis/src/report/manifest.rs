@@ -1,5 +1,8 @@
 //! Builds the last section of the report from the *manifest*, the first line of an experiment's log. The section shows
 //! where and how the experiment ran (machine, commit, seed), and what its plan asked for.
+//!
+//! A setting is a named variant of the plan. `LogExtras` holds the whole plan, whose *released* part is the part that
+//! the public type `Plan` can express.
 
 use event_log::plan::{ExtendedPlan, Setting, Start};
 use event_log::protocol::Protocol;
@@ -117,6 +120,7 @@ fn add_plan_rows(extras: &LogExtras, add_row: &mut dyn FnMut(&str, String)) {
     if let Ok(config) = plan.protocol.config()
         && plan.settings.iter().any(uses_plan_protocol)
     {
+        // The plan of an old result may name a strategy that no longer exists. Such keys are kept in its question.
         let (_, retired) = event_log::compat::manifest::split_question(plan);
         let removed = retired.into_iter().find(|setting| setting.key == "strategy");
         let strategy = removed.map_or_else(

@@ -8,7 +8,7 @@ use crate::report::labels::run_label;
 use crate::report::page::ReportPage;
 use crate::study::Study;
 
-/// Adds the section on clocks, statistics and joining.
+/// Adds the section on clocks, statistics and joining. `extras` tells which program the nodes of each run ran.
 pub(super) fn add_section(study: &Study, extras: &LogExtras, page: &mut ReportPage) {
     let experiment = &study.experiment;
     page.add_heading(2, "Clock and method");

@@ -3,6 +3,8 @@
 //!
 //! The measured times are compared with the *band*, the range in which 95 % of simulated clusters with the same plan
 //! lie. A row is marked if it is beyond the *limits of chance*, which are at least as wide as the band.
+//!
+//! The data come from the `StudySupplement`, which has the bands, and a `ClusterGroup` for each size and setting.
 
 use crate::clusters::{CLUSTERS_MIN, ClusterGroup, PERCENTILE_EVENTS_MIN, largest_of_each_setting};
 use crate::plot::overview::{OverviewSeries, informed_figure, times_figure};

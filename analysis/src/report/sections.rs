@@ -3,6 +3,9 @@
 //!
 //! This module also builds the table with the headline numbers of each *run*, the measurement of one setting (a variant
 //! of the experiment) on one cluster.
+//!
+//! `StudySupplement` and its `LogExtras` hold what a `Study` lacks, such as the statistics over clusters, the times of
+//! simulated clusters, and the extensions of the plan.
 
 use crate::load::{Experiment, LogExtras, Run};
 use crate::metrics::RunMetrics;
@@ -178,13 +181,14 @@ pub(super) fn runs_sheet(study: &Study, extras: &LogExtras) -> Sheet {
 }
 
 /// Returns a sentence that says where the result comes from: its plan, backend, start time, seed and commit.
-fn provenance(experiment: &Experiment, awaited: Option<&str>) -> String {
+/// `external_nodes` describes the nodes if the laboratory did not start them itself, and then replaces the backend.
+fn provenance(experiment: &Experiment, external_nodes: Option<&str>) -> String {
     let manifest = &experiment.manifest;
     format!(
         "Result {} of plan {}, run on {}, started {}, seed {}, commit {}{}.",
         manifest.name,
         manifest.plan.name,
-        awaited.map_or_else(|| format!("backend {}", manifest.backend), str::to_owned),
+        external_nodes.map_or_else(|| format!("backend {}", manifest.backend), str::to_owned),
         manifest.started,
         manifest.seed,
         manifest.commit,
@@ -228,14 +232,16 @@ fn appendix_summary(study: &Study, extras: &LogExtras) -> Vec<String> {
             };
             let size = |(size, _): &(u32, &[usize])| *size;
 
+            // This is the index in `SHARE_NAMES` of the time to inform all nodes.
+            let t100_index = 3;
             let mut line = format!(
                 "Setting \"{}\": median time to reach all expected nodes {} at N = {}",
                 setting_label(study, &setting.name),
-                median_time(first, 3),
+                median_time(first, t100_index),
                 size(first)
             );
             if first != last {
-                line.push_str(&format!(", {} at N = {}", median_time(last, 3), size(last)));
+                line.push_str(&format!(", {} at N = {}", median_time(last, t100_index), size(last)));
             }
 
             line.push_str(". ");

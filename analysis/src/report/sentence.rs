@@ -1,7 +1,8 @@
 //! States the result of an experiment in words, for the top of the report and for the terminal.
 //!
 //! A `ClusterGroup` holds all clusters of one size under one setting (a variant of the experiment). An event is
-//! *unfinished* if a node still lacked it at the plan's time limit.
+//! *unfinished* if a node still lacked it at the plan's time limit. The `StudySupplement` lists these groups, ordered
+//! by setting and then by size.
 
 use crate::clusters::{ClusterGroup, largest_of_each_setting};
 use crate::label::DEFAULT_SETTING;

@@ -200,7 +200,7 @@ fn add_side_by_side(study: &Study, page: &mut ReportPage) -> Result<(), PlotErro
 }
 
 /// Adds the section on which kinds of message brought the events to the nodes, and over how many hops. It covers only
-/// the settings that ran Hearsay.
+/// the settings that ran Hearsay. `extras` tells which settings ran another program.
 pub(super) fn add_paths_section(study: &Study, extras: &LogExtras, page: &mut ReportPage) -> Result<(), PlotError> {
     let settings: Vec<_> = study
         .settings

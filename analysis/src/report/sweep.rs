@@ -1,7 +1,8 @@
 //! Builds the figures and the table at the top of the report of a *sweep*, a plan that varies one key over several
 //! values. They show time and cost against the swept value.
 //!
-//! A *series* is a setting as the plan's file states it, before the sweep turns it into one setting per value.
+//! A *series* is a setting as the plan's file states it, before the sweep turns it into one setting per value. The
+//! data come from the `StudySupplement`, which has the plan, and a `ClusterGroup` for each cluster size and setting.
 
 use event_log::plan::SweepPoint;
 

@@ -51,7 +51,7 @@ pub(crate) fn render_runs(study: &Study, extras: &LogExtras) -> String {
 }
 
 /// Formats the top of the report: the times by size and setting, the result, the answer to whether gossip can take
-/// O(log log N) rounds, and the warnings.
+/// O(log log N) rounds, and the warnings. `supplement` has the statistics over clusters, which `study` lacks.
 pub(crate) fn render_first_screen(study: &Study, supplement: &StudySupplement) -> String {
     let mut out = String::from("\n");
     if !supplement.groups.is_empty() {

@@ -1,5 +1,8 @@
 //! Collects the warnings that appear at the top of a report and on the terminal. They say that the log is incomplete,
 //! that a fault had little or no effect, or that something may have distorted the measurements.
+//!
+//! A run measures one setting (a variant of the experiment) on one cluster. `StudySupplement` and its `LogExtras` hold
+//! what a `Study` lacks, such as the planned runs, the deliveries made in time, and the times of simulated clusters.
 
 use event_log::plan::{Action, Crash, Place};
 

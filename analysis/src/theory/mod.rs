@@ -33,6 +33,7 @@ pub fn model(plan: &Plan, setting: &Setting) -> Result<Model, String> {
     }
 
     let config: Config = plan.protocol.config()?;
+    // `How` is the model's own type for the strategy.
     let how = match config.strategy {
         Strategy::Push => How::Push,
         Strategy::Pull => How::Pull,

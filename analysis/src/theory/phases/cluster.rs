@@ -2,7 +2,8 @@
 //! spread, and the datagrams between them. All times are in milliseconds.
 //!
 //! A *call* is a gossip message of a round. An *exchange* is an anti-entropy exchange, in which two nodes find the
-//! events that one of them lacks and send them.
+//! events that one of them lacks and send them. `Model::how` is the gossip strategy, and `Model::multiplier` is the
+//! retransmit multiplier, which limits how often a node sends an event.
 
 use std::cmp::{Ordering, Reverse};
 use std::collections::BinaryHeap;
@@ -11,7 +12,7 @@ use event_log::protocol::Fanout;
 use rand_core::Rng;
 
 use super::{How, Model};
-use crate::stats::{below, unit};
+use crate::stats::{below as random_index, unit as random_fraction};
 
 /// The maximum number of calls that a node makes at once. Larger rounds are split evenly over the interval.
 const CALLS_AT_ONCE_MAX: u32 = 32;
@@ -228,9 +229,12 @@ impl<'a> SimulatedCluster<'a> {
         };
 
         for node in 0..size {
-            cluster.schedule(unit(rng) * model.interval_ms, Action::Round { node, part: 0 });
+            cluster.schedule(
+                random_fraction(rng) * model.interval_ms,
+                Action::Round { node, part: 0 },
+            );
             if let Some(probes) = model.probes {
-                cluster.schedule(unit(rng) * probes.period_ms, Action::Probe { node });
+                cluster.schedule(random_fraction(rng) * probes.period_ms, Action::Probe { node });
             }
         }
 
@@ -435,7 +439,7 @@ impl<'a> SimulatedCluster<'a> {
             _ => self.piggyback_events(at, from),
         };
 
-        if unit(rng) >= self.model.loss {
+        if random_fraction(rng) >= self.model.loss {
             let latency_ms = self.model.draw_latency(rng);
             self.schedule(at + latency_ms, Action::Datagram { kind, from, to, carried });
         }
@@ -549,7 +553,8 @@ impl<'a> SimulatedCluster<'a> {
 
     /// Draws a node other than `node`, uniformly.
     fn draw_peer(&self, node: usize, rng: &mut impl Rng) -> usize {
-        let to = below(rng, self.nodes.len() - 1);
+        // The draw is among the other nodes, so an index from `node` upwards is raised by one.
+        let to = random_index(rng, self.nodes.len() - 1);
         to + usize::from(to >= node)
     }
 
