@@ -1,5 +1,8 @@
 //! Tests merging the results of a plan whose runs were split into parts (`--part`) and run on real nodes. The
 //! simulator's own tests cover merging simulated parts.
+//!
+//! A *plan* describes an experiment, which consists of several runs. Its result is a folder with the log file
+//! `RECORDS`, whose manifest describes the plan, the build and the machine. The *master* directs the nodes of a run.
 
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
@@ -36,14 +39,14 @@ fn write_part(out: &Path, part: &str, uptime: u64, edit: impl Fn(&mut ExtendedMa
             addr: "10.0.0.1:1".parse().unwrap(),
         };
         let ended = RecordBody::RunEnded { complete: true };
-        for (node, after, what) in [
+        for (node, seconds_after_start, what) in [
             (MASTER, 0, added),
             (MASTER, 1, ended),
             ("n001", 2, RecordBody::NodeStopped),
         ] {
             let record = Record {
                 number: log.next(node),
-                at_ns: (start + after) * SECOND_NS,
+                at_ns: (start + seconds_after_start) * SECOND_NS,
                 what,
             };
             log.write(&Line { run: run.index, node: node.to_owned(), record })

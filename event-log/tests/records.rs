@@ -1,5 +1,6 @@
 //! Tests that three kinds of values survive JSON unchanged, whatever they contain: the records of an experiment's log,
-//! the orders that the master sends to nodes, and the reports that nodes send back.
+//! the orders that the master sends to nodes, and the reports that nodes send back. The *master* is the process that
+//! directs an experiment.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
@@ -11,7 +12,7 @@ use netem::spec::{Delay, Direction, Distribution, DropNext, Loss, Probability, S
 use proptest::collection::{btree_map, vec};
 use proptest::prelude::*;
 
-/// The highest number that [`kind`] returns. [`body_of_kind`] generates records for each number up to it.
+/// The highest number that [`kind_number`] returns. [`body_of_kind`] generates records for each number up to it.
 const KIND_MAX: usize = 18;
 
 /// Returns the number of a record's kind. The match has no catch-all arm, so that a new kind does not compile until it
@@ -80,25 +81,26 @@ fn event() -> impl Strategy<Value = EventKey> {
     (addr(), count()).prop_map(|(origin, sequence)| EventKey::new(origin, sequence))
 }
 
+/// Generates the counts of a node's fault injector. The `judged_*` fields count all datagrams that it handled.
 fn fault_counts() -> impl Strategy<Value = FaultCounts> {
     (
         proptest::array::uniform9(count()),
         proptest::array::uniform4(finite_float()),
     )
-        .prop_map(|(n, x)| FaultCounts {
-            judged_out: n[0],
-            judged_in: n[1],
-            loss_trials: n[2],
-            loss_expected: x[0],
-            loss_dropped: n[3],
-            next_dropped: n[4],
-            sleep_dropped: n[5],
-            partition_dropped: n[6],
-            queue_dropped: n[7],
-            delayed: n[8],
-            delay_sum_ns: x[1],
-            delay_square_sum_ns2: x[2],
-            delay_late_sum_ns: x[3],
+        .prop_map(|(counts, sums)| FaultCounts {
+            judged_out: counts[0],
+            judged_in: counts[1],
+            loss_trials: counts[2],
+            loss_expected: sums[0],
+            loss_dropped: counts[3],
+            next_dropped: counts[4],
+            sleep_dropped: counts[5],
+            partition_dropped: counts[6],
+            queue_dropped: counts[7],
+            delayed: counts[8],
+            delay_sum_ns: sums[1],
+            delay_square_sum_ns2: sums[2],
+            delay_late_sum_ns: sums[3],
         })
 }
 
@@ -246,6 +248,7 @@ fn order() -> impl Strategy<Value = Order> {
     ]
 }
 
+/// Generates reports. The `life` in a `Hello` is a number that differs with each start of the node's process.
 fn report() -> impl Strategy<Value = Report> {
     prop_oneof![
         (text(), addr(), any::<u32>(), text(), count()).prop_map(|(name, addr, pid, boot_id, life)| Report::Hello {

@@ -1,5 +1,8 @@
 //! Tests the experiment plans in `experiments/plans`, and the example plan in the laboratory's guide,
 //! `experiments/README.md`.
+//!
+//! A *plan* is a TOML file that describes an experiment, and a *setting* is one of its sets of faults. An
+//! `ExtendedPlan` is a `Plan` together with the keys that the type `Plan` has no fields for.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -127,6 +130,7 @@ fn no_sleeper_of_the_plans_can_be_declared_dead() {
     for (path, plan) in top_level_plans() {
         let config = plan.protocol.config().expect("checked while it was read");
         let smallest = plan.cluster.sizes.iter().copied().min().expect("at least one size");
+        // α is `suspicion_multiplier`, N is the cluster size, and T′ is `probe_interval`.
         let factor = f64::from(config.suspicion_multiplier) * f64::from(smallest).log10().max(1.0);
         let shortest_suspicion = config.probe_interval.mul_f64(factor).max(config.suspicion_min);
         let spread = Duration::from_millis(500);

@@ -17,6 +17,7 @@ fn main() {
     let config = Config {
         strategy: Strategy::PushPull,
         fanout: Fanout::Fixed(1),
+        // A node gossips in every round even if it has nothing to send, so that it gets news in the answers.
         idle_calls: true,
         ..Config::lan()
     };

@@ -42,6 +42,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let random = || std::hash::RandomState::new().build_hasher().finish();
     let setup = Setup {
         seed: random(),
+        // This number tells this run of the node from earlier runs at the same address.
         life: random(),
         ..Setup::new(local)
     };

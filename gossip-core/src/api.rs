@@ -4,6 +4,9 @@
 //! Two kinds of caller use them. The *driver* is the code that owns the socket and the clock. The *application* gives
 //! commands and receives events. A *life* is one run of a node, from its start to its exit or crash, and the *origin*
 //! of an event or query is the member that started it.
+//!
+//! A member's *incarnation* is a number that it raises to refute a suspicion. The *wire version* is the version of the
+//! datagram format that a member sends.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;

@@ -2,7 +2,8 @@
 //!
 //! Names such as `members_max` in their descriptions are fields of `Config`. The *driver* is the code that owns the
 //! socket and the clock, and the *origin* of an event or query is the member that started it. *Anti-entropy* is the
-//! exchange in which two members compare what they know, and repair the differences.
+//! exchange in which two members compare what they know, and repair the differences. A member's *incarnation* is a
+//! number that it raises to refute a suspicion.
 
 // Defines the struct `Counters` and its `iter` method from one list of names.
 macro_rules! counters {

@@ -7,6 +7,8 @@
 //! Each answer waits for a random part of the time that all members need at
 //! [`answers_per_second_max`](crate::Config::answers_per_second_max), so that the answers of a large cluster do not
 //! reach the origin all at once.
+//!
+//! A `Slot` identifies a member by its index in the member table.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;

@@ -40,7 +40,7 @@ pub const RECORDING_VERSION: u16 = if cfg!(feature = "keyring") { 4 } else { 0x8
 const REQUEST_TAG: u8 = 3;
 
 /// The label that the reader adds to the birth of a recording of version 3, so that the replayed node behaves like the
-/// release that wrote such recordings.
+/// release that wrote such recordings: 0.1.2, whose commit is `a4a1164`.
 #[doc(hidden)]
 pub const A4A1164: (&str, &str) = ("protocol", "a4a1164");
 
@@ -59,6 +59,7 @@ pub struct Birth<A> {
     pub local: A,
     pub seed: u64,
     pub incarnation: u32,
+    /// The random number that tells this run of the node from its other runs.
     pub life: u64,
     pub metadata: Vec<u8>,
     #[cfg(feature = "keyring")]

@@ -211,7 +211,8 @@ impl Ledger {
         is_new
     }
 
-    /// Marks a range of events as never to be delivered. The outstanding events from `base` on count as missed.
+    /// Marks a range of events as never to be delivered. The outstanding events from `first_reportable` on count as
+    /// missed.
     pub(crate) fn give_up(&mut self, range: Range<u64>) {
         self.unreported_misses += self.settled.insert(range.start.max(self.first_reportable())..range.end);
         self.settled.insert(range);

@@ -81,7 +81,7 @@ pub(crate) struct Probe<A> {
     last_sent: Instant,
     /// True once this probe has given a round-trip sample.
     measured: bool,
-    /// The helpers that were asked. Only the first `asked` elements are in use.
+    /// The helpers that were asked. Only the first `helper_count` elements are in use.
     helpers: [Slot; HELPERS_MAX],
     helper_count: u8,
     /// One bit for each helper that sent a `Nack`, by its index in `helpers`.

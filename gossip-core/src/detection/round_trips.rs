@@ -6,6 +6,8 @@
 //!   later samples:    RTTVAR = 3/4·RTTVAR + 1/4·|SRTT − R|      SRTT = 7/8·SRTT + 1/8·R          (2.3)
 //!   overdue after     RTO = SRTT + max(G, 4·RTTVAR)                                              (2.2, 2.3)
 //! ```
+//! SRTT is the smoothed round-trip time, RTTVAR its variation, and G the least margin.
+//!
 //! Each ping has its own sequence number, which the `Ack` echoes. So the answer to a repeated ping gives a sample as
 //! well. (Karn's rule forbids samples only if it is not known which request was answered; RFC 6298 §3.)
 //!
@@ -88,7 +90,7 @@ impl RoundTrips {
     }
 }
 
-/// Converts a number of `UNIT_MICROS`s into a duration.
+/// Converts a number of units, each `UNIT_MICROS` long, into a duration.
 fn duration_from_units(units: u64) -> Duration {
     Duration::from_micros(units * UNIT_MICROS)
 }

@@ -22,7 +22,7 @@ use crate::model::address::Address;
 #[derive(Debug, Clone)]
 pub(crate) struct Suspicion<A> {
     started: Instant,
-    /// The distinct accusers, the first one included. Only the first `count` elements are in use.
+    /// The distinct accusers, the first one included. Only the first `accuser_count` elements are in use.
     accusers: [A; ACCUSERS_MAX],
     accuser_count: u8,
     /// The index of the accuser that the next update about the suspect names.
@@ -155,12 +155,14 @@ fn suspicion_timeout(confirmations: u8, confirmations_max: u8, min: Duration, ma
     }
 
     let span = u64::try_from(max.saturating_sub(min).as_micros()).unwrap_or(u64::MAX);
+    // This is log(c + 1) / log(K + 1) in units of 1/1024.
     let share = log2_fixed(u32::from(confirmations) + 1) * 1024 / log2_fixed(u32::from(confirmations_max) + 1).max(1);
     max.saturating_sub(Duration::from_micros(span / 1024 * share))
 }
 
 /// Returns `span` · max(1, log10 `members`).
 fn scale_by_cluster_size(span: Duration, members: u32) -> Duration {
+    // The factor and both logarithms are in units of 1/65,536.
     let factor = (log2_fixed(members.max(1)) * 65_536 / LOG2_10).max(65_536);
     let micros = u64::try_from(span.as_micros()).unwrap_or(u64::MAX);
     Duration::from_micros(micros.saturating_mul(factor) / 65_536)

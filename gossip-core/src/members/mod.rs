@@ -2,7 +2,8 @@
 //! successor on the ring, change log and name index).
 //!
 //! A member is identified by its *slot*, an index into the table. *Live* means alive or suspect, and a *peer* is a live
-//! member other than this node. A *claim* is a member's incarnation and state.
+//! member other than this node. A *claim* is a member's incarnation and state. A *digest* is a hash by which two nodes
+//! compare the members that they know.
 
 pub(crate) mod changes;
 mod cycle;

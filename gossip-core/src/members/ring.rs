@@ -50,10 +50,12 @@ mod tests {
     #[test]
     fn the_successor_follows_all_changes() {
         let mut rng = Rng::new(1);
-        let mut members = Members::new(12_u16, 0, &[], 0, None);
+        let (local, first_incarnation, hash_seed) = (12_u16, 0, 0);
+        let mut members = Members::new(local, first_incarnation, &[], hash_seed, None);
         let mut alive = alloc::collections::BTreeSet::new();
 
         for incarnation in 0..5_000 {
+            // This is any address below 16 except the node's own.
             let addr = (13 + rng.below(15) as u16) % 16;
             let state = [MemberState::Alive, MemberState::Suspect, MemberState::Dead][rng.below(3) as usize];
 

@@ -16,6 +16,8 @@
 //! ```
 //! In small clusters, or if the two nodes have little in common, a list of all items in the differing buckets is
 //! shorter than a sketch. Then the nodes send lists instead (`SyncList`). B keeps no state between two messages.
+//!
+//! `self.rumors` is the store of events. A *short* datagram is one of at most `SHORT_LEN` bytes.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -177,7 +179,8 @@ impl<A: Address> Node<A> {
         let learnt = self.items_learnt();
         let quiet = !self.has_news();
         let state = &mut self.anti_entropy;
-        let (fruitless, unanswered) = match (state.answered, learnt == state.learnt_at_open) {
+        let nothing_learnt = learnt == state.learnt_at_open;
+        let (fruitless, unanswered) = match (state.answered, nothing_learnt) {
             (true, false) => (0, 0),
             (true, true) => (state.fruitless_streak.saturating_add(1), 0),
             (false, true) => (state.fruitless_streak, state.unanswered_streak.saturating_add(1)),
@@ -503,6 +506,7 @@ impl<A: Address> Node<A> {
         }
     }
 
+    /// Sends the list of all items in the selected buckets. `want` asks the receiver for its own list in return.
     fn send_list(&mut self, to: A, bits: u8, buckets: u64, want: bool) {
         self.enqueue(
             to,

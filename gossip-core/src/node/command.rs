@@ -1,5 +1,9 @@
 //! Dispatches the commands and requests that an application gives to its node, and implements joining and changing the
 //! node's metadata.
+//!
+//! A *service* message goes from one driver (the code that owns a node's socket and clock) to another. To *poll* the
+//! members is to ask which of this node's events they lack, and a *stamp* is a number that is attached to an event.
+//! `self.log` holds the events that this node started, and `self.life` is the random number of this run of the node.
 
 use super::transmit::MessageContent;
 use super::{ADDRESSEES_MAX, Node, NodePhase, SEEDS_MAX};
@@ -33,6 +37,7 @@ impl<A: Address> Node<A> {
             }
             Request::CloseQuery { id } => self.queries.forget(id),
             Request::KeepQueries { max } => self.queries.reserve(max),
+            // The last argument says whether the message is a repetition.
             Request::SendService { to, payload } => self.send_service_request(now, to, &payload, false)?,
             Request::RepeatService { to, payload } => self.send_service_request(now, to, &payload, true)?,
             Request::Address { members } if members.len() > ADDRESSEES_MAX => {

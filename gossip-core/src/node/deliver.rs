@@ -2,7 +2,8 @@
 //!
 //! A *rumor* is an event or query in transit, and its *origin* is the node that started it. The *store* holds the
 //! rumors that this node gossips. A *ledger* records which event numbers of one *life* (one run) of an origin were
-//! delivered, and a *hole* is a range of numbers that it lacks.
+//! delivered, and a *hole* is a range of numbers that it lacks. A *stamp* is a number that the origin's application
+//! attached to a rumor. A node is *owed* the events that were started during its own life.
 
 use alloc::vec::Vec;
 use core::ops::Range;
@@ -108,7 +109,8 @@ impl<A: Address> Node<A> {
                 wants_polls: true,
                 holes: Vec::new(),
             };
-            self.enqueue_request(now, origin, false, || MessageContent::Extension {
+            let is_repeated = false;
+            self.enqueue_request(now, origin, is_repeated, || MessageContent::Extension {
                 kind: KIND_RECEIPT,
                 body: receipt.to_bytes(),
             });
@@ -137,7 +139,11 @@ impl<A: Address> Node<A> {
         let is_expired = self.age_upper_bound(now, rumor) >= lifetime(&rumor.attributes, &self.config);
 
         let decide = |ledger: &mut Ledger| match ledger.first_owed() {
-            Some(first) if number >= first && !is_expired => ledger.receive(number, false),
+            Some(first) if number >= first && !is_expired => {
+                // The origin has stated the first owed event, so this event's age is not needed to estimate it.
+                let is_young = false;
+                ledger.receive(number, is_young)
+            }
             Some(_) => {
                 ledger.give_up(number..number + 1);
                 false

@@ -3,6 +3,8 @@
 //!
 //! A member of release 0.1.2 or earlier treats such a query as gossip. So it responds as well, but also spreads the
 //! query.
+//!
+//! A *rumor* is the form in which an event or query is sent, and a *stamp* is a number that the application attached.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -38,10 +40,10 @@ pub(super) struct PendingDirectQuery<A> {
 }
 
 impl<A: Address> Node<A> {
-    pub(super) fn start_direct_query(&mut self, now: Instant, ask: DirectQuery, members: Vec<A>) {
-        let sequence = ask.sequence;
+    pub(super) fn start_direct_query(&mut self, now: Instant, query: DirectQuery, members: Vec<A>) {
+        let sequence = query.sequence;
         self.direct_queries
-            .insert(sequence, PendingDirectQuery { query: ask, members, attempts: 0 });
+            .insert(sequence, PendingDirectQuery { query, members, attempts: 0 });
         self.on_ask_timeout(now, sequence);
     }
 

@@ -1,5 +1,10 @@
 //! Dispatches the *extensions*, which are the items and message kinds that wire version 2 added, and tracks the members
 //! that do not understand them. Also lets a node emulate older releases.
+//!
+//! A *stamp* is a number that an application attaches to an event. A *service* message goes from one driver (the code
+//! that owns a node's socket and clock) to another. A *poll* asks a member which of the sender's events it lacks, and a
+//! `Receipt` answers it. `Owed` names the sender's first event since the receiver started. An *ask* is a query that is
+//! sent directly to a member.
 
 use bytes::Bytes;
 
@@ -60,7 +65,8 @@ impl<A: Address> Node<A> {
         self.header = Header::new(1, self.config.cluster);
     }
 
-    /// Makes a new node behave like one of release 0.1.2, to replay its recordings and to simulate mixed clusters.
+    /// Makes a new node behave like one of release 0.1.2 (commit `a4a1164`), to replay its recordings and to simulate
+    /// mixed clusters.
     #[doc(hidden)]
     pub const fn emulate_a4a1164(&mut self) {
         self.is_current_release = false;
@@ -89,16 +95,16 @@ impl<A: Address> Node<A> {
         now: Instant,
         from: A,
         message: &Message<'_, A>,
-        extras: &ExtensionItems<'_>,
+        extensions: &ExtensionItems<'_>,
     ) -> bool {
-        if let Some(payload) = extras.service {
+        if let Some(payload) = extensions.service {
             self.events
                 .push_back(Event::ServiceMessage { from, payload: Bytes::copy_from_slice(payload) });
         }
 
-        if let Some((life, floor)) = extras.progress {
+        if let Some((life, floor)) = extensions.progress {
             // A `Ping` with a poll is answered by a `Receipt` instead of an `Ack`.
-            if let (Message::Ping { seq }, Some((first, end))) = (*message, extras.poll) {
+            if let (Message::Ping { seq }, Some((first, end))) = (*message, extensions.poll) {
                 self.on_progress(now, (from, life), floor, Some((seq, first..end)));
                 return true;
             }

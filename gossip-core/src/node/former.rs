@@ -79,7 +79,7 @@ pub(super) struct FormerMember<A> {
 /// List of the former members.
 #[derive(Debug)]
 pub(super) struct FormerMembers<A> {
-    /// The entries, sorted by `answers` in descending order.
+    /// The entries, sorted by `probes_answered` in descending order.
     entries: Vec<FormerMember<A>>,
     /// The running number of the next call, which selects its receiver.
     call_number: usize,
@@ -169,14 +169,14 @@ impl<A: Copy + PartialEq> FormerMembers<A> {
         });
     }
 
-    /// Limits the calls to a dead member to `GRACE_MINUTES` minutes, because an application has removed it.
+    /// Limits the calls to a dead member to `GRACE_MINUTES`, because an application has removed it.
     pub(super) fn limit_calls(&mut self, addr: &A) {
         if let Some(entry) = self.entries.iter_mut().find(|entry| entry.addr == *addr) {
             entry.minutes_left = entry.minutes_left.min(GRACE_MINUTES);
         }
     }
 
-    /// Counts down the `minutes` of all entries by the whole minutes that have passed.
+    /// Counts down the `minutes_left` of all entries by the whole minutes that have passed.
     fn count_down_minutes(&mut self, now: Instant) {
         let minutes = now.since(self.aged_at).as_secs() / 60;
         if minutes > 0 {
@@ -347,6 +347,7 @@ impl<A: Address> Node<A> {
     pub(super) fn verify_alive_report(&mut self, now: Instant, reported_by: A, addr: A) {
         if self.former_members.verifications < VERIFICATIONS_MAX {
             self.former_members.verifications += 1;
+            // The empty `SyncWant` requests nothing. It carries this node's claim about `addr`.
             self.enqueue(
                 reported_by,
                 MessageContent::Bare {

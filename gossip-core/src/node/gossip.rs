@@ -90,6 +90,7 @@ impl<A: Address> Node<A> {
                 return;
             }
 
+            // These steps report missed events, drop expired relay routes, and ask the members for confirmations.
             self.sweep_ledgers(now);
             self.sweep_routes(now);
             self.on_repair_round(now);
@@ -137,7 +138,8 @@ impl<A: Address> Node<A> {
             self.counters.events_not_forwarded += 1;
         }
 
-        let calls = self.call_drawn(false);
+        let asks_for_answer = false;
+        let calls = self.call_drawn(asks_for_answer);
         self.round.forwards += calls as u16;
         self.counters.events_forwarded += calls as u64;
 
@@ -160,7 +162,7 @@ impl<A: Address> Node<A> {
         true
     }
 
-    /// Calls the members in `self.drawn`, and returns their number. `answer` says whether the calls ask for an answer.
+    /// Calls the members in `self.drawn_slots`, and returns their number. `answer` makes the calls ask for an answer.
     /// While the rate limit delays earlier datagrams, all calls are skipped, because later datagrams carry the same
     /// news.
     fn call_drawn(&mut self, answer: bool) -> usize {

@@ -90,7 +90,8 @@ impl<A: Address> Node<A> {
             .indirect_probes
             .iter()
             .any(|probe| probe.target == addr && probe.has_failed());
-        if has_failed && self.confirm_suspicion(slot, self.local(), None) {
+        let reported_by = None;
+        if has_failed && self.confirm_suspicion(slot, self.local(), reported_by) {
             self.counters.suspicions_corroborated += 1;
         }
     }

@@ -91,6 +91,8 @@ impl<A: Address> Node<A> {
         let own_metadata = self.members.metadata(me);
         let is_first = self.members.row(me).incarnation == 0;
 
+        // The version is raised only for the first claim, and only if there are metadata with a lower version.
+        // `TAKEOVER_STEP` is a jump in the version by which other members recognise a new process.
         let version = incarnation
             .checked_mul(TAKEOVER_STEP)
             .filter(|&version| version < INCARNATION_MAX);
@@ -181,6 +183,7 @@ impl<A: Address> Node<A> {
                 minutes_left: minutes,
             });
 
+            // The member is no longer probed through a helper, asked for confirmations, or reached through a relay.
             self.detector.detours.remove(&slot);
             self.polls.peers.remove(&slot);
             self.routes.remove(&slot);

@@ -167,6 +167,8 @@ pub struct Node<A: Address> {
     coordinates: Option<Coordinates<A>>,
     /// Limits how often this node restates its metadata, which a second node with the same address would provoke for
     /// ever.
+    ///
+    /// The parameter of `Backoff` is the number of times that its wait can double.
     metadata_backoff: Backoff<12>,
     /// Limits how often this node refutes claims that it is dead or has left, in case members keep making them.
     return_backoff: Backoff<5>,

@@ -3,7 +3,8 @@
 //!
 //! A *helper* is a member that is asked to ping the target of a probe as well. An *accuser* is a member that has raised
 //! or confirmed a suspicion. The *health score* is Lifeguard's measure of this node's own trouble, where 0 is healthy.
-//! A *slot* is an index into the member table.
+//! A *slot* is an index into the member table. A *claim* is an incarnation and a state of a member, and a *life* is one
+//! run of a node. A *detour* records which helper, if any, reached a member that did not answer directly.
 
 use core::time::Duration;
 
@@ -114,7 +115,7 @@ impl<A: Address> Node<A> {
         }
     }
 
-    /// Draws the helpers of an indirect probe into `self.drawn`.
+    /// Draws the helpers of an indirect probe into `self.drawn_slots`.
     ///
     /// If the last probe reached the target only through a helper, that helper is asked again, together with one random
     /// member. If that helper is no longer live, or if the last probe failed although helpers answered with a `Nack`,

@@ -2,7 +2,8 @@
 //! the checks and the numbering.
 //!
 //! A *rumor* is an event or query that spreads by gossip. The upper half of its sequence number identifies the *life*
-//! (one run) of the node that started it.
+//! (one run) of the node that started it. The *window* is the amount of this node's events that may be unconfirmed at a
+//! time, and a *stamp* is a number that the application attaches to a rumor.
 
 use core::time::Duration;
 
@@ -87,7 +88,8 @@ impl<A: Address> Node<A> {
         let evicted = self.rumors.start(now, id, attributes, payload, &self.config);
         self.rumors.set_stamp(&id, self.next_stamp);
         self.count_evicted(evicted);
-        self.forward_events(now, None);
+        let received_from = None;
+        self.forward_events(now, received_from);
     }
 
     /// Returns the identity of the next event or query.

@@ -3,7 +3,8 @@
 //!
 //! A query is an event that every member may answer until a deadline. Its *origin* is the node that started it.
 //! A *receipt* confirms only that a member has received the query. A *direct* query goes to named members instead of
-//! spreading by gossip.
+//! spreading by gossip. A *rumor* is an event or query that does spread by gossip, and a *stamp* is a number that the
+//! application attaches to it.
 
 use core::time::Duration;
 
@@ -94,9 +95,9 @@ impl<A: Address> Node<A> {
             return false;
         }
 
-        let mut draw = ResponseDelays::new(&mut self.rng, self.members.live_count(), &self.config);
+        let mut delays = ResponseDelays::new(&mut self.rng, self.members.live_count(), &self.config);
         let deadline = now + respond_within;
-        self.queries.receive(now, id, deadline, receipts, &mut draw);
+        self.queries.receive(now, id, deadline, receipts, &mut delays);
         if is_direct {
             self.queries.respond_at_once(now, id);
         }
@@ -108,8 +109,8 @@ impl<A: Address> Node<A> {
         self.check_payload(&payload)?;
 
         let id = EventId { origin: id.origin.canonical(), ..id };
-        let mut draw = ResponseDelays::new(&mut self.rng, self.members.live_count(), &self.config);
-        if !self.queries.respond(now, id, payload, &mut draw) {
+        let mut delays = ResponseDelays::new(&mut self.rng, self.members.live_count(), &self.config);
+        if !self.queries.respond(now, id, payload, &mut delays) {
             return Err(CommandError::NoSuchQuery);
         }
 
@@ -131,10 +132,10 @@ impl<A: Address> Node<A> {
         };
 
         let member = self.members.find(&from).filter(|_| sender_is_live);
-        let noted = member.map_or(ResponseOutcome::Unknown, |slot| {
+        let outcome = member.map_or(ResponseOutcome::Unknown, |slot| {
             self.queries.record_response(now, sequence, slot, payload.is_some())
         });
-        match noted {
+        match outcome {
             ResponseOutcome::New => {
                 if let Some(payload) = payload {
                     self.counters.answers_received += 1;
@@ -164,12 +165,12 @@ impl<A: Address> Node<A> {
     pub(super) fn serve_queries(&mut self, now: Instant) {
         let local = self.local();
         loop {
-            let mut draw = ResponseDelays::new(&mut self.rng, self.members.live_count(), &self.config);
-            let Some(due) = self.queries.take_due(local, now, &mut draw) else {
+            let mut delays = ResponseDelays::new(&mut self.rng, self.members.live_count(), &self.config);
+            let Some(action) = self.queries.take_due(local, now, &mut delays) else {
                 return;
             };
 
-            match due {
+            match action {
                 QueryAction::Closed { id, received, answered, members } => {
                     self.stop_direct_query(id.sequence);
                     self.events

@@ -4,7 +4,8 @@
 //! A *claim* is an incarnation and a state of a member, and an *update* is a claim on the wire. A *life* is one run of
 //! a node, and a *slot* is an index into the member table. A sender that is not a live member is asked for a *proof*: a
 //! number that shows that it receives datagrams at its address. Until it sends one, nothing that it reports is
-//! believed.
+//! believed. A *rumor* is an event or query in transit, and a *digest* is a hash of the members and events that a node
+//! knows. The *extensions* are the items and messages that wire version 2 added.
 
 use alloc::vec::Vec;
 
@@ -46,7 +47,8 @@ impl<A: Address> Node<A> {
 
         match wire::decode_body::<A>(version, body) {
             Ok(ref mut datagram) => {
-                self.on_decoded(now, from, datagram, false);
+                let is_other_life = false;
+                self.on_decoded(now, from, datagram, is_other_life);
                 Ok(())
             }
             Err(error) => self.refuse_datagram(error),
@@ -179,7 +181,7 @@ impl<A: Address> Node<A> {
 
         let learnt_before = self.items_learnt();
         self.note_version(from, version);
-        let (corrections, extras) = if items.is_empty() {
+        let (corrections, extensions) = if items.is_empty() {
             (Vec::new(), ExtensionItems::default())
         } else {
             self.on_items(now, from, message, items, sender_is_live, begins_life)
@@ -192,7 +194,7 @@ impl<A: Address> Node<A> {
             self.on_proof(now, from, number, message);
         }
 
-        let is_handled = sender_is_live && self.has_extensions() && self.on_extensions(now, from, message, &extras);
+        let is_handled = sender_is_live && self.has_extensions() && self.on_extensions(now, from, message, &extensions);
         if !is_handled {
             self.on_message(now, from, message, &sender, sender_is_live, corrections);
         }
@@ -221,7 +223,7 @@ impl<A: Address> Node<A> {
             is_repair,
             is_direct,
         };
-        let mut extras = ExtensionItems::default();
+        let mut extensions = ExtensionItems::default();
 
         // No digest covers members that are dead or have left. So an anti-entropy exchange corrects a sender that still
         // considers them live.
@@ -229,7 +231,7 @@ impl<A: Address> Node<A> {
         let mut corrections = Vec::new();
         let mut has_new_events = false;
 
-        while let (stamp, Some(item)) = (extras.collect(items), items.next()) {
+        while let (stamp, Some(item)) = (extensions.collect(items), items.next()) {
             match item {
                 Item::Update(update) if begins_life && update.addr == self.local() => {
                     self.begin_life(update.claim.incarnation);
@@ -254,7 +256,7 @@ impl<A: Address> Node<A> {
         if has_new_events && !is_repair {
             self.forward_events(now, Some(from));
         }
-        (corrections, extras)
+        (corrections, extensions)
     }
 
     /// Returns the sender's metadata from among the items, if the header is the first sign that the sender has
@@ -441,6 +443,7 @@ impl<A: Address> Node<A> {
         let ours = self.members.metadata(me);
 
         let name = |metadata: Metadata<'_>| split_name(metadata.bytes).map(|(name, _)| Vec::from(name));
+        // `TAKEOVER_STEP` is a jump in the version by which other members recognise a new process.
         let step = if self.is_current_release && name(theirs) != name(ours) {
             TAKEOVER_STEP
         } else {

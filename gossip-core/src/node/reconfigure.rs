@@ -1,7 +1,8 @@
 //! Changes the configuration of a running node.
 //!
 //! [`Command::Reconfigure`](crate::Command) describes what happens to the timers, events and members that already
-//! exist.
+//! exist. `rumors` is the store of events, `awareness` is the node's local health score, and `round.forwards` counts
+//! the datagrams that have forwarded events in this gossip round.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;

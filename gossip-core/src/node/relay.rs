@@ -10,6 +10,9 @@
 //! A message that gets no response is repeated both directly and through a helper. The receiver of the copy responds
 //! through the same helper, and then sender and receiver keep to that route for a few protocol periods. Each of the
 //! three nodes checks that the other two are live members, so all addresses are validated.
+//!
+//! A *poll* asks a member which of this node's events it lacks, and a *repair* resends them. A *detour* of the failure
+//! detector records which helper, if any, reached a member that did not answer a probe directly.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -196,10 +199,20 @@ impl<A: Address> Node<A> {
             route.helper = helper;
         }
 
-        let (_, extras) = self.on_items(now, peer, &datagram.message, &mut datagram.items, true, false);
+        let sender_is_live = true;
+        // A claim about this node in a relayed message is not taken to be about an earlier run of this node.
+        let begins_life = false;
+        let (_, extensions) = self.on_items(
+            now,
+            peer,
+            &datagram.message,
+            &mut datagram.items,
+            sender_is_live,
+            begins_life,
+        );
         match datagram.message {
-            Message::Response(ref response) => self.on_response(now, peer, response, true),
-            ref message => _ = self.on_extensions(now, peer, message, &extras),
+            Message::Response(ref response) => self.on_response(now, peer, response, sender_is_live),
+            ref message => _ = self.on_extensions(now, peer, message, &extensions),
         }
     }
 

@@ -45,12 +45,11 @@ impl<A: Address> Node<A> {
             Some((slot, known)) if known.state == MemberState::Dead && incarnation >= known.incarnation => {
                 self.apply_removal(slot, incarnation, Some(from));
             }
-            _ => self.on_update(
-                now,
-                from,
-                &Update { addr, claim: dead, accuser: None, metadata: None },
-                false,
-            ),
+            _ => {
+                let update = Update { addr, claim: dead, accuser: None, metadata: None };
+                let from_member_list = false;
+                self.on_update(now, from, &update, from_member_list);
+            }
         }
     }
 
@@ -58,6 +57,7 @@ impl<A: Address> Node<A> {
     /// if this node's own application removed the member.
     fn apply_removal(&mut self, slot: Slot, incarnation: u32, reported_by: Option<A>) {
         let state = MemberState::Left;
+        // If the incarnation belongs to a later run (*life*) of the member, its known metadata are obsolete.
         let metadata = self.is_new_life(slot, incarnation).then(Metadata::default);
         self.members.set(slot, Claim { incarnation, state }, metadata);
         self.members.set_removed(slot);
@@ -66,6 +66,7 @@ impl<A: Address> Node<A> {
 
         let addr = self.members.row(slot).addr;
         if self.has_extensions() {
+            // This node keeps contacting dead members indefinitely, but a removed one only for a while.
             self.former_members.limit_calls(&addr);
         }
 

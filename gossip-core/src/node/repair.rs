@@ -2,7 +2,8 @@
 //!
 //! The origin keeps its events in a log, and accepts only a limited *window* of unconfirmed events. It *polls* the
 //! members to learn their *holes*, the ranges of event numbers that they lack, and resends these events in a *repair*.
-//! Polling goes on until the members have all events below a number called the *target*.
+//! Polling goes on until the members have all events below a number called the *target*. The log's *floor* is the
+//! number of its oldest event. The *gossip store* (`self.rumors`) holds the spreading events of all origins.
 //!
 //! ```text
 //!   origin                                member
@@ -147,6 +148,7 @@ impl<A: Address> Node<A> {
         let is_filling = !self
             .log
             .has_room(0, Priority::Low, self.window_count() * POLL_FRACTION, &self.config);
+        // Only the event's age is needed, so `()` stands in for its origin.
         let oldest = self.log.get(now, (), self.polls.target.max(self.log.floor()));
         let is_overdue = self.is_store_full(now)
             && oldest.is_some_and(|(rumor, _)| Duration::from_millis(rumor.age_ms.into()) >= self.config.recent_span());
@@ -373,6 +375,7 @@ impl<A: Address> Node<A> {
             return;
         };
         let continues = if pending.carries_events {
+            // `Some(0)` means that the member has made progress, but has not reached the target.
             self.on_confirmed(now, slot, pending.end) == Some(0)
         } else {
             self.version_1_members.contains(&slot)

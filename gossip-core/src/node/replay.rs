@@ -31,7 +31,7 @@ const EVICTION_CHECKS_MAX: usize = 16;
 #[derive(Debug, Clone)]
 struct CounterWindow {
     highest: u64,
-    /// A ring of blocks with one bit per counter. The bit of a counter is in block `counter / 64 % BLOCKS`.
+    /// A ring of blocks with one bit per counter. The bit of a counter is in block `counter / 64 % WINDOW_BLOCKS`.
     seen: [u64; WINDOW_BLOCKS as usize],
 }
 

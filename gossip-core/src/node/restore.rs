@@ -1,5 +1,8 @@
 //! Writes snapshots of a node, and restores a node from a snapshot after a restart. The byte format is in
 //! `snapshot.rs`.
+//!
+//! A *life* is one run of a node, and each life begins with a higher incarnation. `rumors` is the store of events. To
+//! *call* a seed or a former member is to send it a `Join`.
 
 use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
@@ -26,17 +29,17 @@ impl<A: Address> Node<A> {
     /// An event that still waits for [`poll_event`](Self::poll_event) counts as not delivered.
     #[cfg_attr(debug_assertions, inline(never))] // See the module `precompiled`.
     pub fn snapshot(&self, now: Instant, out: &mut Vec<u8>) {
-        let mut composer = SnapshotWriter::begin(out, self.config.cluster);
+        let mut writer = SnapshotWriter::begin(out, self.config.cluster);
         let me = self.members.me();
         let own_row = self.members.row(me);
-        composer.write_node(own_row.addr, own_row.incarnation, self.members.metadata(me));
+        writer.write_node(own_row.addr, own_row.incarnation, self.members.metadata(me));
 
-        composer.write_addresses(self.seeds.iter().copied());
+        writer.write_addresses(self.seeds.iter().copied());
         let members = self.members.slots().map(|slot| self.members.row(slot));
         let live = members
             .filter(|row| row.state.is_live() && row.addr != own_row.addr)
             .map(|row| row.addr);
-        composer.write_addresses(live.chain(self.former_members.snapshot_addresses()));
+        writer.write_addresses(live.chain(self.former_members.snapshot_addresses()));
 
         let undelivered: BTreeSet<EventId<A>> = self
             .events
@@ -53,9 +56,9 @@ impl<A: Address> Node<A> {
         let age_max = self.config.event_lifetime;
         let forgotten_before = Some(forgotten_before.map_or(age_max, |age| age.min(age_max)));
         let ids = ids.filter(|remembered| !undelivered.contains(&remembered.id));
-        composer.write_events(forgotten_before, ids.chain(self.rumors.snapshot_floors()));
+        writer.write_events(forgotten_before, ids.chain(self.rumors.snapshot_floors()));
 
-        composer.finish();
+        writer.finish();
     }
 
     /// Creates a node that continues from a snapshot. The node sends `Join` to some of its former members at once, and

@@ -2,6 +2,7 @@
 //! is in [`crate::wire::sealed`].
 //!
 //! A *life* is one run of a node. Its random number, the *session*, forms part of each nonce together with a counter.
+//! `life_of` returns the number of restarts that an incarnation shows. A *plain* datagram is not encrypted.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;

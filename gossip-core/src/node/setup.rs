@@ -182,11 +182,13 @@ impl<A: Address> Node<A> {
             unconfirmed_forwards: UnconfirmedEvents::new(),
             anti_entropy: AntiEntropy::new(),
             seeds: Vec::new(),
+            // This seeds the secret with which senders validate their addresses.
             proofs: Proofs::new(!(setup.seed ^ setup.life)),
             former_members: FormerMembers::new(now),
             coordinates: (config.coordinates_max > 0).then(|| Coordinates::new(config.coordinates_max)),
             metadata_backoff: Backoff::default(),
             return_backoff: Backoff::default(),
+            // The upper half of a sequence number identifies this life, and its top bit is set only for queries.
             next_event_sequence: (setup.life & 0x7fff_ffff) << 32,
             next_query_sequence: QUERY_BIT | setup.life << 32,
             #[cfg(feature = "keyring")]

@@ -142,7 +142,8 @@ impl<A: Address> Node<A> {
         (seq, since): (u32, Instant),
     ) -> Option<usize> {
         let mut encoder: Encoder<'_> = self.encoder(buffer, &Message::Ping { seq })?;
-        self.push_news(now, &mut encoder, to, true);
+        let with_events = true;
+        self.push_news(now, &mut encoder, to, with_events);
         self.push_recent(now, &mut encoder, since);
         Some(encoder.finish())
     }

@@ -1,5 +1,6 @@
 //! Tests that need access to the private state of a `Node`, and the helpers that the submodules share. Addresses are
-//! plain numbers, and the node under test has the address 1.
+//! plain numbers, and the node under test has the address 1. A *claim* is a member's incarnation and state, and an
+//! *update* is a claim on the wire. `Setup::life` is the number of one run of a node.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
@@ -28,7 +29,13 @@ const NOW: Instant = Instant::from_millis(1_000);
 /// because a node ignores the contents of datagrams from non-members.
 pub(super) fn receive(node: &mut Node<u16>, now: Instant, from: u16, bytes: &[u8]) -> Result<Outcome<u16>, InputError> {
     if node.members.find(&from).is_none() {
-        node.on_sender(now, (from, node.members.find(&from)), (0, None), true);
+        let (incarnation, metadata, is_proven) = (0, None, true);
+        node.on_sender(
+            now,
+            (from, node.members.find(&from)),
+            (incarnation, metadata),
+            is_proven,
+        );
     }
     node.handle(now, Input::Datagram { from, bytes })
 }

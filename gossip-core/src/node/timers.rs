@@ -1,4 +1,6 @@
 //! Keeps the timers of a node. The driver, which supplies the clock, sees only the earliest deadline.
+//!
+//! A `Slot` identifies a member by its index in the member table.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use core::time::Duration;
@@ -47,7 +49,7 @@ pub(crate) struct Timers {
     periodic: [Option<Instant>; PERIODIC_TIMERS.len()],
     /// All other timers, ordered by deadline.
     by_deadline: BTreeSet<(Instant, Timer)>,
-    /// The same timers as in `due`, for looking up a deadline by its timer.
+    /// The same timers as in `by_deadline`, for looking up a deadline by its timer.
     by_timer: BTreeMap<Timer, Instant>,
     /// The earliest deadline. It is cached because it is read for every input.
     earliest: Option<Instant>,

@@ -2,6 +2,9 @@
 //!
 //! The contents of a datagram are decided only when the driver pulls it with `poll_transmit`, so it carries the newest
 //! knowledge. Most messages are filled up with *news*: the membership updates and events that are still to be gossiped.
+//!
+//! A *rumor* is a stored or transmitted event, and a *claim* is a member's incarnation and state. To *seal* a datagram
+//! is to encrypt it. A *life* is one run of a node, and `life_of` returns the restarts that an incarnation shows.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -548,6 +551,7 @@ impl<A: Address> Node<A> {
         to: A,
         mut missing: Box<MissingItems>,
     ) -> Option<usize> {
+        // An identity has four bytes, so the identities take at most half of the datagram.
         let wanted_count = missing.wanted.len().min(buffer.len() / 8).min(WANTED_IDENTITIES_MAX);
         let identities: Vec<u8> = missing
             .wanted

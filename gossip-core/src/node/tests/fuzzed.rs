@@ -1,4 +1,6 @@
 //! Regression tests for bugs that fuzzing found. The inputs that found them are in `tests/fuzz/corpus`.
+//!
+//! A *rumor* is an event in transit, and a *life* is one run of a node.
 
 use core::net::{SocketAddr, SocketAddrV6};
 
@@ -23,7 +25,8 @@ fn an_event_does_not_start_with_a_number_that_was_received() {
         assert!(encoder.push(&Item::Rumor(rumor)));
     }
     let len = encoder.finish();
-    receive(&mut node, NOW, 2, &buffer[..len]).unwrap();
+    let from = 2;
+    receive(&mut node, NOW, from, &buffer[..len]).unwrap();
 
     let mut start_event = || node.handle(NOW, Input::Command(Command::event(b"new"))).unwrap();
     assert_eq!(

@@ -1,4 +1,6 @@
 //! Tests of finding members by name, and of name conflicts. A member's name is a prefix of its metadata.
+//!
+//! Addresses are plain numbers. Unless a test says otherwise, node 1 is under test and receives datagrams from node 2.
 
 use super::*;
 use crate::members::MemberTable;
@@ -131,6 +133,7 @@ fn without_an_index_no_member_is_found_by_name() {
 #[test]
 fn the_names_of_a_shared_table_are_known_from_the_start() {
     let names = ["one", "two", "three"].map(|name| with_name(name, b"").unwrap());
+    // Each member is given as address, incarnation and metadata.
     let table = MemberTable::new((1_u16..).zip(&names).map(|(addr, name)| (addr, 0, &name[..])));
     let setup = Setup { metadata: &names[1], ..Setup::new(2_u16) };
     let node = Node::with_members(NOW, Config { name_index: true, ..Config::lan() }, &setup, &table).unwrap();

@@ -1,4 +1,7 @@
 //! Tests of `Command::Reconfigure`, which replaces the configuration of a running node.
+//!
+//! The node under test has the address 1, and `node_with_members(n)` makes it know the members 2 to n. A *rumor* is a
+//! stored or transmitted event, and a *claim* is a member's incarnation and state.
 
 use alloc::collections::BTreeSet;
 
@@ -362,13 +365,16 @@ fn arb_step() -> impl Strategy<Value = ReconfigureStep> {
     prop_oneof![
         4 => (0_u64..20_000).prop_map(ReconfigureStep::Wait),
         8 => (0_u64..20).prop_map(|event| ReconfigureStep::ReceiveEvent(event * 7_919)),
-        4 => (2_u16..30, 0_u32..3, states).prop_map(|(addr, incarnation, state)| ReconfigureStep::ReceiveClaim(addr, incarnation, state)),
+        4 => (2_u16..30, 0_u32..3, states)
+            .prop_map(|(addr, incarnation, state)| ReconfigureStep::ReceiveClaim(addr, incarnation, state)),
         1 => prop_oneof![Just(5_000), Just(20_000), Just(60_000), Just(200_000)].prop_map(ReconfigureStep::Lifetime),
-        1 => (1_usize..20, 1_usize..400, 0_usize..40).prop_map(|(events, bytes, more)| ReconfigureStep::EventLimits(events, bytes, more)),
+        1 => (1_usize..20, 1_usize..400, 0_usize..40)
+            .prop_map(|(events, bytes, more)| ReconfigureStep::EventLimits(events, bytes, more)),
         1 => (1_u64..3_000, 2_u64..5_000).prop_map(|(gossip, probe)| ReconfigureStep::Intervals(gossip, probe)),
         1 => (2_usize..40, 1_u64..100).prop_map(|(members, seconds)| ReconfigureStep::MemberLimits(members, seconds)),
         1 => (512_usize..600).prop_map(ReconfigureStep::DatagramMax),
-        1 => (0_usize..3, 0_u16..4, prop::bool::ANY).prop_map(|(max, forwards, names)| ReconfigureStep::OtherSettings(max, forwards, names)),
+        1 => (0_usize..3, 0_u16..4, prop::bool::ANY)
+            .prop_map(|(max, forwards, names)| ReconfigureStep::OtherSettings(max, forwards, names)),
     ]
 }
 
@@ -401,7 +407,9 @@ proptest! {
                     let bytes = claims_datagram(addr, [Claim { incarnation, state }].into_iter());
                     receive(&mut node, now, 2, &bytes).unwrap();
                 }
-                ReconfigureStep::Lifetime(ms) => reconfigure(&mut node, now, |config| config.event_lifetime = MS(ms)).unwrap(),
+                ReconfigureStep::Lifetime(ms) => {
+                    reconfigure(&mut node, now, |config| config.event_lifetime = MS(ms)).unwrap();
+                }
                 ReconfigureStep::EventLimits(events, bytes, more) => reconfigure(&mut node, now, |config| {
                     (config.events_max, config.event_bytes_max, config.event_ids_max) = (events, bytes, events + more);
                 })
@@ -425,7 +433,9 @@ proptest! {
                     config.awareness_max = max as u8;
                 })
                 .unwrap(),
-                ReconfigureStep::DatagramMax(max) => reconfigure(&mut node, now, |config| config.datagram_max = max).unwrap(),
+                ReconfigureStep::DatagramMax(max) => {
+                    reconfigure(&mut node, now, |config| config.datagram_max = max).unwrap();
+                }
             }
 
             node.handle(now, Input::Timeout).unwrap();

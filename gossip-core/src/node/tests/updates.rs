@@ -1,5 +1,8 @@
 //! Tests how often a node sends membership updates that other members may already know. The last test is about a node
 //! that stalls during a probe.
+//!
+//! `node.updates` is the queue of updates to send. It holds slots, which are indices into the member table, each with
+//! the number of times that its update was sent.
 
 use super::*;
 
