@@ -110,7 +110,8 @@ impl Server {
 
     /// Sends a request about a batch, and returns the answer.
     fn request_batch(&mut self, request: Request) -> Result<Answer, Refusal> {
-        self.fleet.request_batch(self.now(), 1, request);
+        let request_id = 1;
+        self.fleet.request_batch(self.now(), request_id, request);
         self.flush()
     }
 
@@ -427,6 +428,7 @@ fn a_namesake_in_another_cluster_gets_no_item_and_a_batch_without_hosts_fails() 
 fn a_lost_list_fails_its_batch_and_open_batches_are_limited() {
     let mut server = Server::new(&[1]);
     let mut listed = batch_request('a', 1, 0);
+    // The batch refers to a stored list of 7 items, which `flush` does not supply.
     listed.list = Some(("lost".to_owned(), 7));
     server.request_batch(Request::Start(Box::new(listed))).unwrap();
     assert_eq!(server.outcome(), (State::Failed, [0, 0, 7]));

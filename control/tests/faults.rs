@@ -1,5 +1,8 @@
 //! Simulates the control server and its hosts under random faults, and checks that jobs, updates and batches keep their
 //! guarantees. `gossip-sim control seeds` runs many more of these simulations.
+//!
+//! `size` chooses between the number of seeds for a small test run and that for a full one. The argument `None` runs a
+//! simulation without tracing it.
 
 use gossip_sim::control::{Tally, run, run_batches, run_updates};
 use test_support::size;

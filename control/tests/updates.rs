@@ -3,7 +3,8 @@
 //!
 //! An update first prepares on all hosts, then installs, by default on one host at a time, and finally verifies. After
 //! a failure, each host that was told to install *owes* a restore of its old version. The restore is *deferred* while
-//! it cannot be expected soon.
+//! it cannot be expected soon, and a host asks for it to be repeated later with the exit code `LATER`. A *component* is
+//! the software that an update has installed on a host, and a *patch* is an update of system packages.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -112,7 +113,8 @@ impl Server {
 
     /// Sends a request about updates.
     fn request_update(&mut self, request: Request) -> Result<Answer, Refusal> {
-        self.fleet.request(self.now(), 1, request);
+        let request_id = 1;
+        self.fleet.request(self.now(), request_id, request);
         self.flush()
     }
 

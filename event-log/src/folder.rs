@@ -63,7 +63,8 @@ fn update_latest_link(out: &Path, name: &str) -> io::Result<()> {
 /// Name of the file with the records in a result folder.
 pub const RECORDS: &str = "records.jsonl";
 
-/// Name of the folder with the recorded inputs of the nodes (`<node>.<life>.rec`) in a result folder.
+/// Name of the folder with the recorded inputs of the nodes (`<node>.<life>.rec`) in a result folder. A *life* is one
+/// start of a node's process.
 pub const INPUTS: &str = "inputs";
 
 /// Name of the file with the original plan in a result folder.

@@ -1,5 +1,8 @@
 //! Tests the parts of a plan (the TOML file that describes an experiment) that serve comparisons: other programs as
 //! nodes, a protocol for each setting, sweeps over a parameter, application traffic, and the options of faults.
+//!
+//! A *setting* is a named variant within a plan, with its own faults. A *strike* is one occurrence of a fault, and its
+//! *victims* are the nodes that it affects.
 
 use event_log::plan::{Backend, ExtendedPlan, Extensions, Topology, node_name};
 use event_log::protocol::{Fanout, Preset, Strategy};

@@ -1,5 +1,9 @@
 //! Tests how the keys that `Extensions` adds to a basic `Plan`, such as `repeat`, `place` and `burst`, are read,
 //! checked and stored.
+//!
+//! A *setting* is a named variant within a plan, with its own faults, and a *strike* is one occurrence of a fault. The
+//! *reflector* carries out the faults whose `place` is the network. A *part* is the share of a plan's runs that one
+//! process executes.
 
 use std::path::Path;
 use std::time::{Duration, SystemTime};

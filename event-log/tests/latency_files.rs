@@ -21,7 +21,7 @@ fn write_plan_folder(bytes: &[u8], keys: &str) -> tempfile::TempDir {
     folder
 }
 
-/// Loads the plan that `folder` writes. Returns its network, or the text of the error.
+/// Loads the plan that `write_plan_folder` writes. Returns its network, or the text of the error.
 fn load(bytes: &[u8], keys: &str) -> Result<Network, String> {
     let folder = write_plan_folder(bytes, keys);
     let plan = Plan::load(&folder.path().join("plan.toml")).map_err(|error| error.to_string())?;
@@ -483,7 +483,9 @@ proptest! {
         let time = |from: usize, to: usize| times[from * 7 + to];
         let cell = |at: usize|
             if at / count == at % count { 1_000 } else { u128::from(time(at / count, at % count)) * 500 };
-        prop_assert_eq!(one_way_micros(&latency_file_text(count, form, time), RTT_MS_KEYS), (0..count * count).map(cell).collect::<Vec<u128>>());
+        let text = latency_file_text(count, form, time);
+        let expected: Vec<u128> = (0..count * count).map(cell).collect();
+        prop_assert_eq!(one_way_micros(&text, RTT_MS_KEYS), expected);
     }
 
     #[test]

@@ -31,7 +31,8 @@ pub fn check_name(what: &str, name: &str) -> Result<(), String> {
     if !is_name {
         let shown: String = name.chars().take(NAME_MAX).collect();
         return Err(format!(
-            "{what} {shown:?} is not a name: use up to {NAME_MAX} letters, digits, `-`, `_` and `.`, with a letter or digit first"
+            "{what} {shown:?} is not a name: use up to {NAME_MAX} letters, digits, `-`, `_` and `.`, with a letter \
+             or digit first"
         ));
     }
     Ok(())

@@ -1,7 +1,8 @@
 //! Updates, as users request them and as the server stores them.
 //!
 //! An update installs one *release*, a version of a piece of software, on many hosts. Either all hosts keep the
-//! release, or all are rolled back.
+//! release, or all are rolled back. A host first *prepares*, without changing what it runs, and then installs. A
+//! *restore* is the step that returns one host to its old version, and a *patch* is an update of system packages.
 
 use std::time::Duration;
 

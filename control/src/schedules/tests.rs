@@ -1,5 +1,7 @@
 //! Tests each rule about which due times of a schedule start a run and which are skipped. The server's own tests
 //! simulate whole years with its real calendar.
+//!
+//! A poll *claims* a run when it decides to start it, and `settle` ends the claim with the outcome of that attempt.
 
 use super::*;
 
@@ -26,7 +28,8 @@ fn at(seconds: u64) -> Time {
 fn poll(progress: &mut Progress, second: u64) -> (Option<u64>, Vec<Cause>) {
     let skips = progress.poll(Now { wall: at(second), steady: Duration::MAX }, &Hourly, IDLE);
     let due = progress.claim().and_then(|claim| claim.due);
-    progress.settle(at(second), Outcome::Accepted(Some(1)));
+    let job_id = 1;
+    progress.settle(at(second), Outcome::Accepted(Some(job_id)));
     (
         due.map(|due| due.0 / 1000),
         skips.into_iter().map(|skip| skip.cause).collect(),

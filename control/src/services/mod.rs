@@ -7,6 +7,9 @@
 //! A request becomes a [`draft`] of the changed service, whose templates the server renders. The [fleet](crate::fleet),
 //! which is the server's state machine, runs the result as an [`Operation`]: one exclusive job of
 //! [steps](crate::model::step::service). On the host, [`member`] decides what each step does.
+//!
+//! [`Manner`] holds an operation's time limits and flags. A [`Debt`] is a member that must be restored if its operation
+//! fails, and [`LEVEL`] is the level of support for service steps that an agent of this version reports.
 
 pub mod draft;
 #[doc(hidden)]

@@ -104,7 +104,8 @@ impl FromStr for JoinToken {
 
     fn from_str(text: &str) -> Result<Self, String> {
         parse_token(text.trim()).ok_or_else(|| {
-            "the join token is incomplete or wrong: copy the whole text that `hearsay host add` shows, from `hearsay1:` on"
+            "the join token is incomplete or wrong: copy the whole text that `hearsay host add` shows, from \
+             `hearsay1:` on"
                 .to_owned()
         })
     }

@@ -46,6 +46,7 @@ fn take_random_action(world: &mut World, rng: &mut SplitMix64, job: u64) {
         // The step is killed partway, after a random number of calls to its host.
         (30..36, Some(order)) => world.run_order(order, rng.below(12) as u32),
         (36, _) => world.sleep(1000),
+        // The step runs to its end.
         (_, Some(order)) => world.run_order(order, u32::MAX),
         _ => world.sleep(5),
     }
@@ -53,6 +54,7 @@ fn take_random_action(world: &mut World, rng: &mut SplitMix64, job: u64) {
 
 #[test]
 fn all_members_end_with_the_current_version_or_are_named() {
+    // The first number is for a quick test run, and the second for a full one.
     let default_seeds = test_support::size(100, 300);
     let seeds: u64 = std::env::var("HEARSAY_SERVICE_SEEDS").map_or(default_seeds, |count| count.parse().unwrap());
     let mut end_states = BTreeMap::<&str, u64>::new();
@@ -75,6 +77,7 @@ fn all_members_end_with_the_current_version_or_are_named() {
         world.disconnected.clone().iter().for_each(|host| world.connect(host));
         world.run_until(|world| !world.operations[&id].state.is_open() && world.orders.is_empty());
 
+        // The operation's `debts` are the members that it may have changed and has not restored.
         let operation = &world.operations[&id];
         let current = world.services["zk"].version().number;
         // Version 1 has the initial settings, and version 2 the changed ones.

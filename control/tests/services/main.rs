@@ -3,6 +3,10 @@
 //! Each test starts from `World::new`: the hosts h1 to h4, and the service `zk`, which job 1 has started on h1 to h3.
 //! `World::versions` returns one character per member, so `"21-"` means that the first member runs version 2 of the
 //! settings, the second runs version 1, and the third is not running. The setting `mood` injects faults.
+//!
+//! A request's `manner` holds its flags, such as `force`. An operation's `debts` are the members that it has yet to
+//! restore. `World::run_order` takes the index of a waiting step, and the number of accesses to its member after which
+//! the step is killed.
 
 mod chaos;
 mod machines;

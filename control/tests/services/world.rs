@@ -260,7 +260,8 @@ impl World {
             .cloned()
             .collect();
         let services = (self.services.values().cloned().collect(), open_operations);
-        self.fleet = Fleet::load_with_services(self.now(), engine, Vec::new(), Vec::new(), services);
+        let (updates, components) = (Vec::new(), Vec::new());
+        self.fleet = Fleet::load_with_services(self.now(), engine, updates, components, services);
         let _ = self.flush();
 
         let connected: Vec<String> = self
@@ -326,8 +327,10 @@ impl World {
         self.bundles.insert(config, members);
 
         let deployment = draft.kept.clone().unwrap_or(rendered);
-        let begin = Begin::new(draft, deployment, (self.jobs.len() as u64).into());
-        self.fleet.begin_operation(self.now(), 1, begin);
+        let ticket = self.jobs.len() as u64;
+        let begin = Begin::new(draft, deployment, ticket.into());
+        let request_id = 1;
+        self.fleet.begin_operation(self.now(), request_id, begin);
         self.flush().map(|answer| {
             if let Answer::Job(id) = answer {
                 id
@@ -404,8 +407,9 @@ impl World {
         let (outcome, exit_code, reason) = match step_result {
             Ok(Ok(())) => (Outcome::Successful, 0, String::new()),
             Ok(Err(Failure::Failed(reason))) => (Outcome::Failed, -1, reason),
+            // The exit code `LATER` asks the server to repeat the step later.
             Ok(Err(_)) => (Outcome::Failed, LATER.into(), String::new()),
-            // `Site::access_member` unwinds with `()` to kill the step. Any other panic is a failed assertion.
+            // `SimulatedSite::access_member` unwinds with `()` to kill the step. Any other panic is a failed assertion.
             Err(panic) if panic.is::<()>() => (Outcome::Failed, -1, "interrupted".to_owned()),
             Err(panic) => std::panic::resume_unwind(panic),
         };

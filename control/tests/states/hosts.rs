@@ -1,4 +1,8 @@
 //! Tests the rules for an agent that opens a session although the server knows other orders, or has a session already.
+//!
+//! An *order* is the numbered message that tells a host to run a task. In `open_session`, the agent states the highest
+//! order that it has ever accepted, and then the orders that it still has. The last argument of `submit_exec` holds
+//! further keys of the job's only stage.
 
 use control::engine::{Input, Problem};
 use control::model::job::State::{Failed, Running};

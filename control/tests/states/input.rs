@@ -159,7 +159,8 @@ fn a_job_file_with_an_unknown_key_or_without_an_action_is_refused() {
 #[test]
 fn a_job_has_the_same_form_in_json_and_in_a_file() {
     let job: NewJob = toml::from_str(
-        "name = 'rollout'\nstage = [{ on = 'role=front,h*', parallel = 1, timeout = '90s', exec = { command = ['true'] } }]",
+        "name = 'rollout'\n\
+         stage = [{ on = 'role=front,h*', parallel = 1, timeout = '90s', exec = { command = ['true'] } }]",
     )
     .unwrap();
 

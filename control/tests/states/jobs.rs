@@ -1,4 +1,8 @@
 //! Tests the rules for whole jobs: idempotency keys, exclusive jobs, their end, retries, plans and the bound on tasks.
+//!
+//! An *order* is the message that tells a host to run a task, and each host's orders count from 1. `report_result`
+//! takes such a number. `open_session` takes the highest order that the agent has accepted, and those that it still
+//! has. The last argument of `submit_exec` holds further keys of the job's only stage.
 
 use control::engine::{Answer, OPEN_TASKS_MAX, Plan, Problem, Request};
 use control::model::event::What;

@@ -1,5 +1,9 @@
 //! Tests the rules for jobs with options, such as `keep_going` or `cwd`, and for hosts whose agents are too old for
 //! them.
+//!
+//! An *order* is the message that tells a host to run a task, and each host's orders count from 1. `report_result`
+//! takes such a number. `open_session` takes the highest order that the agent has accepted, and those that it still
+//! has. A host's *facts* are the JSON in which its agent says, among other things, what it supports.
 
 use control::engine::{Answer, Call, Effect, Input, Refusal, Submission};
 use control::model::job::JobId;
@@ -11,7 +15,8 @@ use crate::World;
 
 /// Makes a call to the engine. Returns its response, and the actions, as JSON, of the orders that it sends to hosts.
 fn call_engine(world: &mut World, call: Call) -> (Result<Answer, Refusal>, Vec<String>) {
-    world.server.engine.call(world.server.now, 1, call);
+    let request_id = 1;
+    world.server.engine.call(world.server.now, request_id, call);
 
     let mut response = None;
     let mut actions = Vec::new();

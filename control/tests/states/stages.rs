@@ -1,4 +1,8 @@
 //! Tests the rules for stages: when they run, and how failures and cancellations end them.
+//!
+//! A *task* is one stage of a job on one host, and an *order* is the message that tells the host to run it. Each host's
+//! orders count from 1, and `report_result` takes such a number. The last argument of `submit_exec` holds further keys
+//! of the job's only stage.
 
 use control::model::job::State::{Canceled, Failed, Pending, Running, Successful};
 use control::session::Outcome;

@@ -1,5 +1,10 @@
 //! Tests the rules for tasks: when they start and end, what their orders say, and what becomes of them when a session
 //! ends or the server restarts.
+//!
+//! A *task* is one stage of a job on one host, and an *order* is the message that tells the host to run it. Each host's
+//! orders count from 1, and `report_result` takes such a number. `open_session` takes the highest order that the agent
+//! has accepted, and those that it still has. `set_alive` gives the gossip network's opinion of a host. The last
+//! argument of `submit_exec` holds further keys of the job's only stage.
 
 use std::time::Duration;
 
@@ -109,7 +114,8 @@ fn a_result_ends_a_running_task_and_is_forgotten_when_the_log_is_complete() {
     let job = world.submit_exec("all", "");
     world.outbox.clear();
 
-    world.report_result_with_log("h1", 1, Outcome::Successful, 500, 200);
+    let (log_bytes, saved_bytes) = (500, 200);
+    world.report_result_with_log("h1", 1, Outcome::Successful, log_bytes, saved_bytes);
     world.report_result("h2", 1, Outcome::Failed);
     world.report_result("h3", 1, Outcome::Canceled);
     world.report_result("h4", 1, Outcome::Refused);
@@ -406,7 +412,8 @@ fn a_replaced_key_opens_no_session() {
 
     // `enrol` derives the key from the time.
     world.server.now.wall.0 += 1;
-    world.enrol("h1", 0, true).unwrap();
+    let (last_order, replaces) = (0, true);
+    world.enrol("h1", last_order, replaces).unwrap();
 
     let hello = Hello {
         version: VERSION,
@@ -449,10 +456,12 @@ fn tasks_fail_when_their_host_is_removed_or_enrolled_again() {
     let job = world.submit_exec("h2", "");
     world.sleep(1);
 
-    let refusal = world.enrol("h2", 0, false).unwrap_err();
+    let (last_order, replaces) = (0, false);
+    let refusal = world.enrol("h2", last_order, replaces).unwrap_err();
     assert!(refusal.detail.contains("there is a host h2 already"), "{refusal}");
 
-    world.enrol("h2", 0, true).unwrap();
+    let replaces = true;
+    world.enrol("h2", last_order, replaces).unwrap();
     assert_eq!(
         (world.task_state(job, "h2"), world.task_reason(job, "h2")),
         (Failed, "h2 was enrolled again")

@@ -2,7 +2,7 @@
 //!
 //! The master and `hearsay-node` work with these types, and a new message is added only here. The released types
 //! [`Order`], [`Report`] and those of [`super::extended`] cannot grow. Each has the same JSON as a subset of the
-//! variants below, and documents their fields.
+//! variants below, and documents their fields. A *life* is one start of a node's process.
 
 #![allow(
     missing_docs,
@@ -265,7 +265,8 @@ mod tests {
 
             assert_eq!(serde_json::to_string(&order).unwrap(), line);
             assert_eq!(serde_json::to_string(&released).unwrap(), line);
-            assert_eq!(order.is_understood_by(false, 3), is_basic, "{line}");
+            let (is_extended, schema_minor) = (false, 3);
+            assert_eq!(order.is_understood_by(is_extended, schema_minor), is_basic, "{line}");
             assert_eq!(
                 order.clone().into_released().map(NodeOrder::from),
                 is_basic.then_some(order)

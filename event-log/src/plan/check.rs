@@ -266,7 +266,8 @@ pub(super) fn check_protocol(
 
     if config.members_max < largest as usize {
         let message = format!(
-            "protocol: members_max = {} is less than the {largest} nodes of the largest cluster: raise it in [protocol]",
+            "protocol: members_max = {} is less than the {largest} nodes of the largest cluster: raise it in \
+             [protocol]",
             config.members_max
         );
         return fail(path_to("members_max"), message);
@@ -373,7 +374,8 @@ fn check_fault<'a>(
     let count = unreachable.random_count.saturating_add(named_count);
     if is_exclusive && count.saturating_add(2) > smallest {
         return refuse_nodes(format!(
-            "together with the earlier faults this affects {count} of the smallest cluster's {smallest} nodes: two must stay"
+            "together with the earlier faults this affects {count} of the smallest cluster's {smallest} nodes: two \
+             must stay"
         ));
     }
 

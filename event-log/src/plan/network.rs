@@ -184,7 +184,10 @@ impl<'de> Deserialize<'de> for Latency {
         impl<'de> Visitor<'de> for LatencyVisitor {
             type Value = Latency;
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("a time such as \"1ms\", or one of { constant }, { uniform }, { lognormal }, { table }, { file }, { regions }")
+                f.write_str(
+                    "a time such as \"1ms\", or one of { constant }, { uniform }, { lognormal }, { table }, \
+                     { file }, { regions }",
+                )
             }
             fn visit_str<E: Error>(self, text: &str) -> Result<Latency, E> {
                 text.parse().map(Latency::Constant).map_err(E::custom)
@@ -227,7 +230,10 @@ impl Network {
 
     /// Checks the values. An error consists of the offending key and a message.
     pub(super) fn check(&self) -> Result<(), (&'static str, String)> {
-        self.latency.check(true).map_err(|message| ("latency", message))?;
+        let is_outermost = true;
+        self.latency
+            .check(is_outermost)
+            .map_err(|message| ("latency", message))?;
         if self.drift_ppm > 100_000 {
             return Err((
                 "drift_ppm",
@@ -249,8 +255,8 @@ impl Network {
 
         if *pairs > REGION_PAIRS_MAX {
             return Err(format!(
-                "the networks of this plan have more than {REGION_PAIRS_MAX} pairs of sites: select fewer with `sites`, or \
-                 share one [network] between the settings"
+                "the networks of this plan have more than {REGION_PAIRS_MAX} pairs of sites: select fewer with \
+                 `sites`, or share one [network] between the settings"
             ));
         }
         Ok(())

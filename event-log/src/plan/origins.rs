@@ -1,5 +1,8 @@
 //! Chooses the *origin* of each event of an experiment, which is the node that starts it, and the time at which it
 //! starts. Real and simulated runs share these functions, and all choices are derived from the seed.
+//!
+//! A [`Strike`] is one occurrence of a fault, with its time and the nodes that it affects. An *exclusive* fault is one
+//! that makes its nodes unreachable.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -37,6 +40,7 @@ pub fn not_started(index: u32, chosen: Option<&str>) -> String {
 #[must_use]
 pub fn phase(seed: u64, key: &RunKey, index: u32, stretch: Duration) -> Duration {
     let mut rng = stream(seed, key, &format!("phase/{index}"));
+    // The random number, divided by 2^64, is the fraction of the interval.
     let nanos = (u128::from(rng.next_u64()) * stretch.as_nanos()) >> 64;
     Duration::from_nanos(u64::try_from(nanos).expect("a part of a time that a plan can hold"))
 }

@@ -1,5 +1,8 @@
 //! Reads the TOML file of an experiment plan and turns it into a checked [`Plan`] or `ExtendedPlan`. An error names the
 //! line and uses the terms of the file, not those of this program's types.
+//!
+//! A *setting* is a named variant within the plan, with its own faults. The section `[sweep]` replaces each setting by
+//! one setting for each of several values. A *backend* is the environment in which the nodes run.
 
 use std::io::Write as _;
 use std::ops::Range;
@@ -493,7 +496,9 @@ const PLAIN_PHRASES: [(&str, &str); 12] = [
 mod tests {
     use super::*;
 
-    const TEXT: &str = "name = \"x\"\n\n[cluster]\nsizes = [\n  8,\n  16,\n]\n\n[[setting]]\nname = \"a\"\n\n[[setting.fault]]\nloss = { probability = 0.1 }\nnodes = \"all\"\n\n[[setting.fault]]\nleave = {}\n\n[[setting]]\nname = \"b\"\nfault = [\n  { crash = {} },\n]\n";
+    const TEXT: &str = "name = \"x\"\n\n[cluster]\nsizes = [\n  8,\n  16,\n]\n\n[[setting]]\nname = \"a\"\n\n\
+        [[setting.fault]]\nloss = { probability = 0.1 }\nnodes = \"all\"\n\n[[setting.fault]]\nleave = {}\n\n\
+        [[setting]]\nname = \"b\"\nfault = [\n  { crash = {} },\n]\n";
 
     #[test]
     fn values_are_found_where_they_stand() {

@@ -184,10 +184,13 @@ mod tests {
 
     #[test]
     fn requests_have_their_rate_and_their_partners() {
+        // `share` is the expected share of the requests that go to the first node.
         for (partners, share) in [("uniform", 1.0 / 31.0), ("skewed", 0.503)] {
             let traffic: Traffic = toml::from_str(&format!("rate = 5\npartners = {partners:?}")).unwrap();
-            let requests: Vec<(Duration, u32)> = traffic.requests(1, 31, 32).take(20_000).collect();
+            let (seed, own_index, size) = (1, 31, 32);
+            let requests: Vec<(Duration, u32)> = traffic.requests(seed, own_index, size).take(20_000).collect();
 
+            // At 5 requests per second, 20,000 requests take 4,000 s.
             let seconds = requests.iter().map(|(gap, _)| gap.as_secs_f64()).sum::<f64>();
             assert!((seconds / 4_000.0 - 1.0).abs() < 0.03, "{seconds}");
 

@@ -258,6 +258,7 @@ impl PartResult {
         }
 
         Ok(match &manifest.trace_hash {
+            // `hash_of` returns the hash of the records, and their number.
             Some(hash) if *hash != trace::hash_of(&self.log)?.0 => Some(format!(
                 "the records of {name} do not have their hash: copy or run part {} again",
                 self.part()

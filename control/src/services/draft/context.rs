@@ -1,5 +1,8 @@
 //! Builds the variables with which the server renders a stack's templates into the configuration files of a service's
 //! members.
+//!
+//! A *stack* describes the software that a service runs, and a *member* is one role on one host. A [`Recipe`] holds the
+//! stack with the user's settings. Settings whose names begin with the prefix [`CONF`] go into the variable `conf`.
 
 use std::collections::BTreeMap;
 

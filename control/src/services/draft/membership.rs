@@ -1,5 +1,6 @@
 //! Validates the requests that name members of an existing service, and applies them to its list of members. These
-//! requests are `grow`, `shrink`, `replace`, `promote` and `restart`.
+//! requests are `grow`, `shrink`, `replace`, `promote` and `restart`. A *member* is one role on one host, and the
+//! service's *stack* describes its software and its roles.
 //!
 //! The result is only a draft of the operation: nothing here contacts a host. An error is a message for the user, and
 //! usually begins with the request's field that is wrong, in the format that [`crate::model::field`] reads.
@@ -172,7 +173,9 @@ impl<'a> MembershipEdit<'a> {
 
             let row = self.hosts.iter().find(|row| row.name == *host);
             // A member whose `grow` has failed may leave even a role that cannot shrink.
-            let is_unused = member.joining && Report::of(row, true, name, member.folder()).state != State::Healthy;
+            let is_connected = true;
+            let is_unused =
+                member.joining && Report::of(row, is_connected, name, member.folder()).state != State::Healthy;
             if !role.shrink && !is_unused {
                 return Err(self.unsupported_error(field, &format!("the role {} cannot shrink safely", role.name)));
             }

@@ -199,7 +199,10 @@ impl Draft {
             Kind::Stop | Kind::Remove | Kind::Shrink | Kind::Replace | Kind::Promote => false,
             Kind::Grow => manifest.format < Some(2) || member.joining,
             // A member that keeps running keeps its address.
-            _ if is_resumed => Report::of(Some(host), true, &service.name, member.folder()).state != State::Healthy,
+            _ if is_resumed => {
+                let is_connected = true;
+                Report::of(Some(host), is_connected, &service.name, member.folder()).state != State::Healthy
+            }
             _ => true,
         });
         // A `start` of a running service keeps the rendered files unless an address has changed, so that starting one
@@ -251,6 +254,7 @@ impl Draft {
             return Changes::new();
         };
 
+        // Each host has two lists of roles: side 0 is before the operation, and side 1 is after it.
         let mut roles = BTreeMap::<&str, [Vec<&str>; 2]>::new();
         for (side, members) in [&old.members, &self.members].into_iter().enumerate() {
             for member in members {

@@ -24,7 +24,7 @@ const STREAMS_MAX: usize = 12;
 /// The largest number of write hashes in an `Extent`, which is limited for the same reason.
 pub const WRITES_MAX: usize = 4;
 
-/// The length in bytes of the `PING_BYTES` that Redis adds to a stream every ten seconds. Every write is longer, so a
+/// The length in bytes of the `PING` that Redis adds to a stream every ten seconds. Every write is longer, so a
 /// gap of this size between two offsets holds no data.
 const PING_BYTES: u64 = 14;
 

@@ -1,4 +1,7 @@
 //! Tests the rules that decide whether a Redis primary has all the data of a replica.
+//!
+//! A `Look` is one observation of a member. A `Note` is the replication history that is saved beside its data, and an
+//! `Extent` says how far that data goes. A `Mark` remembers, outside the data folder, how far the member has ever got.
 
 use super::*;
 
@@ -35,7 +38,8 @@ fn extent(is_primary: bool, looks: &[(u64, Option<Position>)]) -> Extent {
 
 #[test]
 fn a_primary_covers_only_what_it_has_written() {
-    let replica = extent(false, &[(500, Some((7, 900))), (500, Some((7, 5000)))]);
+    let is_primary = false;
+    let replica = extent(is_primary, &[(500, Some((7, 900))), (500, Some((7, 5000)))]);
     // The primary starts 500 bytes behind the replica's last write at offset 900, so it covers the replica once its
     // file has grown to 600 bytes.
     let start = (100, Some((7, 400)));
@@ -53,7 +57,8 @@ fn a_primary_covers_only_what_it_has_written() {
         ("of another stream", &[(9000, Some((8, 9000)))], false),
         ("without a note", &[(9000, None)], false),
     ] {
-        assert_eq!(extent(true, looks).covers(&replica), covers, "{case}");
+        let is_primary = true;
+        assert_eq!(extent(is_primary, looks).covers(&replica), covers, "{case}");
     }
 
     assert!(Extent::default().covers(&Extent::default()) && !Extent::default().covers(&replica));
@@ -97,8 +102,11 @@ fn the_longest_extent_fits_into_a_result() {
     let history = vec![(u32::MAX, u64::MAX); STREAMS_MAX];
     let writes = vec![u32::MAX; WRITES_MAX];
     let json = serde_json::to_string(&Extent { has_data: false, history, writes }).unwrap();
+
+    // An extent travels as the reason of a result without an exit code, and a long reason would be truncated.
+    let (order, log_bytes) = (1, 0);
     assert_eq!(
-        crate::host::without_code(1, crate::session::Outcome::Successful, &json, 0).reason,
+        crate::host::without_code(order, crate::session::Outcome::Successful, &json, log_bytes).reason,
         json
     );
 }

@@ -1,7 +1,9 @@
 //! The steps in which a member joins or leaves its service, takes part in a promotion, or learns that other members
 //! have changed. They run on the member's host. A *release* is the set of files and software with which a member runs.
 //!
-//! None of these steps deletes data, and each can be repeated after it was killed.
+//! None of these steps deletes data, and each can be repeated after it was killed. All IO goes through the member's
+//! [`Site`]. A step's `manner` holds the time limits and flags of its operation, and its `ticket` identifies that
+//! operation.
 
 use std::time::Duration;
 
@@ -75,6 +77,7 @@ impl<S: Site> ActiveMember<'_, S> {
     /// Prepares a new member for its first start. Does nothing if it has already joined under the same id.
     pub(super) fn join(&mut self) -> Result<(), String> {
         let release = self.prepared_release()?;
+        // `joined` is the member id with which it has last joined the service.
         if self.record.joined.is_some() && self.record.joined == release.id {
             return Ok(());
         }

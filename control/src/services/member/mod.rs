@@ -7,7 +7,8 @@
 //! before anything stops.
 //!
 //! This file starts and stops a member. The module `rolling` changes and restores it, and `membership` lets it join,
-//! leave and take another role.
+//! leave and take another role. A step's `manner` holds the time limits and flags of its operation, and its `ticket`
+//! identifies that operation.
 
 mod membership;
 mod record;
@@ -182,8 +183,11 @@ impl<S: Site> ActiveMember<'_, S> {
             self.update_record(|record| record.is_initialising = true)?;
             let result = self.site.init(&release, self.step.manner.timeout);
             // A script that failed before it wrote anything may simply run again.
-            if result.is_err() && self.site.storage(&release)?.1 {
-                self.update_record(|record| record.is_initialising = false)?;
+            if result.is_err() {
+                let (_, is_still_empty) = self.site.storage(&release)?;
+                if is_still_empty {
+                    self.update_record(|record| record.is_initialising = false)?;
+                }
             }
             result?;
         }

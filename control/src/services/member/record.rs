@@ -1,6 +1,9 @@
 //! The data that an agent keeps about each member of a service on its host: the releases that the member runs with, its
 //! record, and the verdict of its health checks. The server also uses these types to pack the rendered files for the
 //! hosts.
+//!
+//! A *member* is one role of a service on one host, and its *storage* is its data folder. A *stack* is the folder of
+//! scripts and templates that describes the service's software.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -4,6 +4,9 @@
 //! A change restarts the member with another *release*, which is a set of files, software and secrets. Before a healthy
 //! member stops, the stack's `safe.sh` must confirm that the service can spare it. The same applies to a member whose
 //! checks time out, except when a change that has never passed its checks is rolled back.
+//!
+//! All IO goes through the member's [`Site`]. A step's `manner` holds the time limits and flags of its operation, and
+//! its `ticket` identifies that operation. To *soak* is to keep checking a restarted member for a set time.
 
 use std::time::Duration;
 
@@ -108,6 +111,7 @@ impl<S: Site> ActiveMember<'_, S> {
             return Ok(());
         }
 
+        // Without a pair of old and new secrets, `rotate.sh` ends the rotation.
         self.site.rotate(&Release { secrets: current.secrets, ..new }, None)?;
         self.site.say("accepts only its own secrets");
         self.update_record(|record| record.is_rotating = false)

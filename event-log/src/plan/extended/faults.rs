@@ -2,7 +2,8 @@
 //! the nodes.
 //!
 //! The module also turns the faults of a setting (a named set of faults) into *strikes*. A strike is one occurrence of
-//! a fault, with its time and its nodes, which are called its *victims*.
+//! a fault, with its time and its nodes, which are called its *victims*. A [`Place`] says whether the node itself or
+//! the network carries out a fault.
 
 use std::time::Duration;
 

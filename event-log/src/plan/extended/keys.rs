@@ -1,5 +1,8 @@
 //! Takes the keys of [`Extensions`] out of the TOML document of an experiment plan, so that the rest can be
 //! deserialised as a [`Plan`](crate::plan::Plan), which refuses unknown keys.
+//!
+//! A *setting* is a named variant within the plan, with its own faults. The section `[sweep]` lists several values for
+//! one key, and each setting is later replaced by one setting for each value.
 
 use serde::de::DeserializeOwned;
 use toml::de::{DeTable, DeValue, Error, ValueDeserializer};

@@ -1,6 +1,7 @@
 //! Checks two parts of an experiment plan: the options of its faults, and the software that the nodes of each setting
 //! run. A setting is a named variant within the plan. Its nodes run either Hearsay or a *program*, which is a node for
-//! Maelstrom's broadcast workload.
+//! Maelstrom's broadcast workload. The *reflector* is a component between the nodes that carries out the faults which a
+//! plan places in the network.
 
 use std::time::Duration;
 

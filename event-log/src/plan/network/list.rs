@@ -1,5 +1,7 @@
 //! Reads a list of measured latencies for the simulated network of a plan, and turns it into a table of quantiles. The
-//! list is either a file with one time per line, or one column of a table.
+//! list is either a file with one time per line, or one column of a table. A *gap* is a cell without a measurement. A
+//! [`TimeScale`] says which unit bare numbers have and whether they are round trips. A [`Diagnostic`] is an optional
+//! line number with a message.
 
 use netem::spec::Span;
 
@@ -47,7 +49,9 @@ pub(super) fn read(
         lines = rest;
     }
 
-    let notation = Notation::of(lines.iter().map(|(_, line)| split_unit(line).0), false);
+    // The notation is the way in which the numbers, here without their units, use points and commas.
+    let has_comma_separator = false;
+    let notation = Notation::of(lines.iter().map(|(_, line)| split_unit(line).0), has_comma_separator);
     let parse_line = |&(line_number, line): &(usize, &str)| {
         let unit = scale.unit.or(line.parse::<u64>().is_ok().then_some(TimeUnit::Ns));
         let remedy = if split_at_separators(line).len() > 1 {
@@ -68,7 +72,8 @@ pub(super) fn read(
         .into_iter()
         .chain(ignored_comment_warning(text, lines, scale))
         .collect();
-    Ok(ParsedLatencies { warnings, ..quantile_table(times, 0)? })
+    let gaps = 0;
+    Ok(ParsedLatencies { warnings, ..quantile_table(times, gaps)? })
 }
 
 /// Splits a line at commas and spaces, which could be column separators.

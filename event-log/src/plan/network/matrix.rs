@@ -1,5 +1,6 @@
 //! Reads a file with a matrix of latencies between sites, for the simulated network of a plan. The file may come from a
-//! spreadsheet, with titles, notes and summary rows. A *gap* is a cell without a measurement.
+//! spreadsheet, with titles, notes and summary rows. A *gap* is a cell without a measurement. An error is a
+//! [`Diagnostic`]: an optional line number, and a message.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;

@@ -1,5 +1,6 @@
 //! Reads a file of latencies in which each row has a source site, a destination site and a time, for the simulated
-//! network of a plan. The columns are recognised by their names or, failing that, by their contents.
+//! network of a plan. The columns are recognised by their names or, failing that, by their contents. An error is a
+//! [`Diagnostic`]: an optional line number, and a message.
 
 use std::collections::BTreeSet;
 

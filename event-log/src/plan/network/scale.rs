@@ -112,6 +112,7 @@ impl TimeScale {
     }
 
     /// Parses a time such as `34`, `0,85 ms` or `1s 500ms`, and returns it as a one-way time. A round trip is halved.
+    /// `notation` says which decimal mark the file uses.
     pub(super) fn parse_one_way(self, text: &str, notation: Notation) -> Result<Span, String> {
         let (number, suffix) = split_unit(text);
         let unit = if suffix.is_empty() {
@@ -144,7 +145,8 @@ pub(super) fn split_unit(text: &str) -> (&str, &str) {
 /// Returns true if a cell is a number, with or without a unit.
 pub(super) fn is_numeric(cell: &str) -> bool {
     let (number, suffix) = split_unit(cell);
-    let is_number = Notation::of([number], false)
+    let has_comma_separator = false;
+    let is_number = Notation::of([number], has_comma_separator)
         .read(number.trim_start_matches('-'))
         .is_ok();
     (is_number && (suffix.is_empty() || TimeUnit::from_name(suffix).is_some())) || cell.parse::<Span>().is_ok()

@@ -2,7 +2,8 @@
 //! of a plan.
 //!
 //! The readers `matrix` and `pairs` supply the measurements. The plan's key `sites` selects sites, and its key
-//! `gaps` says what to do if two sites have no time between them.
+//! `gaps` says what to do if two sites have no time between them. An error or a warning is a [`Diagnostic`]: an
+//! optional line number, and a message.
 
 use std::collections::BTreeMap;
 
