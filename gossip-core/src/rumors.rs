@@ -246,13 +246,14 @@ impl<A: Address> Rumors<A> {
         payload: Bytes,
         config: &Config,
     ) -> EvictionCounts {
+        let (hops, age, is_identity_only) = (0, Duration::ZERO, false);
         let slot = self.remember(
             id,
-            StartTime::new(now, Duration::ZERO),
+            StartTime::new(now, age),
             now + identity_lifetime(config),
-            false,
+            is_identity_only,
         );
-        let event = KeptEvent::new(now, payload, attributes, 0, Duration::ZERO, config);
+        let event = KeptEvent::new(now, payload, attributes, hops, age, config);
         let (_, evicted) = self.keep(slot, event, config);
         evicted
     }
@@ -358,14 +359,14 @@ impl<A: Address> Rumors<A> {
     }
 
     /// Adds a record for an identity that is not known, and returns its slot.
-    fn remember(&mut self, id: EventId<A>, started: StartTime, forget: Instant, is_restored: bool) -> u32 {
+    fn remember(&mut self, id: EventId<A>, started: StartTime, forget_at: Instant, is_identity_only: bool) -> u32 {
         let serial = self.next_serial();
         let record = RumorRecord {
             id,
             serial,
             started,
-            forget_at: forget,
-            is_identity_only: is_restored,
+            forget_at,
+            is_identity_only,
             event: None,
         };
         let slot = self.free_slots.pop().unwrap_or_else(|| {
@@ -377,7 +378,7 @@ impl<A: Address> Rumors<A> {
         self.index.insert(id, slot);
         self.pools[pool_of(&id)].len += 1;
         self.identity_slots.insert((pool_of(&id), serial), slot);
-        self.deadlines.insert((forget, slot));
+        self.deadlines.insert((forget_at, slot));
         slot
     }
 

@@ -444,9 +444,9 @@ fn write_length_and_checksum(snapshot: &mut [u8]) {
 #[must_use]
 pub fn sealed_snapshot(cluster: ClusterTag, body: &[u8]) -> Vec<u8> {
     let mut snapshot = Vec::new();
-    let composer = SnapshotWriter::begin(&mut snapshot, cluster);
-    composer.out.extend_from_slice(body);
-    composer.finish();
+    let writer = SnapshotWriter::begin(&mut snapshot, cluster);
+    writer.out.extend_from_slice(body);
+    writer.finish();
     snapshot
 }
 

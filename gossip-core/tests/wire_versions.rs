@@ -45,6 +45,7 @@ fn new_node(index: usize, now: Instant) -> Node<SocketAddr> {
     let metadata = format!("node {index}");
     let setup = Setup {
         seed: index as u64,
+        // The life tells one run of a node from its other runs.
         life: index as u64,
         metadata: if index.is_multiple_of(2) {
             metadata.as_bytes()
@@ -130,6 +131,7 @@ fn record_scenario() -> String {
                     .for_each(|i| execute(&mut nodes[i], now, Command::Join { seeds: vec![address(1)] }));
             }
             3_000 => {
+                // The stamp is a number that travels with the node's next event.
                 nodes[1].request(now, Request::Stamp { stamp: 77 }).expect("a member");
                 execute(
                     &mut nodes[1],

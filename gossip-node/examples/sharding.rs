@@ -53,6 +53,7 @@ async fn print_assignment(agent: &Agent, workers: usize) -> Result<(), gossip_no
     let mut changes = agent.watch_state("shard/");
     while changes.next().await.is_some() {
         let mut entries = agent.state("shard/").await?.entries;
+        // The entries come grouped by `who`, the name of the member that set them.
         let busy_workers = entries.chunk_by(|a, b| a.who == b.who).count();
 
         entries.sort_by(|a, b| a.key.cmp(&b.key));

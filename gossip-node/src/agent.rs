@@ -61,7 +61,7 @@ impl Agent {
     /// Starts an agent whose inputs and outputs pass through `hook`.
     ///
     /// # Errors
-    /// Fails like [`start`](Self::initial_cursor).
+    /// Fails like [`start`](Self::start).
     pub async fn start_with(config: Config, hook: impl Hook + 'static) -> Result<(Self, Events), Error> {
         Builder::from(config).hook(hook).start().await
     }
@@ -106,7 +106,8 @@ impl Agent {
     /// Fails if the member is unknown.
     pub async fn generation(&self, member: &str) -> Result<u32, Error> {
         let member = member.to_owned();
-        self.with(move |driver| Ok(driver.origin(driver.find_member(&member, true)?).generation))
+        let prefer_live = true;
+        self.with(move |driver| Ok(driver.origin(driver.find_member(&member, prefer_live)?).generation))
             .await?
     }
 
@@ -144,8 +145,10 @@ impl Agent {
         let to = to.to_owned();
         let payload = Bytes::copy_from_slice(payload.as_ref());
         let send = move |driver: &mut Driver| {
-            let to = driver.find_member(&to, true)?;
+            let prefer_live = true;
+            let to = driver.find_member(&to, prefer_live)?;
             if to == driver.node.local() {
+                // A message to this agent itself goes straight into its history.
                 driver.append_line(to, EventKind::Message { payload });
             } else {
                 driver.command(Command::Send { to, payload })?;
@@ -163,7 +166,8 @@ impl Agent {
     pub async fn remove(&self, member: &str) -> Result<(), Error> {
         let member = member.to_owned();
         let remove = move |driver: &mut Driver| {
-            let member = driver.find_member(&member, false)?;
+            let prefer_live = false;
+            let member = driver.find_member(&member, prefer_live)?;
             driver.command(Command::Remove { member })?;
             Ok(())
         };

@@ -40,6 +40,7 @@ impl From<Config> for Builder {
     fn from(config: Config) -> Self {
         Self {
             config,
+            // `()` is the hook that does nothing.
             extras: StartInputs::new(Box::new(()), Overrides::default()),
             own_thread: false,
         }

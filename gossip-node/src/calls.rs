@@ -1,4 +1,5 @@
-//! Internal remote procedure calls between agents, which applications do not see.
+//! Internal remote procedure calls between agents, which applications do not see. The `Driver` is the task that owns an
+//! agent's state, and `with` runs a closure in that task.
 //!
 //! A call is one datagram in each direction, and the caller repeats its request until the response arrives. Requests
 //! and responses have the same layout:

@@ -239,10 +239,12 @@ impl Driver {
             let _ = self.handle_input(at, Input::Timeout);
         }
 
+        // These pings are queries that the agent answers itself, not the protocol's probes.
         self.answer_pings();
         self.close_queries();
         self.continue_handover(now);
         self.warn_of_missed_events(now);
+        // A new member is introduced (reported in the history) once its name and tags are known, or after a timeout.
         self.introduce_overdue(now);
         self.restart_sync_if_alone(now);
 
@@ -277,6 +279,7 @@ impl Driver {
 
         while let Some(event) = self.node.poll_event() {
             self.hook.observe(at, Step::Event(&event));
+            // Paths are the addresses at which members can really be reached, as behind address translation.
             self.update_paths(at, &event);
             self.pass_event_to_replicator(at, &event);
             self.on_event(at, event);

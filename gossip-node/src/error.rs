@@ -34,7 +34,7 @@ pub enum Error {
     /// Several members have this name.
     #[error("{0} is the name of several members: take the address")]
     SeveralMembers(String),
-    /// No seed has answered in time. The agent keeps trying.
+    /// No seed (a member to join through) has answered in time. The agent keeps trying.
     #[error(
         "no seed has answered so far: is an agent there, with the same network and keyring, and is the UDP port open? \
          Behind address translation, the seed needs release 0.1.2 or later: if it prints 0.1.0, \
@@ -96,7 +96,7 @@ pub enum Error {
     /// This agent has no room for the state of the member with this name.
     #[error("this agent has no room for the state of {0}: raise state_memory")]
     StateMissing(String),
-    /// A long message was not delivered, so it is safe to repeat.
+    /// A long message, which goes to one member over TCP, was not delivered, so it is safe to repeat.
     #[error("the message to {member} was not delivered: {reason}")]
     NotDelivered {
         /// Name of the receiver.

@@ -240,6 +240,7 @@ impl History {
     /// Appends a line about a member. Readers see it and the member's new record at the same time.
     pub(crate) fn push_member(&self, address: SocketAddr, change: Change, record: MemberRecord) {
         let member = record.member(address);
+        // A member's generation rises with each restart that the cluster notices.
         let origin = Origin { address, generation: record.life };
 
         let mut lines = lock(&self.lines);

@@ -1,7 +1,7 @@
 //! The `Hook` trait, through which a program observes an agent or injects faults such as loss and delay.
 //!
 //! A hook sits between the node (the protocol's state machine) and the socket. The driver, which is the agent's event
-//! loop, calls it. The laboratory attaches to agents in this way.
+//! loop, calls it. The project's laboratory, which runs experiments on clusters, attaches to agents in this way.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -85,6 +85,6 @@ pub enum Step<'a> {
         /// The final values of the counters.
         counters: &'a Counters,
     },
-    /// The node is about to get a request. No result follows.
+    /// The node is about to get a request, a kind of command that is not an [`Input`]. No result follows.
     Request(&'a Request<SocketAddr>),
 }

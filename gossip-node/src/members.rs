@@ -75,6 +75,7 @@ impl Driver {
         let row = |member: gossip_core::Member<'_, SocketAddr>| RawMember {
             address: member.addr,
             state: State::from_core(member.state),
+            // The core calls the generation a life.
             generation: member.life(),
             metadata: member.metadata.into(),
             long_tags: self.long_tags.tags_of(member.addr),

@@ -1,7 +1,8 @@
 //! Moves datagrams between the socket and the core, which is the protocol's state machine.
 //!
 //! On the way they pass through `Paths`, which hides address translation from the core. This file also carries out the
-//! work that `Paths` asks for, and links it to the book of seeds (the addresses to join through).
+//! work that `Paths` asks for, and links it to the book of seeds (the addresses to join through). To *call* a seed is
+//! to send it a `Join`. A *ticket* proves to another agent that this one receives datagrams at its advertised address.
 
 use std::io;
 use std::net::SocketAddr;

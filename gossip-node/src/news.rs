@@ -51,6 +51,7 @@ impl Driver {
                 self.report_member_change(addr, Change::Forgotten);
                 self.long_tags.forget(addr);
             }
+            // This is the Lamport stamp of the event or query that the core reports next.
             Event::Stamp { stamp, .. } => self.lamport_clock.announced_stamp = Some(stamp),
             Event::UserEvent { id, payload, .. } => {
                 self.warn_if_too_long(id.origin, &payload);
@@ -105,6 +106,7 @@ impl Driver {
 
     /// Like `append_line`, with the Lamport stamp of an event or query.
     pub(crate) fn append_stamped_line(&mut self, from: SocketAddr, what: EventKind, stamp: Stamp) -> u64 {
+        // If the line that announces this member was held back, it comes first.
         self.introduce_sender(from);
         self.reporting.lines_since_yield += 1;
         let details = LineDetails { stamp, origin: Some(self.origin(from)) };

@@ -110,8 +110,14 @@ impl Agent {
     /// # Errors
     /// The same as for [`event`](Self::event), and also if the lifetime exceeds the protocol's `event_lifetime`.
     pub async fn event_with(&self, name: &str, payload: impl AsRef<[u8]>, options: EventOptions) -> Result<u64, Error> {
-        self.publish(name, Bytes::copy_from_slice(payload.as_ref()), (options, false), None)
-            .await
+        let (coalesce, deadline) = (false, None);
+        self.publish(
+            name,
+            Bytes::copy_from_slice(payload.as_ref()),
+            (options, coalesce),
+            deadline,
+        )
+        .await
     }
 
     /// Like [`event`](Self::event), but gives up with [`Error::Overloaded`] after `OFFER_TIMEOUT`. A refused event is
@@ -129,7 +135,8 @@ impl Agent {
             .await
     }
 
-    /// Starts an event, and retries until there is room for it or the deadline has passed.
+    /// Starts an event, and retries until there is room for it or the deadline has passed. `coalesce` allows Serf's
+    /// handlers to skip the event for a later one of the same name.
     async fn publish(
         &self,
         name: &str,

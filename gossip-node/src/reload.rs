@@ -66,11 +66,14 @@ impl Agent {
         let keyring = read_keyring(&Config { data: old.data, ..config.clone() }).await?;
 
         let core = config.core_config()?;
-        // The settings for state take effect only at the next start. They are checked now, so that it does not fail.
-        Replication::new(&config, 0, 0)?.check_initial(&config, StateUpdates::new())?;
+        // The settings for the key-value state take effect only at the next start. They are checked now, so that it
+        // does not fail.
+        let (unix_ms, seed) = (0, 0);
+        Replication::new(&config, unix_ms, seed)?.check_initial(&config, StateUpdates::new())?;
 
         let reloaded = self.with(|driver| driver.reload(config, core, keyring)).await??;
         if reloaded.changed.contains(&"join") {
+            // This starts to contact the new seeds, the members to join through.
             self.with(Driver::serve_seeds).await?;
         }
 
@@ -129,7 +132,7 @@ impl Driver {
             }
         }
 
-        // The fixed keys keep their old values, so the next reload reports them again.
+        // The `RESTART_KEYS` keep their old values, so the next reload reports them again.
         let Config { name, join, tags, keyring, protocol, .. } = config;
         self.config = Config {
             name,

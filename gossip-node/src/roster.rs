@@ -49,7 +49,7 @@ pub struct MemberChange {
     pub change: Change,
     /// The member after the change. Its round-trip time is not filled in.
     pub member: Member,
-    /// The member's [generation](Agent::generation).
+    /// The member's [generation](Agent::generation), which rises with each restart that the cluster notices.
     pub generation: u32,
 }
 

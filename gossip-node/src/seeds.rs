@@ -149,6 +149,7 @@ impl Driver {
         self.check_not_leaving()?;
 
         let now = self.now();
+        // The new seeds may lead to more members, with which the agent has to catch up.
         self.sync.restart(now);
         self.network.seed_book.reset_seeds(now, &seeds);
 

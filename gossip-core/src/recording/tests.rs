@@ -1,5 +1,5 @@
 //! Tests of recording a node's inputs and replaying them. A recording begins with the node's `Birth`, which says how
-//! the node was created.
+//! the node was created. After each input, `Recording::pulled` records a checksum of the node's outputs.
 
 use super::*;
 use crate::api::Command;
@@ -115,7 +115,7 @@ fn no_secret_is_recorded_and_a_replay_needs_the_keys() {
     let keys = [Key::new(9, [0xab; 32])];
     let keyring = Keyring::new(&keys).unwrap();
     let setup = Setup {
-        life: 5,
+        life: 5, // Tells this start of the node from its other starts.
         keyring: Some(&keyring),
         ..Setup::new(1_u16)
     };

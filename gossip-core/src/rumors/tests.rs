@@ -1,5 +1,7 @@
 //! Tests of `Rumors`, a node's store of the events that are spreading. With `Config::lan()`, an event is kept for 60 s,
 //! and its identity is remembered for 90 s.
+//!
+//! The argument of `Rumors::new` is a hash seed. The `None` passed to `receive` says that the copy did not wait unread.
 
 use proptest::prelude::{any, prop, proptest};
 
@@ -166,7 +168,8 @@ proptest! {
             let Some(age) = now.as_nanos().checked_sub(at(1_000 + 5 * sequence).as_nanos()) else { continue };
             let attributes = RumorAttributes { priority: Priority::from_bits(byte), ..RumorAttributes::default() };
             let payload = [byte; 256];
-            let copy = Rumor { attributes, ..rumor(sequence, (age / 1_000_000) as u32, &payload[..usize::from(byte % 32)]) };
+            let age_ms = (age / 1_000_000) as u32;
+            let copy = Rumor { attributes, ..rumor(sequence, age_ms, &payload[..usize::from(byte % 32)]) };
 
             if matches!(rumors.receive(now, &copy, None, &config).0, ReceiveOutcome::New { .. }) {
                 assert!(delivered.insert(sequence), "{sequence} is new twice");

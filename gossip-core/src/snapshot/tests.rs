@@ -25,15 +25,15 @@ struct SnapshotContents {
 impl SnapshotContents {
     /// Encodes the contents as a snapshot.
     fn encode(&self) -> Vec<u8> {
-        // The composer must append to what the buffer already holds. These 21 bytes are cut off again below.
+        // The writer must append to what the buffer already holds. These 21 bytes are cut off again below.
         let mut out = b"what was there before".to_vec();
-        let mut composer = SnapshotWriter::begin(&mut out, CLUSTER);
+        let mut writer = SnapshotWriter::begin(&mut out, CLUSTER);
         let metadata = Metadata { version: self.metadata.0, bytes: &self.metadata.1 };
-        composer.write_node(self.local, self.incarnation, metadata);
-        composer.write_addresses(self.seeds.iter().copied());
-        composer.write_addresses(self.members.iter().copied());
-        composer.write_events(self.forgotten_before, self.events.iter().copied());
-        composer.finish();
+        writer.write_node(self.local, self.incarnation, metadata);
+        writer.write_addresses(self.seeds.iter().copied());
+        writer.write_addresses(self.members.iter().copied());
+        writer.write_events(self.forgotten_before, self.events.iter().copied());
+        writer.finish();
         out.split_off(21)
     }
 

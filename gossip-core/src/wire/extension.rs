@@ -53,7 +53,7 @@ const EVENT_NUMBERS_END: u64 = 1 << 32;
 /// An extension item.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Extension<'a> {
-    /// The application's stamp on the rumor that follows.
+    /// A number that the application attached to the event that follows, such as a Lamport time.
     Stamp(u64),
     /// The sender no longer holds its events below the number `floor`.
     Progress { life: u32, floor: u64 },

@@ -188,6 +188,7 @@ impl<'a, A: Address> Iterator for Items<'a, A> {
         while !self.reader.rest().is_empty() {
             let tag = self.reader.u8()?;
             if is_update(tag) {
+                // `true` says that the bytes are already validated.
                 return read_update::<A, true>(tag, &mut self.reader, &mut self.previous).map(Item::Update);
             }
             if let Some(item) = self.read_non_update(tag)? {
@@ -510,8 +511,8 @@ impl<'b> Encoder<'b> {
         self.push_or_undo(|writer| extension.write(writer))
     }
 
-    /// Adds a rumor, preceded by its stamp unless the stamp is 0. Returns false and adds nothing if they do not both
-    /// fit.
+    /// Adds a rumor, preceded by its stamp (a number that the application attached) unless the stamp is 0. Returns
+    /// false and adds nothing if they do not both fit.
     pub(crate) fn push_rumor<A: Address>(&mut self, (rumor, stamp): StampedRumor<'_, A>) -> bool {
         self.push_or_undo(|writer| {
             if stamp != 0 {

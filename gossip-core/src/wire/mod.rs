@@ -31,7 +31,7 @@
 //!                           payload
 //!                           pp is the priority: 0 Normal, 1 High, 2 Urgent, 3 Low.
 //!                           q marks a query, and r a query that wants receipts
-//!    place   11 00 00 00    the sender's network coordinate: error u8 (in 1/64, 1 to 96), height v, adjustment and
+//!    coord.  11 00 00 00    the sender's network coordinate: error u8 (in 1/64, 1 to 96), height v, adjustment and
 //!                           four dimensions as zigzag v (in 2^14 ns, at most 2^19)
 //! ```
 //! Kinds from 128 and tags `00 xx xx xx` are extensions, which version 1 skips; see `extension.rs`.

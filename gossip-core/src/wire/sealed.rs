@@ -162,20 +162,20 @@ impl SenderKey {
         Self(cipher)
     }
 
-    /// Encrypts the `body` bytes that begin at [`SEALED_HEADER_LEN`] in `buffer` in place, and adds the header and the
-    /// tag. Returns the length of the datagram, or `None` if the buffer is too short.
+    /// Encrypts the `body_len` bytes that begin at [`SEALED_HEADER_LEN`] in `buffer` in place, and adds the header and
+    /// the tag. Returns the length of the datagram, or `None` if the buffer is too short.
     ///
     /// `seal` must have the id and the session of this key, and a counter that was never used with them.
     pub fn seal<A: Address>(
         &self,
         buffer: &mut [u8],
-        body: usize,
+        body_len: usize,
         seal: &Seal,
         cluster: ClusterTag,
         receiver: &A,
     ) -> Option<usize> {
         let (header, rest) = buffer.split_first_chunk_mut::<SEALED_HEADER_LEN>()?;
-        let (body, rest) = rest.split_at_mut_checked(body)?;
+        let (body, rest) = rest.split_at_mut_checked(body_len)?;
         let tag_bytes = rest.first_chunk_mut::<TAG_LEN>()?;
 
         *header = seal.header_bytes(cluster);

@@ -2,7 +2,7 @@
 //! the power switches, but cannot forge datagrams.
 //!
 //! When the adversary stops, all running nodes must find each other, and each kept event must be delivered exactly once
-//! in each life (run) of a node.
+//! in each life (run) of a node. The adversary's choices come from a `Script`, the fuzzer's input.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -237,9 +237,9 @@ impl Cluster {
         }
     }
 
-    /// Advances the time by `span`, serving all timers. Datagrams arrive in order, as long as `arrives` accepts the
+    /// Advances the time by `span`, serving all timers. Datagrams arrive in order, as long as `may_arrive` accepts the
     /// next one.
-    fn pass(&mut self, span: Duration, arrives: impl Fn(&Flight) -> bool) {
+    fn pass(&mut self, span: Duration, may_arrive: impl Fn(&Flight) -> bool) {
         let end = self.now + span;
         loop {
             let timer = self
@@ -252,7 +252,7 @@ impl Cluster {
             let flight = self
                 .flights
                 .front()
-                .filter(|flight| flight.arrives <= end && arrives(flight));
+                .filter(|flight| flight.arrives <= end && may_arrive(flight));
 
             match (flight, timer) {
                 (Some(flight), timer) if timer.is_none_or(|(due, _)| flight.arrives <= due) => {

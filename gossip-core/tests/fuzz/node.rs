@@ -1,6 +1,6 @@
 //! The fuzz target `node`: one node gets forged and changed datagrams, commands and timeouts at arbitrary times, and is
 //! polled at arbitrary moments. A second node, the twin, gets the same inputs after they were encoded and decoded, and
-//! must produce the same outputs.
+//! must produce the same outputs. All choices come from a `Script`, the fuzzer's input.
 
 use std::boxed::Box;
 use std::collections::{BTreeMap, BTreeSet};
@@ -50,8 +50,8 @@ struct Subject<A: World> {
     incarnation: u32,
     /// For each event, the time at which it was first received since its last delivery.
     heard: BTreeMap<EventId<A>, Instant>,
-    /// For each delivered or started event, the time at which it was received, and the value of `forgotten` at its
-    /// delivery.
+    /// For each delivered or started event, the time at which it was received, and the number of identities that had
+    /// been evicted before the input that delivered it.
     delivered: BTreeMap<EventId<A>, (Instant, u64)>,
     /// The number of event identities that had been evicted before the last input.
     forgotten: u64,
@@ -85,6 +85,7 @@ impl<A: World> Subject<A> {
 
         let now = Instant::from_nanos(script.pick(&[0, 1, 1_000_000_000, u64::MAX - 1]));
         let incarnation = script.pick(&[0, 0, 1, INCARNATION_MAX - 1, INCARNATION_MAX]);
+        // The life is a number that tells this run of the node from its other runs.
         let life = script.pick(&[0, 1, u64::MAX]);
         let metadata = script.bytes(config.metadata_max.min(5));
         let setup = Setup {
@@ -95,18 +96,19 @@ impl<A: World> Subject<A> {
             ..Setup::new(A::numbered(1))
         };
 
-        // A node ignores the contents of datagrams from non-members, so it needs some members from the start.
+        // A node ignores the contents of datagrams from non-members, so it needs some members from the start. Each
+        // entry is an address, an incarnation and metadata.
         let known = (2..6)
             .take(config.members_max - 1)
             .map(|number| (A::numbered(number), 0, &b""[..]));
         let table = MemberTable::new([(A::numbered(1), 0, &b""[..])].into_iter().chain(known));
-        let node = || Node::with_members(now, config.clone(), &setup, &table).expect("a good setup");
-        let node = (node(), node());
+        let new_node = || Node::with_members(now, config.clone(), &setup, &table).expect("a good setup");
+        let (node, twin) = (new_node(), new_node());
 
         Self {
-            mirror: Mirror::new(&node.0),
-            node: node.0,
-            twin: node.1,
+            mirror: Mirror::new(&node),
+            node,
+            twin,
             config: config.clone(),
             longest_metadata: config.metadata_max,
             now,
@@ -562,7 +564,7 @@ impl<A: World> Mirror<A> {
     /// Applies the node's latest changes, and checks that the result equals its member list. Copies the whole list
     /// instead if the node no longer has those changes.
     fn follow(&mut self, node: &Node<A>) {
-        let Self { members: now, version } = Self::new(node);
+        let Self { members: current, version } = Self::new(node);
         if let Some(changes) = node.changes_since(self.version) {
             for change in changes {
                 match change.member {
@@ -570,9 +572,9 @@ impl<A: World> Mirror<A> {
                     None => self.members.remove(&change.addr),
                 };
             }
-            assert_eq!(self.members, now, "the changes give the same members");
+            assert_eq!(self.members, current, "the changes give the same members");
         } else {
-            self.members = now;
+            self.members = current;
         }
         self.version = version;
     }

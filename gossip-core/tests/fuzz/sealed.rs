@@ -2,7 +2,8 @@
 //! (encrypted) datagrams.
 //!
 //! The node must accept only datagrams that a holder of a key sealed for it, and each only once. The receivers of its
-//! own datagrams must be able to decrypt them, and it may never use a nonce twice.
+//! own datagrams must be able to decrypt them, and it may never use a nonce twice. A nonce contains the *session*,
+//! which is the number of one run (`life`) of the sender, and a counter.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -61,7 +62,7 @@ fn live<A: World>(script: &mut Script<'_>) {
         .expect("it has a life");
 
     let mut accepted = BTreeSet::<Number<A>>::new();
-    let mut used = BTreeSet::<(u64, u64)>::new();
+    let mut used_nonces = BTreeSet::<(u64, u64)>::new();
 
     for _ in 0..STEPS_MAX {
         if script.is_empty() {
@@ -81,7 +82,8 @@ fn live<A: World>(script: &mut Script<'_>) {
                 let is_unheard = unheard(node.counters()) > unheard(before);
                 assert!(taken == 0 || result.is_ok(), "refused or accepted");
 
-                let genuine = forged.genuine && ids.contains(&forged.number.1);
+                let (_, key_id, forged_session, forged_counter) = forged.number;
+                let genuine = forged.genuine && ids.contains(&key_id);
                 if result.is_ok() {
                     assert!(
                         genuine,
@@ -94,14 +96,14 @@ fn live<A: World>(script: &mut Script<'_>) {
                     );
                 } else if genuine {
                     let replay = accepted.iter().any(|&(from, _, session, counter)| {
-                        (from, session) == (forged.from.canonical(), forged.number.2) && counter >= forged.number.3
+                        (from, session) == (forged.from.canonical(), forged_session) && counter >= forged_counter
                     });
-                    let fair = match result {
+                    let is_justified = match result {
                         Err(InputError::Datagram(DecodeError::Replayed)) => replay,
                         Err(InputError::Datagram(DecodeError::SendersFull)) => true,
                         _ => false,
                     };
-                    assert!(fair, "{:?} is genuine and new: {result:?}", forged.number);
+                    assert!(is_justified, "{:?} is genuine and new: {result:?}", forged.number);
                 }
             }
 
@@ -122,7 +124,10 @@ fn live<A: World>(script: &mut Script<'_>) {
                 while let Some(transmit) = node.poll_transmit(now, &mut buffer) {
                     let bytes = &buffer[..transmit.len];
                     let seal = Seal::read(bytes, CLUSTER).expect("what a node seals can be read");
-                    assert!(used.insert((seal.session, seal.counter)), "a nonce is used twice");
+                    assert!(
+                        used_nonces.insert((seal.session, seal.counter)),
+                        "a nonce is used twice"
+                    );
                     assert_eq!(seal.key_id, ids[0], "sealed with the first key");
 
                     let mut opened = [0; 1_400];

@@ -31,6 +31,7 @@ pub fn run(data: &[u8]) {
 fn restore<A: Address>(mode: u8, body: &[u8]) {
     let mut bytes = body.to_vec();
     if mode & 2 == 0 {
+        // This only adds the header. Nothing is encrypted.
         bytes = gossip_core::sealed_snapshot(CLUSTER, body);
     }
     let Ok(snapshot) = check::<A>(&bytes) else { return };
@@ -44,14 +45,8 @@ fn restore<A: Address>(mode: u8, body: &[u8]) {
     };
     let now = Instant::from_millis(1_000);
     let setup = Setup::new(snapshot.local);
-    let mut node = Node::restore(
-        now,
-        config.clone(),
-        &setup,
-        &snapshot,
-        Duration::from_millis(u64::from(mode >> 2)),
-    )
-    .expect("its own");
+    let snapshot_age = Duration::from_millis(u64::from(mode >> 2));
+    let mut node = Node::restore(now, config.clone(), &setup, &snapshot, snapshot_age).expect("its own");
     node.check_invariants();
 
     let mut again = Vec::new();

@@ -82,7 +82,9 @@ fn a_recording_has_no_secret_and_can_be_replayed_with_the_keys() {
         keyring: Some(&first),
         ..Setup::new(1_u16)
     };
-    let mut recording = Recording::new(1 << 20, &Birth::new(now, &Config::lan(), &setup)).unwrap();
+    // A recording begins with the node's `Birth`, which says how the node was created.
+    let bytes_max = 1 << 20;
+    let mut recording = Recording::new(bytes_max, &Birth::new(now, &Config::lan(), &setup)).unwrap();
     let mut node = Node::new(now, Config::lan(), &setup).unwrap();
 
     let handle_and_drain = |node: &mut Node<u16>, input: Input<'_, u16>| {

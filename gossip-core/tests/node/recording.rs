@@ -13,6 +13,7 @@ fn a_recorded_stream_of_inputs_replays_to_the_same_datagrams() {
             out.extend_from_slice(&buffer[..transmit.len]);
         }
     };
+    // Each entry is an address, an incarnation and metadata.
     let table = MemberTable::new([(1, 0, &b""[..]), (2, 0, b"")]);
     let new_node = |addr| {
         Node::with_members(

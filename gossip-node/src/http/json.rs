@@ -150,14 +150,17 @@ struct LineJson<'a> {
     /// The Lamport time of an event or query.
     #[serde(skip_serializing_if = "Option::is_none")]
     ltime: Option<u64>,
+    // True if a later event of the same name may replace this one.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     coalesce: bool,
+    // True if the query is a request, which goes to one member and may get a long response.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     request: bool,
     /// The sender's address. The field is not called `address`, because released clients recognise a line about a
     /// member by that name.
     #[serde(skip_serializing_if = "Option::is_none")]
     from: Option<SocketAddr>,
+    /// The member's generation, which rises with each restart that the cluster notices.
     #[serde(skip_serializing_if = "Option::is_none")]
     generation: Option<u32>,
 }

@@ -44,6 +44,7 @@ pub(super) async fn metrics(State(app): State<AppState>) -> Result<impl IntoResp
     let streams = STREAMS_MAX - app.stream_permits.available_permits();
     gauge(&mut text, "streams", "Open streams of the API.", [("", streams)]);
 
+    // These are the members whose newest key-value state has not arrived here, with the longest lag first.
     let lags = app.agent.state_lag().await?;
     gauge(
         &mut text,
@@ -59,7 +60,8 @@ pub(super) async fn metrics(State(app): State<AppState>) -> Result<impl IntoResp
     for (name, count) in app.agent.counters().await? {
         let _ = writeln!(
             text,
-            "# HELP hearsay_{name}_total Count since the start.\n# TYPE hearsay_{name}_total counter\nhearsay_{name}_total {count}"
+            "# HELP hearsay_{name}_total Count since the start.\n# TYPE hearsay_{name}_total counter\n\
+             hearsay_{name}_total {count}"
         );
     }
 

@@ -8,8 +8,8 @@ use axum::routing::{MethodRouter, get};
 
 /// The content security policy of all pages. It allows nothing from other origins. It needs `unsafe-eval`, because Vue
 /// compiles the templates in the browser.
-const SECURITY_POLICY: &str = "default-src 'self'; script-src 'self' 'unsafe-eval'; img-src data:; base-uri 'none'; form-action 'none'; \
-                      frame-ancestors 'none'";
+const SECURITY_POLICY: &str = "default-src 'self'; script-src 'self' 'unsafe-eval'; img-src data:; base-uri 'none'; \
+                               form-action 'none'; frame-ancestors 'none'";
 
 /// A static file of a web page: its URL path, its media type and its contents.
 pub type PageFile = (&'static str, &'static str, &'static str);

@@ -1,4 +1,5 @@
-//! The error responses of the HTTP API, and the status that each error of the agent maps to.
+//! The error responses of the HTTP API, and the status that each error of the agent maps to. A `CommandError` is the
+//! reason for which the gossip protocol refused a command.
 
 use std::fmt;
 

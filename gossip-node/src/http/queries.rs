@@ -52,6 +52,7 @@ struct QueryResponse<'a> {
 struct AnswerRow<'a> {
     who: &'a str,
     from: Option<SocketAddr>,
+    /// A number that rises with each restart of the member that the cluster notices.
     generation: Option<u32>,
     #[serde(flatten)]
     payload: Payload<'a>,

@@ -170,6 +170,7 @@ async fn list_members(
 
     // The id is read before the list, so that a stream which starts after this id misses no change.
     let last_event_id = app.agent.last_event_id();
+    // A member's generation rises with each restart that the cluster notices.
     let mut members = app.agent.members_with_generations().await?;
     members.retain(|(member, _)| wanted_states.is_empty() || wanted_states.contains(&state_label(member.state)));
 
@@ -193,6 +194,7 @@ struct NewEvent {
     name: String,
     payload: Option<String>,
     payload_base64: Option<String>,
+    /// True if a later event of the same name may replace this one.
     #[serde(default)]
     coalesce: bool,
 }
@@ -237,6 +239,7 @@ async fn remove_member(State(app): State<AppState>, Segment(member): Segment) ->
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct JoinRequest {
+    /// The members to join through.
     seeds: Vec<String>,
 }
 
@@ -278,6 +281,7 @@ async fn join(
 /// route.
 #[derive(Deserialize)]
 struct LeaveParameters {
+    /// True if the leave counts as a success even though no member has confirmed this agent's last key-value state.
     #[serde(default)]
     allow_unconfirmed_state: bool,
 }

@@ -127,6 +127,7 @@ pub(super) async fn get(
     let mut list = read_state(&app, member, &key).await?;
     list.entries.retain(|entry| entry.key == key);
 
+    // `missing` names the members for whose state this agent has no room.
     match (list.entries.is_empty(), list.missing.first()) {
         (true, Some(member)) => Err(Error::StateMissing(member.clone()).into()),
         (true, None) => Err(Problem::new(404, "no such key", format!("{not_found_prefix} key {key:?}")).at("key")),

@@ -1,7 +1,8 @@
 //! Lists and changes the encryption keys of all live members, on behalf of Serf's RPC.
 //!
 //! This is the side of the coordinator, the agent that starts the operation. A change first reserves every member under
-//! a random ticket. It is applied only if all members respond and none objects.
+//! a random ticket. It is applied only if all members respond and none objects. A member responds with its
+//! *inventory*: the id of each of its keys, and a *fingerprint* that identifies the secret without revealing it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

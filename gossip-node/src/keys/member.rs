@@ -1,6 +1,7 @@
 //! Serves the calls with which another agent, the coordinator, lists or changes this agent's encryption keys.
 //!
-//! A change first reserves this agent under a ticket, and a second call then applies it.
+//! A change first reserves this agent under a ticket, a random number that identifies the change. A second call then
+//! applies it.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -56,7 +57,11 @@ async fn handle_request(agent: &WeakHandle, from: SocketAddr, request: &[u8]) ->
     }
 
     Ok(match request {
-        Request::List => Response::Inventory(KeyInventory::new(&keyring, false)),
+        Request::List => {
+            // Only the response to `Reserve` reports whether the key file stores ids.
+            let stores_ids = false;
+            Response::Inventory(KeyInventory::new(&keyring, stores_ids))
+        }
         Request::ListSecrets => Response::Secrets(keyring.keys().to_vec()),
         Request::Reserve(ticket) => {
             let store = store?;

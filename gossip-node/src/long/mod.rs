@@ -166,10 +166,10 @@ async fn transmit(
     let refusal_reason = |refusal: Refusal| refusal.reason().to_owned();
     let mut link = Link::connect(memory, identity.address, to).await.map_err(io_reason)?;
 
-    let (greeting, hello) = SenderHandshake::new(identity, to, payload).map_err(refusal_reason)?;
+    let (handshake, hello) = SenderHandshake::new(identity, to, payload).map_err(refusal_reason)?;
     link.write(&hello).await.map_err(io_reason)?;
     let reply = link.read(SHORT_FRAME_MAX, FRAME_TIMEOUT).await.map_err(io_reason)?;
-    let mut sending = greeting.on_reply(&reply).map_err(refusal_reason)?;
+    let mut sending = handshake.on_reply(&reply).map_err(refusal_reason)?;
 
     while let Some(frame) = sending.next_frame() {
         link.write(&frame.map_err(refusal_reason)?).await.map_err(io_reason)?;
@@ -192,6 +192,7 @@ fn describe_io_error(error: &io::Error, to: SocketAddr) -> String {
 }
 
 impl Driver {
+    /// Returns this agent's address, network and keys, which the handshake needs.
     fn identity(&self) -> Identity {
         Identity {
             address: self.node.local(),

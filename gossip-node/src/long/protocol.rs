@@ -135,8 +135,8 @@ pub(super) struct MessageSender {
 impl SenderHandshake {
     /// Begins the handshake. Returns the sender's state and the hello frame to send.
     pub(super) fn new(identity: &Identity, to: SocketAddr, payload: Bytes) -> Result<(Self, Vec<u8>), Refusal> {
-        // An agent that sends its datagrams unencrypted uses no key here either, because the receiver may not have one
-        // yet.
+        // An agent that sends its datagrams unencrypted (`Plain::Sent`) uses no key here either, because the receiver
+        // may not have one yet.
         let keyring = identity
             .keyring
             .as_ref()

@@ -1,5 +1,5 @@
-//! The receiving side of long messages. It accepts connections, limits their number and memory, and passes each message
-//! to the inbox from which the application takes it.
+//! The receiving side of long messages, which go reliably to one member over TCP. It accepts connections, limits their
+//! number and memory, and passes each message to the inbox from which the application takes it.
 
 use std::io;
 use std::sync::Arc;
@@ -73,16 +73,16 @@ async fn receive_message(link: &mut Link, agent: &WeakHandle, inbox: &Inbox, mem
     let to_io_error = |refusal: Refusal| io::Error::other(refusal.reason());
     let hello = link.read(SHORT_FRAME_MAX, HELLO_TIMEOUT).await?;
     let identity = agent.with(|driver| driver.identity()).await.map_err(io::Error::other)?;
-    let greeted = match ReceiverHandshake::new(&identity, &hello) {
-        Ok(greeted) => greeted,
+    let handshake = match ReceiverHandshake::new(&identity, &hello) {
+        Ok(handshake) => handshake,
         Err(refusal) => return link.write(&refusal.cleartext_reply()).await.map(|()| false),
     };
 
     // `memory_permit` holds the memory for the message until this function returns.
-    let address = greeted.from;
-    let memory_permit = admit(&greeted, agent, memory).await;
+    let address = handshake.from;
+    let memory_permit = admit(&handshake, agent, memory).await;
     let verdict = memory_permit.as_ref().map(drop).map_err(|&refusal| refusal);
-    let (reply, receiving) = greeted.reply(verdict);
+    let (reply, receiving) = handshake.reply(verdict);
     link.write(&reply).await?;
     let Some(mut receiving) = receiving else {
         return Ok(false);

@@ -49,6 +49,7 @@ impl Driver {
         match state {
             // The core sends no separate event for metadata that change together with the state.
             MemberState::Alive if was_live && !self.is_newcomer(address) => self.on_metadata(at, address),
+            // `refresh_tags` returns true if tags that do not fit into the metadata are still to be fetched.
             MemberState::Alive | MemberState::Suspect if was_live => drop(self.refresh_tags(address)),
             MemberState::Alive | MemberState::Suspect => {
                 self.reporting.arrivals.returned = Some(address);

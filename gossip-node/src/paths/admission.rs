@@ -4,6 +4,9 @@
 //! of that `Prove` as a member. Without encryption, nothing in the datagram shows whether its source was rewritten. So
 //! the `Prove` is held back until its sender has stated its own address, either in the handshake or, for a node without
 //! the handshake, in its member list.
+//!
+//! The handshake asks which agent is at an address, and to *greet* is to start it. `Paths::identities` holds the
+//! answers. An *envelope* wraps a datagram with its sender's advertised address.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -48,6 +51,7 @@ impl Paths {
             return true;
         };
         let is_old = datagram.version < HANDSHAKE_VERSION_MIN;
+        // A `Prove` is a proof if it repeats the number of this node's recent `Join`.
         let is_proof = || view.node.is_proof(view.now, &from, &datagram.message);
 
         match datagram.message {

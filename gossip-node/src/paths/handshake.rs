@@ -5,7 +5,8 @@
 //! later prove its address. On a translated path, the caller returns a ticket of its own in a `Grant`.
 //!
 //! Nonces and tickets are keyed hashes of an address. So nothing is stored, and nothing is repeated, for an address
-//! that has not responded.
+//! that has not responded. Once an address has responded, `Paths::identities` maps it to the advertised address of the
+//! agent there.
 
 use std::hash::{Hash as _, Hasher as _};
 use std::net::SocketAddr;
@@ -59,7 +60,8 @@ impl Paths {
 
     /// Sends a `Hello` to ask which agent is at an address.
     pub(crate) fn greet(&mut self, view: AgentView<'_>, to: SocketAddr, route: SendRoute) {
-        self.send_hello(view, to, 0, route, usize::MAX);
+        let (flags, len_max) = (0, usize::MAX);
+        self.send_hello(view, to, flags, route, len_max);
     }
 
     /// Sends a `Hello` in reaction to a datagram of `received_len` bytes. Because that datagram may be spoofed, nothing
@@ -238,6 +240,7 @@ impl Paths {
         }
 
         self.failures.remove(called);
+        // A `Prove`, the answer to a `Join`, is held back from the protocol until its sender's address is confirmed.
         let held = self.held_proves.remove(called);
         if from != called {
             // The agent advertises a different address than the called one. That address has to respond to a `Hello`

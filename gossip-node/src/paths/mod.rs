@@ -3,7 +3,8 @@
 //!
 //! The core identifies a sender by its address. Where the network rewrites addresses, an agent therefore wraps each
 //! datagram in an *envelope* that states its advertised address. The envelope also has a *ticket*, which proves that
-//! the sender receives datagrams at that address. Agents exchange tickets in `handshake`.
+//! the sender receives datagrams at that address. Agents exchange tickets in `handshake`, and to *greet* is to
+//! start a handshake.
 //!
 //! A *called* address is one that this agent contacts, such as a seed. It may be a virtual address that leads to an
 //! agent with another address, and `admission` keeps such an address from becoming a member.
@@ -217,7 +218,10 @@ impl Paths {
             DecodeError::Sealed | DecodeError::Plain | DecodeError::UnknownKey(_) => Trouble::OtherKeys(from),
             // The second byte of a datagram is its wire version.
             DecodeError::Forged if bytes.get(1) < Some(&HANDSHAKE_VERSION_MIN) => Trouble::OldPeerUndecryptable(from),
-            DecodeError::Forged => return self.greet_in_response(view, from, 0, bytes.len()),
+            DecodeError::Forged => {
+                let flags = 0;
+                return self.greet_in_response(view, from, flags, bytes.len());
+            }
             _ => return,
         };
         self.outputs.push_back(PathOutput::Warn(trouble));

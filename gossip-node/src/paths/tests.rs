@@ -32,13 +32,19 @@ impl Host {
     fn new(local: SocketAddr, member: SocketAddr, is_encrypted: bool) -> Self {
         let keyring = is_encrypted.then(|| Keyring::new(&[Key::new(1, [1; 32])]).unwrap());
         let setup = Setup {
-            life: 1,
+            life: 1, // A keyring needs a non-zero number for this run of the node.
             keyring: keyring.as_ref(),
             ..Setup::new(local)
         };
+        // Each entry is an address, an incarnation and metadata.
         let table = MemberTable::new([local, member].map(|address| (address, 0, &b""[..])));
         let node = Node::with_members(NOW, Config::lan(), &setup, &table).unwrap();
-        Self { node, keyring, paths: Paths::new([1, 2], true, 8) }
+        let (secret, is_mapped, members_max) = ([1, 2], true, 8);
+        Self {
+            node,
+            keyring,
+            paths: Paths::new(secret, is_mapped, members_max),
+        }
     }
 
     /// Handles a packet from `source`. Returns all packets that the host sends as a result.

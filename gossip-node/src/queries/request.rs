@@ -64,8 +64,9 @@ impl Agent {
         let payload = Bytes::copy_from_slice(payload.as_ref());
         let mut events = self.events(None);
         let name_or_address = member.clone();
+        let prefer_live = true;
         let address = self
-            .with(move |driver| driver.find_member(&name_or_address, true))
+            .with(move |driver| driver.find_member(&name_or_address, prefer_live))
             .await??;
 
         let query = Query {
@@ -74,7 +75,8 @@ impl Agent {
             to: vec![member.clone()],
             timeout,
         };
-        let mut replies = self.start_query(query, None, WantedReplies::Response).await?;
+        let filter = None;
+        let mut replies = self.start_query(query, filter, WantedReplies::Response).await?;
         let mut is_received = false;
 
         let mut member_ended = std::pin::pin!(async {

@@ -1,7 +1,7 @@
 //! Starts a query: chooses the members to ask, and splits the query if their names do not fit into one datagram.
 //!
 //! The asking agent resolves filters to names itself, so that members of any release act only on the queries that are
-//! meant for them.
+//! meant for them. A *request* is a query to one member whose response may be long or an error.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -67,7 +67,7 @@ impl Agent {
     /// nothing is sent and [`Answers::members`] is 0.
     ///
     /// # Errors
-    /// The same as for [`query`](Self::start_query_parts).
+    /// The same as for [`query`](Self::query).
     pub async fn query_matching(
         &self,
         query: Query,
@@ -196,9 +196,10 @@ impl Driver {
             Priority::Normal
         };
         let options = QueryOptions { priority, receipts };
+        let coalesce = false;
         let stamp = Stamp {
             request,
-            ..self.lamport_clock.tick(self.wall.now_ms(), false)
+            ..self.lamport_clock.tick(self.wall.now_ms(), coalesce)
         };
         let (answers, receiver) = mpsc::channel(if receipts {
             2 * QUEUED_ANSWERS_MAX
@@ -219,6 +220,7 @@ impl Driver {
                 unreachable!("a query that was accepted has an identity");
             };
 
+            // If this agent is asked too, the query gets a line (an entry) in its history, unless it is a ping.
             let line = (expected.contains(&me) && query.name != PING_QUERY).then(|| {
                 let name = query.name.clone();
                 let payload = query.payload.clone();
@@ -258,10 +260,11 @@ impl Driver {
         query: &Query,
         matching: Option<&BTreeSet<SocketAddr>>,
     ) -> Result<BTreeSet<SocketAddr>, Error> {
+        let prefer_live = true;
         let to = query
             .to
             .iter()
-            .map(|member| self.find_member(member, true))
+            .map(|member| self.find_member(member, prefer_live))
             .collect::<Result<BTreeSet<_>, _>>()?;
         let live = self
             .node

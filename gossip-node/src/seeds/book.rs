@@ -2,7 +2,7 @@
 //!
 //! The book decides when the names of seeds are resolved, which addresses the core (the protocol's state machine) calls
 //! by sending a `Join`, and which addresses are greeted. To greet is to start the handshake of `paths`, which finds out
-//! which agent is behind a translated address.
+//! which agent is behind a translated address. `Paths::target` then returns that agent's advertised address.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -230,6 +230,7 @@ impl SeedBook {
 
             let target = paths.target(view, address);
             if !view.is_live(target) {
+                // The attempts alternate between the advertised source address and the one that the kernel chooses.
                 let route = if *attempts % 2 == 1 {
                     SendRoute::Advertised
                 } else {

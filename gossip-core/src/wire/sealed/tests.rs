@@ -1,5 +1,6 @@
 //! Tests of sealing (encrypting) and opening (decrypting) datagrams. A `Seal` holds the unencrypted header fields of a
-//! datagram: its version, key id, session and counter.
+//! datagram: its version, key id, session (the number of one run of the sender) and counter. `Seal::new` takes the last
+//! three in this order.
 
 use alloc::vec;
 use alloc::vec::Vec;
@@ -183,7 +184,12 @@ proptest! {
 
     /// The sender's address, the session and the counter must each change the key stream.
     #[test]
-    fn another_address_session_or_counter_gives_another_key_stream(from: SocketAddr, other: SocketAddr, session: u64, counter in 0..COUNTER_MAX) {
+    fn another_address_session_or_counter_gives_another_key_stream(
+        from: SocketAddr,
+        other: SocketAddr,
+        session: u64,
+        counter in 0..COUNTER_MAX,
+    ) {
         let body = [0; 32];
         let stream = |from: &SocketAddr, session: u64, counter: u64| {
             seal(&body, &Seal::new(9, session, counter), from, from)[SEALED_HEADER_LEN..][..32].to_vec()
