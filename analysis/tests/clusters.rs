@@ -1,6 +1,10 @@
 //! Runs `gossip-analysis` on scripted logs of several clusters with known times. The tests cover late deliveries,
 //! confidence intervals, the band (the range of times that simulated clusters give), idle traffic, the reflector (which
 //! injects faults in the network), CSV files, `merge`, and `compare --fail-if-slower`.
+//!
+//! `Sweep::new` starts a log from extra top-level keys of the plan, the number of nodes, the number of events and the
+//! end of the plan. `add_cluster` takes the run's number, the delay in milliseconds for each event and node, and a
+//! closure that adds further records. `analyse` returns the terminal's output and the Markdown report.
 
 mod synthetic;
 

@@ -1,6 +1,10 @@
 //! Tests that the report does not make a result look better or worse than it is. The cases are late events in a stream
 //! (events that start at fixed intervals, without waiting for each other), clusters of which only some finish, and an
 //! overloaded machine.
+//!
+//! `Sweep::new` starts a log from extra top-level keys of the plan, the number of nodes, the number of events and the
+//! end of the plan. `add_cluster` takes the run's number, the delay in milliseconds for each event and node, and a
+//! closure that adds further records. `analyse` returns the terminal's output and the Markdown report.
 
 mod synthetic;
 

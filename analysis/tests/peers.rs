@@ -71,6 +71,8 @@ fn every_event_and_every_crash_is_counted_and_one_agent_is_as_quick_as_itself() 
         ["–", "–"],
         "nobody crashed"
     );
+    // Cells 5 and 6 count the crashes for each agent. Cells 7 and 9 begin with the median times until the first and the
+    // last node noticed a crash.
     let crashes = row_cells(membership, "| beside | 32 | crashes |");
     assert_eq!(crashes[5..7], ["2", "2"], "{crashes:?}");
 

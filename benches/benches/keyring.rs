@@ -57,8 +57,9 @@ fn bench_sealing(criterion: &mut Criterion) {
         });
     }
 
-    let key = SenderKey::new(&KEY, &address(1), 1);
-    let seal = Seal::new(1, 1, 5);
+    let (key_id, session, counter) = (1, 1, 5);
+    let key = SenderKey::new(&KEY, &address(1), session);
+    let seal = Seal::new(key_id, session, counter);
     for len in [12, 64, 1_024] {
         let mut buffer = vec![0; SEALED_HEADER_LEN + len + TAG_LEN];
         let mut opened = buffer.clone();

@@ -10,16 +10,23 @@ use netem::{Endpoint, Impairment, Netem};
 fn bench_judge(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("netem");
     let mut bench_case = |name: &str, impairments: Vec<Impairment>| {
-        let mut netem = Netem::new(1, Endpoint(0));
+        let seed = 1;
+        let mut netem = Netem::new(seed, Endpoint(0));
         for (id, impairment) in (0..).zip(impairments) {
             netem.impair(Duration::ZERO, id, impairment);
         }
 
+        let datagram_len = 200;
         let mut peer = 0;
         group.bench_function(name, |bencher| {
             bencher.iter(|| {
                 peer = peer % 256 + 1;
-                netem.judge(black_box(Duration::from_secs(1)), Direction::Out, Endpoint(peer), 200)
+                netem.judge(
+                    black_box(Duration::from_secs(1)),
+                    Direction::Out,
+                    Endpoint(peer),
+                    datagram_len,
+                )
             });
         });
     };

@@ -113,6 +113,7 @@ pub fn introduce(node: &mut Node<SocketAddr>, now: Instant, from: SocketAddr) {
 #[must_use]
 pub fn settled_node(size: u32) -> Node<SocketAddr> {
     let start = Instant::from_millis(1);
+    // `life` identifies this start of the node's process.
     let mut node = Node::new(
         start,
         Config::lan(),

@@ -376,6 +376,7 @@ impl SyntheticRun<'_> {
                 }
 
                 let knows = |place: usize, at: f64| learnt[place].filter(|(since, _)| *since <= at);
+                // Each way takes 0.2 ms, in addition to the injected delay.
                 let arrival = at + delay + 0.2;
                 let answered = at + 2.0 * delay + 0.4;
                 match (knows(caller, at), knows(called, arrival)) {
@@ -393,6 +394,7 @@ impl SyntheticRun<'_> {
         }
 
         for (place, _, wake) in sleeps.iter().filter(|sleep| asleep(sleep.0, t0)) {
+            // A sleeper receives the event 1 to 151 ms after it wakes, over two hops.
             let received_ms = (*wake + 1 - t0.min(*wake)) as f64 / 1e6 + 150.0 * unit(self.rng) + 1.0;
             receipts.push((received_ms, *place, 2, origin, Via::Sync));
         }
@@ -420,6 +422,7 @@ impl SyntheticRun<'_> {
         for node in self.nodes.iter_mut() {
             let sent = ((end - start) as f64 / 1e6 / INTERVAL_MS) as u64 * (2 * FANOUT as u64 + 1);
             node.datagrams += sent;
+            // These count the outgoing and incoming datagrams that the fault models examined.
             node.counts.judged_out += sent;
             node.counts.judged_in += sent;
 

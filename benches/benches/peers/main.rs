@@ -151,6 +151,7 @@ fn time_foca_updates(size: u32, chosen: &[u32], rounds: u64) -> Duration {
 /// Chooses the members that the updates are about. They are spread over the whole table, so that a search through the
 /// table takes the average time.
 fn members_to_update(size: u32) -> Vec<u32> {
+    // 126 updates fill a datagram. Members 0 and 1 are left out, because they are its receiver and its sender.
     let count = 126.min(size - 2);
     (0..count).map(|i| 2 + i * (size - 2) / count).collect()
 }

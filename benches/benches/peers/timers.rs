@@ -246,7 +246,7 @@ impl CoreHarness {
     /// Measures a gossip round with a full backlog of updates.
     fn time_gossip_round(&mut self) -> (Duration, Duration) {
         let size = self.incarnations.len() as u32;
-        // These updates fill three datagrams.
+        // These updates fill three datagrams, with 126 in each.
         for first in [2, 128, 254].into_iter().filter(|&first| first < size) {
             self.receive_updates(first..size.min(first + 126));
         }

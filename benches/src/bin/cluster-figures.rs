@@ -5,7 +5,11 @@
 //! cargo run --release -p benches --bin cluster-figures -- [SIZE ...]
 //! ```
 //! The clusters have a one-way latency of 1 ms and the preset `lan`, and use only datagrams. All nodes join through one
-//! seed node within one second. Byte counts are the UDP payload sent per node.
+//! seed node within one second, and a cluster `is_full` once all nodes know each other. Byte counts are the UDP payload
+//! sent per node.
+//!
+//! A `Watched` cluster records deaths and deliveries with its observer, a `Watch`. `joining` creates one whose nodes
+//! have yet to join, and `converged` one in which they all know each other.
 
 use std::time::Duration;
 
@@ -27,11 +31,13 @@ fn main() {
     };
 
     println!(
-        "| N | all know all after | bytes per node to there | idle B/s | event at all after | crash known: first / all | false deaths |"
+        "| N | all know all after | bytes per node to there | idle B/s | event at all after | crash known: first / all \
+         | false deaths |"
     );
     println!("|---:|---:|---:|---:|---:|---:|---:|");
     for &size in &sizes {
-        let mut cluster = joining(size, 1, &Config::lan());
+        let seed = 1;
+        let mut cluster = joining(size, seed, &Config::lan());
         let join_time = cluster.run_until(Duration::from_secs(300), Watched::is_full);
         let join_bytes = cluster.stats().bytes / u64::from(size);
 
@@ -71,7 +77,8 @@ fn main() {
     println!("| N | B/s over 120 s | suspicions raised | false deaths | 20 events at all, slowest |");
     println!("|---:|---:|---:|---:|---:|");
     for &size in sizes.iter().filter(|&&size| size <= 256) {
-        let mut cluster = joining(size, 2, &Config::lan());
+        let seed = 2;
+        let mut cluster = joining(size, seed, &Config::lan());
         let _ = cluster.run_until(Duration::from_secs(300), Watched::is_full);
 
         cluster.set_loss(0.2);
@@ -137,7 +144,8 @@ fn measure_events_under_loss(sizes: &[u32]) {
     const EVENTS: u32 = 100;
     println!("\n{EVENTS} events, one every 100 ms:\n");
     println!(
-        "| N | strategy | loss | deliveries missing | repeated | at all after: median | slowest | bytes per node and event |"
+        "| N | strategy | loss | deliveries missing | repeated | at all after: median | slowest \
+         | bytes per node and event |"
     );
     println!("|---:|---|---:|---:|---:|---:|---:|---:|");
 
@@ -152,7 +160,8 @@ fn measure_events_under_loss(sizes: &[u32]) {
             ("eager ln N + 1, the preset", &Config::lan()),
         ] {
             for percent in [0_u32, 10, 25, 50] {
-                let mut cluster = converged(size, 4, config);
+                let seed = 4;
+                let mut cluster = converged(size, seed, config);
                 cluster.set_loss(f64::from(percent) / 100.0);
 
                 // The traffic without events is measured first, for 30 s, which is as long as the measurement with
@@ -257,7 +266,8 @@ fn measure_strategies(sizes: &[u32]) {
 
     for &size in sizes {
         for (name, config) in &configs {
-            let mut cluster = joining(size, 3, config);
+            let seed = 3;
+            let mut cluster = joining(size, seed, config);
             let _ = cluster.run_until(Duration::from_secs(300), Watched::is_full);
             cluster.run_for(Duration::from_secs(30));
             cluster.clear_stats();

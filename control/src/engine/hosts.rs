@@ -2,7 +2,7 @@
 //! declares a host dead.
 //!
 //! An *order* is the numbered message that tells a host to run a task, and a *session* is the connection of a host's
-//! agent to the server.
+//! agent to the server. *Facts* are what the agent reports about its host, such as the operating system.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -66,8 +66,9 @@ impl Engine {
             return Err(refuse(
                 Problem::Conflict,
                 format!(
-                    "{name} has the machine id or the key of {other}. If it is a clone, delete /etc/machine-id and the agent's \
-                     data there, and run `systemd-machine-id-setup`. If {other} has a new name, run `hearsay host rm {other}` first"
+                    "{name} has the machine id or the key of {other}. If it is a clone, delete /etc/machine-id and the \
+                     agent's data there, and run `systemd-machine-id-setup`. If {other} has a new name, run \
+                     `hearsay host rm {other}` first"
                 ),
             ));
         }
@@ -298,7 +299,8 @@ fn check_replacement(old: &host::Host, cluster: &str, replaces: bool) -> Result<
     let host::Host { name, cluster: old_cluster, .. } = old;
     let detail = if !replaces {
         format!(
-            "there is a host {name} already: choose another name, or replace it with a token of `hearsay host add {name}`"
+            "there is a host {name} already: choose another name, or replace it with a token of \
+             `hearsay host add {name}`"
         )
     } else if old_cluster != cluster {
         format!(

@@ -1,5 +1,8 @@
 //! The functions of the engine that only the [fleet](crate::fleet) uses. The fleet wraps the engine, and builds
 //! updates, services and batches from its jobs.
+//!
+//! A *step* is an action that the agent's own program carries out, such as an installation. A task is *due* when its
+//! turn has come and it waits for a session, the connection of its host's agent.
 
 use std::time::Duration;
 

@@ -1,7 +1,8 @@
 //! The engine's support for batches, in which one command runs once for each of many items.
 //!
 //! Each attempt of an item is a job with one task. Such jobs record no events, and their tasks end only when the server
-//! has all their output.
+//! has all their output. An *order* is the numbered message that tells a host to run a task, and a *session* is the
+//! connection of a host's agent to the server.
 
 use super::submit::new_job;
 use super::{Answer, Engine, Refusal, TaskPlace};
@@ -24,7 +25,8 @@ impl Engine {
         self.item_jobs.insert(self.last_job + 1);
 
         let stages = vec![StageOptions { host: options, ..StageOptions::default() }];
-        let row = new_job(now, author.to_owned(), name, None, false);
+        let (request_key, exclusive) = (None, false);
+        let row = new_job(now, author.to_owned(), name, request_key, exclusive);
         self.create_job(
             now,
             row,
@@ -119,7 +121,8 @@ impl Engine {
             .and_then(|(session, order)| session.held_results.remove(&order));
         let Some(result) = result else { return false };
 
-        self.on_result(now, &host, &result, 0, None);
+        let saved_log_bytes = 0;
+        self.on_result(now, &host, &result, saved_log_bytes, None);
         true
     }
 }

@@ -1,7 +1,8 @@
 //! Handles sessions, the connections of agents to the server, and the logs and results that arrive over them.
 //!
 //! When a session opens, the engine reconciles its running tasks with the agent's orders. An order is the numbered
-//! message that tells a host to run a task.
+//! message that tells a host to run a task. A `Former` is an order's task as the database has it, which is needed
+//! because the engine keeps only open jobs in memory.
 
 use std::collections::BTreeSet;
 
@@ -43,7 +44,8 @@ impl Engine {
             return Err(refuse(
                 Problem::Invalid,
                 format!(
-                    "{name} speaks version {version} of the protocol, and the server version {VERSION}: upgrade the older one"
+                    "{name} speaks version {version} of the protocol, and the server version {VERSION}: upgrade the \
+                     older one"
                 ),
             ));
         }
@@ -69,7 +71,8 @@ impl Engine {
             return Err(refuse(
                 Problem::Conflict,
                 format!(
-                    "{name} has a session already: end the other agent that uses the same key, or wait 10 s if there is none"
+                    "{name} has a session already: end the other agent that uses the same key, or wait 10 s if there \
+                     is none"
                 ),
             ));
         }
@@ -232,7 +235,8 @@ impl Engine {
                 task.exit_code = result.reason.is_empty().then_some(result.exit_code);
             });
 
-            // The text of a successful survey is kept as the task's reason, from where the next stage gets it.
+            // A survey is a step that reports a text even when it succeeds, such as how far a Redis primary's data
+            // goes. The text is kept as the task's reason, from where the next stage gets it.
             let is_survey = self.jobs[&place.job].stages[place.stage]
                 .step
                 .as_ref()

@@ -26,8 +26,8 @@ pub(crate) type StageHosts = (job::Stage, Vec<String>);
 
 impl Engine {
     pub(super) fn submit(&mut self, now: Now, submission: Submission, options: JobOptions) -> Result<Answer, Refusal> {
-        let Submission { author, job: new, key, former } = submission;
-        if let Some(id) = self.find_duplicate(&author, key.as_ref(), former)? {
+        let Submission { author, job: new, key, former: stored_duplicate } = submission;
+        if let Some(id) = self.find_duplicate(&author, key.as_ref(), stored_duplicate)? {
             return Ok(Answer::Job(id));
         }
 
@@ -39,11 +39,14 @@ impl Engine {
 
     /// Returns the job that this author has already submitted under this idempotency key, if any. Refuses the request
     /// if its body differs from the earlier one.
+    ///
+    /// `key` is the idempotency key with the hash of the body. `stored_duplicate` is the job that the database has for
+    /// that key, with the hash of its request's body.
     pub(crate) fn find_duplicate(
         &self,
         author: &str,
         key: Option<&(String, String)>,
-        former: Option<(JobId, String)>,
+        stored_duplicate: Option<(JobId, String)>,
     ) -> Result<Option<JobId>, Refusal> {
         let Some((key, hash)) = key else { return Ok(None) };
         text::check("the key of the request", key, TEXT_BYTES_MAX)
@@ -56,7 +59,7 @@ impl Engine {
             .find(has_same_key)
             .map(|job| (job.row.id, job.row.request_hash.clone().unwrap_or_default()));
 
-        match known.or(former) {
+        match known.or(stored_duplicate) {
             Some((id, known_hash)) if known_hash != *hash => Err(refuse(
                 Problem::Conflict,
                 format!("the key {key:?} belongs to job {id}, which is another one: use a new key"),

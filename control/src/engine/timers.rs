@@ -8,7 +8,7 @@ use super::TaskPlace;
 /// Purpose of a deadline.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Timer {
-    /// A due task stops waiting for its host, or a running task is given up.
+    /// A task whose turn has come stops waiting for its host to connect, or a running task is given up.
     Task(TaskPlace),
     /// A host that gossip membership considers dead has had no session for long enough.
     DeadHost(String),

@@ -62,7 +62,8 @@ pub struct Start {
     pub former: Option<(JobId, String)>,
     /// For `update sync`: the earlier update whose release this one brings to further hosts.
     pub sync_of: Option<JobId>,
-    /// The options that the update's release [inherits](super::sync::inheritance).
+    /// The options that the update's release (the version to install, with its options)
+    /// [inherits](super::sync::inheritance) from an earlier update.
     pub inherited: Option<Inherited>,
 }
 

@@ -2,6 +2,9 @@
 //!
 //! Their versions and health come from the facts that the host's agent reports. An update can override that by marking
 //! a component inconsistent.
+//!
+//! A `Rollout` is an open update, and its *ticket* is the random name by which the hosts know it. A *restore* returns a
+//! host to the version that it had before the update.
 
 use std::collections::BTreeMap;
 

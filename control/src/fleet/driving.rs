@@ -1,5 +1,6 @@
 //! The types that the fleet exchanges with its driver, the caller that does its IO: the saved rows at a start, the
-//! inputs, and the resulting decisions.
+//! inputs, and the resulting decisions. The *fleet* is the state machine that builds software updates, services and
+//! batches from the engine's jobs.
 
 use super::batches::{self, SavedBatch, Wanted};
 use super::{Begin, Change, HostComponent, Request, ServiceChange};

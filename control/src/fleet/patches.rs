@@ -1,7 +1,8 @@
 //! Processes the reports that hosts send about open updates.
 //!
 //! For a patch (an upgrade of installed packages), a report includes the package versions that the host plans to
-//! install. Hosts with the same operating system must agree on them.
+//! install. Hosts with the same operating system must agree on them. A *rollout* is an open update, and a *restore*
+//! returns a host to its old version.
 
 use super::Fleet;
 use crate::model::job::JobId;
@@ -43,14 +44,10 @@ impl Fleet {
             let known = all_planned.iter().position(|other| *other == planned);
             let position = known.unwrap_or(all_planned.len());
             if known.is_none() {
-                conflict = conflict.or_else(|| {
-                    Some((
-                        position,
-                        all_planned
-                            .iter()
-                            .position(|other| versions_conflict(other, &planned))?,
-                    ))
-                });
+                if conflict.is_none() {
+                    let conflicting = all_planned.iter().position(|other| versions_conflict(other, &planned));
+                    conflict = conflicting.map(|other_position| (position, other_position));
+                }
                 all_planned.push(planned);
             }
             host_indexes.push(position);

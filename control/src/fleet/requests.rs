@@ -1,5 +1,9 @@
 //! Handles the requests that preview, start and cancel updates. An update installs one version of a component on many
 //! hosts, as one exclusive job.
+//!
+//! Its *release* describes what to install, and a *rollout* is an update that is open. A *step* is the work of one
+//! stage on a host, and a *restore* returns a host to its old version. In its facts, an agent announces which *level*
+//! (version) of each feature it implements.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -183,11 +187,11 @@ impl Fleet {
             update,
             ticket,
             key,
-            former,
+            former: stored_duplicate,
             sync_of,
             inherited,
         } = start;
-        if let Some(id) = self.engine.find_duplicate(&author, key.as_ref(), former)? {
+        if let Some(id) = self.engine.find_duplicate(&author, key.as_ref(), stored_duplicate)? {
             return Ok(id);
         }
 
@@ -222,7 +226,8 @@ impl Fleet {
         let stages = stages.into_iter().filter(|(_, hosts)| !hosts.is_empty()).collect();
 
         let name = format!("{} {target}", if release.is_patch() { "apply" } else { "update" });
-        let id = self.engine.submit_steps(now, &author, name, key, true, stages);
+        let exclusive = true;
+        let id = self.engine.submit_steps(now, &author, name, key, exclusive, stages);
         let event = format!("{}.started", release.noun());
         self.record_event(now, &author, &event, Some(id), None, target.to_string());
 
@@ -277,7 +282,7 @@ pub(super) fn restore_timeout(release: &Release) -> Duration {
     release.timeout * 2 + release.ready + TIMEOUT_MARGIN
 }
 
-/// Returns a stage that runs a step on these hosts, and tolerates no failure.
+/// Returns a stage that runs a step on these hosts, and tolerates no failure. A `parallel` of 0 means no limit.
 pub(super) fn step_stage(step: &Step, parallel: u32, timeout: Duration, hosts: Vec<String>) -> StageHosts {
     let row = job::Stage {
         job: 0,

@@ -1,4 +1,4 @@
-//! Runs the restores of an update that is rolling back.
+//! Runs the restores of an update that is rolling back. A *rollout* is the state in memory of an open update.
 //!
 //! Each host that was told to install *owes* a restore of its old version, and gets restore jobs until one succeeds or
 //! too many have failed. A restore ends *without a verdict* if it was cancelled, was not reported, or asked to be
@@ -85,9 +85,10 @@ impl Fleet {
         };
         let row = &rollout.row;
         let step = Step::Restore(Target::new(&row.release, &row.ticket));
+        let no_parallel_limit = 0;
         let stages = vec![step_stage(
             &step,
-            0,
+            no_parallel_limit,
             restore_timeout(&row.release),
             vec![host.to_owned()],
         )];
@@ -126,6 +127,7 @@ impl Fleet {
             return;
         }
 
+        // With the exit code `LATER`, the host asks for the restore to be repeated later.
         let is_postponed = task.exit_code == Some(LATER.into());
         let reason = if is_postponed {
             Some("another step is changing the host".to_owned())

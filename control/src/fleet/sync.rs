@@ -3,6 +3,9 @@
 //! A component is a named piece of software that updates install, and a release is one version of it. This module
 //! chooses the release and the hosts from the saved updates. It also works out which options an update inherits from
 //! earlier ones.
+//!
+//! A *patch* is an update that upgrades the installed packages. A `Ticket` is the random name by which the hosts know
+//! an update, and *canaries* are the hosts that install first.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,6 @@
 //! Tests what `Fleet::drain` hands to the server: the changes to save, in their order, and the effects to carry out.
+//!
+//! The *fleet* is the state machine that decides about all jobs, updates, services and batches.
 
 use serde_json::json;
 
@@ -34,6 +36,7 @@ fn fleet_with_job() -> Fleet {
         author: "olga".to_owned(),
         job,
         key: None,
+        // The database has no earlier job for this request.
         former: None,
     };
     fleet.handle_input(NOW, Input::Call(2, Call::Submit(submission, options)));
@@ -70,6 +73,7 @@ fn a_drain_takes_nothing_until_the_fleet_has_its_items() {
     let mut fleet = fleet_with_job();
     let batch = serde_json::from_value(json!({ "on": "h1", "command": ["echo", "{}"] })).unwrap();
     let start = batches::Start {
+        // This is the name of the list of items in the database, and its length.
         list: Some(("list".to_owned(), 1)),
         ..batches::Start::new("olga".to_owned(), batch)
     };

@@ -4,6 +4,8 @@
 //! An *order* is the numbered message in which the server tells a host to run a task. A *runner* is the process that
 //! runs one order, and it outlives the agent. *Facts* are what the agent reports about its machine.
 //!
+//! A *step* is an order that the agent's own program carries out, such as one part of a software update.
+//!
 //! An agent and the simulator drive the same [`Host`]. Its files and processes are behind [`System`].
 
 mod orders;
@@ -195,6 +197,7 @@ impl<S: System> Host<S> {
             Err(error) => {
                 let reason = format!("cannot save the order: {error}");
                 warn!(order = number, "{reason}");
+                // The result has no exit code and no log.
                 self.send(FromHost::Result(without_code(number, Outcome::Refused, &reason, 0)));
             }
         }
@@ -402,10 +405,10 @@ impl<S: System> Host<S> {
 
     /// Sends the facts at the start of a session, and then at the interval `FACTS`.
     fn send_facts_if_due(&mut self, now: Duration) {
-        if let Some(ServerSession { log_window: Some(_), facts_sent_at: facts_at }) = &mut self.session
-            && facts_at.is_none_or(|at| now >= at + FACTS)
+        if let Some(ServerSession { log_window: Some(_), facts_sent_at }) = &mut self.session
+            && facts_sent_at.is_none_or(|at| now >= at + FACTS)
         {
-            *facts_at = Some(now);
+            *facts_sent_at = Some(now);
             self.tell_facts();
         }
     }

@@ -7,7 +7,7 @@
 //! the simulator can interleave steps, and kill one by dropping it.
 //!
 //! A [`Record`] is written before anything changes, and again after the changes are durable. Installing happens at most
-//! once, and restoring may be repeated.
+//! once, and restoring may be repeated. A record *stands* if its version was installed and has not been undone.
 
 mod health;
 mod record;
@@ -168,6 +168,7 @@ pub async fn install(host: &mut impl Surroundings, ticket: &Ticket) -> Result<()
             .into());
     }
 
+    // The component must still be as it was when the update was prepared.
     host.confirm(&record).await?;
     abandon_unfinished(host, &records).await?;
 
@@ -183,6 +184,7 @@ pub async fn install(host: &mut impl Surroundings, ticket: &Ticket) -> Result<()
         };
 
         host.say(&finding);
+        // The installed version is kept, but the release may ask for further work, such as restarting units.
         host.keep(&record).await?;
         health::await_ready_and_soak(host, &record)
             .await

@@ -1,4 +1,7 @@
 //! Compares a new release of a component with the release that a host already has, while the host prepares an update.
+//!
+//! A *component* is a named piece of software, and a *release* is one version of it, with its options. The option
+//! `into` is the folder into which an archive is unpacked. Without it, the archive's own hook scripts install it.
 
 use std::path::Path;
 
@@ -26,12 +29,12 @@ pub(super) fn successor_release(
         ));
     }
     if old.into.as_deref().map(Path::new) != new.into.as_deref().map(Path::new) {
-        let manner = old
+        let method = old
             .into
             .as_ref()
             .map_or_else(|| "by hooks".to_owned(), |folder| format!("with --into {folder}"));
         return Err(format!(
-            "{name} was installed {manner} here: keep that, or choose another name"
+            "{name} was installed {method} here: keep that, or choose another name"
         ));
     }
 

@@ -1,7 +1,8 @@
 //! Tracks the health of a host's components between updates, and schedules the agent's health checks and recoveries.
 //!
 //! A *component* is a piece of software that an update has installed, and each update leaves a `Record` on the host.
-//! A *recovery* is a restore that the agent begins by itself after an interrupted update.
+//! A *recovery* is a restore of the old version that the agent begins by itself after an interrupted update. A record's
+//! *release* describes the new version, and its field `every` is the interval between two health checks.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -143,7 +144,7 @@ pub enum Duty {
 /// The schedule of an agent's checks and recoveries.
 ///
 /// Call [`observe`](Self::observe) with each component at the start, and again after anything has changed its records.
-/// Call [`next`](Self::next) at the time that [`due`](Self::due_at) returns, unless a step of an update is running.
+/// Call [`next`](Self::next) at the time that [`due`](Self::due) returns, unless a step of an update is running.
 /// Call [`end`](Self::end) when the duty has finished.
 #[derive(Debug, Default)]
 pub struct Tracker {
@@ -168,10 +169,10 @@ impl Tracker {
     /// Plans a component's next duty from its records. An existing plan for the same duty and record keeps its due
     /// time.
     pub fn observe(&mut self, name: &str, records: &[Record], now: Duration) {
-        let plan = |duty, record: &Record, pause, delay| DutyPlan {
+        let plan = |duty, record: &Record, interval, delay| DutyPlan {
             duty,
             record_number: record.number,
-            interval: pause,
+            interval,
             due_at: now + delay,
         };
         let new = match (unfinished(records), current(records)) {

@@ -1,7 +1,8 @@
 //! Components, the named pieces of software that updates install on hosts.
 //!
 //! An agent reports the version and the health of each component in its *facts*, the JSON that describes its host to
-//! the server.
+//! the server. A *step* is one part of an update on a host, such as installing. A *level* is the version of a feature
+//! that an agent implements.
 
 use std::collections::{BTreeMap, BTreeSet};
 

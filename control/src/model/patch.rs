@@ -1,6 +1,7 @@
 //! Patches, which upgrade the packages that each host already has installed.
 //!
-//! A patch is an [update](super::update) whose release has the kind [`Kind::Patch`] and the name [`NAME`].
+//! A patch is an [update](super::update) whose release has the kind [`Kind::Patch`] and the name [`NAME`]. A
+//! *release* describes what an update installs.
 
 use std::time::Duration;
 
@@ -201,6 +202,8 @@ impl Scan {
 }
 
 /// A patch that a user asks for. The fields are those of [`Choice`] and of [`NewUpdate`].
+// `canary` is the number of hosts that install first. A host must be healthy within `ready`, and stay so for `soak`.
+// `previous` holds the files of the installed packages, for a rollback.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]

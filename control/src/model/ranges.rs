@@ -111,6 +111,7 @@ mod tests {
     #[test]
     fn no_short_text_panics() {
         let alphabet = ['[', ']', '-', ',', '0', '2', 'a', 'ä'];
+        // Each of the six octal digits of `code` chooses one character.
         for code in 0..8_usize.pow(6) {
             let pattern: String = (0..6).map(|place| alphabet[(code >> (3 * place)) & 7]).collect();
             let has_brackets = |names: Vec<String>| names.is_empty() || names.concat().contains(['[', ']']);

@@ -3,6 +3,9 @@
 //!
 //! [`Action`] cannot gain a variant, so a step is sent as an `exec` of that program. Only this module knows the
 //! encoding.
+//!
+//! A *release* describes the version of a component (a named piece of software) that an update installs. *Facts* are
+//! what an agent reports about its host.
 
 #[doc(hidden)]
 pub mod patterns;

@@ -36,7 +36,8 @@ fn main() {
 
     let mut curves = Vec::new();
     println!(
-        "| N | d | bytes, both directions | datagrams | round trips | bytes per item of d | memberlist's full state | ratio |"
+        "| N | d | bytes, both directions | datagrams | round trips | bytes per item of d | memberlist's full state \
+         | ratio |"
     );
     println!("|---:|---:|---:|---:|---:|---:|---:|---:|");
 
@@ -87,6 +88,7 @@ struct SyncCost {
 impl SyncCost {
     /// Measures two nodes of a cluster of `size` whose tables differ in `difference` members.
     fn measure(size: u32, difference: u32) -> Self {
+        // The two nodes are members 0 and 1. The differing members come next, and then those that both know.
         let common: Vec<u32> = (2 + difference..size.max(2 + difference)).collect();
         let half = difference / 2;
         let mut one = quiet_node(0, 1, (2..2 + half).chain(common.iter().copied()));
@@ -218,6 +220,7 @@ fn full_state_bytes(members: u32) -> usize {
         .iter()
         .map(|name| 1 + name.len())
         .sum();
+    // The sizes of the values, in the same order. A string or a byte array has a prefix of one or two bytes.
     let values = (1 + 10) + (2 + 4) + 3 + 1 + 1 + 1 + (2 + 6);
 
     // The header comes once: the type of the message, and a map of three fields.

@@ -1,5 +1,5 @@
 //! Decides which item of a batch starts on which host. A host has a number of slots, each of which runs one item at a
-//! time.
+//! time. A batch runs one command once for each of many items, and a host's *facts* are what its agent reports on it.
 
 use std::collections::BTreeSet;
 
@@ -249,6 +249,7 @@ impl BatchRun {
         let next = number + 1;
         self.read_from = self.read_from.max(next);
         self.progress.next = next;
+        // `fresh` is the number from which on no item has ever started, even before a retry of the batch.
         self.progress.fresh = self.progress.fresh.max(next);
         (number, item, Vec::new())
     }

@@ -6,6 +6,9 @@
 //! the server, fetches further items when the fleet asks for them. The jobs of items record no events, so a batch of
 //! any size adds only a few events to the history.
 //!
+//! Items from the number `progress.fresh` on have never started. A retried batch first repeats the unsuccessful items
+//! below that number.
+//!
 //! `tests/batches.rs` has a test case for each rule.
 
 mod api;

@@ -30,12 +30,18 @@ impl Fleet {
     }
 
     fn start_batch(&mut self, now: Now, start: Start) -> Result<BatchId, Refusal> {
-        let Start { author, batch: new, list, key, former } = start;
+        let Start {
+            author,
+            batch: new,
+            list,
+            key,
+            former: stored_duplicate,
+        } = start;
         let invalid = |detail| refuse(Problem::Invalid, detail);
 
         if let Some((key, hash)) = &key {
             text::check("the key of the request", key, TEXT_BYTES_MAX).map_err(invalid)?;
-            if let Some((id, known_hash)) = former {
+            if let Some((id, known_hash)) = stored_duplicate {
                 let detail = format!("the key {key:?} belongs to batch {id}, which is another one: use a new key");
                 return if known_hash == *hash {
                     Ok(id)
@@ -92,7 +98,8 @@ impl Fleet {
             max_failures,
         };
 
-        let progress = initial_progress(count, 0, 0);
+        let (successful, first_unstarted) = (0, 0);
+        let progress = initial_progress(count, successful, first_unstarted);
         let saved = SavedBatch::new(row.clone(), progress.clone());
         self.save_batch(Change::Add(Box::new(saved), key));
         self.batches.add(row, progress);

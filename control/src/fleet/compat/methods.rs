@@ -1,5 +1,8 @@
 //! The fleet's methods from release 0.1.2, one for each kind of input and of output. They remain so that drivers
 //! written for that release keep working.
+//!
+//! The *fleet* is the state machine that builds updates, services and batches from the engine's jobs. A *driver* is the
+//! caller that does its IO.
 
 use crate::engine::{self, Call, Effect, Engine};
 use crate::fleet::batches::{self, SavedBatch, Wanted};

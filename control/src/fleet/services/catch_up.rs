@@ -4,6 +4,9 @@
 //! A member is one role of a service on one host. It is *behind* until it has learnt of a promotion, and *departed* if
 //! it has left the service but may still run. When its host connects again, the server starts a job that redirects or
 //! removes the member.
+//!
+//! A `Verb` says what a step does on a host: `Follow` redirects a member to the promoted one, and `Dismiss` removes it.
+//! A `Draft` is the service as it should be after an operation, and its `based_on` is the service before.
 
 use super::stages::{Participants, verb_stage};
 use super::{Fleet, ServiceKey, Services, requests};
@@ -53,8 +56,10 @@ impl Fleet {
             let also_start = service.wanted == Wanted::Running;
             let stages = self.catch_up_stages(service, |member, _| member.host == host, also_start);
             if !stages.is_empty() && self.services.catch_ups_started.insert((host, key.clone())) {
+                let name = format!("service catch up {}", key.1);
+                let (request_key, exclusive) = (None, true);
                 self.engine
-                    .submit_steps(now, "server", format!("service catch up {}", key.1), None, true, stages);
+                    .submit_steps(now, "server", name, request_key, exclusive, stages);
             }
         }
     }

@@ -396,6 +396,8 @@ impl Fleet {
             };
 
             let description = MemberSubject { service: &service, role: &member.role }.encode(&detail);
+            // A role has an admission if the existing members must take in each new one. Without that, a member has
+            // joined as soon as it is healthy.
             let has_admission = known
                 .version()
                 .recipe
@@ -427,6 +429,7 @@ impl Fleet {
             }
         }
 
+        // A member that is `behind` has missed a promotion. A `departed` one has been removed, but may still run.
         let needs_catch_up = |service: &Service| {
             let behind = service.members.iter().filter(|member| member.behind);
             behind.chain(&service.departed).any(|member| member.host == host)

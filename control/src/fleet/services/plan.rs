@@ -3,6 +3,9 @@
 //! A member is one role of a service on one host, and a `Draft` describes the service as it should be after the
 //! operation. The operations `grow`, `shrink`, `replace` and `promote` have a *switch*, the point between two
 //! stages at which the new members and roles take effect.
+//!
+//! A draft's `based_on` is the service before the operation, and `named_ids` are the members that the command names. A
+//! `Verb` says what a step does on a host. A role *has an admission* if the existing members must take in each new one.
 
 use super::Fleet;
 use super::stages::{Participants, service_stage};
@@ -48,6 +51,7 @@ pub(super) fn informed_members(draft: &Draft) -> impl Iterator<Item = &Member> {
 /// behind, if only a repeated `grow` can start it.
 fn is_full_member(draft: &Draft, member: &Member) -> bool {
     let role = draft.version.recipe.stack.manifest.role(&member.role);
+    // `kept` holds the service's present files, if the operation does not render new ones.
     let has_files = draft
         .kept
         .as_ref()
@@ -220,6 +224,7 @@ impl Fleet {
     ) -> Result<Vec<StageHosts>, String> {
         let Member { host, role, .. } = member;
         let on_member = |verb| (!row.skipped.contains(host)).then(|| single_member_stage(row, verb, member, None));
+        // `Spare` waits until the service can do without the member, and `Dismiss` removes it.
         let mut stages = Vec::from_iter(on_member(Verb::Spare).filter(|_| !member.joining));
 
         if draft.version.recipe.stack.manifest.role_has_script(role, Script::Leave) {
@@ -261,6 +266,7 @@ fn promotion_stages(draft: &Draft, participants: &Participants<'_>) -> [Vec<Stag
     let mut after = Vec::new();
     if let Some(demoted) = demoted_member(draft) {
         if !row.skipped.contains(&demoted.host) {
+            // `Hold` keeps the old primary from restarting while the other member takes over.
             before.push(single_member_stage(row, Verb::Hold, demoted, None));
         }
         before.push(single_member_stage(row, Verb::Promote, promoted, Some(demoted)));

@@ -2,6 +2,11 @@
 //!
 //! The request carries a `Draft`, which describes the service as it should be afterwards. It is refused if the service
 //! is busy or has changed meanwhile, if a dependency forbids it, or if the hosts of its members cannot take part.
+//!
+//! A *member* is one role of the service on one host. A draft's `based_on` is the service before the operation, and its
+//! `manner` holds the operation's time limits and flags. A *deployment* is a version of the settings with the files
+//! rendered from it. `Facts` says what a host's agent supports: `stacks` is its feature level for services, and
+//! `membership` is true if it can add, remove and promote members.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -39,11 +44,11 @@ impl Fleet {
             deployment,
             ticket,
             key: request_key,
-            former,
+            former: stored_duplicate,
         } = begin;
         if let Some(id) = self
             .engine
-            .find_duplicate(&draft.author, request_key.as_ref(), former)?
+            .find_duplicate(&draft.author, request_key.as_ref(), stored_duplicate)?
         {
             return Ok(id);
         }
@@ -81,9 +86,10 @@ impl Fleet {
         }
 
         let name = format!("service {} {}", draft.kind.name(), draft.name);
+        let exclusive = true;
         row.id = self
             .engine
-            .submit_steps(now, &draft.author, name.clone(), request_key, true, stages);
+            .submit_steps(now, &draft.author, name.clone(), request_key, exclusive, stages);
         self.record_event(now, &draft.author, "service.started", Some(row.id), None, name);
         self.save_service(draft, &row);
 

@@ -42,6 +42,7 @@ impl Services {
             if task.state == job::State::Successful {
                 row.debts.remove(index);
             } else if task.exit_code == Some(LATER.into()) {
+                // With this exit code, the host asks for the step to be repeated later.
                 debt.reason = Some("not safe to stop yet".to_owned());
                 row.deferred = true;
             } else {
@@ -64,7 +65,7 @@ impl Services {
     /// Re-examines waiting rollbacks when a member's host connects, disconnects or is removed. A rollback may be
     /// waiting for that host, either because the host owes a restore or because the quorum needs it.
     pub(super) fn on_event(&mut self, event: &Event) {
-        // A new session entitles the host to another catch-up job.
+        // A new session entitles the host to another catch-up job, which applies a promotion or removal that it missed.
         if event.what == What::HostConnected {
             self.catch_ups_started
                 .retain(|(host, _)| Some(host) != event.host.as_ref());

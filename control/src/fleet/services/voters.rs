@@ -2,6 +2,9 @@
 //!
 //! Voters that start with empty storage could outvote the others and erase their data. So before an operation may start
 //! an empty voter, a stage copies the existing data aside.
+//!
+//! A `Draft` is the service as it should be after the operation, and its *stack* describes the service's software. An
+//! operation's `manner` holds its flags, of which `force` initialises lost storage again.
 
 use super::Fleet;
 use super::stages::script_stage;

@@ -239,6 +239,7 @@ mod tests {
     fn the_pieces_of_any_short_word_give_that_word() {
         let alphabet = ['{', '}', '=', '1', '-', '/', ' ', 'ä'];
         let template = Template { command: &[], placeholder: "{}", expand: true };
+        // Each of the six octal digits of `code` chooses one character.
         for code in 0..8_usize.pow(6) {
             let word: String = (0..6).map(|place| alphabet[(code >> (3 * place)) & 7]).collect();
             assert_eq!(
