@@ -170,7 +170,8 @@ impl Measurement {
                 .map(|run| RunFacts::new(&plan, &run.key.setting))
                 .collect();
             let mut collector = RunCollector(runs);
-            let records = sweep.start(out.path(), "")?.folder.join(RECORDS);
+            let plan_text = "";
+            let records = sweep.start(out.path(), plan_text)?.folder.join(RECORDS);
             visit(&records, &mut collector)?;
 
             for (index, run) in collector.0.iter().enumerate() {
@@ -220,15 +221,15 @@ impl Measurement {
                     (Some(baseline), Some(measured)) => (baseline, measured),
                     (None, None) => continue,
                     (baseline, _) => {
-                        let (cell, crashes) = if baseline.is_some() {
+                        let (stored_state, crashes) = if baseline.is_some() {
                             ("has a value", "no node")
                         } else {
                             ("is empty", "a node")
                         };
                         let column = METRICS[DETECTION_INDEX].column;
                         return Err(format!(
-                            "{name}: {column} {cell}, but {crashes} crashes. Restore the table, or store a new one \
-                             if the plan's faults have changed"
+                            "{name}: {column} {stored_state}, but {crashes} crashes. Restore the table, or store a \
+                             new one if the plan's faults have changed"
                         ));
                     }
                 };
@@ -265,18 +266,18 @@ pub fn keys_of(plan: &ExtendedPlan) -> Vec<RunKey> {
 #[must_use]
 pub fn compare(stored: &[Cell], measured: &[Cell]) -> Vec<String> {
     let mut worse = Vec::new();
-    for now in measured {
-        let name = now.name();
-        let Some(row) = table::find_row(stored, now.nodes, &now.setting) else {
+    for cell in measured {
+        let name = cell.name();
+        let Some(row) = table::find_row(stored, cell.nodes, &cell.setting) else {
             worse.push(format!("{name}: not in the table"));
             continue;
         };
 
-        let values = stored[row].values().into_iter().zip(now.values());
+        let values = stored[row].values().into_iter().zip(cell.values());
         let excesses = METRICS
             .iter()
             .zip(values)
-            .filter_map(|(metric, (was, now))| metric.describe_excess(was, now));
+            .filter_map(|(metric, (baseline, value))| metric.describe_excess(baseline, value));
         worse.extend(excesses.map(|text| format!("{name}: {text}")));
     }
 

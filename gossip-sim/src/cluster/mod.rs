@@ -125,12 +125,13 @@ pub struct Cluster<A: Addresses = SocketAddr, O = ()> {
     network: Network,
     time_per_byte: Duration,
     seeds: NetworkSeeds,
+    /// The seed for the random pauses of processes that are starved of processor time.
     starvation_seed: u64,
     /// The links that are cut.
     blocks: BlockedLinks,
     /// The buffer into which nodes write their outgoing datagrams.
     buffer: Box<[u8]>,
-    /// The periodic messages of applications, if there are any.
+    /// The messages that applications send at equal intervals, if there are any.
     traffic: Option<traffic::PeriodicTraffic>,
     /// The requests that applications send at random times, if there are any.
     requests: Option<requests::RequestTraffic>,

@@ -1,5 +1,5 @@
 //! Starts, restarts and crashes the nodes of a simulated cluster, and gives them commands. A host outlives its
-//! processes: each start begins a new *life* of its node.
+//! processes: each start begins a new *life* of its node. A *twin* is a second host at the address of another one.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -39,10 +39,10 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
 
     /// Starts nodes on the hosts `ids`. They all join at once through the first of these hosts.
     pub fn start_and_join(&mut self, config: &Config, ids: std::ops::Range<NodeId>) {
-        let seed = ids.start;
+        let first_host = ids.start;
         for id in ids {
             self.start_at(id, config, &StartOptions::default());
-            self.join(id, &[seed]);
+            self.join(id, &[first_host]);
         }
     }
 
@@ -52,6 +52,7 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
     /// # Panics
     /// If the configuration is invalid.
     pub fn start_with_members(&mut self, config: &Config, ids: std::ops::Range<NodeId>) {
+        // Each member has its address, incarnation 0 and no metadata.
         let members = MemberTable::new(ids.clone().map(|id| (A::of(id), 0, &[][..])));
         let options = StartOptions { members: Some(&members), ..StartOptions::default() };
         for id in ids {
@@ -86,10 +87,11 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
                 self.host(original).address == original,
                 "a twin of a host that has its own address"
             );
-            self.twins.insert(original, (id, false));
+            let is_twins_turn = false;
+            self.twins.insert(original, (id, is_twins_turn));
         }
 
-        let birth = ProcessParameters {
+        let parameters = ProcessParameters {
             config: self.shared_config(config),
             metadata: options.metadata.into(),
             keyring: options.keyring.cloned(),
@@ -103,13 +105,14 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
             is_up: false,
             has_left: false,
             address: options.twin_of.unwrap_or(id),
+            // The time `u64::MAX` means never. `last_sent` is a time and the datagram's number at that time.
             timer_at: u64::MAX,
             timeout_at: u64::MAX,
             last_sent: (u64::MAX, 0),
             clock: Clock::new(self.now, options.drift_ppm),
             faults: None,
             answer: None,
-            parameters: Box::new(birth),
+            parameters: Box::new(parameters),
         });
 
         self.create_node(id, options)
@@ -183,10 +186,10 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         self.crash(id);
 
         let config = self.shared_config(config);
-        let birth = &mut self.host_mut(id).parameters;
-        birth.config = config;
-        birth.metadata = options.metadata.into();
-        birth.keyring = options.keyring.cloned();
+        let parameters = &mut self.host_mut(id).parameters;
+        parameters.config = config;
+        parameters.metadata = options.metadata.into();
+        parameters.keyring = options.keyring.cloned();
 
         self.start_next_life(id, options)
     }
@@ -210,24 +213,24 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         let master_seed = self.seed;
         let host = self.host_mut(id);
         let now = host.clock.local_time(virtual_now);
-        let birth = &mut host.parameters;
-        birth.lives += 1;
+        let parameters = &mut host.parameters;
+        parameters.lives += 1;
 
-        let seed = match birth.seed {
+        let seed = match parameters.seed {
             // The first life has the same seed as a real node with this seed.
-            Some(seed) if birth.lives == 1 => netem::seed::child(seed, "core"),
-            Some(seed) => netem::seed::child(seed, &format!("core/{}", birth.lives)),
-            None => netem::seed::child(master_seed, &format!("node/{id}/{}", birth.lives)),
+            Some(seed) if parameters.lives == 1 => netem::seed::child(seed, "core"),
+            Some(seed) => netem::seed::child(seed, &format!("core/{}", parameters.lives)),
+            None => netem::seed::child(master_seed, &format!("node/{id}/{}", parameters.lives)),
         };
 
         let setup = Setup {
             seed,
             life: netem::seed::child(seed, "life"),
-            metadata: &birth.metadata,
-            keyring: birth.keyring.as_ref(),
+            metadata: &parameters.metadata,
+            keyring: parameters.keyring.as_ref(),
             ..Setup::new(A::of(host.address))
         };
-        let config = birth.config.clone();
+        let config = parameters.config.clone();
         let node = match (options.snapshot, options.members) {
             (Some((bytes, taken_ago)), _) => Node::restore(now, config, &setup, &Snapshot::parse(bytes)?, taken_ago)?,
             (None, Some(members)) => Node::with_members(now, config, &setup, members)?,

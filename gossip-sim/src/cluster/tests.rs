@@ -1,5 +1,6 @@
 //! Tests the simulated cluster itself: that runs are reproducible, and that crashes, restarts, broken links, slow
-//! processes and drifting clocks behave as documented.
+//! processes and drifting clocks behave as documented. A cluster is *complete* when each live node knows exactly the
+//! live nodes, and a *life* is one start of a node's process.
 
 use std::time::Duration;
 
@@ -20,7 +21,8 @@ type TestCluster = Cluster<u16, Journal<u16>>;
 
 /// Returns a cluster of `size` nodes that already know each other.
 fn formed_cluster(size: u32) -> TestCluster {
-    Cluster::with_members(1, &Config::lan(), size, Journal::default())
+    let seed = 1;
+    Cluster::with_members(seed, &Config::lan(), size, Journal::default())
 }
 
 /// Sends an application message from one node to another.
@@ -107,7 +109,8 @@ fn run_with_faults(seed: u64) -> (HashingObserver, super::Stats) {
             probability: Probability::new(0.3).unwrap(),
             direction: Direction::In,
         };
-        cluster.impair(2, 1, Impairment::Loss(loss));
+        let fault_id = 1;
+        cluster.impair(2, fault_id, Impairment::Loss(loss));
     });
     cluster.at(now + S(5), |cluster| cluster.set_clock(4, 200, MS(100)));
     cluster.at(now + S(9), |cluster| {
@@ -292,7 +295,8 @@ fn datagrams_of_a_disconnected_host_are_lost() {
 #[test]
 fn a_slow_process_needs_time_for_each_datagram_and_loses_too_many() {
     let mut cluster = formed_cluster(2);
-    cluster.slow_down(1, MS(10), 3);
+    let inbox_capacity = 3;
+    cluster.slow_down(1, MS(10), inbox_capacity);
     for n in 0..8 {
         send(&mut cluster, 0, 1, &[n]);
     }
@@ -335,6 +339,7 @@ fn a_starved_process_reads_everything_at_once_after_each_pause() {
 fn the_fault_models_act_at_both_ends_and_report_their_end() {
     let mut cluster = formed_cluster(3);
     let drop_next = |count, direction| Impairment::DropNext(DropNext { count, direction });
+    // `impair` takes the host, an id for the fault, and the fault.
     cluster.impair(0, 1, drop_next(1, Direction::Out));
     cluster.impair(2, 2, drop_next(1, Direction::In));
 

@@ -96,8 +96,8 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         let to = receiver.expect("datagrams to nobody are dropped");
         let sender = self.host(from);
         let address = sender.address;
-        let occasion = DrawKey { from, to, at: self.now, number: sender.last_sent.1 };
-        let len = self.network.damage(&self.seeds, occasion, &mut self.buffer[..len]);
+        let draw_key = DrawKey { from, to, at: self.now, number: sender.last_sent.1 };
+        let len = self.network.damage(&self.seeds, draw_key, &mut self.buffer[..len]);
         self.stats.duplicated += u64::from(copy_delay.is_some());
 
         for delay in [Some(delay), copy_delay].into_iter().flatten() {
@@ -124,8 +124,8 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         }
 
         let extra_delay = extra_delay + self.time_per_byte.saturating_mul(len as u32);
-        let occasion = DrawKey { from, to, at: now, number };
-        match self.network.draw_fate(&self.seeds, occasion, len) {
+        let draw_key = DrawKey { from, to, at: now, number };
+        match self.network.draw_fate(&self.seeds, draw_key, len) {
             Fate::Sent { delay } => Fate::Sent { delay: delay + extra_delay },
             Fate::Twice { delays } => Fate::Twice { delays: delays.map(|delay| delay + extra_delay) },
             dropped @ Fate::Dropped(_) => dropped,

@@ -1,5 +1,5 @@
 //! `gossip-sim cost` simulates plans of experiments, and prints how long an event takes to reach all nodes next to the
-//! traffic that the nodes send.
+//! traffic that the nodes send. A *sweep* varies one parameter of a plan, and each of its values is a *point*.
 
 use std::path::PathBuf;
 use std::process::ExitCode;

@@ -69,8 +69,9 @@ fn find_regressions(arguments: &GateArguments) -> Result<Vec<String>, String> {
         })?;
         let stored = Table::read(&bytes).map_err(|error| with_path(&error))?;
         check_rows(&stored.cells, &keys_of(&plan)).map_err(|error| with_path(&error))?;
-        if !stored.lacks().is_empty() {
-            let columns = stored.lacks().join(", ");
+        let missing_columns = stored.lacks();
+        if !missing_columns.is_empty() {
+            let columns = missing_columns.join(", ");
             output::note(&with_path(&format!(
                 "not judged, because the table lacks them: {columns}. --store writes all"
             )));
@@ -85,6 +86,7 @@ fn find_regressions(arguments: &GateArguments) -> Result<Vec<String>, String> {
 
     if let Some(stored) = stored {
         let verdict = measured.judge(&stored).map_err(|error| with_path(&error))?;
+        // These values look worse, but not by enough to rule out chance.
         for text in &verdict.chance {
             output::warn(&format!(
                 "{text}, which may be chance: more events or `repeat` would decide"

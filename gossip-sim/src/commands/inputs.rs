@@ -1,5 +1,6 @@
 //! `gossip-sim inputs` replays recordings of real nodes. It feeds the recorded inputs to a new node, and checks that
-//! this node produces the recorded outputs.
+//! this node produces the recorded outputs. A recording begins with the node's *birth*: the time, configuration and
+//! seed with which it was created.
 
 mod members;
 
@@ -95,8 +96,8 @@ fn replay_recording(
     }
 
     let (birth, recording) = Reader::new::<SocketAddr>(&bytes).map_err(|error| error.to_string())?;
-    // The reader adds the label `A4A1164` to recordings of format version 3. It is not in the file, so it is not
-    // printed.
+    // The reader marks recordings of format version 3 with the label `A4A1164`, the commit of release 0.1.2. That label
+    // is not in the file, so it is not printed.
     let stored_labels = birth
         .labels
         .iter()
@@ -113,7 +114,7 @@ fn replay_recording(
         members::print_members(&birth, recording.clone(), keys, time, out).map_err(|error| error.to_string())?;
     }
 
-    let is_older = recording.is_older();
+    let is_from_earlier_release = recording.is_older();
     let played = if arguments.trace {
         play_whole(
             &birth,
@@ -126,7 +127,7 @@ fn replay_recording(
     };
     let (played, difference) = played.map_err(|error| error.to_string())?;
 
-    let is_irreproducible = is_older && played.end == End::Different;
+    let is_irreproducible = is_from_earlier_release && played.end == End::Different;
     let end = (!is_irreproducible).then_some(played.end);
     let older_verdict = "read whole, but the replay differs: an earlier release recorded it, with another protocol";
     let verdict = match (end, difference) {

@@ -1,5 +1,6 @@
 //! Loads the plan of an experiment for the simulator, from a plan file or from the result folder of an earlier run.
-//! Several `gossip-sim` commands share these functions.
+//! Several `gossip-sim` commands share these functions. `ExtendedPlan::as_released` gives the part of a plan that the
+//! released type `Plan` can hold.
 
 use std::path::Path;
 use std::time::Duration;
@@ -19,6 +20,7 @@ const SAME_MACHINE_LATENCY: Duration = Duration::from_micros(100);
 pub(crate) fn load(path: &Path) -> Result<ExtendedPlan, String> {
     let plan = ExtendedPlan::load(path).map_err(|error| error.to_string())?;
     event_log::compat::plan::warn(path);
+    // Warn of names that a spreadsheet would take for formulas.
     plan.warn_of_formula_names(path);
     plan.check_backend(path, Backend::Sim)
         .map_err(|error| error.to_string())?;

@@ -27,6 +27,12 @@ const CURVE_POWERS: [u32; 10] = [2, 3, 4, 5, 6, 8, 10, 12, 14, 16];
 const SIZES_PER_DECADE: u32 = 20;
 /// Size at which the load of the busiest node is counted.
 const LOAD_NODES: u64 = 10_000;
+/// The decimal places of the rounds in CSV and on the terminal.
+const CSV_DIGITS: usize = 3;
+const TABLE_DIGITS: usize = 1;
+/// The minimum widths of the last two columns, the growth law and the load, in CSV and on the terminal.
+const CSV_WIDTHS: [usize; 2] = [0, 0];
+const TABLE_WIDTHS: [usize; 2] = [17, 7];
 
 /// Answers whether time grows like log N or like log log N, from Markov chains of 10² to 10¹⁶ nodes.
 ///
@@ -85,6 +91,7 @@ pub(crate) fn run(arguments: &RoundsArguments) -> Result<ExitCode, String> {
         row.simulate_calls(LOAD_NODES, arguments.runs, arguments.seed)
             .map(|played| played.busiest)
     };
+    // The second argument of `map` estimates the cost of a job, which is the same for all.
     let loads = Batch { noun: "loads", ..batch }.map(&ROWS, |_| 1.0, peak_load)?;
     let rounds = curves
         .iter()
@@ -190,10 +197,10 @@ fn value_cells(
 fn csv_rows(table: &[RowValues]) -> Vec<Vec<String>> {
     let header =
         "strategy,loss,rounds_1e2,rounds_1e4,rounds_1e8,rounds_1e16,a1,a2,a3,ratio_low,excess_high,law,busiest_1e4";
-    let line = |(row, line): (&StrategyRow, _)| {
+    let line = |(row, values): (&StrategyRow, _)| {
         [row.name.to_owned(), row.loss.to_string()]
             .into_iter()
-            .chain(value_cells(line, 3, [0, 0]))
+            .chain(value_cells(values, CSV_DIGITS, CSV_WIDTHS))
             .collect()
     };
     [output::header_row(header)]
@@ -205,10 +212,10 @@ fn csv_rows(table: &[RowValues]) -> Vec<Vec<String>> {
 /// Formats the table for the terminal, with its legend.
 fn format_table(table: &[RowValues], arguments: &RoundsArguments) -> String {
     let header = "calls per node and round,loss,10²,10⁴,10⁸,10¹⁶,A₁,A₂,A₃,A₃/A₂ ≥,A₃−A₂ ≤,grows like       ,busiest";
-    let line = |(row, line): (&StrategyRow, _)| {
+    let line = |(row, values): (&StrategyRow, _)| {
         [row.name.to_owned(), format!("{} %", row.loss * 100.0)]
             .into_iter()
-            .chain(value_cells(line, 1, [17, 7]))
+            .chain(value_cells(values, TABLE_DIGITS, TABLE_WIDTHS))
             .collect()
     };
     let rows: Vec<Vec<String>> = [output::header_row(header)]

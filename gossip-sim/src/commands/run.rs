@@ -1,5 +1,6 @@
 //! `gossip-sim run` runs the plan of an experiment on simulated clusters in virtual time, and writes a result folder.
-//! It can also resume an unfinished result.
+//! It can also resume an unfinished result. A `Sweep` carries out the runs of a plan: one for each size, setting and
+//! repetition.
 
 use std::io::Write as _;
 use std::path::{Path, PathBuf};

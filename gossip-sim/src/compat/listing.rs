@@ -22,9 +22,14 @@ pub fn list(
     members_at: Option<Duration>,
     out: &mut impl Write,
 ) -> Result<(), ReplayError> {
-    let Recording { labels, birth, mut entries } = Recording::open(bytes)?;
+    let Recording { labels, birth: start_parameters, mut entries } = Recording::open(bytes)?;
     let labels: Vec<String> = labels.iter().map(|(name, value)| format!("{name} {value}")).collect();
-    let _ = writeln!(out, "{name}: {}, seed {:#018x}", labels.join(", "), birth.seed);
+    let _ = writeln!(
+        out,
+        "{name}: {}, seed {:#018x}",
+        labels.join(", "),
+        start_parameters.seed
+    );
 
     let mut inputs = 0_u64;
     let mut datagrams = 0_u64;
@@ -35,7 +40,7 @@ pub fn list(
     let mut members = BTreeMap::new();
     while let Some(entry) = entries.next_entry()? {
         if let Entry::Input { at_ns, .. } | Entry::Drained { at_ns } = entry {
-            now = Duration::from_nanos(at_ns.saturating_sub(birth.at_ns));
+            now = Duration::from_nanos(at_ns.saturating_sub(start_parameters.at_ns));
         }
 
         inputs += u64::from(matches!(entry, Entry::Input { .. }));

@@ -1,4 +1,7 @@
 //! Injects random faults into the control plane's simulation. Each seed enables a random subset of the kinds of faults.
+//!
+//! The *agent* is a host's process that talks to the server, and a *runner* is the process that runs one task. An
+//! *update* installs new software on the hosts in several *steps*, each of which is a process.
 
 use std::time::Duration;
 
@@ -108,34 +111,42 @@ impl World {
     /// Applies a fault to the server or to the host at `index`. Returns false if nothing failed, for example because
     /// there was no process to kill.
     fn apply_fault(&mut self, kind: FaultKind, index: usize) -> bool {
-        let Self { base, network, server, hosts, alive, faults, .. } = self;
+        let Self {
+            base: context,
+            network,
+            server,
+            hosts,
+            alive,
+            faults,
+            ..
+        } = self;
         let host = &mut hosts[index];
-        let now = base.now.steady;
+        let now = context.now.steady;
         let until = now
-            + base
+            + context
                 .draw
                 .duration_between(Duration::from_secs(1), Duration::from_secs(90));
 
         match kind {
-            FaultKind::ServerDies => server.crash(base, network, Duration::from_secs(60)),
-            FaultKind::ServerLosesPower => server.lose_power(base, network),
-            FaultKind::AgentDies => host.kill_agent(base, network),
-            FaultKind::RunnerDies => return host.kill_runner(base),
-            FaultKind::StepDies => return host.machine.borrow_mut().site.kill_step(&mut base.draw),
+            FaultKind::ServerDies => server.crash(context, network, Duration::from_secs(60)),
+            FaultKind::ServerLosesPower => server.lose_power(context, network),
+            FaultKind::AgentDies => host.kill_agent(context, network),
+            FaultKind::RunnerDies => return host.kill_runner(context),
+            FaultKind::StepDies => return host.machine.borrow_mut().site.kill_step(&mut context.draw),
             FaultKind::StepStalls => {
-                let has_step = host.machine.borrow_mut().site.stall_step(&mut base.draw, until);
+                let has_step = host.machine.borrow_mut().site.stall_step(&mut context.draw, until);
                 // An overloaded machine also misses its heartbeats, and may recover before the step does.
-                if has_step && base.draw.chance(50) {
-                    network.cut(&host.name, now, &mut base.draw);
-                    host.cut_until = now + base.draw.duration_between(Duration::ZERO, until - now);
+                if has_step && context.draw.chance(50) {
+                    network.cut(&host.name, now, &mut context.draw);
+                    host.cut_until = now + context.draw.duration_between(Duration::ZERO, until - now);
                     alive[index] = false;
                 }
                 return has_step;
             }
-            FaultKind::MachineLosesPower => host.lose_power(base, network),
-            FaultKind::LinkBreaks => network.cut(&host.name, now, &mut base.draw),
+            FaultKind::MachineLosesPower => host.lose_power(context, network),
+            FaultKind::LinkBreaks => network.cut(&host.name, now, &mut context.draw),
             FaultKind::HostIsCutOff => {
-                network.cut(&host.name, now, &mut base.draw);
+                network.cut(&host.name, now, &mut context.draw);
                 host.cut_until = until;
             }
             FaultKind::AgentStalls => host.stalled_until = until,
@@ -143,16 +154,23 @@ impl World {
             FaultKind::DiskHasRoom => return std::mem::take(&mut host.machine.borrow_mut().disk.is_full),
             FaultKind::HostSeemsDead => alive[index] = false,
             FaultKind::HostIsRemoved => server.request(
-                base,
+                context,
                 Request::Remove { who: "ivan".to_owned(), host: host.name.clone() },
             ),
-            FaultKind::HostIsReinstalled => host.reinstall(base, network),
+            FaultKind::HostIsReinstalled => host.reinstall(context, network),
             FaultKind::ClockJumps => {
-                let Time(wall) = base.now.wall;
-                let jump = base.draw.below(7_200_000);
-                base.now.wall = Time(if base.draw.chance(50) { wall + jump } else { wall - jump });
+                let Time(wall) = context.now.wall;
+                let two_hours_ms = 7_200_000;
+                let jump = context.draw.below(two_hours_ms);
+                context.now.wall = Time(if context.draw.chance(50) {
+                    wall + jump
+                } else {
+                    wall - jump
+                });
             }
-            FaultKind::BackupOrRestore if faults.restores_database => return server.back_up_or_restore(base, network),
+            FaultKind::BackupOrRestore if faults.restores_database => {
+                return server.back_up_or_restore(context, network);
+            }
             FaultKind::BackupOrRestore => return self.back_up_or_restore_disk(index),
         }
         true
@@ -161,12 +179,12 @@ impl World {
     /// Takes a backup of a host's disk if there is none, and otherwise tries to restore the backup. Returns whether it
     /// was restored.
     fn back_up_or_restore_disk(&mut self, index: usize) -> bool {
-        let Self { base, network, server, hosts, .. } = self;
+        let Self { base: context, network, server, hosts, .. } = self;
         let host = &mut hosts[index];
         let Some(disk) = host.backup.take() else {
             // The backup has what the disk would have after a power failure at this moment.
             let mut disk = host.machine.borrow().disk.clone();
-            disk.lose_power(&mut base.draw);
+            disk.lose_power(&mut context.draw);
             host.backup = Some(disk);
             return false;
         };
@@ -177,7 +195,7 @@ impl World {
         let (last_order, _) = host.machine.borrow().orders();
         let is_known = seen_order.is_none_or(|seen_order| seen_order >= last_order);
         if is_known {
-            host.restore_disk(base, network, disk);
+            host.restore_disk(context, network, disk);
         }
         is_known
     }

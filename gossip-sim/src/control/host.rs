@@ -126,55 +126,55 @@ impl Host {
     }
 
     /// Advances the agent, the runners and any running update by one simulation step.
-    pub(super) fn step(&mut self, base: &mut SimContext, network: &mut Network, server: &mut Server) {
-        let now = base.now.steady;
+    pub(super) fn step(&mut self, context: &mut SimContext, network: &mut Network, server: &mut Server) {
+        let now = context.now.steady;
         if now >= self.stalled_until {
-            self.step_agent(base, network, server);
-        } else if base.draw.chance(20) {
+            self.step_agent(context, network, server);
+        } else if context.draw.chance(20) {
             // The server hears nothing from a stalled agent, so the connection eventually breaks.
-            network.cut(&self.name, now, &mut base.draw);
+            network.cut(&self.name, now, &mut context.draw);
         }
 
         let started = std::mem::take(&mut self.machine.borrow_mut().new_runners);
         for (folder, order) in started {
             self.runners
-                .extend(Runner::start(base, Process::new(&self.machine), folder, &order));
+                .extend(Runner::start(context, Process::new(&self.machine), folder, &order));
         }
 
         let mut runners = std::mem::take(&mut self.runners);
-        runners.retain_mut(|runner| runner.step(base, &self.machine));
+        runners.retain_mut(|runner| runner.step(context, &self.machine));
         self.runners = runners;
 
-        self.machine.borrow_mut().site.poll_steps(base, self.agent.is_some());
+        self.machine.borrow_mut().site.poll_steps(context, self.agent.is_some());
     }
 
     /// Starts and connects the agent if that is due, and then exchanges messages with the server.
-    fn step_agent(&mut self, base: &mut SimContext, network: &mut Network, server: &mut Server) {
-        let now = base.now.steady;
+    fn step_agent(&mut self, context: &mut SimContext, network: &mut Network, server: &mut Server) {
+        let now = context.now.steady;
         if self.reenrol_at.is_some_and(|at| at <= now) {
-            self.renew_key(base, network);
+            self.renew_key(context, network);
         }
         if self.agent.is_none() && now >= self.restart_at {
-            self.start_agent(base, server);
+            self.start_agent(context, server);
         }
 
         let Some(agent) = &mut self.agent else { return };
         if agent.link.is_none() && now >= agent.dial_at && now >= self.cut_until && server.is_up() {
             agent.host.connect("10.0.0.1:7400".to_owned());
             let hello = agent.host.poll_message().expect("a session begins with a Hello");
-            base.log(|| format!("{}: {hello:?}", self.name));
+            context.log(|| format!("{}: {hello:?}", self.name));
             agent.link = Some(network.dial(&self.name, &self.key, hello));
         }
 
         loop {
             agent.host.work(now);
             if agent.process.is_dead() {
-                return self.on_agent_death(base, network);
+                return self.on_agent_death(context, network);
             }
 
             while let Some(message) = agent.host.poll_message() {
                 if !matches!(message, FromHost::Facts(_)) {
-                    base.log(|| format!("{}: {message:?}", self.name));
+                    context.log(|| format!("{}: {message:?}", self.name));
                 }
                 if let Some(link) = agent.link {
                     network.send_up(link, message);
@@ -182,34 +182,35 @@ impl Host {
             }
 
             // Stopping at random leaves some messages in transit until a later step.
-            let Some(link) = agent.link.filter(|_| base.draw.chance(70)) else {
+            let Some(link) = agent.link.filter(|_| context.draw.chance(70)) else {
                 return;
             };
             match network.receive_down(link) {
                 Some(DownMessage::Message(message)) => {
                     let writes_to_disk = matches!(message, ToHost::Order(_) | ToHost::Forget(_));
-                    if writes_to_disk && base.draw_fault(20) {
-                        agent.process.die_after(base.draw.between(1, 14));
-                        self.loses_power_on_death = base.draw.chance(50);
+                    if writes_to_disk && context.draw_fault(20) {
+                        agent.process.die_after(context.draw.between(1, 14));
+                        self.loses_power_on_death = context.draw.chance(50);
                     }
 
                     agent.has_session = true;
                     agent.host.handle(message);
                 }
                 Some(DownMessage::Refused(reason)) => {
-                    agent.end_session(base, network);
+                    agent.end_session(context, network);
                     if reason == RefusalReason::OldState {
-                        base.checkers
+                        context
+                            .checkers
                             .record("recovery", check_old_state_refusal(&self.name, self.has_old_state));
                     }
                     if matches!(reason, RefusalReason::Removed | RefusalReason::OldState) {
                         agent.host.cancel_all();
                     }
                     if reason != RefusalReason::Temporary && self.reenrol_at.is_none() {
-                        self.reenrol_at = Some(now + base.draw.duration_between(Duration::ZERO, REENROL_DELAY_MAX));
+                        self.reenrol_at = Some(now + context.draw.duration_between(Duration::ZERO, REENROL_DELAY_MAX));
                     }
                 }
-                None if network.agent_notices_break(link, now) => agent.end_session(base, network),
+                None if network.agent_notices_break(link, now) => agent.end_session(context, network),
                 None => return,
             }
         }
@@ -217,16 +218,16 @@ impl Host {
 
     /// Starts the agent. If the machine is not enrolled yet, this only requests the enrolment, and a later call starts
     /// the agent.
-    fn start_agent(&mut self, base: &mut SimContext, server: &mut Server) {
+    fn start_agent(&mut self, context: &mut SimContext, server: &mut Server) {
         let process = Process::new(&self.machine);
         let data_folder = Path::new("");
         if !self.is_enrolled {
-            if self.cut_until <= base.now.steady
+            if self.cut_until <= context.now.steady
                 && server.is_up()
                 && let Ok((orders, _)) = Orders::open(process, data_folder)
             {
                 server.enrol(
-                    base,
+                    context,
                     &self.name,
                     self.machine_id.clone(),
                     self.key.clone(),
@@ -237,7 +238,7 @@ impl Host {
         }
 
         if let Ok(host) = control::host::Host::open(process.clone(), data_folder) {
-            base.log(|| format!("{}: the agent starts", self.name));
+            context.log(|| format!("{}: the agent starts", self.name));
             self.agent = Some(Agent {
                 host,
                 process,
@@ -254,92 +255,93 @@ impl Host {
     }
 
     /// Simulates an administrator who restarts the agent with a new join token.
-    fn renew_key(&mut self, base: &mut SimContext, network: &mut Network) {
-        base.count_event("hosts enrolled again", &self.name);
-        self.kill_agent(base, network);
+    fn renew_key(&mut self, context: &mut SimContext, network: &mut Network) {
+        context.count_event("hosts enrolled again", &self.name);
+        self.kill_agent(context, network);
         self.reenrol_at = None;
         self.is_enrolled = false;
         self.has_old_state = false;
-        self.key = format!("{} {}", self.name, base.now.steady.as_millis());
+        self.key = format!("{} {}", self.name, context.now.steady.as_millis());
     }
 
     /// Handles the agent's death during a disk operation. Either the agent alone dies, or the whole machine loses
     /// power.
-    fn on_agent_death(&mut self, base: &mut SimContext, network: &mut Network) {
+    fn on_agent_death(&mut self, context: &mut SimContext, network: &mut Network) {
         if self.loses_power_on_death {
-            base.count_event("machines lose power while they write", &self.name);
-            self.lose_power(base, network);
+            context.count_event("machines lose power while they write", &self.name);
+            self.lose_power(context, network);
         } else {
-            base.count_event("agents die while they write", &self.name);
-            self.kill_agent(base, network);
+            context.count_event("agents die while they write", &self.name);
+            self.kill_agent(context, network);
         }
     }
 
-    pub(super) fn kill_agent(&mut self, base: &mut SimContext, network: &mut Network) {
+    pub(super) fn kill_agent(&mut self, context: &mut SimContext, network: &mut Network) {
         if let Some(mut agent) = self.agent.take() {
-            agent.end_session(base, network);
+            agent.end_session(context, network);
         }
         // Runners outlive the agent, even those that it has only just started.
-        self.restart_at = base.now.steady + base.draw.duration_between(Duration::ZERO, Duration::from_secs(20));
+        self.restart_at = context.now.steady + context.draw.duration_between(Duration::ZERO, Duration::from_secs(20));
     }
 
     /// Kills a random runner, but not its command. Returns whether there was a runner.
-    pub(super) fn kill_runner(&mut self, base: &mut SimContext) -> bool {
+    pub(super) fn kill_runner(&mut self, context: &mut SimContext) -> bool {
         let count = self.runners.len() as u64;
         if count > 0 {
-            self.runners.remove(base.draw.below(count) as usize);
+            self.runners.remove(context.draw.below(count) as usize);
         }
         count > 0
     }
 
     /// Simulates a power failure: all processes end, and changes that were not synced may be lost.
-    pub(super) fn lose_power(&mut self, base: &mut SimContext, network: &mut Network) {
-        self.end_processes(base, network);
-        self.machine.borrow_mut().disk.lose_power(&mut base.draw);
-        self.allow_log_loss(base);
+    pub(super) fn lose_power(&mut self, context: &mut SimContext, network: &mut Network) {
+        self.end_processes(context, network);
+        self.machine.borrow_mut().disk.lose_power(&mut context.draw);
+        self.allow_log_loss(context);
     }
 
-    fn end_processes(&mut self, base: &mut SimContext, network: &mut Network) {
-        self.kill_agent(base, network);
+    fn end_processes(&mut self, context: &mut SimContext, network: &mut Network) {
+        self.kill_agent(context, network);
         self.runners.clear();
-        self.allow_log_loss(base);
+        self.allow_log_loss(context);
 
         let mut machine = self.machine.borrow_mut();
         machine.new_runners.clear();
         machine.commands.clear();
-        machine.site.lose_power(&mut base.draw);
+        machine.site.lose_power(&mut context.draw);
     }
 
     /// Tells the log checker that output of the open orders may be lost. Output is not durable until the server has it.
-    fn allow_log_loss(&self, base: &mut SimContext) {
-        for order in self.machine.borrow().orders().1 {
-            base.checkers.logs.allow_loss(&order.variables[TASK_VARIABLE]);
+    fn allow_log_loss(&self, context: &mut SimContext) {
+        let (_, open_orders) = self.machine.borrow().orders();
+        for order in open_orders {
+            context.checkers.logs.allow_loss(&order.variables[TASK_VARIABLE]);
         }
     }
 
     /// Stops all processes, and replaces the disk with `disk`.
-    pub(super) fn restore_disk(&mut self, base: &mut SimContext, network: &mut Network, disk: Disk) {
-        self.end_processes(base, network);
+    pub(super) fn restore_disk(&mut self, context: &mut SimContext, network: &mut Network, disk: Disk) {
+        self.end_processes(context, network);
         self.machine.borrow_mut().disk = disk;
-        self.allow_log_loss(base);
+        self.allow_log_loss(context);
         self.has_old_state = true;
     }
 
     /// Gives the machine an empty disk, and with it a new identity.
-    pub(super) fn reinstall(&mut self, base: &mut SimContext, network: &mut Network) {
-        self.restore_disk(base, network, Disk::new());
+    pub(super) fn reinstall(&mut self, context: &mut SimContext, network: &mut Network) {
+        self.restore_disk(context, network, Disk::new());
         self.machine.borrow().site.lose_records();
-        self.renew_key(base, network);
+        self.renew_key(context, network);
         self.machine_id = format!("machine {}", self.key);
     }
 }
 
 impl Agent {
-    fn end_session(&mut self, base: &mut SimContext, network: &mut Network) {
+    fn end_session(&mut self, context: &mut SimContext, network: &mut Network) {
         self.has_session = false;
         if let Some(link) = self.link.take() {
-            network.close_agent_end(link, base.now.steady);
-            self.dial_at = base.now.steady + base.draw.duration_between(Duration::ZERO, RECONNECT_DELAY_MAX);
+            network.close_agent_end(link, context.now.steady);
+            self.dial_at = context.now.steady + context.draw.duration_between(Duration::ZERO, RECONNECT_DELAY_MAX);
         }
     }
 }

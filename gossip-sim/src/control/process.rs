@@ -211,6 +211,7 @@ impl System for Process {
 
     fn reap(&self, (): &mut ()) {}
 
+    /// Kills the processes that the order in `folder` has left behind. Returns whether there were any.
     fn kill_left(&self, folder: &Path) -> io::Result<bool> {
         // The empty operation makes this call fail if the process is dead.
         self.with_disk(|_| Ok(()))?;
@@ -230,6 +231,7 @@ impl System for Process {
 
     fn facts(&self, _: &Path) -> String {
         let mut facts = serde_json::json!(self.machine.borrow().site.facts());
+        // `LEVEL` tells the server which options of a task this host supports.
         facts["options"] = LEVEL.into();
         facts.to_string()
     }

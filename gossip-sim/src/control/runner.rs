@@ -1,5 +1,8 @@
 //! Simulates `hearsay runner`, the process that carries out one order on a host. An order is a task as the server sends
 //! it. Its action is either a command, whose output and duration are random here, or a step of an update.
+//!
+//! `without_code` builds the result of a task that has no exit code, from the order's number, the outcome, the reason
+//! and the length of the log.
 
 use std::cell::RefCell;
 use std::path::PathBuf;
@@ -50,10 +53,11 @@ enum RunnerState {
 
 impl Runner {
     /// Creates the runner of the order in `file`. Returns `None` if the file does not contain a valid order.
-    pub(super) fn start(base: &mut SimContext, process: Process, folder: PathBuf, file: &File) -> Option<Self> {
+    pub(super) fn start(context: &mut SimContext, process: Process, folder: PathBuf, file: &File) -> Option<Self> {
         let order = serde_json::from_slice(&file.content).ok()?;
-        let state =
-            RunnerState::Starting(base.now.steady + base.draw.duration_between(Duration::ZERO, Duration::from_secs(2)));
+        let state = RunnerState::Starting(
+            context.now.steady + context.draw.duration_between(Duration::ZERO, Duration::from_secs(2)),
+        );
         Some(Self {
             process,
             folder,
@@ -71,28 +75,28 @@ impl Runner {
     }
 
     /// Advances the runner by one simulation step. Returns whether it is still alive.
-    pub(super) fn step(&mut self, base: &mut SimContext, machine: &Rc<RefCell<Machine>>) -> bool {
-        let now = base.now.steady;
+    pub(super) fn step(&mut self, context: &mut SimContext, machine: &Rc<RefCell<Machine>>) -> bool {
+        let now = context.now.steady;
         let is_cancelled = self.folder().is_cancelled();
         let number = self.order.number;
 
         match self.state {
             RunnerState::Starting(at) if at > now => true,
             RunnerState::Starting(_) if is_cancelled => self.finish(
-                base,
+                context,
                 &without_code(number, Outcome::Canceled, "cancelled before it started", 0),
             ),
 
             RunnerState::Starting(_) => {
-                self.start_command(base, machine);
+                self.start_command(context, machine);
                 true
             }
 
             RunnerState::RunningCommand(begin, end) => {
-                self.write_output(base);
+                self.write_output(context);
                 if end <= now {
                     machine.borrow_mut().commands.remove(&self.folder);
-                    let exit_code = i32::from(base.draw.chance(10));
+                    let exit_code = i32::from(context.draw.chance(10));
                     let outcome = if exit_code == 0 {
                         Outcome::Successful
                     } else {
@@ -105,10 +109,10 @@ impl Runner {
                         reason: String::new(),
                         log_bytes: self.bytes_written as u64,
                     };
-                    return self.finish(base, &result);
+                    return self.finish(context, &result);
                 }
 
-                let stopped_at = now + base.draw.duration_between(Duration::ZERO, STOP_DELAY_MAX);
+                let stopped_at = now + context.draw.duration_between(Duration::ZERO, STOP_DELAY_MAX);
                 if is_cancelled {
                     self.state = RunnerState::Stopping(stopped_at, Outcome::Canceled, "cancelled");
                 } else if now >= begin + Duration::from_secs(self.order.timeout_seconds.into()) {
@@ -120,13 +124,16 @@ impl Runner {
             RunnerState::RunningStep(begin, is_interruptible) => {
                 let is_late = now >= begin + Duration::from_secs(self.order.timeout_seconds.into());
                 let result = self.poll_update_step(&mut machine.borrow_mut(), is_cancelled, is_interruptible, is_late);
-                result.is_none_or(|result| self.finish(base, &result))
+                result.is_none_or(|result| self.finish(context, &result))
             }
 
             RunnerState::Stopping(stopped_at, ..) if stopped_at > now => true,
             RunnerState::Stopping(_, outcome, reason) => {
                 machine.borrow_mut().commands.remove(&self.folder);
-                self.finish(base, &without_code(number, outcome, reason, self.bytes_written as u64))
+                self.finish(
+                    context,
+                    &without_code(number, outcome, reason, self.bytes_written as u64),
+                )
             }
         }
     }
@@ -140,21 +147,22 @@ impl Runner {
         is_interruptible: bool,
         is_late: bool,
     ) -> Option<TaskResult> {
-        let mark = self.folder.to_string_lossy();
+        let step_key = self.folder.to_string_lossy();
         let number = self.order.number;
         if is_cancelled {
-            machine.site.cancel(&mark);
+            machine.site.cancel(&step_key);
         }
 
-        let result = match machine.site.take_result(&mark) {
+        let result = match machine.site.take_result(&step_key) {
             Some(Ok(())) => without_code(number, Outcome::Successful, "", 0),
             Some(Err(Failure::Failed(reason))) => without_code(number, Outcome::Failed, &reason, 0),
+            // The exit code `LATER` asks the server to try the step again later.
             Some(Err(_)) => TaskResult {
                 exit_code: LATER.into(),
                 ..without_code(number, Outcome::Failed, "", 0)
             },
             None if is_late || (is_cancelled && is_interruptible) => {
-                machine.site.kill(&mark);
+                machine.site.kill(&step_key);
                 let outcome = if is_late { Outcome::Failed } else { Outcome::Canceled };
                 without_code(number, outcome, "ended by the runner", 0)
             }
@@ -170,8 +178,8 @@ impl Runner {
     }
 
     /// Reports the start to the checkers, and starts the command or the update's step.
-    fn start_command(&mut self, base: &mut SimContext, machine: &Rc<RefCell<Machine>>) {
-        let now = base.now.steady;
+    fn start_command(&mut self, context: &mut SimContext, machine: &Rc<RefCell<Machine>>) {
+        let now = context.now.steady;
         let task = self.task().to_owned();
         let command = Command {
             task: task.clone(),
@@ -179,12 +187,12 @@ impl Runner {
         };
         let mut machine = machine.borrow_mut();
 
-        base.log(|| format!("task {task} starts as order {}", self.order.number));
-        let verdict = base.checkers.once.on_start(&task);
-        base.checkers.record("once", verdict);
-        let verdict = base.checkers.ended.on_start(&task);
-        base.checkers.record("ended", verdict);
-        base.checkers.record(
+        context.log(|| format!("task {task} starts as order {}", self.order.number));
+        let verdict = context.checkers.once.on_start(&task);
+        context.checkers.record("once", verdict);
+        let verdict = context.checkers.ended.on_start(&task);
+        context.checkers.record("ended", verdict);
+        context.checkers.record(
             "exclusive",
             ExclusiveChecker::check_start(&command, machine.commands.values()),
         );
@@ -198,29 +206,29 @@ impl Runner {
             return machine.site.start_step(&self.folder.to_string_lossy(), step);
         }
 
-        let duration = Duration::from_secs(base.draw.below(u64::from(self.order.timeout_seconds) + 1));
-        let is_stuck = base.draw_fault(50);
+        let duration = Duration::from_secs(context.draw.below(u64::from(self.order.timeout_seconds) + 1));
+        let is_stuck = context.draw_fault(50);
         self.state = RunnerState::RunningCommand(now, if is_stuck { Duration::MAX } else { now + duration });
     }
 
     /// Appends a few bytes of the command's output to the log.
-    fn write_output(&mut self, base: &mut SimContext) {
-        let length = base.draw.below(20) as usize;
+    fn write_output(&mut self, context: &mut SimContext) {
+        let length = context.draw.below(20) as usize;
         let bytes: Vec<u8> = (self.bytes_written..self.bytes_written + length)
             .map(|at| output_byte(self.task(), at))
             .collect();
         self.bytes_written += length;
         if self.is_logging && self.process.write_log(&self.folder, &bytes).is_err() {
             self.is_logging = false;
-            base.checkers.logs.allow_loss(self.task());
+            context.checkers.logs.allow_loss(self.task());
         }
     }
 
     /// Writes the result, during which the runner may die. Always returns false, because the runner then exits.
-    fn finish(&mut self, base: &mut SimContext, result: &TaskResult) -> bool {
-        if base.draw_fault(30) {
-            base.count_event("runners die while they write the result", self.task());
-            self.process.die_after(base.draw.between(1, 4));
+    fn finish(&mut self, context: &mut SimContext, result: &TaskResult) -> bool {
+        if context.draw_fault(30) {
+            context.count_event("runners die while they write the result", self.task());
+            self.process.die_after(context.draw.between(1, 4));
         }
 
         // The error can be ignored: if there is no result, the agent notices that the order's lock is free.

@@ -2,7 +2,8 @@
 //! `Engine`), saves the decisions in a simulated database, and sends them over a simulated network. The server can
 //! crash, and its database can fail.
 //!
-//! An order is the numbered message that tells a host to run one task.
+//! An *order* is the numbered message that tells a host to run one task. The engine's `former` fields hold the saved
+//! tasks of earlier orders. An *update* installs new software on hosts, and a *batch* runs one command for many items.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -69,95 +70,95 @@ impl Server {
 
     /// Advances the server by one simulation step: restarts it if that is due, handles the messages that have arrived,
     /// and saves and carries out the engine's decisions.
-    pub(super) fn step(&mut self, base: &mut SimContext, network: &mut Network) {
+    pub(super) fn step(&mut self, context: &mut SimContext, network: &mut Network) {
         if self.fleet.is_none() {
-            if base.now.steady < self.restart_at {
+            if context.now.steady < self.restart_at {
                 return;
             }
 
-            let engine = Engine::load_with(base.now, self.store.load(), self.store.open_options());
+            let engine = Engine::load_with(context.now, self.store.load(), self.store.open_options());
             let mut saved = fleet::Saved::default();
             (saved.updates, saved.components) = self.store.updates.load();
             (saved.batches, saved.last_batch) = self.store.batches.load();
-            self.fleet = Some(Fleet::resume(base.now, engine, saved));
+            self.fleet = Some(Fleet::resume(context.now, engine, saved));
         }
 
         for (link, host, key) in network.server_links() {
             let mut got_hello = false;
-            while base.draw.chance(80)
+            while context.draw.chance(80)
                 && let Some(message) = network.receive_up(link)
             {
                 if let FromHost::Hello(hello) = message {
                     got_hello = true;
-                    self.on_hello(base, network, link, &key, hello);
+                    self.on_hello(context, network, link, &key, hello);
                 } else if self.sessions.get(&host) == Some(&link) {
-                    self.on_message(base, network, link, &host, message);
+                    self.on_message(context, network, link, &host, message);
                 }
             }
 
             // Do not close a link whose Hello has only just arrived: the server must see a session begin before it sees
             // it end.
-            if !got_hello && network.server_notices_break(link, base.now.steady) {
-                network.close_server_end(link, RefusalReason::Temporary, base.now.steady);
+            if !got_hello && network.server_notices_break(link, context.now.steady) {
+                network.close_server_end(link, RefusalReason::Temporary, context.now.steady);
                 if self.sessions.get(&host) == Some(&link) {
                     self.sessions.remove(&host);
-                    self.handle_input(base, Input::Closed { host });
+                    self.handle_input(context, Input::Closed { host });
                 }
             }
         }
 
-        self.handle_input(base, Input::Timeout);
-        self.flush(base, network);
+        self.handle_input(context, Input::Timeout);
+        self.flush(context, network);
     }
 
     /// Passes an input to the engine. The input is lost if the server is down.
-    pub(super) fn handle_input(&mut self, base: &SimContext, input: Input) {
+    pub(super) fn handle_input(&mut self, context: &SimContext, input: Input) {
         if let Some(engine) = &mut self.fleet {
-            engine.handle_input(base.now, input);
+            engine.handle_input(context.now, input);
         }
     }
 
-    fn submit(&mut self, base: &SimContext, request: Request, requester: Requester) {
+    fn submit(&mut self, context: &SimContext, request: Request, requester: Requester) {
         self.last_request_id += 1;
         self.requesters.insert(self.last_request_id, requester);
-        self.handle_input(base, Input::Request { id: self.last_request_id, request });
+        self.handle_input(context, Input::Request { id: self.last_request_id, request });
     }
 
     /// Submits a user's request to the engine.
-    pub(super) fn request(&mut self, base: &SimContext, request: Request) {
-        self.submit(base, request, Requester::User);
+    pub(super) fn request(&mut self, context: &SimContext, request: Request) {
+        self.submit(context, request, Requester::User);
     }
 
     /// Submits a user's request that carries job options.
-    pub(super) fn request_with_options(&mut self, base: &SimContext, call: Call) {
-        self.submit_to_fleet(base, Requester::User, |id| fleet::Input::Call(id, call));
+    pub(super) fn request_with_options(&mut self, context: &SimContext, call: Call) {
+        self.submit_to_fleet(context, Requester::User, |id| fleet::Input::Call(id, call));
     }
 
     /// Submits a user's request about an update.
-    pub(super) fn request_update(&mut self, base: &SimContext, request: fleet::Request) {
-        self.submit_to_fleet(base, Requester::User, |id| fleet::Input::Update(id, request));
+    pub(super) fn request_update(&mut self, context: &SimContext, request: fleet::Request) {
+        self.submit_to_fleet(context, Requester::User, |id| fleet::Input::Update(id, request));
     }
 
     /// Submits a user's request about a batch.
-    pub(super) fn request_batch(&mut self, base: &SimContext, request: fleet::batches::Request) {
-        self.submit_to_fleet(base, Requester::BatchUser, |id| fleet::Input::Batch(id, request));
+    pub(super) fn request_batch(&mut self, context: &SimContext, request: fleet::batches::Request) {
+        self.submit_to_fleet(context, Requester::BatchUser, |id| fleet::Input::Batch(id, request));
     }
 
     fn submit_to_fleet(
         &mut self,
-        base: &SimContext,
+        context: &SimContext,
         requester: Requester,
         make_input: impl FnOnce(u64) -> fleet::Input,
     ) {
         if let Some(engine) = &mut self.fleet {
             self.last_request_id += 1;
             self.requesters.insert(self.last_request_id, requester);
-            engine.handle_input(base.now, make_input(self.last_request_id));
+            engine.handle_input(context.now, make_input(self.last_request_id));
         }
     }
 
     /// Handles a machine's request to be enrolled as `host`.
-    pub(super) fn enrol(&mut self, base: &SimContext, host: &str, machine: String, key: String, last_order: u64) {
+    pub(super) fn enrol(&mut self, context: &SimContext, host: &str, machine: String, key: String, last_order: u64) {
         if self.store.host_of_key(&key) == Ok(host) {
             // The machine is already enrolled, but the answer to its earlier request was lost.
             return self.enrolled_hosts.push(host.to_owned());
@@ -172,11 +173,15 @@ impl Server {
             used_order: self.store.highest_order(host),
             replaces: true,
         };
-        self.submit(base, Request::Enrol(enrolment), Requester::Enrolment(host.to_owned()));
+        self.submit(
+            context,
+            Request::Enrol(enrolment),
+            Requester::Enrolment(host.to_owned()),
+        );
     }
 
     /// Handles an agent's Hello: identifies the host by its key, and asks the engine to open a session.
-    fn on_hello(&mut self, base: &SimContext, network: &mut Network, link: u64, key: &str, hello: Hello) {
+    fn on_hello(&mut self, context: &SimContext, network: &mut Network, link: u64, key: &str, hello: Hello) {
         let host = match self.store.host_of_key(key) {
             Ok(host) => host.to_owned(),
             Err(is_removed) => {
@@ -185,11 +190,11 @@ impl Server {
                 } else {
                     RefusalReason::UnknownKey
                 };
-                return network.close_server_end(link, reason, base.now.steady);
+                return network.close_server_end(link, reason, context.now.steady);
             }
         };
 
-        let mut former = Vec::new();
+        let mut saved_tasks = Vec::new();
         let mut logs = Vec::new();
         for &order in &hello.open_orders {
             let Some(row) = self.store.task_of_order(&host, order) else {
@@ -197,19 +202,24 @@ impl Server {
             };
             let saved_bytes = self.store.log_mut(&host, order).map_or(0, |log| log.bytes.len());
             logs.push(LogSaved { order, offset: saved_bytes as u64 });
-            former.push(row);
+            saved_tasks.push(row);
         }
 
         let requester = Requester::Session { host: host.clone(), link, logs };
         self.submit(
-            base,
-            Request::Open { host, key_hash: key.to_owned(), hello, former },
+            context,
+            Request::Open {
+                host,
+                key_hash: key.to_owned(),
+                hello,
+                former: saved_tasks,
+            },
             requester,
         );
     }
 
     /// Handles a message that a host has sent in its session.
-    fn on_message(&mut self, base: &SimContext, network: &mut Network, link: u64, host: &str, message: FromHost) {
+    fn on_message(&mut self, context: &SimContext, network: &mut Network, link: u64, host: &str, message: FromHost) {
         let host = host.to_owned();
         let input = match message {
             FromHost::Hello(_) => return,
@@ -228,7 +238,7 @@ impl Server {
                 Input::Result { host, result, saved, former }
             }
         };
-        self.handle_input(base, input);
+        self.handle_input(context, input);
     }
 
     /// Appends to the log of an order, and returns the log's new length. The data of an unknown order is discarded, but
@@ -245,7 +255,7 @@ impl Server {
 
     /// Saves the engine's decisions, and then carries out their effects. The save may fail, and the server may die
     /// before or after any effect.
-    pub(super) fn flush(&mut self, base: &mut SimContext, network: &mut Network) {
+    pub(super) fn flush(&mut self, context: &mut SimContext, network: &mut Network) {
         let Some(engine) = &mut self.fleet else { return };
         let Decisions { saves, effects, .. } = loop {
             match engine.drain() {
@@ -255,15 +265,15 @@ impl Server {
                     let items = self
                         .store
                         .batches
-                        .wanted_items(&wanted, base.draw.between(1, 5) as usize);
-                    engine.handle_input(base.now, fleet::Input::Items(wanted, items));
+                        .wanted_items(&wanted, context.draw.between(1, 5) as usize);
+                    engine.handle_input(context.now, fleet::Input::Items(wanted, items));
                 }
             }
         };
 
-        if base.draw_fault(3) {
-            base.count_event("the server's database cannot write", "");
-            return self.crash(base, network, Duration::from_secs(1));
+        if context.draw_fault(3) {
+            context.count_event("the server's database cannot write", "");
+            return self.crash(context, network, Duration::from_secs(1));
         }
 
         let mut changes = Vec::new();
@@ -276,32 +286,32 @@ impl Server {
                 other => unreachable!("nobody in this world causes {other:?}"),
             }
         }
-        self.commit(base, changes, fleet_changes);
+        self.commit(context, changes, fleet_changes);
 
-        let will_die = base.draw_fault(4);
+        let will_die = context.draw_fault(4);
         let effect_count = if will_die {
-            base.draw.below(effects.len() as u64 + 1) as usize
+            context.draw.below(effects.len() as u64 + 1) as usize
         } else {
             effects.len()
         };
         for effect in effects.into_iter().take(effect_count) {
-            self.apply_effect(base, network, effect);
+            self.apply_effect(context, network, effect);
         }
         if will_die {
-            base.count_event("the server dies between saving and sending", "");
-            self.crash(base, network, Duration::from_secs(30));
+            context.count_event("the server dies between saving and sending", "");
+            self.crash(context, network, Duration::from_secs(30));
         }
     }
 
     /// Writes one transaction, and runs the checkers on it. `changes` concern hosts and jobs, and `fleet_changes`
     /// concern updates and batches.
-    fn commit(&mut self, base: &mut SimContext, changes: Vec<Change>, fleet_changes: Vec<fleet::Change>) {
+    fn commit(&mut self, context: &mut SimContext, changes: Vec<Change>, fleet_changes: Vec<fleet::Change>) {
         let mut changed_jobs = Vec::new();
         let mut new_jobs = Vec::new();
         let mut verdicts = Vec::new();
         for change in changes {
             if let Change::Task(task @ Task { state: State::Successful, .. }) = &change {
-                verdicts.push(batches::check_success(&mut self.store, task, base.now.steady));
+                verdicts.push(batches::check_success(&mut self.store, task, context.now.steady));
             }
             match &change {
                 Change::Job(job) => {
@@ -315,11 +325,11 @@ impl Server {
                 }
                 _ => {}
             }
-            self.store.apply(change, &mut self.jobs_created, &mut base.checkers);
+            self.store.apply(change, &mut self.jobs_created, &mut context.checkers);
         }
 
         for change in fleet_changes {
-            base.log(|| format!("server: {change:?}"));
+            context.log(|| format!("server: {change:?}"));
             match &change {
                 fleet::Change::Event(event) => self.store.last_event = self.store.last_event.max(event.id),
                 fleet::Change::Batch(change) => self.store.batches.apply(change.clone()),
@@ -330,77 +340,81 @@ impl Server {
         }
 
         for job in new_jobs {
-            verdicts.push(batches::check_start(&mut self.store, job, base.now.steady));
+            verdicts.push(batches::check_start(&mut self.store, job, context.now.steady));
         }
         if !changed_jobs.is_empty() {
             verdicts.push(batches::check_counts(&self.store));
         }
         for (property, violation) in verdicts.into_iter().filter_map(Result::err) {
-            base.checkers.record(property, Err(violation));
+            context.checkers.record(property, Err(violation));
         }
 
         // Check the running jobs last, because an exclusive job may have ended and let another one start in the same
         // transaction.
         changed_jobs.sort_by_key(|job| self.store.jobs[job].state == State::Running);
         for job in changed_jobs {
-            let verdict = base.checkers.exclusive.on_job_saved(&self.store, job);
-            base.checkers.record("exclusive", verdict);
-            base.checkers
+            let verdict = context.checkers.exclusive.on_job_saved(&self.store, job);
+            context.checkers.record("exclusive", verdict);
+            context
+                .checkers
                 .record("keep_going", check_keep_going(&self.store.job(job)));
         }
     }
 
-    fn apply_effect(&mut self, base: &mut SimContext, network: &mut Network, effect: Effect) {
+    fn apply_effect(&mut self, context: &mut SimContext, network: &mut Network, effect: Effect) {
         match effect {
             Effect::Save(_) => {}
-            Effect::Send { host, message } => self.send(base, network, &host, message),
+            Effect::Send { host, message } => self.send(context, network, &host, message),
             Effect::Close { host, reason } => {
-                base.log(|| format!("server: {reason}"));
+                context.log(|| format!("server: {reason}"));
                 if let Some(link) = self.sessions.remove(&host) {
-                    network.close_server_end(link, RefusalReason::Removed, base.now.steady);
+                    network.close_server_end(link, RefusalReason::Removed, context.now.steady);
                 }
             }
             Effect::Answer { id, answer } => match (self.requesters.remove(&id), answer) {
                 (Some(Requester::Session { host, link, logs }), Ok(_)) => {
-                    base.log(|| format!("server: {host} has a session"));
+                    context.log(|| format!("server: {host} has a session"));
                     self.sessions.insert(host, link);
-                    let log_window = [1, 50, 1000][base.draw.below(3) as usize];
+                    let log_window = [1, 50, 1000][context.draw.below(3) as usize];
                     network.send_down(
                         link,
                         DownMessage::Message(ToHost::Welcome(Welcome { log_window, logs })),
                     );
                 }
                 (Some(Requester::Session { link, .. }), Err(Refusal { problem, detail })) => {
-                    base.log(|| format!("server: {detail}"));
+                    context.log(|| format!("server: {detail}"));
                     let reason = if problem == Problem::OldAgent {
                         RefusalReason::OldState
                     } else {
                         RefusalReason::Temporary
                     };
-                    network.close_server_end(link, reason, base.now.steady);
+                    network.close_server_end(link, reason, context.now.steady);
                 }
                 (Some(Requester::Enrolment(host)), Ok(Answer::Done)) => self.enrolled_hosts.push(host),
                 (Some(Requester::BatchUser), Ok(_)) => {}
-                (_, Ok(answer)) => base.checkers.record("saved", check_answer_saved(&self.store, &answer)),
-                (_, Err(refusal)) => base.log(|| format!("server: {refusal}")),
+                (_, Ok(answer)) => context
+                    .checkers
+                    .record("saved", check_answer_saved(&self.store, &answer)),
+                (_, Err(refusal)) => context.log(|| format!("server: {refusal}")),
             },
         }
     }
 
     /// Checks a message, and sends it to the host if the host has a session.
-    fn send(&mut self, base: &mut SimContext, network: &mut Network, host: &str, mut message: ToHost) {
-        base.checkers
+    fn send(&mut self, context: &mut SimContext, network: &mut Network, host: &str, mut message: ToHost) {
+        context
+            .checkers
             .record("saved", check_message_saved(&self.store, host, &message));
         let Some(&link) = self.sessions.get(host) else { return };
-        base.log(|| format!("server to {host}: {message:?}"));
+        context.log(|| format!("server to {host}: {message:?}"));
 
         match &mut message {
             ToHost::Order(order) => {
-                base.checkers.record("options", check_order_options(host, order));
+                context.checkers.record("options", check_order_options(host, order));
                 let name = self
                     .store
                     .task_of_order(host, order.number)
-                    .map(|former| self.store.task_name(&former.task));
+                    .map(|saved| self.store.task_name(&saved.task));
                 order
                     .variables
                     .insert(TASK_VARIABLE.to_owned(), name.unwrap_or_default());
@@ -408,11 +422,11 @@ impl Server {
             ToHost::Forget(order) => {
                 // The host is about to delete its copy of the log, so the server's copy must be durable.
                 self.store.sync_log(host, *order);
-                if let Some(task) = self.store.task_of_order(host, *order).map(|former| former.task) {
+                if let Some(task) = self.store.task_of_order(host, *order).map(|saved| saved.task) {
                     let name = self.store.task_name(&task);
                     if let Some(log) = self.store.log_mut(host, *order) {
-                        let verdict = base.checkers.logs.check_complete(&name, log, task.log_bytes);
-                        base.checkers.record("logs", verdict);
+                        let verdict = context.checkers.logs.check_complete(&name, log, task.log_bytes);
+                        context.checkers.record("logs", verdict);
                     }
                 }
             }
@@ -423,31 +437,31 @@ impl Server {
     }
 
     /// Kills the server, which restarts after a random time of at most `downtime_max`.
-    pub(super) fn crash(&mut self, base: &mut SimContext, network: &mut Network, downtime_max: Duration) {
+    pub(super) fn crash(&mut self, context: &mut SimContext, network: &mut Network, downtime_max: Duration) {
         self.fleet = None;
-        self.restart_at = base.now.steady + base.draw.duration_between(Duration::ZERO, downtime_max);
+        self.restart_at = context.now.steady + context.draw.duration_between(Duration::ZERO, downtime_max);
         self.sessions.clear();
         self.requesters.clear();
-        network.on_server_death(base.now.steady, &mut base.draw);
+        network.on_server_death(context.now.steady, &mut context.draw);
     }
 
-    pub(super) fn lose_power(&mut self, base: &mut SimContext, network: &mut Network) {
-        self.crash(base, network, Duration::from_secs(60));
+    pub(super) fn lose_power(&mut self, context: &mut SimContext, network: &mut Network) {
+        self.crash(context, network, Duration::from_secs(60));
         self.store.lose_power();
     }
 
     /// Takes a backup of the database if there is none, and otherwise crashes the server and restores the backup.
     /// Returns whether the backup was restored.
-    pub(super) fn back_up_or_restore(&mut self, base: &mut SimContext, network: &mut Network) -> bool {
+    pub(super) fn back_up_or_restore(&mut self, context: &mut SimContext, network: &mut Network) -> bool {
         let Some(backup) = self.backup.take() else {
             self.backup = Some(self.store.clone());
             return false;
         };
 
-        self.crash(base, network, Duration::from_secs(60));
+        self.crash(context, network, Duration::from_secs(60));
         self.store = backup;
-        base.checkers.exclusive.reset();
-        base.checkers.ended.reset();
+        context.checkers.exclusive.reset();
+        context.checkers.ended.reset();
         true
     }
 }

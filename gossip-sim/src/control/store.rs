@@ -114,8 +114,8 @@ impl Store {
         }
     }
 
-    /// Returns the task of an order in the form in which the server passes it to the engine, or `None` for an unknown
-    /// order.
+    /// Returns the saved task of an earlier order and whether its job is cancelled, which the engine calls a `Former`.
+    /// Returns `None` for an unknown order.
     pub(super) fn task_of_order(&self, host: &str, order: u64) -> Option<Former> {
         let task = &self.tasks[self.orders.get(&(host.to_owned(), order))?];
         Some(Former {

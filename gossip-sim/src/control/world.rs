@@ -1,5 +1,8 @@
 //! The main loop of the control plane's simulation. A run has a fixed number of steps in which faults happen and
 //! simulated users submit work. Then the faults end, and the system must recover.
+//!
+//! The work is *jobs*, which run commands on hosts in stages, *updates*, which install software, or *batches*, which
+//! run one command for each of many items.
 
 use std::time::Duration;
 
@@ -50,19 +53,19 @@ pub(super) struct World {
 impl World {
     pub(super) fn new(seed: u64, trace: Option<Trace>, workload: Workload) -> Self {
         let has_updates = workload == Workload::Updates;
-        let mut base = SimContext::new(seed, trace);
-        let hosts: Vec<Host> = (1..=base.draw.between(2, 5))
+        let mut context = SimContext::new(seed, trace);
+        let hosts: Vec<Host> = (1..=context.draw.between(2, 5))
             .map(|i| Host::new(format!("h{i}")))
             .collect();
 
-        let mut faults = Faults::draw(&mut base.draw);
+        let mut faults = Faults::draw(&mut context.draw);
         if has_updates {
-            faults.adapt_to_updates(&mut base.draw);
+            faults.adapt_to_updates(&mut context.draw);
         }
 
         let alive = vec![true; hosts.len()];
         Self {
-            base,
+            base: context,
             network: Network::default(),
             server: Server::default(),
             hosts,
@@ -94,12 +97,12 @@ impl World {
         self.recover();
         self.count_outcomes();
 
-        let Self { mut base, network, .. } = self;
-        base.tally.messages = network.messages;
-        base.tally.virtual_time = base.now.steady;
+        let Self { base: mut context, network, .. } = self;
+        context.tally.messages = network.messages;
+        context.tally.virtual_time = context.now.steady;
         Outcome {
-            violation: base.checkers.violation,
-            tally: base.tally,
+            violation: context.checkers.violation,
+            tally: context.tally,
         }
     }
 
@@ -110,7 +113,7 @@ impl World {
     /// Advances the clock by a random time, lets the server and all hosts work, and runs the checkers.
     fn step(&mut self) {
         let Self {
-            base,
+            base: context,
             network,
             server,
             hosts,
@@ -118,24 +121,24 @@ impl World {
             update_checker,
             ..
         } = self;
-        let pause_max = Duration::from_secs(if base.has_faults { 2 } else { 5 });
-        let pause = base.draw.duration_between(Duration::ZERO, pause_max);
-        base.now.steady += pause;
-        base.now.wall = base.now.wall.after(pause);
+        let pause_max = Duration::from_secs(if context.has_faults { 2 } else { 5 });
+        let pause = context.draw.duration_between(Duration::ZERO, pause_max);
+        context.now.steady += pause;
+        context.now.wall = context.now.wall.after(pause);
 
         for (host, seems_alive) in hosts.iter().zip(alive) {
             // The host that stays away after the faults is never declared dead.
-            let is_alive = host.is_running(base.now.steady) || host.stalled_until == Duration::MAX;
-            if *seems_alive != is_alive && base.draw.chance(10) {
+            let is_alive = host.is_running(context.now.steady) || host.stalled_until == Duration::MAX;
+            if *seems_alive != is_alive && context.draw.chance(10) {
                 *seems_alive = is_alive;
             }
             server.handle_input(
-                base,
+                context,
                 Input::Membership { host: host.name.clone(), is_alive: *seems_alive },
             );
         }
 
-        server.step(base, network);
+        server.step(context, network);
         let change_verdict = update_checker.as_mut().map(|checker| {
             server
                 .fleet_changes
@@ -144,7 +147,7 @@ impl World {
         });
 
         for host in &mut *hosts {
-            host.step(base, network, server);
+            host.step(context, network, server);
         }
         let event_verdict = update_checker
             .as_mut()
@@ -154,7 +157,7 @@ impl World {
             .flatten()
             .filter_map(Result::err)
         {
-            base.checkers.record(property, Err(violation));
+            context.checkers.record(property, Err(violation));
         }
 
         for name in server.enrolled_hosts.drain(..) {
@@ -171,8 +174,8 @@ impl World {
                     .values()
                     .any(|command| command.task == task)
             });
-            let verdict = base.checkers.ended.on_report(&task, is_alive);
-            base.checkers.record("ended", verdict);
+            let verdict = context.checkers.ended.on_report(&task, is_alive);
+            context.checkers.record("ended", verdict);
         }
     }
 
@@ -273,6 +276,7 @@ impl World {
         self.run_until("recovery", |world, waited| {
             check_recovery(&world.server.store, None, world.hosts.iter(), waited)
         });
+        // The property `debt` says that every update ends, with each changed host restored or reported if it failed.
         self.run_until("debt", |world, _| UpdateChecker::check_all_ended(&world.server.store));
 
         let job = NewJob {

@@ -1,5 +1,6 @@
 //! The metrics of the propagation gate, which compares simulated gossip clusters with a stored baseline table, and the
-//! statistical test that distinguishes a regression from chance.
+//! statistical test that distinguishes a regression from chance. A node is *awake* while it neither sleeps nor is cut
+//! off from the network.
 
 use super::records::RunFacts;
 
@@ -222,9 +223,11 @@ mod tests {
     #[test]
     fn a_count_from_one_cluster_is_weaker_evidence_than_the_same_from_all() {
         let counts = |count: fn(u32) -> f64| Sample((0..40).map(|cluster| vec![count(cluster)]).collect());
-        assert!(METRICS[9].may_be_chance(0.0, &counts(|cluster| if cluster == 0 { 40.0 } else { 0.0 })));
-        assert!(!METRICS[9].may_be_chance(0.0, &counts(|_| 1.0)));
-        assert!(METRICS[7].may_be_chance(0.0, &counts(|cluster| f64::from(cluster < 4))));
-        assert!(!METRICS[7].may_be_chance(0.0, &counts(|cluster| f64::from(cluster < 5))));
+        let false_deaths = METRICS[9];
+        let unfinished_events = METRICS[7];
+        assert!(false_deaths.may_be_chance(0.0, &counts(|cluster| if cluster == 0 { 40.0 } else { 0.0 })));
+        assert!(!false_deaths.may_be_chance(0.0, &counts(|_| 1.0)));
+        assert!(unfinished_events.may_be_chance(0.0, &counts(|cluster| f64::from(cluster < 4))));
+        assert!(!unfinished_events.may_be_chance(0.0, &counts(|cluster| f64::from(cluster < 5))));
     }
 }

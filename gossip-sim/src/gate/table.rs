@@ -1,5 +1,8 @@
 //! Reads and writes the CSV table of the propagation gate, the baseline with which simulated gossip clusters are
 //! compared. The reader also accepts a table that a spreadsheet program has saved again.
+//!
+//! A `Cell` is one row of the table: the values for one cluster size and setting. A `Notation` is the way in which a
+//! sheet writes numbers, such as with a decimal comma.
 
 use event_log::plan::RunKey;
 use event_log::sheet::{self, Notation, Row, Sheet};
@@ -129,7 +132,7 @@ impl Table {
         };
 
         let find_column = |name| match columns_named(header, name).collect::<Vec<usize>>()[..] {
-            [find_column] => Ok(find_column),
+            [column] => Ok(column),
             [] => Err(TableError::new(
                 Some(header.line),
                 &format!("the column `{name}` is missing"),

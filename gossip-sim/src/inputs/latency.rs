@@ -68,10 +68,12 @@ impl Collected {
             return self.add_version_1(&bytes).map_err(with_path);
         }
 
-        let (birth, recording) = Reader::new::<SocketAddr>(&bytes).map_err(|error| with_path(error.to_string()))?;
-        self.check_clock(&birth.labels).map_err(with_path)?;
-        let mut collector = TimeCollector { local: birth.local, collected: self };
-        let played = play(&birth, recording, keys, &mut collector).map_err(|error| with_path(error.to_string()))?;
+        let (node_start, recording) =
+            Reader::new::<SocketAddr>(&bytes).map_err(|error| with_path(error.to_string()))?;
+        self.check_clock(&node_start.labels).map_err(with_path)?;
+        let mut collector = TimeCollector { local: node_start.local, collected: self };
+        let played =
+            play(&node_start, recording, keys, &mut collector).map_err(|error| with_path(error.to_string()))?;
         if played.end == End::Different {
             return Err(with_path(format!(
                 "its replay differs after input {}: run gossip-sim inputs",
@@ -79,7 +81,7 @@ impl Collected {
             )));
         }
 
-        self.nodes.push(birth.local);
+        self.nodes.push(node_start.local);
         self.recordings += 1;
         Ok(())
     }

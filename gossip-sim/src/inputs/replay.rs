@@ -1,5 +1,5 @@
 //! Replays the recording of a real node. A new node is given the recorded inputs, and its outputs are compared with the
-//! recorded checksums.
+//! recorded checksums. A recording's `Birth` says when and with which configuration the node was created.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -121,7 +121,8 @@ pub fn play_whole(
     keys: &[Key],
     watch: &mut impl Watch,
 ) -> Result<(Played, Option<Difference>), ReplayError> {
-    replay(birth, recording, keys, watch, true)
+    let keep_going = true;
+    replay(birth, recording, keys, watch, keep_going)
 }
 
 /// Replays a recording. If `keep_going` is true, the replay continues after the first difference.
@@ -133,6 +134,7 @@ fn replay(
     keep_going: bool,
 ) -> Result<(Played, Option<Difference>), ReplayError> {
     let mut node = birth.node_with_keys(keys)?;
+    // An earlier release, which spoke wire version 1, made such a recording.
     if recording.is_older() {
         node.emulate_version_1();
     }

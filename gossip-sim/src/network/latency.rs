@@ -129,7 +129,7 @@ impl Latency {
     }
 }
 
-/// Interpolates linearly between `low` and `high`. `fraction` is a fraction from 0 to 1.
+/// Interpolates linearly between `low` and `high`. `fraction` is from 0 to 1.
 fn interpolate(low: Duration, high: Duration, fraction: f64) -> Duration {
     low + high.saturating_sub(low).mul_f64(fraction)
 }

@@ -66,9 +66,9 @@ pub fn measure<R: Send>(
     show: Show,
     reduce: impl Fn(Measured) -> R + Sync,
 ) -> Result<Vec<(Run, R)>, MeasureError> {
-    let prelude = Prelude::Idle(plan.extensions.idle.get());
-    let work = |run: &Run, gauge: &Gauge| {
-        Conductor::new(plan, run, prelude, Recorder::measuring(), gauge)?
+    let warm_up = Prelude::Idle(plan.extensions.idle.get());
+    let work = |run: &Run, progress: &Gauge| {
+        Conductor::new(plan, run, warm_up, Recorder::measuring(), progress)?
             .measure()
             .map(&reduce)
     };

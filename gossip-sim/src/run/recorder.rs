@@ -90,10 +90,11 @@ impl Recorder {
 
     /// Creates a recorder in measuring mode, which writes no records but keeps the times of events.
     pub(super) fn measuring() -> Self {
-        Self::new(None, 0, 0, true)
+        let skips_alive_reports = true;
+        Self::new(None, 0, 0, skips_alive_reports)
     }
 
-    fn new(out: Option<BufWriter<File>>, run: u32, base_ns: u64, silent: bool) -> Self {
+    fn new(out: Option<BufWriter<File>>, run: u32, base_ns: u64, skips_alive_reports: bool) -> Self {
         Self {
             out,
             write_error: None,
@@ -107,7 +108,7 @@ impl Recorder {
             events: Vec::new(),
             declared_dead: BTreeSet::new(),
             left: Vec::new(),
-            skips_alive_reports: silent,
+            skips_alive_reports,
             node_version: String::new(),
         }
     }

@@ -1,5 +1,6 @@
 //! Repeats a simulated experiment from its result folder alone, and compares the new records with the stored ones. This
-//! is the work of `gossip-sim rerun`. The plan comes from the *manifest*, the first line of the result's log.
+//! is the work of `gossip-sim rerun`. The plan comes from the *manifest*, the first line of the result's log. A
+//! `Sweep` carries out the runs of the plan.
 
 use std::io::{BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
@@ -86,6 +87,7 @@ pub fn rerun(result: &Path, out: &Path, build: Build, threads: usize, show: Show
         return Err(RerunError::Unfinished(manifest.name));
     };
 
+    // Retired settings are those that this version no longer uses. A plan with a removed one cannot be repeated.
     let (_, retired) = event_log::compat::manifest::split_question(&manifest.plan);
     if let Some(setting) = retired.iter().find(|setting| setting.is_removed) {
         return Err(ReadError::Line {

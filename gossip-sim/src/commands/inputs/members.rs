@@ -1,5 +1,5 @@
 //! `gossip-sim inputs --members` replays the recording of a real node up to a given time, and prints the member list
-//! that the node had then.
+//! that the node had then. The recording's `Birth` says when and with which configuration the node was created.
 
 use std::io::Write;
 use std::net::SocketAddr;
@@ -17,6 +17,7 @@ pub(super) fn print_members(
     out: &mut impl Write,
 ) -> Result<(), ReplayError> {
     let mut node = birth.node_with_keys(keys)?;
+    // An earlier release, which spoke wire version 1, made such a recording.
     if recording.is_older() {
         node.emulate_version_1();
     }

@@ -69,6 +69,7 @@ impl SweepArguments {
             let runs = if spec.nodes > self.nodes_max {
                 0
             } else {
+                // The runs of one size simulate about 10⁷ nodes in all.
                 (10_000_000 / spec.nodes).max(5).min(self.runs)
             };
             let options = Options { threads: self.threads, detail: Detail::Fast };

@@ -107,6 +107,7 @@ impl TableArguments {
             let runs = if spec.nodes > self.nodes_max {
                 0
             } else {
+                // The runs of one size simulate about 2·10⁷ nodes in all.
                 (20_000_000 / spec.nodes).clamp(5, self.runs.max(5))
             };
             (0..runs)
@@ -125,7 +126,8 @@ impl TableArguments {
         let runs = 5;
         writeln!(
             out,
-            "\nPer node and run at N = 10^6, {runs} runs node by node: copies of the rumor, all datagrams, and the greatest"
+            "\nPer node and run at N = 10^6, {runs} runs node by node: copies of the rumor, all datagrams, and the \
+             greatest"
         )?;
         writeln!(
             out,

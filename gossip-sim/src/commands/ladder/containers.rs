@@ -53,13 +53,14 @@ pub(super) fn compare(result: &Path, clusters: u32, seed: u64, threads: Option<u
         let name = result.display();
         let count = real_times(key).len();
         return Err(format!(
-            "{name} has {count} complete clusters of N = {} · {}, and an interval needs {REAL_CLUSTERS_MIN}: run the plan with \
-             repeat = 5",
+            "{name} has {count} complete clusters of N = {} · {}, and an interval needs {REAL_CLUSTERS_MIN}: \
+             run the plan with repeat = 5",
             key.size, key.setting
         ));
     }
 
     plan.set_root_seed(seed);
+    // The plan now repeats each size and setting `clusters` times, with seeds of their own.
     let plan = plans::band_plan(plan, clusters);
     let threads = plans::threads_for(&plan, &plan.runs(), threads)?;
     let medians = measure(&plan, threads, Show::Yes, |measured| median(measured.all_know_ms()))

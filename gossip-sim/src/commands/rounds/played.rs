@@ -20,9 +20,9 @@ pub(super) fn node_by_node_table(arguments: &RoundsArguments, batch: Batch<'_>) 
         .collect();
 
     let simulate_row = |&(row, nodes, runs): &(StrategyRow, u64, u64)| {
-        let played = row.simulate_calls(nodes, runs, arguments.seed)?;
+        let simulated = row.simulate_calls(nodes, runs, arguments.seed)?;
         let computed = row.compute_rounds(nodes, arguments.runs * 10, arguments.seed)?;
-        let (low, high) = played.rounds.interval(Z_95);
+        let (low, high) = simulated.rounds.interval(Z_95);
         let names = [
             row.name.to_owned(),
             row.loss.to_string(),
@@ -30,14 +30,14 @@ pub(super) fn node_by_node_table(arguments: &RoundsArguments, batch: Batch<'_>) 
             runs.to_string(),
         ];
         let rounds = [
-            Some(played.rounds.value),
+            Some(simulated.rounds.value),
             Some(low),
             Some(high),
             computed.map(|rounds| rounds.value),
         ];
         let rounds = rounds.map(|value| value.map(|value| format!("{value:.2}")).unwrap_or_default());
         let width = if arguments.csv { 0 } else { "busiest".len() };
-        let busiest = format!("{:width$.0}", played.busiest);
+        let busiest = format!("{:width$.0}", simulated.busiest);
         Ok::<_, String>(names.into_iter().chain(rounds).chain([busiest]).collect())
     };
 

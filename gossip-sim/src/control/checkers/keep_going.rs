@@ -43,7 +43,7 @@ pub(in super::super) fn check_keep_going(saved: &SavedJob) -> Verdict {
         ));
     }
 
-    // Only a stage with more failures than its `tolerate` stops the other hosts.
+    // A task gets its start deadline `start_by` when its turn comes, so a cancelled task without one was left out.
     let is_left_out = |task: &Task| task.state == State::Canceled && task.start_by.is_none();
     let failures = |stage: u32| {
         tasks
@@ -51,6 +51,7 @@ pub(in super::super) fn check_keep_going(saved: &SavedJob) -> Verdict {
             .filter(|task| task.stage == stage && task.state != State::Successful && !is_left_out(task))
             .count()
     };
+    // Only a stage with more failures than its `tolerate` stops the other hosts.
     let is_stopped = stages
         .iter()
         .any(|stage| stage.tolerate > 0 && failures(stage.number) > stage.tolerate as usize);

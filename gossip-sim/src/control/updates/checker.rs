@@ -1,5 +1,6 @@
 //! Checks the six properties of updates in the control plane's simulation, by comparing what the server reports with
-//! what the machines really did (their deeds).
+//! what the machines really did. An update installs new software on hosts, and a *patch* is an update of the installed
+//! packages. *Canaries* are the hosts that install first, and a *restore* takes one host back to its old version.
 //!
 //! - `all_or_none`: hosts have the version that the server reports, durably and from then on.
 //! - `order`: no service stops before all hosts have prepared, and only canaries install before all canaries succeeded.
@@ -171,7 +172,7 @@ impl UpdateChecker {
             let order = mark.rsplit_once('/').and_then(|(_, number)| number.parse().ok());
             let is_open = order
                 .and_then(|order| store.task_of_order(&row.host, order))
-                .is_some_and(|former| former.task.state.is_open());
+                .is_some_and(|saved| saved.task.state.is_open());
             if is_open && with_site(hosts, &row.host, |site| site.is_running(mark)) {
                 changing.push(&row.host);
             }
@@ -210,6 +211,7 @@ impl UpdateChecker {
                     HostState::Restored if previous_state != Some(HostState::Restored) => {
                         self.expect_files(hosts, *id, &row.host, old_files.unwrap_or_default())
                     }
+                    // The host still owes its restore, failed in it, or is gone, so its version is unknown.
                     HostState::Owed | HostState::Inconsistent | HostState::Removed => {
                         self.expected_files.remove(&row.host);
                         Ok(())

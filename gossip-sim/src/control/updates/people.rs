@@ -46,6 +46,7 @@ impl World {
     /// host.
     fn draw_update(&mut self, who: String) -> Start {
         let draw = &mut self.base.draw;
+        // A ticket is the unique random name of an update.
         let ticket = draw.below(u64::MAX);
         let last = self.server.store.updates.updates.values().next_back();
         let is_patch = draw.chance(25);
@@ -80,6 +81,7 @@ impl World {
         } else {
             Release::new(COMPONENT_NAME, &version, Kind::Apt)
         };
+        // `ready` is the time that the service gets to become healthy, and `soak` how long it must then stay healthy.
         release.ready = Duration::from_secs(draw.below(5));
         release.soak = Duration::from_secs(draw.below(4));
         release.timeout = Duration::from_secs(40);
@@ -92,6 +94,7 @@ impl World {
             .try_into()
             .expect("a choice of hosts");
         let mut update = NewUpdate::new(release, on);
+        // Canaries are the hosts that install before all others.
         update.canary = draw.below(3) as u32;
         update.skip_absent = draw.chance(20);
         update.parallel = Some(Parallel::Hosts(draw.below(4) as u32));

@@ -1,5 +1,8 @@
 //! Runs the steps of updates (prepare, install, verify and restore) on a machine of the control plane's simulation.
 //! Each step is a future of the real `control::installer`, which the simulation polls, stalls or drops.
+//!
+//! The installer keeps a *record* of each update on the machine, under the update's unique name, its *ticket*. A
+//! *restore* takes the machine back to its old version, and a *patch* is an update of the installed packages.
 
 use std::cell::{Ref, RefCell, RefMut};
 use std::collections::BTreeMap;
@@ -150,13 +153,13 @@ impl UpdateSite {
                 .insert(mark, Box::pin(async move { installer::recover(&mut process).await }));
         }
 
-        let mut context = Context::from_waker(Waker::noop());
+        let mut poll_context = Context::from_waker(Waker::noop());
         self.stalled_until.retain(|_, until| *until > now);
         self.running.retain(|mark, step| {
             if self.stalled_until.contains_key(mark) {
                 return true;
             }
-            let mut polls = (0..base.draw.below(6)).map(|_| step.as_mut().poll(&mut context));
+            let mut polls = (0..base.draw.below(6)).map(|_| step.as_mut().poll(&mut poll_context));
             let Some(Poll::Ready(result)) = polls.find(Poll::is_ready) else {
                 return true;
             };
@@ -257,6 +260,7 @@ impl UpdateSite {
             }
         }
 
+        // A `LEVEL` tells the server which features the agent supports.
         facts.steps = step::LEVEL;
         facts.updates = release::LEVEL;
         facts.components = Some(components);

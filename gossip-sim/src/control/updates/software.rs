@@ -1,7 +1,8 @@
 //! The software of a machine in the control plane's simulation: one component with two files and a service.
 //! `StepProcess` implements [`Surroundings`] on it, through which the real steps of an update do their IO.
 //!
-//! A mark is the string that identifies a step and the processes that it has started.
+//! A *mark* is the string that identifies a step and the processes that it has started. A *patch* is an update of the
+//! installed packages, and a *restore* takes the machine back to the version that it had before an update.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -115,6 +116,7 @@ impl Software {
     /// component.
     fn replace_recorded_version(&mut self, from: Option<&String>, to: Option<&String>) {
         for record in &mut self.records {
+            // A record *stands* if its version was installed and has not been taken back.
             if record.release.name == COMPONENT_NAME && record.stands() && Some(&record.release.version) == from {
                 record.release.version = to.cloned().unwrap_or_default();
             }
@@ -167,7 +169,7 @@ impl StepProcess {
         operation(&mut self.software.borrow_mut())
     }
 
-    /// Works like [`with_software`](Self::with), but fails at random without calling `operation`.
+    /// Works like [`with_software`](Self::with_software), but fails at random without calling `operation`.
     async fn try_with_software<T>(&self, what: &str, operation: impl FnOnce(&mut Software) -> T) -> Result<T, String> {
         let attempt = |software: &mut Software| {
             let fails = software.draw.chance(software.failure_percent);

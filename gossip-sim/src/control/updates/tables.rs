@@ -1,4 +1,5 @@
-//! The tables of software updates in the database of the simulated control server.
+//! The tables of software updates in the database of the simulated control server. An update installs a *release*, one
+//! version of a software component, on some hosts. A *patch* is an update of the installed packages.
 
 use std::collections::BTreeMap;
 

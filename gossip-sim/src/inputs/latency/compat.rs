@@ -6,11 +6,12 @@ use crate::compat::recording::{Entry, Input, Recording};
 
 impl Collected {
     pub(super) fn add_version_1(&mut self, bytes: &[u8]) -> Result<(), String> {
-        let Recording { labels, birth, mut entries } = Recording::open(bytes).map_err(|error| error.to_string())?;
+        let Recording { labels, birth: node_start, mut entries } =
+            Recording::open(bytes).map_err(|error| error.to_string())?;
         self.check_clock(&labels)?;
 
-        let local = birth.local.0;
-        let mut drained_at = birth.at_ns;
+        let local = node_start.local.0;
+        let mut sent_at = node_start.at_ns;
         while let Some(entry) = entries.next_entry().map_err(|error| error.to_string())? {
             match entry {
                 Entry::Input { at_ns, input: Input::Datagram { from, bytes } } => {
@@ -20,12 +21,13 @@ impl Collected {
                         .push(at_ns);
                 }
                 Entry::Input { at_ns, input: Input::StartEvent { .. } } => self.event_starts.push(at_ns),
-                Entry::Drained { at_ns } => drained_at = at_ns,
+                // This entry has the time of the `Transmit` entries that follow.
+                Entry::Drained { at_ns } => sent_at = at_ns,
                 Entry::Transmit { to, bytes } => {
                     self.sent
                         .entry((local, to.0, datagram_hash(&bytes)))
                         .or_default()
-                        .push(drained_at);
+                        .push(sent_at);
                 }
                 _ => {}
             }

@@ -114,7 +114,7 @@ impl Chain for HeavyTailChain {
 
     fn round(&mut self, stream: &mut Stream) -> Traffic {
         let uninformed = self.uninformed();
-        let odds = RoundProbabilities::new(self.nodes, uninformed, self.loss);
+        let probabilities = RoundProbabilities::new(self.nodes, uninformed, self.loss);
         let mut traffic = Traffic {
             out_max: self.classes.last().map_or(0, |class| class.fanout),
             ..Traffic::default()
@@ -128,11 +128,11 @@ impl Chain for HeavyTailChain {
             .sum();
         traffic.rumor = pushes;
         traffic.datagrams = pushes;
-        let balls = binomial(pushes, odds.push, stream);
+        let balls = binomial(pushes, probabilities.push, stream);
         let hit = self.split_hits(Occupancy { balls, bins: uninformed }.sample(stream), stream);
 
         for (class, hit) in self.classes.iter_mut().zip(hit) {
-            let pulls = odds.draw_pulls(hit, class.uninformed - hit, class.fanout, stream);
+            let pulls = probabilities.draw_pulls(hit, class.uninformed - hit, class.fanout, stream);
             traffic.rumor += pulls.answers;
             traffic.datagrams += calls(class.uninformed, class) + pulls.answers;
             class.uninformed -= hit + pulls.learnt;

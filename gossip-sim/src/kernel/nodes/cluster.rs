@@ -18,6 +18,9 @@
 //!
 //! A lost datagram leaves its addressee with a stale leader or with none, and phase 5 reaches such nodes. The
 //! simulation runs on one thread.
+//!
+//! `sent_traffic` takes the number of datagrams with the rumor, the number of all datagrams, and the most that one node
+//! sent.
 
 use super::Protocol;
 use super::uniform::sent_traffic;
@@ -73,6 +76,7 @@ impl ClusterProtocol {
 
     /// Founds the first clusters by choosing their leaders at random. There is always at least one leader.
     fn choose_leaders(&mut self, world: &World) {
+        // The numbers only select a random stream that nothing else uses.
         let mut stream = world.stream(8, 0);
         let share = 1.0 / ceil_log2(world.nodes) as f64;
         let mut has_leader = false;

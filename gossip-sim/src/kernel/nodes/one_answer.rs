@@ -26,6 +26,8 @@ impl OneAnswerProtocol {
 
 impl Protocol for OneAnswerProtocol {
     fn round(&mut self, world: &World) -> RoundResult {
+        // In phase 1 all nodes call, and in phase 2 each handles the call that it took. A chunk of nodes is a range of
+        // words of 64 nodes.
         world.map_chunks(1, |words, mut stream| {
             for node in words.start * 64..(words.end * 64).min(world.nodes) {
                 let called = stream.below(world.nodes);
@@ -67,6 +69,7 @@ impl Protocol for OneAnswerProtocol {
             RoundResult { traffic: sent_traffic(answers, answers, 1), learnt }
         }));
 
+        // Every node makes one call, and the calls of informed nodes carry the rumor.
         result.traffic.add(sent_traffic(world.informed(), world.nodes, 1));
         result
     }

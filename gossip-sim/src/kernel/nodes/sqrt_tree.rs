@@ -124,6 +124,7 @@ impl RangeSender<'_> {
                     .push(RangeTask { node: head, start, length, is_retry: false });
             }
 
+            // The acknowledgement is one datagram without the rumor.
             self.result.traffic.add(sent_traffic(0, 1, 0));
             self.world.count_answer(head.into());
             is_acknowledged = self.world.draw_arrival(stream);
@@ -143,6 +144,7 @@ impl Protocol for SqrtTree {
     fn round(&mut self, world: &World) -> RoundResult {
         let tasks = std::mem::take(&mut self.tasks);
         let parts = map_pieces(world.threads, tasks.len().div_ceil(TASKS_PER_PIECE) as u64, |piece| {
+            // The number 7 keeps these random streams apart from those of the push-pull.
             let mut stream = world.stream(7, piece);
             let mut result = RoundResult::default();
             let mut next_tasks = Vec::new();

@@ -12,6 +12,9 @@
 //!   uninformed nodes are left, only the gaps between hits are drawn, and each hit picks from a list of those nodes.
 //!
 //! The remaining cost is in the pushes of the middle rounds, each of which accesses a random bit in memory.
+//!
+//! The first argument of `World::map_chunks` and `World::stream` gives each phase of a round its own random streams.
+//! `mask(word, false)` selects the informed nodes among the 64 nodes of a word, and `mask(word, true)` the others.
 
 use super::Detail;
 use super::bits::set_bits;
@@ -42,7 +45,7 @@ const LATE_PUSH_DIVISOR: u64 = 64;
 const CALLS_PER_PIECE: u64 = 1 << 22;
 
 impl UniformCalls {
-    /// Simulates one round. The caller must commit `world` afterwards.
+    /// Simulates one round. The caller must call `World::end_round` afterwards.
     pub(super) fn round(&self, world: &World) -> RoundResult {
         if world.detail != Detail::Fast {
             return RoundResult::sum(

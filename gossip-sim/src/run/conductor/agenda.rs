@@ -1,5 +1,6 @@
 //! Advances the virtual time of a simulated run, and carries out the tasks on its *agenda*: the faults, restarts and
-//! wake-ups that are scheduled for given times. It also estimates the run's progress.
+//! wake-ups that are scheduled for given times. It also estimates the run's progress. The *conductor* directs the run,
+//! and *churn* is a fault under which nodes keep joining, leaving and crashing.
 
 use std::time::Duration;
 
@@ -51,6 +52,8 @@ impl Conductor<'_> {
     /// Each stage is weighted by roughly what it costs to simulate. While the cluster forms, each node has to learn of
     /// every member. Afterwards, its work is proportional to the virtual time.
     pub(super) fn report_progress(&self, stage: RunStage, share: f64) {
+        // Costs are in seconds of virtual time. Joining costs about one second per 50 nodes, of which 70 % go to the
+        // starts and 30 % to converging. An event costs half a second more than the plan's wait for it.
         let events = &self.plan.events;
         let join_cost = if self.plan.cluster.start == Start::Preloaded {
             0.0

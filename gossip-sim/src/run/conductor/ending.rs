@@ -1,7 +1,8 @@
 //! Ends a simulated run of an experiment. It waits until nodes that were unreachable have caught up and all crashes
 //! have been detected, and then records the final counters.
 //!
-//! The time limits match those of the *master*, the program that conducts experiments with real nodes.
+//! The time limits match those of the *master*, the program that conducts experiments with real nodes. A *strike* is
+//! one occurrence of a fault, and the *agenda* holds the tasks that are scheduled for later.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -45,7 +46,7 @@ impl Conductor<'_> {
 
         loop {
             let events = 0..self.cluster.observer().event_count();
-            let misses = |id: NodeId| events.clone().any(|place| !self.knows_event(place, id));
+            let misses = |id: NodeId| events.clone().any(|event| !self.knows_event(event, id));
             let behind: Vec<NodeId> = away
                 .iter()
                 .copied()

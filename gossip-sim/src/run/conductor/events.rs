@@ -2,7 +2,7 @@
 //!
 //! An event's *place* is its position among the events that were actually started, by which the recorder identifies it.
 //! The plan gives two times per event: the run always waits for the `quiet` time, and at most for the `limit`.
-//! The *master* is the program that does the same job for real nodes.
+//! The *master* is the program that does the same job for real nodes. A *strike* is one occurrence of a fault.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;

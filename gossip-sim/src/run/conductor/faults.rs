@@ -155,7 +155,9 @@ impl Conductor<'_> {
         }
 
         self.hosts[id as usize] = Host { state: HostState::Joining, started_at: now };
-        self.join(id, self.hosts.len() as NodeId);
+        // The node may join through any node with an id below this one.
+        let seeds_below = self.hosts.len() as NodeId;
+        self.join(id, seeds_below);
     }
 
     /// Carries out change `number` of a churn fault: a new node joins, or a random node leaves or crashes.
@@ -163,7 +165,8 @@ impl Conductor<'_> {
         if arrival.turn == Turn::Join {
             let id = self.hosts.len() as NodeId;
             self.start_node(id, None);
-            return self.join(id, id);
+            let seeds_below = id;
+            return self.join(id, seeds_below);
         }
 
         self.mark_joined_alive();

@@ -172,6 +172,7 @@ impl Conductor<'_> {
     /// Starts all nodes with the complete member table, so that they need not join.
     pub(super) fn preload(&mut self) {
         self.gauge.phase("preloading");
+        // Each member has its address, incarnation 0 and no metadata.
         let members = MemberTable::new((0..self.key.size).map(|id| (SocketAddr::of(id), 0, &[][..])));
         for id in 0..self.key.size {
             self.start_node(id, Some(&members));

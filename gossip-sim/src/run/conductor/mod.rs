@@ -205,7 +205,7 @@ impl<'a> Conductor<'a> {
         Ok(self.measured)
     }
 
-    /// Forms the cluster, goes through the prelude, schedules the faults, and broadcasts all events.
+    /// Forms the cluster, goes through the warm-up, schedules the faults, and broadcasts all events.
     fn conduct(&mut self) -> Result<(), RunError> {
         self.strikes = self
             .extended

@@ -26,6 +26,7 @@ pub(super) fn read_headrooms() -> Vec<Headroom> {
     let rlimit_headroom =
         |limit, used| Some(number_after(&limits, limit)?.saturating_sub(number_after(&status, used)? << 10));
 
+    // Each entry has the name of the limit, the available bytes, and the bytes per thread.
     let rooms = [
         (
             "free memory of this machine",
