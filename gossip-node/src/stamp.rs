@@ -46,7 +46,8 @@ impl LamportClock {
     /// event gets a new local one.
     pub(crate) fn receive(&mut self, unix_ms: u64) -> Stamp {
         let Some(wire) = self.announced_stamp.take() else {
-            return self.tick(unix_ms, false);
+            let coalesce = false;
+            return self.tick(unix_ms, coalesce);
         };
 
         let time = wire >> 1;

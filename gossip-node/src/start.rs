@@ -57,14 +57,14 @@ impl StartInputs {
 }
 
 /// Starts an agent on a new thread with a runtime of its own. The thread ends with the agent.
-pub(crate) async fn start_on_thread(config: Config, extras: StartInputs) -> Result<(Agent, Events), Error> {
+pub(crate) async fn start_on_thread(config: Config, inputs: StartInputs) -> Result<(Agent, Events), Error> {
     let thread_error = |error: std::io::Error| Error::config("own_thread", format!("cannot start a thread: {error}"));
     let (result_sender, started) = oneshot::channel();
 
     let run = move || match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Err(error) => drop(result_sender.send(Err(thread_error(error)))),
         Ok(runtime) => runtime.block_on(async {
-            let started = start(config, extras).await;
+            let started = start(config, inputs).await;
             let ended = started.as_ref().ok().map(|(agent, _)| agent.ended.clone());
             drop(result_sender.send(started));
             // The runtime must keep running until the agent has stopped.
@@ -82,14 +82,14 @@ pub(crate) async fn start_on_thread(config: Config, extras: StartInputs) -> Resu
 }
 
 /// Starts an agent on the current runtime. Returns its handle and a reader of its events.
-pub(crate) async fn start(config: Config, extras: StartInputs) -> Result<(Agent, Events), Error> {
+pub(crate) async fn start(config: Config, inputs: StartInputs) -> Result<(Agent, Events), Error> {
     let StartInputs {
         mut hook,
         transport,
         keys,
         state: initial_state,
         overrides,
-    } = extras;
+    } = inputs;
     let core = config.core_config()?;
     let metadata = Metadata {
         name: config.name.clone(),
@@ -114,7 +114,7 @@ pub(crate) async fn start(config: Config, extras: StartInputs) -> Result<(Agent,
     let local = own_addresses.advertised;
     let timer = Timer::new(time).map_err(|source| Error::Bind { address: local, source })?;
     #[cfg(feature = "long-messages")]
-    let long = crate::long::LongMessages::new(
+    let long_messages = crate::long::LongMessages::new(
         &config,
         (own_addresses.bound, memory_network.clone()),
         handle.downgrade(),
@@ -123,6 +123,7 @@ pub(crate) async fn start(config: Config, extras: StartInputs) -> Result<(Agent,
 
     let setup = Setup {
         seed: config.seed.map_or_else(&mut random, Ok)?,
+        // This number tells the present start of the node from its earlier ones.
         life: random()?,
         metadata: overrides.metadata.as_ref().unwrap_or(&metadata),
         keyring: keyring.as_ref(),
@@ -167,7 +168,7 @@ pub(crate) async fn start(config: Config, extras: StartInputs) -> Result<(Agent,
         keyring,
         state,
         #[cfg(feature = "long-messages")]
-        long,
+        long: long_messages,
         tasks,
     };
 

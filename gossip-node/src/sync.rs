@@ -92,7 +92,7 @@ pub(crate) struct SyncProgress {
     /// The latest of three times: the agent's start, the last moment at which it was alone and waiting for its seeds,
     /// and the last request to join.
     attempt_started_at: AttemptStart,
-    /// True if a wait has succeeded since `began`.
+    /// True if a wait has succeeded since `attempt_started_at`.
     is_synced: bool,
     /// True if that wait had another member as its source. A wait without other members does not count, because the
     /// agent may be a seed that has restarted.
@@ -116,7 +116,7 @@ enum InventorySources {
 }
 
 impl SyncProgress {
-    /// Returns the time since [`Self::began`].
+    /// Returns the time since [`Self::attempt_started_at`].
     fn age(&self, now: gossip_core::Instant) -> Duration {
         self.attempt_started_at.map_or(Duration::ZERO, |began| now.since(began))
     }
@@ -366,6 +366,7 @@ impl Driver {
         };
 
         let is_live = member.state.is_live() && !item.is_departed;
+        // A life is one run of a member, and follows from its incarnation. Versions of metadata count within a life.
         let is_same_life = member.life() == Member { incarnation: item.incarnation, ..member }.life();
         let has_older_metadata = is_same_life && member.metadata_version < item.metadata_version;
         if is_live && (has_older_metadata || self.missing_tags_marker(address).is_some()) {

@@ -39,7 +39,7 @@ pub(crate) struct LongTags {
     known: BTreeMap<SocketAddr, (String, Tags)>,
     /// The members whose tags still have to be fetched.
     to_fetch: BTreeSet<SocketAddr>,
-    /// Wakes the task `keep_fetching` when `wanted` has grown.
+    /// Wakes the task `keep_fetching` when `to_fetch` has grown.
     wake: Arc<Notify>,
     /// A lock that is held while the tags of this agent change, so that the tags file ends up with the latest tags.
     change_lock: Arc<tokio::sync::Mutex<()>>,

@@ -1,5 +1,8 @@
 //! Tracks one seed, which is a name or address through which an agent joins a cluster. It keeps the addresses that the
 //! seed resolves to, and explains why they have not let the agent join.
+//!
+//! To *call* an address is to send it a `Join`. A member may answer at an address other than the one that it
+//! advertises, so `Paths::target` translates a called address into the address of that member.
 
 use std::net::SocketAddr;
 use std::time::Duration;

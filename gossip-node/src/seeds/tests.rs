@@ -32,12 +32,12 @@ fn new_book(seeds: &[&str], restored: &[SocketAddr]) -> SeedBook {
 
 /// Returns the addresses that the agent should call now, or `None` if no call is due.
 fn due_calls(book: &mut SeedBook) -> Option<Vec<SocketAddr>> {
+    // Both members have the incarnation 0 and no metadata.
     let table = MemberTable::new([1, 2].map(|host| (host_address(host, 7946), 0, &b""[..])));
     let node = &Node::with_members(Instant::ZERO, Config::lan(), &Setup::new(host_address(1, 7946)), &table).unwrap();
-    book.take_calls(
-        AgentView { now: Instant::ZERO, node, keyring: None },
-        &Paths::new([0; 2], false, 8),
-    )
+    let (secret, is_mapped, members_max) = ([0; 2], false, 8);
+    let empty_paths = Paths::new(secret, is_mapped, members_max);
+    book.take_calls(AgentView { now: Instant::ZERO, node, keyring: None }, &empty_paths)
 }
 
 /// Returns the result of a name lookup that found these hosts.

@@ -250,7 +250,8 @@ pub(super) async fn coordinate(
     NodeRequest { node, .. }: NodeRequest,
 ) -> Result<CoordinateResponse, RpcError> {
     let find = move |driver: &mut Driver| {
-        let address = driver.find_member(&node, true).ok()?;
+        let prefer_live = true;
+        let address = driver.find_member(&node, prefer_live).ok()?;
         driver.node().coordinate_of(&address)
     };
 

@@ -67,7 +67,7 @@ impl RpcConnection {
         let _ = stream.set_nodelay(true);
         let (input, output) = stream.into_split();
         let mut input = RequestReader { stream: input, buffer: BytesMut::new() };
-        let (answers, record_receiver) = mpsc::channel(1);
+        let (record_sender, record_receiver) = mpsc::channel(1);
         let mut client = Self {
             agent,
             has_handshake: false,
@@ -77,7 +77,7 @@ impl RpcConnection {
             pending: None,
             subscriptions: Subscriptions::default(),
             queries: JoinSet::new(),
-            query_records: answers,
+            query_records: record_sender,
         };
 
         let _ = client.serve(&mut input, record_receiver, stopped).await;

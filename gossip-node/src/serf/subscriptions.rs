@@ -1,5 +1,6 @@
 //! Manages the subscriptions of one client of Serf's RPC: its event streams, and its monitor of the log. They all share
-//! one reader of the agent's history.
+//! one reader of the agent's history, which is its bounded log of events. A *burst* is a series of user events in quick
+//! succession, which the coalescer holds back in order to deliver only the newest ones of each name.
 
 use std::collections::BTreeMap;
 
@@ -58,7 +59,8 @@ impl Subscriptions {
     /// back. To do the same, this replays the past entries through the coalescer and discards the output.
     fn follow_history(&mut self, agent: &Agent) {
         if self.events.is_none() {
-            let mut events = agent.events(Some(0));
+            let from_the_start = Some(0);
+            let mut events = agent.events(from_the_start);
             while let Some(event) = events.try_next() {
                 self.on_entry(&mut Vec::new(), event, events.stamp());
             }

@@ -73,14 +73,14 @@ pub(super) struct StatePatch {
 }
 
 impl StateFetch {
-    pub(super) fn new(offer: StateOffer, base: u64, due: Instant) -> Self {
+    pub(super) fn new(offer: StateOffer, base_version: u64, retry_at: Instant) -> Self {
         Self {
             offer,
             next_offer: None,
-            retry_at: due,
+            retry_at,
             failures: 0,
-            base_version: base,
-            position: base,
+            base_version,
+            position: base_version,
             gap_requested_at: None,
             newest_head: None,
             log: StateLog::default(),
@@ -100,6 +100,7 @@ impl StateFetch {
     /// Estimates the number of datagrams in the response to the next request, from 1 to `BURST_SEGMENTS_MAX`.
     pub(super) fn expected_datagrams(&self) -> usize {
         let StateHead { version, size, .. } = self.offer.head;
+        // The estimate assumes that a datagram holds four records, or 1,024 bytes of state.
         let by_records = version.saturating_sub(self.position) / 4;
         let by_size = u64::from(size) / 1024;
         1 + by_records.min(by_size).min(BURST_SEGMENTS_MAX as u64 - 1) as usize
@@ -186,7 +187,7 @@ impl StateFetch {
         }
     }
 
-    /// Moves the open value, if there is one, into the log.
+    /// Moves the partial value, if there is one, into the log.
     fn store_partial_value(&mut self) {
         if let Some(PartialValue { key, first_version: first, value, .. }) = self.partial_value.take() {
             let value = Some(value.into_boxed_slice().into());

@@ -1,5 +1,7 @@
 //! Measures an agent's lag in replicating state, which is the keys and values that each member owns. The lag is how
 //! long the agent has known of a newer state of some owner without holding it.
+//!
+//! A *head* identifies one version of an owner's state, and its *rank* is greater for a newer state.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -8,8 +10,8 @@ use gossip_core::Instant;
 
 use super::wire::StateHead;
 
-/// For each owner, at most two states that this agent lacks: the first and the newest. Each has the time at which the
-/// agent began to lag behind it.
+/// For each owner, at most two *marks*: the first and the newest state that this agent lacks. Each has the time at
+/// which the agent began to lag behind it.
 #[derive(Debug, Default)]
 pub(super) struct LagTracker(BTreeMap<SocketAddr, Vec<(StateHead, Instant)>>);
 

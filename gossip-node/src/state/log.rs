@@ -1,7 +1,7 @@
 //! Stores one owner's keys and values, indexed by key and by version, and cuts them into segments for transfers.
 //!
 //! A log covers one *epoch*, a period in which the owner's versions only grow. Each change takes the next version, and
-//! a long value is split into records that take one version each.
+//! a long value is split into records that take one version each. A *head* identifies one version of the whole state.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -267,7 +267,8 @@ impl Agent {
                 return Ok(driver.state_snapshots().collect());
             };
             let owner = if driver.config.keep_departed_state {
-                driver.find_member(&member, true)?
+                let prefer_live = true;
+                driver.find_member(&member, prefer_live)?
             } else {
                 driver.find_live(&member)?
             };
@@ -329,7 +330,8 @@ impl Driver {
 
     /// Applies changes to this agent's own keys, unless the agent is leaving. Returns the number of keys that changed.
     pub(crate) fn change_state(&mut self, changes: StateUpdates) -> Result<usize, Error> {
-        if self.handover.is_some() {
+        let is_leaving = self.handover.is_some();
+        if is_leaving {
             return Err(CommandError::Left.into());
         }
 
@@ -393,6 +395,7 @@ impl Driver {
 
     /// Returns true if no member is known to hold this agent's last state, although one could.
     pub(crate) fn is_state_at_risk(&self) -> bool {
+        // A member without the protocol's extensions runs an older release, which does not replicate state.
         let could_hold = |member: gossip_core::Member<'_, SocketAddr>| {
             member.addr != self.node.local()
                 && member.state != gossip_core::MemberState::Left

@@ -2,6 +2,8 @@
 //!
 //! State and membership travel separately, so either can arrive first. Readers would otherwise see a new process's keys
 //! under the name of its predecessor at that address, or under the bare address. A *life* is one run of a member.
+//! A *head* identifies one version of a state, and has the life that wrote it. A wait for the news of that life lasts
+//! at most `SUCCESSION_TIMEOUT`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;

@@ -1,5 +1,7 @@
 //! Keeps the state that this agent owns: the keys and values that only it changes, and that the other members
 //! replicate. It checks each change against the limits, and gives it the next version.
+//!
+//! Versions count within an *epoch*, and the *head* identifies the present state by its epoch and version.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

@@ -1,7 +1,8 @@
 //! Stores this agent's replicas of the other members' states (their keys and values), within a memory limit.
 //!
 //! A *head* identifies one version of an owner's state, and its *rank* is greater for a newer state. A *life* is one
-//! run of a member.
+//! run of a member. Versions count within an *epoch*, and a higher epoch replaces the whole state. Members compare
+//! *digests* (hashes of their heads) to find out whether their replicas differ.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::Hasher as _;
@@ -198,16 +199,20 @@ impl ReplicaStore {
         &mut self,
         now: Instant,
         node: &CoreNode,
-        StatePatch { head, base_version: base, mut log }: StatePatch,
+        StatePatch { head, base_version, mut log }: StatePatch,
     ) -> bool {
         let Some(held_version) = self.admit(now, node, head) else {
             return false;
         };
-        if base != 0 && base != held_version {
+        if base_version != 0 && base_version != held_version {
             return false;
         }
 
-        if let Some(mut old) = self.remove(head.owner).and_then(|old| old.log).filter(|_| base != 0) {
+        if let Some(mut old) = self
+            .remove(head.owner)
+            .and_then(|old| old.log)
+            .filter(|_| base_version != 0)
+        {
             for (key, entry) in log.into_entries() {
                 old.put(key, entry);
             }

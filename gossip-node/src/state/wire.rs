@@ -59,7 +59,7 @@ pub(crate) struct StateHead {
     pub(super) owner: SocketAddr,
     pub(super) epoch: Epoch,
     pub(super) version: u64,
-    /// The memory that the state takes, as `Log::size` counts it.
+    /// The memory that the state takes, as `StateLog::size` counts it.
     pub(super) size: u32,
 }
 

@@ -1,6 +1,6 @@
 //! Tests the forms in which addresses can be configured, joining through address translation (simulated by a proxy),
 //! and the causes that a failed join reports. An envelope is the wrapper that agents put around datagrams where
-//! addresses are translated.
+//! addresses are translated. A line is an entry of an agent's history of events.
 
 use std::collections::HashMap;
 use std::io::Write as _;

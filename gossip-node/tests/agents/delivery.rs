@@ -1,5 +1,7 @@
 //! Tests the delivery guarantee: an event that an agent has accepted reaches every member, or else the loss is
 //! reported, as a gap to the reader or as an error to the sender.
+//!
+//! A *reader* is an `Events` that goes through an agent's history, whose entries are called *lines*.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -100,7 +102,8 @@ async fn leave_hands_events_over_even_right_after_the_start() {
         agent.leave().await.unwrap();
 
         for (agent, _) in &agents {
-            let (_, gaps) = read_events(agent.events(Some(0)), count).await;
+            let from_the_start = Some(0);
+            let (_, gaps) = read_events(agent.events(from_the_start), count).await;
             assert_eq!(gaps, []);
         }
     }

@@ -108,6 +108,7 @@ async fn long_tags_reach_members_and_newcomers_and_can_shrink_again() {
 
 #[tokio::test]
 async fn long_tags_are_refused_with_the_name_of_an_old_member() {
+    // Each agent is paired with a reader of its history.
     let agents = start_cluster(2).await;
     tokio::spawn(run_old_member(agents[0].0.address()));
     let agent = &agents[1].0;

@@ -1,5 +1,8 @@
 //! Tests features for programs that embed an agent: keys that are passed in memory, a dedicated thread for the agent,
 //! and deterministic runs on a seeded network.
+//!
+//! `builder(network, 3)` prepares the agent n3 at `address(3)`, and `S` makes a duration from seconds. *Long tags* are
+//! tags that do not fit into a member's gossiped metadata, and have to be fetched from that member.
 
 use std::net::SocketAddr;
 
@@ -113,7 +116,12 @@ fn run_scenario(seed: u64) -> (Vec<gossip_node::Event>, u64) {
         n1.stop().await.unwrap();
         sleep(S(20)).await;
         let (_restarted, _) = builder(&network, 1).join(address(2)).start().await.unwrap();
-        let history: Vec<_> = agents[1].events(Some(0)).take_until(sleep(S(20))).collect().await;
+        let from_the_start = Some(0);
+        let history: Vec<_> = agents[1]
+            .events(from_the_start)
+            .take_until(sleep(S(20)))
+            .collect()
+            .await;
         (history, datagrams_sent(&agents).await)
     })
 }

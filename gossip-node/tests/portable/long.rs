@@ -1,5 +1,7 @@
 //! Tests long messages, which travel over a connection of their own. Each is either acknowledged, or fails with an
 //! error that names the cause.
+//!
+//! `builder(network, 3)` prepares the agent n3, and `S` makes a duration from seconds.
 
 use gossip_node::{Agent, CommandError, Error, LONG_MESSAGE_MAX, MemoryNetwork};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};

@@ -1,5 +1,9 @@
 //! Tests of features in combination: state and a reused address, `wait_until_synced` and a restarted seed, answers and
 //! a leave, and requests and events.
+//!
+//! *State* is the keys and values that each member owns. The *first member* is the one that may found the cluster
+//! alone. `builder(network, 3)` prepares the agent n3 at `address(3)`, which joins through n1. `S` and `MS` make
+//! durations from seconds and milliseconds.
 
 use gossip_node::{Agent, EventKind, Events, MemoryNetwork, Protocol};
 use tokio::time::{Instant, sleep, timeout};

@@ -1,5 +1,8 @@
 //! Tests that a member's state (its keys and values) reaches the other members while its owner keeps writing, and
 //! before the owner leaves.
+//!
+//! `builder(network, 3)` prepares the agent n3 at `address(3)`. `S` and `MS` make durations from seconds and
+//! milliseconds. `size(small, full)` chooses a number by whether this is a small or a full run of the tests.
 
 use std::time::Duration;
 

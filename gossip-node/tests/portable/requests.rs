@@ -1,5 +1,8 @@
 //! Tests queries that go directly to a few members, and requests, which ask one member for a response of any length.
 //! Both must also work across a broken link, by way of a third member.
+//!
+//! The agents are named n1, n2 and so on, and n2 is at `address(2)`. `S` and `MS` make durations from seconds and
+//! milliseconds.
 
 use futures_util::StreamExt as _;
 use gossip_node::{Agent, CommandError, Error, EventKind, MemoryNetwork, Query, RESPONSE_MAX};
@@ -50,6 +53,7 @@ fn one_byte_query(to: &[&str]) -> Query {
 
 #[tokio::test(start_paused = true)]
 async fn a_query_to_one_of_many_members_takes_five_datagrams() {
+    // The greater size is for a full run of the tests.
     let size = test_support::size(30, 100);
     let agents = crate::start_cluster_of_size(size, &MemoryNetwork::seeded(1), |builder| builder).await;
     spawn_responder(&agents[6]);

@@ -1,4 +1,6 @@
 //! Tests the members' replicated state (their keys and values) through the public API.
+//!
+//! `builder(network, 3)` prepares the agent n3, which joins through n1, and `S` makes a duration from seconds.
 
 use futures_util::StreamExt as _;
 use gossip_node::{Agent, Error, MemoryNetwork, StateWatch};

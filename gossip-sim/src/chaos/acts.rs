@@ -2,7 +2,8 @@
 //!
 //! An *act* is a fault or a command of an application. In the methods of `ChaosRun`, the parameter `index` is the
 //! position of an act in the plan. The nodes that an act disturbs are reported to the checkers (`suite`), which verify
-//! the protocol's properties and need to know which nodes are healthy.
+//! the protocol's properties and need to know which nodes are healthy. Their `world` is the true history of the hosts,
+//! in which `disturb` records the start of a fault and `relieve` its end. A *life* is one run of a node's process.
 
 use core::time::Duration;
 use std::net::SocketAddr;
@@ -412,6 +413,7 @@ impl ChaosRun<'_> {
             self.maybe_reuse_address(index, node);
         }
 
+        // With `any_clock`, the new process gets arbitrary readings for its uptime and for the age of its snapshot.
         let restarted = if self.plan.any_clock {
             let mut draw = RandomStream::new(self.plan.seed, &format!("clock/{index}"));
             let uptime = Duration::from_secs(draw.pick(&WRONG_CLOCK_SECONDS));

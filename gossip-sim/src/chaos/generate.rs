@@ -5,6 +5,10 @@
 //! the cluster. All values stay within the ranges for which the checkers' properties hold: a protocol period is long
 //! enough for several round trips, a suspicion is long enough for a refutation, and a dead member is remembered for
 //! longer than the slowest suspicion lasts.
+//!
+//! A `Span` is a duration in a plan, and the plan's own `span` is the length of its fault phase. `chance` takes a
+//! percentage. A `Swizzle` cuts nodes off one after the other, and a `Twin` is a second process at a node's address. An
+//! event's priority goes from 0 (low) through 1 (normal) to 3 (urgent).
 
 use core::time::Duration;
 
@@ -21,14 +25,15 @@ use crate::addresses::NodeId;
 pub fn plan(seed: u64) -> Plan {
     let mut draw = RandomStream::new(seed, "cluster");
     let nodes = draw_node_count(&mut draw);
-    let protocol = draw_protocol(&mut RandomStream::new(seed, "protocol"), None);
+    let former_protocol = None;
+    let protocol = draw_protocol(&mut RandomStream::new(seed, "protocol"), former_protocol);
     let config = protocol.config().expect("all ranges are valid");
 
     let period = config.probe_interval;
     // The one-way latency is at most a quarter of the probe timeout.
     let latency_max = (config.probe_timeout / 100 * draw.between(1, 25) as u32).max(Duration::from_millis(1));
     let latency_min = draw.duration_between(Duration::from_millis(1), latency_max);
-    let sealed = draw.chance(30);
+    let is_encrypted = draw.chance(30);
 
     let mut plan = Plan {
         seed,
@@ -36,12 +41,13 @@ pub fn plan(seed: u64) -> Plan {
         nodes,
         latency: [span(latency_min), span(latency_max)],
         loss_per_mille: if draw.chance(15) { draw.between(1, 40) as u32 } else { 0 },
-        key: if sealed { draw.between(1, 200) as u32 } else { 0 },
+        key: if is_encrypted { draw.between(1, 200) as u32 } else { 0 },
         drift_ppm: (0..draw.below(4))
             .map(|_| draw.between(0, 4_000) as i32 - 2_000)
             .collect(),
         metadata: (0..draw.below(4)).map(|_| draw.below(60) as u8).collect(),
         rejoin: draw.chance(40),
+        // This lets restarted processes find an arbitrary time on their clocks.
         any_clock: draw.chance(40),
         protocol,
         acts: Vec::new(),
@@ -282,6 +288,7 @@ impl ActGenerator<'_> {
             self.push(at, lasts, ActKind::Twin { node });
         }
 
+        // The key 0 stands for a cluster without encryption.
         if self.plan.key > 0 && self.draw.chance(50) {
             let at = self.draw_start();
             let key = self.plan.key + 1;
@@ -386,7 +393,8 @@ impl ActGenerator<'_> {
         let old = &self.plan.protocol;
         let new = draw_protocol(&mut self.draw, Some(old));
         let config = new.config().expect("all ranges are valid");
-        if config.probe_timeout >= self.plan.latency[1].get() * 4 {
+        let [_, latency_max] = self.plan.latency;
+        if config.probe_timeout >= latency_max.get() * 4 {
             return new;
         }
 
@@ -479,6 +487,7 @@ impl ActGenerator<'_> {
     /// holds. It is more likely with a small store, which is cheap to overload.
     fn add_overload(&mut self, draw: RandomStream) {
         self.draw = draw;
+        // The capacity is in events, for a typical payload of 100 bytes.
         let store_capacity = self.config.events_max.min(self.config.event_bytes_max / 100) as u32;
         if self.plan.nodes > 16 || !self.draw.chance(if store_capacity < 1_000 { 80 } else { 10 }) {
             return;

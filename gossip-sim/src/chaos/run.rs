@@ -5,6 +5,10 @@
 //! In the calm all nodes must agree again. Then events and a query must reach all members, a burst must get around a
 //! broken link, a crash must be detected, and a new node must be able to join. Finally, without news, the cluster must
 //! be quiet.
+//!
+//! The `Suite` holds the checkers. Their `world` is the true history of the hosts, in which `disturb` records the start
+//! of a fault and `relieve` its end. It also has each node's time `bounds`, such as `spreading`, the time in which news
+//! must reach another member.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -12,7 +16,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use gossip_core::{Bytes, Command, Config, Key, Keyring, QueryOptions};
-use netem::seed::child;
+use netem::seed::child as child_seed;
 
 use super::acts::{self, ActStep};
 use super::draw::RandomStream;
@@ -20,7 +24,7 @@ use super::plan::Plan;
 use super::tally::Tally;
 use super::trace::Trace;
 use crate::addresses::{Addresses as _, NodeId};
-use crate::checkers::idle::PERIODS;
+use crate::checkers::idle::PERIODS as IDLE_PERIODS;
 use crate::checkers::{Suite, Violation, difference};
 use crate::network::{Cause, Fate};
 use crate::observe::{Handled, Lifecycle, Observer};
@@ -85,7 +89,8 @@ impl<'a> ChaosRun<'a> {
         } else {
             config.probe_interval * 2
         };
-        let round_trip = plan.latency[1].get() * 2;
+        let [_, latency_max] = plan.latency;
+        let round_trip = latency_max.get() * 2;
         let suite = Suite::all(
             round_trip,
             f64::from(plan.loss_per_mille) / 1000.0,
@@ -95,7 +100,7 @@ impl<'a> ChaosRun<'a> {
         let mut run = Self {
             plan,
             config,
-            cluster: Cluster::new(child(plan.seed, "run"), ChaosObserver { suite, trace }),
+            cluster: Cluster::new(child_seed(plan.seed, "run"), ChaosObserver { suite, trace }),
             tally: Tally::default(),
             in_progress: vec![false; plan.acts.len()],
             keys: if plan.key > 0 { vec![plan.key] } else { Vec::new() },
@@ -327,13 +332,13 @@ impl<'a> ChaosRun<'a> {
         }
 
         let node = draw.pick(&members);
-        let spreading = self
+        let spreading_time = self
             .suite()
             .world()
             .bounds(node)
             .map(|bounds| bounds.spreading())
             .unwrap_or_default();
-        let deadline = (spreading * 2).min(self.config.event_lifetime);
+        let deadline = (spreading_time * 2).min(self.config.event_lifetime);
         let query = Command::StartQuery {
             payload: Bytes::from_static(b"calm?"),
             deadline,
@@ -344,7 +349,7 @@ impl<'a> ChaosRun<'a> {
         };
         let _ = self.command(node, &query);
 
-        self.run_for(spreading * 2 + self.tick_interval * 3);
+        self.run_for(spreading_time * 2 + self.tick_interval * 3);
     }
 
     /// Crashes one member, and records how long the others take to agree that it is dead.
@@ -384,7 +389,7 @@ impl<'a> ChaosRun<'a> {
         let world = self.cluster.observer().suite.world();
         let configs = || world.members().filter_map(|id| world.node(id)?.config.as_ref());
         let period = configs().map(|config| config.probe_interval).max().unwrap_or_default();
-        let spreading = world
+        let spreading_time = world
             .members()
             .filter_map(|id| Some(world.bounds(id)?.spreading()))
             .max()
@@ -397,11 +402,11 @@ impl<'a> ChaosRun<'a> {
             .max()
             .filter(|&longest| lifetimes().any(|other| other < longest))
             .unwrap_or_default();
-        self.run_for(spreading + expiry);
+        self.run_for(spreading_time + expiry);
 
         let now = self.now();
         self.suite().world_mut(now).set_idle(true);
-        self.run_for(period * (PERIODS + 1) + self.tick_interval);
+        self.run_for(period * (IDLE_PERIODS + 1) + self.tick_interval);
     }
 
     fn finish(mut self) -> Outcome {
@@ -429,6 +434,7 @@ impl<'a> ChaosRun<'a> {
         };
 
         self.cluster.start_at(id, &self.config, &options);
+        // The host's simulated application responds to every query with this text.
         self.cluster.set_answer(id, Some(format!("node {id}").as_bytes()));
     }
 
@@ -454,7 +460,7 @@ impl<'a> ChaosRun<'a> {
     pub(super) fn keyring(&self) -> Option<Keyring> {
         let key = |&number: &u32| {
             let mut secret = [0; gossip_core::keyring::KEY_LEN];
-            secret[..8].copy_from_slice(&child(u64::from(number), "key").to_be_bytes());
+            secret[..8].copy_from_slice(&child_seed(u64::from(number), "key").to_be_bytes());
             Key::new(number as u8, secret)
         };
         let keys: Vec<Key> = self.keys.iter().map(key).collect();

@@ -104,6 +104,7 @@ fn without_node(plan: &Plan, gone: NodeId) -> Plan {
 /// Returns candidates with a shorter fault phase, or in which one act is shorter or smaller.
 fn shorter_plans(plan: &Plan) -> Vec<Plan> {
     let mut candidates = Vec::new();
+    // The plan's `span` is the length of its fault phase. The function `span` converts a duration to that type.
     let half = plan.span.get() / 2;
     let last_start = plan.acts.iter().map(|act| act.at.get()).max().unwrap_or_default();
     for end in [half, last_start + Duration::from_secs(1)] {
@@ -155,7 +156,9 @@ fn simpler_plans(plan: &Plan) -> Vec<Plan> {
         Plan { loss_per_mille: 0, ..plan.clone() },
         Plan { drift_ppm: Vec::new(), ..plan.clone() },
         Plan { metadata: Vec::new(), ..plan.clone() },
+        // The nodes are not told to join again after the faults.
         Plan { rejoin: false, ..plan.clone() },
+        // Restarted processes have correct clocks.
         Plan { any_clock: false, ..plan.clone() },
         Plan {
             latency: [span(Duration::from_millis(1)); 2],
@@ -163,6 +166,7 @@ fn simpler_plans(plan: &Plan) -> Vec<Plan> {
         },
     ];
     if !plan.acts.iter().any(|act| matches!(act.what, ActKind::Rotate { .. })) {
+        // The key 0 turns encryption off.
         candidates.push(Plan { key: 0, ..plan.clone() });
     }
 

@@ -4,12 +4,15 @@ use core::fmt;
 use core::time::Duration;
 use std::net::SocketAddr;
 
-use gossip_core::{ClusterTag, Command, Event, InputError};
+use gossip_core::{ClusterTag, Command, Event, InputError, Key};
 
 use crate::addresses::{Addresses as _, NodeId};
 use crate::datagram::describe;
 use crate::network::Fate;
 use crate::observe::Handled;
+
+/// The keys with which datagrams are described. There are none, so the trace does not decrypt any datagram.
+const NO_KEYS: &[Key] = &[];
 
 /// The function that receives each line of the trace.
 type LineSink = Box<dyn FnMut(&str)>;
@@ -65,7 +68,7 @@ impl Trace {
                 Fate::Sent { delay } => format!("arrives after {delay:?}"),
                 other => format!("{other:?}"),
             };
-            let datagram = describe(bytes, ClusterTag::default(), (SocketAddr::of(from), to), &[]);
+            let datagram = describe(bytes, ClusterTag::default(), (SocketAddr::of(from), to), NO_KEYS);
             self.write_line(now, &format!("{from} -> {}: {datagram}; {fate}", node_label(&to)));
         }
     }
@@ -84,7 +87,8 @@ impl Trace {
                 Err(InputError::Datagram(error)) => format!("; REFUSED: {error}"),
                 Err(error) => format!("; REFUSED: {error}"),
             };
-            let datagram = describe(bytes, ClusterTag::default(), (from, SocketAddr::of(to)), &[]);
+            let datagram = describe(bytes, ClusterTag::default(), (from, SocketAddr::of(to)), NO_KEYS);
+            // Only the message is shown. The items that follow it are in the line about sending the datagram.
             let message = datagram.split(" | ").next().unwrap_or_default();
             self.write_line(now, &format!("{} => {to}: {message}{result}", node_label(&from)));
         }

@@ -7,6 +7,9 @@
 //!
 //! *Not promised*: that there is never a false accusation. That holds only without loss and faults; see
 //! [`Convergence`](super::Convergence).
+//!
+//! `World` is the true history of the simulated hosts. A node is *healthy* while it is a running member, and neither it
+//! nor the whole network has a fault.
 
 use super::world::World;
 use super::{Checker, Nodes, Verdict};
@@ -47,6 +50,7 @@ fn check_pair(world: &World, observer: NodeId, member: NodeId) -> Verdict {
     let (Some(observer_bounds), Some(member_bounds)) = (world.bounds(observer), world.bounds(member)) else {
         return Ok(());
     };
+    // `live_since` is the last change between live and not live, in either direction.
     let since = observer_since.max(member_since).max(observed.live_since);
     let is_overdue = |since, bound| world.now() > since + bound;
     let refuting = observer_bounds.refuting().max(member_bounds.refuting());

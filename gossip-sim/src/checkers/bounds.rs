@@ -3,6 +3,7 @@
 //! ```text
 //!   n   addresses that ever were          T′  probe_interval        T_g  gossip_interval
 //!   H   highest local health score of the node in that time (LHA-Probe extends the period by the factor H + 1)
+//!   α   suspicion_multiplier              β   suspicion_max_multiplier
 //!   d   1.02, because clocks drift and a checker looks only at each tick
 //!
 //!   period     P = d·(H + 1)·T′
@@ -109,6 +110,7 @@ impl Bounds<'_> {
             .fanout
             .calls_max(self.peer_count() + 1)
             .min(self.peer_count());
+        // Contacts to former members are four periods apart up to 12 addresses, and one period apart from 25 on.
         let periods_per_contact = (48 / (self.peer_count() + 1)).clamp(1, 4);
         let gossip = if calls_when_idle {
             2.0 * f64::from(fanout) * rounds

@@ -7,6 +7,9 @@
 //! because the observer probes the node itself.
 //!
 //! *Not promised*: a minimum time, and anything about nodes that are paused or cut off.
+//!
+//! `World` is the true history of the simulated hosts. A node is *healthy* while it is a running member, and neither it
+//! nor the whole network has a fault.
 
 use super::world::World;
 use super::{Checker, Nodes, Verdict};
@@ -43,7 +46,8 @@ fn check_detected(world: &World, observer: NodeId, gone: NodeId) -> Verdict {
     let Some(undisturbed_since) = world.undisturbed_since(gone) else {
         return Ok(());
     };
-    if !observed.is_live() || host.life == 0 {
+    let has_never_started = host.life == 0;
+    if !observed.is_live() || has_never_started {
         return Ok(());
     }
 

@@ -7,6 +7,9 @@
 //! may be suspected only under permanent loss.
 //!
 //! *Not promised*: that two groups meet which know no address of each other. An application has to join them.
+//!
+//! `World` is the true history of the simulated hosts. It is *calm* once the faults, arrivals and departures are over,
+//! and *settled* once all nodes have agreed.
 
 use core::time::Duration;
 

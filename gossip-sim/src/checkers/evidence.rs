@@ -3,6 +3,9 @@
 //! *Promised*: if two members have been healthy for longer than any suspicion lasts, neither declares the other dead. A
 //! third member that was cut off may accuse one of them when it returns, but the accused member hears of that and
 //! refutes it.
+//!
+//! `World` is the true history of the simulated hosts. A node is *healthy* while it is a running member, and neither it
+//! nor the whole network has a fault.
 
 use gossip_core::{Event, MemberState};
 
@@ -32,6 +35,7 @@ impl<A: Addresses> Checker<A> for Evidence {
         };
 
         let since = node_since.max(member_since);
+        // This is the longest suspicion, with a margin of three of the longest protocol periods.
         let suspicion_bound = bounds.suspicion() + bounds.period() * 3;
         if world.now() <= since + suspicion_bound {
             return Ok(());

@@ -94,6 +94,7 @@ impl<A: Addresses> Checker<A> for Helpers<A> {
         let Some(probes) = self.nodes.get_mut(&to) else {
             return Ok(());
         };
+        // A `Prove` also answers a probe, and echoes its sequence number.
         let Some(Message::Ack { seq } | Message::Prove { echo: seq, .. }) = decode_message::<A>(world, to, bytes)
         else {
             return Ok(());

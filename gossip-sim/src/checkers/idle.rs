@@ -68,6 +68,7 @@ impl<A: Addresses> Checker<A> for Idle {
             allowed += (bounds.idle_datagrams() + repetitions) * elapsed.as_secs_f64()
                 / bounds.config.probe_interval.as_secs_f64();
         }
+        // The margins are those of the module comment, with four spare datagrams for each member.
         allowed = allowed * 1.5 * (1.0 + 10.0 * self.loss) + 4.0 * world.members().count() as f64;
 
         if self.sent as f64 > allowed {

@@ -310,7 +310,10 @@ impl<A: Addresses + 'static> Observer<A> for Suite<A> {
         self.world.set_now(now);
         match lifecycle {
             Lifecycle::Started | Lifecycle::Restarted => self.on_start(node),
-            Lifecycle::Crashed => self.world.on_gone(node, false),
+            Lifecycle::Crashed => {
+                let is_still_up = false;
+                self.world.on_gone(node, is_still_up);
+            }
             Lifecycle::Joining => self.world.mark_as_member(node),
             _ => {}
         }

@@ -14,6 +14,9 @@
 //!   snapshot of its previous process).
 //! - Events that the receiver has reported missing because their origin, with a smaller store or a shorter lifetime
 //!   than the holder, no longer held them.
+//!
+//! `World` is the true history of the simulated hosts. A node is *healthy* while it is a running member, and neither it
+//! nor the whole network has a fault.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -225,8 +228,8 @@ fn check_not_overdue<A: Addresses>(
         let since = since.max(received_at);
         if world.now() > since + bound {
             return Err(format!(
-                "node {lacking} lacks {}, started at {:.3} s, which node {holder} has; they know each other and are well since \
-                 {:.3} s, and E is {bound:?}",
+                "node {lacking} lacks {}, started at {:.3} s, which node {holder} has; they know each other and are \
+                 well since {:.3} s, and E is {bound:?}",
                 describe_event(id),
                 record.started_at.as_secs_f64(),
                 since.as_secs_f64()

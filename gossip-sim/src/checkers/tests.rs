@@ -35,6 +35,7 @@ impl CheckerBench {
     fn with_config(checker: impl Checker<u16> + 'static, size: NodeId, config: &Config) -> Self {
         let suite = Suite::of(vec![Box::new(checker)]);
         let mut bench = Self { suite, nodes: BTreeMap::new(), now: S(1) };
+        // All members have the incarnation 0 and no metadata.
         let members = MemberTable::new((0..size).map(|id| (id as u16, 0, &[][..])));
 
         for id in 0..size {
@@ -314,7 +315,8 @@ fn the_counts_of_a_query_must_agree_with_its_answers() {
     let id = EventId { origin: 0, sequence: 7 };
     // Node 0 starts a query, and node 1 responds to it.
     let bench_with_query = || {
-        let mut bench = CheckerBench::new(Queries::new(false), 3);
+        let is_lossy = false;
+        let mut bench = CheckerBench::new(Queries::new(is_lossy), 3);
         let command = Command::StartQuery {
             payload: Bytes::from_static(b"?"),
             deadline: S(50),

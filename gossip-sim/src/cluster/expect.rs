@@ -1,4 +1,6 @@
 //! Convenience methods with which scenario tests start events in a simulated cluster, inspect it, and assert on it.
+//!
+//! A node is *live* while its host is up and it has not left the cluster.
 
 use std::collections::BTreeSet;
 

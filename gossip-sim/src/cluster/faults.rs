@@ -16,12 +16,14 @@ use crate::observe::{Lifecycle, Observer};
 impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
     /// Cuts all links between two groups, in both directions. Datagrams that are already in flight still arrive.
     pub fn block(&mut self, ours: &[NodeId], theirs: &[NodeId]) {
-        self.blocks.add(ours, theirs, true);
+        let both_ways = true;
+        self.blocks.add(ours, theirs, both_ways);
     }
 
     /// Cuts all links from the senders to the receivers, but not the opposite direction.
     pub fn block_one_way(&mut self, senders: &[NodeId], receivers: &[NodeId]) {
-        self.blocks.add(senders, receivers, false);
+        let both_ways = false;
+        self.blocks.add(senders, receivers, both_ways);
     }
 
     /// Cuts all links between `side` and all other hosts that exist now.
@@ -167,6 +169,7 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
     /// Is called after a process has run. If the process is starved, pauses it again for a random time.
     pub(super) fn pause_if_starved(&mut self, id: NodeId) {
         if let Some((least, most)) = self.host(id).faults.as_ref().and_then(|faults| faults.starvation) {
+            // The pause depends only on the seed, the host and the time. `unit_from_bits` gives a number from 0 to 1.
             let random_bits = DrawKey { from: id, to: id, at: self.now, number: 0 }.random_bits(self.starvation_seed);
             let pause = least + most.saturating_sub(least).mul_f64(unit_from_bits(random_bits));
             self.stop_process(id, pause);

@@ -1,4 +1,5 @@
-//! Anti-entropy for state: two members compare digests to find the owners of which one of them has a newer state.
+//! Anti-entropy for state, which is the keys and values that each member owns. Two members compare digests to find the
+//! owners of which one of them has a newer state.
 //!
 //! A digest covers the *heads*, each of which identifies one version of an owner's state. To narrow down a difference,
 //! the owners are hashed into buckets. The members A and B exchange these messages:
@@ -33,10 +34,12 @@ impl Replicator {
         let next = view.now + view.node.config().probe_interval;
         if self.is_unused() {
             self.next_digest = None;
+            // The cached next member on the ring of addresses is not kept up to date while no state is known.
             self.successor = None;
         } else if *self.next_digest.get_or_insert(next) <= view.now {
             self.next_digest = Some(next);
             self.store.sweep(view.now, view.node);
+            // A pin is a copy of a state that is kept for a member that is fetching it.
             let pin_lifetime = view.node.config().gossip_interval * u32::from(FAILURES_MAX);
             self.pins.expire(view.now - pin_lifetime);
 
@@ -71,6 +74,7 @@ impl Replicator {
         }
     }
 
+    /// Sends the digest of all heads, if there are any. With 0 bits, a single bucket holds them all.
     fn send_digest(&mut self, view: NodeView<'_>, to: SocketAddr) {
         if self.digest_heads(view).next().is_some() {
             self.send(view, to, &StateMessage::Digest(self.bucket_digests(view, 0)[0]));
@@ -110,7 +114,10 @@ impl Replicator {
         let held = self
             .live_states(view.node)
             .filter(|(head, entries)| entries.is_some() || head.owner == to);
-        let with_buckets = held.map(|(head, _)| (bucket_and_fingerprint(&head, bits).0, head));
+        let with_buckets = held.map(|(head, _)| {
+            let (bucket, _) = bucket_and_fingerprint(&head, bits);
+            (bucket, head)
+        });
         let mut heads: Vec<_> = with_buckets.filter(|&(bucket, _)| buckets >> bucket & 1 == 1).collect();
 
         if heads.len() > HEADS_MAX {

@@ -3,6 +3,9 @@
 //! The agent asks each member for the last record of that state, until the member sends it back. Only a member that
 //! holds the state can do so, whereas digests and lists also cover states that did not fit into memory. Agents of
 //! release 0.1.2 respond to this request too.
+//!
+//! A *head* identifies one version of a state. `Have` announces a head, with `is_news` if the receiver should forward
+//! it, and `Want` asks for the records after a version.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::net::SocketAddr;

@@ -5,7 +5,7 @@
 //! from `serve`. `handover` confirms that others hold the state of an agent that leaves.
 //!
 //! A *head* identifies one version of an owner's state. A state with a higher *epoch* replaces the whole earlier one,
-//! and a *life* is one run of a member.
+//! and a *life* is one run of a member. A head's *rank* is its epoch and version, and is greater for a newer state.
 
 mod compare;
 mod handover;
@@ -259,7 +259,7 @@ impl Replicator {
         std::mem::take(&mut self.store.changed)
     }
 
-    /// Returns the members whose [`state`](Self::state) readers may see.
+    /// Returns the members for which [`readable_state`](Self::readable_state) may return a state.
     pub(super) fn owners(&self) -> impl Iterator<Item = SocketAddr> {
         self.own.iter().map(|own| own.head.owner).chain(self.store.owners())
     }
@@ -356,12 +356,14 @@ impl Replicator {
             .get_or_insert_with(|| OwnState::new(local, epoch))
             .rewrite(epoch);
         self.written_at = view.now;
-        self.queue_news(local, Default::default(), local);
+        // The lowest rank as the state before the change makes the whole state count as changed.
+        self.queue_news(local, StateRank::default(), local);
     }
 
     /// Advances to a new, higher epoch. The step is random, so that two processes whose clocks start at the same time
     /// get different epochs.
     fn new_epoch(&mut self, view: NodeView<'_>) -> Epoch {
+        // The shift leaves 20 random bits, which is up to about a millisecond of the clock's nanoseconds.
         let number = self.epoch.number.saturating_add(1 + (self.rng.next_u64() >> 44));
         self.epoch = Epoch { life: self.epoch.life.max(view.own_life()), number };
         self.epoch

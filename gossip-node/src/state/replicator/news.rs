@@ -1,5 +1,9 @@
 //! Forwards changes of state in the same way as events: at once, to random members and to the successor, which is the
 //! next member on the ring of addresses.
+//!
+//! A *state* is the keys and values that one member owns, and a *head* identifies one version of it. Versions count
+//! within an *epoch*. A `Segment` carries a change itself, whereas `Have` only announces the new head. Members that
+//! lack the protocol's extensions run an older release, which does not replicate state.
 
 use std::net::SocketAddr;
 use std::time::Duration;

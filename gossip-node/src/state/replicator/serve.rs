@@ -1,4 +1,8 @@
 //! Responds to other members' requests for digests, lists and records of state, at a bounded rate.
+//!
+//! A *state* is the keys and values that one member owns, and a *head* identifies one version of it. Versions count
+//! within an *epoch*, and a *rank* is the pair of both. A `Want` asks for the records after a rank, which are sent in
+//! *segments* of one datagram each. A *pin* is a copy of a state that is kept until its transfer ends.
 
 use std::net::SocketAddr;
 

@@ -1,5 +1,9 @@
 //! The receiver's side of a transfer of state: it requests one burst of segments after another, and repeats requests
 //! that fail. The sender's side is in `serve`.
+//!
+//! A *state* is the keys and values that one member owns, and a *segment* carries a range of its versions. A *head*
+//! identifies one version, and its *rank* is greater for a newer state. A higher *epoch* replaces the whole state. An
+//! *offer* announces that a member holds a head, and is *news* if the receiver should forward the change.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -50,7 +54,7 @@ impl Replicator {
             source,
             is_news: segment.is_news,
         };
-        let Some(base) = self.store.admit(view.now, view.node, offer.head) else {
+        let Some(base_version) = self.store.admit(view.now, view.node, offer.head) else {
             return;
         };
         let owner = offer.head.owner;
@@ -68,7 +72,7 @@ impl Replicator {
         let was_running = running.is_some();
         let mut fetch = running
             .filter(|fetch| fetch.offer.head.epoch >= epoch)
-            .unwrap_or(StateFetch::new(offer, base, view.now));
+            .unwrap_or(StateFetch::new(offer, base_version, view.now));
         let progress = if fetch.offer.head.epoch == epoch {
             fetch.receive(segment)
         } else {
@@ -137,7 +141,7 @@ impl Replicator {
     /// Repeats the requests that are overdue, and starts waiting transfers as far as `REQUESTED_DATAGRAMS_MAX` allows.
     /// Returns the next deadline.
     pub(super) fn advance_fetches(&mut self, view: NodeView<'_>) -> Option<Instant> {
-        let due = view.now + view.node.config().gossip_interval;
+        let retry_at = view.now + view.node.config().gossip_interval;
         let overdue: Vec<_> = self
             .fetches
             .extract_if(.., |_, fetch| fetch.retry_at <= view.now)
@@ -159,7 +163,7 @@ impl Replicator {
                 self.random_peers(view).next().unwrap_or(owner)
             };
             self.send(view, to, &fetch.next_request());
-            fetch.retry_at = due;
+            fetch.retry_at = retry_at;
             self.fetches.insert(owner, fetch);
         }
 
@@ -167,10 +171,10 @@ impl Replicator {
         while requested_datagrams + BURST_SEGMENTS_MAX <= REQUESTED_DATAGRAMS_MAX
             && let Some((owner, offer)) = self.offers.pop()
         {
-            let Some(base) = self.store.admit(view.now, view.node, offer.head) else {
+            let Some(base_version) = self.store.admit(view.now, view.node, offer.head) else {
                 continue;
             };
-            let fetch = StateFetch::new(offer, base, due);
+            let fetch = StateFetch::new(offer, base_version, retry_at);
             requested_datagrams += fetch.expected_datagrams();
             self.send(view, offer.source, &fetch.next_request());
             self.fetches.insert(owner, fetch);

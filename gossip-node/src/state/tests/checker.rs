@@ -110,6 +110,8 @@ impl ConsistencyChecker {
 
             let OwnerHistory { history, is_ambiguous, .. } = &self.owners[owner];
             let contents = Self::contents(entries);
+            // The search begins at the state that the reader saw last. Earlier states count only if they are of a
+            // former process, and the order of the processes is ambiguous.
             let first = before.map_or(0, |(_, index)| index);
             let has_contents = |&index: &usize| history[index].1 == contents;
             let of_former_process = (0..first).filter(|&index| *is_ambiguous && history[index].0 < history[first].0);

@@ -1,5 +1,9 @@
 //! Tests the replicator, which copies each member's state (its keys and values) to all other members. The replicators
 //! run with real protocol cores in a simulated `World`, in virtual time.
+//!
+//! The hosts are numbered. `start(host, &[0])` starts a host that joins through host 0, and `replica_at(reader, owner)`
+//! is one host's copy of another's state. `settle(step)` runs in such steps until all copies are up to date, and
+//! returns the time that this took. `traffic` counts the messages about state and their bytes.
 
 mod chaos;
 mod checker;
@@ -19,7 +23,8 @@ const MS: fn(u64) -> Duration = Duration::from_millis;
 /// Returns a world of `size` hosts in which all but the last `late` are running, own `keys` keys each, and hold each
 /// other's states.
 fn settled_world(size: usize, late: usize, keys: usize) -> World {
-    let mut world = World::new(1, size);
+    let seed = 1;
+    let mut world = World::new(seed, size);
     for host in 0..size - late {
         world.start(host, &[0]);
         let changes = (0..keys).map(|key| (format!("service/{key:03}"), Some(Bytes::from("10.0.0.1:8080"))));

@@ -52,7 +52,9 @@ fn messages_have_their_documented_bytes() {
 
 #[test]
 fn damaged_messages_are_counted_and_the_owner_prevails() {
-    let mut world = super::settled_world(3, 0, 3);
+    let (hosts, late_hosts, keys_per_host) = (3, 0, 3);
+    let mut world = super::settled_world(hosts, late_hosts, keys_per_host);
+    // Damaged messages can look valid, so members may see states that the owner has never had.
     world.checker.is_off = true;
 
     for _ in 0..5_000 {
@@ -66,6 +68,7 @@ fn damaged_messages_are_counted_and_the_owner_prevails() {
             };
         }
 
+        // This asserts that whatever can be decoded is encoded as the same bytes again.
         check(&bytes[1..]);
         let request = Request::PostService {
             to: address(world.rng.random_range(0..2)),

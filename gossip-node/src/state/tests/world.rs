@@ -95,6 +95,7 @@ impl World {
     pub(super) fn start(&mut self, host: usize, seeds: &[usize]) {
         let setup = Setup {
             seed: self.rng.next_u64(),
+            // This number tells the present process from the host's earlier ones.
             life: self.rng.next_u64(),
             ..Setup::new(address(host))
         };
@@ -188,6 +189,7 @@ impl World {
     pub(super) fn run(&mut self, span: Duration) {
         let end = self.now + span;
         loop {
+            // A timer is paired with its host, and the next arrival of a datagram with `None`.
             let timers = self
                 .hosts
                 .iter()
