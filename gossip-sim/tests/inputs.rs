@@ -1,6 +1,8 @@
 //! Tests the replay of recordings. A recording holds the configuration of one node (its *birth*) and all its inputs,
 //! and lets a replay check that the node's outputs are the same. The tests use intact, changed, damaged, encrypted and
 //! older recordings.
+//!
+//! The last two arguments of `play` are the keys of an encrypted recording and an observer, which is `()` for none.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -31,11 +33,13 @@ impl RecordedNode {
         let config = Config::local();
         let setup = Setup {
             seed: last.into(),
+            // This number tells the starts of the node's process apart.
             life: 1,
             keyring,
             ..Setup::new(addr(last))
         };
-        let recording = Recording::new(1 << 20, &Birth::new(now, &config, &setup)).unwrap();
+        let bytes_max = 1 << 20;
+        let recording = Recording::new(bytes_max, &Birth::new(now, &config, &setup)).unwrap();
         Self {
             node: Node::new(now, config, &setup).unwrap(),
             recording,
@@ -59,6 +63,7 @@ impl RecordedNode {
             sent.push(buffer[..transmit.len].to_vec());
         }
 
+        // Record that all outputs for this input have been taken from the node.
         self.recording.pulled(now).unwrap();
         sent
     }

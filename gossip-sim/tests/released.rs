@@ -1,4 +1,8 @@
 //! The released commands, names, results, recordings, chaos plans and gate tables of the simulator still work.
+//!
+//! The folder `released` keeps the files that each release wrote, under the hash of its commit, such as `ac33f68`.
+//! `LABS` lists the laboratory's folders there, `EARLY_LABS` those that have a chaos plan, and `unpack` returns a
+//! private copy of one. The last argument of `run` is the expected exit code.
 
 #[path = "../../released/support.rs"]
 mod released;
@@ -143,6 +147,7 @@ fn mutated_recordings_of_version_1_never_panic_and_damage_is_reported() {
     };
 
     let mut rng = rand_xoshiro::Xoshiro256PlusPlus::seed_from_u64(1);
+    // After a header of 10 bytes, each chunk has its length and its checksum, of four bytes each, and then its content.
     let mut start = 10;
     let mut refused = 0;
     while start < stored.len() {

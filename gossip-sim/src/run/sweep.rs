@@ -1,6 +1,9 @@
 //! Executes a *sweep* in the simulator: all runs of an experiment's plan, or a selected part of them. A *run* is one
 //! repetition of one setting of the plan at one cluster size. Each run is saved as soon as it ends, so that an
 //! interrupted sweep can be resumed.
+//!
+//! An `ExtendedPlan` consists of the keys that the released type `Plan` has (`as_released`), and of the later keys,
+//! its *extensions*.
 
 use std::fs::File;
 use std::io::{self, Seek as _};
@@ -222,7 +225,7 @@ impl<'a> Sweep<'a> {
     }
 
     /// Executes one run, and returns the file with its records together with its outcome. The file is an unnamed
-    /// temporary file, which the system removes.
+    /// temporary file, which the system removes. The run writes its progress to `gauge`, for the display.
     fn conduct_run(
         &self,
         run: &Run,

@@ -1,5 +1,8 @@
 //! Checks that the result of an experiment is complete and unmodified, without running it again. This is the work of
 //! `gossip-sim verify`. The log and the stored plan file are compared with the *manifest*, the first line of the log.
+//!
+//! The *extensions* of a plan are its keys that the released type `Plan` lacks. The *master* is the program that
+//! conducts an experiment.
 
 use std::collections::BTreeSet;
 use std::fmt;

@@ -2,7 +2,8 @@
 //! kernel.
 //!
 //! They follow the descriptions of the strategies literally: they keep lists of nodes and draw every call, so they suit
-//! only small clusters. They share nothing with the kernel except the random number generator.
+//! only small clusters. They share nothing with the kernel except the random number generator, `Stream`, whose
+//! method `unit` draws uniformly from [0, 1).
 
 use gossip_sim::kernel::Stream;
 

@@ -13,7 +13,8 @@ fn the_chain_of_ranks_has_the_rounds_of_every_node() {
 
     for (nodes, count) in [(30, 40_000), (300, 20_000), (3_000, 5_000), (largest, 400)] {
         for loss in [0.0, 0.2] {
-            let skewed = Skewed::new(nodes, loss, 5).unwrap();
+            let seed = 5;
+            let skewed = Skewed::new(nodes, loss, seed).unwrap();
             let by_nodes: Vec<Outcome> = (0..scaled_runs(count)).map(|run| skewed.node_by_node(run)).collect();
             let by_chain: Vec<Outcome> = (0..scaled_runs(40_000)).map(|run| skewed.chain(run)).collect();
 
@@ -33,14 +34,16 @@ fn the_chain_of_ranks_has_the_rounds_of_every_node() {
 
 #[test]
 fn the_first_rank_receives_n_to_the_power_of_four_fifths() {
-    let load = Skewed::new(100_000, 0.0, 1)
+    let (nodes, loss, seed) = (100_000, 0.0, 1);
+    // `in_max` is the most datagrams that arrived at one node in one round.
+    let most_received = Skewed::new(nodes, loss, seed)
         .unwrap()
         .node_by_node(0)
         .traffic
         .in_max
         .unwrap();
     // 100,000^(4/5) is 10,000.
-    assert!((9_900..10_400).contains(&load), "{load}");
+    assert!((9_900..10_400).contains(&most_received), "{most_received}");
 }
 
 #[test]

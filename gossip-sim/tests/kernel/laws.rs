@@ -2,7 +2,8 @@
 //! `exact.rs`.
 //!
 //! An occupancy is the number of distinct bins that are hit when balls fall at random into bins. The kernel has three
-//! methods of drawing it, and chooses one by the numbers of balls and bins.
+//! methods of drawing it, and chooses one by the numbers of balls and bins. `Thrown` throws the balls one by one,
+//! `Collected` fills the bins one by one, and `Matched` approximates by a binomial of the same mean and variance.
 
 use gossip_sim::kernel::chain::{Method, Occupancy};
 use gossip_sim::kernel::{Spec, Strategy, Stream, simulate_chain};

@@ -1,7 +1,7 @@
 //! Tests the commands `rounds` and `ladder` with few runs.
 //!
 //! `rounds` answers whether the time to spread an event grows like log N or like log log N. `ladder` checks step by
-//! step that the models describe the real protocol code.
+//! step that the models describe the real protocol code. The number after a command line is its expected exit code.
 
 use crate::{Workdir, assert_contains, rows};
 

@@ -1,5 +1,5 @@
 //! Tests how the simulator handles the keys of extended experiment plans, such as `repeat`, `events.idle`, bursts of
-//! loss and `network.time_per_byte`.
+//! loss and `network.time_per_byte`. The number after a command line is its expected exit code.
 
 use std::collections::BTreeSet;
 
@@ -65,7 +65,7 @@ fn idle_traffic_is_measured_after_the_news_of_the_joins() {
 fn news_that_does_not_end_in_time_gives_a_warning() {
     let log =
         simulate("cluster = { sizes = [4], convergence_limit = '10s' }\nprotocol.preset = 'lab'\nevents.count = 1");
-    // `position` panics if the log has no such warning.
+    // `first_position` panics if the log has no such warning.
     first_position(
         &log,
         |what| matches!(what, RecordBody::Warning { text } if text.contains("still spread news")),

@@ -1,7 +1,8 @@
 //! Tests `gossip-sim gate`, which simulates a plan and compares the result with a stored table. The gate must detect
 //! planted regressions, and must not fail by chance.
 //!
-//! Its exit code is 0 if the plan passes, 1 if it is worse than the table, and 2 if the gate cannot decide.
+//! Its exit code is 0 if the plan passes, 1 if it is worse than the table, and 2 if the gate cannot decide. The
+//! number after a command line is the expected exit code.
 
 use test_support::size;
 

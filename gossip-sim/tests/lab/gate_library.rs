@@ -7,7 +7,7 @@ use gossip_sim::gate::{Cell, compare, from_csv, measure, to_csv};
 const PLAN: &str = include_str!("../../../experiments/gate.toml");
 
 /// Measures the shipped plan with this fan-out, given as a TOML value. Only 50 nodes and the settings before `outages`
-/// are simulated.
+/// are simulated. A `Cell` of the result has the figures for one cluster size and one setting.
 fn measure_with_fanout(fanout: &str) -> Vec<Cell> {
     let losses = PLAN
         .split("[[setting]]\nname = \"outages\"")
@@ -17,8 +17,9 @@ fn measure_with_fanout(fanout: &str) -> Vec<Cell> {
         .replace("sizes = [50, 150]", "sizes = [50]")
         .replace("\"logarithmic\"", fanout);
     let seeds = test_support::size(2, 4);
+    let threads = 2;
 
-    measure(&Plan::parse("gate.toml", &text).expect("a valid plan"), seeds, 2).expect("it runs")
+    measure(&Plan::parse("gate.toml", &text).expect("a valid plan"), seeds, threads).expect("it runs")
 }
 
 #[test]

@@ -1,5 +1,5 @@
 //! Tests that a sweep, which is a plan with many runs, gives the same records when it is interrupted and resumed, or
-//! when it is run in parts that are then merged.
+//! when it is run in parts that are then merged. The number after a command is its expected exit code.
 
 use std::io::{BufRead as _, BufReader};
 use std::path::PathBuf;

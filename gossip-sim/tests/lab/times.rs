@@ -1,5 +1,7 @@
 //! Tests the commands `times` and `cost`, which report how long the events of a plan take and how much traffic they
 //! cause. Also tests `ladder containers`, which compares real clusters with simulated ones.
+//!
+//! The number after a command line is its expected exit code.
 
 use event_log::record::RecordBody;
 

@@ -1,5 +1,9 @@
 //! Tests in simulated clusters that every event reaches every member exactly once, whatever the network does. Further
 //! tests cover the traffic, the lifetimes and the priorities of events.
+//!
+//! `converged_cluster(seed, config, size)` returns nodes that know each other and are numbered from 1. `informed`
+//! counts the nodes that know an event, and `deaths` lists the nodes' reports that a member is dead. A host's *journal*
+//! has all that its node has reported.
 
 use std::time::Duration;
 
@@ -468,7 +472,8 @@ fn an_event_comes_once_although_a_clock_leapt_forward() {
         let event = cluster.start_event(1, b"deploy");
 
         cluster.run_for(S(5));
-        cluster.set_clock(3, 0, S(leap));
+        let drift_ppm = 0;
+        cluster.set_clock(3, drift_ppm, S(leap));
         cluster.run_for(S(200));
         cluster.assert_delivered_once(event);
     }

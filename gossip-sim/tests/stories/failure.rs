@@ -2,6 +2,9 @@
 //!
 //! In these tests a *death* is one node's report that a member is dead, and a *helper* is a member that probes another
 //! on a node's behalf.
+//!
+//! `converged_cluster(seed, config, size)` returns nodes that know each other and are numbered from 1. A cluster is
+//! *complete* if every live node sees exactly the live nodes, and `sizes` returns how many each of them sees.
 
 use std::time::Duration;
 
@@ -256,7 +259,8 @@ fn damaged_datagrams_are_counted_and_change_nothing() {
         b"h\x04\x00\x00\x00\x00\x00\x00\x01",
     ];
     for bytes in datagrams {
-        _ = cluster.inject(1, 77, bytes);
+        let (to, from) = (1, 77);
+        _ = cluster.inject(to, from, bytes);
     }
 
     let counters = cluster.node(1).counters();

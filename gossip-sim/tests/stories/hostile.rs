@@ -3,6 +3,10 @@
 //!
 //! Many tests wrap their false items in a `Nack`, which serves only as a carrier. `inject(to, from, bytes)` hands a
 //! datagram straight to a node.
+//!
+//! `converged_cluster(seed, config, size)` returns nodes that know each other and are numbered from 1. A cluster is
+//! *complete* if every live node sees exactly the live nodes, and `sizes` returns how many each of them sees. `deaths`
+//! lists the reports of dead members, as (reporting node, dead member).
 
 use std::time::Duration;
 

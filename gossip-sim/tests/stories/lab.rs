@@ -1,6 +1,8 @@
 //! Compares simulated clusters with the preset `lab`, whose nodes all begin their rounds together, with the theory of
 //! synchronous push-pull. Also tests two things that experiments rely on: anti-entropy can be switched off, and the
 //! gossip about joins ends.
+//!
+//! `preloaded_cluster(seed, config, size)` returns nodes that know each other without having joined.
 
 use std::time::Duration;
 

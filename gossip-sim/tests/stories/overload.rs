@@ -2,6 +2,9 @@
 //!
 //! An origin refuses new events while too many of its events are unconfirmed. It polls the members for confirmations,
 //! and resends the events that they lack (a *repair*).
+//!
+//! `converged_cluster(seed, config, size)` returns nodes that know each other and are numbered from 1. A host's
+//! *journal* has all that its node has reported.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;

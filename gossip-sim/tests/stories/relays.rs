@@ -3,6 +3,10 @@
 //! datagrams are too small to pass them on.
 //!
 //! "Old" members emulate wire version 1 or release 0.1.2 (`emulate_a4a1164`), which cannot relay.
+//!
+//! `converged_cluster` and `preloaded_cluster` take a seed, a configuration and the number of nodes.
+//! `flood(cluster, origins, count, len)` lets each origin start `count` events of `len` bytes as fast as it can, and
+//! `delivered_and_missed(cluster, node, origin)` counts what became of them at one node.
 
 use std::time::Duration;
 
@@ -196,7 +200,8 @@ fn a_query_to_one_member_takes_three_datagrams_and_one_round_trip() {
     };
 
     assert_eq!(sent.iter().filter(|datagram| !is_probe(&datagram.bytes)).count(), 3);
-    assert_eq!(cluster.journal(2).answers[0].0, MS(2));
+    let answered_at = cluster.journal(2).answers[0].0;
+    assert_eq!(answered_at, MS(2));
     assert_eq!(cluster.up().map(|(_, host)| host.journal.asked.len()).sum::<usize>(), 1);
     let closed = |event: &Event<u16>| matches!(event, Event::QueryClosed { received: 1, answered: 1, members: 1, .. });
     assert!(cluster.journal(2).events.iter().any(closed));

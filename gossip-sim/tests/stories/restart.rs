@@ -1,5 +1,9 @@
 //! Tests nodes that restart from a snapshot, their saved state. They must find the cluster again without seeds, and
 //! must not deliver an event twice.
+//!
+//! `converged_cluster(seed, config, size)` returns nodes that know each other and are numbered from 1. A cluster is
+//! *complete* if every live node sees exactly the live nodes, and `sizes` returns how many each of them sees. A host's
+//! *journal* has all that its node has reported.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,5 +1,10 @@
 //! Tests members that come back after a leave, a crash or a partition. The others must find them again, even without
 //! seeds, and must report their restarts correctly.
+//!
+//! `converged_cluster(seed, config, size)` returns nodes that know each other and are numbered from 1. A cluster is
+//! *complete* if every live node sees exactly the live nodes, and `sizes` returns how many each of them sees. A
+//! journal's `changes` are the changes that one node has reported, as (time, member, new state). A *life* is one start
+//! of a node's process, and `Restart::Fresh` begins one without saved state.
 
 use std::time::Duration;
 

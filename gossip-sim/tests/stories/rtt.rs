@@ -1,5 +1,7 @@
 //! Tests how nodes measure round-trip times and adapt the timing of their probes to them, and what they report about
 //! failed probes. A *helper* is a member that is asked to probe another member indirectly.
+//!
+//! `converged_cluster(seed, config, size)` returns nodes that know each other and are numbered from 1.
 
 use std::time::Duration;
 

@@ -1,7 +1,8 @@
 //! Compares the worst cases of the present protocol with those of release 0.1.2 (commit a4a1164), which nodes can
 //! emulate: the slowest events under loss, the slowest detections in small clusters, and false deaths.
 //!
-//! Many expected figures are exact, because the simulation is deterministic.
+//! Many expected figures are exact, because the simulation is deterministic. A cluster is *complete* if every live node
+//! sees exactly the live nodes.
 
 use std::time::Duration;
 

@@ -1,5 +1,10 @@
 //! Tests simulated clusters in which a single node is in trouble: it is isolated, shares its address with a second
 //! process, is paused, is starved of processor time, or is overloaded.
+//!
+//! `converged_cluster(seed, config, size)` returns nodes that know each other and are numbered from 1. A cluster is
+//! *complete* if every live node sees exactly the live nodes, and `sizes` returns how many each of them sees. `deaths`
+//! lists the reports of dead members, as (reporting node, dead member). A journal's `changes` are the changes that one
+//! node has reported, as (time, member, new state).
 
 use std::time::Duration;
 
@@ -148,6 +153,7 @@ fn a_starved_node_declares_nobody_dead_and_sends_little() {
     cluster.run_for(S(30));
     let before = cluster.node(5).counters();
 
+    // Each time that node 5 has run, it pauses for between half a second and three seconds.
     cluster.starve(5, MS(500), S(3));
     let rate = measure_busiest_rate(&mut cluster, S(300));
     let mean = cluster.ids().map(|id| cluster.journal(id).bytes).sum::<u64>() as f64 / 300.0 / 32.0;

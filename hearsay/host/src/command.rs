@@ -139,6 +139,7 @@ impl CommandSpec<'_> {
 
         let spawn = || {
             self.check_cwd()?;
+            // A task that holds standard error back from its log needs a separate pipe for it.
             self.spawn(command, task.holds_errors())
                 .map_err(|error| format!("cannot run `{}`: {error}", program.display()))
         };

@@ -18,8 +18,8 @@ pub(super) fn read(folder: &Path) -> Value {
     let disk = statvfs(folder).ok();
     let memory_unit = u64::from(system_info.mem_unit);
 
-    // `options`, `files` and `stdout_only` are feature levels. The kernel gives the load as a fixed-point number with
-    // 16 fractional bits.
+    // `options`, `files` and `stdout_only` are feature levels: numbers that tell the server how much of each feature
+    // this agent supports. The kernel gives the load as a fixed-point number with 16 fractional bits.
     let mut facts = json!({
         "system": distribution_name().unwrap_or_else(|| "Linux".to_owned()),
         "kernel": machine.release().to_string_lossy(),

@@ -10,7 +10,7 @@
 //! keyring    key of the gossip network, as the server sent it
 //! machine    identity of the machine, if /etc/machine-id does not serve
 //! ssh        the way to the machine, if it is a host by SSH. Its runners take turns with the locks `login.N`
-//! orders/    see `control/src/host/orders.rs`
+//! orders/    a folder for each order, which is a task from the server (see `control/src/host/orders.rs`)
 //! ```
 
 use std::fs::{self, File};

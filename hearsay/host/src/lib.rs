@@ -214,6 +214,7 @@ fn run_order_thread(
 
         // Wait for an input (`Ok`). A runner's output or exit, a finished health check and the timeout all give
         // `Err(())`, which only starts the next round.
+        // `host::FACTS` is the interval at which the host sends its facts to the server.
         let wait_time = watches.update(host.running()).unwrap_or(host::FACTS);
         let wait_time = components
             .time_until_due(started.elapsed())

@@ -146,7 +146,7 @@ pub(super) async fn open_channel(token: &JoinToken) -> Result<Channel, Status> {
     with_handshake_timeout(connecting).await
 }
 
-/// Awaits one step of the handshake with the server, and fails after the timeout `HANDSHAKE_TIMEOUT`.
+/// Awaits one step of the handshake with the server, and fails after `HANDSHAKE_TIMEOUT`.
 pub(super) async fn with_handshake_timeout<T>(step: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
     let timed_out = |_| {
         Err(Status::unavailable(format!(

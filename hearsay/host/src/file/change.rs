@@ -162,17 +162,17 @@ impl Journal {
     /// it is, and a warning is returned.
     pub(super) fn undo_unless_written(&self, target: &TargetPath) -> io::Result<Option<String>> {
         let [new, backup] = self.temporary_paths(target);
-        let present = file_digest(&target.path)?;
+        let present_digest = file_digest(&target.path)?;
         let may_need_undo = match self.way_back {
             UndoMethod::None => false,
             UndoMethod::Restore => !stored::is_missing(&backup),
-            UndoMethod::Remove => present.is_some(),
+            UndoMethod::Remove => present_digest.is_some(),
         };
 
         let mut warning = None;
-        if may_need_undo && present.is_none_or(|present| present == self.content) {
+        if may_need_undo && present_digest.is_none_or(|present_digest| present_digest == self.content) {
             self.restore(target)?;
-        } else if may_need_undo && present != file_digest(&backup)? {
+        } else if may_need_undo && present_digest != file_digest(&backup)? {
             let backup_hint = if backup.exists() {
                 format!(": the former file is {}", backup.display())
             } else {

@@ -1,7 +1,8 @@
 //! Performs the actions `exec`, `file` and `reboot` on a host that is reached by SSH.
 //!
 //! Each action becomes a shell script, such as `exec.sh` or `file.sh` with its variables prepended, which runs on the
-//! remote machine.
+//! remote machine. A *step* is an action that Hearsay's own program performs, such as a part of an update. The only
+//! step that works here is the `put` of one file.
 
 use std::path::Path;
 use std::sync::Arc;

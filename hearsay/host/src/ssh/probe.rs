@@ -90,6 +90,8 @@ impl MachineProbe {
         let kib_in_bytes = |name, index| integer(name, index)?.checked_mul(1024);
         let system = Some(self.value("PRETTY_NAME").trim_matches(['"', '\''])).filter(|name| !name.is_empty());
 
+        // `options` is a feature level, which tells the server which options of `exec` this agent supports. The indices
+        // select words of the lines that `probe.sh` prints.
         json!({
             "system": system.unwrap_or("Linux"),
             "kernel": self.value("kernel"),

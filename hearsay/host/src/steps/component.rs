@@ -24,6 +24,9 @@
 //!       downloads/
 //!       output.log     output of daemons and recoveries
 //! ```
+//!
+//! A *step* is one part of an update, such as installing, or restoring the old version. The module `reserved` stores
+//! JSON in files whose disk space is set aside in advance.
 
 use std::fs::{self, DirBuilder, Permissions};
 use std::io::{self, ErrorKind};

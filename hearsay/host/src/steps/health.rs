@@ -1,5 +1,5 @@
 //! Runs one health check of a component (a piece of software that `hearsay update` has installed), or of all the host's
-//! components during a patch.
+//! components during a patch (an update of the system's packages).
 //!
 //! The steps of an update run this check, and so does the agent at regular intervals between updates. It also covers
 //! the component's neighbours, the systemd units and Docker containers that a change may stop as a side effect.
@@ -90,7 +90,8 @@ fn check_other_component(context: &mut StepContext, other: ComponentFolder) -> R
     };
 
     let original = std::mem::replace(&mut context.component, other);
-    let health = check(context, record, Side::New, true);
+    let is_routine = true;
+    let health = check(context, record, Side::New, is_routine);
     context.component = original;
     health
 }
@@ -121,7 +122,8 @@ pub(super) fn await_neighbours(context: &mut StepContext, record: &Record) -> Re
     let deadline = Instant::now() + record.release.ready;
     loop {
         context.shell.set_time_limit(CHECK_TIMEOUT);
-        let health = neighbours.check(context, &[], Side::Old, false);
+        let is_routine = false;
+        let health = neighbours.check(context, &[], Side::Old, is_routine);
         if health.is_ok() || Instant::now() >= deadline {
             return health;
         }

@@ -1,4 +1,4 @@
-//! Defines `Kind`, the interface of the ways to install a component: archive, apt, dnf, container and driver.
+//! Defines `UpdateKind`, the interface of the ways to install a component: archive, apt, dnf, container and driver.
 //!
 //! A component is a piece of software that `hearsay update` manages on a host. The steps of an update call the methods
 //! of its kind, and pass along the `Record` in which the host stores the update's progress. This file also has the
@@ -28,10 +28,10 @@ use crate::transfer;
 /// and syncs the file systems, so an implementation does none of that.
 ///
 /// An implementation stores versions in the component's folder `releases`, named after the update's ticket (its random
-/// identifier) or an artifact's [`short_digest`] name. They are deleted when no record needs them.
+/// identifier) or an artifact's [`short_digest`]. They are deleted when no record needs them.
 pub(super) trait UpdateKind {
     /// Checks that the release can be installed and undone, and stores both versions. `current` is the record of the
-    /// update that installed the present version, if there is one. The result is built with [`findings`].
+    /// update that installed the present version, if there is one. The result is built with [`build_findings`].
     fn prepare(
         &self,
         context: &mut StepContext,
@@ -212,7 +212,7 @@ pub(super) fn build_findings(previous: Option<String>, is_identical: bool, detai
     findings
 }
 
-/// Reads back from a record the details that were given to [`findings`].
+/// Reads back from a record the details that were given to [`build_findings`].
 pub(super) fn read_details<T: DeserializeOwned>(record: &Record) -> Result<T, String> {
     T::deserialize(&record.findings.details).map_err(|error| format!("the record of the update is damaged: {error}"))
 }

@@ -70,7 +70,14 @@ pub(super) fn run(put: &Put, task: &mut Task<'_>) -> Result<(), TaskStop> {
     };
 
     if put.file.dry_run {
-        log_changes(&survey.differences(task)?, &survey.surplus(task)?, is_new, true, task);
+        let is_dry_run = true;
+        log_changes(
+            &survey.differences(task)?,
+            &survey.surplus(task)?,
+            is_new,
+            is_dry_run,
+            task,
+        );
         return Ok(());
     }
 
@@ -103,6 +110,7 @@ pub(super) fn recover(put: &Put, order_folder: &Path) -> Result<(), String> {
         return Ok(());
     }
 
+    // The recovery sets this if the undone change had created the destination.
     let mut is_new = false;
     match TargetLock::clear_abandoned(&anchor, |journal| {
         plan::recover_abandoned(&anchor, journal, &mut is_new)
@@ -133,6 +141,7 @@ fn apply_differences(put: &Put, survey: &FolderSurvey<'_>, is_new: bool, task: &
     let to = &put.file.to;
     let anchor = anchor(survey.to);
     let lock = wait_for_lock(&anchor, task, |journal| {
+        // The destination stays in any case, so it does not matter whether the abandoned change had created it.
         plan::recover_abandoned(&anchor, journal, &mut false)
     })?;
     let mut lock = lock.map_err(|error| cannot_write(to, &error))?;
@@ -162,7 +171,8 @@ fn apply_differences(put: &Put, survey: &FolderSurvey<'_>, is_new: bool, task: &
         .and_then(|()| lock.release())
         .and_then(|()| anchor.sync_folder());
     committed.map_err(|error| format!("{to} has the new content, but may lose it again: {error}"))?;
-    log_changes(&differences, &surplus, is_new, false, task);
+    let is_dry_run = false;
+    log_changes(&differences, &surplus, is_new, is_dry_run, task);
     Ok(())
 }
 

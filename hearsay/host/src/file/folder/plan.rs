@@ -94,7 +94,8 @@ impl FolderPlan {
         anchor.sync_folder().map(|()| plan)
     }
 
-    /// Writes all new entries beside the old ones, and only then puts them in place.
+    /// Writes all new entries beside the old ones, and only then puts them in place. `survey` has the source folder,
+    /// the destination and the options of the copy.
     pub(super) fn install(
         &self,
         survey: &FolderSurvey<'_>,

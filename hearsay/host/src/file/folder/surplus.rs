@@ -21,7 +21,8 @@ pub(super) struct SurplusEntry {
     pub(super) is_folder: bool,
 }
 
-/// Returns the entries to delete, sorted by path. No entry lies within another.
+/// Returns the entries to delete, sorted by path. No entry lies within another. `survey` names the two folders:
+/// `from` is the unpacked archive, and `to` is the destination.
 pub(super) fn find(
     survey: &FolderSurvey<'_>,
     exclusions: &Exclusions,

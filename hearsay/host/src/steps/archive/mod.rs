@@ -3,6 +3,9 @@
 //!
 //! Each version of the *component* (the software that is updated) is unpacked in the component's folder `releases`, and
 //! the link `root/current` points to the installed one.
+//!
+//! A `Release` describes the version to install, and a `Record` stores an update's progress on this host. `Findings`
+//! are the result of preparing it, and its `Footprint` is the installed files that it replaces.
 
 pub(super) mod hooks;
 mod plain;

@@ -3,6 +3,9 @@
 //!
 //! Preparing unpacks the archive beside the other releases, under a hidden name. Installing and restoring then only
 //! rename folders and switch the link. The *ticket* in hidden names is the update's random identifier.
+//!
+//! A *component* is the software that is updated, and a `Record` stores an update's progress on this host. The module
+//! `reserved` stores JSON in files whose disk space is set aside in advance.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
@@ -137,9 +140,10 @@ impl UpdateKind for PlainArchive {
                 && (&old.version, &old.artifact, old.keep_top) == (&new.version, &new.artifact, new.keep_top)
         };
         if !new.force && current.is_some_and(is_same) && link.as_ref() == Some(&paths.target) && displaced.is_some() {
+            let is_identical = true;
             return Ok(build_findings(
                 linked_version,
-                true,
+                is_identical,
                 &PlainDetails { link, new: None, displaced, old },
             ));
         }
@@ -171,9 +175,10 @@ impl UpdateKind for PlainArchive {
             context,
             &Vec::from_iter(owned_folders(context).into_iter().chain(staged)),
         )?;
+        let is_identical = false;
         Ok(build_findings(
             linked_version,
-            false,
+            is_identical,
             &PlainDetails { link, new: staged, displaced, old },
         ))
     }

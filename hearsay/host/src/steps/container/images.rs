@@ -1,5 +1,6 @@
 //! Obtains the Docker image for an update of a container, and remembers the images that the component (the updated
-//! software) has used, so that `--prune` can remove them later.
+//! software) has used, so that `--prune` can remove them later. The module `reserved` stores that list as JSON, in a
+//! file whose disk space is set aside in advance.
 
 use control::model::release::Release;
 use serde::{Deserialize, Serialize};

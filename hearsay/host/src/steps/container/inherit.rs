@@ -153,7 +153,7 @@ impl ContainerBlueprint {
         blueprint
     }
 
-    /// Like [`from_inspection`](Self::of), but also reuses the container's anonymous volumes.
+    /// Like [`from_inspection`](Self::from_inspection), but also reuses the container's anonymous volumes.
     pub(super) fn with_anonymous_volumes(container: &Value) -> Self {
         let mut blueprint = Self::from_inspection(container);
         for mount in items(&container["Mounts"]).filter(|mount| is_anonymous(container, mount)) {

@@ -2,7 +2,8 @@
 //! under another name, so that a restore can revive it as it was.
 //!
 //! *Sidecars* are other containers that are tied to the replaced one, for example by sharing its network, and are
-//! replaced along with it. A *ticket* is an update's random identifier.
+//! replaced along with it. A *ticket* is an update's random identifier, and a `Record` stores its progress on this
+//! host. A *trial* is a container with the new options that is only inspected, and never started.
 
 pub(super) mod docker;
 mod hidden;
