@@ -295,7 +295,7 @@ impl OutputStream {
 impl CommandOutput {
     /// Returns the output if the command succeeded. Otherwise it returns an error that quotes the command's last line.
     pub(super) fn into_result(self, name: &str) -> Result<String, String> {
-        let last_line = self.last_line().map(|line| format!(": {line}")).unwrap_or_default();
+        let last_line = quote_last_line(self.diagnostic_output());
         match (self.status.code(), self.status.signal()) {
             (Some(0), _) => Ok(self.stdout),
             (Some(code), _) => Err(format!("{name} exited with code {code}{last_line}")),
@@ -306,18 +306,30 @@ impl CommandOutput {
         }
     }
 
-    /// Returns the last non-empty line of standard error, or of standard output if standard error is blank. The line is
-    /// cleaned and truncated, so that a message can quote it.
+    /// Returns the line that an error of this command quotes, if there is one.
     pub(super) fn last_line(&self) -> Option<String> {
-        let output = if self.stderr.trim().is_empty() {
+        last_line_of(self.diagnostic_output())
+    }
+
+    /// Returns standard error, or standard output if standard error is blank.
+    fn diagnostic_output(&self) -> &str {
+        if self.stderr.trim().is_empty() {
             &self.stdout
         } else {
             &self.stderr
-        };
-
-        let line = output.lines().rev().map(one_line).find(|line| !line.is_empty())?;
-        Some(text::clean(&line, QUOTE_BYTES_MAX))
+        }
     }
+}
+
+/// Returns `": "` followed by the last non-empty line of the output, or an empty string if there is no such line.
+fn quote_last_line(output: &str) -> String {
+    last_line_of(output).map(|line| format!(": {line}")).unwrap_or_default()
+}
+
+/// Returns the last non-empty line of the output, cleaned and truncated so that a message can quote it.
+fn last_line_of(output: &str) -> Option<String> {
+    let line = output.lines().rev().map(one_line).find(|line| !line.is_empty())?;
+    Some(text::clean(&line, QUOTE_BYTES_MAX))
 }
 
 /// Reaps all children that have ended. Returns the status of `command` if it is among them.
