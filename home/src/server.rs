@@ -57,7 +57,8 @@ pub(crate) struct ApiOptions {
     )]
     certificate_key: Option<PathBuf>,
     /// Serve both APIs without TLS, for a reverse proxy on another machine
-    #[arg(long, env = "HEARSAY_HOME_PLAIN_HTTP", conflicts_with = "certificate", value_parser = crate::flags::bool_parser())]
+    #[arg(long, env = "HEARSAY_HOME_PLAIN_HTTP", conflicts_with = "certificate")]
+    #[arg(value_parser = crate::flags::bool_parser())]
     plain_http: bool,
 }
 

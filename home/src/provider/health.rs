@@ -65,7 +65,10 @@ pub(super) fn router(gateway: Gateway) -> Router {
 pub(super) fn commander_router(context: Arc<ProviderContext>) -> Router {
     Router::new().route(
         INTERNAL_HEALTH_PATH,
-        get(async move || json_response(check_engines(&context, true).await)),
+        get(async move || {
+            let is_commander = true;
+            json_response(check_engines(&context, is_commander).await)
+        }),
     )
 }
 

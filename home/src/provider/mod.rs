@@ -78,6 +78,8 @@ const DEFAULT_REGION: &str = "default";
 /// The time that gateways need to learn by gossip that a replica is draining.
 const GOSSIP_DELAY: Duration = Duration::from_millis(500);
 
+// The gateway receives API requests, the registry manages homes and their settings, the commander handles live values
+// and commands, telemetry serves history, and the collector exchanges MQTT messages with modules.
 /// A task of a provider.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 enum Role {
@@ -338,7 +340,7 @@ impl ProviderProcess {
         // With an existing broker, any collector of a site reaches all modules, so only one of them should get each
         // message.
         let group = broker.as_ref().map(|_| format!("collectors-{}", self.context.site));
-        let down = self.subscribe(Subject::Down, group.as_deref()).await?;
+        let to_modules = self.subscribe(Subject::Down, group.as_deref()).await?;
 
         let probes = self.subscribe(Subject::Probe, None).await?;
         self.spawn_responder(probes, |context, home, ProbeRequest {}| {
@@ -359,15 +361,19 @@ impl ProviderProcess {
                 url,
                 client_id,
                 self.subscription_group.clone(),
-                down,
+                to_modules,
             ));
             return Ok(Some(endpoint));
         }
 
         let address = self.options.mqtt.unwrap_or(([0, 0, 0, 0], 8883).into());
         let (listener, address) = server::bind(address, "--mqtt").await?;
-        self.workers
-            .spawn(embedded::run(collector, listener, self.certificate.acceptor(), down));
+        self.workers.spawn(embedded::run(
+            collector,
+            listener,
+            self.certificate.acceptor(),
+            to_modules,
+        ));
         let scheme = if address.ip().is_loopback() { "mqtt" } else { "mqtts" };
         Ok(Some(Endpoint::new(scheme, address)))
     }

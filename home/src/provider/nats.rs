@@ -111,7 +111,8 @@ fn parse_urls(list: &str) -> Result<ServiceAddress, String> {
     };
 
     let list = Vec::from_iter(address::split_urls(list).into_iter().map(normalise)).join(",");
-    ServiceAddress::parse(&list, "nats", [4222; 2], &["ca", "cert", "key", "creds"])
+    let plain_and_tls_ports = [4222; 2];
+    ServiceAddress::parse(&list, "nats", plain_and_tls_ports, &["ca", "cert", "key", "creds"])
         .map_err(|reason| reason.replace("natss:", "tls:"))
 }
 
@@ -142,7 +143,7 @@ fn sign_challenge(file: &str, nonce: &[u8]) -> Result<Auth, String> {
         text.trim_start_matches('\u{feff}')
             .lines()
             .map(str::trim)
-            .find(|line_starting_with| line_starting_with.starts_with(start))
+            .find(|line| line.starts_with(start))
     };
     // The NKey seed of a user starts with `SU`.
     let key = line_starting_with("SU").and_then(|seed| KeyPair::from_seed(seed).ok());

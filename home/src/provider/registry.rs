@@ -2,7 +2,8 @@
 //! holds the descriptions of the home's points, which are the values that its devices report or accept.
 //!
 //! Users change the settings through the REST routes here. A home's module sends its descriptions and its own copy of
-//! the settings in *live messages*, which a collector passes on to `take`.
+//! the settings in *live messages*, which a collector passes on to `on_live`. A `LiveMarker` identifies the last such
+//! message that was applied. A home's `level` is the version of the protocol that its module understands.
 
 use std::sync::Arc;
 
@@ -144,7 +145,8 @@ async fn add_key(mut caller: Caller, rights: Deferred<Body<Key>>) -> RestResult 
         settings.add_key(secret::hash(&key), rights.clone(), clock::now().wall)
     })
     .await?;
-    Ok(put_response((NewKey { key, rights }, true)))
+    let is_new = true;
+    Ok(put_response((NewKey { key, rights }, is_new)))
 }
 
 async fn delete_key(mut caller: Caller, Segment(name): Segment) -> RestResult {

@@ -1,5 +1,8 @@
 //! The background task of the provider's telemetry role. It keeps the hourly summaries of the homes' readings up to
 //! date, deletes history and commands by age, and cleans up after deleted homes.
+//!
+//! Each region has a history store. Its *keeper* runs the passes over it, and its *place* is its address as deletions
+//! record it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -50,7 +53,8 @@ pub(super) async fn run_passes(context: Arc<ProviderContext>, keep: RetentionOpt
     loop {
         passes.tick().await;
         let now = clock::now().wall;
-        let [readings, summaries] = [keep.reading_age_max(), keep.summary_age_max()].map(|age| now.saturating_sub(age));
+        let [readings_cutoff, summaries_cutoff] =
+            [keep.reading_age_max(), keep.summary_age_max()].map(|age| now.saturating_sub(age));
         for (keeper, place) in &stores {
             if sweep_store(&context, &*keeper.store, *place).await.is_ok() {
                 let store = place.map_or("", |place| &place.address);
@@ -58,8 +62,8 @@ pub(super) async fn run_passes(context: Arc<ProviderContext>, keep: RetentionOpt
                     .run_pass(RetentionPass {
                         store_address: store,
                         now,
-                        readings_cutoff: readings,
-                        summaries_cutoff: summaries,
+                        readings_cutoff,
+                        summaries_cutoff,
                     })
                     .await;
             }

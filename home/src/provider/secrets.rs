@@ -49,8 +49,8 @@ pub(super) async fn open(data: &Path, database: &Database, is_shared: bool) -> R
     }
     if !is_missing(&data.join(REPLACED_SQLITE_FILE)) {
         warn!(
-            "{REPLACED_SQLITE_FILE} in {folder} has the homes as they were before --database, and no deletion reaches it. \
-            Delete it, or rename it to {PROVIDER_FILE} to return to that state"
+            "{REPLACED_SQLITE_FILE} in {folder} has the homes as they were before --database, and no deletion reaches \
+             it. Delete it, or rename it to {PROVIDER_FILE} to return to that state"
         );
     }
 
@@ -76,7 +76,8 @@ pub(super) async fn open(data: &Path, database: &Database, is_shared: bool) -> R
         Some(pem) => pem,
         None if is_new => {
             let new_pem = Identity::generate(Some("localhost"))?.pem;
-            database.save_secret(IDENTITY_SECRET, &new_pem, false).await?
+            let replaces = false;
+            database.save_secret(IDENTITY_SECRET, &new_pem, replaces).await?
         }
         None => return Err(empty_database_error()),
     };

@@ -1,5 +1,7 @@
 //! Counts the stored history of each home in the background, in the provider's telemetry role. The sizes are saved in
 //! the database, so that the operator's list of homes needs no query of a history store.
+//!
+//! A home's *cursor* holds the number of its last stored reading, so a changed cursor means that its history has grown.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -89,6 +91,7 @@ async fn count_outdated_homes(context: &ProviderContext, region: &str, lifetime:
 /// that was counted a day ago.
 fn staleness(size: &HistorySize, cursor: Option<&JournalCursor>, now: i64) -> f64 {
     let [before, after] = [size.cursor.as_ref(), cursor].map(|cursor| cursor.map_or(0, |(_, last)| *last));
+    // The added 1,000 readings keep a tiny history from scoring high after a few new readings.
     let growth = after.abs_diff(before) as f64 / (size.readings + 1000) as f64;
     let age_in_days = now.abs_diff(size.at) as f64 / DAY as f64;
     growth + age_in_days

@@ -1,5 +1,7 @@
 //! The REST routes of the provider's telemetry role, which answer users' queries about the history of a point (one
 //! value of a device): its readings, charts and consumption.
+//!
+//! A `Deferred` argument holds any error from parsing the request, so that the caller's rights are checked first.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -32,6 +32,7 @@ impl Store {
         let mut select = self.connection.prepare(&format!(
             "{SELECT_COMMANDS} WHERE device = ?1 ORDER BY n DESC LIMIT {RECENT_COMMANDS_MAX}"
         ))?;
+        // Each command is paired with `n` from column 9, which numbers the commands in the order of their creation.
         let mut found: Vec<(i64, Command)> = Vec::new();
         for device in devices {
             for row in select.query_map([device], |row| Ok((row.get(9)?, read_command(row)?)))? {

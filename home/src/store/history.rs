@@ -1,5 +1,8 @@
 //! Answers queries about the history of one point (one value of a device) from the database of the smart home's module.
 //! Each query opens a connection of its own, so that a long query delays no command.
+//!
+//! The column `n` numbers the readings in order of arrival, and the table `summarised` holds the last `n` that is in
+//! the hourly summaries.
 
 use std::path::PathBuf;
 

@@ -287,7 +287,8 @@ fn schema_version(connection: &Connection, path: &Path) -> Result<i64, Error> {
         (0, 0, _) => Ok(0),
         (version @ 1..=SCHEMA_VERSION, _, true) => Ok(version),
         (version, _, true) if version > SCHEMA_VERSION => Err(Error(format!(
-            "{path} has version {version}, and this release reads up to version {SCHEMA_VERSION}: use a newer hearsay-home"
+            "{path} has version {version}, and this release reads up to version {SCHEMA_VERSION}: \
+             use a newer hearsay-home"
         ))),
         _ => Err(Error(format!(
             "{path} is not a database of hearsay-home: name another file or folder"

@@ -128,6 +128,9 @@ impl Store {
 
 /// Deletes a batch of the history that a wrong clock has dated far ahead, once it has been seen for as long as history
 /// is kept. Returns whether more is due.
+///
+/// A *watch* has the range of such history and its `age` since it was first seen. Its `tally` is the number of the last
+/// reading at that time.
 fn expire_ahead(connection: &Connection, keep: RetentionOptions, now: i64) -> Result<bool> {
     let query_int = |sql| {
         connection

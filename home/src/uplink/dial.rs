@@ -86,6 +86,7 @@ pub(crate) async fn run<T: From<UplinkEvent>>(token: Token, events: mpsc::Sender
 
         let random = secret::generate().map_or(0, |bytes| bytes[0]);
         let pause = (outage_start.elapsed() / PAUSE_DIVISOR).clamp(PAUSE_MIN, PAUSE_MAX);
+        // This maps the random byte to a factor from 0.5 to 1.
         let jitter = 0.5 + f64::from(random) / 510.0;
         sleep(pause.mul_f64(jitter)).await;
     }
@@ -140,30 +141,33 @@ async fn run_connection<T: From<UplinkEvent>>(
     let mut last_ack = Instant::now();
     loop {
         tokio::select! {
-            biased;
-            Some(up) = outbox.recv() => {
-                let (topic, payload) = match up {
-                    UpMessage::Live(live) => (UplinkTopic::Live, encode(&live)),
-                    UpMessage::Readings(readings) => (UplinkTopic::Readings, encode(&readings)),
-                };
-                connection.publish(publish_packet(&topic.name_for(home), payload, false)).await?;
-            }
-            incoming = connection.receive() => match incoming? {
-                // Retained messages are ignored, because they are out of date.
-                ConnectionEvent::Message(publish) if !publish.retain => {
-                    let unreadable = |error| DownMessage::error(format!("it sent a message that cannot be read: {error}"));
-                    let down = decode(&publish.payload).unwrap_or_else(unreadable);
-                    if down.seen.is_some() {
-                        last_ack = Instant::now();
+                    biased;
+                    Some(up) = outbox.recv() => {
+                        let (topic, payload) = match up {
+                            UpMessage::Live(live) => (UplinkTopic::Live, encode(&live)),
+                            UpMessage::Readings(readings) => (UplinkTopic::Readings, encode(&readings)),
+                        };
+                        let retain = false;
+        connection.publish(publish_packet(&topic.name_for(home), payload, retain)).await?;
                     }
-                    send_event(UplinkEvent::Message(Box::new(down))).await?;
+                    incoming = connection.receive() => match incoming? {
+                        // Retained messages are ignored, because they are out of date.
+                        ConnectionEvent::Message(publish) if !publish.retain => {
+                            let unreadable =
+                                |error| DownMessage::error(format!("it sent a message that cannot be read: {error}"));
+                            let down = decode(&publish.payload).unwrap_or_else(unreadable);
+                            // `seen` is the provider's acknowledgement of a live message.
+                            if down.seen.is_some() {
+                                last_ack = Instant::now();
+                            }
+                            send_event(UplinkEvent::Message(Box::new(down))).await?;
+                        }
+                        ConnectionEvent::PingDue => connection.ping().await?,
+                        ConnectionEvent::Message(_) | ConnectionEvent::Oversized(_) => {}
+                    },
+                    () = sleep_until(last_ack + ACK_TIMEOUT) => {
+                        return Err(io::Error::other("it does not take the home's state"));
+                    }
                 }
-                ConnectionEvent::PingDue => connection.ping().await?,
-                ConnectionEvent::Message(_) | ConnectionEvent::Oversized(_) => {}
-            },
-            () = sleep_until(last_ack + ACK_TIMEOUT) => {
-                return Err(io::Error::other("it does not take the home's state"));
-            }
-        }
     }
 }

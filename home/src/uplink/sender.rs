@@ -117,15 +117,12 @@ impl BatchBuilder {
 
     /// Adds the reading with the number `n`.
     pub(crate) fn push(&mut self, n: i64, reading: Reading) {
-        let text_bytes = if let Value::Text(text_bytes) = &reading.3 {
-            text_bytes.len()
-        } else {
-            0
-        };
+        let (device, point, _, value) = &reading;
+        let text_bytes = if let Value::Text(text) = value { text.len() } else { 0 };
         // The 24 bytes are an allowance for the time, a number and the framing.
         self.bytes_left = self
             .bytes_left
-            .saturating_sub(reading.0.len() + reading.1.len() + text_bytes + 24);
+            .saturating_sub(device.len() + point.len() + text_bytes + 24);
         self.message.last = n;
         self.message.readings.push(reading);
     }

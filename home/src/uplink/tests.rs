@@ -46,6 +46,13 @@ impl UplinkSource for FakeModule {
     }
 }
 
+/// Returns a sender for the journal `1`, which assumes that the provider has the readings up to the number `position`.
+fn sender_at(position: i64) -> UplinkSender {
+    let boot = "b".to_owned();
+    let journal = "1".to_owned();
+    UplinkSender::new(boot, journal, position)
+}
+
 /// A fake provider, which stores the times of readings.
 #[derive(Clone, Default)]
 struct FakeProvider {
@@ -73,7 +80,7 @@ fn no_reading_is_lost_by_faults_restarts_and_restores() {
         let mut module = FakeModule(0);
         let mut provider = FakeProvider::default();
         let mut backup = FakeProvider::default();
-        let mut sender = UplinkSender::new("b".into(), "1".into(), 0);
+        let mut sender = sender_at(0);
         let mut ups = Vec::new();
         let mut downs = Vec::new();
 
@@ -84,7 +91,7 @@ fn no_reading_is_lost_by_faults_restarts_and_restores() {
             match random.random_range(0..40) {
                 0 if is_faulty => backup = provider.clone(),
                 1 if is_faulty => provider = backup.clone(),
-                2 if is_faulty => sender = UplinkSender::new("b".into(), "1".into(), sender.position() / 2),
+                2 if is_faulty => sender = sender_at(sender.position() / 2),
                 3 if is_faulty => sender.on_connected(),
                 4..10 if is_faulty => module.0 += random.random_range(0..30),
                 _ => {}
@@ -124,7 +131,7 @@ fn no_reading_is_lost_by_faults_restarts_and_restores() {
 
 #[test]
 fn a_batch_without_a_response_is_stuck_after_half_a_minute() {
-    let mut sender = UplinkSender::new("b".into(), "1".into(), 0);
+    let mut sender = sender_at(0);
     let mut module = FakeModule(1);
     let stuck = (0..60_000).step_by(500).find(|&now| {
         sender.poll(&mut module, now);

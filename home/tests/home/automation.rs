@@ -14,7 +14,7 @@ use crate::support::process::{program, run};
 use crate::support::provider::Provider;
 use crate::support::{assert_fits, await_match, column};
 
-/// An HTTP server for notifications, which responds only when the test calls `take`.
+/// An HTTP server for notifications, which responds only when the test calls `answer_next`.
 struct NotificationServer(TcpListener);
 
 impl NotificationServer {

@@ -51,7 +51,8 @@ fn a_backup_under_load_restores_the_home() {
     let target = tempfile::tempdir().unwrap();
     let file = backups.path().join("it's a backup");
 
-    let counter = CountingMeter::start(&module, "meter", QoS::AtLeastOnce, 1);
+    let first_level = 1;
+    let counter = CountingMeter::start(&module, "meter", QoS::AtLeastOnce, first_level);
     let before = counter.await_more(20);
     backup(&file, module.data()).assert_success();
     counter.await_more(5);

@@ -1,5 +1,6 @@
 //! Tests the MQTT broker that is embedded in a module (the smart home's process in one household), and the flag
-//! `--broker` for an existing broker. The embedded broker of a second module plays the existing one.
+//! `--broker` for an existing broker. The embedded broker of a second module plays the existing one. A `Relay` is a
+//! TCP proxy with which a test breaks or redirects the connection to it.
 
 use std::net::SocketAddr;
 

@@ -76,7 +76,8 @@ fn kills_under_load_lose_no_acknowledged_reading() {
 #[test]
 fn readings_with_qos_0_are_saved_unasked_and_at_a_stop() {
     let (mut module, mut devices) = start_house();
-    assert!(devices.0.try_publish("meter/level", "1", QoS::AtMostOnce, false));
+    let retain = false;
+    assert!(devices.0.try_publish("meter/level", "1", QoS::AtMostOnce, retain));
     until_seen(
         "a commit",
         || module.api.metric("hearsay_home_readings_total"),
@@ -86,7 +87,7 @@ fn readings_with_qos_0_are_saved_unasked_and_at_a_stop() {
     module.resume();
 
     let mut client = module.connect();
-    assert!(client.try_publish("meter/level", "2", QoS::AtMostOnce, false));
+    assert!(client.try_publish("meter/level", "2", QoS::AtMostOnce, retain));
     module.api.await_point("meter", LEVEL, &json!({ "value": 2 }));
     module.restart();
 

@@ -66,11 +66,12 @@ fn only_changes_are_stored() {
 #[test]
 fn more_than_5000_readings_come_in_pages() {
     let (module, mut devices) = start_house();
+    let retain = false;
     for level in 1..=5003 {
         assert!(
             devices
                 .0
-                .try_publish("meter/level", &level.to_string(), QoS::AtMostOnce, false)
+                .try_publish("meter/level", &level.to_string(), QoS::AtMostOnce, retain)
         );
     }
     // This report uses QoS 1, so its acknowledgement shows that the earlier ones have been handled.

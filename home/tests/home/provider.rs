@@ -113,7 +113,8 @@ fn two_homes_neither_see_nor_command_each_other() {
         },
     );
 
-    assert!(!mqtt.try_publish("hearsay/b/down", "x", QoS::AtLeastOnce, false));
+    let retain = false;
+    assert!(!mqtt.try_publish("hearsay/b/down", "x", QoS::AtLeastOnce, retain));
     assert_eq!(b.devices.await_commands(1), ["b-lamp/power/set ON"]);
 }
 

@@ -3,7 +3,7 @@
 //! and flags of earlier releases.
 //!
 //! The samples in `tests/samples/` describe the same home. `a4a1164` in the names of tests is the commit of release
-//! 0.1.2.
+//! 0.1.2. A sample opens *whole* if none of its content is lost.
 
 #[path = "../../../released/answers.rs"]
 mod answers;

@@ -1,8 +1,8 @@
 //! Tests the hourly summaries of readings, and the charts and consumption that are computed from them, at a *module*
 //! (one household's process) and at its *provider*.
 //!
-//! The results are compared with those of the `plain_` functions, which compute them directly from the readings.
-//! A *bucket* is one step of a chart, as `[start, minimum, mean, maximum]`.
+//! The results are compared with those of `plain_buckets` and `plain_consumption`, which compute them directly from the
+//! readings. A *bucket* is one step of a chart, as `[start, minimum, mean, maximum]`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;

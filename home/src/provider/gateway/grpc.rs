@@ -1,4 +1,5 @@
-//! The gRPC API of a provider. The gateway translates each call into requests to the REST routes of the other roles.
+//! The gRPC API of the smart home's provider. The gateway translates each call into requests to the REST routes of the
+//! other roles: the *commander* serves devices and commands, and *telemetry* serves history.
 
 use std::fmt::Write as _;
 use std::time::Duration;

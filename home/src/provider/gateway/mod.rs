@@ -2,7 +2,7 @@
 //! it.
 //!
 //! It uses that role in this process if there is one. Otherwise it calls a live replica in another process, preferring
-//! its own site.
+//! its own site. A process *drains* when it finishes its open requests before it exits.
 
 mod grpc;
 #[cfg(test)]

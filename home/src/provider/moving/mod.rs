@@ -4,6 +4,9 @@
 //!
 //! A move first copies the history. The history cannot change meanwhile, and the home's module keeps its new readings.
 //! Then the home's region changes, and the history is deleted from the former store.
+//!
+//! A region's `shard` holds its `store`, the `keeper` that guards changes to the store with locks, and its `place`,
+//! which identifies a store outside the shared database.
 
 #[cfg(test)]
 mod tests;

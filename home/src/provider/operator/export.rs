@@ -118,6 +118,7 @@ impl Export {
     /// export.
     async fn check_home_unchanged(&self) -> Result<(), Problem> {
         let Home { name, id, region, .. } = &self.home;
+        // An empty password hash marks a home that is being deleted.
         match self.context.database.home(name).await? {
             Some(home) if (&home.id, &home.region) == (id, region) && !home.password_hash.is_empty() => Ok(()),
             _ => Err(Problem::new(409, "changed", "the home has been moved or deleted")),

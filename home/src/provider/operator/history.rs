@@ -1,6 +1,8 @@
 //! The REST routes with which the operator of the smart home's provider manages the history of a home. They export it,
 //! request it again from the home's module, move it to another region (a named history store), and delete the history
 //! of one device.
+//!
+//! A *note* is a JSON record about a home in the shared database. A store's *keeper* guards changes to it with locks.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -20,6 +20,7 @@ pub(super) async fn list_homes(Operator { context, .. }: Operator) -> RestResult
     let sizes = context.database.notes::<HistorySize>().await?;
     let moves = context.database.notes::<Move>().await?;
 
+    // A presence is the cache's record of a home's module. The module counts as connected while that record is fresh.
     let lookups: Vec<_> = homes.iter().map(|home| context.cache.presence(&home.name)).collect();
     let presences: Vec<_> = stream::iter(lookups)
         .buffered(LOOKUPS_MAX)

@@ -168,6 +168,7 @@ async fn create_home(operator: Operator, Body(NewHome { name, region }): Body<Ne
         id,
         region,
         password_hash: secret::hash(&password),
+        // The home has no settings or live messages yet, and its module counts as of the first protocol level.
         version: 0,
         marker: LiveMarker::default(),
         level: 1,
@@ -178,7 +179,8 @@ async fn create_home(operator: Operator, Body(NewHome { name, region }): Body<Ne
     }
 
     info!("created the home {}", home.name);
-    Ok(put_response((operator.credentials(home, &password), true)))
+    let is_new = true;
+    Ok(put_response((operator.credentials(home, &password), is_new)))
 }
 
 /// Replaces the token of a home, and returns the new token.
@@ -187,7 +189,8 @@ async fn renew_token(operator: Operator, Segment(name): Segment) -> RestResult {
     let password = random_hex()?;
     operator.replace_password(&home, &secret::hash(&password)).await?;
     info!("replaced the token of the home {name}");
-    Ok(put_response((operator.credentials(home, &password), true)))
+    let is_new = true;
+    Ok(put_response((operator.credentials(home, &password), is_new)))
 }
 
 /// Deletes a home, or finishes an earlier deletion of it. `name` can also be the id of history that belongs to no home.
@@ -203,7 +206,7 @@ async fn delete_home(
         return Err(Problem::new(400, "not valid", detail));
     }
 
-    let rewrite = if query.rewrite {
+    let vacuum_policy = if query.rewrite {
         VacuumPolicy::Always
     } else {
         VacuumPolicy::IfSmall
@@ -215,11 +218,11 @@ async fn delete_home(
             }
             // No password matches an empty hash, which also marks the home as being deleted.
             operator.replace_password(&home, "").await?;
-            deletion::delete_home(context, &home, rewrite).await
+            deletion::delete_home(context, &home, vacuum_policy).await
         }
         Err(problem) if problem.status != 404 => return Err(problem),
-        Err(_) if context.database.has_unfinished_deletion(&name, rewrite).await? => {
-            context.database.finish_deletion(&name, rewrite).await
+        Err(_) if context.database.has_unfinished_deletion(&name, vacuum_policy).await? => {
+            context.database.finish_deletion(&name, vacuum_policy).await
         }
         Err(_) if deletion::delete_orphaned_history(context, &name).await? => Ok(()),
         Err(missing) => return Err(missing),

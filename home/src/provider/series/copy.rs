@@ -98,7 +98,8 @@ impl CopyPosition {
 
 /// Returns whether two stores are the same database, which their addresses cannot show reliably.
 ///
-/// It writes a random cursor for the home into `one`, looks for that cursor in `other`, and restores the original.
+/// It writes a random cursor (the position of the home's last stored reading) into `one`, looks for that cursor in
+/// `other`, and restores the original.
 pub(in crate::provider) async fn is_same_store(
     home: &str,
     one: &dyn HistoryStore,

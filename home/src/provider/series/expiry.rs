@@ -1,8 +1,10 @@
 //! The periodic pass over one history store of the smart home's provider. A pass updates the hourly summaries, and
-//! deletes readings and summaries by age.
+//! deletes readings and summaries by age. The *progress* of a point (one value of a device) says how far its readings
+//! are summarised. A home's *cursor* says up to which of its readings the store is complete.
 //!
 //! History that a wrong clock has dated *far ahead* would not become old in time. It is therefore watched, and is
-//! deleted once it has been seen for as long as history is kept.
+//! deleted once it has been seen for as long as history is kept. A *watch* has the range of such history, its `age`
+//! since it was first seen, and the `tally` of its readings at that time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -98,13 +100,16 @@ impl HistoryKeeper {
     /// history that is dated far ahead.
     async fn expire_home(&self, home: &Home, pass: RetentionPass<'_>) -> Result<(), Problem> {
         let points = self.store.progress(&home.id, None).await?;
-        for (name, base) in points.iter().filter(|(_, progress)| progress.damaged.is_some()) {
+        for (name, stored_progress) in points.iter().filter(|(_, progress)| progress.damaged.is_some()) {
             let summaries = self
                 .reader(home, name)
-                .load_summaries(base.clone(), Vec::new(), 0)
+                .load_summaries(stored_progress.clone(), Vec::new(), 0)
                 .await?;
-            self.commit_updates(home, &[SummaryUpdate::new(name, base.clone(), summaries, Vec::new())])
-                .await?;
+            self.commit_updates(
+                home,
+                &[SummaryUpdate::new(name, stored_progress.clone(), summaries, Vec::new())],
+            )
+            .await?;
         }
 
         let summarised_until = points.values().map(|progress| progress.until).max().unwrap_or(0);
@@ -157,15 +162,15 @@ impl HistoryKeeper {
         );
         for group in due.chunks(POINTS_PER_COMMIT_MAX) {
             let mut updates = Vec::new();
-            for (name, base) in group {
+            for (name, stored_progress) in group {
                 let days = day_of(before)..i64::MAX;
                 // Two days are loaded: the day that loses hours, and the next, which may hold the new oldest hour.
                 let mut summaries = self
                     .reader(home, name)
-                    .load_summaries(base.clone(), vec![days], 2)
+                    .load_summaries(stored_progress.clone(), vec![days], 2)
                     .await?;
                 summaries.expire(before);
-                updates.push(SummaryUpdate::new(name, base.clone(), summaries, Vec::new()));
+                updates.push(SummaryUpdate::new(name, stored_progress.clone(), summaries, Vec::new()));
             }
             self.commit_updates(home, &updates).await?;
         }
@@ -215,16 +220,24 @@ impl HistoryKeeper {
 
     /// Deletes the summaries of all points of a home within a range of time.
     async fn discard_summaries(&self, home: &Home, range: &Range<i64>) -> Result<(), Problem> {
-        for (name, base) in self.store.progress(&home.id, None).await? {
-            let mut is_done = base.until <= range.start;
+        for (name, stored_progress) in self.store.progress(&home.id, None).await? {
+            let mut is_done = stored_progress.until <= range.start;
             while !is_done {
                 let mut summaries = self
                     .reader(home, &name)
-                    .load_summaries(base.clone(), vec![range.clone()], BATCH_DAYS_MAX)
+                    .load_summaries(stored_progress.clone(), vec![range.clone()], BATCH_DAYS_MAX)
                     .await?;
                 is_done = summaries.discard(range);
-                self.commit_updates(home, &[SummaryUpdate::new(&name, base.clone(), summaries, Vec::new())])
-                    .await?;
+                self.commit_updates(
+                    home,
+                    &[SummaryUpdate::new(
+                        &name,
+                        stored_progress.clone(),
+                        summaries,
+                        Vec::new(),
+                    )],
+                )
+                .await?;
             }
         }
         Ok(())

@@ -83,7 +83,8 @@ pub(in crate::provider) struct InfluxStore {
 
 impl InfluxStore {
     pub(in crate::provider) fn new(url: &str, name: &str, limits: LimitCounters) -> Result<Self, String> {
-        let address = ServiceAddress::parse(url, "http", [8086; 2], &["ca"])?;
+        let plain_and_tls_ports = [8086; 2];
+        let address = ServiceAddress::parse(url, "http", plain_and_tls_ports, &["ca"])?;
         let database = address.path.trim_start_matches('/').to_owned();
         let is_valid_name = !database.is_empty() && percent_encode(&database).to_string() == database;
         let ([server], true) = (&address.servers[..], is_valid_name) else {

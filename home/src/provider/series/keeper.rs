@@ -49,14 +49,14 @@ pub(in crate::provider) struct SummaryUpdate {
 impl SummaryUpdate {
     pub(super) fn new(
         name: &SeriesName,
-        base: SummaryProgress,
+        previous_progress: SummaryProgress,
         summaries: Summaries,
         readings: Vec<(i64, Value)>,
     ) -> Self {
         let days = summaries.rows().map(|(day, row)| (day, STANDARD.encode(row))).collect();
         Self {
             name: name.clone(),
-            base,
+            base: previous_progress,
             progress: summaries.progress,
             days,
             readings,
@@ -109,21 +109,21 @@ impl HistoryKeeper {
             let mut updates = Vec::new();
             for (name, &end) in ends {
                 let reader = self.reader(home, name);
-                let base = progress.remove(name).unwrap_or_default();
-                let mut unsummarised = base.until..end.min(until);
+                let stored_progress = progress.remove(name).unwrap_or_default();
+                let mut unsummarised = stored_progress.until..end.min(until);
                 if unsummarised.is_empty() {
                     continue;
                 }
 
                 let numbers = reader.next_numbers(&mut unsummarised).await?;
                 let days = covering_ranges(numbers.iter().map(|&(at, _)| at), DAY);
-                let mut summaries = reader.load_summaries(base.clone(), days, ALL_DAYS).await?;
+                let mut summaries = reader.load_summaries(stored_progress.clone(), days, ALL_DAYS).await?;
                 for (at, number) in numbers {
                     summaries.append(at, number);
                 }
                 summaries.progress.until = unsummarised.start;
 
-                updates.push(SummaryUpdate::new(name, base, summaries, Vec::new()));
+                updates.push(SummaryUpdate::new(name, stored_progress, summaries, Vec::new()));
                 let changed_days: usize = updates.iter().map(|update| update.days.len()).sum();
                 if updates.len() == POINTS_PER_COMMIT_MAX || changed_days >= BATCH_DAYS_MAX {
                     break;

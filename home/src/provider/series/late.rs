@@ -22,8 +22,8 @@ use crate::provider::database::Home;
 use crate::provider::database::notes::Resync;
 use crate::uplink::ReadingsBatch;
 
-/// The time for which the cached `CachedEnds` of a home stay in use, even if other collectors have saved some of that
-/// home's batches.
+/// The time for which a home's `CachedEnds` stay in use, even if other collectors (the processes that receive readings)
+/// have saved some of that home's batches.
 const SHARED_ENDS_LIFETIME: Duration = Duration::from_secs(60);
 
 /// The cached time just after the newest reading of each point of a home.
@@ -32,7 +32,7 @@ struct CachedEnds {
     times: HashMap<u64, i64>,
     /// When the times were read from the store.
     loaded_at: Instant,
-    /// The journal and the number of the last reading in the last batch that the times include.
+    /// The journal (the id of the module's numbering) and the number of the last reading that the times include.
     cursor: JournalCursor,
 }
 
@@ -123,13 +123,17 @@ pub(super) async fn save(
     let mut updates = Vec::new();
     for name in &names {
         let reader = keeper.reader(home, name);
-        let base = progress.remove(name).unwrap_or_default();
+        let stored_progress = progress.remove(name).unwrap_or_default();
         let readings = points.remove(&(&name.0, &name.1)).unwrap_or_default();
 
         let times = Vec::from_iter(readings.iter().map(|&(at, _)| at));
         let stored = stored_times(reader, &times).await?;
         let mut summaries = reader
-            .load_summaries(base.clone(), covering_ranges(times.iter().copied(), DAY), ALL_DAYS)
+            .load_summaries(
+                stored_progress.clone(),
+                covering_ranges(times.iter().copied(), DAY),
+                ALL_DAYS,
+            )
             .await?;
         let repeats: BTreeSet<_> = times
             .into_iter()
@@ -150,8 +154,8 @@ pub(super) async fn save(
             }
         }
 
-        if !new_readings.is_empty() || summaries.progress != base || !summaries.damaged.is_empty() {
-            updates.push(SummaryUpdate::new(name, base, summaries, new_readings));
+        if !new_readings.is_empty() || summaries.progress != stored_progress || !summaries.damaged.is_empty() {
+            updates.push(SummaryUpdate::new(name, stored_progress, summaries, new_readings));
         }
     }
 

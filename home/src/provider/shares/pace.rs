@@ -15,7 +15,8 @@ const BURST_MAX: i64 = 5 * SECOND;
 /// The longest delay of a batch. It stays below the five seconds after which a module repeats the batch.
 const DELAY_MAX: i64 = 4 * SECOND;
 
-/// The time up to which a home has used up its allowance of readings.
+/// The time up to which a home has used up its allowance of readings. A batch has the reading numbers from `after + 1`
+/// to `last`.
 #[derive(Clone, Copy)]
 pub(super) struct RateLimiter(i64);
 

@@ -3,6 +3,8 @@
 //!
 //! Slicing applies only while another home is using the process. When several homes have a backlog of readings,
 //! throughput takes priority, and batches are saved whole.
+//!
+//! A batch has the reading numbers from `after + 1` to `last`. A `Shard` writes to the history store of one region.
 
 use std::time::Duration;
 

@@ -267,7 +267,8 @@ impl Sql {
     }
 
     pub(super) async fn read(&self, sql: &'static str, parameters: Vec<SqlCell>) -> Result<Vec<SqlRow>, Problem> {
-        self.run(vec![Statement::One(sql, parameters)], false)
+        let writes = false;
+        self.run(vec![Statement::One(sql, parameters)], writes)
             .await
             .map_err(|failure| self.report_failure(failure))
     }
@@ -344,13 +345,14 @@ impl Sql {
         result.map_err(|lost| self.report_failure(SqlError::OutcomeUnknown(lost.into_reason())))?
     }
 
-    /// Waits until no process holds a lock on `name` through [`Self::locking`].
+    /// Waits until no process holds a lock on `name` through [`Self::with_locks`].
     pub(super) async fn wait_until_unlocked(&self, name: &str) -> Result<(), Problem> {
         let SqlEngine::Postgres(pool) = &*self.engine else {
             return Ok(());
         };
         let wait = [transaction::lock_statement(LockMode::Exclusive, &[name])];
-        transaction::run(pool, Lane::LockWaiters, STATEMENT_TIMEOUT, &wait, false)
+        let writes = false;
+        transaction::run(pool, Lane::LockWaiters, STATEMENT_TIMEOUT, &wait, writes)
             .await
             .map(drop)
             .map_err(|failure| self.report_failure(failure))

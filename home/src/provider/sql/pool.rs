@@ -268,15 +268,15 @@ impl ServerMonitor {
 
 impl ServerTerm {
     fn new(target: &Arc<PostgresTarget>, session: &PostgresSession, fit: ServerFit) -> Self {
-        let end = CancellationToken::new();
-        let dialler = SessionManager {
+        let ended = CancellationToken::new();
+        let manager = SessionManager {
             target: Arc::clone(target),
             server: session.server().clone(),
             fit,
-            term_ended: end.clone(),
+            term_ended: ended.clone(),
         };
         let pool = |lane: Lane| {
-            let builder = managed::Pool::builder(dialler.clone()).max_size(lane.pool_size());
+            let builder = managed::Pool::builder(manager.clone()).max_size(lane.pool_size());
             builder
                 .queue_mode(QueueMode::Lifo)
                 .runtime(Runtime::Tokio1)
@@ -286,7 +286,7 @@ impl ServerTerm {
         Self {
             pools: Lane::ALL.map(pool).into(),
             handshake_time: session.handshake_time(),
-            ended: end,
+            ended,
         }
     }
 }

@@ -55,7 +55,7 @@ struct SqliteLease {
 
 /// The record of a finished scrub.
 struct FinishedScrub {
-    /// The value of `Pool::scrub_count` once this scrub had begun.
+    /// The value of `SqlitePool::scrub_count` once this scrub had begun.
     number: u64,
     result: Result<bool, SqlError>,
     /// The time before which no further scrub starts.

@@ -28,9 +28,10 @@ impl CountingMeter {
         let stopped = Arc::clone(&stop);
 
         let thread = thread::spawn(move || {
+            let retain = false;
             while !stopped.load(SeqCst) {
                 let level = last.load(SeqCst) + 1;
-                if !client.try_publish(&topic, &level.to_string(), qos, false) {
+                if !client.try_publish(&topic, &level.to_string(), qos, retain) {
                     break;
                 }
                 last.fetch_add(1, SeqCst);
