@@ -131,7 +131,7 @@ pub(crate) enum NodeEvent {
 }
 
 impl NodeEvent {
-    /// Converts to the released type, or returns `None` for a report that this type cannot express.
+    /// Converts to the public [`Notice`], or returns `None` for a newer report that [`Report`] cannot express.
     fn into_notice(self) -> Option<Notice> {
         let notice = match self {
             Self::Hello { name, boot_id, life, link } => Notice::Hello { name, boot_id, life, link },

@@ -113,7 +113,8 @@ impl Display {
         }
     }
 
-    /// Updates the table of nodes by state, unless the last update was less than `TABLE_INTERVAL` ago.
+    /// Updates the table from `fleet`, the master's list of nodes and their states, unless the last update was less
+    /// than `TABLE_INTERVAL` ago.
     pub fn table(&mut self, fleet: &Fleet) {
         let Some(screen) = &mut self.screen else { return };
         if screen.last_drawn.is_some_and(|drawn| drawn.elapsed() < TABLE_INTERVAL) {
@@ -226,6 +227,7 @@ fn format_name_ranges(nodes: &[usize]) -> String {
             _ => format!("{}–{}", name(first), name(last)),
         };
 
+        // The four extra columns are for the separator and an ellipsis.
         if text.chars().count() + range.chars().count() + 4 > NAMES_WIDTH {
             text.push_str(", …");
             break;

@@ -11,6 +11,8 @@
 //!     discarded.jsonl                           records of attempts that were repeated, if there were any
 //!     inputs/<name>.<life>.rec                  inputs of each node, if they were recorded
 //! ```
+//!
+//! A *life* is one start of a node's process. A *run* measures one setting of the plan at one cluster size.
 
 use std::collections::BTreeSet;
 use std::fs::File;

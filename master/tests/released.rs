@@ -1,4 +1,7 @@
 //! The released flags and plans of `gossip-master` still work.
+//!
+//! `LABS` names the saved files of the laboratory's earlier releases, and a program's *surface* is its commands and
+//! flags. The last argument of `run` is the expected exit code.
 
 #[path = "../../released/support.rs"]
 mod released;

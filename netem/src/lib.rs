@@ -224,8 +224,10 @@ impl Netem {
             .schedule
             .losses(direction, peer)
             .filter(|(_, has_bursts)| !has_bursts);
-        let independent = loss::combined_probability(independent_losses.map(|(probability, _)| probability));
-        let is_lost = independent > 0.0 && loss::draw_loss(independent, self.loss_streams.for_link(peer, direction));
+        let independent_probability =
+            loss::combined_probability(independent_losses.map(|(probability, _)| probability));
+        let is_lost = independent_probability > 0.0
+            && loss::draw_loss(independent_probability, self.loss_streams.for_link(peer, direction));
         (in_burst || is_lost).then_some(Cause::Loss)
     }
 

@@ -445,7 +445,10 @@ proptest! {
 
         // The end of an impairment is not reported more often than its id was started.
         for id in ended.iter().copied().collect::<BTreeSet<u32>>() {
-            let ordered = steps.iter().filter(|(_, step)| matches!(step, NetemCall::Impair(other, _) if *other == id)).count();
+            let ordered = steps
+                .iter()
+                .filter(|(_, step)| matches!(step, NetemCall::Impair(other, _) if *other == id))
+                .count();
             prop_assert!(ended.iter().filter(|other| **other == id).count() <= ordered);
         }
     }

@@ -257,6 +257,8 @@ fn count_beliefs(members: &[(&String, &Node)]) -> Vec<BeliefCounts> {
     let observer_count = observers().count();
     let converged = observers().filter(|node| node.converged).count();
     let default_counts = |(name, member): &(&String, &Node)| {
+        // A member is not counted as its own observer. By default, each other observer either believes it to be alive
+        // (the first count) or has not heard of it (the last count).
         let itself = usize::from(member.truth.is_running());
         let alive = if member.converged { converged - itself } else { 0 };
         BeliefCounts {

@@ -86,6 +86,7 @@ impl CurveTracker {
             .collect();
         times.sort_unstable();
 
+        // The numbers of informed nodes are thinned out to `POINTS_MAX` points, and the total is always included.
         let counts = (1..times.len())
             .step_by(times.len().div_ceil(POINTS_MAX))
             .chain([times.len()]);

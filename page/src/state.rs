@@ -184,7 +184,7 @@ impl ExperimentState {
             }
 
             RecordBody::RunStarted { .. } => {
-                // A preloaded cluster has no record of convergence.
+                // A preloaded cluster, whose nodes know each other from the start, has no record of convergence.
                 if self.phase == Phase::Starting {
                     self.cluster.on_converged(at);
                 }
@@ -207,9 +207,9 @@ impl ExperimentState {
                     Some(OutageKind::Crash) | None => {}
                 }
 
-                let entry = self.faults.entry(fault).or_default();
-                entry.0 = text;
-                entry.1.insert(target);
+                let (description, affected_nodes) = self.faults.entry(fault).or_default();
+                *description = text;
+                affected_nodes.insert(target);
             }
 
             RecordBody::NodeKilled { name } => self.set_true_state(&name, TrueState::Dead, |_| true),
@@ -244,6 +244,7 @@ impl ExperimentState {
             }
             RecordBody::EventReceived { event, .. } => self.curves.on_received(event, name, at),
             RecordBody::FaultApplied { fault, active } => {
+                // A fault in the network is recorded under `network/NODE`, from which the node's name is taken.
                 self.on_fault_applied(network_victim(name).unwrap_or(name), fault, active);
             }
             RecordBody::NodeStopped => self.set_true_state(name, TrueState::Stopped, TrueState::is_running),

@@ -8,11 +8,11 @@ use std::io::{self, Read};
 /// The byte order mark, as a character.
 pub const BYTE_ORDER_MARK: char = '\u{feff}';
 
-/// The [reason](NotText::reason) for bytes in another encoding.
+/// The [reason](DecodeError::reason) for bytes in another encoding.
 pub const NOT_UTF_8: &str = "this is not UTF-8: save the file as UTF-8";
-/// The [reason](NotText::reason) for a NUL character.
+/// The [reason](DecodeError::reason) for a NUL character.
 pub const HAS_NUL: &str = "this has a NUL character, like UTF-16 without a byte order mark: save the file as UTF-8";
-/// The [reason](NotText::reason) for damaged UTF-16.
+/// The [reason](DecodeError::reason) for damaged UTF-16.
 pub const BAD_UTF_16: &str = "the file begins like UTF-16, but is not: save it as UTF-8";
 
 const UTF_8_MARK: &[u8] = "\u{feff}".as_bytes();

@@ -43,8 +43,8 @@ impl Certificate {
             )),
             Some((file, key)) => {
                 let certificate = Self::open(file, key)?;
-                // An expired or not yet valid certificate causes only a warning, because hosts do not use it, and their
-                // jobs can go on.
+                // An expired or not yet valid certificate causes only a warning. The agents on the managed hosts
+                // trust the self-signed certificate instead, so their work can go on.
                 if let Err(problem) = certificate.check_validity_period(file) {
                     warn!("{problem}");
                 }

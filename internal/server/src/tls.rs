@@ -32,8 +32,8 @@ pub fn client_config(address: &ServiceAddress) -> Result<Option<Arc<ClientConfig
     client_config_with_hint(address, "?ca=FILE")
 }
 
-/// Like [`config`], for a service whose authorities are not named in its URL. If the system has no authorities, the
-/// error suggests `ca_option`.
+/// Like [`client_config`], for a service whose authorities are not named in its URL. If the system has no authorities,
+/// the error suggests `ca_option`.
 pub fn client_config_with_hint(address: &ServiceAddress, ca_option: &str) -> Result<Option<Arc<ClientConfig>>, String> {
     if !address.is_tls {
         return Ok(None);
@@ -44,7 +44,8 @@ pub fn client_config_with_hint(address: &ServiceAddress, ca_option: &str) -> Res
         let ca_error =
             |problem: &dyn Display| format!("ca={path}: {problem}. Name a PEM file with an authority's certificate");
         let certificates = base::pem::read_certificates(path.as_ref()).map_err(|error| ca_error(&error))?;
-        if roots.add_parsable_certificates(certificates).0 == 0 {
+        let (added, _) = roots.add_parsable_certificates(certificates);
+        if added == 0 {
             return Err(ca_error(&"there is no valid certificate in it"));
         }
     } else if roots.add_parsable_certificates(base::pem::system_authorities()).0 == 0 {

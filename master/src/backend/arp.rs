@@ -65,8 +65,8 @@ impl Neighbours {
         match self {
             Self::Enough => None,
             Self::Raised { before: [a, b, c] } => Some(format!(
-                "raised the kernel's neighbour (ARP) table limits net.ipv4.neigh.default.gc_thresh1..3 from {a} {b} {c}; \
-                 they stay raised until you reset them or restart the machine"
+                "raised the kernel's neighbour (ARP) table limits net.ipv4.neigh.default.gc_thresh1..3 \
+                 from {a} {b} {c}; they stay raised until you reset them or restart the machine"
             )),
             Self::TooFew { limit, why } => Some(format!(
                 "the kernel's neighbour (ARP) table holds {limit} entries, too few for this cluster: datagrams will \

@@ -21,7 +21,7 @@ pub struct Local {
 
 impl Local {
     /// Creates the backend. The nodes run the executable `program`, and write their output to files in the folder
-    /// `logs`.
+    /// `logs`. The processes are noted in `state`, so that a later master can find them if this one is killed.
     #[must_use]
     pub fn new(instance: &Instance, state: StateFolder, program: PathBuf, logs: PathBuf) -> Self {
         Self {
@@ -48,6 +48,7 @@ impl Backend for Local {
         SocketAddr::from((Ipv4Addr::LOCALHOST, 0))
     }
 
+    /// Returns the number of nodes to start at a time.
     fn batch(&self) -> usize {
         16
     }

@@ -164,6 +164,7 @@ impl Subnet {
     /// the network are not for nodes.
     #[must_use]
     pub fn node(self, index: u32) -> Option<IpAddr> {
+        // The fifth excluded address is the first of the network, which names the network itself.
         (index < self.size() - 5).then(|| IpAddr::V4(Ipv4Addr::from_bits(self.base + 1 + index)))
     }
 
@@ -249,6 +250,7 @@ impl Instance {
             return 77;
         }
 
+        // `seed::child` serves as a hash of the name here and in `name_hash`. Its first argument is the salt.
         let offset = netem::seed::child(0, &self.0) % 170;
         80 + u8::try_from(offset).expect("a number below 170 fits into a byte")
     }

@@ -9,6 +9,9 @@
 //! In bridge mode the macvlan interfaces reach each other directly, and they reach the master through the veth pair. In
 //! VEPA mode they reach each other through a *reflector* at `hsv1`, which injects faults by dropping or delaying
 //! frames. The backend needs root and the program `ip`.
+//!
+//! The names of namespaces and interfaces depend on the *instance*, the name that keeps the masters on one machine
+//! apart.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -129,6 +132,7 @@ impl Backend for Netns {
         SocketAddr::new(self.subnet.master(), CONTROL_PORT)
     }
 
+    /// Returns the number of nodes to start at a time.
     fn batch(&self) -> usize {
         4
     }

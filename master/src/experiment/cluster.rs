@@ -3,6 +3,9 @@
 //!
 //! Nodes join either one by one as they connect, or all at once in a *burst*. A plan may also name a *program*, a
 //! Maelstrom node that runs instead of Hearsay. A program does not join, but is sent the list of all nodes.
+//!
+//! The *fleet* is the master's list of the nodes with their states, and a node is *living* if it has neither left nor
+//! crashed. The *roster* has the nodes that may connect, and the *sweep* is the list of runs that this master conducts.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -40,7 +43,7 @@ impl<B: Backend> Conductor<B> {
         }
 
         let new_nodes = owned_names(&self.fleet.names(|node| node.state == State::Starting));
-        // The time is reset before `start`, because `start` may already order the burst after its last batch.
+        // The time is reset first, because `start_nodes` may already order the burst after its last batch.
         self.burst_ns = None;
         let began = Instant::now();
         self.start_nodes(&new_nodes).await?;

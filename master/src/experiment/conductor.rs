@@ -5,6 +5,9 @@
 //! A *run* measures one *setting* of the plan (a named set of faults, optionally with its own protocol) at one cluster
 //! size. A setting may name a *program*, a Maelstrom node that runs behind an adapter instead of Hearsay.
 //!
+//! The nodes keep their *records*, the timestamped facts of the experiment, until the master collects them. The master
+//! writes its own records with `Store::tell`.
+//!
 //! Everything runs in one task. The conductor waits for nodes by calling `Conductor::handle_next_message`, which
 //! handles incoming messages in the meantime.
 
@@ -401,7 +404,8 @@ impl<B: Backend> Conductor<B> {
     /// Orders a node to send its new records. The order also acknowledges the records that are stored already.
     fn request_records(&self, name: &str) {
         // A node that is not connected now gets the order when it returns (see `on_hello`).
-        self.send_order(name, NodeOrder::Collect { acknowledged: self.store.next(name) });
+        let stored_count = self.store.next(name);
+        self.send_order(name, NodeOrder::Collect { acknowledged: stored_count });
     }
 
     /// Waits, for at most two seconds, until the nodes in `names` have carried out all earlier orders. A node handles

@@ -3,6 +3,8 @@
 //!
 //! A *strike* is one occurrence of a fault, with its time and its *victims*, the nodes that suffer it. The *place* of a
 //! fault says what carries it out: the node itself, or the reflector, through which all frames of the network pass.
+//! Its *model* is what it does to datagrams, and an *outage* is a sleep, a leave or a crash. The *fleet* is the
+//! master's list of the nodes with their states.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -142,6 +144,7 @@ impl<B: Backend> Conductor<B> {
             .run
             .as_ref()
             .and_then(|run| self.extended_plan().model(run, &strike, run.key.size));
+        // The plan names the fault's peers by their index, but the nodes need their addresses.
         let model = model.map(|model| model.map(|&peer| nodes[peer as usize]));
 
         let living: BTreeSet<&str> = self.fleet.living().into_iter().collect();
@@ -237,6 +240,7 @@ impl<B: Backend> Conductor<B> {
 
     /// Collects the records of the victims before they exit, because the records would otherwise be lost.
     async fn collect_victim_records(&mut self, strike: &Strike) -> Result<(), ExperimentError> {
+        // `life` is the id of the node's process, which the master learns when the node connects.
         let has_connected = |name: &&String| self.fleet.get(name).is_some_and(|node| node.life.is_some());
         let connected: Vec<String> = strike.victims.iter().filter(has_connected).cloned().collect();
         self.collect_records(&connected).await

@@ -1,6 +1,10 @@
 //! Injects the faults that a plan places in the network. The *reflector*, through which all frames between the nodes
 //! pass, carries them out. These methods of the conductor (the part of the master that runs an experiment) instruct the
 //! reflector, and record what it did.
+//!
+//! A *strike* is one occurrence of a fault, and its *victims* are the nodes that suffer it. The *fleet* is the master's
+//! list of the nodes. To *judge* a packet is to apply the faults to it, and the plan's key `judge` says whether that
+//! happens only to UDP or to all IP packets.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -89,6 +93,7 @@ impl<B: Backend> Conductor<B> {
     ) -> Result<(), BackendError> {
         let node = self.fleet.get(name).expect("victims are nodes");
         let to = node.addr;
+        // `life` is the id of the node's current process, to which the order is addressed.
         let life = node.life.unwrap_or_default();
         let token = self.collector.token().clone();
 

@@ -1,5 +1,6 @@
 //! Restarts crashed nodes during a run, and brings them back into the cluster. The conductor, the part of the master
-//! that runs an experiment, drives these steps while it waits for events and faults.
+//! that runs an experiment, drives these steps while it waits for events and faults. Its *fleet* is the list of the
+//! nodes, each with its state and its `link`, the control connection to the master.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -96,6 +97,7 @@ impl<B: Backend> Conductor<B> {
                     self.start_traffic(&[name])?;
                 }
                 State::Joining if is_poll_due => {
+                    // The node answers with the number of members that it sees, which goes into `member_counts`.
                     self.send_order(&name, NodeOrder::View { list: false });
                 }
                 _ => {}

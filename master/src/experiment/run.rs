@@ -3,7 +3,10 @@
 //!
 //! An *event* is a message that one node, its *origin*, broadcasts to the cluster. A *strike* is one occurrence of a
 //! fault. A *program* is a Maelstrom node that runs instead of Hearsay. The nodes keep their records until the
-//! master *collects* them.
+//! master *collects* them, which it avoids during the *quiet* time after the start of an event.
+//!
+//! The *fleet* is the master's list of the nodes with their states. A node is *living* if it has neither left nor
+//! crashed. The master's *knowledge* is what the collected records say about events and deaths.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -112,6 +115,7 @@ impl<B: Backend> Conductor<B> {
             self.send_order(name, NodeOrder::Heal);
         }
 
+        // `life` is the id of the node's process, which is known only if the node has connected.
         let living = owned_names(&self.fleet.names(|node| node.is_living() && node.life.is_some()));
         self.collect_records(&living).await?;
         self.collect_reflector_records().await?;

@@ -1,5 +1,8 @@
 //! Keeps the traffic of joins out of the measurement of events. Before each run, the master waits until the nodes have
 //! stopped gossiping about the joins, and then measures the traffic of the idle cluster.
+//!
+//! A node's *backlog* is the number of membership updates that it still has to spread. The *fleet* is the master's list
+//! of the nodes, each with its `link`, the control connection to the master.
 
 use std::time::Duration;
 
@@ -23,6 +26,7 @@ impl<B: Backend> Conductor<B> {
             return Ok(());
         }
 
+        // A link is extended if its node understands the newer orders, such as the request for its backlog.
         let has_old_nodes = self
             .fleet
             .iter()

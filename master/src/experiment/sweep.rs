@@ -46,7 +46,8 @@ impl Sweep {
         }
     }
 
-    /// Returns a sweep over all runs of a plan that has no extensions. Such a sweep does not measure idle traffic.
+    /// Returns a sweep over all runs of a plan that has no extensions, the newer keys that only `ExtendedPlan` holds.
+    /// Such a sweep does not measure idle traffic.
     pub(super) fn from_plan(plan: Plan) -> Self {
         let mut plan = ExtendedPlan::from(plan);
         plan.extensions.idle = Span::default();
@@ -243,6 +244,7 @@ mod tests {
             runs_finished: 1,
             total_time: Duration::from_secs(104),
         };
+        // Three runs of 100 s remain. They start 6, 4 and 6 nodes, at one second each.
         assert_eq!(
             pace.estimate_remaining(&plan, &runs),
             Some(Duration::from_secs(300 + 6 + 4 + 6))

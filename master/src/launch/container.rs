@@ -26,6 +26,7 @@ pub(super) async fn run_host(
     signals: &mut Signals,
 ) -> Result<(), LaunchError> {
     let request = job.request;
+    // The released form of a plan is its `Plan`, without the `extensions`, which are the keys that were added later.
     let plan = job.plan.as_released();
     let system_error = |what| move |error| LaunchError::System(what, error);
 
@@ -108,7 +109,8 @@ pub(super) async fn run_host(
 /// Runs the container's half: conducts the experiment, and then hands the result over to the user, even after an error.
 pub(super) async fn run_inside(job: &LaunchJob<'_>, signals: &mut Signals) -> Result<(), LaunchError> {
     let request = job.request;
-    let mut folder = ResultFolder::open(job, BackendKind::Docker, None)?;
+    let awaited_nodes = None;
+    let mut folder = ResultFolder::open(job, BackendKind::Docker, awaited_nodes)?;
     let path = folder.path.clone();
     let result = match connect_backend(job, &mut folder).await {
         Ok(backend) => conduct_experiment(backend, folder, signals).await,

@@ -1,5 +1,8 @@
 //! Opens the result folder of an experiment, in which the master stores its records and logs. The folder is either new,
 //! or belongs to an unfinished experiment that `--resume` continues.
+//!
+//! The records begin with a header. It has the *manifest*, which describes the experiment, and the plan's *extensions*,
+//! the keys that were added after the type `Plan` was released. `--part` selects a share of the runs.
 
 use std::collections::BTreeSet;
 use std::fs::File;

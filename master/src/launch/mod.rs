@@ -88,7 +88,8 @@ pub struct Extras {
     pub part: Option<Part>,
     /// Start no nodes, but wait for one `gossip-master standby` for each, which Docker Swarm or Slurm can start on
     /// other machines. The nodes connect to the next port [default: 0.0.0.0:7402]
-    #[arg(long, value_name = "IP:PORT", num_args = 0..=1, require_equals = true, default_missing_value = "0.0.0.0:7402")]
+    #[arg(long, value_name = "IP:PORT", num_args = 0..=1, require_equals = true)]
+    #[arg(default_missing_value = "0.0.0.0:7402")]
     #[arg(conflicts_with_all = ["backend", "parent", "subnet", "record_inputs"])]
     pub await_nodes: Option<SocketAddr>,
     /// Time limit for all standbys to connect [default: 10m]
@@ -186,6 +187,7 @@ pub async fn run_with(request: &Request, extras: &Extras) -> Result<(), LaunchEr
     }
 
     // The master in the container has returned above, so these warnings are printed only once.
+    // They are about retired keys, settings whose names look like spreadsheet formulas, and files of edges.
     event_log::compat::plan::warn(&request.plan);
     job.plan.warn_of_formula_names(&request.plan);
     for line in job.plan.describe_edge_files() {
@@ -297,6 +299,7 @@ async fn run_netns(job: &LaunchJob<'_>, state: StateFolder, signals: &mut Signal
 
 /// Waits at `listen` for one standby for each node, and then runs the experiment on their nodes.
 async fn run_on_standbys(job: &LaunchJob<'_>, listen: SocketAddr, signals: &mut Signals) -> Result<(), LaunchError> {
+    // The released form of a plan is its `Plan`, without the keys that were added later.
     let plan = job.plan.as_released();
     let unsupported = [
         (
@@ -325,7 +328,9 @@ async fn run_on_standbys(job: &LaunchJob<'_>, listen: SocketAddr, signals: &mut 
     let limit = job.extras.await_timeout.unwrap_or(DEFAULT_AWAIT_TIMEOUT).get();
     let mut display = Display::new();
     let gathered = tokio::select! {
-        backend = StandbyBackend::await_standbys(listen, token.clone(), job.size_max(), limit, &mut display) => backend.map_err(Into::into),
+        backend = StandbyBackend::await_standbys(listen, token.clone(), job.size_max(), limit, &mut display) => {
+            backend.map_err(Into::into)
+        }
         name = signals.next() => Err(LaunchError::Interrupted(name)),
     };
     display.finish();

@@ -2,6 +2,9 @@
 //!
 //! A thread with real-time priority reads each frame from a packet socket, asks the `Switch` what to do with the frame,
 //! and sends it back at the right time. The socket puts a header of the kernel, the *prefix*, before each frame.
+//!
+//! To *judge* a frame is to apply the faults to it. A frame is *forwarded* if it has passed its sender's faults, and
+//! has to pass those of its receiver after a delay.
 
 use std::io;
 use std::net::IpAddr;
@@ -238,6 +241,7 @@ impl ReflectorDriver {
                 if self.delayed.push(now, start + delay, delayed).is_err() {
                     self.frames_unsent += 1;
                     if let Some(host) = cause {
+                        // The frame has no lateness, because it is never sent.
                         self.switch.record_delayed(host, None);
                     }
                 }

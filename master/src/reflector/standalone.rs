@@ -163,6 +163,7 @@ fn attach_instructions(parent: &str) -> String {
 /// Returns the text that compares the requested faults with what the reflector did.
 fn format_summary(options: &Options, tally: &ReflectorTally) -> String {
     let sum = |count: fn(&FaultCounts) -> f64| tally.counts.iter().map(|(_, counts)| count(counts)).sum::<f64>();
+    // `judged_out` counts the outgoing datagrams that the faults were applied to, including the dropped ones.
     let datagrams = sum(|host| host.judged_out as f64);
     let lost = sum(|host| host.loss_dropped as f64);
 

@@ -1,4 +1,8 @@
 //! Tests how the reflector, which injects network faults into an experiment, drops, delays or passes on frames.
+//!
+//! Its `Switch` *judges* each frame, and returns the verdict together with the host whose fault delays the frame.
+//! `Pass` means that faults do not apply, `Deliver` that the frame is sent after a delay, and `Forward` that it meets
+//! its receiver's faults after a delay. The number given to `Switch::new` and `Switch::reset` is the random seed.
 
 use netem::spec::{Delay, Distribution, Loss, Probability, Span};
 

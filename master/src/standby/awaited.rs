@@ -256,6 +256,7 @@ impl Backend for StandbyBackend {
         self.control
     }
 
+    /// Returns the number of nodes to start at a time.
     fn batch(&self) -> usize {
         16
     }

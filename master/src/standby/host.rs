@@ -53,7 +53,8 @@ pub struct Options {
     #[arg(long, value_name = "IP:PORT")]
     pub bind: Option<SocketAddr>,
     /// UDP port of the node, for several standbys on one machine.
-    #[arg(long, default_value_t = GOSSIP_PORT, conflicts_with = "bind", value_parser = clap::value_parser!(u16).range(1..))]
+    #[arg(long, default_value_t = GOSSIP_PORT, conflicts_with = "bind")]
+    #[arg(value_parser = clap::value_parser!(u16).range(1..))]
     pub port: u16,
     /// Exit with an error if no master responds within this time.
     #[arg(long, value_name = "TIME", default_value = "10m")]

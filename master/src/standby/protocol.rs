@@ -23,22 +23,22 @@ const KEEPALIVE_SECONDS: u32 = 10;
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum StandbyCommand {
-    /// Opens a connection by challenging the standby to prove that it knows the token. The response is an
+    /// Opens a connection by challenging the standby to prove that it knows the token. The response is a
     /// [`StandbyOffer`].
     Challenge(Challenge),
     /// Accepts an offer whose proof was right, and proves that the master knows the token too.
     Proof(Proof),
     /// Refuses the standby for this reason. The standby then exits with an error.
     Reject(String),
-    /// Starts the node, once any earlier process of it has exited. The response is a [`Status`].
+    /// Starts the node, once any earlier process of it has exited. The response is a [`NodeStatus`].
     Start {
         arguments: Vec<String>,
         /// Port at which the node reaches the master.
         control_port: u16,
     },
-    /// Kills the node. The response is a [`Status`].
+    /// Kills the node. The response is a [`NodeStatus`].
     Kill,
-    /// Asks for the [`Status`].
+    /// Asks for the [`NodeStatus`].
     Status,
     /// Tells the standby that it is no longer needed. The standby then exits without an error.
     Finish,

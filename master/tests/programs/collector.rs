@@ -44,7 +44,7 @@ async fn connect(collector: &Collector) -> TcpStream {
         .expect("the collector listens")
 }
 
-/// Returns the encoded `Hello` with which a node opens its connection.
+/// Returns the encoded `Hello` with which a node opens its connection. Its `life` is the id of the node's process.
 fn hello_line(name: &str, addr: SocketAddr, schema: Version) -> Vec<u8> {
     encode_report(&Report::Hello {
         schema,
@@ -323,7 +323,8 @@ async fn a_node_that_does_not_read_its_orders_is_given_up() {
 
 #[tokio::test]
 async fn hostile_peers_during_an_experiment_leave_warnings_and_nothing_else() {
-    let plan = support::plan("[3]", 3, "");
+    let event_count = 3;
+    let plan = support::plan("[3]", event_count, "");
     let out = tempfile::tempdir().expect("a temporary folder");
     let cluster = support::MockCluster::new(support::Quirks::default());
     let (mut conductor, folder) = support::new_conductor(&plan, &cluster, out.path()).await;

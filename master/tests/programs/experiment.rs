@@ -1,5 +1,8 @@
 //! Runs whole experiments against the mock nodes of `support`, over real TCP. The tests check the orders that the
 //! master sends, what it waits for, and the records in its log.
+//!
+//! `plan` takes the cluster sizes, the number of events in each run, and further TOML to append. `Quirks` are the ways
+//! in which the mock nodes misbehave.
 
 use std::collections::BTreeSet;
 
@@ -349,7 +352,7 @@ async fn a_lost_connection_loses_and_repeats_no_record() {
     let (result, log) = run_plan(&plan("[4]", 4, ""), &MockCluster::new(quirks)).await;
     result.expect("the nodes come back");
 
-    // `support::read` has already checked for duplicate records, so this loop looks for gaps.
+    // `support::read_log` has already checked for duplicate records, so this loop looks for gaps.
     for name in ["n001", "n002", "n003", "n004"] {
         let numbers: Vec<u64> = log
             .lines

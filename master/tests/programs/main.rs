@@ -265,6 +265,7 @@ fn replay_recordings(fixture: &ExperimentFixture) -> BTreeMap<String, End> {
     let play = |path: &PathBuf| {
         let bytes = fs::read(path).expect("it can be read");
         let (birth, recording) = Reader::new(&bytes).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
+        // `birth` has the parameters with which the recorded node was created.
         let played = play(&birth, recording, &[], &mut ()).expect("it is whole");
         assert!(
             played.datagrams > 5 && played.sent > 5 && played.events > 5,
@@ -292,7 +293,8 @@ fn what_the_nodes_of_a_lossy_cluster_were_given_replays_to_the_same_datagrams() 
     assert!(output.status.success(), "{}", output_text(&output));
 
     let mut expected = regular_ends(8);
-    // This node was killed, and started again for the second run.
+    // This node was killed, and started again for the second run. Its first recording ends abruptly, but without a
+    // rest of unreadable bytes.
     expected.insert("n004.1.rec".to_owned(), End::CutOff { rest: 0 });
     expected.insert("n004.2.rec".to_owned(), End::Regular);
     assert_eq!(replay_recordings(&fixture), expected);

@@ -1,5 +1,9 @@
 //! Tests sweeps on real nodes: repeating runs, resuming an interrupted result, and running a plan in parts that are
 //! merged afterwards. Further tests cover the measurements that real and simulated runs have in common.
+//!
+//! A *sweep* is the series of runs of a plan. `PLAN` has the cluster sizes `3, 5`, which some tests replace, and three
+//! events in each run. `assert_complete(log, sizes, events)` checks that runs with these cluster sizes have each spread
+//! this number of events to all nodes.
 
 use event_log::plan::{ExtendedPlan, origins};
 
@@ -143,12 +147,14 @@ fn real_and_simulated_runs_have_the_same_origins_and_victims() {
     // After the previous event has completed, each event waits for its own fraction of a gossip round.
     let key = &plan.runs()[0].key;
     let round = plan.plan.protocol.config().unwrap().gossip_interval;
+    let default_seed = 1;
     let mut completed_ns = 0;
     for line in &real.lines {
         match line.record.what {
             RecordBody::EventCompleted { .. } => completed_ns = line.record.at_ns,
             RecordBody::EventStarted { index, .. } => {
-                assert!(Duration::from_nanos(line.record.at_ns - completed_ns) >= origins::phase(1, key, index, round));
+                let wait = origins::phase(default_seed, key, index, round);
+                assert!(Duration::from_nanos(line.record.at_ns - completed_ns) >= wait);
             }
             _ => {}
         }

@@ -183,6 +183,7 @@ async fn race_attempts<T>(
             running.push(async move { (name, attempt.await) });
         }
 
+        // `Ok(None)` means that all attempts have ended, and the outer `Err` that it is time to start the next one.
         match timeout(NEXT_ATTEMPT_DELAY, running.next()).await {
             Ok(Some((_, Ok(found @ (_, ServerFit::Best))))) => return Ok(found),
             Ok(Some((_, Ok(found)))) => fallback = fallback.or(Some(found)),

@@ -81,6 +81,7 @@ impl TlsSettings {
 
         // This parameter is accepted and ignored, because PostgreSQL servers no longer compress.
         parameters.take_choice("sslcompression", &BOOLEAN_VALUES)?;
+        // The numbers are minor versions. rustls has only TLS 1.2 and 1.3, so the maximum must be one of these.
         let oldest = parameters
             .take_choice("ssl_min_protocol_version", &TLS_VERSIONS)?
             .unwrap_or(2);

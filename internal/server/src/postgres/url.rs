@@ -224,6 +224,7 @@ impl UrlParameters {
         }
 
         let host = |index: usize| {
+            // A single port applies to all hosts, and an empty entry counts as missing.
             let [name, address, port] = [&names, &addresses, &ports]
                 .map(|list| list.get(index).or(list.first()).filter(|text| !text.is_empty()));
             let address = address.map(|address| address.parse::<IpAddr>()).transpose();
@@ -321,6 +322,7 @@ pub(super) fn find_password(text: &str, wanted: [&str; 4]) -> Option<String> {
             .iter()
             .zip(wanted)
             .all(|(field, wanted)| field == "*" || field == wanted);
+        // The password follows the four fields that were compared.
         fields.into_iter().nth(4).filter(|_| matches)
     })
 }

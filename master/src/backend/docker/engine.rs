@@ -281,7 +281,8 @@ pub(super) async fn resize_terminal(engine: &Engine, container: &str, rows: u16,
 pub async fn save_log(engine: &Engine, container: &str, path: &Path) -> Result<(), BackendError> {
     let request = format!("/containers/{container}/logs?stdout=1&stderr=1");
     let copy = async {
-        let mut output = ContainerOutput::new(engine.open_stream("GET", &request, &Value::Null).await?, false);
+        let has_terminal = false;
+        let mut output = ContainerOutput::new(engine.open_stream("GET", &request, &Value::Null).await?, has_terminal);
         let mut file = std::fs::File::options().create(true).append(true).open(path)?;
 
         loop {

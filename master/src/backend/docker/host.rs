@@ -170,7 +170,8 @@ async fn prepare(
     let mut reflector = None;
     if additions.reflector {
         // The seed does not matter here, because the master sends a new one before each run.
-        let started = Reflector::start_behind(&parent, &launch.instance.interface(PARENT_PEER), 0).await?;
+        let seed = 0;
+        let started = Reflector::start_behind(&parent, &launch.instance.interface(PARENT_PEER), seed).await?;
         if let Some(warning) = &started.warning {
             notify(&format!("warning: {warning}"));
         }

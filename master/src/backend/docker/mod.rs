@@ -2,7 +2,7 @@
 //!
 //! The host cannot reach macvlan containers through their parent interface. The master therefore runs in a container on
 //! the same network, which [`host`] starts. From there, [`Containers`] starts the nodes through the API of the
-//! container engine.
+//! container engine. Their names begin with the *instance*, the name that keeps the masters on one machine apart.
 
 mod api;
 mod endpoint;
