@@ -48,7 +48,8 @@ pub(super) struct Task<'a> {
 }
 
 /// The end of an order that has a reason instead of an exit code. The order has failed or was cancelled, or it is a
-/// successful survey step, whose result is passed on as the reason.
+/// successful survey step (which measures how far a Redis primary's data goes), whose result is passed on as the
+/// reason.
 #[derive(Debug)]
 pub(super) struct TaskStop {
     pub(super) outcome: Outcome,

@@ -128,6 +128,7 @@ impl LocalFiles {
             .iter()
             .any(|upload| upload.options != FolderOptions::default());
         if has_folder_options {
+            // An older server does not know the options for folders.
             submit::check_knows_folders(client).await?;
         }
 

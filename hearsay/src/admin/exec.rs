@@ -91,6 +91,7 @@ impl ExecArguments {
             return submit::print_plan(client, &spec, json).await;
         }
 
+        // The job copies no local files, so there are no private ones to warn about.
         let result = submit.run(client, &spec, &[], json).await;
         // Standard input is checked again, because the writer of a pipe may have been slower than this program.
         if !has_warned {

@@ -34,6 +34,7 @@ struct ListedHost {
 
 impl HealthArguments {
     pub(crate) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
+        // Each `@FILE` is replaced by the hosts that it lists. The empty path stands for the working directory.
         let on = self.on.map(|on| expand_host_files(&on, Path::new(""))).transpose()?;
         let parameters = [("on", &on), ("name", &self.name)];
         let parameters = parameters
@@ -80,8 +81,8 @@ impl HealthArguments {
     }
 }
 
-/// Returns a description of each component that some of the hosts lack, or have in a different version. Patches are
-/// left out.
+/// Returns a description of each component that some of the hosts lack, or have in a different version. Patches
+/// (upgrades of the system's packages) are left out.
 fn version_differences(rows: &[HostComponent], hosts: &[ListedHost]) -> Vec<String> {
     let mut components: BTreeMap<&str, BTreeMap<&str, &str>> = BTreeMap::new();
     for HostComponent { host, component, .. } in rows.iter().filter(|row| row.component.name != patch::NAME) {

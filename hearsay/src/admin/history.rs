@@ -51,6 +51,7 @@ impl HistoryArguments {
 
         let is_bounded = self.job.is_some() || self.since.is_some();
         let limit = self.limit.unwrap_or(if is_bounded { 0 } else { pages::DEFAULT_LIMIT });
+        // "before" is the query parameter that asks for the next page of older events.
         let (events, has_more) = pages::fetch_newest(client, &path, "before", limit).await?;
 
         let mut last_id = 0;

@@ -82,6 +82,7 @@ impl JobCommand {
             Self::Show { id } if json => output::print_json(&client.get(&format!("/api/jobs/{id}")).await?),
             Self::Show { id } => job_show::print(&Job::fetch(client, id).await?),
             Self::Log(arguments) => arguments.run(client, json).await,
+            // No signals are caught (`None`), so Ctrl-C does not cancel the job.
             Self::Follow { id, style } => follow::run(client, &Job::fetch(client, id).await?, style, json, None).await,
             Self::Cancel { id } => client
                 .send("POST", &format!("/api/jobs/{id}/cancel"), "")

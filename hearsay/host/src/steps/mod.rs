@@ -104,12 +104,14 @@ pub fn from_agent() -> Option<Result<ExitCode, Error>> {
         Err(Failure::Failed(reason)) => Err(Error::Failed(text::clean(&output::one_line(&reason), REASON_BYTES_MAX))),
         Err(_) => {
             let _ = io::stderr().write_all(b"hearsay: this step cannot run now, and has to be repeated\n");
+            // This exit code asks for the step to be repeated later.
             Ok(LATER.into())
         }
     })
 }
 
-/// Runs a step for a task. `order` is the task's folder, `orders/N` in the agent's data folder.
+/// Runs a step for a task. `order` is the task's folder, `orders/N` in the agent's data folder. A step's *ticket*
+/// identifies its update, and a *release* describes the version to install.
 fn run(step: &Step, order: &Path) -> Result<(), Failure> {
     let data = order
         .ancestors()

@@ -17,6 +17,7 @@ const REASON_BYTES_MAX: usize = 200;
 /// Reads the facts about updates from the agent's data folder.
 pub(crate) fn read_facts(data: &Path) -> Facts {
     let mut facts = Facts::default();
+    // The levels tell the server which kinds of steps and which options of updates this agent supports.
     facts.steps = step::LEVEL;
     facts.updates = release::LEVEL;
     facts.report = notes::read(data);
@@ -31,6 +32,8 @@ pub(crate) fn read_facts(data: &Path) -> Facts {
         let (records, described) = read_component(&component);
         components.extend(described);
 
+        // Of each component's newest update, the server learns whether it found its version installed already, and
+        // which version was installed before. The update's ticket identifies it.
         let newest = records.into_iter().max_by_key(|record| record.number);
         let identical = newest.as_ref().filter(|record| record.findings.is_identical);
         facts.unchanged.extend(

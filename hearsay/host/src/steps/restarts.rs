@@ -1,5 +1,7 @@
 //! Runs after packages have changed. It restarts the systemd units that a patch asks for, and reports the stale
 //! processes, which still use programs or libraries that the change has replaced.
+//!
+//! A *patch* is an update that installs pending package upgrades. An update *is identical* if it changes no package.
 
 use std::time::{Duration, Instant};
 
@@ -29,6 +31,7 @@ pub(super) fn restart_and_report(
 ) -> Result<(), String> {
     let release = &record.release;
     let is_identical = record.findings.is_identical;
+    // Packages below another root folder (`DPKG_ROOT`) do not concern the processes of this machine.
     if has_other_root() || !release.is_patch() && (is_identical || !matches!(release.kind, Kind::Apt | Kind::Dnf)) {
         return Ok(());
     }
@@ -93,10 +96,10 @@ fn units_to_restart(context: &mut StepContext, record: &Record, stale: &StalePro
     }
 
     let stale_units = stale.restartable_units();
-    let is_due = |unit: &Unit| !record.findings.is_identical || stale.includes_unit(&unit.name);
+    let needs_restart = |unit: &Unit| !record.findings.is_identical || stale.includes_unit(&unit.name);
     let mut units: Vec<Unit> = named
         .into_iter()
-        .filter(|unit| unit.is_active() && is_due(unit))
+        .filter(|unit| unit.is_active() && needs_restart(unit))
         .collect();
 
     let further = stale_units

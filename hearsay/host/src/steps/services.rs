@@ -10,9 +10,9 @@ use super::shell::{Shell, is_on_path, tool_command};
 
 /// The properties that are read of each unit. systemd leaves out those that it does not know: `NRestarts` before
 /// version 235, and `PropagatesStopTo` before version 249.
-const PROPERTIES_OPTION: &str = "--property=Id,Names,LoadState,ActiveState,SubState,NRestarts,InvocationID,Type,Transient,\
-                          RemainAfterExit,TriggeredBy,WantedBy,PartOf,RequiredBy,RequisiteOf,BoundBy,ConsistsOf,\
-                          PropagatesStopTo";
+const PROPERTIES_OPTION: &str = "--property=Id,Names,LoadState,ActiveState,SubState,NRestarts,InvocationID,Type,\
+                                 Transient,RemainAfterExit,TriggeredBy,WantedBy,PartOf,RequiredBy,RequisiteOf,BoundBy,\
+                                 ConsistsOf,PropagatesStopTo";
 
 /// The state of a unit.
 #[derive(Debug)]
@@ -234,7 +234,7 @@ impl RestartCounters {
         self.observe_count(&unit.name, count)
     }
 
-    /// Works like [`observe_unit`](Self::note) for anything with a name and a counter of automatic restarts.
+    /// Works like [`observe_unit`](Self::observe_unit) for anything with a name and a counter of automatic restarts.
     pub(super) fn observe_count(&self, name: &str, count: u64) -> bool {
         let read = || serde_json::from_slice(&fs::read(&self.0).ok()?).ok();
         let mut counters: BTreeMap<String, u64> = read().unwrap_or_default();

@@ -3,6 +3,10 @@
 //! `control::installer` decides what happens, and calls the trait `Surroundings`, which this file implements. The code
 //! here handles locks, records, systemd units and syncing, and leaves the installation itself to the update's kind
 //! (archive, apt and so on).
+//!
+//! A *component* is a piece of software that updates manage, a *release* describes the version to install, and a
+//! *restore* undoes an update. A *patch* installs pending package upgrades. An update *is identical* if its version is
+//! installed already.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -177,6 +181,7 @@ impl Surroundings for ComponentSite {
         self.context.warn(warning);
     }
 
+    /// Returns the value by which the processes of this step's commands can be found and killed.
     fn mark(&self) -> String {
         self.context.shell.mark().to_owned()
     }
@@ -296,6 +301,7 @@ impl Surroundings for ComponentSite {
         })
     }
 
+    /// Checks that the host has not changed since the prepare step, and saves the neighbours that run now.
     async fn confirm(&mut self, record: &Record) -> Result<(), String> {
         self.context.shell.set_time_limit(record.release.timeout);
         let kind = kind::for_release(&record.release)?;
@@ -312,6 +318,7 @@ impl Surroundings for ComponentSite {
         neighbours.save(&self.context, record)
     }
 
+    /// Takes the place of an installation if the version is installed already.
     async fn keep(&mut self, record: &Record) -> Result<(), String> {
         kind::for_release(&record.release)?.adopt_installed(&mut self.context, record)?;
         let neighbours = Neighbours::load(&self.context, record);
@@ -341,6 +348,7 @@ impl Surroundings for ComponentSite {
         self.sync_file_systems()
     }
 
+    /// Checks that a restore would break nothing, and saves the neighbours that it has to keep running.
     async fn confirm_harmless(&mut self, record: &Record) -> Result<(), String> {
         self.context.shell.set_time_limit(record.release.timeout);
         kind::for_release(&record.release)?.confirm_restore_harmless(&mut self.context, record)?;

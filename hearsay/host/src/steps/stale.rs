@@ -46,7 +46,8 @@ pub(super) struct StaleProcesses {
 
 impl StaleProcesses {
     pub(super) fn find() -> Self {
-        let mut processes = usage::list_processes(false);
+        let only_services = false;
+        let mut processes = usage::list_processes(only_services);
         let hidden_count = processes.iter().filter(|process| process.is_hidden).count();
         processes.retain(|process| process.is_stale);
         Self { processes, hidden_count }

@@ -2,7 +2,8 @@
 //! which restore a component after an interrupted step.
 //!
 //! Each check or recovery is a child process, and [`Tracker`] decides when it is due. This file has both the agent's
-//! side and the code of the child processes.
+//! side and the code of the child processes. A `Duty` says which of the two a child does, and the exit code `LATER`
+//! says that it has to be repeated later.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -11,7 +12,7 @@ use std::process::Stdio;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use control::host::FACTS;
+use control::host::FACTS as FACTS_INTERVAL;
 use control::installer::{self, Duty, Failure, Side, Surroundings as _, Tracker, current, unfinished};
 use control::model::component;
 use control::model::step::LATER;
@@ -62,7 +63,7 @@ impl ComponentTracker {
         }
     }
 
-    /// Makes the next call of [`work`](Self::work) read all components again.
+    /// Makes the next call of [`tick`](Self::tick) read all components again.
     pub(crate) fn invalidate(&mut self) {
         self.read_at = None;
         self.members.invalidate();
@@ -79,7 +80,7 @@ impl ComponentTracker {
             self.read_at = None;
         }
 
-        if self.read_at.is_none_or(|at| now >= at + FACTS) {
+        if self.read_at.is_none_or(|at| now >= at + FACTS_INTERVAL) {
             self.read_at = Some(now);
             let present = ComponentFolder::all(&self.data).unwrap_or_default();
             let names: Vec<_> = present
@@ -104,7 +105,7 @@ impl ComponentTracker {
         has_changed
     }
 
-    /// Returns the longest time that the caller may wait before it calls [`work`](Self::work) again, or `None` if
+    /// Returns the longest time that the caller may wait before it calls [`tick`](Self::tick) again, or `None` if
     /// nothing is scheduled.
     pub(crate) fn time_until_due(&self, now: Duration) -> Option<Duration> {
         let due = if self.is_blocked {

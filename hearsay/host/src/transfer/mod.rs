@@ -113,6 +113,7 @@ fn run_cancellable<T>(
     task: &mut Task<'_>,
     work: impl AsyncFnOnce(&Path, &mut dyn FnMut(&str)) -> Result<T, String>,
 ) -> Result<T, TaskStop> {
+    // The task's folder is `orders/N` in the agent's data folder.
     let data = task
         .folder
         .path()

@@ -71,7 +71,9 @@ fn extract(source: impl Read + Seek, tree: &mut Tree<'_>) -> Result<(), String> 
         .map_err(|error| format!("cannot read the archive: {error}"))?;
     let unsupported = UNSUPPORTED_FORMATS.iter().find(|(magic, _)| head.starts_with(magic));
 
+    // The last argument of `tar::extract` says whether padding may follow the compressed data, which only gzip allows.
     match (head, unsupported) {
+        // An uncompressed tar file has its magic bytes within its first header.
         _ if head.get(257..262) == Some(b"ustar") => tar::extract(source, tree, false),
         ([], _) => Err(format!("the archive is an empty file: {REPACK_ADVICE}")),
         (_, Some((_, format))) => Err(format!(
@@ -81,6 +83,7 @@ fn extract(source: impl Read + Seek, tree: &mut Tree<'_>) -> Result<(), String> 
         ([b'P', b'K', 3, 4, ..] | [b'P', b'K', 5, 6, ..], _) => zip::extract(source, tree),
         // These are the magic bytes of gzip.
         ([0x1f, 0x8b, ..], _) => tar::extract(MultiGzDecoder::new(source), tree, true),
+        // This is xz. The flag `true` lets the reader accept several streams in a row.
         ([0xfd, b'7', b'z', b'X', b'Z', 0, ..], _) => tar::extract(
             XzReader::new_mem_limit(source, true, XZ_DICTIONARY_KIB_MAX),
             tree,

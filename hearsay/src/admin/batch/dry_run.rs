@@ -1,5 +1,5 @@
 //! `hearsay batch run --dry-run`: prints the command for each item of a batch, and the hosts that would run them,
-//! without starting anything.
+//! without starting anything. A *batch* runs one command once for each of many items.
 
 use std::io::{self, IsTerminal as _};
 
@@ -42,7 +42,9 @@ pub(super) async fn print(client: &Client, batch: &NewBatch, list: Option<&str>,
     let is_terminal = io::stdout().is_terminal();
     let mut count = 0;
     for item in items {
-        let command = template.fill(&item, count, 1);
+        // On a host, the slot tells apart the items that run at the same time.
+        let slot = 1;
+        let command = template.fill(&item, count, slot);
         if json {
             output::print(json!({ "number": count, "item": item, "command": command }))?;
         } else {

@@ -68,6 +68,7 @@ impl BatchFollower {
     /// printed output is missing.
     pub(super) async fn run(self, client: &Client, text: &str) -> Result<(), Error> {
         let Batch { id, replayed, created_at, .. } = parse(text)?;
+        // The request's idempotency key may have belonged to an earlier batch.
         if replayed {
             output::warn(format_args!(
                 "the key belongs to batch {id} of {created_at}: nothing new starts"
@@ -82,7 +83,8 @@ impl BatchFollower {
             };
         };
 
-        let mut printer = BatchPrinter::new(false);
+        let prints_json_parts = false;
+        let mut printer = BatchPrinter::new(prints_json_parts);
         let work = async {
             if self.prints_output {
                 match print_items(client, id, true, &mut printer).await {
@@ -178,7 +180,8 @@ pub(super) async fn output(client: &Client, id: BatchId, follows: bool, json: bo
 /// Runs `hearsay batch cancel`, and waits until the batch has ended.
 pub(super) async fn cancel(client: &Client, id: BatchId, json: bool) -> Result<(), Error> {
     client.send("POST", &format!("/api/batches/{id}/cancel"), "").await?;
-    let (batch, text) = wait_for_end(client, id, &mut BatchPrinter::new(false)).await?;
+    let prints_json_parts = false;
+    let (batch, text) = wait_for_end(client, id, &mut BatchPrinter::new(prints_json_parts)).await?;
     output::print(if json { text } else { batch.summary() })
 }
 

@@ -69,7 +69,8 @@ impl BatchCommand {
             Self::Output { id, follow } => follow::output(client, id, follow, json).await,
             Self::Cancel { id } => follow::cancel(client, id, json).await,
             Self::Retry { id, detach } => {
-                let follower = BatchFollower::new(detach, false, json)?;
+                let prints_output = false;
+                let follower = BatchFollower::new(detach, prints_output, json)?;
                 let response = client.send("POST", &format!("/api/batches/{id}/retry"), "").await?;
                 follower.run(client, &response).await
             }

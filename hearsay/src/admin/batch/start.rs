@@ -103,6 +103,7 @@ impl BatchRunArguments {
         }
 
         let (_, exec, options) = launch.into_exec(command)?;
+        // Each `@FILE` is replaced by the hosts that it lists. The empty path stands for the working directory.
         let on = Select::try_from(target::expand_host_files(&on, Path::new(""))?).map_err(Error::Usage)?;
         let mut batch = NewBatch::new(on, exec.command);
         batch.count = count;

@@ -248,6 +248,7 @@ async fn finish_after_stdout_closed(client: &Client, job: &Job, is_submitter: bo
         return progress;
     }
 
+    // A `parallel` of 0 means that all hosts run at once.
     let is_command = matches!(&job.stages[..], [stage] if stage.parallel == 0 && is_plain_command(&stage.action));
     if is_submitter && is_command {
         output::warn(format_args!("standard output was closed: cancelling job {}", job.id));

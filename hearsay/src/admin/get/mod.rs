@@ -110,7 +110,8 @@ impl GetArguments {
         let destination = Arc::new(DownloadFolder::open(&folder, name, archive)?);
 
         let mut interrupts = Interrupts::catch()?;
-        let job: Job = parse(&submit::send_job(client, &spec, None).await?)?;
+        let idempotency_key = None;
+        let job: Job = parse(&submit::send_job(client, &spec, idempotency_key).await?)?;
         follow::wait(client, &job, &mut interrupts).await?;
         let job = Job::fetch(client, job.id).await?;
         if job.state == State::Canceled {

@@ -87,6 +87,8 @@ fn check_headers(file: &File) -> io::Result<()> {
 }
 
 /// Refuses an entry that was not asked for, or a link that may lead out of the folder unless `outside_links` is true.
+///
+/// `selection.levels` has a name or pattern for each of the leading parts of a requested entry's path.
 fn check_entry(
     entry: &Entry<'_, impl Read>,
     path: &Path,

@@ -63,7 +63,7 @@ impl HostImportArguments {
         let mut plan = plan.map_err(|detail| Error::Failed(format!("{detail}. Nothing was changed")))?;
 
         // If no host of the inventory matches, nothing is changed. With a wrong file, or with names in another form,
-        // `--prune` would otherwise strip the labels of all hosts.
+        // `--prune` would otherwise strip the labels of all hosts. A host's `alias` is its name in the inventory.
         let matches_no_host = plan.hosts.iter().all(|change| change.alias.is_none());
         if matches_no_host {
             plan.hosts.clear();

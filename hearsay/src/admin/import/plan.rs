@@ -265,7 +265,8 @@ mod tests {
     /// Plans the import of an inventory's text. Each enrolled host is given as `NAME ADDRESS LABEL...`.
     fn plan_import(text: &str, hosts: &[&str], rules: &ImportRules) -> Result<ImportPlan, String> {
         let mut inventory = Inventory::default();
-        inventory.read(text, false).unwrap();
+        let is_named_yaml = false;
+        inventory.read(text, is_named_yaml).unwrap();
 
         let host = |line: &&str| {
             let words: Vec<&str> = line.split(' ').collect();

@@ -82,7 +82,8 @@ pub(super) fn read(path: &Path, values: &[String]) -> Result<(JobSpec, LocalFile
                 file.to
             )));
         }
-        local_files.add(number, &from, file, false, options, |mode| {
+        let preserves_modes = false;
+        local_files.add(number, &from, file, preserves_modes, options, |mode| {
             format!("set mode = \"{mode:o}\"")
         })?;
     }

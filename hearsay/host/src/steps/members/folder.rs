@@ -32,6 +32,7 @@ use serde_json::Value;
 
 use crate::steps::component::{create_folder, delete, list_names};
 use crate::steps::kind::short_digest;
+// `reserved` reads and writes JSON files that can be replaced even on a full disk.
 use crate::steps::{cannot, reserved};
 
 const RECORD_FILE: &str = "record.json";
@@ -229,7 +230,8 @@ impl MemberFolder {
         reserved::write(&path, verdict).map_err(cannot("write", &path))
     }
 
-    /// Deletes all of the member's files but its storage, and returns the path at which the storage then is.
+    /// Deletes all of the member's files but its storage (the folder with its data), and returns the path at which the
+    /// storage then is.
     ///
     /// If the record says that `init.sh` did not finish, it stays too, because the storage may be only half
     /// initialised.

@@ -3,6 +3,9 @@
 //!
 //! `hearsay service rm` leaves each storage under the member's last role. So after a promotion, repeating the original
 //! `hearsay service add` would look for the data in another folder.
+//!
+//! A *member* is one role of a service on this host, its *storage* is the folder with its data, and a *stack* describes
+//! the software that it runs. A step's `manner` has the time limits and flags of the operation.
 
 use control::model::step::service::ServiceStep;
 

@@ -122,8 +122,8 @@ pub(super) fn guard_start(path: &Path) -> Result<(), Failure> {
     Ok(member::guard_restart(&mut site, &record, folder.service(), is_asked)?)
 }
 
-/// Takes a member's lock, and waits up to the step's `ready` time for it. An earlier step that the server has given up
-/// on may still hold the lock.
+/// Takes a member's lock, and waits for it as long as a member may take to become ready (`manner` has the operation's
+/// time limits and flags). An earlier step that the server has given up on may still hold the lock.
 fn await_member_lock(folder: &MemberFolder, step: &ServiceStep) -> Result<File, String> {
     let deadline = Instant::now() + step.manner.ready;
     loop {
@@ -156,6 +156,7 @@ pub(super) fn check_health(path: &Path) -> Result<(), Failure> {
 
     // The verdict is discarded if a step began during the check, because that step may have caused the failure.
     if verdict != old_verdict && !lock::is_held(&folder.lock_file()) && folder.record()? == record {
+        // This saves the verdict, which the agent then reports to the server.
         site.conclude(&verdict);
     }
     Ok(())

@@ -2,6 +2,9 @@
 //!
 //! `control::services::member` decides what happens, and calls the trait `member::Site`, which this file implements. It
 //! runs the scripts of the member's stack, starts and stops `run.sh`, and saves the member's record.
+//!
+//! A *stack* is the folder that describes the service's software, a *release* is the files and settings that the member
+//! runs with, and the *storage* is the folder with its data.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -243,6 +246,7 @@ impl member::Site for MemberSite {
         self.folder.write_record(record)
     }
 
+    /// Saves the verdict about the member's health, which the agent then reports to the server.
     fn conclude(&mut self, verdict: &Verdict) {
         if *verdict != self.folder.verdict()
             && let Err(error) = self.folder.write_verdict(verdict)
@@ -303,6 +307,7 @@ impl member::Site for MemberSite {
         Ok(())
     }
 
+    /// Fails with the cause if `run.sh` is not running.
     fn process(&mut self) -> Result<(), String> {
         let Some(MemberExit { reason, end, output }) = self.find_exit()? else {
             return Ok(());
@@ -338,12 +343,14 @@ impl member::Site for MemberSite {
         Ok(one_line(output?.lines().next().unwrap_or_default()))
     }
 
+    /// Fails if `safe.sh` says that the service cannot spare the member now.
     fn safe(&mut self, release: &Release, next: &Release) -> Result<(), String> {
         let variables = vec![("HEARSAY_NEXT_CONFIG".to_owned(), self.folder.config(next).into())];
         let limit = SAFE_TIMEOUT.max(release.check_timeout.unwrap_or_default());
         self.run_script(release, "safe.sh", limit, variables).map(drop)
     }
 
+    /// Fails if starting a Redis member could erase data.
     fn guard(&mut self, release: &Release) -> Result<(), String> {
         self.read_redis_state(release)?
             .map_or(Ok(()), |redis| redis.check_safe_to_start())
@@ -364,6 +371,7 @@ impl member::Site for MemberSite {
         Ok(last_line)
     }
 
+    /// Begins a rotation of the secrets between the old and the new release in `sides`, or ends it without them.
     fn rotate(&mut self, release: &Release, sides: Option<[&Release; 2]>) -> Result<(), String> {
         let phase = if sides.is_some() { "begin" } else { "end" };
         let mut variables = vec![("HEARSAY_ROTATION".to_owned(), phase.into())];
@@ -376,6 +384,7 @@ impl member::Site for MemberSite {
             .map(drop)
     }
 
+    /// Makes the member's systemd unit, if it has one, use this release at its next start.
     fn adopt(&mut self, release: &Release) -> Result<(), String> {
         if self.folder.state_file("environment").exists() {
             unit::write_environment(&self.folder, release)

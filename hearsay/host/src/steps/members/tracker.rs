@@ -7,7 +7,7 @@ use std::pin::pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use control::host::FACTS;
+use control::host::FACTS as FACTS_INTERVAL;
 use control::services::member::Verdict;
 use control::services::{Facts, LEVEL, MEMBERS_PER_HOST_MAX, Report, State};
 use tokio::process::Child;
@@ -20,6 +20,8 @@ use crate::steps::tracker::spawn_step;
 /// Reads the facts about services from the agent's data folder: what this agent supports, and the state of each member.
 pub(crate) fn read_facts(data: &Path) -> Facts {
     let mut facts = Facts::default();
+    // The agent announces its level of support for service steps, and that it can compare the data of members and
+    // change a service's membership.
     facts.stacks = LEVEL;
     facts.compares = true;
     facts.membership = true;
@@ -76,14 +78,14 @@ impl MemberTracker {
         }
     }
 
-    /// Makes the next call of [`tick`](Self::work) read all members again.
+    /// Makes the next call of [`tick`](Self::tick) read all members again.
     pub(in crate::steps) fn invalidate(&mut self) {
         self.read_at = None;
     }
 
     /// Collects the checks that have ended, and starts the checks that are due. Returns whether the facts have changed.
     pub(in crate::steps) fn tick(&mut self, now: Duration) -> bool {
-        let is_reading_all = self.read_at.is_none_or(|at| now >= at + FACTS);
+        let is_reading_all = self.read_at.is_none_or(|at| now >= at + FACTS_INTERVAL);
         if is_reading_all {
             let present = MemberFolder::all(&self.data);
             self.read_at = Some(now);

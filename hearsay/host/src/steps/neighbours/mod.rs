@@ -5,6 +5,9 @@
 //! This is needed because systemd passes a stop on to dependent units, but not the start that follows. Being active is
 //! also not always proof of health. A unit that only groups other units (its *parts*) stays active when they fail, and
 //! the unit of an init script stays active when its daemon exits. Such a daemon is called *unwatched* here.
+//!
+//! A *release* describes the version that an update installs, and its *services* are the units that the user has named
+//! with `--service`. A *patch* upgrades the system's packages.
 
 mod engine;
 mod relations;
@@ -53,7 +56,8 @@ impl Neighbours {
         }
 
         let uses_footprint = |user: &usage::ProcessUsage| user.files.iter().any(|file| footprint.contains(file));
-        let users = usage::list_processes(true)
+        let only_services = true;
+        let users = usage::list_processes(only_services)
             .into_iter()
             .filter(uses_footprint)
             .filter_map(|user| user.unit);
@@ -82,7 +86,7 @@ impl Neighbours {
 
         let is_named = |unit: &Unit| seeds.named.iter().any(|name| unit.has_name(name));
         let must_run =
-            |unit: &&Unit| is_named(unit) || units.get(&unit.name).is_some_and(|bond| *bond != NeighbourRule::Loose);
+            |unit: &&Unit| is_named(unit) || units.get(&unit.name).is_some_and(|rule| *rule != NeighbourRule::Loose);
         let unwatched = all_units
             .iter()
             .filter(must_run)
@@ -176,7 +180,7 @@ impl Neighbours {
         let newcomers = present
             .units
             .iter()
-            .filter(|(name, bond)| **bond != NeighbourRule::Loose && !is_known(name))
+            .filter(|(name, rule)| **rule != NeighbourRule::Loose && !is_known(name))
             .map(|(name, _)| name.clone())
             .collect();
 
@@ -203,13 +207,13 @@ impl Neighbours {
     /// Adds units that the health check must cover from now on.
     pub(super) fn require(&mut self, units: &[Unit]) {
         for unit in units {
-            let bond = if unit.is_on_demand() {
+            let rule = if unit.is_on_demand() {
                 NeighbourRule::Loose
             } else {
                 NeighbourRule::Dependent
             };
             if self.units.get(&unit.name) != Some(&NeighbourRule::Part) {
-                self.units.insert(unit.name.clone(), bond);
+                self.units.insert(unit.name.clone(), rule);
             }
 
             if unit.has_unwatched_daemon() && !self.unwatched.contains(&unit.name) {
@@ -224,7 +228,7 @@ impl Neighbours {
         let wanted = self
             .units
             .iter()
-            .filter(|(_, bond)| **bond != NeighbourRule::Loose)
+            .filter(|(_, rule)| **rule != NeighbourRule::Loose)
             .map(|(name, _)| name.clone());
         // Docker itself is started too, because its containers do not bring up an engine that waits for socket
         // activation.
@@ -306,23 +310,23 @@ impl Neighbours {
         let watched = self
             .units
             .iter()
-            .filter(|(_, bond)| !only_parts || **bond == NeighbourRule::Part);
-        let (names, bonds): (Vec<String>, Vec<NeighbourRule>) =
-            watched.map(|(name, bond)| (name.clone(), *bond)).unzip();
+            .filter(|(_, rule)| !only_parts || **rule == NeighbourRule::Part);
+        let (names, rules): (Vec<String>, Vec<NeighbourRule>) =
+            watched.map(|(name, rule)| (name.clone(), *rule)).unzip();
 
         let restarts = RestartCounters::for_component(&context.component);
-        let find_problem = |(unit, bond): (&Unit, NeighbourRule)| {
+        let find_problem = |(unit, rule): (&Unit, NeighbourRule)| {
             let has_restarted = restarts.observe_unit(unit);
             // A unit may be gone, because the new version may no longer have it. A loosely bound unit may have exited.
             let is_excused =
-                !unit.exists() && !unit.is_active_or_starting() || bond == NeighbourRule::Loose && !unit.has_crashed();
+                !unit.exists() && !unit.is_active_or_starting() || rule == NeighbourRule::Loose && !unit.has_crashed();
             unit.check_health(has_restarted)
                 .err()
-                .filter(|_| !is_excused || has_restarted && bond != NeighbourRule::Loose)
+                .filter(|_| !is_excused || has_restarted && rule != NeighbourRule::Loose)
         };
         let mut problems: Vec<String> = services::show(&mut context.shell, &names)?
             .iter()
-            .zip(bonds)
+            .zip(rules)
             .filter_map(find_problem)
             .collect();
 

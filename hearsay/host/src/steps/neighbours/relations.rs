@@ -1,5 +1,7 @@
 //! Chooses the systemd units that an update of a component may affect. It starts from the component's own units, and
 //! follows the dependencies along which systemd passes on a stop.
+//!
+//! A *component* is a piece of software that updates manage, and a *release* describes the version to install.
 
 use std::collections::BTreeSet;
 
@@ -40,7 +42,7 @@ impl SeedUnits {
         })
     }
 
-    /// Returns the active units that belong to the component or depend on it, each with its bond. One-off jobs and the
+    /// Returns the active units that belong to the component or depend on it, each with its rule. One-off jobs and the
     /// units that the release itself names are left out.
     pub(super) fn affected_units(&self, units: &[Unit]) -> Vec<(String, NeighbourRule)> {
         let named = || {
@@ -66,7 +68,7 @@ impl SeedUnits {
             &relations,
         );
 
-        let bond = |unit: &Unit| match (parts.contains(&*unit.name), bound.contains(&*unit.name)) {
+        let rule_for = |unit: &Unit| match (parts.contains(&*unit.name), bound.contains(&*unit.name)) {
             _ if !unit.is_active() || unit.is_job() || named().any(|named| named.name == unit.name) => None,
             (true, _) if !unit.is_on_demand() => Some(NeighbourRule::Part),
             (_, true) if !unit.is_on_demand() => Some(NeighbourRule::Dependent),
@@ -74,7 +76,7 @@ impl SeedUnits {
         };
         units
             .iter()
-            .filter_map(|unit| Some((unit.name.clone(), bond(unit)?)))
+            .filter_map(|unit| Some((unit.name.clone(), rule_for(unit)?)))
             .collect()
     }
 }
@@ -120,7 +122,7 @@ mod tests {
             let found = seeds.affected_units(&units.map(unit));
             found
                 .iter()
-                .map(|(name, bond)| format!("{name} {bond:?}"))
+                .map(|(name, rule)| format!("{name} {rule:?}"))
                 .collect::<Vec<_>>()
                 .join(", ")
         };

@@ -3,6 +3,9 @@
 //! The prepare step lets the package manager (`manager`) choose the packages, and saves the old and the new file of
 //! each (`store`). Installing and restoring (`restore`) are then each one transaction of apt or dnf on those files, so
 //! neither depends on a repository.
+//!
+//! A *patch* installs pending upgrades, and a *restore* undoes an update. A *release* describes what an update
+//! installs, and a record's *findings* are what its prepare step has found out.
 
 mod apt;
 mod dnf;
@@ -149,9 +152,10 @@ impl Packages {
                     new.name
                 ));
             }
+            let is_identical = true;
             return Ok(build_findings(
                 previous,
-                true,
+                is_identical,
                 &PackageDetails { module, ..PackageDetails::default() },
             ));
         }
@@ -177,7 +181,8 @@ impl Packages {
             file: given.map(|package| store.file(Side::New, &package)),
             offered: Vec::new(),
         };
-        let mut changes = store.fill_new(context, &wanted, true)?;
+        let may_refresh = true;
+        let mut changes = store.fill_new(context, &wanted, may_refresh)?;
         if !changes.iter().any(|change| is_wanted(&change.new)) {
             return Err(format!(
                 "no repository has a package {} with version {}",
@@ -194,9 +199,10 @@ impl Packages {
         self.fill_old_versions(context, &mut changes)?;
         store.fill_old(context, new, current, &changes)?;
         let was_dependency = previous.is_some() && self.was_dependency(context, new);
+        let is_identical = false;
         Ok(build_findings(
             previous,
-            false,
+            is_identical,
             &PackageDetails { changes, module, was_dependency },
         ))
     }

@@ -1,4 +1,7 @@
 //! Searches for the pending package upgrades of this host, and prepares a patch, which installs a selection of them.
+//!
+//! A `Choice` is the user's selection. *Stale* processes still use replaced files. The module `reserved` keeps JSON
+//! files that can be replaced even on a full disk.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -49,7 +52,8 @@ pub(in crate::steps) fn read_pending(data: &Path) -> Option<Pending> {
 pub(in crate::steps) fn scan(data: &Path, scan: &Scan) -> Result<(), String> {
     let Packages(manager) = for_manager(scan.manager)?;
     create_folder(&data.join("components"), 0o755)?;
-    let context = &mut StepContext::new(ComponentFolder::new(data, patch::NAME), true, None)?;
+    let (has_task, ticket) = (true, None);
+    let context = &mut StepContext::new(ComponentFolder::new(data, patch::NAME), has_task, ticket)?;
     context.shell.set_time_limit(Scan::TIMEOUT);
 
     let refreshed = if scan.no_refresh {
@@ -109,7 +113,8 @@ impl Packages {
         let mut changes = Vec::new();
         if !wanted.offered.is_empty() || !wanted.pinned.is_empty() {
             store.create()?;
-            changes = store.fill_new(context, &wanted, false)?;
+            let may_refresh = false;
+            changes = store.fill_new(context, &wanted, may_refresh)?;
         }
 
         self.fill_old_versions(context, &mut changes)?;

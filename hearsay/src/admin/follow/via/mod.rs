@@ -86,6 +86,8 @@ impl ViaFlag {
 
         let client = self.connect(Start::Now).await?;
         let (cancel, is_interrupted) = watch::channel(false);
+        // A single command on all hosts at once (`parallel` is 0) may be endless, so it is cancelled when nobody reads
+        // its output.
         let is_command =
             matches!(&spec.job.stage[..], [stage] if stage.parallel == 0 && is_plain_command(&stage.action));
         let needs_reader = is_command && spec.options.stage(0).parallel_percent.is_none();

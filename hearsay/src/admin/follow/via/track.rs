@@ -161,7 +161,7 @@ mod tests {
 
     #[test]
     fn duplicates_go_and_a_failure_follows_its_output() {
-        let mut track = JobTracker::new(7);
+        let mut tracker = JobTracker::new(7);
         let started = || status(2, "task.started", State::Running);
         let states = [
             started(),
@@ -169,9 +169,12 @@ mod tests {
             started(),
             status(4, "job.ended", State::Failed),
         ];
-        let count = states.into_iter().flat_map(|message| track.on_message(message)).count();
+        let count = states
+            .into_iter()
+            .flat_map(|message| tracker.on_message(message))
+            .count();
         assert_eq!(
-            (count, track.final_status.is_some(), track.has_all_output()),
+            (count, tracker.final_status.is_some(), tracker.has_all_output()),
             (3, true, false)
         );
 
@@ -183,15 +186,19 @@ mod tests {
             log(7, 5, ""),
             log(7, 5, ""),
         ];
+        // Each piece of output is shown after the number of bytes that are missing before it.
         let shown = pieces
             .into_iter()
-            .flat_map(|message| track.on_message(message))
+            .flat_map(|message| tracker.on_message(message))
             .map(|news| match news {
                 JobNews::Output(log, missing) => format!("{missing}{}", String::from_utf8(log.data).unwrap()),
                 JobNews::Failure(_) => "failed".to_owned(),
                 JobNews::Status(status) => status.what,
             });
         assert_eq!(shown.collect::<Vec<_>>(), ["0ab", "0c", "2", "failed"]);
-        assert_eq!((track.has_all_output(), track.succeeded, track.ended), (true, 0, 1));
+        assert_eq!(
+            (tracker.has_all_output(), tracker.succeeded, tracker.ended),
+            (true, 0, 1)
+        );
     }
 }

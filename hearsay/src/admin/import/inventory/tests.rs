@@ -44,8 +44,9 @@ empty:
 /// Parses and resolves an inventory in either format. An error from parsing begins with its line number.
 fn read(text: &str) -> Result<ResolvedInventory, String> {
     let mut inventory = Inventory::default();
+    let is_named_yaml = false;
     inventory
-        .read(text, false)
+        .read(text, is_named_yaml)
         .map_err(|(line, detail)| format!("{line}: {detail}"))?;
     inventory.resolve()
 }
@@ -124,7 +125,9 @@ fn aliases_cannot_multiply_without_limit() {
         work_done: WORK_MAX - 10_000,
         ..Inventory::default()
     };
-    assert!(inventory.read(&text, true).unwrap_err().1.contains("more than 2000000"));
+    let is_named_yaml = true;
+    let (_, message) = inventory.read(&text, is_named_yaml).unwrap_err();
+    assert!(message.contains("more than 2000000"));
 }
 
 #[test]

@@ -86,11 +86,11 @@ pub(super) fn summarise(storage: &Path) -> io::Result<Files> {
         let Some((file, metadata)) = open_regular_file(&path)? else {
             continue;
         };
-        let (base, has_data) = parse_rdb_header(&read_head(&path)?, metadata.len());
+        let (header, has_data) = parse_rdb_header(&read_head(&path)?, metadata.len());
 
         // The single file of Redis 6 has no number, so its creation time serves as its generation. The offset of 2^40
         // sorts all numbered parts after it.
-        let generation = number.map_or(base.made_at, |number| number.saturating_add(1 << 40));
+        let generation = number.map_or(header.made_at, |number| number.saturating_add(1 << 40));
         files.log = Some(Log { generation, length: metadata.len() });
         files.appended = if number > Some(0) { metadata.len() } else { 0 };
         files.has_data |= has_data;

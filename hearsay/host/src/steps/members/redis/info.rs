@@ -16,6 +16,8 @@ const RESPONSE_BYTES_MAX: u64 = 1 << 20;
 /// Queries the server that was started with this configuration file. The file has the server's password even after the
 /// service's secrets have changed.
 ///
+/// The result, `Live`, is the state that only a running server can tell.
+///
 /// Returns `None` if the server does not respond, is still loading its data, or was started with another file.
 pub(super) fn query_server(file: &Path) -> Option<Live> {
     let config = String::from_utf8(super::files::read_head(file).ok()?).ok()?;
@@ -50,6 +52,7 @@ pub(super) fn query_server(file: &Path) -> Option<Live> {
         return None;
     }
 
+    // A position is the id of a replication stream, and an offset in that stream.
     let current = parse_position(field("master_replid"), field("master_repl_offset"))?;
     // Until its first write, a promoted replica counts as being at the end of its former primary's stream.
     let former = parse_position(field("master_replid2"), field("second_repl_offset"));

@@ -2,6 +2,10 @@
 //! and state, and `control::services::lineage` compares them. In that model, the *log* is Redis's append-only file, and
 //! the *snapshot* is `dump.rdb`.
 //!
+//! A *member* is the primary or a replica on this host, its *storage* is the folder with its data, and its *site* does
+//! its IO. A note's `since` says which writes may have happened since the note was saved. A step's `manner` has the
+//! time limits and flags of the operation.
+//!
 //! This code is in the agent and not in the stack's scripts, because a service keeps the version of the stack that it
 //! was added with.
 
@@ -203,6 +207,7 @@ impl RedisState {
         self.check_former_role(site, step, &extent)?;
 
         let is_new = self.observed.files.log.is_none() || self.folder.record()?.current.is_none();
+        // `unasked` has the hosts whose replicas can neither compare their data nor set it aside.
         if let Some(host) = step.unasked.first()
             && (is_new || self.mark.is_rewound(&self.observed))
         {
@@ -213,7 +218,8 @@ impl RedisState {
         }
 
         if self.observed.is_running {
-            self.save_position(false)
+            let has_stopped = false;
+            self.save_position(has_stopped)
                 .unwrap_or_else(|error| site.say(&format!("warning: {error}")));
         }
         fs::write(result, serde_json::json!(extent).to_string()).map_err(cannot("write", result))
@@ -275,7 +281,8 @@ impl RedisState {
             return Ok(());
         }
 
-        let former = Self::read(&other, false)?;
+        let is_running = false;
+        let former = Self::read(&other, is_running)?;
         if primary.covers(&former.note.extent(&former.observed, &former.mark)) {
             return Ok(());
         }

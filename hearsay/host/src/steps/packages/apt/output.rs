@@ -105,6 +105,7 @@ pub(super) fn parse_policies(text: &str) -> BTreeMap<&str, PackagePolicy> {
         match line.split_whitespace().collect::<Vec<_>>()[..] {
             [heading] if !line.starts_with(' ') => (name, is_newer) = (heading.trim_end_matches(':'), true),
             ["***", installed, ..] => (version, is_newer) = (installed, false),
+            // A version is indented by exactly five spaces, and the lines with its sources by more.
             [other, _, ..] if line.starts_with("     ") && !line.starts_with("      ") => version = other,
             [_, _, suite, .., "Packages"] => {
                 let policy = policies.entry(name).or_default();

@@ -3,7 +3,7 @@
 
 use crate::steps::packages::needs::KeptPackage;
 
-/// The format in which dpkg prints an [`PackageRelations`].
+/// The format in which dpkg prints a [`PackageRelations`].
 pub(super) const RELATIONS_FORMAT: &str = "${Package}\t${Version}\t${Architecture}\t${Multi-Arch}\t${Provides}\t\
                                  ${Pre-Depends},${Depends}\t${Breaks},${Conflicts}\n";
 

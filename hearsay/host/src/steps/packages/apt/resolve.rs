@@ -204,11 +204,12 @@ fn sibling_pins(context: &mut StepContext, wanted: &WantedPackages) -> Result<St
         // Siblings may have another epoch, and only some of them may have a rebuild suffix such as `+b1`. So the pins
         // ignore the epoch, and the version without the suffix is the second choice.
         let version = package.version.rsplit(':').next().unwrap_or_default();
-        let base = version
+        let without_rebuild = version
             .rsplit_once("+b")
             .filter(|(_, rebuild)| rebuild.parse::<u32>().is_ok())
-            .map_or(version, |(base, _)| base);
-        for (version, priority) in [(version, 1002), (base, 1001)] {
+            .map_or(version, |(without_rebuild, _)| without_rebuild);
+        // A priority above 1000 makes apt choose a version even if that is a downgrade.
+        for (version, priority) in [(version, 1002), (without_rebuild, 1001)] {
             let _ = write!(
                 pins,
                 "Package: src:{source}:any\nPin: version *{version}\nPin-Priority: {priority}\n\n"

@@ -55,6 +55,7 @@ pub(super) fn resolve(
     let file = |change: &PackageChange| folder.join(Dnf.file_name(&change.new));
     for change in &mut changes {
         let provided = query_file(context, &file(change), "--provides")?;
+        // Such a package is installed beside its other versions instead of replacing them.
         change.is_beside = change.new.name == "kernel" || provided.contains("installonlypkg(");
     }
 

@@ -155,7 +155,8 @@ pub(super) fn run(context: &mut StepContext, transaction: &Transaction) -> Resul
     if added.is_empty() {
         Ok(())
     } else {
-        Dnf.mark(context, &Vec::from_iter(&added), true)
+        let is_dependency = true;
+        Dnf.mark(context, &Vec::from_iter(&added), is_dependency)
     }
 }
 
