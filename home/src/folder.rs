@@ -38,11 +38,9 @@ pub(crate) struct ModuleSecrets {
 impl ModuleSecrets {
     /// Reads the secrets, and creates those that are missing.
     pub(crate) fn open(data: &Path) -> Result<Self, Error> {
-        let identity = Identity::open(
-            &data.join(IDENTITY_FILE),
-            Some("localhost"),
-            "give clients the new certificate.pem",
-        )?;
+        let host_name = Some("localhost");
+        let advice_after_deletion = "give clients the new certificate.pem";
+        let identity = Identity::open(&data.join(IDENTITY_FILE), host_name, advice_after_deletion)?;
         let path = data.join(CERTIFICATE_FILE);
         let public = identity.public_pem();
         if fs::read_to_string(&path).ok().as_ref() != Some(&public) {

@@ -63,8 +63,9 @@ struct SceneRunRequest {
 pub(crate) fn settings_routes<A: HomeAccess + FromRequestParts<S>, S: Clone + Send + Sync + 'static>() -> Router<S> {
     let remove = |remove: fn(&mut Settings, &str) -> Result<(), model::Error>| {
         move |caller: A, Segment(name): Segment| async move {
+            let is_extended = false;
             caller
-                .edit_settings(false, move |settings, _| remove(settings, &name))
+                .edit_settings(is_extended, move |settings, _| remove(settings, &name))
                 .await
                 .map(delete_response)
         }
@@ -150,8 +151,9 @@ async fn put_rule<A: HomeAccess>(caller: A, Segment(name): Segment, body: Deferr
 async fn put_scene<A: HomeAccess>(caller: A, Segment(name): Segment, body: Deferred<Body<Scene>>) -> RestResult {
     let scene = require_owner_body(&caller, body)?;
     let saved = Named { name: name.clone(), entry: scene.clone() };
+    let is_extended = true;
     let is_new = caller
-        .edit_settings(true, move |settings, points| {
+        .edit_settings(is_extended, move |settings, points| {
             settings.extended.put_scene(&name, scene.clone(), points)
         })
         .await?;
@@ -161,8 +163,9 @@ async fn put_scene<A: HomeAccess>(caller: A, Segment(name): Segment, body: Defer
 async fn put_channel<A: HomeAccess>(caller: A, Segment(name): Segment, body: Deferred<Body<Channel>>) -> RestResult {
     let channel = require_owner_body(&caller, body)?;
     let saved = Named { name: name.clone(), entry: channel.clone() };
+    let is_extended = true;
     let is_new = caller
-        .edit_settings(true, move |settings, _| {
+        .edit_settings(is_extended, move |settings, _| {
             settings.extended.put_channel(&name, channel.clone())
         })
         .await?;
@@ -171,8 +174,11 @@ async fn put_channel<A: HomeAccess>(caller: A, Segment(name): Segment, body: Def
 
 async fn put_place<A: HomeAccess>(caller: A, body: Deferred<Body<Place>>) -> RestResult {
     let place = require_owner_body(&caller, body)?;
+    let is_extended = true;
     let saved = caller
-        .edit_settings(true, move |settings, _| settings.extended.set_place(place.clone()))
+        .edit_settings(is_extended, move |settings, _| {
+            settings.extended.set_place(place.clone())
+        })
         .await;
     json_response(saved)
 }

@@ -71,6 +71,7 @@ impl GrpcPath {
             endpoint = encrypted.map_err(|error| Error(format!("cannot use TLS for {url}: {error}")))?;
         }
 
+        // A key that comes from a file may begin with a byte order mark.
         let authorization = format!("Bearer {}", base::text::strip_mark(key).trim()).parse();
         Ok(Self {
             url: url.to_string().trim_end_matches('/').to_owned(),

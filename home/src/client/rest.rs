@@ -48,6 +48,7 @@ impl RestClient {
         path: &str,
         body: &Value,
     ) -> Result<Response<Body>, Error> {
+        // A key that comes from a file may begin with a byte order mark.
         let authorization = format!("Bearer {}", base::text::strip_mark(key).trim());
         let body = if body.is_null() {
             Body::empty()

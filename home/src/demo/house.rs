@@ -126,6 +126,7 @@ impl DemoHouse {
     /// Advances the simulation by one second, and returns the messages to publish. `seconds` is the Unix time.
     pub(super) fn tick(&mut self, seconds: u64) -> Vec<DemoMessage> {
         self.now = seconds;
+        // A watt-hour has 3600 watt-seconds. The radiator closes 1/120 of the gap to its goal in each second.
         self.kettle_kwh += self.kettle_watts() / 3.6e6;
         self.washer_wh += self.washer_watts() / 3600.0;
         let goal = if self.heating { self.target_temperature } else { 16.0 };
@@ -402,7 +403,8 @@ mod tests {
         let mut changes = Vec::new();
         while let Some(DemoMessage { topic, payload, .. }) = queue.pop_front() {
             let earlier_count = changes.len();
-            devices.receive(&topic, payload.as_bytes(), true, &mut changes);
+            let is_fresh = true;
+            devices.receive(&topic, payload.as_bytes(), is_fresh, &mut changes);
             for change in &changes[earlier_count..] {
                 if let DeviceChange::RequestState(request) = change {
                     queue.push_back(message(&request.topic, &request.payload));

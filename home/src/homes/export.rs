@@ -20,7 +20,8 @@ use crate::store::backup::DraftFile;
 /// The number of bytes that are kept from the end of the download. The last line is shorter than this.
 const TAIL_BYTES: usize = 1024;
 
-/// Writes the export of the home `name` to a new file, or to standard output if `file` is missing or `-`.
+/// Writes the export of the home `name` to a new file, or to standard output if `file` is missing or `-`. With
+/// `partial`, it goes on even if a former store of the home's region may have history too.
 pub(super) async fn export_home(
     operator: &OperatorClient,
     name: &str,

@@ -98,6 +98,7 @@ impl SimulatedHome {
 
     /// Handles a message from the provider. A command is confirmed at once if it has arrived in time.
     fn on_message(&mut self, DownMessage { seen, command, error, .. }: DownMessage) {
+        // `seen` is the provider's response to a status. Its version is that of the settings, which hold the key.
         self.is_joined |= seen.is_some_and(|seen| seen.version > 0);
         self.errors.extend(error);
 
@@ -150,7 +151,8 @@ impl UplinkSource for SimulatedHome {
         self.last_shown = self.produced;
         items.extend((first..=self.produced).map(|n| {
             let (device, point) = sensor_ids(n % self.sensors);
-            LiveItem::Value((device, point, Some(Value::Number(n as f64)), Some(self.epoch + n), true))
+            let (value, reported_at, is_available) = (Value::Number(n as f64), self.epoch + n, true);
+            LiveItem::Value((device, point, Some(value), Some(reported_at), is_available))
         }));
 
         items.extend(
@@ -180,7 +182,8 @@ impl UplinkSource for SimulatedHome {
 pub(super) async fn run(home: Arc<Mutex<SimulatedHome>>, token: Token) {
     let (sender, mut events) = mpsc::channel(64);
     let drive = async {
-        let mut uplink = UplinkSender::new("load".to_owned(), "0".to_owned(), 0);
+        let (boot_id, journal_id, stored_position) = ("load".to_owned(), "0".to_owned(), 0);
+        let mut uplink = UplinkSender::new(boot_id, journal_id, stored_position);
         let mut link = None;
         loop {
             let now = clock::now().ticks;

@@ -3,6 +3,9 @@
 //! It takes device messages, events of the provider's uplink and API requests from one queue. It commits their effects
 //! first, and only then acknowledges messages and publishes commands. Its timers use *ticks*, which are milliseconds on
 //! a clock that never steps.
+//!
+//! The *module* is the process in a household, and the *uplink* is its connection to a *provider*, the service that
+//! gives access from outside. A *point* is one value of a device.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -130,7 +133,7 @@ impl Driver {
         limits: LimitCounters,
         notifier: Notifier,
     ) -> Self {
-        let notices = DriverSignals {
+        let signals = DriverSignals {
             settings: watch::Sender::new(Arc::clone(house.settings())),
             revision: watch::Sender::new(0),
             commands: broadcast::Sender::new(1024),
@@ -145,7 +148,7 @@ impl Driver {
             retention,
             limits,
             notifier,
-            signals: notices,
+            signals,
             broker_link: None,
             pending_acks: Vec::new(),
             write_error: None,
@@ -159,8 +162,8 @@ impl Driver {
 
     /// Sets up the state with which the module reports to a provider.
     pub(super) fn join_provider(&mut self) -> Result<(), Problem> {
-        let joined = ProviderSession::new(&self.house, &self.store);
-        self.joined = Some(self.check_write(joined)?);
+        let session = ProviderSession::new(&self.house, &self.store);
+        self.joined = Some(self.check_write(session)?);
         Ok(())
     }
 
@@ -186,7 +189,10 @@ impl Driver {
             let mut stop = timeout_at(due, inputs.recv_many(&mut batch, QUEUE_CAPACITY)).await == Ok(0);
 
             // The flow is steady if a small batch arrived promptly, and nobody waits for any input in it.
-            let can_wait = |input: &QueuedInput| matches!(input, QueuedInput::Link(LinkEvent::Message(message)) if message.commit_signal.is_none());
+            let can_wait = |input: &QueuedInput| match input {
+                QueuedInput::Link(LinkEvent::Message(message)) => message.commit_signal.is_none(),
+                _ => false,
+            };
             is_steady = start.elapsed() < BATCH_DELAY
                 && (1..QUEUE_CAPACITY / 2).contains(&batch.len())
                 && batch.iter().all(can_wait);
@@ -229,14 +235,14 @@ impl Driver {
         &mut self,
         IncomingMessage {
             publish,
-            is_fresh: fresh,
+            is_fresh,
             arrival,
             retained,
-            commit_signal: committed,
+            commit_signal,
         }: IncomingMessage,
     ) {
         self.messages_received += 1;
-        if committed.is_none()
+        if commit_signal.is_none()
             && self.write_error.is_some()
             && self.house.unsaved_mut().estimated_bytes() > BACKLOG_BYTES_MAX
         {
@@ -253,8 +259,8 @@ impl Driver {
                 .add_retained(publish.topic.to_string(), payload);
         }
 
-        self.house.receive(&publish.topic, &publish.payload, fresh, arrival);
-        self.pending_acks.extend(committed);
+        self.house.receive(&publish.topic, &publish.payload, is_fresh, arrival);
+        self.pending_acks.extend(commit_signal);
     }
 
     /// Does the work that is due: timers, commits, notifications, pruning and messages to the provider. Returns the
@@ -385,8 +391,8 @@ impl Driver {
         let first_new = std::mem::replace(&mut self.commands_announced, commands.len());
         for command in &commands[first_new..] {
             let _ = self.signals.commands.send(command.clone());
-            if let Some(joined) = &mut self.joined {
-                joined.report_command(command.clone());
+            if let Some(session) = &mut self.joined {
+                session.report_command(command.clone());
             }
         }
 
@@ -456,9 +462,9 @@ impl Driver {
         &mut self,
         change: impl FnOnce(&mut Settings, &dyn PointDescriptions) -> Result<T, model::Error>,
     ) -> Result<T, Problem> {
-        if let Some(joined) = &self.joined {
+        if let Some(session) = &self.joined {
             let detail = "this home has a provider: change names, rooms, rules and keys there, with the same key";
-            let upgrade_hint = joined
+            let upgrade_hint = session
                 .outdated_side()
                 .map(|side| format!("; {}", model::Error::OlderRelease { side }))
                 .unwrap_or_default();

@@ -3,7 +3,8 @@
 //!
 //! It reports the home's state and readings, carries out the provider's commands, answers its questions and reconciles
 //! the two copies of the settings. Each side announces a *level*, which says which kinds of settings its release
-//! understands.
+//! understands. The field `seen` of a provider's message is its response to the module's status, with the provider's
+//! level, time and version of the settings.
 
 use std::collections::VecDeque;
 
@@ -67,6 +68,8 @@ pub(super) struct ProviderSession {
 
 impl ProviderSession {
     pub(super) fn new(house: &House, store: &Store) -> rusqlite::Result<Self> {
+        // The journal's id identifies this database's numbering of readings, of which the provider has all up to
+        // `position`.
         let (journal, position) = store.journal()?;
         Ok(Self {
             sender: UplinkSender::new(house.boot_id(), journal, position),
@@ -176,18 +179,18 @@ impl Driver {
     }
 
     pub(super) fn handle_uplink(&mut self, event: UplinkEvent) {
-        let Some(joined) = &mut self.joined else { return };
+        let Some(session) = &mut self.joined else { return };
         match event {
             UplinkEvent::Connected(url, link) => {
-                joined.link = Some((url, link));
-                joined.sender.on_connected();
+                session.link = Some((url, link));
+                session.sender.on_connected();
                 // The provider may have been restored from a backup.
-                joined.agreement = joined.agreement.min(SettingsAgreement::Compared);
+                session.agreement = session.agreement.min(SettingsAgreement::Compared);
             }
 
             UplinkEvent::Failed(reason, remedy) => {
-                joined.link = None;
-                if std::mem::take(&mut joined.has_responded) {
+                session.link = None;
+                if std::mem::take(&mut session.has_responded) {
                     warn!("lost the provider at {reason}");
                 } else {
                     let remedy = format!("The home works without it, and keeps trying. {remedy}");
@@ -199,25 +202,25 @@ impl Driver {
             }
 
             UplinkEvent::Message(down) => {
-                joined.sender.receive(&down, clock::now().ticks);
+                session.sender.receive(&down, clock::now().ticks);
                 if let Some(seen) = &down.seen {
-                    joined.set_level(seen.level);
+                    session.set_level(seen.level);
                 }
 
-                if let Some((url, _)) = joined
+                if let Some((url, _)) = session
                     .link
                     .as_ref()
-                    .filter(|_| down.seen.is_some() && !joined.has_responded)
+                    .filter(|_| down.seen.is_some() && !session.has_responded)
                 {
                     info!("connected to the provider at {url}");
-                    joined.has_responded = true;
+                    session.has_responded = true;
                     if let Some(provider_time) = down.seen.as_ref().and_then(|seen| seen.now) {
                         warn_of_clock_skew(provider_time);
                     }
                 }
 
                 if down.stored.is_some() {
-                    self.store.set_position(joined.position());
+                    self.store.set_position(session.position());
                 }
                 self.on_provider_message(*down);
             }
@@ -251,10 +254,13 @@ impl Driver {
             self.submit_remote_order(remote);
         }
 
-        let joined = self.joined.as_mut().filter(|joined| joined.answers.len() < ANSWERS_MAX);
-        if let Some((joined, Question { id, inquiry })) = joined.zip(question) {
+        let session = self
+            .joined
+            .as_mut()
+            .filter(|session| session.answers.len() < ANSWERS_MAX);
+        if let Some((session, Question { id, inquiry })) = session.zip(question) {
             let result = self.house.inquire(&inquiry, clock::now()).map_err(Problem::from);
-            joined.answers.push(Answer::new(id, result));
+            session.answers.push(Answer::new(id, result));
         }
     }
 
@@ -265,7 +271,7 @@ impl Driver {
         let level = self
             .joined
             .as_ref()
-            .and_then(|joined| joined.provider_level)
+            .and_then(|session| session.provider_level)
             .unwrap_or(SETTINGS_LEVEL);
         let reconciled = reconcile(ours, theirs, level);
         if reconciled == **ours {
@@ -275,7 +281,7 @@ impl Driver {
         let is_provider_edit = self
             .joined
             .as_ref()
-            .is_some_and(|joined| joined.agreement == SettingsAgreement::Reached)
+            .is_some_and(|session| session.agreement == SettingsAgreement::Reached)
             && ours.owner_hash() == theirs.owner_hash();
         if let Some(lost) = ours.lost_to(&reconciled).filter(|_| !is_provider_edit) {
             let file = self
@@ -299,8 +305,8 @@ impl Driver {
             return;
         };
         let known = self.house.submit_remote_order(remote, stored.as_ref(), clock::now());
-        if let Some((joined, known)) = self.joined.as_mut().zip(known) {
-            joined.report_command(known);
+        if let Some((session, known)) = self.joined.as_mut().zip(known) {
+            session.report_command(known);
         }
     }
 }

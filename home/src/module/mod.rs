@@ -272,7 +272,8 @@ async fn start_embedded_broker(
             user: Some(embedded::USER.to_owned()),
             password: Some(password.into()),
         };
-        tasks.spawn(demo::run(url, true));
+        let retain_messages = true;
+        tasks.spawn(demo::run(url, retain_messages));
     }
 
     Ok(Endpoint::new("mqtt", address))
@@ -295,6 +296,7 @@ async fn start_broker_link(
         home.limits.clone(),
     ));
 
+    // `health` returns whether the broker is connected.
     let connected = async {
         while home.health().await != Ok(true) {
             sleep(Duration::from_millis(10)).await;
@@ -303,7 +305,8 @@ async fn start_broker_link(
     let _ = timeout(BROKER_STARTUP_TIMEOUT, connected).await;
 
     if options.demo {
-        tasks.spawn(demo::run(url.clone(), false));
+        let retain_messages = false;
+        tasks.spawn(demo::run(url.clone(), retain_messages));
     }
 
     Ok(Endpoint::external(&url))

@@ -1,6 +1,6 @@
 //! The REST API of a module, the process that runs one household. `api/openapi.json` describes the routes.
 //!
-//! A handler that takes a `Deferred` argument checks the caller's rights before it reports a malformed request.
+//! A handler that takes a `Deferred` checks the caller's rights before it reports a malformed request.
 
 use axum::Router;
 use axum::extract::{FromRequestParts, State};
@@ -107,7 +107,8 @@ async fn stream_updates(caller: Caller) -> RestResult {
 
 async fn add_key(caller: Caller, key: Deferred<Body<Key>>) -> RestResult {
     caller.key.require(Role::Owner)?;
-    caller.add_key(key?.0).await.map(|key| put_response((key, true)))
+    let is_new = true;
+    caller.add_key(key?.0).await.map(|key| put_response((key, is_new)))
 }
 
 async fn delete_key(caller: Caller, Segment(name): Segment) -> RestResult {

@@ -55,10 +55,10 @@ pub(crate) struct Caller {
 }
 
 impl HomeHandle {
-    pub(super) fn new(driver: mpsc::Sender<QueuedInput>, notices: DriverSignals, limits: LimitCounters) -> Self {
+    pub(super) fn new(driver: mpsc::Sender<QueuedInput>, driver_signals: DriverSignals, limits: LimitCounters) -> Self {
         Self {
             driver,
-            notices,
+            notices: driver_signals,
             limits,
             stream_permits: Arc::new(Semaphore::new(STREAMS_MAX)),
             reader_permits: Arc::new(Semaphore::new(READERS_MAX)),
@@ -120,16 +120,16 @@ impl HomeHandle {
             );
             gauge(&mut text, "home_streams", "Open streams.", [("", streams)]);
 
-            if let Some(joined) = &driver.joined {
+            if let Some(session) = &driver.joined {
                 let backlog = driver
                     .store
-                    .count_readings_after(joined.position())
+                    .count_readings_after(session.position())
                     .map_err(read_failure)? as usize;
                 gauge(
                     &mut text,
                     "home_uplink",
                     "Whether the provider responds.",
-                    [("", joined.has_responded().into())],
+                    [("", session.has_responded().into())],
                 );
                 gauge(
                     &mut text,
@@ -353,7 +353,7 @@ impl HomeAccess for Caller {
 
     async fn edit_settings<T: Send + 'static>(
         self,
-        _: bool,
+        _is_extended: bool,
         change: impl Fn(&mut Settings, &dyn PointDescriptions) -> Result<T, model::Error> + Send + Sync + 'static,
     ) -> Result<T, Problem> {
         self.run_with_role(Role::Owner, |driver, _| driver.edit_settings(change))

@@ -110,6 +110,7 @@ pub(crate) async fn start<I: DriverInput>(
     let listener = listener_builder(address).bind().map_err(failed)?;
     let address = listener.local_addr().map_err(failed)?;
 
+    // The birth message, a topic and a payload, asks devices to describe themselves.
     let mut retained = RetainedStore::default();
     for (topic, message) in saved
         .into_iter()
@@ -228,7 +229,8 @@ impl<I: DriverInput> BrokerState<I> {
             );
         }
 
-        AuthResult::Allow(false, None)
+        let is_superuser = false;
+        AuthResult::Allow(is_superuser, None)
     }
 
     /// Records a new connection, and has the driver save its retained will. A device that does not return after a
@@ -380,7 +382,8 @@ fn has_alias(publish: &Publish) -> bool {
 
 /// Returns an empty message that reaches no subscriber.
 fn discarded_message() -> Publish {
-    publish_packet(DISCARD_TOPIC, Bytes::new(), false).into()
+    let retain = false;
+    publish_packet(DISCARD_TOPIC, Bytes::new(), retain).into()
 }
 
 /// A payload that holds its share of `QUEUED_BYTES_MAX` until its last clone is dropped.

@@ -3,6 +3,10 @@
 //! Neither kind stores messages, because modules (the processes in households) repeat any message that gets no
 //! response. Messages on NATS carry a *mark*, a header with the provider's id, so that several providers can share one
 //! NATS.
+//!
+//! The roles named here are the *collector*, which talks to modules, the *registry*, which keeps descriptions and
+//! settings, the *commander*, which keeps values and sends commands, and *telemetry*, which serves history. A *site* is
+//! a group of processes that share a cache.
 
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;

@@ -1,6 +1,7 @@
 //! The state that all roles of a provider process share, such as its database, message bus, cache and history stores.
 //!
-//! This file also authenticates the callers of the API by their keys.
+//! This file also authenticates the callers of the API by their keys. A *module* is the process in a household, and a
+//! *site* is a group of the provider's processes that share a cache.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

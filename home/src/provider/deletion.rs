@@ -2,7 +2,8 @@
 //!
 //! The database records each *place* that has had data of homes: a site, a cache or the history store of a region. A
 //! deletion fails until it has reached them all, or the operator has *retired* those that are gone. A *shard* is a
-//! history store that this process is configured with.
+//! history store that this process is configured with, and a *keeper* is a store with its locks. The *displaced* store
+//! is the history that remains in the database when `--series` names another store for the default region.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -154,9 +155,10 @@ pub(super) async fn retire_places(context: &ProviderContext, names: &str) -> Res
         if let Some(region) = name.strip_prefix("region:")
             && !context.shards.contains_key(region)
         {
+            let replaces = true;
             context
                 .database
-                .save_secret(&retired_note_name(region), "", true)
+                .save_secret(&retired_note_name(region), "", replaces)
                 .await?;
             usages.push(PlaceUsage::Series(region));
         }

@@ -20,7 +20,7 @@ pub struct Series {
     /// The id of the point's row in the database. A point gets a row with its first report.
     pub id: Option<i64>,
     pub value: Option<Value>,
-    /// Time of the last fresh report.
+    /// Time of the last report that the device sent itself. A replayed, retained MQTT message does not count.
     pub at: Option<i64>,
     /// The value of the last reading, or `None` if the point's value has been unknown since.
     pub stored_value: Option<Value>,

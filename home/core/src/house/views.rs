@@ -141,7 +141,7 @@ impl House {
             .settings
             .extended
             .point_overrides(device, point)
-            .and_then(|custom_name| custom_name.name.as_ref());
+            .and_then(|overrides| overrides.name.as_ref());
         let is_alone =
             self.devices[device].points.len() == 1 && found.description.group.is_none() && custom_name.is_none();
         if is_alone {

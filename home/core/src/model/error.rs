@@ -1,4 +1,7 @@
 //! The reasons for which a request to a home is refused.
+//!
+//! A *point* is one value of a device, the *module* is the process in a household, and a *provider* is the service that
+//! gives many homes access from outside.
 
 use super::command::OPEN_COMMANDS_MAX;
 use super::extended::CHANNELS_MAX;

@@ -53,7 +53,7 @@ impl History {
         }
     }
 
-    /// Builds a page of readings. The caller passes up to `PAGE_MAX + 1` readings, and the extra one gives `next`.
+    /// Builds a page of readings. The caller passes up to `PAGE_ITEMS_MAX + 1`, and the extra one gives `next`.
     pub fn page(mut readings: Vec<(i64, Value)>) -> Self {
         let next = readings.get(PAGE_ITEMS_MAX).map(|(at, _)| *at);
         readings.truncate(PAGE_ITEMS_MAX);

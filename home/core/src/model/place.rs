@@ -223,6 +223,7 @@ impl Calendar {
             .take(4)
             .filter_map(|date| self.period(window, date));
         let (start, _) = periods.find(|&(start, end)| (start..end).contains(&time))?;
+        // A window without times consists of whole days, so its period may have begun on the day before.
         match (window.after.or(window.before), &window.days) {
             (None, Some(days)) if days.len() < 7 => self.window_start_at(window, start - 1).or(Some(start)),
             (None, _) => Some(0),

@@ -68,6 +68,8 @@ impl Settings {
     /// Takes over the extended settings of `replaced` that this copy cannot have known, because its side has or had
     /// level 1.
     fn inherit_extended(&mut self, replaced: &Self) {
+        // An origin is the version at which the extended settings were first edited. Copies with different origins were
+        // begun independently of each other.
         let own_origin = self.extended.origin;
         let other_origin = replaced.extended.origin;
         if other_origin.is_none()
@@ -82,6 +84,7 @@ impl Settings {
         self.extended.origin = own_origin.or(other_origin);
 
         // A basic rule that has the name of an extended rule is renamed, because names must be unique across both.
+        // The old name is cut to 56 characters, to leave room for the number within the limit of 64.
         let clashing: Vec<_> = self
             .rules
             .extract_if(.., |name, _| self.extended.rules.contains_key(name))

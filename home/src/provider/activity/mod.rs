@@ -2,6 +2,9 @@
 //!
 //! Each collector keeps a tally for each home, and saves reports from it in the table `home_activity`. They supply the
 //! operator's list of homes, the log of lost modules, and an accurate reason when a command fails.
+//!
+//! A *collector* is the provider's role that receives the messages of modules, and a *commander* the role that sends
+//! them commands. In the table, `program` is the module's release, and `held` is why its readings are held back.
 
 mod tally;
 
@@ -28,8 +31,9 @@ const LOST_AFTER_MS: i64 = SILENCE_MAX + 10_000;
 const ROUNDS_PER_SEARCH: u64 = 5;
 
 /// The error message for modules that are connected to a process which this one cannot reach.
-const OTHER_BUS_ERROR: &str = "some modules are connected to a process that shares the database but not the message bus, so \
-    commands cannot reach them from here: the operator must give all processes --nats and --cache, or stop one";
+const OTHER_BUS_ERROR: &str = "some modules are connected to a process that shares the database but not the \
+    message bus, so commands cannot reach them from here: the operator must give all processes --nats and --cache, \
+    or stop one";
 
 /// The activity of the modules that this process hears from.
 pub(super) struct ModuleActivity {

@@ -1,5 +1,5 @@
 //! Tallies the activity of one module (the process in a household) as one of the provider's collectors sees it, for the
-//! operator's list of homes.
+//! operator's list of homes. A *collector* is the role that receives the messages of modules.
 //!
 //! It does no IO and reads no clock. Unless stated otherwise, times are *ticks*: milliseconds on a clock that never
 //! steps.

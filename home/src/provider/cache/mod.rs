@@ -1,8 +1,9 @@
 //! The provider's cache of the latest values of each home, and of the last sign of life of its module (the process in
 //! the household).
 //!
-//! It is in Valkey, or in the memory of a single process. The commander fills it from *live messages*, in which a
-//! module reports its changes. If the cache is lost, the modules refill it.
+//! It is in Valkey, or in the memory of a single process. The commander role fills it from *live messages*, in which a
+//! module reports its changes. They are numbered by `n`, and a `full` one replaces all values. A *marker* identifies
+//! the last message that was applied. If the cache is lost, the modules refill it.
 
 mod link;
 mod route;

@@ -37,6 +37,7 @@ impl CacheRoute {
             return Self::parse_sentinels(url, scheme);
         }
 
+        // The default port is the same with and without TLS.
         let address = ServiceAddress::parse(url, scheme, [6379; 2], &URL_OPTIONS[..3])?;
         let [server] = &address.servers[..] else {
             return Err("name one server, the primary, or use redis+sentinel://HOST,HOST/SERVICE".to_owned());

@@ -1,7 +1,8 @@
 //! The MQTT 3.1.1 server at which the modules of homes connect to the provider's collector, unless the provider uses an
 //! existing broker.
 //!
-//! It routes nothing between clients, so no home can reach another.
+//! It routes nothing between clients, so no home can reach another. A *module* is the process in a household, and the
+//! *collector* is the provider's role that receives its messages. Messages to a module go *down*.
 
 use std::collections::HashMap;
 use std::io;
@@ -286,11 +287,13 @@ impl ModuleSession<'_> {
                 biased;
                 Some(out) = queue.recv() => match out {
                     ConnectionAction::Send(_, payload) => self.publish(payload).await?,
-                    ConnectionAction::Forward(payload) => match self.collector.valid_home(&self.home, Some(&self.password_hash)).await {
-                        Ok(Some(_)) => self.publish(payload).await?,
-                        Ok(None) => return Ok(()),
-                        Err(_) => {}
-                    },
+                    ConnectionAction::Forward(payload) => {
+                        match self.collector.valid_home(&self.home, Some(&self.password_hash)).await {
+                            Ok(Some(_)) => self.publish(payload).await?,
+                            Ok(None) => return Ok(()),
+                            Err(_) => {}
+                        }
+                    }
                     ConnectionAction::Close => return Ok(()),
                 },
                 packet = self.wire.read() => {
@@ -306,7 +309,8 @@ impl ModuleSession<'_> {
         if !self.is_subscribed {
             return Ok(());
         }
-        let publish = publish_packet(&down_topic(&self.home), payload, false);
+        let retain = false;
+        let publish = publish_packet(&down_topic(&self.home), payload, retain);
         self.wire.write(Packet::Publish(publish)).await
     }
 

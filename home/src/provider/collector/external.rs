@@ -1,5 +1,7 @@
 //! Connects the provider's collector to the modules of homes through an existing MQTT broker (`--broker`). The broker
 //! is then responsible for checking the logins and rights of modules.
+//!
+//! A *module* is the process in a household, and the *collector* is the provider's role that receives its messages.
 
 use std::io;
 use std::sync::Arc;
@@ -85,7 +87,11 @@ async fn serve_connection(
                 match incoming? {
                     ConnectionEvent::Message(publish) if publish.payload.len() <= MESSAGE_BYTES_MAX => {
                         if let Some((home, topic)) = UplinkTopic::parse(&publish.topic).filter(|_| !publish.retain) {
-                            let job = ModuleMessage { payload: publish.payload, password_hash: None, outbox: out.clone() };
+                            let job = ModuleMessage {
+                                payload: publish.payload,
+                                password_hash: None,
+                                outbox: out.clone(),
+                            };
                             collector.receive(home, topic, job);
                         }
                     }
@@ -96,8 +102,9 @@ async fn serve_connection(
             }
         };
 
+        let retain = false;
         connection
-            .publish(publish_packet(&down_topic(&home), payload, false))
+            .publish(publish_packet(&down_topic(&home), payload, retain))
             .await?;
     }
 }

@@ -3,6 +3,9 @@
 //! It saves batches of readings in the history store. It passes *live messages*, which carry changes of descriptions,
 //! settings, values and commands, to the other roles over the bus. `embedded` and `external` are its two MQTT
 //! transports.
+//!
+//! The *registry* is the role that keeps descriptions and settings, and the *commander* keeps values and commands. A
+//! *shard* is the history store of one region. A module's *level* says which kinds of settings it understands.
 
 pub(super) mod embedded;
 pub(super) mod external;
@@ -244,6 +247,8 @@ impl Collector {
         }
         bus.request(Subject::Live, &home.name, &live).await?;
 
+        // The marker is the last message applied to the home's descriptions, and `live.catalog` is the number of the
+        // message that must have been applied before this one.
         down.resend = home.marker.position_of(&live, live.catalog) == MessagePosition::Gap;
         if home.version > live.version {
             down.settings = database

@@ -3,6 +3,9 @@
 //!
 //! It serves the API's routes for devices, commands and streams. It saves and forwards a command, and records its
 //! result, but only the module decides whether to carry it out.
+//!
+//! Messages go *down* to a module through a *collector*, the role to which modules connect. A module reports its
+//! changes in *live messages*. A home's *catalogue* holds the descriptions of its devices' values.
 
 mod streams;
 
@@ -269,7 +272,8 @@ pub(super) async fn on_live(
     // message has commands, because an answer that is still `sent` would cause the next question at once.
     if live.commands.is_empty() {
         for command in database.overdue_commands(&home, now).await? {
-            let state_query = DownMessage::command(command, live.boot.clone(), 0, 0);
+            let (issued, deadline) = (0, 0);
+            let state_query = DownMessage::command(command, live.boot.clone(), issued, deadline);
             bus.publish(Subject::Down, &home, &state_query).await;
         }
     }

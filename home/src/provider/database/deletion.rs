@@ -1,7 +1,8 @@
 //! The queries with which a provider deletes a home from its database.
 //!
 //! They also keep the list of *places*: the sites, caches and history stores that have had data of homes, and that a
-//! deletion must therefore reach.
+//! deletion must therefore reach. A *note* is a small named record in the table `home_secrets`, and a home that is
+//! being deleted has an empty `password_hash`.
 
 use std::collections::HashMap;
 

@@ -157,7 +157,10 @@ impl Database {
         let name = claim_note_name(home);
         let holder = match self.secret(&name).await? {
             Some(holder) => holder,
-            None => self.save_secret(&name, module, false).await?,
+            None => {
+                let replaces = false;
+                self.save_secret(&name, module, replaces).await?
+            }
         };
         Ok(holder == module)
     }

@@ -1,7 +1,8 @@
 //! Typed notes in which a provider keeps the state of work on a home's history, such as a move to another region (a
 //! region is a named history store).
 //!
-//! Each note is JSON in the table `home_secrets`, under the name `KIND/ID`, where ID is the home's id.
+//! Each note is JSON in the table `home_secrets`, under the name `KIND/ID`, where ID is the home's id. A *cursor*
+//! says up to which of a home's numbered readings a store has got.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 

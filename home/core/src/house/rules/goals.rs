@@ -2,7 +2,8 @@
 //!
 //! A goal is a value that the rule sets on a point (one value of a device). It is tried until the device confirms it,
 //! or until a later change takes its place. Goals belong to an episode, a period throughout which the rule's conditions
-//! hold. Ticks are milliseconds on the monotonic clock.
+//! hold. Ticks are milliseconds on the monotonic clock. A *chain* lists the rules that have led to a change, and a
+//! reached goal is *astray* if its device has returned from an absence with another value.
 
 use std::mem;
 

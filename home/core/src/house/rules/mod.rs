@@ -4,7 +4,8 @@
 //! rules, once all values of a message are known.
 //!
 //! A point is one value of a device. A goal is a value that a rule with `keep` tries to set until the device confirms
-//! it, and ticks are milliseconds on the monotonic clock.
+//! it, and ticks are milliseconds on the monotonic clock. A report is *fresh* if the device has just sent it, and
+//! *replayed* otherwise, like a retained MQTT message.
 
 mod actions;
 mod entry;
@@ -76,7 +77,7 @@ pub(super) struct RuleEngine {
     point_users: Vec<Vec<(usize, PointUse)>>,
     /// The devices that any rule names.
     devices: BTreeSet<String>,
-    /// True if the points of those devices have changed since `users` was built.
+    /// True if the points of those devices have changed since `point_users` was built.
     is_index_stale: bool,
     /// The entries that must be evaluated.
     awake: BTreeSet<usize>,
@@ -135,7 +136,7 @@ impl RuleEngine {
         }
     }
 
-    /// Rebuilds `users` and `devices`, checks each rule against the present points, and wakes all rules.
+    /// Rebuilds `point_users` and `devices`, checks each rule against the present points, and wakes all rules.
     fn rebuild_index(&mut self, house: &House) {
         self.point_users = vec![Vec::new(); house.points.len()];
         self.devices.clear();

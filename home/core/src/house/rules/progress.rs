@@ -1,6 +1,8 @@
 //! Defines the progress of an automation rule: the part of its state that is saved, and so survives a restart.
 //!
 //! Progress is committed in the same transaction as the rule's commands. Its times are Unix milliseconds.
+//!
+//! `when` is a rule's trigger. A rule with `keep` has *goals*: values that it sets until the devices confirm them.
 
 use std::collections::VecDeque;
 

@@ -1,4 +1,8 @@
 //! Builds the status of each automation rule for the API: what the rule is doing, or why it does not act.
+//!
+//! A *point* is one value of a device. A rule with `keep` has *goals*, values that it sets until the devices confirm
+//! them, during an *episode*, a period throughout which its conditions hold. `progress.next` is the next Unix time at
+//! which a condition on the time becomes true, and *ticks* are milliseconds on the monotonic clock.
 
 use std::collections::BTreeMap;
 

@@ -2,6 +2,10 @@
 //!
 //! The last case is that of a rule with `keep`. A period throughout which its conditions hold is an episode, and the
 //! values that it sets are its goals. Rules run in the module, the process in the household.
+//!
+//! A *point* is one value of a device, and a *chain* lists the rules that have led to a change. `progress.next` is the
+//! next Unix time at which a condition on the time becomes true, and `progress.served` holds the latest such times at
+//! which the rule ran. *Ticks* are milliseconds on the monotonic clock.
 
 use std::mem;
 

@@ -56,7 +56,7 @@ pub(super) struct Household {
     pub(super) receiver_status: u16,
     /// The delivered notifications, each with its time in ticks.
     pub(super) notified: Vec<(i64, Notification)>,
-    /// The longest step by which `run` advances the time between two calls to the house.
+    /// The longest step by which `run_for` advances the time between two calls to the house.
     pub(super) step_max: i64,
     /// Makes the process crash at its next command: before the commit (0), after it (1), or after publishing (2).
     pub(super) crash_point: Option<u8>,
@@ -172,7 +172,8 @@ impl Household {
 
     /// Delivers a fresh MQTT message to the house, and commits.
     pub(super) fn report(&mut self, topic: &str, payload: &str) {
-        self.house.receive(topic, payload.as_bytes(), true, self.now);
+        let is_fresh = true;
+        self.house.receive(topic, payload.as_bytes(), is_fresh, self.now);
         self.commit();
     }
 
@@ -285,8 +286,8 @@ impl Household {
         }
     }
 
-    /// Saves the house's changes, publishes its commands and delivers its notifications, unless `crash` interrupts
-    /// that.
+    /// Saves the house's changes, publishes its commands and delivers its notifications, unless `crash_point`
+    /// interrupts that.
     pub(super) fn commit(&mut self) {
         let crash = self
             .crash_point

@@ -100,7 +100,8 @@ fn commands_from_the_provider_keep_its_order_despite_wrong_estimates() {
     let first = accept_at_provider(&home, "first", set_plug("lamp", true));
     home.run_for(100);
     let mut second = accept_at_provider(&home, "second", set_plug("lamp", false));
-    // The provider's estimate puts `second` before `first`, but its own clock (`at`) has them in the right order.
+    // `issued` is the provider's estimate of the house's monotonic clock. It puts `second` before `first`, but the
+    // provider's own clock (`at`) has them in the right order.
     second.issued = Some(home.now.ticks - 500);
 
     assert_eq!(deliver(&mut home, first), "sent");

@@ -166,6 +166,7 @@ impl SimulatedYear {
             // The year starts on a Friday, so 0 is Friday and 3 is Monday.
             let work = matches!(day % 7, 0 | 3).then_some((7 * HOUR, "OFF"));
             for (time, payload) in work.into_iter().chain([(150 * MINUTE, "ON")]) {
+                // This is the due time if winter time applies. In summer, the same local time is an hour earlier.
                 let winter = unix_millis("2027-01-01T00:00+01") + day * DAY + time;
                 // A time in the hour that daylight saving skips is due when summer time starts.
                 let due = if self.summer.contains(&(winter - HOUR)) {
@@ -211,7 +212,7 @@ fn in_a_year_no_command_is_late_or_twice_and_each_goal_is_reached() {
     // The variable also sets the seeds of much shorter tests, so one year runs for every 200 seeds.
     let seeds = std::env::var("HOME_TEST_SEEDS").map_or(1, |seeds| seeds.parse::<u64>().unwrap().div_ceil(200));
 
-    // The small size ends soon after the change to summer time.
+    // `size` picks its first argument in a small test run, which ends soon after the change to summer time.
     let days = size(90, 365);
     let last_noon = unix_millis("2027-01-01T12:00Z") + (days - 1) * DAY;
 

@@ -1,4 +1,5 @@
-//! Computes the buckets of a history chart: the minimum, mean and maximum of a point's readings in each step.
+//! Computes the buckets of a history chart: the minimum, mean and maximum of a point's readings in each step. A
+//! *point* is one value of a device, and the *step* is the length of a bucket in milliseconds.
 //!
 //! Hourly summaries are used where possible. The caller adds the individual readings for the remaining times, such as
 //! an hour that the edge of a bucket divides.

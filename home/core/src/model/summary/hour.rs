@@ -167,6 +167,8 @@ fn decode_hour(day: i64, row: &mut &[u8]) -> Result<HourSummary, TryGetError> {
         }
     }
 
+    // Words 0 to 2 are the minimum, the maximum and the sum, followed by two words for each quarter. `paired` undoes
+    // the XOR, and returns the value that follows the one at `index`.
     let plain = |index: usize| f64::from_bits(words[index]);
     let paired = |index: usize| f64::from_bits(words[index] ^ words[index + 1]);
     let changes = [3, 5, 7, 9].map(|index| MeterChange { net: plain(index), increase: paired(index) });

@@ -72,13 +72,13 @@ pub(super) struct Meter {
 impl Meter {
     /// Records a reading, and returns the consumption since the reading that it continues.
     pub(super) fn add_reading(&mut self, at: i64, number: f64) -> MeterChange {
-        let base = self.continued_reading(at, number);
+        let previous = self.continued_reading(at, number);
         let last = self
             .last
-            .insert(MeterReading { at, number, ..base.unwrap_or_default() });
+            .insert(MeterReading { at, number, ..previous.unwrap_or_default() });
         let increase = if number < 0.0 { 0.0 } else { last.rise_to(number) };
         MeterChange {
-            net: base.map_or(0.0, |base| number - base.number),
+            net: previous.map_or(0.0, |previous| number - previous.number),
             increase,
         }
     }

@@ -50,7 +50,8 @@ impl Summaries {
                 }
                 Some(ResyncState::Before(meter, end))
             }
-            // The formerly oldest reading counted no consumption, because it had no predecessor. Now it has one.
+            // The formerly oldest reading counted no consumption, because it had no predecessor. Now it has one. With
+            // `is_cut`, it did have a predecessor, in an hour that has expired since.
             Some(ResyncState::Before(mut meter, end))
                 if at == end && !self.progress.is_cut && self.hour(at).is_some() =>
             {
