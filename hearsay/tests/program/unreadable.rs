@@ -1,4 +1,5 @@
-//! Tests that `hearsay login` and `hearsay demo` neither overwrite nor delete a file that they cannot read.
+//! Tests that `hearsay login` and `hearsay demo` neither overwrite nor delete a file that they cannot read. A *demo*
+//! is a server and a given number of hosts as local processes.
 
 use std::fs::{self, File};
 
@@ -69,7 +70,8 @@ fn a_demo_keeps_its_unreadable_files() {
 
 #[test]
 fn a_foreign_folder_named_demo_stays() {
-    let demo = Demo(Sandbox::new(0));
+    let unused_network = 0;
+    let demo = Demo(Sandbox::new(unused_network));
     fs::create_dir(demo.0.path("demo")).unwrap();
     let file = demo.0.write("demo/slides", "text");
 

@@ -20,6 +20,7 @@ fn a_version_that_fails_its_check_is_undone_at_once() {
     let host = StepHost::up();
     assert_eq!(
         (&host.facts()["steps"], &host.facts()["components"]),
+        // `steps` is the version of the update steps that the agent can run.
         (&json!(1), &json!([]))
     );
 
@@ -174,6 +175,7 @@ fn time_limits_end_all_that_a_hook_started() {
     // The first health check hangs and leaves a process behind, and the second one passes.
     hanging.release.check =
         Some("cd $HEARSAY_ROOT; [ -e pid2 ] && exit; (setsid sleep 600 & echo $! >pid2); sleep 600".into());
+    // The new version has this long to pass its first check.
     hanging.release.ready = Duration::from_secs(60);
     host.install(&hanging);
     assert!(!is_alive(&host.wait_for_file("root/pid2")) && is_alive(&host.wait_for_file("root/daemon")));

@@ -24,6 +24,7 @@ fn kill(pid: &str) {
 fn an_installation_defers_restores_and_finishes_its_hook_when_cancelled() {
     let host = StepHost::up();
     let mut update = host.build_update(1, [BLOCKING_HOOK, "", "echo undone >>trace"]);
+    // The step would go on checking the new version's health for this long.
     update.release.soak = std::time::Duration::from_secs(600);
     host.run_step(&update.prepare_step());
     let install = host.start_step(&update.install_step());

@@ -49,6 +49,7 @@ impl ArchiveUpdate {
 }
 
 impl StepHost {
+    /// Starts a demo with one host, `h1`.
     fn up() -> Self {
         Self(Demo::up("1"))
     }
@@ -101,13 +102,15 @@ impl StepHost {
 
         let mut release = Release::new("web", &version.to_string(), Kind::Archive);
         release.artifact = Some(digest.trim().parse().unwrap());
+        // The first health check decides: there is no time to become healthy (`ready`) or to stay so (`soak`).
+        // `every` is the interval between the agent's checks after the update.
         release.ready = Duration::ZERO;
         release.soak = Duration::ZERO;
         release.every = Duration::from_secs(1);
         ArchiveUpdate { release, ticket: version.into() }
     }
 
-    /// Builds and uploads an update with these hooks, which are in the same order as for `write`.
+    /// Builds and uploads an update with these hooks, which are in the same order as for `write_version`.
     fn build_update(&self, version: u64, hooks: [&str; 3]) -> ArchiveUpdate {
         let folder = self.write_version(version, hooks);
         self.pack_update(version, &["-C", folder.to_str().unwrap(), "."])

@@ -69,7 +69,8 @@ fn container_release() -> Release {
 
 #[test]
 fn only_tools_get_the_agents_docker_engine_and_proxy() {
-    let host = StepHost(Demo(Sandbox::new(0)));
+    let unused_network = 0;
+    let host = StepHost(Demo(Sandbox::new(unused_network)));
     let mut up = hearsay(&["demo", "up", "1"]);
     up.env("HEARSAY_LOGIN", host.0.0.path("login.toml"));
     up.env("DOCKER_HOST", "unix:///agents-engine")
@@ -93,6 +94,7 @@ fn inheriting_keeps_its_request_open_and_hides_no_data() {
     host.write_tool("docker", FAKE_DOCKER);
 
     let mut release = container_release();
+    // The new container takes over the options of the old one, including its volumes.
     release.inherit = true;
     let overlap = "the new volume at /data/db lies within the inherited /data";
     let refusal = failure_reason(&host.prepare_with_tools(1, &release));

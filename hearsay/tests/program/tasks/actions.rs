@@ -1,5 +1,8 @@
 //! Tests the actions `file` and `reboot`, and commands that read secrets from a file on their host. A stand-in server
-//! sends each action to a real agent as an *order*, a numbered message that tells the host to run it.
+//! sends each action to a real agent as an *order*, a numbered message that tells the host to run it. The agent
+//! starts a process for each order, the *runner*.
+//!
+//! Each test passes `AgentFixture::new` a number of its own, which selects its loopback addresses, 127.0.NUMBER.x.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown};
@@ -41,11 +44,11 @@ pub(super) fn sorted_names(folder: &Path) -> Vec<String> {
 
 #[test]
 fn a_file_that_fails_its_check_is_replaced_by_the_old_one() {
-    let pair = AgentFixture::new(110);
-    let _agent = pair.start_agent();
-    let mut session = pair.server.accept_session();
+    let fixture = AgentFixture::new(110);
+    let _agent = fixture.start_agent();
+    let mut session = fixture.server.accept_session();
 
-    let folder = pair.sandbox.path("etc");
+    let folder = fixture.sandbox.path("etc");
     fs::create_dir(&folder).unwrap();
     let file = folder.join("a.conf");
     let link = folder.join("link");
@@ -125,18 +128,18 @@ fn a_file_that_fails_its_check_is_replaced_by_the_old_one() {
 
 #[test]
 fn a_file_whose_runner_was_killed_is_as_before() {
-    let pair = AgentFixture::new(111);
-    let _agent = pair.start_agent();
-    let mut session = pair.server.accept_session();
+    let fixture = AgentFixture::new(111);
+    let _agent = fixture.start_agent();
+    let mut session = fixture.server.accept_session();
 
-    let old = pair.sandbox.write("old", "old\n");
-    let new = pair.sandbox.path("new");
+    let old = fixture.sandbox.write("old", "old\n");
+    let new = fixture.sandbox.path("new");
     for (number, to) in (1..).zip([Path::new(&old), &new]) {
         let file = json!({ "to": to, "content": "new\n", "check": "echo ready; exec sleep 67.67" });
         send_action(&session, number, &json!({ "file": file }));
         session.wait_for_log(number, "ready");
         assert_eq!(fs::read_to_string(to).unwrap(), "new\n");
-        let runner = format!("hearsay runner {}/orders/{number}", pair.data_folder());
+        let runner = format!("hearsay runner {}/orders/{number}", fixture.data_folder());
         kill_process(find_processes(&runner)[0], Signal::KILL).unwrap();
         assert_eq!(session.wait_for_report(number).result.reason, "interrupted");
     }
@@ -146,7 +149,7 @@ fn a_file_whose_runner_was_killed_is_as_before() {
         ("old\n", false)
     );
     assert!(
-        sorted_names(&pair.sandbox.path(""))
+        sorted_names(&fixture.sandbox.path(""))
             .iter()
             .all(|name| !name.starts_with('.'))
     );
@@ -155,11 +158,11 @@ fn a_file_whose_runner_was_killed_is_as_before() {
 
 #[test]
 fn a_dry_run_prints_the_difference_and_changes_nothing() {
-    let pair = AgentFixture::new(112);
-    let _agent = pair.start_agent();
-    let mut session = pair.server.accept_session();
+    let fixture = AgentFixture::new(112);
+    let _agent = fixture.start_agent();
+    let mut session = fixture.server.accept_session();
 
-    let old = pair.sandbox.write("a.conf", "a\nb\nc\n");
+    let old = fixture.sandbox.write("a.conf", "a\nb\nc\n");
     fs::set_permissions(&old, Permissions::from_mode(0o600)).unwrap();
     let action = |content, mode| json!({ "file": { "to": old, "content": content, "mode": mode, "dry_run": true } });
 
@@ -175,7 +178,7 @@ fn a_dry_run_prints_the_difference_and_changes_nothing() {
     );
     assert_eq!(fs::read_to_string(&old).unwrap(), "a\nb\nc\n");
 
-    let new = pair.sandbox.path("new");
+    let new = fixture.sandbox.path("new");
     let report = run_action(
         &mut session,
         3,
@@ -193,15 +196,15 @@ fn a_dry_run_prints_the_difference_and_changes_nothing() {
 
 #[test]
 fn a_command_gets_secrets_from_a_file_of_its_host() {
-    let pair = AgentFixture::new(113);
-    let _agent = pair.start_agent();
-    let mut session = pair.server.accept_session();
+    let fixture = AgentFixture::new(113);
+    let _agent = fixture.start_agent();
+    let mut session = fixture.server.accept_session();
 
-    let file = pair.sandbox.write("secrets", "PASSWORD='a b'\n");
+    let file = fixture.sandbox.write("secrets", "PASSWORD='a b'\n");
     let action = json!({ "exec": { "command": ["sh", "-c", "echo \"$PASSWORD\""], "env_file": file } });
     assert_eq!(run_action(&mut session, 1, &action).log_text(), "a b\n");
 
-    pair.sandbox.write("secrets", "PASSWORD=x\nsecret\n");
+    fixture.sandbox.write("secrets", "PASSWORD=x\nsecret\n");
     assert_eq!(
         run_action(&mut session, 2, &action).result.reason,
         format!("{file}:2: this is no line NAME=value")
@@ -214,7 +217,7 @@ fn a_command_gets_secrets_from_a_file_of_its_host() {
 
 /// Starts a simulated machine with an agent, in its own mount and PID namespaces. Its `reboot` is a script that stops
 /// process 1, and with it the machine. `/run` is empty, so the real service manager cannot be reached.
-fn start_machine(pair: &AgentFixture) -> Process {
+fn start_machine(fixture: &AgentFixture) -> Process {
     let script = r#"
         set -e
         mount -t tmpfs tmpfs /run
@@ -229,7 +232,7 @@ fn start_machine(pair: &AgentFixture) -> Process {
     let log = fs::File::options()
         .create(true)
         .append(true)
-        .open(pair.sandbox.path("log"))
+        .open(fixture.sandbox.path("log"))
         .unwrap();
     let mut command = clean_command("unshare");
     command.args([
@@ -243,8 +246,8 @@ fn start_machine(pair: &AgentFixture) -> Process {
         script,
         "machine",
     ]);
-    command.arg(pair.sandbox.path("")).arg(env!("CARGO_BIN_EXE_hearsay"));
-    command.args([&pair.sandbox.address(1), &pair.server.token]);
+    command.arg(fixture.sandbox.path("")).arg(env!("CARGO_BIN_EXE_hearsay"));
+    command.args([&fixture.sandbox.address(1), &fixture.server.token]);
     Process(
         command
             .stdin(Stdio::null())
@@ -261,11 +264,11 @@ fn a_restart_succeeds_when_the_machine_is_back() {
         return;
     }
 
-    let pair = AgentFixture::new(114);
+    let fixture = AgentFixture::new(114);
     let reboot = json!({ "reboot": {} });
-    pair.sandbox.write("machine-id", "another\n");
-    let mut first = start_machine(&pair);
-    let mut session = pair.server.accept_session();
+    fixture.sandbox.write("machine-id", "another\n");
+    let mut first = start_machine(&fixture);
+    let mut session = fixture.server.accept_session();
 
     // The agent refuses because its machine id differs from `/etc/machine-id`. Without this rule, a host of the demo
     // could restart the machine of the person who tries it.
@@ -275,16 +278,16 @@ fn a_restart_succeeds_when_the_machine_is_back() {
         "{reason}"
     );
 
-    pair.sandbox.write("machine-id", "m1\n");
+    fixture.sandbox.write("machine-id", "m1\n");
     send_action(&session, 2, &reboot);
     assert_eq!(first.wait_for_exit(), Some(0));
-    assert!(!pair.sandbox.path("data/orders/2/result").exists());
+    assert!(!fixture.sandbox.path("data/orders/2/result").exists());
 
-    let _second = start_machine(&pair);
-    let mut session = pair.server.accept_session();
+    let _second = start_machine(&fixture);
+    let mut session = fixture.server.accept_session();
     assert_eq!(session.hello.open_orders, [2]);
     assert_eq!(session.wait_for_report(2).result.outcome, Outcome::Successful);
     until("the order to be forgotten", || {
-        !pair.sandbox.path("data/orders/2/order").exists()
+        !fixture.sandbox.path("data/orders/2/order").exists()
     });
 }

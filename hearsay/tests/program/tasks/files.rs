@@ -33,16 +33,17 @@ struct FileHost {
 }
 
 impl FileHost {
+    /// Starts a server and an agent on the addresses 127.0.`network`.x, which no other test may use.
     fn new(network: u8) -> Self {
-        let pair = AgentFixture::new(network);
-        let folder = pair.sandbox.path("etc");
+        let fixture = AgentFixture::new(network);
+        let folder = fixture.sandbox.path("etc");
         fs::create_dir(&folder).unwrap();
         Self {
-            agent: pair.start_agent(),
-            session: pair.server.accept_session(),
+            agent: fixture.start_agent(),
+            session: fixture.server.accept_session(),
             folder,
             last_order: 0,
-            pair,
+            pair: fixture,
         }
     }
 
@@ -395,35 +396,36 @@ fn another_host_undoes_the_change_of_a_dead_one() {
 
 #[test]
 fn a_change_that_5318529_left_half_done_is_undone() {
-    let pair = AgentFixture::new(209);
+    let fixture = AgentFixture::new(209);
 
     // These are the files that release 0.1.1 (commit 5318529) leaves when it dies during a check. Order 1 has replaced
     // the file `a`, and order 2 has created the file `b`.
     for (number, name) in [(1, "a"), (2, "b")] {
-        let action = json!({ "file": { "to": pair.sandbox.write(name, "new"), "content": "new", "check": "true" } });
+        let action = json!({ "file": { "to": fixture.sandbox.write(name, "new"), "content": "new", "check": "true" } });
         let order = Order {
             action: action.to_string(),
             ..script_order(number, "")
         };
-        fs::create_dir_all(pair.sandbox.path(&format!("data/orders/{number}"))).unwrap();
-        pair.sandbox.write(
+        fs::create_dir_all(fixture.sandbox.path(&format!("data/orders/{number}"))).unwrap();
+        fixture.sandbox.write(
             &format!("data/orders/{number}/order"),
             &serde_json::to_string(&order).unwrap(),
         );
-        pair.sandbox
+        fixture
+            .sandbox
             .write(&format!("data/orders/{number}/result.new"), &" ".repeat(4096));
     }
-    pair.sandbox.write(".a.1.old", "old");
-    pair.sandbox.write("data/orders/2/absent", "");
+    fixture.sandbox.write(".a.1.old", "old");
+    fixture.sandbox.write("data/orders/2/absent", "");
 
-    let _agent = pair.start_agent();
-    let mut session = pair.server.accept_session();
+    let _agent = fixture.start_agent();
+    let mut session = fixture.server.accept_session();
     assert_eq!(
         [1, 2].map(|number| session.wait_for_report(number).result.reason),
         ["interrupted"; 2]
     );
-    assert_eq!(read_text(&pair.sandbox.path("a")), "old");
-    assert!(!pair.sandbox.path("b").exists() && !pair.sandbox.path(".a.1.old").exists());
+    assert_eq!(read_text(&fixture.sandbox.path("a")), "old");
+    assert!(!fixture.sandbox.path("b").exists() && !fixture.sandbox.path(".a.1.old").exists());
 }
 
 #[test]

@@ -7,22 +7,23 @@ use super::AgentFixture;
 
 #[test]
 fn a_filter_with_the_modules_of_a4a1164_selects_their_lines() {
-    let pair = AgentFixture::new(139);
+    let loopback_network = 139;
+    let fixture = AgentFixture::new(loopback_network);
     let filter = "off,hearsay::tasks=info,hearsay::tasks::identity=warn";
-    let agent = pair.sandbox.start_agent(
+    let agent = fixture.sandbox.start_agent(
         1,
         &[
             "--data",
-            &pair.data_folder(),
+            &fixture.data_folder(),
             "--server",
-            &pair.server.token,
+            &fixture.server.token,
             "--log",
             filter,
         ],
     );
-    let _session = pair.server.accept_session();
+    let _session = fixture.server.accept_session();
 
     agent.wait_for_log("connected");
-    let log = fs::read_to_string(pair.sandbox.path("n1.log")).unwrap();
+    let log = fs::read_to_string(fixture.sandbox.path("n1.log")).unwrap();
     assert!(!log.contains("enrolled") && !log.contains("serving"), "{log}");
 }

@@ -87,14 +87,14 @@ fn escaping_script(sleep: &str) -> String {
 
 #[test]
 fn a_command_gets_a_clean_environment_and_its_output_comes_in_order() {
-    let pair = AgentFixture::new(90);
-    let _agent = pair.start_agent();
-    let mut session = pair.server.accept_session();
+    let fixture = AgentFixture::new(90);
+    let _agent = fixture.start_agent();
+    let mut session = fixture.server.accept_session();
 
     session.send_script(1, "echo a; echo b >&2; echo c; pwd; cat; env | sort; exit 7");
     let report = session.wait_for_report(1);
 
-    let folder = pair.sandbox.path("data/orders/1");
+    let folder = fixture.sandbox.path("data/orders/1");
     let expected = format!(
         "a\nb\nc\n/\nHEARSAY_INDEX=0\nHEARSAY_TASK={}\nHOME=/root\nLANG=C.UTF-8\n\
          PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin\nPWD=/\n",
@@ -134,9 +134,9 @@ fn without_home(text: &str) -> String {
 
 #[test]
 fn a_daemon_lives_on_and_does_not_hold_up_the_end() {
-    let pair = AgentFixture::new(91);
-    let _agent = pair.start_agent();
-    let mut session = pair.server.accept_session();
+    let fixture = AgentFixture::new(91);
+    let _agent = fixture.start_agent();
+    let mut session = fixture.server.accept_session();
 
     let started = Instant::now();
     session.send_script(1, "sleep 61.61 & echo started");
@@ -159,9 +159,9 @@ fn a_daemon_lives_on_and_does_not_hold_up_the_end() {
 
 #[test]
 fn cancelling_leaves_no_process() {
-    let pair = AgentFixture::new(92);
-    let _agent = pair.start_agent();
-    let mut session = pair.server.accept_session();
+    let fixture = AgentFixture::new(92);
+    let _agent = fixture.start_agent();
+    let mut session = fixture.server.accept_session();
 
     session.send_script(1, &escaping_script("sleep 62.62"));
     until("all processes", || find_processes("sleep 62.62").len() == 5);
@@ -174,9 +174,9 @@ fn cancelling_leaves_no_process() {
 
 #[test]
 fn a_time_limit_ends_even_processes_that_ignore_sigterm() {
-    let pair = AgentFixture::new(93);
-    let _agent = pair.start_agent();
-    let mut session = pair.server.accept_session();
+    let fixture = AgentFixture::new(93);
+    let _agent = fixture.start_agent();
+    let mut session = fixture.server.accept_session();
 
     let mut order = script_order(1, &format!("trap '' TERM; {}", escaping_script("sleep 63.63")));
     order.timeout_seconds = 2;
@@ -193,9 +193,9 @@ fn a_time_limit_ends_even_processes_that_ignore_sigterm() {
 
 #[test]
 fn a_killed_agent_finds_its_command_again() {
-    let pair = AgentFixture::new(94);
-    let mut agent = pair.start_agent();
-    let mut session = pair.server.accept_session();
+    let fixture = AgentFixture::new(94);
+    let mut agent = fixture.start_agent();
+    let mut session = fixture.server.accept_session();
     assert_eq!((session.hello.last_order, session.hello.open_orders.len()), (0, 0));
 
     session.send_script(1, "echo begin; sleep 3; echo end");
@@ -204,8 +204,8 @@ fn a_killed_agent_finds_its_command_again() {
     agent.process.0.kill().unwrap();
     agent.process.wait_for_exit();
 
-    let mut agent = pair.start_agent();
-    let mut session = pair.server.accept_session();
+    let mut agent = fixture.start_agent();
+    let mut session = fixture.server.accept_session();
     assert_eq!(
         (session.hello.last_order, session.hello.open_orders.as_slice()),
         (1, &[1][..])
@@ -216,15 +216,15 @@ fn a_killed_agent_finds_its_command_again() {
         ("begin\nend\n", Outcome::Successful)
     );
     until("the order to be forgotten", || {
-        !pair.sandbox.path("data/orders/1/order").exists()
+        !fixture.sandbox.path("data/orders/1/order").exists()
     });
 
     // The agent remembers the number of its last order after it has deleted the order, and does not run that number
     // again.
     agent.process.0.kill().unwrap();
     agent.process.wait_for_exit();
-    let _agent = pair.start_agent();
-    let mut session = pair.server.accept_session();
+    let _agent = fixture.start_agent();
+    let mut session = fixture.server.accept_session();
     assert_eq!((session.hello.last_order, session.hello.open_orders.len()), (1, 0));
 
     session.send_script(1, "echo again");
@@ -235,21 +235,21 @@ fn a_killed_agent_finds_its_command_again() {
     };
     assert_eq!((arrival.order, arrival.data.len()), (2, 0));
     assert_eq!(session.wait_for_report(2).log_text(), "new\n");
-    until("only the newest folder to stay", || pair.order_folders() == ["2"]);
+    until("only the newest folder to stay", || fixture.order_folders() == ["2"]);
 }
 
 #[test]
 fn a_killed_runner_is_an_interrupted_order_without_processes() {
-    let pair = AgentFixture::new(95);
-    let _agent = pair.start_agent();
-    let mut session = pair.server.accept_session();
+    let fixture = AgentFixture::new(95);
+    let _agent = fixture.start_agent();
+    let mut session = fixture.server.accept_session();
 
     session.send_script(1, "(setsid sleep 65.65 &) & sleep 0.3; echo ready; sleep 65.65");
     session.wait_for_log(1, "ready");
 
     let runners = find_processes(&format!(
         "hearsay runner {}",
-        pair.sandbox.path("data/orders/1").display()
+        fixture.sandbox.path("data/orders/1").display()
     ));
     assert_eq!(runners.len(), 1);
     kill_process(runners[0], Signal::KILL).unwrap();
@@ -267,7 +267,7 @@ fn a_killed_runner_is_an_interrupted_order_without_processes() {
     until("the command", || find_processes("sleep 66.66").len() == 1);
     let runners = find_processes(&format!(
         "hearsay runner {}",
-        pair.sandbox.path("data/orders/2").display()
+        fixture.sandbox.path("data/orders/2").display()
     ));
     kill_process(runners[0], Signal::KILL).unwrap();
     assert_eq!(session.wait_for_report(2).result.reason, "interrupted");
@@ -276,11 +276,11 @@ fn a_killed_runner_is_an_interrupted_order_without_processes() {
 
 #[test]
 fn exclusive_orders_wait_for_each_other() {
-    let pair = AgentFixture::new(96);
-    let _agent = pair.start_agent();
-    let mut session = pair.server.accept_session();
+    let fixture = AgentFixture::new(96);
+    let _agent = fixture.start_agent();
+    let mut session = fixture.server.accept_session();
 
-    let file = pair.sandbox.path("trace");
+    let file = fixture.sandbox.path("trace");
     for number in 1..=4 {
         let script = format!(
             "echo +{number} >> {0}; sleep 0.5; echo -{number} >> {0}",
@@ -303,9 +303,9 @@ fn exclusive_orders_wait_for_each_other() {
 
 #[test]
 fn results_wait_for_a_server_that_is_away() {
-    let pair = AgentFixture::new(97);
-    let _agent = pair.start_agent();
-    let mut session = pair.server.accept_session();
+    let fixture = AgentFixture::new(97);
+    let _agent = fixture.start_agent();
+    let mut session = fixture.server.accept_session();
 
     // The output is more than the agent keeps on disk, and far more than it may send without confirmation.
     session.send_script(1, "sleep 1; head -c 50000000 /dev/zero; echo end");
@@ -313,8 +313,8 @@ fn results_wait_for_a_server_that_is_away() {
     session.wait_for_log(1, "");
     drop(session);
 
-    until("a result", || pair.sandbox.path("data/orders/1/result").exists());
-    let mut session = pair.server.accept_session();
+    until("a result", || fixture.sandbox.path("data/orders/1/result").exists());
+    let mut session = fixture.server.accept_session();
     assert_eq!(session.hello.open_orders, [1]);
     let report = session.wait_for_report(1);
 
@@ -333,12 +333,12 @@ fn a_full_disk_refuses_orders_and_loses_no_result() {
         return;
     }
 
-    let pair = AgentFixture::new(98);
-    let _disk = MountGuard::tmpfs("256k", &pair.sandbox.path("data"));
-    let _agent = pair.start_agent();
-    let mut session = pair.server.accept_session();
+    let fixture = AgentFixture::new(98);
+    let _disk = MountGuard::tmpfs("256k", &fixture.sandbox.path("data"));
+    let _agent = fixture.start_agent();
+    let mut session = fixture.server.accept_session();
 
-    let filler = pair.sandbox.path("data/filler");
+    let filler = fixture.sandbox.path("data/filler");
     session.send_script(1, &format!("cat /dev/zero > {}; echo lost; exit 3", filler.display()));
     let report = session.wait_for_report(1);
     assert_eq!(
@@ -346,7 +346,7 @@ fn a_full_disk_refuses_orders_and_loses_no_result() {
         (3, report.result.log_bytes)
     );
     until("the order to be forgotten", || {
-        !pair.sandbox.path("data/orders/1/order").exists()
+        !fixture.sandbox.path("data/orders/1/order").exists()
     });
 
     let mut file = File::options().append(true).open(&filler).unwrap();
@@ -363,7 +363,7 @@ fn a_full_disk_refuses_orders_and_loses_no_result() {
     session.send_script(3, "echo works");
     let report = session.wait_for_report(3);
     assert_eq!(report.log_text(), "works\n", "{report:?}");
-    until("the refused order to be gone", || pair.order_folders() == ["3"]);
+    until("the refused order to be gone", || fixture.order_folders() == ["3"]);
 }
 
 /// A mount that is unmounted when it is dropped. A test must check for `need::MOUNTS` before it creates one.
@@ -390,11 +390,11 @@ impl Drop for MountGuard {
 
 #[test]
 fn a_machine_is_enrolled_once_and_its_folder_has_one_agent() {
-    let pair = AgentFixture::new(99);
-    let mut agent = pair.start_agent();
-    pair.server.accept_session();
+    let fixture = AgentFixture::new(99);
+    let mut agent = fixture.start_agent();
+    fixture.server.accept_session();
 
-    let request = pair.server.enrol_requests.recv().unwrap();
+    let request = fixture.server.enrol_requests.recv().unwrap();
     assert_eq!(
         (request.name.as_str(), request.machine.as_str(), request.last_order),
         ("n1", "m1", 0)
@@ -402,11 +402,11 @@ fn a_machine_is_enrolled_once_and_its_folder_has_one_agent() {
     assert!(request.key.len() == 64 && request.secret.len() == 22, "{request:?}");
 
     // The agent has stored the gossip key from the server's reply, which consists of 0x0f bytes.
-    let keyring = fs::read_to_string(pair.sandbox.path("data/keyring")).unwrap();
+    let keyring = fs::read_to_string(fixture.sandbox.path("data/keyring")).unwrap();
     assert!(keyring.starts_with("1 0f0f"));
 
-    let data = pair.data_folder();
-    let bind = pair.sandbox.address(2);
+    let data = fixture.data_folder();
+    let bind = fixture.sandbox.address(2);
     let flags = [
         "agent",
         "--bind",
@@ -414,9 +414,9 @@ fn a_machine_is_enrolled_once_and_its_folder_has_one_agent() {
         "--data",
         &data,
         "--server",
-        &pair.server.token,
+        &fixture.server.token,
     ];
-    let second = run(&[&flags[..], &["--api", pair.sandbox.path("2.sock").to_str().unwrap()]].concat());
+    let second = run(&[&flags[..], &["--api", fixture.sandbox.path("2.sock").to_str().unwrap()]].concat());
     let pid = agent.process.0.id();
     let expected = format!(
         "hearsay: the folder {data} belongs to another agent, pid {pid}: stop it, or name another folder with --data\n"
@@ -424,20 +424,20 @@ fn a_machine_is_enrolled_once_and_its_folder_has_one_agent() {
     assert_eq!((second.code, second.stderr), (Some(1), expected));
 
     agent.process.terminate();
-    let _agent = pair.start_agent();
-    pair.server.accept_session();
+    let _agent = fixture.start_agent();
+    fixture.server.accept_session();
     assert!(
-        pair.server.enrol_requests.try_recv().is_err(),
+        fixture.server.enrol_requests.try_recv().is_err(),
         "it enrolled again with the same token"
     );
 }
 
 #[test]
 fn wrong_tokens_and_refusals_are_explained() {
-    let pair = AgentFixture::new(100);
-    let data = pair.data_folder();
-    let bind = pair.sandbox.address(1);
-    let api = pair.sandbox.path("n1.sock");
+    let fixture = AgentFixture::new(100);
+    let data = fixture.data_folder();
+    let bind = fixture.sandbox.address(1);
+    let api = fixture.sandbox.path("n1.sock");
     // The stand-in server refuses to enrol a host with the name `stranger`.
     let common_arguments = [
         "agent",
@@ -456,12 +456,12 @@ fn wrong_tokens_and_refusals_are_explained() {
             "hearsay: server: the join token is incomplete or wrong: ",
         ),
         (
-            &["--server", &pair.server.token],
+            &["--server", &fixture.server.token],
             2,
             "hearsay: server: the orders need a folder: name one with --data\n",
         ),
         (
-            &["--server", &pair.server.token, "--data", &data],
+            &["--server", &fixture.server.token, "--data", &data],
             1,
             "hearsay: 127.0.100.250:7400 refuses this host: ",
         ),
@@ -478,10 +478,10 @@ fn wrong_tokens_and_refusals_are_explained() {
         .args(["--name", "n1", "--data", &data, "--server", "-"]);
     let mut agent = command
         .stdin(Stdio::piped())
-        .stderr(File::create(pair.sandbox.path("log")).unwrap())
+        .stderr(File::create(fixture.sandbox.path("log")).unwrap())
         .spawn()
         .unwrap();
-    writeln!(agent.stdin.take().unwrap(), "{}", pair.server.token).unwrap();
+    writeln!(agent.stdin.take().unwrap(), "{}", fixture.server.token).unwrap();
     let _agent = crate::support::Process(agent);
-    pair.server.accept_session();
+    fixture.server.accept_session();
 }

@@ -1,5 +1,7 @@
 //! Tests the options of the action `exec`: user, working directory, environment, standard input and script. A stand-in
-//! server sends each action to a real agent.
+//! server sends each action to a real agent as a numbered order.
+//!
+//! Each test passes `AgentFixture::new` a number of its own, which selects its loopback addresses, 127.0.NUMBER.x.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -25,11 +27,11 @@ fn shell_action(line: &str, mut options: Value) -> Value {
 
 #[test]
 fn a_command_gets_its_directory_environment_and_input() {
-    let pair = AgentFixture::new(211);
-    let _agent = pair.start_agent();
-    let mut session = pair.server.accept_session();
+    let fixture = AgentFixture::new(211);
+    let _agent = fixture.start_agent();
+    let mut session = fixture.server.accept_session();
 
-    let file = pair.sandbox.write(
+    let file = fixture.sandbox.write(
         "env",
         "\u{feff}export A=\"a\\$b\" # rotated\r\nB=file\r\nC=x #y\r\nHEARSAY_INDEX=9\r\n",
     );
@@ -74,9 +76,9 @@ fn a_command_gets_its_directory_environment_and_input() {
 
 #[test]
 fn a_script_gets_its_interpreter_arguments_and_input_and_leaves_no_file() {
-    let pair = AgentFixture::new(212);
-    let _agent = pair.start_agent();
-    let mut session = pair.server.accept_session();
+    let fixture = AgentFixture::new(212);
+    let _agent = fixture.start_agent();
+    let mut session = fixture.server.accept_session();
 
     let command = ["../a b.sh", "1 2", "3"];
     let input = STANDARD.encode("in\n");
@@ -99,7 +101,7 @@ fn a_script_gets_its_interpreter_arguments_and_input_and_leaves_no_file() {
     assert!(reason.starts_with("cannot run `/no/perl`: No such file"), "{reason}");
 
     // The script's file must be private, and must be removed even if the runner (the process for the order) is killed.
-    let path_file = pair.sandbox.path("path");
+    let path_file = fixture.sandbox.path("path");
     send_action(
         &session,
         4,
@@ -112,7 +114,7 @@ fn a_script_gets_its_interpreter_arguments_and_input_and_leaves_no_file() {
     let path = fs::read_to_string(path_file).unwrap();
     assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o077, 0);
 
-    let runner = format!("hearsay runner {}/orders/4", pair.data_folder());
+    let runner = format!("hearsay runner {}/orders/4", fixture.data_folder());
     kill_process(find_processes(&runner)[0], Signal::KILL).unwrap();
     assert_eq!(session.wait_for_report(4).result.reason, "interrupted");
     assert!(!Path::new(&path).parent().unwrap().exists(), "{path}");
@@ -120,9 +122,9 @@ fn a_script_gets_its_interpreter_arguments_and_input_and_leaves_no_file() {
 
 #[test]
 fn a_command_runs_as_another_user() {
-    let pair = AgentFixture::new(213);
-    let _agent = pair.start_agent();
-    let mut session = pair.server.accept_session();
+    let fixture = AgentFixture::new(213);
+    let _agent = fixture.start_agent();
+    let mut session = fixture.server.accept_session();
 
     let reason = run_action(
         &mut session,
@@ -160,7 +162,7 @@ fn a_command_runs_as_another_user() {
         );
     }
 
-    let cwd = pair.sandbox.path("data/orders/4");
+    let cwd = fixture.sandbox.path("data/orders/4");
     let reason = run_action(
         &mut session,
         4,

@@ -1,4 +1,5 @@
-//! An agent continues from the data folder of a host of release 5318529.
+//! Tests that an agent continues from a sample data folder that release 0.1.1 (commit 5318529) has stored. The sample
+//! has four *orders*, the numbered tasks that a server sends to a host.
 
 use std::fs;
 use std::process::Command;
@@ -10,37 +11,40 @@ use super::AgentFixture;
 use crate::support::RELEASED_HOST_FOLDER;
 
 /// Copies the sample, and points it at the server of this test.
-fn restore_sample(pair: &AgentFixture) {
+fn restore_sample(fixture: &AgentFixture) {
     let sample = format!("{RELEASED_HOST_FOLDER}/data");
-    let data = pair.data_folder();
+    let data = fixture.data_folder();
     let copied = Command::new("cp").args(["-RT", &sample, &data]).status().unwrap();
     assert!(copied.success());
     let made_private = Command::new("chmod").args(["-R", "u+w,go=", &data]).status().unwrap();
     assert!(made_private.success());
-    let text = fs::read_to_string(pair.sandbox.path("data/server")).unwrap();
+    let text = fs::read_to_string(fixture.sandbox.path("data/server")).unwrap();
     let enrolment: serde_json::Value = serde_json::from_str(&text).unwrap();
     let stored_token = enrolment["token"].as_str().unwrap();
     let token: JoinToken = stored_token.parse().unwrap();
-    assert_eq!(token.server, pair.sandbox.address(250));
+    assert_eq!(token.server, fixture.sandbox.address(250));
     assert_eq!(
         token.to_string(),
         stored_token,
         "a host enrols again if the text of its token changes"
     );
 
-    pair.sandbox
-        .write("data/server", &text.replace(stored_token, &pair.server.token));
+    fixture
+        .sandbox
+        .write("data/server", &text.replace(stored_token, &fixture.server.token));
 }
 
 #[test]
 fn the_data_folder_of_5318529_opens_whole() {
-    let pair = AgentFixture::new(120);
-    restore_sample(&pair);
+    // The sample's join token names a server at 127.0.120.250.
+    let loopback_network = 120;
+    let fixture = AgentFixture::new(loopback_network);
+    restore_sample(&fixture);
 
-    let agent = pair.start_agent();
-    let mut session = pair.server.accept_session();
+    let agent = fixture.start_agent();
+    let mut session = fixture.server.accept_session();
     assert!(
-        pair.server.enrol_requests.try_recv().is_err(),
+        fixture.server.enrol_requests.try_recv().is_err(),
         "the host enrolled again"
     );
     assert_eq!(

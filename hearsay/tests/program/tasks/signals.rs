@@ -1,5 +1,7 @@
 //! Tests how an agent stops processes: after a timeout or a cancellation on kernels without pidfd, and for the short
 //! form of a job with the command `kill`.
+//!
+//! Each test passes `AgentFixture::new` a number of its own, which selects its loopback addresses, 127.0.NUMBER.x.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -24,7 +26,7 @@ const PIDFD_OPEN: i64 = 434;
 
 /// Starts an agent for which the system call `call` fails with `error`. The seccomp filter is applied in a temporary
 /// thread, so that the agent inherits it and the test itself is not affected.
-fn start_agent_without(pair: &AgentFixture, call: i64, error: Errno) -> Agent {
+fn start_agent_without(fixture: &AgentFixture, call: i64, error: Errno) -> Agent {
     let refuse = SeccompAction::Errno(error.raw_os_error().cast_unsigned());
     let architecture = std::env::consts::ARCH;
     let filter = SeccompFilter::new(
@@ -35,8 +37,8 @@ fn start_agent_without(pair: &AgentFixture, call: i64, error: Errno) -> Agent {
     );
     let filter = BpfProgram::try_from(filter.unwrap()).unwrap();
 
-    let sandbox = &pair.sandbox;
-    let flags = ["--data", &pair.data_folder(), "--server", &pair.server.token];
+    let sandbox = &fixture.sandbox;
+    let flags = ["--data", &fixture.data_folder(), "--server", &fixture.server.token];
     let start = || {
         seccompiler::apply_filter(&filter).unwrap();
         sandbox.start_agent(1, &flags)
@@ -47,9 +49,9 @@ fn start_agent_without(pair: &AgentFixture, call: i64, error: Errno) -> Agent {
 #[test]
 fn timeout_and_cancellation_kill_without_pidfd() {
     for (network, call, error) in [(214, PIDFD_OPEN, Errno::NOSYS), (215, PIDFD_SEND_SIGNAL, Errno::PERM)] {
-        let pair = AgentFixture::new(network);
-        let _agent = start_agent_without(&pair, call, error);
-        let mut session = pair.server.accept_session();
+        let fixture = AgentFixture::new(network);
+        let _agent = start_agent_without(&fixture, call, error);
+        let mut session = fixture.server.accept_session();
 
         session.send_script(1, "echo works");
         assert_eq!(session.wait_for_report(1).log_text(), "works\n");
@@ -73,9 +75,9 @@ fn timeout_and_cancellation_kill_without_pidfd() {
 
 #[test]
 fn kill_ends_exactly_the_processes_with_a_name() {
-    let pair = AgentFixture::new(216);
-    let _agent = pair.start_agent();
-    let mut session = pair.server.accept_session();
+    let fixture = AgentFixture::new(216);
+    let _agent = fixture.start_agent();
+    let mut session = fixture.server.accept_session();
 
     let mut number = 0;
     // Runs the `kill` job for a process name or id, and returns its exit code and its log.
@@ -99,14 +101,14 @@ fn kill_ends_exactly_the_processes_with_a_name() {
     for name in &names {
         // The kernel names a script's process after its file, and passes that path to the interpreter.
         let target = if name.ends_with("script") { "script" } else { "/bin/sh" };
-        symlink(target, pair.sandbox.path(name)).unwrap();
+        symlink(target, fixture.sandbox.path(name)).unwrap();
     }
 
     let create_script = "printf '#!/bin/sh -e\\nread line\\n' >\"$0\"; chmod +x \"$0\"";
     assert!(
         Command::new("sh")
             .args(["-c", create_script])
-            .arg(pair.sandbox.path("script"))
+            .arg(fixture.sandbox.path("script"))
             .status()
             .unwrap()
             .success()
@@ -114,7 +116,7 @@ fn kill_ends_exactly_the_processes_with_a_name() {
 
     let start = |name: &String| {
         Process(
-            Command::new(pair.sandbox.path(name))
+            Command::new(fixture.sandbox.path(name))
                 .stdin(Stdio::piped())
                 .spawn()
                 .unwrap(),

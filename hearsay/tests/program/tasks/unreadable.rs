@@ -1,5 +1,8 @@
 //! Tests that the agent of a managed host neither overwrites nor deletes a file that it cannot read, and that it
-//! recovers from the half-written files that a crash leaves.
+//! recovers from the half-written files that a crash leaves. The folder `data/orders` is the agent's *journal*, with a
+//! subfolder for each *order*, a numbered task from the server.
+//!
+//! Each test passes `AgentFixture::new` a number of its own, which selects its loopback addresses, 127.0.NUMBER.x.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{PermissionsExt as _, symlink};
@@ -15,24 +18,24 @@ use crate::support::{Process, clean_command, run};
 const GARBAGE: &[u8] = b"\xff\xfe garbage";
 
 /// Returns the arguments that start the host's agent.
-fn agent_arguments(pair: &AgentFixture) -> [String; 6] {
+fn agent_arguments(fixture: &AgentFixture) -> [String; 6] {
     [
         "agent".to_owned(),
         "--name=n1".to_owned(),
-        format!("--bind={}", pair.sandbox.address(1)),
-        format!("--api={}", pair.sandbox.path("n1.sock").display()),
-        format!("--data={}", pair.data_folder()),
-        format!("--server={}", pair.server.token),
+        format!("--bind={}", fixture.sandbox.address(1)),
+        format!("--api={}", fixture.sandbox.path("n1.sock").display()),
+        format!("--data={}", fixture.data_folder()),
+        format!("--server={}", fixture.server.token),
     ]
 }
 
 /// Asserts that the agent exits with an error that names the file `name`, and leaves that file unchanged.
-fn assert_refused(pair: &AgentFixture, name: &str) {
-    let file = pair.sandbox.path(name);
+fn assert_refused(fixture: &AgentFixture, name: &str) {
+    let file = fixture.sandbox.path(name);
     let state = || (fs::read(&file).ok(), fs::read_link(&file).ok());
     let before = state();
 
-    let ended = run(&agent_arguments(pair).each_ref().map(String::as_str));
+    let ended = run(&agent_arguments(fixture).each_ref().map(String::as_str));
     assert!(
         matches!(ended.code, Some(1 | 2)) && ended.stderr.contains(&format!("{name}:")),
         "{name}: {ended:?}"
@@ -42,79 +45,79 @@ fn assert_refused(pair: &AgentFixture, name: &str) {
 
 /// Asserts that the agent refuses to start with each of `contents` in the file `name`, and with a dangling link in its
 /// place. Removes the file afterwards.
-fn assert_damage_refused(pair: &AgentFixture, name: &str, contents: &[&[u8]]) {
-    let file = pair.sandbox.path(name);
+fn assert_damage_refused(fixture: &AgentFixture, name: &str, contents: &[&[u8]]) {
+    let file = fixture.sandbox.path(name);
     for content in contents {
         fs::write(&file, content).unwrap();
         fs::set_permissions(&file, Permissions::from_mode(0o600)).unwrap();
-        assert_refused(pair, name);
+        assert_refused(fixture, name);
     }
 
     fs::remove_file(&file).unwrap();
     symlink("unmounted/file", &file).unwrap();
-    assert_refused(pair, name);
+    assert_refused(fixture, name);
     fs::remove_file(&file).unwrap();
 }
 
 #[test]
 fn a_damaged_identity_stays() {
-    let pair = AgentFixture::new(121);
-    assert_damage_refused(&pair, "data/server", &[GARBAGE, b"", br#"{"token":"x","key":"y"}"#]);
-    assert_damage_refused(&pair, "data/server.new", &[GARBAGE, b"{}"]);
-    assert_damage_refused(&pair, "data/keyring", &[GARBAGE, b"1 0f"]);
-    assert_damage_refused(&pair, "data/machine", &[GARBAGE]);
-    assert!(pair.server.enrol_requests.try_recv().is_err());
+    let fixture = AgentFixture::new(121);
+    assert_damage_refused(&fixture, "data/server", &[GARBAGE, b"", br#"{"token":"x","key":"y"}"#]);
+    assert_damage_refused(&fixture, "data/server.new", &[GARBAGE, b"{}"]);
+    assert_damage_refused(&fixture, "data/keyring", &[GARBAGE, b"1 0f"]);
+    assert_damage_refused(&fixture, "data/machine", &[GARBAGE]);
+    assert!(fixture.server.enrol_requests.try_recv().is_err());
 
-    let mut agent = pair.start_agent();
-    pair.server.accept_session();
+    let mut agent = fixture.start_agent();
+    fixture.server.accept_session();
     agent.process.terminate();
-    assert_damage_refused(&pair, "n1.sock", &[GARBAGE]);
-    assert_damage_refused(&pair, "data/keyring", &[GARBAGE, b"1 0f"]);
+    assert_damage_refused(&fixture, "n1.sock", &[GARBAGE]);
+    assert_damage_refused(&fixture, "data/keyring", &[GARBAGE, b"1 0f"]);
 }
 
 #[test]
 fn interrupted_writes_do_not_stop_the_agent() {
-    let pair = AgentFixture::new(122);
-    fs::create_dir_all(pair.sandbox.path("data/orders/new")).unwrap();
+    let fixture = AgentFixture::new(122);
+    fs::create_dir_all(fixture.sandbox.path("data/orders/new")).unwrap();
     for name in ["data/server.new", "data/keyring.hearsay-new", "data/orders/new/order"] {
-        pair.sandbox.write(name, "{\"tok\0\0");
+        fixture.sandbox.write(name, "{\"tok\0\0");
     }
-    pair.sandbox.write("data/keyring", "\0\0");
-    pair.sandbox.write("data/machine", "");
+    fixture.sandbox.write("data/keyring", "\0\0");
+    fixture.sandbox.write("data/machine", "");
 
-    let _agent = pair.start_agent();
-    let mut session = pair.server.accept_session();
+    let _agent = fixture.start_agent();
+    let mut session = fixture.server.accept_session();
     session.send_script(1, "echo works");
     assert_eq!(session.wait_for_report(1).log_text(), "works\n");
 }
 
 #[test]
 fn a_damaged_journal_stays() {
-    let pair = AgentFixture::new(123);
-    fs::create_dir_all(pair.sandbox.path("data/orders/7")).unwrap();
-    pair.sandbox.write(
+    let fixture = AgentFixture::new(123);
+    fs::create_dir_all(fixture.sandbox.path("data/orders/7")).unwrap();
+    fixture.sandbox.write(
         "data/orders/7/order",
         &serde_json::to_string(&script_order(7, "true")).unwrap(),
     );
-    let log = pair.sandbox.write("data/orders/7/log.0", "output");
+    let log = fixture.sandbox.write("data/orders/7/log.0", "output");
 
     for name in ["data/orders/7/result", "data/orders/7/order"] {
-        assert_damage_refused(&pair, name, &[GARBAGE, b"", b"{}"]);
+        assert_damage_refused(&fixture, name, &[GARBAGE, b"", b"{}"]);
     }
     assert_eq!(fs::read_to_string(&log).unwrap(), "output");
 
     // This is the remedy that the error message suggests. The order's empty folder keeps it from running again.
     fs::remove_file(log).unwrap();
-    let _agent = pair.start_agent();
-    let hello = pair.server.accept_session().hello;
+    let _agent = fixture.start_agent();
+    let hello = fixture.server.accept_session().hello;
     assert_eq!((hello.last_order, hello.open_orders.len()), (7, 0));
 }
 
 #[test]
 fn an_order_that_is_damaged_while_it_runs_stays() {
-    let pair = AgentFixture::new(124);
-    let mut agent = pair.start_agent();
-    let mut session = pair.server.accept_session();
+    let fixture = AgentFixture::new(124);
+    let mut agent = fixture.start_agent();
+    let mut session = fixture.server.accept_session();
 
     session.send_script(1, "echo damaged > \"$HEARSAY_TASK/order\"");
     session.wait_for_report(1);
@@ -123,13 +126,13 @@ fn an_order_that_is_damaged_while_it_runs_stays() {
     session.send_script(2, "true");
     session.wait_for_report(2);
     agent.process.terminate();
-    assert_refused(&pair, "data/orders/1/order");
+    assert_refused(&fixture, "data/orders/1/order");
 }
 
 #[test]
 fn put_does_not_replace_an_unreadable_file() {
-    let pair = AgentFixture::new(125);
-    let target = pair.sandbox.write("target", "old");
+    let fixture = AgentFixture::new(125);
+    let target = fixture.sandbox.write("target", "old");
     fs::set_permissions(&target, Permissions::from_mode(0o200)).unwrap();
 
     let mut command = clean_command("env");
@@ -143,10 +146,10 @@ fn put_does_not_replace_an_unreadable_file() {
     }
     command
         .arg(env!("CARGO_BIN_EXE_hearsay"))
-        .args(agent_arguments(&pair))
+        .args(agent_arguments(&fixture))
         .stderr(Stdio::null());
     let _agent = Process(command.spawn().unwrap());
-    let mut session = pair.server.accept_session();
+    let mut session = fixture.server.accept_session();
 
     let action = serde_json::json!({ "file": { "to": target, "content": "new" } }).to_string();
     session.send(ToHost::Order(Order { action, ..script_order(1, "") }));

@@ -1,5 +1,8 @@
 //! Tests file transfers during which the server is killed or the file changes, and transfers through a proxy or after
 //! the server has moved. The tests pause the demo's server with SIGSTOP to catch a transfer half-way.
+//!
+//! A *demo* is a server and a given number of hosts as local processes. To *fetch* is to download a file from the
+//! server to a host.
 
 use std::fs;
 use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};

@@ -8,6 +8,9 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use crate::jobs::Demo;
 use crate::support::Sandbox;
 
+/// The number of a sandbox's range of loopback addresses, which a demo does not use.
+const UNUSED_NETWORK: u8 = 0;
+
 /// A test's own folder and host, with a login to a demo that other tests use at the same time.
 ///
 /// Such a test must not stop or configure the demo, nor depend on the numbers of jobs or on the list of artifacts.
@@ -36,13 +39,13 @@ impl SharedDemo {
 
         let demo = running.demo.upgrade().unwrap_or_else(|| {
             running.host_count = 0;
-            Arc::new(Demo(Sandbox::new(0)))
+            Arc::new(Demo(Sandbox::new(UNUSED_NETWORK)))
         });
         running.demo = Arc::downgrade(&demo);
         running.host_count += 1;
         demo.run_ok(&["demo", "up", &running.host_count.to_string()]);
 
-        let sandbox = Sandbox::new(0);
+        let sandbox = Sandbox::new(UNUSED_NETWORK);
         fs::copy(demo.0.path("login.toml"), sandbox.path("login.toml")).unwrap();
 
         Self {

@@ -1,5 +1,8 @@
 //! Tests what survives when the server is restored from a backup: updates can still be rolled back, and running
 //! commands continue or fail with a clear error.
+//!
+//! A *demo* is a server and its hosts as local processes. A `Fleet` is a demo in which update 1 has installed version 1
+//! of the component `web` on all hosts. An update has the number of its job.
 
 use super::*;
 

@@ -83,7 +83,7 @@ impl Fleet {
     /// Returns the arguments that update all hosts to `component` (`NAME=VERSION`) without waiting times, followed by
     /// `flags`.
     fn update_arguments<'a>(&'a self, component: &'a str, flags: &[&'a str]) -> Vec<&'a str> {
-        let base = [
+        let common_arguments = [
             "update",
             component,
             "--archive",
@@ -95,7 +95,7 @@ impl Fleet {
             "--soak",
             "0s",
         ];
-        [&base, flags].concat()
+        [&common_arguments, flags].concat()
     }
 
     /// Returns the version of each host, separated by spaces. A host without the component contributes an empty string.
@@ -317,6 +317,7 @@ fn a_host_that_was_away_restores_on_its_return_although_the_server_restarted() {
     });
     assert_eq!(
         (fleet.versions().as_str(), &fleet.update_json("2")["hosts"][0]["state"]),
+        // The state `owed` means that the host still has to restore its old version.
         ("2 1", &"owed".into())
     );
     assert!(fleet.demo.run(&["health"]).stdout.contains("unknown"));

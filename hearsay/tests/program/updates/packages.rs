@@ -23,7 +23,8 @@ struct AptHost(Demo);
 
 impl AptHost {
     fn up() -> Self {
-        let host = Self(Demo(Sandbox::new(0)));
+        let unused_network = 0;
+        let host = Self(Demo(Sandbox::new(unused_network)));
         let root = host.0.0.path("root");
         let sandbox = &host.0.0;
         host.run_apt_root(&["init"]);

@@ -1,5 +1,7 @@
 //! Tests updates from archives that have no hooks (installation scripts), and the releases that the server remembers
 //! for rollbacks and for `update sync`. A sync installs the latest release on hosts that lack it.
+//!
+//! In the fixture `Fleet`, update 1 has installed version 1 of the component `web` on all hosts.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -34,7 +36,7 @@ fn an_archive_without_hooks_becomes_a_folder_behind_a_link() {
 
         let component = format!("app={version}");
         let archive = demo.0.path("app.tgz");
-        let base = [
+        let common_arguments = [
             "update",
             &component,
             "--archive",
@@ -42,7 +44,14 @@ fn an_archive_without_hooks_becomes_a_folder_behind_a_link() {
             "--into",
             folder.to_str().unwrap(),
         ];
-        let ended = demo.run(&[&base[..], &["--on", "h1", "--soak", "0s", "--ready", "0s"], flags].concat());
+        let ended = demo.run(
+            &[
+                &common_arguments[..],
+                &["--on", "h1", "--soak", "0s", "--ready", "0s"],
+                flags,
+            ]
+            .concat(),
+        );
         code_and_last_line(&ended).1.to_owned()
     };
 

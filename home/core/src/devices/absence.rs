@@ -1,5 +1,8 @@
 //! Detects a sensor that has vanished from the periodic reports in which its device lists all its sensors, as a Tasmota
 //! does. The sensor's points (its individual values) then become unavailable.
+//!
+//! A message is *fresh* if the device has just sent it, as opposed to a retained one. The `FuelMeter` limits the work
+//! that one message may cause.
 
 use serde_json::Value as Json;
 
@@ -35,7 +38,9 @@ pub(super) fn count_missed_reports(
     let mut mentions = Vec::new();
     for &(handle, slot) in listeners {
         let spec = points[handle.0].as_ref().map(|point| &point.active.spec);
-        if let Some(spec) = spec.filter(|spec| spec.is_in_periodic_report && slot == 0) {
+        // A point may listen with several inputs, and must be counted only once.
+        let is_first_input = slot == 0;
+        if let Some(spec) = spec.filter(|spec| spec.is_in_periodic_report && is_first_input) {
             mentions.extend(find_mention(handle, spec, message, meter));
         }
     }
@@ -98,6 +103,7 @@ fn is_full_report(report: &JsonObject, mentions: &[PointMention]) -> bool {
     let expected = mentions.iter().filter(|mention| mention.has_sensor).count();
     let found = mentions.iter().filter(|mention| mention.has_value).count();
     if expected > 0 {
+        // A full report has more than half of the values of the sensors that it mentions.
         return 2 * found > expected;
     }
 

@@ -121,6 +121,8 @@ impl ColorSpace {
             Self::Rgbww => vec![red, green, blue, 0.0, 0.0],
             _ if brightest == 0.0 => return None,
             Self::Hs | Self::Hsb => {
+                // The hue is measured in sixths of the colour circle, on which red, green and blue lie at 0, 2 and 4.
+                // The other two channels pull it up to one sixth away from the dominant one.
                 let dominant = rgb.iter().position(|&channel| channel == brightest)?;
                 let chroma = brightest - white;
                 let offset = (rgb[(dominant + 1) % 3] - rgb[(dominant + 2) % 3]) / chroma.max(1.0);
@@ -150,6 +152,8 @@ impl ColorSpace {
                 )
             }
             (Self::Hs | Self::Hsb, &[hue, saturation, ..]) if all_at_most(360.0) && saturation <= 100.0 => {
+                // This is the usual conversion from HSV. Each channel follows the same trapezoid over the six sixths of
+                // the colour circle, shifted by 5 for red, 3 for green and 1 for blue.
                 let sixths = [5.0, 3.0, 1.0].map(|start| (start + hue / 60.0) % 6.0);
                 let percents = sixths.map(|sixth| 100.0 - saturation * sixth.min(4.0 - sixth).clamp(0.0, 1.0));
                 scale_to_max(percents, 255.0)

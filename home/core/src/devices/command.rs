@@ -105,7 +105,7 @@ impl CommandSpec {
     }
 
     /// Returns the messages that set a value, with the report that would confirm it. The error is a sentence for the
-    /// user.
+    /// user. `meter` limits the work that a template may do.
     pub(super) fn encode(&self, value: &Value, meter: &mut FuelMeter) -> Result<EncodedCommand, String> {
         let mut topic = &self.topic;
         let mut tolerance = 0;
@@ -201,7 +201,7 @@ impl CommandSpec {
         })
     }
 
-    /// Estimates the command's memory, in bytes.
+    /// Estimates the command's memory, in bytes. The constants are rough sizes of the structures that hold the texts.
     pub(super) fn estimated_bytes(&self) -> usize {
         let accompanying = self
             .before
@@ -229,7 +229,8 @@ fn check_text(text: &str, min: usize, max: usize, pattern: Option<&str>) -> Resu
         return Err(format!("The device takes {min} to {max} characters."));
     }
 
-    match pattern.and_then(|pattern| template::compile_pattern(pattern, false)) {
+    let ignore_case = false;
+    match pattern.and_then(|pattern| template::compile_pattern(pattern, ignore_case)) {
         // A text that is not ASCII is not checked, because the character classes of patterns only know ASCII.
         Some(regex) if text.is_ascii() && regex.find(text.as_bytes()).is_none_or(|found| found.start() > 0) => {
             Err(format!("The device takes only texts that match {regex}."))

@@ -94,9 +94,10 @@ impl ValueDecoder {
     }
 
     /// Decodes a text. Returns `None` if the point stays as it is, and `Some(None)` if its value becomes unknown.
-    pub(super) fn apply(&self, part: &str, meter: &mut FuelMeter) -> Option<Option<Value>> {
-        let part = part.trim();
-        let unknown = || (part == "None" || part.eq_ignore_ascii_case("nan")).then_some(None);
+    /// The work is charged to `meter`, which limits the cost of one message.
+    pub(super) fn apply(&self, text: &str, meter: &mut FuelMeter) -> Option<Option<Value>> {
+        let text = text.trim();
+        let unknown = || (text == "None" || text.eq_ignore_ascii_case("nan")).then_some(None);
         let scaled = |scale: NumberScale, raw: f64| {
             if raw.is_finite() {
                 scale.to_point_value(raw).map(|number| Some(Value::Number(number)))
@@ -107,33 +108,33 @@ impl ValueDecoder {
 
         match self {
             Self::Color(space) => space
-                .parse(part)
+                .parse(text)
                 .map(|color| color.map(|color| Value::Text(color.to_string())))
                 .or_else(unknown),
-            Self::Text | Self::Versions => unknown().or_else(|| Some(Some(Value::Text(bounded_text(part))))),
-            Self::Setting(_, reset) if part == reset => Some(None),
-            Self::Setting(scale, _) => parse_setting(part).map_or_else(unknown, |raw| scaled(*scale, raw)),
-            Self::Number(scale) => parse_number(part)
-                .or_else(|| position_in_json(*scale, part))
+            Self::Text | Self::Versions => unknown().or_else(|| Some(Some(Value::Text(bounded_text(text))))),
+            Self::Setting(_, reset) if text == reset => Some(None),
+            Self::Setting(scale, _) => parse_setting(text).map_or_else(unknown, |raw| scaled(*scale, raw)),
+            Self::Number(scale) => parse_number(text)
+                .or_else(|| position_in_json(*scale, text))
                 .map_or_else(unknown, |raw| scaled(*scale, raw)),
             Self::Table(table) => {
                 meter.spend(table.len());
-                let exact = table.iter().find(|(payload, _)| payload.trim() == part);
-                let found = exact.or_else(|| table.iter().find(|(payload, _)| payloads_match(part, payload)));
+                let exact = table.iter().find(|(payload, _)| payload.trim() == text);
+                let found = exact.or_else(|| table.iter().find(|(payload, _)| payloads_match(text, payload)));
                 found.map(|(_, value)| value.clone()).or_else(unknown)
             }
             Self::Trigger(payload) => payload
                 .as_ref()
-                .is_none_or(|payload| payloads_match(part, payload))
+                .is_none_or(|payload| payloads_match(text, payload))
                 .then_some(Some(Value::Bool(true))),
         }
     }
 
     /// Describes what was expected in place of a text that gave no value, for a message to the user. Returns `None` if
     /// it is normal to ignore that text.
-    pub(super) fn describe_expected(&self, part: &str) -> Option<String> {
+    pub(super) fn describe_expected(&self, text: &str) -> Option<String> {
         Some(match self {
-            Self::Number(scale) | Self::Setting(scale, _) => match (*scale, parse_number(part)) {
+            Self::Number(scale) | Self::Setting(scale, _) => match (*scale, parse_number(text)) {
                 (_, None) => "a number such as 21.5".to_owned(),
                 (NumberScale::Within(min, max), _) => format!("between {min} and {max}"),
                 (NumberScale::Speed { off, steps }, _) => format!("between {off} and {}", off + steps),
@@ -159,7 +160,7 @@ impl ValueDecoder {
         })
     }
 
-    /// Estimates the heap memory, in bytes.
+    /// Estimates the heap memory, in bytes. A table's entry takes about 64, and may hold its word as a value too.
     pub(super) fn estimated_bytes(&self) -> usize {
         match self {
             Self::Table(words) => words.iter().map(|(word, _)| 64 + 2 * word.len()).sum(),
@@ -170,11 +171,11 @@ impl ValueDecoder {
 }
 
 /// Reads the position of a cover that reports it in a JSON object, together with its tilt.
-fn position_in_json(scale: NumberScale, part: &str) -> Option<f64> {
-    if !matches!(scale, NumberScale::Position { .. }) || part.len() > 256 {
+fn position_in_json(scale: NumberScale, text: &str) -> Option<f64> {
+    if !matches!(scale, NumberScale::Position { .. }) || text.len() > 256 {
         return None;
     }
-    let json = serde_json::from_str::<Json>(part).ok()?;
+    let json = serde_json::from_str::<Json>(text).ok()?;
     let reported = scalar_text(json.get("position")?)?;
     parse_number(&reported)
 }

@@ -3,6 +3,9 @@
 //!
 //! A point listens to *inputs*, which carry its values, and to *signals*, which say whether it is available. A *slot*
 //! is an index into its inputs followed by its signals.
+//!
+//! A *description* is the message in which a device announces its points. A message is *fresh* if the device has just
+//! sent it, as opposed to a retained one. The `FuelMeter` limits the work that one message may cause.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -344,6 +347,7 @@ impl<'a, 'm> MessageDelivery<'a, 'm> {
             memory.last_number = Some(number);
         } else if matches!(spec.decode, ValueDecoder::Versions) {
             let versions = memory.versions.get_or_insert_default();
+            // The first input gives the installed version, and all others give the latest one.
             versions[slot.min(1)] = value;
             let has_update = match &**versions {
                 [Some(Value::Text(installed)), Some(Value::Text(latest))] => Some(is_newer(latest, installed)),

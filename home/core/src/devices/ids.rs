@@ -4,7 +4,8 @@
 //! of them owns the id, and the other gets an alternative of the form `KIND.OBJECT@NODE`.
 //!
 //! The owner of a contested id is saved, so each entity keeps its ids in whatever order descriptions are withdrawn and
-//! published.
+//! published. A *description* is the message in which a device announces its entities, and a *restore* replays the
+//! saved descriptions when the smart home starts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -163,8 +163,8 @@ impl DeviceTranslator {
     }
 
     /// Sets the Unix time, in milliseconds, that templates see.
-    pub(crate) fn set_time(&mut self, wall: i64) {
-        self.meter.clock.wall = wall;
+    pub(crate) fn set_time(&mut self, unix_millis: i64) {
+        self.meter.clock.wall = unix_millis;
     }
 
     /// Sets the zone of the local time in templates. Without one, it is UTC.
@@ -232,7 +232,8 @@ impl DeviceTranslator {
 
             // A Tasmota's description includes sensor values. They are as old as the description, so they are not
             // fresh.
-            self.registry.deliver(topic, &message, false, &mut self.meter, changes);
+            let fresh = false;
+            self.registry.deliver(topic, &message, fresh, &mut self.meter, changes);
             return;
         }
 
@@ -523,8 +524,9 @@ impl DeviceTranslator {
         }
     }
 
-    /// Installs the description of a Shelly under `current_topic`. Removes what the device described under other
-    /// MQTT prefixes, because it never withdraws those descriptions itself.
+    /// Installs a Shelly's *outline*, the summary of its answers that serves as its description, under `current_topic`.
+    /// Removes what the device described under other MQTT prefixes, because it never withdraws those descriptions
+    /// itself.
     fn install_shelly_outline(
         &mut self,
         current_topic: &str,

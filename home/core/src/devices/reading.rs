@@ -1,7 +1,8 @@
 //! Extracts from an MQTT payload the text that concerns one point (one value of a device), by a path into JSON or by a
 //! template. The module `decode` then turns that text, called the *part*, into a value.
 //!
-//! Texts are spelt as Python prints them, as in Home Assistant's templates, so a JSON null is `None`.
+//! Texts are spelt as Python prints them, as in Home Assistant's templates, so a JSON null is `None`. The `FuelMeter`
+//! limits the work that one message may cause, and each step spends roughly in proportion to the bytes that it handles.
 
 use std::borrow::Cow;
 use std::cell::{OnceCell, RefCell};
@@ -198,9 +199,9 @@ pub(super) enum Extractor {
         key: &'static str,
         bare: BareText,
     },
-    /// The results of several extracts, joined by commas.
+    /// The results of several extractors, joined by commas.
     List(Box<[Self]>),
-    /// The text `None` if the first extract yields one of these modes, and otherwise the result of the second extract.
+    /// The text `None` if the first extractor yields one of these modes, and otherwise the result of the second one.
     UnlessMode(Box<[Self; 2]>, &'static [&'static str]),
     /// The colour in the state of a light with the JSON schema.
     Color,
@@ -218,7 +219,7 @@ pub(super) enum Extractor {
 }
 
 impl Extractor {
-    /// Returns the extract for a path of object keys.
+    /// Returns the extractor for a path of object keys.
     pub(super) fn from_keys(keys: &[&str]) -> Self {
         Self::Path(keys.iter().map(|&key| PathStep::Key(key.into())).collect())
     }
@@ -275,7 +276,7 @@ impl Extractor {
         Ok(part)
     }
 
-    /// Applies this extract, parses its result as a JSON object, and returns the field `key`.
+    /// Applies this extractor, parses its result as a JSON object, and returns the field `key`.
     fn extract_field<'m>(
         &self,
         key: &str,
@@ -332,8 +333,8 @@ impl Extractor {
         self.apply_filled(message, meter).is_some_and(|part| part != "None")
     }
 
-    /// Applies the extract to a copy of the message in which all empty values and nulls are replaced by a filler.
-    /// Returns `None` if the message has no such value, or the extract fails.
+    /// Applies the extractor to a copy of the message in which all empty values and nulls are replaced by a filler.
+    /// Returns `None` if the message has no such value, or the extractor fails.
     fn apply_filled(&self, message: &DeviceMessage<'_>, meter: &mut FuelMeter) -> Option<String> {
         meter.spend(message.payload.len());
         let filled = match message.json(meter).cloned() {
@@ -345,7 +346,7 @@ impl Extractor {
             .map(Cow::into_owned)
     }
 
-    /// Returns the extracts of which this one is composed.
+    /// Returns the extractors of which this one is composed.
     fn children(&self) -> &[Self] {
         match self {
             Self::Field { source, .. } => std::slice::from_ref(source),
@@ -355,7 +356,7 @@ impl Extractor {
         }
     }
 
-    /// Returns whether any template within this extract passes the test.
+    /// Returns whether any template within this extractor passes the test.
     pub(super) fn has_template(&self, test: fn(&Template) -> bool) -> bool {
         match self {
             Self::Template(template) | Self::TemplateWith(template, _) => test(template),

@@ -3,6 +3,10 @@
 //!
 //! Each description of a device *claims* points. If several claim the same point, the first claim is active and the
 //! others wait. The last message of each topic is remembered, and is *replayed* to a point that starts listening later.
+//! A message that is no replay is *fresh*.
+//!
+//! A point listens to *inputs*, which carry its values, and to *signals*, which say whether it is available. A *slot*
+//! is an index into its inputs followed by its signals. The `FuelMeter` limits the work that one message may cause.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -46,12 +50,11 @@ impl PointRegistry {
 
     /// Returns the last message on a topic without wildcards.
     pub(super) fn last_message(&self, topic: &str) -> Option<&[u8]> {
-        Some(
-            self.topics
-                .remembered_messages(topic, &mut FuelMeter::default())
-                .pop()?
-                .1,
-        )
+        let (_arrival, payload) = self
+            .topics
+            .remembered_messages(topic, &mut FuelMeter::default())
+            .pop()?;
+        Some(payload)
     }
 
     /// Returns the last number that a point reported.
@@ -361,7 +364,8 @@ impl PointRegistry {
         let groups: Vec<_> = by_filter.into_values().collect();
         for (payload, indices) in messages.into_values() {
             let message = &DeviceMessage::new(payload);
-            let mut delivery = MessageDelivery::new(&mut self.points, message, false, changes);
+            let fresh = false;
+            let mut delivery = MessageDelivery::new(&mut self.points, message, fresh, changes);
             for &listener in indices.iter().flat_map(|&index| &groups[index]) {
                 delivery.apply(listener, meter);
             }

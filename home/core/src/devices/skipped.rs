@@ -1,5 +1,8 @@
 //! Keeps the list of skipped MQTT topics: the descriptions and reports of devices that the smart home does not use,
 //! each with the reason. The web UI and `GET /api/skipped` show this list.
+//!
+//! A *description* is the message in which a device announces its *points*, the values that are read or set. A *source*
+//! is a description in use, or its topic. Tasmota is a firmware, and Shelly is a family of devices.
 
 use std::collections::BTreeMap;
 
@@ -11,8 +14,8 @@ use super::{DeviceTranslator, discovery, shelly, tasmota};
 const ZIGBEE_REASON: &str =
     "Reports of Tasmota's Zigbee bridge (ZbReceived) are not supported: pair these devices with Zigbee2MQTT.";
 
-const REMOTE_CODES_REASON: &str = "Codes that a Tasmota receives by radio or infrared (RfReceived, IrReceived) make no points: \
-    describe each code as a trigger or binary sensor for Home Assistant's discovery.";
+const REMOTE_CODES_REASON: &str = "Codes that a Tasmota receives by radio or infrared (RfReceived, IrReceived) \
+    make no points: describe each code as a trigger or binary sensor for Home Assistant's discovery.";
 
 /// The reason why messages other than descriptions are not used.
 #[derive(Debug)]
@@ -157,6 +160,7 @@ impl DeviceTranslator {
         let report_topic = tasmota::report_topic(mac, &config)?;
         let report = reading::parse_object(self.registry.last_message(&report_topic)?).ok()?;
         let described = reading::parse_object(&sensors.payload).ok()?;
+        // The key `sn` has a sample of all sensor values.
         let sample = described.get("sn")?;
 
         let (key, _) = report

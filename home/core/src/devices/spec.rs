@@ -25,7 +25,8 @@ pub(super) struct PointInput {
 }
 
 impl PointInput {
-    /// Returns an input for one field of the JSON object that this input yields.
+    /// Returns an input for one field of the JSON object that this input yields. `bare` says what a payload means
+    /// that is plain text instead.
     pub(super) fn field(&self, key: &'static str, bare: BareText) -> Self {
         Self {
             topic: self.topic.clone(),
@@ -97,6 +98,7 @@ impl PointSpec {
         self
     }
 
+    /// Sets the kind of entity in Home Assistant's terms, such as `sensor` or `light`.
     pub(super) fn with_component(mut self, component: &str) -> Self {
         self.description.traits.component = Some(component.to_owned());
         self
@@ -194,7 +196,7 @@ impl PointSpec {
             .try_for_each(topics::check_name)
     }
 
-    /// Estimates the memory of the point, in bytes.
+    /// Estimates the memory of the point, in bytes. The constants are rough sizes of the structures around the texts.
     fn estimated_bytes(&self) -> usize {
         let Description {
             device,

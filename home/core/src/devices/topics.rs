@@ -1,6 +1,7 @@
 //! Records which points listen to each MQTT topic, and remembers the last message of each topic.
 //!
-//! A point is one value of a device. The file also matches and validates topic filters.
+//! A point is one value of a device. The file also matches and validates topic filters. The `FuelMeter` counts
+//! exceeded limits, and bounds the work that one message may cause.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -110,7 +111,10 @@ impl TopicTable {
             && remove(&mut topic.listeners)
             && (topic.payload.is_empty() || self.usage.topics > limits::REMEMBERED_TOPICS_MAX + limits::POINTS_MAX)
         {
-            self.usage.store(filter, topic, &[], false, &mut FuelMeter::default());
+            // Storing an empty payload releases the memory of the remembered message.
+            let has_listeners = false;
+            self.usage
+                .store(filter, topic, &[], has_listeners, &mut FuelMeter::default());
             self.exact.remove(filter);
         }
     }

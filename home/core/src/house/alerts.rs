@@ -1,7 +1,7 @@
 //! Sends notifications about the alarms, low batteries and dead devices of a home.
 //!
 //! Each notification channel gets an alert once, and not again until its cause has ended. A point is one value of a
-//! device.
+//! device, and its `series` has its last value and the time of its last report.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -59,6 +59,7 @@ impl House {
         let device = description.device.clone();
         let point = description.point.clone();
         let value = series.value.clone();
+        // The name of a vague alarm says too little, so its notification also names the point.
         let is_vague = description.has_vague_alarm();
         let (alert_key, summary) = match (description.alarm_name(), &value) {
             (Some(summary), _) => ((Alert::Alarm, device.clone(), point.clone()), summary.to_owned()),

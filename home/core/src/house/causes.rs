@@ -59,7 +59,8 @@ impl CauseTracker {
         self.awaited.push(AwaitedValue { command, chain, deadline });
     }
 
-    /// Records a fresh report. Returns the source of the change, or `None` if the value has not changed.
+    /// Records a fresh report, one that is no replay of an earlier message. Returns the source of the change, or `None`
+    /// if the value has not changed.
     pub(super) fn on_report(&mut self, previous: Option<&Value>, value: &Value, now: Now) -> Option<ChangeSource> {
         let was_current = std::mem::replace(&mut self.is_current, true);
         let is_change = previous != Some(value);
@@ -101,6 +102,7 @@ impl House {
         chain: &[String],
         now: Now,
     ) {
+        // A slow device has until `confirm_by` to report. The command's Unix time is converted to ticks.
         let deadline = now.ticks + command.confirm_by.unwrap_or(command.expires_at) - now.wall;
         let lamp = encoded.turns_on.as_ref().map(|lamp| (lamp, Value::Bool(true)));
 

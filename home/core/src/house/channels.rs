@@ -181,6 +181,7 @@ impl ChannelQueue {
         let times = same_subject.fold(1, |times, merged| merged.times.saturating_add(times));
         waiting.push(Notification { times, ..new });
 
+        // Because of `rev`, this is the oldest of the notifications with the highest rank.
         let least_important = waiting
             .iter()
             .enumerate()
@@ -273,13 +274,13 @@ impl Channels {
     }
 
     /// Updates `is_on_reserve` for each queue. The channels at one server share its quota.
-    fn update_quotas(&mut self, wall: i64) {
+    fn update_quotas(&mut self, unix_millis: i64) {
         let is_used_up = |allowance: &QuotaAllowance| {
             let at_server = self
                 .queues
                 .values()
                 .filter(|queue| queue.allowance.as_ref() == Some(allowance));
-            let sent = at_server.map(|queue| queue.stored.daily_count.sent_today(wall));
+            let sent = at_server.map(|queue| queue.stored.daily_count.sent_today(unix_millis));
             sent.sum::<u32>() >= allowance.messages
         };
         let used_up = Vec::from_iter(

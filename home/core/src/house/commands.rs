@@ -3,6 +3,9 @@
 //! A command sets one point (one value of a device). It is first committed to the database, and then published at most
 //! once, before its deadline. It is requested either in the module (the process in the household) or through the
 //! provider, the service that gives access from outside.
+//!
+//! In a `Now`, `wall` is Unix time and `ticks` is monotonic time, both in milliseconds. A report is *fresh* unless it
+//! is a replay of an earlier message.
 
 use std::mem;
 
@@ -92,7 +95,8 @@ impl House {
 
         order.check_expiry(now.wall)?;
         let command = order.into_command(id.to_owned(), CommandState::Sent, key.name.clone(), now.wall);
-        self.issue_command(command, None, now)?;
+        let rule_origin = None;
+        self.issue_command(command, rule_origin, now)?;
         self.run_rules(now);
         Ok(true)
     }

@@ -5,6 +5,9 @@
 //! The house lives in the module, the process that runs one household. The module's driver thread feeds the house with
 //! MQTT messages and requests, commits what [`House::collect_unsaved`] returns, reports the result with
 //! [`House::on_saved`] or [`House::on_save_failed`], and publishes what [`House::take_outbox`] returns.
+//!
+//! A *description* is the message in which a device announces its points. A point's *series* is its saved state, and a
+//! *reading* is a value in its history.
 
 mod alerts;
 mod causes;
@@ -140,7 +143,8 @@ impl House {
         house.translator.set_time(now.wall);
         house.translator.begin_restore(&descriptions);
         for (topic, payload) in &descriptions {
-            house.restore_message(topic, payload, true, now);
+            let is_description = true;
+            house.restore_message(topic, payload, is_description, now);
         }
         house.unsaved = unsaved;
         for change in house.translator.end_restore() {
@@ -148,7 +152,8 @@ impl House {
         }
 
         for (topic, payload) in &retained {
-            house.restore_message(topic, payload, false, now);
+            let is_description = false;
+            house.restore_message(topic, payload, is_description, now);
         }
         house
     }
@@ -156,7 +161,8 @@ impl House {
     /// Replays a stored message at the start. A point's saved value is at least as new as the message, so it is kept.
     fn restore_message(&mut self, topic: &str, payload: &[u8], is_description: bool, now: Now) {
         let mut changes = Vec::new();
-        self.translator.receive(topic, payload, false, &mut changes);
+        let fresh = false;
+        self.translator.receive(topic, payload, fresh, &mut changes);
 
         for change in changes {
             // A description may include a sample value that no fresh report has followed yet. The rules that the sample

@@ -1,7 +1,9 @@
 //! Keeps the current value of each point of a home, and decides which values are stored as readings.
 //!
 //! A point is one value of a device, and its series is the state that is saved for it. A value comes either from a
-//! fresh report of the device or from a replay, such as a retained MQTT message that is delivered again.
+//! fresh report of the device or from a replay, such as a retained MQTT message that is delivered again. A
+//! *reading* is an entry in the point's history. In a series, `at` is the Unix time of the last fresh report, and
+//! `stored_value` and `stored_at` belong to the last reading. To *wake* rules is to have them evaluated again.
 
 use super::causes::CauseTracker;
 use super::{House, SavedPoint, Series};
@@ -144,7 +146,7 @@ impl House {
             .zip(description.unit.as_ref())
             .is_some_and(|(old, new)| old != new);
 
-        let (mut series, restored, heard, online) = match self.points[handle.0].take() {
+        let (mut series, restored, has_fresh_report, online) = match self.points[handle.0].take() {
             Some(old) => (old.series, old.is_restored, old.has_fresh_report, old.is_online),
             None => {
                 let series = self
@@ -162,7 +164,7 @@ impl House {
             description,
             series,
             is_restored: restored,
-            has_fresh_report: heard,
+            has_fresh_report,
             is_online: online,
             is_shown_silent: false,
             changed_revision: self.revision,

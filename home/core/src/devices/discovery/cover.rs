@@ -31,7 +31,8 @@ pub(super) fn cover_points(entity: &mut Entity<'_>) -> EntityPoints {
         .unzip();
 
     let mut points = Vec::new();
-    if let Some(command) = entity.command("command_topic", None, ValueEncoder::Table(payloads))?
+    let template_key = None;
+    if let Some(command) = entity.command("command_topic", template_key, ValueEncoder::Table(payloads))?
         && !options.is_empty()
     {
         let mut point = entity.main_point(PointKind::Action).with_command(Some(command));
@@ -147,6 +148,7 @@ pub(super) fn valve_points(entity: &mut Entity<'_>) -> EntityPoints {
         )
     };
 
+    // A report is either a JSON object with the field `key`, or the bare value.
     let point = point.with_inputs(
         state_input(entity)?.map(|input| input.field(key, BareText::Value)),
         decode,

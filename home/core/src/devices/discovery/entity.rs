@@ -36,6 +36,7 @@ pub(super) struct Entity<'a> {
     /// The reasons why optional points are left out.
     pub(super) problems: Vec<String>,
     templates: &'a mut TemplateCache,
+    /// Limits the work that one description may cause.
     meter: &'a mut FuelMeter,
 }
 
@@ -134,14 +135,15 @@ impl<'a> Entity<'a> {
     }
 
     /// Returns the data by which this entity is told apart from others that want the same point ids.
-    pub(super) fn origin(&self, place: &str) -> EntityOrigin {
+    /// `qualifier` is the part of the description's topic that distinguishes it, usually the node.
+    pub(super) fn origin(&self, qualifier: &str) -> EntityOrigin {
         let option = |key| self.config.non_empty_text(key).map(|value| bounded_text(&value));
         let trigger = option("type")
             .zip(option("subtype"))
             .map(|(kind, subtype)| format!("{kind}/{subtype}"));
         EntityOrigin {
             identity: trigger.or(option("unique_id")),
-            node: bounded_text(place),
+            node: bounded_text(qualifier),
             main_id_len: self.id.len(),
         }
     }

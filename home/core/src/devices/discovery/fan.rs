@@ -32,6 +32,7 @@ pub(super) fn fan_points(entity: &mut Entity<'_>) -> EntityPoints {
 
 fn speed_point(entity: &mut Entity<'_>) -> Result<PointSpec, String> {
     let config = entity.config;
+    // The device's number for off lies just below its lowest speed.
     let off = config.number("speed_range_min")?.unwrap_or(1.0) - 1.0;
     let steps = config.number("speed_range_max")?.unwrap_or(100.0) - off;
     if steps < 1.0 {
@@ -58,6 +59,7 @@ fn preset_point(entity: &mut Entity<'_>) -> Result<PointSpec, String> {
     let command = entity.command_for("preset_mode", encode_options(&presets))?;
     let mut point = choice_point(point, &presets, entity.input_for("preset_mode")?, command);
     if let ValueDecoder::Table(table) = &mut point.decode {
+        // This payload makes the preset unknown.
         table.push((
             entity.config.text_or("payload_reset_preset_mode", "None").into_owned(),
             None,

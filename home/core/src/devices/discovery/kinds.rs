@@ -1,7 +1,9 @@
 //! Builds the points of the simple kinds of entities in Home Assistant's MQTT discovery, such as sensors, switches and
 //! locks, and has helpers for the other kinds.
 //!
-//! An *entity* is one function of a device, and a *point* is one value of it that is read or set.
+//! An *entity* is one function of a device, and a *point* is one value of it that is read or set. An *input* is a
+//! topic from which a point reads. Its method `field` selects a field of a JSON payload, and `BareText` says what a
+//! payload means that is plain text instead.
 
 use serde_json::{Value as Json, json};
 
@@ -340,10 +342,11 @@ pub(super) fn parse_range(entity: &Entity<'_>, keys: [(&str, f64); 3]) -> Result
     let min = min?;
     let max = max?;
     let step = step?;
+    let [(min_key, _), (max_key, _), (_, default_step)] = keys;
     if min > max {
-        return Err(format!("The option {} is above {}.", keys[0].0, keys[1].0));
+        return Err(format!("The option {min_key} is above {max_key}."));
     }
-    Ok((min, max, if step > 0.0 { step } else { keys[2].1 }))
+    Ok((min, max, if step > 0.0 { step } else { default_step }))
 }
 
 /// Returns the items of a list of options as texts, without duplicates.

@@ -171,10 +171,10 @@ fn template_schema_points(entity: &mut Entity<'_>, topic: &str) -> EntityPoints 
     let config = entity.config;
     // The smart home's first release did not support this schema.
     entity.is_newly_supported = true;
-    let [on_template, off] =
+    let [on_template, off_template] =
         ["command_on_template", "command_off_template"].map(|key| required(entity.compile_template(config, key)?, key));
     let on_template = on_template?;
-    let off = off?;
+    let off_template = off_template?;
 
     let command = |encode| CommandSpec {
         template: Some(on_template.clone()),
@@ -187,7 +187,7 @@ fn template_schema_points(entity: &mut Entity<'_>, topic: &str) -> EntityPoints 
         .main_point(PointKind::Bool)
         .with_inputs(input(entity, "state")?, ValueDecoder::on_off("on", "off"));
     let mut points = vec![power.with_command(Some(CommandSpec {
-        off_template: Some(off),
+        off_template: Some(off_template),
         ..command(ValueEncoder::on_off("", ""))
     }))];
 

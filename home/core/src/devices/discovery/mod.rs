@@ -2,7 +2,7 @@
 //!
 //! A description announces either one *entity* (also called a component), which is one function of a device, or a whole
 //! device with several entities. Each entity becomes one or more *points*, the values that the smart home reads and
-//! sets.
+//! sets. The `FuelMeter` limits the work that one description may cause.
 
 mod climate;
 mod config;
@@ -196,6 +196,7 @@ fn add_entity(
 
     let mut entity = Entity::new(address, config, device, templates, meter)?;
     let mut specs = build(&mut entity)?;
+    // Points that the smart home's first release did not support are marked, so that they take no older point's id.
     for spec in &mut specs {
         spec.is_newly_supported = entity.is_newly_supported;
     }

@@ -1,5 +1,6 @@
 //! Builds the points (the individual values) of Shelly BLU and other BTHome devices. A Shelly receives these devices by
-//! Bluetooth, and presents each of them, and each of their sensors, as one of its own components.
+//! Bluetooth, and presents each of them, and each of their sensors, as one of its own components. Such components are
+//! called *dynamic*.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -67,11 +68,12 @@ fn device_points(component: &ShellyComponent<'_>, settings: &Json, sensors: &[&J
     let name = component
         .name
         .map_or_else(|| format!("Bluetooth device {}", component.number), str::to_owned);
+    let is_counter = false;
     let measurement = |key, quantity, unit, class| {
         component
             .dynamic_point(key, &format!("{name} {quantity}"), PointKind::Number)
             .with_unit(Some(unit))
-            .into_sensor(class, false)
+            .into_sensor(class, is_counter)
     };
 
     let mut points = vec![measurement("rssi", "signal", "dBm", "signal_strength")];

@@ -42,6 +42,8 @@ const STATUS_ID: u32 = 1;
 const CONFIG_ID: u32 = 1_000_000;
 const LIST_ID: u32 = 1_000_001;
 const LOOKUP_ID: u32 = 1_000_002;
+/// The lowest id of a command.
+const FIRST_COMMAND_ID: u32 = STATUS_ID + 1;
 
 /// A message from a Shelly that carries more than values.
 pub(super) struct ShellyNotice<'a> {
@@ -98,7 +100,7 @@ fn parse_answer(json: &Json) -> Option<ShellyEvent<'_>> {
     let Some(error) = json.get("error") else {
         let is_call = json["id"]
             .as_u64()
-            .is_some_and(|id| (2..CONFIG_ID.into()).contains(&id));
+            .is_some_and(|id| (u64::from(FIRST_COMMAND_ID)..u64::from(CONFIG_ID)).contains(&id));
         // The answer to a lookup lists only one component, so it must not be taken for the whole list.
         let answer = RpcAnswer::parse(&json["result"], json).filter(|_| json["id"] != LOOKUP_ID);
         return answer
@@ -146,8 +148,9 @@ pub(super) fn has_component(outline: &[u8], key: &str) -> bool {
 
 /// Inserts an id into the RPC call of an encoded command. The id derives from the number of earlier calls.
 pub(super) fn assign_call_id(encoded: &mut EncodedCommand, earlier_calls: u32) {
-    let id = 2 + earlier_calls % (CONFIG_ID - 2);
+    let id = FIRST_COMMAND_ID + earlier_calls % (CONFIG_ID - FIRST_COMMAND_ID);
     if let Some(call) = encoded.messages.first_mut() {
+        // The id becomes the first field, just after the opening brace.
         call.payload.insert_str(1, &format!(r#""id":{id},"#));
         encoded.call_id = Some(id);
     }
@@ -269,6 +272,7 @@ fn build_device(id: &str, prefix: &str, own_name: Option<&str>, status: &JsonObj
             is_presumed_online: true,
             ..Availability::default()
         }),
+        // This is two periods, in milliseconds.
         expire_after: period.map(|seconds| 2000 * i64::from(seconds)),
     }
 }

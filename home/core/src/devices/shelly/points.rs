@@ -107,12 +107,14 @@ impl ShellyComponent<'_> {
                     .with_command(command.map(|command| CommandSpec { turns_on, ..command }))
             }
             FieldRole::Motor => self.motor_point(id, &name),
+            // An input has only one button, whose index is 0.
             FieldRole::Buttons => return self.press_points(&id, &name, 0).into(),
         };
         vec![self.classify(point, field)]
     }
 
-    /// Sets a point's component and device class, in Home Assistant's terms.
+    /// Sets a point's component and device class, in Home Assistant's terms. There, a component is a kind of entity,
+    /// such as `sensor` or `light`.
     fn classify(&self, point: PointSpec, field: &StatusField) -> PointSpec {
         let class = match (field.role, self.kind) {
             (FieldRole::Number("W"), _) => "power",
@@ -135,7 +137,8 @@ impl ShellyComponent<'_> {
                     .with_class(field.suffix.trim_start_matches('.'));
             }
         };
-        point.into_sensor(class, class == "energy")
+        let is_counter = class == "energy";
+        point.into_sensor(class, is_counter)
     }
 
     /// Returns the point for a value in the status of a dynamic (Bluetooth or virtual) component.

@@ -17,6 +17,7 @@ pub(super) fn points(component: &ShellyComponent<'_>, settings: &Json) -> Option
         bounded_text,
     );
     let set_request = component.request_start("Set") + r#","value":"#;
+    // `domain` is the kind of entity in Home Assistant's terms.
     let (kind, domain, encode) = match component.kind {
         "boolean" => (
             PointKind::Bool,
@@ -39,7 +40,8 @@ pub(super) fn points(component: &ShellyComponent<'_>, settings: &Json) -> Option
         .with_unit(settings["unit"].as_str());
     // These views are read-only, because the device's own web UI offers no control for them either.
     if matches!(settings["view"].as_str(), Some("label" | "progressbar")) {
-        return Some(vec![point.into_sensor("", false)]);
+        let (no_class, is_counter) = ("", false);
+        return Some(vec![point.into_sensor(no_class, is_counter)]);
     }
 
     if let (Some(min), Some(max)) = (settings["min"].as_f64(), settings["max"].as_f64())
@@ -70,8 +72,9 @@ fn button_points(component: &ShellyComponent<'_>, name: &str) -> Vec<PointSpec> 
         .new_point(id.clone(), name, PointKind::Action)
         .with_command(command);
     point.description.options = vec!["press".to_owned()];
+    let button_index = 0;
     component
-        .press_points(&id, name, 0)
+        .press_points(&id, name, button_index)
         .into_iter()
         .chain([point])
         .collect()

@@ -182,7 +182,7 @@ impl<'a> Tasmota<'a> {
             .is_some_and(|value| value == 1)
     }
 
-    /// Returns the device's payloads for on and off.
+    /// Returns the device's payloads for on and off. The list `state` has those for off, on, toggle and hold.
     fn on_off_payloads(&self) -> (&str, &str) {
         (
             config_item(self.config, "state", 1).unwrap_or("ON"),
@@ -259,6 +259,7 @@ impl<'a> Tasmota<'a> {
         let mut points = vec![brightness.with_unit(Some("%")).with_range(1.0, 100.0, 1.0)];
 
         if matches!(channels, 2 | 5) && !is_separate && !(is_split && rank == 1) {
+            // `SetOption82` narrows the range of colour temperatures.
             let (min, max) = if self.has_option("82") {
                 (200.0, 380.0)
             } else {
@@ -369,6 +370,7 @@ impl<'a> Tasmota<'a> {
         let key = config_item(self.config, "swn", n - 1).map_or_else(|| format!("Switch{n}"), str::to_owned);
         let actions = self.action_input(&key, &format!("SWITCH{n}"));
 
+        // These modes report on and off, and all others report toggles.
         if !matches!(mode, 1 | 2 | 9 | 10 | 13..=16) {
             let toggle = ValueDecoder::Trigger(Some(
                 config_item(self.config, "state", 2).unwrap_or("TOGGLE").to_owned(),
@@ -386,10 +388,11 @@ impl<'a> Tasmota<'a> {
             .into_iter()
             .filter(|_| !pulses);
         let (on, off) = self.on_off_payloads();
+        let (no_class, is_counter) = ("", false);
         let mut point = self
             .device
             .new_point(format!("input.{n}"), &key, PointKind::Bool)
-            .into_sensor("", false);
+            .into_sensor(no_class, is_counter);
         point.description.off_delay = pulses.then_some(1000);
         point.with_inputs(levels.chain([actions]), ValueDecoder::on_off(on, off))
     }
@@ -560,6 +563,7 @@ pub(super) fn parse_config(mac: &str, config: &JsonObject) -> Result<ParsedDescr
         parsed.add(spec);
     }
 
+    // `swc` has the mode of each switch, which is negative unless the switch is detached from its relay.
     for (mode, n) in config_list(config, "swc").iter().zip(1..) {
         if let Some(mode @ 0..) = mode.as_i64() {
             parsed.add(tasmota.switch_point(n, mode));

@@ -1,5 +1,8 @@
 //! Provides device templates with Home Assistant's functions for dates, and with the parts of Python's `datetime` and
 //! `timedelta` that such templates use.
+//!
+//! The helper `argument` looks up an argument by its position or its name. `or_default` replaces a failed conversion
+//! with the default that the template has passed.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -175,7 +178,8 @@ fn home_zone(state: &State<'_, '_>) -> Result<TimeZone, Error> {
 
 /// Converts a Unix time or an ISO 8601 text to a date. Without a default, a text that is not a date gives `None`.
 fn as_datetime(state: &State<'_, '_>, value: &Value, Rest(default): FilterArguments) -> FilterResult {
-    let date = PyDateTime::from_seconds(state, value, false).or_else(|_| PyDateTime::from_value(state, value));
+    let is_local = false;
+    let date = PyDateTime::from_seconds(state, value, is_local).or_else(|_| PyDateTime::from_value(state, value));
     or_default(value, date.map(Value::from), &default)
         .or_else(|error| value.as_str().map(|_| Value::from(())).ok_or(error))
 }

@@ -71,7 +71,7 @@ pub(super) fn register(environment: &mut Environment<'static>) {
     );
 }
 
-/// Charges fuel for a value and for everything that it contains.
+/// Charges fuel for a value and for everything that it contains. `depth` is 0 for the outermost value.
 pub(super) fn charge_for_value(state: &State<'_, '_>, value: &Value, depth: usize) -> Result<(), Error> {
     if depth > VALUE_DEPTH_MAX {
         return state.consume_fuel(limits::TEMPLATE_FUEL_MAX);
@@ -185,17 +185,17 @@ impl<'a> TagRewriter<'a> {
         }
     }
 
-    /// Checks that the name of a filter, function or method is in `common` or in `dated`. A name in `dated` marks the
+    /// Checks that the name of a filter, function or method is in one of the two lists. A name in the second marks the
     /// template as using dates.
     fn check_callable(
         &mut self,
         kind: &str,
         name: &'a str,
-        common: &[&str],
-        dated: &[&str],
+        general_names: &[&str],
+        date_names: &[&str],
     ) -> Result<&'a str, String> {
-        self.uses.dates |= dated.contains(&name);
-        check_supported(kind, name, common).or_else(|_| check_supported(kind, name, dated))
+        self.uses.dates |= date_names.contains(&name);
+        check_supported(kind, name, general_names).or_else(|_| check_supported(kind, name, date_names))
     }
 
     /// Reads the content of a `{% %}` tag. `open_blocks` counts the `if` and `for` blocks that are open.

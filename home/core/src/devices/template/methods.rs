@@ -41,7 +41,8 @@ pub(super) fn call_method(
         }
         (ValueKind::Seq, "index") => {
             let (wanted,): (&Value,) = from_args(arguments)?;
-            super::guard::charge_for_value(state, value, 0)?;
+            let nesting_depth = 0;
+            super::guard::charge_for_value(state, value, nesting_depth)?;
             value
                 .try_iter()?
                 .position(|item| item == *wanted)
@@ -143,6 +144,7 @@ fn format_string(state: &State<'_, '_>, pattern: &str, arguments: &[Value]) -> R
         let widths = numbers
             .map(|digits| digits.parse::<u32>().map_or(u64::from(u32::MAX), u64::from))
             .sum::<u64>();
+        // A padding character has at most 4 bytes, and a unit of fuel pays for 64 bytes.
         fuel = fuel.saturating_add(PLACEHOLDER_FUEL + (4 * widths + longest) / 64);
     }
     state.consume_fuel(fuel)?;

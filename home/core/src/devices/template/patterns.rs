@@ -105,6 +105,7 @@ impl RegexSearch {
         let match_value = |captures: Captures<'_>| {
             let text = |group| Value::from(&*String::from_utf8_lossy(group_bytes(group)));
             let mut groups: Vec<_> = captures.iter().map(text).collect();
+            // The first item is the whole match, and the pattern's groups follow it.
             if groups.len() <= 2 {
                 groups.pop().unwrap_or_default()
             } else {

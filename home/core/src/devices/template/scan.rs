@@ -45,6 +45,7 @@ pub(super) fn scan_tags(source: &str) -> Result<Vec<TemplateTag<'_>>, String> {
     while let Some(found) = source[offset..].find('{') {
         offset += found + 1;
         match source.as_bytes().get(offset) {
+            // This skips a comment: its `#`, its text and the closing `#}`.
             Some(b'#') => offset += 3 + source[offset + 1..].find("#}").ok_or("a comment is not closed")?,
             Some(kind @ (b'{' | b'%')) => {
                 let tag = scan_tag(source, offset + 1, *kind == b'%')?;

@@ -1,5 +1,8 @@
 //! Tests the limits on what devices may send, with input that is designed to make the module hang or use too much
 //! memory. *Fuel* is the budget of work that a template, or all templates for one message, may use.
+//!
+//! A *point* is one value of a device. Keys such as `stat_t` and `val_tpl` are Home Assistant's abbreviations, here of
+//! `state_topic` and `value_template`. A message is *fresh* unless it is a replay of an earlier one.
 
 use serde_json::{Map, Value as Json, json};
 
@@ -162,15 +165,16 @@ fn the_longest_chains_fit_the_stack() {
 
 #[test]
 fn odd_bytes_do_no_harm() {
+    let fresh = true;
     let mut home = TestHome::default();
     home.receive(
         &discovery_topic("sensor"),
         b"\xef\xbb\xbf{\"stat_t\":\"s\",\"name\":\"a\xff\",\"val_tpl\":\"{{value_json}}\"}",
-        true,
+        fresh,
     );
     assert_eq!(home.point("sensor.x").description.name, "a\u{fffd}");
 
-    home.receive("s", b"\xef\xbb\xbf\"b\xc3\"", true);
+    home.receive("s", b"\xef\xbb\xbf\"b\xc3\"", fresh);
     assert_eq!(home.value_after("s", "[".repeat(100_000), "sensor.x"), "b\u{fffd}");
     // Text is cut to 255 bytes, which hold 85 characters of 3 bytes.
     assert_eq!(
@@ -226,8 +230,9 @@ fn descriptions_are_bounded_singly_and_together() {
     assert!(home.skip_reason(&discovery_topic("sensor")).contains("256 KiB"));
 
     let padded = format!("{{\"stat_t\":\"s\"}}{}", " ".repeat(250_000));
+    let fresh = true;
     for n in 0..300 {
-        home.receive(&format!("homeassistant/sensor/{n}/config"), padded.as_bytes(), true);
+        home.receive(&format!("homeassistant/sensor/{n}/config"), padded.as_bytes(), fresh);
     }
     assert!(home.points.len() > 250 && home.points.len() * padded.len() < limits::ALL_DESCRIPTIONS_BYTES_MAX);
     assert_eq!(
@@ -262,8 +267,9 @@ fn skipped_topics_and_wildcards_are_bounded() {
 #[test]
 fn topics_with_listeners_work_when_no_more_can_be_remembered() {
     let mut home = TestHome::default();
+    let fresh = true;
     for n in 0..=limits::REMEMBERED_TOPICS_MAX {
-        home.receive(&n.to_string(), b"lost", true);
+        home.receive(&n.to_string(), b"lost", fresh);
     }
     assert_eq!(home.times_exceeded("remembered_messages"), 1);
 

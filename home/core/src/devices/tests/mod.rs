@@ -66,7 +66,8 @@ impl TestHome {
 
     /// Delivers a fresh message, and returns the changes that it causes. A JSON string is sent without its quotes.
     fn send(&mut self, topic: &str, payload: impl Into<Json>) -> Vec<DeviceChange> {
-        self.receive(topic, &payload_bytes(&payload.into()), true)
+        let fresh = true;
+        self.receive(topic, &payload_bytes(&payload.into()), fresh)
     }
 
     /// Delivers the description of the entity `x` of the device `d`. Its main point gets the id `KIND.x`.
@@ -170,7 +171,7 @@ impl TestHome {
         }
     }
 
-    /// Returns a new home that has replayed the saved messages, as after a restart of the module.
+    /// Returns a new home that has replayed the saved messages, as after a restart of the smart home's process.
     fn restart(&self) -> Self {
         let mut home = Self::default();
         home.devices.set_prefixes(self.devices.prefixes.clone());
@@ -180,8 +181,9 @@ impl TestHome {
         // again.
         home.saved
             .extend(self.saved.iter().filter(|(topic, _)| topic.starts_with('#')).cloned());
+        let fresh = false;
         for (topic, payload) in &self.saved {
-            home.receive(topic, payload, false);
+            home.receive(topic, payload, fresh);
         }
 
         let changes = home.devices.end_restore();

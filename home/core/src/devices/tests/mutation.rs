@@ -1,5 +1,5 @@
 //! Fuzzes the translation of MQTT messages with seeded mutations of device descriptions and state reports. The test
-//! harness `TestHome` asserts that every change which they cause is valid.
+//! harness `TestHome` asserts that every change which they cause is valid. A *point* is one value of a device.
 
 use rand::{RngExt, SeedableRng};
 use rand_xoshiro::Xoshiro256PlusPlus as Rng;
@@ -146,6 +146,7 @@ fn mutated_messages_keep_the_invariants() {
     let mut rng = Rng::seed_from_u64(31);
     let mut home = TestHome::default();
     let mut commands = 0;
+    // The second number applies in a full-size test run.
     let rounds = test_support::size(3000, 6000);
     for round in 0..rounds {
         let (topic, mut payload) = corpus[rng.random_range(0..corpus.len())].clone();
@@ -157,7 +158,9 @@ fn mutated_messages_keep_the_invariants() {
             payload.truncate(rng.random_range(0..=payload.len()));
             payload.push(rng.random());
         }
-        home.receive(&topic, &payload, rng.random());
+        // A message that is not fresh counts as a replay of an earlier one.
+        let fresh: bool = rng.random();
+        home.receive(&topic, &payload, fresh);
 
         // Every 20th round, encode a command for each writable point.
         for (&handle, seen) in home

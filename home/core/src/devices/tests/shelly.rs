@@ -30,7 +30,9 @@ fn whatever_comes_online_is_asked_but_only_a_status_describes() {
     let mut home = TestHome::default();
     home.send("other/online", "yes");
     home.send("barn/door/online", "false");
-    home.receive("barn/door/online", b"true", false);
+    // A replayed message, which is not fresh, is enough to cause the requests.
+    let fresh = false;
+    home.receive("barn/door/online", b"true", fresh);
     // The three requests are for the status, the dynamic components and the configuration.
     assert_eq!(
         home.state_requests

@@ -117,7 +117,9 @@ fn a_device_is_asked_once_when_it_is_online_whichever_message_is_first() {
     }];
     let mut home = TestHome::default();
 
-    home.receive("tele/strip/LWT", b"Online", false);
+    // The message is not fresh, as when the broker replays a retained one.
+    let fresh = false;
+    home.receive("tele/strip/LWT", b"Online", fresh);
     home.send(CONFIG_TOPIC, config(&json!({"rl": [1, 1]})));
     assert_eq!(std::mem::take(&mut home.state_requests), request);
 

@@ -1,4 +1,5 @@
-//! Tests that the Jinja templates in device descriptions give the same results as in Home Assistant.
+//! Tests that the Jinja templates in device descriptions give the same results as in Home Assistant. The keys
+//! `stat_t` and `val_tpl` are its abbreviations of `state_topic` and `value_template`.
 
 use serde_json::{Value as Json, json};
 

@@ -1,6 +1,7 @@
 //! Carries out the actions of an automation rule, and records their outcomes.
 //!
-//! Each run of a rule is identified by a `serial` number.
+//! Each run of a rule is identified by a `serial` number. A *point* is one value of a device, and a *chain* lists the
+//! rules that have led to a run.
 
 use super::CommandOrigin;
 use super::entry::RuleEntry;
@@ -79,18 +80,19 @@ impl RuleEntry {
         &mut self,
         house: &mut House,
         command: &Command,
-        silence: Option<UnconfirmedReason>,
+        unconfirmed: Option<UnconfirmedReason>,
         serial: u64,
         now: Now,
     ) {
         self.is_dirty = true;
-        if self.on_try_ended(house, command, silence, serial, now) {
+        // A rule that keeps a state repeats its commands, and handles the end of each such try itself.
+        if self.on_try_ended(house, command, unconfirmed, serial, now) {
             return;
         }
 
         let title = house.point_title(&command.device, &command.point);
         let target = command.target();
-        let detail = match (&command.reason, silence) {
+        let detail = match (&command.reason, unconfirmed) {
             (None, _) => None,
             (_, Some(UnconfirmedReason::NeverReports)) => Some(format!("{title}: {NEVER_REPORTS}")),
             (_, Some(UnconfirmedReason::NoReport)) if house.certainly_has_value(&target, now) => {

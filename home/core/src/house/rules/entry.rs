@@ -1,4 +1,8 @@
 //! Defines `RuleEntry`, an automation rule together with its runtime state, and evaluates the conditions of rules.
+//!
+//! A rule's first condition is `when`. An ordinary rule runs when that becomes true. A rule with `keep` instead keeps
+//! its *points* (values of devices) at their wanted values for as long as its conditions hold, which is an *episode*. A
+//! report is *fresh* unless it is a replay of an earlier message.
 
 use sha2::{Digest as _, Sha256};
 
@@ -100,6 +104,7 @@ impl RuleEntry {
             return false;
         }
 
+        // The first hash covers what decides when the rule runs, and the second covers the whole rule.
         let parts = [
             serde_json::json!((&rule.when, rule.keep, rule.paused)),
             serde_json::json!((rule, &steps)),
@@ -137,7 +142,8 @@ impl RuleEntry {
     /// Checks the rule against the present points, and updates `defect` and `changed_unit`.
     pub(super) fn check_points(&mut self, house: &House) {
         self.defect = self.rule.point_tests().find_map(|(position, test)| {
-            let reason = match test.check(position == 0, house).err()? {
+            let is_when = position == 0;
+            let reason = match test.check(is_when, house).err()? {
                 Error::NoDevice(_) | Error::NoPoint(_) => "it does not exist".to_owned(),
                 error => error.to_string(),
             };
