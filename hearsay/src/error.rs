@@ -26,7 +26,8 @@ pub(crate) enum Error {
     NoAgent(PathBuf),
     /// No server answers at this address.
     #[error(
-        "no server answers at {0}: {1}. Start it with \"hearsay server\", or log in to another one with \"hearsay login\""
+        "no server answers at {0}: {1}. Start it with \"hearsay server\", or log in to another one with \
+         \"hearsay login\""
     )]
     NoServer(String, std::io::Error),
     /// No Kafka broker answers, or no control server answers through the broker.

@@ -1,4 +1,5 @@
-//! `hearsay job log`: prints the output of a job, for all its hosts or for one.
+//! `hearsay job log`: prints the output of a job, for all its hosts or for one. A job is a sequence of *stages*, and a
+//! *task* is the work of one stage on one host.
 
 use control::model::job::JobId;
 
@@ -45,7 +46,8 @@ impl JobLogArguments {
         let Self { id, host, stage, follow, group, .. } = self;
         let job = Job::fetch(client, id).await?;
         let mut filter = StreamFilter { host, stage, follow, without_output: false };
-        let mut progress = JobProgress::new(&job, !follow);
+        let is_quiet = !follow;
+        let mut progress = JobProgress::new(&job, is_quiet);
 
         let first_host = job.tasks().next().map(|(_, task)| &task.host);
         let is_one_host = filter.host.is_some() || job.tasks().all(|(_, task)| Some(&task.host) == first_host);
@@ -59,7 +61,8 @@ impl JobLogArguments {
             if json {
                 return output::print(collect::job_with_output(client, id, &filter).await?);
             }
-            print_groups(client, &job, &filter, false, &mut progress).await?;
+            let only_failures = false;
+            print_groups(client, &job, &filter, only_failures, &mut progress).await?;
         } else if is_one_host {
             filter.stage = stage.or_else(|| last_started_stage(&job, filter.host.as_deref()));
             read_stream(client, id, &filter, &mut progress, Some(LivePrinter::for_task())).await?;

@@ -1,4 +1,7 @@
 //! `hearsay job show`: prints a job as text, with the state of each host's task and the settings of each stage.
+//!
+//! A *task* is the work of one stage on one host. A *step* is an action that the agent's own program carries out, such
+//! as putting an uploaded file in place.
 
 use control::model::action::ActionView;
 use control::model::step::Step;

@@ -50,7 +50,8 @@ impl HostLabelArguments {
 
         let path = format!("/api/hosts/{}", encode(&name));
         // Anything but a plain host name is a choice of hosts, such as `web-*` or `role=db`.
-        let is_choice = name == "all" || text::check_name("", &name).is_err();
+        let noun_in_error = "";
+        let is_choice = name == "all" || text::check_name(noun_in_error, &name).is_err();
 
         // Without `--add` and `--remove`, the given labels replace all labels of one host.
         if add.is_empty() && remove.is_empty() {
@@ -132,7 +133,8 @@ impl LabelledHost {
 
 /// Returns the hosts that `on` selects. It has the syntax of `--on`.
 pub(super) async fn fetch_hosts(client: &Client, on: &str) -> Result<Vec<LabelledHost>, Error> {
-    let on = target::expand_host_files(on, Path::new(""))?;
+    let current_folder = Path::new("");
+    let on = target::expand_host_files(on, current_folder)?;
     client.get_json(&format!("/api/hosts?on={}", encode(&on))).await
 }
 

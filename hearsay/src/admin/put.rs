@@ -69,7 +69,8 @@ impl PutArguments {
             dry_run,
         };
         let mut local_files = LocalFiles::default();
-        local_files.add(1, &local, &mut file, preserve, folder, |_| {
+        let stage_number = 1;
+        local_files.add(stage_number, &local, &mut file, preserve, folder, |_| {
             "--preserve keeps its mode".to_owned()
         })?;
         if file.check.as_ref().is_some_and(|check| check.trim().is_empty()) {
@@ -85,6 +86,7 @@ impl PutArguments {
         }
 
         local_files.upload(client, &mut spec).await?;
+        // `private` lists the local files that not everybody may read, so that the user can be warned of exposing them.
         submit.run(client, &spec, &local_files.private, json).await
     }
 }

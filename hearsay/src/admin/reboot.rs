@@ -27,7 +27,8 @@ impl RebootArguments {
         if self.dry_run {
             submit::print_plan(client, &spec, json).await
         } else {
-            self.submit.run(client, &spec, &[], json).await
+            let private_files = &[];
+            self.submit.run(client, &spec, private_files, json).await
         }
     }
 }

@@ -62,7 +62,7 @@ struct Stack {
     warnings: Vec<String>,
 }
 
-/// A kind of member in a stack, with the limits on its number of hosts.
+/// A part that a host can play in a service, such as primary or replica, with the limits on its number of hosts.
 #[derive(Deserialize)]
 struct StackRole {
     name: String,

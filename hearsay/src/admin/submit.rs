@@ -135,7 +135,7 @@ pub(super) async fn post_idempotent(
     send_idempotent(client, ("POST", path), body, key).await
 }
 
-/// Works like [`send`], but with any HTTP method.
+/// Works like [`post_idempotent`], but with any HTTP method.
 pub(super) async fn send_idempotent(
     client: &Client,
     (method, path): (&str, &str),
@@ -231,6 +231,7 @@ pub(super) async fn print_plan(client: &Client, spec: &JobSpec, json: bool) -> R
             .name
             .as_ref()
             .map(|name| format!(" ({})", output::escape(name)));
+        // A step is an action that the agent's own program performs. It has a description of its own.
         let step = stage
             .action
             .view()

@@ -51,7 +51,8 @@ impl TargetFlags {
     /// Returns a job with one stage, which performs `action` on the chosen hosts.
     pub(super) fn into_job(self, name: &str, action: Action, host: HostOptions) -> Result<JobSpec, Error> {
         let Self { on, parallel, tolerate, keep_going, timeout, wait } = self;
-        let on = Select::try_from(expand_host_files(&on, Path::new(""))?).map_err(Error::Usage)?;
+        let current_folder = Path::new("");
+        let on = Select::try_from(expand_host_files(&on, current_folder)?).map_err(Error::Usage)?;
 
         let (parallel, percent) = parallel.split();
         let defaults = NewStage::new(on, action);

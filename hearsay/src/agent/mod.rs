@@ -42,7 +42,7 @@ struct RunningAgent {
     /// The file, variables and flags from which a reload reads the settings again.
     sources: SettingsSources,
     log: Arc<Log>,
-    /// The settings that are in use.
+    /// The settings that are in use. Their `config` is for `gossip_node`, and their `program` for this program itself.
     settings: watch::Sender<Settings>,
     /// A lock that is held during a reload, so that reloads do not overlap.
     reload_lock: Arc<Mutex<()>>,
@@ -165,7 +165,10 @@ async fn run_once(
     let result = match shutdown {
         Shutdown::Leave | Shutdown::Stop => running.shut_down(shutdown == Shutdown::Leave).await,
         // The restart goes ahead even if no member has confirmed the last events. That error has been logged.
-        Shutdown::Restart => running.shut_down(true).await.or(Ok(())),
+        Shutdown::Restart => {
+            let leaves = true;
+            running.shut_down(leaves).await.or(Ok(()))
+        }
         Shutdown::AlreadyLeft => Ok(()),
     };
 
@@ -259,7 +262,8 @@ impl RunningAgent {
             None => None,
         };
 
-        self.handlers.set(&settings.event_handlers, true).await?;
+        let is_agent_new = true;
+        self.handlers.set(&settings.event_handlers, is_agent_new).await?;
         Ok((api, serf))
     }
 
@@ -344,7 +348,8 @@ impl RunningAgent {
 
         let mut reloaded = self.agent.reload(new.config.clone()).await.map_err(to_command_error)?;
         self.log.set_filter(filter)?;
-        self.handlers.set(&new.program.event_handlers, false).await?;
+        let is_agent_new = false;
+        self.handlers.set(&new.program.event_handlers, is_agent_new).await?;
         let resets_tags = !new.program.serf_config.is_empty();
         if resets_tags && self.restore_tags(&new.config.tags).await.map_err(to_command_error)? {
             reloaded.changed.push("tags");

@@ -55,8 +55,8 @@ pub(super) const PROGRAM_KEYS: &[(&str, &str)] = &[
     ),
     (
         "token",
-        "Secret that callers on TCP need. Without one, \"hearsay page\" prints a new one after each start, and Serf's programs \
-         need none.",
+        "Secret that callers on TCP need. Without one, \"hearsay page\" prints a new one after each start, and Serf's \
+         programs need none.",
     ),
     (
         "log",
@@ -69,7 +69,8 @@ pub(super) const PROGRAM_KEYS: &[(&str, &str)] = &[
     #[cfg(feature = "tasks")]
     (
         "server",
-        "Join token of a server, whose commands this host then runs with the rights of this agent. - reads it from standard input.",
+        "Join token of a server, whose commands this host then runs with the rights of this agent. - reads it from \
+         standard input.",
     ),
     #[cfg(feature = "ssh")]
     (

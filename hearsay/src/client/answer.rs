@@ -20,7 +20,7 @@ pub(super) const LINE_BYTES_MAX: usize = (1 << 20) + 2;
 pub(crate) struct ResponseReader {
     headers: HeaderMap,
     body: Incoming,
-    /// Bytes that have arrived and are not part of `line` yet.
+    /// Bytes that have arrived and are not part of `partial_line` yet.
     chunk: Bytes,
     /// The part of a line that has arrived, so that a cancelled read loses nothing.
     partial_line: Vec<u8>,

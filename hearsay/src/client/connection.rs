@@ -97,7 +97,7 @@ pub(crate) async fn fetch_certificates(url: &Url) -> Result<CertificateChain, Er
     chain.ok_or_else(|| Error::Failed(format!("{} has no certificate", url.address())))
 }
 
-/// Opens a TCP connection with keepalive probes, before the deadline `deadline`.
+/// Opens a TCP connection with keepalive probes, before `deadline`.
 async fn connect_tcp(url: &Url, deadline: Instant) -> Result<TcpStream, Error> {
     let stream = timeout_at(deadline, TcpStream::connect(url.address()))
         .await
@@ -114,7 +114,7 @@ async fn connect_tcp(url: &Url, deadline: Instant) -> Result<TcpStream, Error> {
     Ok(stream)
 }
 
-/// Performs the TLS handshake before the deadline `deadline`. Without `trust`, any certificate is accepted.
+/// Performs the TLS handshake before `deadline`. Without `trust`, any certificate is accepted.
 async fn start_tls(
     stream: TcpStream,
     url: &Url,

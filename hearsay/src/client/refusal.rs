@@ -41,6 +41,7 @@ pub(super) async fn to_error(client: &Client, request: &str, status: StatusCode,
         )
     };
 
+    // `Error::Lost` means that the request may or may not have been carried out.
     match (client, status.as_u16(), reason) {
         (Client::Server(_), 502..=504, Some(reason)) => Error::Lost(reason),
         (Client::Server(_), 502..=504, None) => client.lost_error(&format_args!("its proxy answers {status}")),

@@ -42,6 +42,7 @@ impl JoinArguments {
             ));
         }
 
+        // With `--sync`, this waits until the agent knows all that another member knows.
         self.sync.wait(client).await
     }
 }

@@ -56,6 +56,7 @@ impl MembersArguments {
         if let Some(number) = self.wait {
             wait_for_members(client, number).await?;
         }
+        // With `--sync`, this waits until the agent knows all that another member knows.
         self.sync.wait(client).await?;
 
         let text = client.get(&self.request_path()).await?;

@@ -192,6 +192,7 @@ impl ServerArguments {
         let mut server = Server::start_with(config, options).await.map_err(Error::failed)?;
 
         let http = server.http();
+        // This is the address at which the server listens for agents.
         let agents = server.agents();
         let version = env!("CARGO_PKG_VERSION");
         match server.fingerprint() {

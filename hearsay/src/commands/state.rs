@@ -1,5 +1,6 @@
 //! Implements `hearsay state`. Each member has a state of keys and values, which only it can change and all members can
-//! read. The command changes the local agent's state, and reads the state of the others.
+//! read. The command changes the local agent's state, and reads the state of the others. With `--sync`, it first waits
+//! until the agent knows all that another member knows.
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde::Deserialize;

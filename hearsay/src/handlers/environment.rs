@@ -1,5 +1,6 @@
 //! Builds the environment variables and the standard input of an event handler in the same form as Serf, so that
-//! scripts written for Serf keep working.
+//! scripts written for Serf keep working. In an `Event`, `who` is the member's name, `what` the kind of the entry, and
+//! `ltime` its Lamport time.
 
 use std::net::SocketAddr;
 

@@ -1,5 +1,8 @@
 //! Selects the entries of the agent's history for which an event handler runs. A filter may name the kinds of entries
 //! in Hearsay's terms, such as `member.dead`, or in Serf's, such as `member-failed`.
+//!
+//! The *history* is the agent's numbered list of events, queries, messages and changes of membership. A *gap* is an
+//! entry that says that other entries were missed.
 
 use crate::event::Event;
 
@@ -65,7 +68,7 @@ impl HandlerFilter {
     }
 
     /// Returns the filter in the syntax of the agent's API. It also selects all changes of membership, which the
-    /// `Runner` always has to follow.
+    /// `HandlerRunner` always has to follow.
     pub(crate) fn to_api_filter(&self) -> String {
         if self.0.is_empty() {
             return String::new();

@@ -1,7 +1,10 @@
 //! Decides which entries of the agent's history the event handlers get, and in what order.
 //!
 //! It drops changes of membership that the handlers already know, and holds back events that a newer one may replace.
-//! It does no IO and reads no clock: the `Runner` feeds it, and polls it for the entries that are ready.
+//! It does no IO and reads no clock: the `HandlerRunner` feeds it, and polls it for the entries that are ready.
+//!
+//! The *history* is the agent's numbered list of events, queries and changes of membership. A *gap* is an entry that
+//! says that other entries were missed. An entry's `ltime` is its Lamport time.
 
 use std::collections::VecDeque;
 use std::time::Duration;

@@ -16,7 +16,8 @@ struct HttpsServer {
 }
 
 impl HttpsServer {
-    /// Starts a server, and reads the port of its API from its log. `network` is passed to `Sandbox::new`.
+    /// Starts a server, and reads the port of its API from its log. `network` is the N of the sandbox's own loopback
+    /// addresses, 127.0.N.x.
     fn start(network: u8) -> Self {
         let sandbox = Sandbox::new(network);
         let data = sandbox.path("server");

@@ -120,7 +120,8 @@ impl Browser {
     /// Waits for an enabled link or button whose first line is `text`, and clicks on it.
     pub(crate) fn click(&mut self, text: &str) {
         let script = format!(
-            "(() => {{ const found = [...document.querySelectorAll('a, button')].find(it => it.innerText.split('\\n')[0].trim() === {}
+            "(() => {{ const found = [...document.querySelectorAll('a, button')].find(it => \
+             it.innerText.split('\\n')[0].trim() === {}
                 && !it.disabled); found?.click(); return !!found }})()",
             json!(text)
         );

@@ -1,4 +1,5 @@
-//! Tests moving a host to another cluster with `hearsay host move`, on a demo of local processes.
+//! Tests moving a host to another cluster with `hearsay host move`, on a demo of local processes. `Demo::up("1")`
+//! starts a server and the one host h1.
 
 use crate::jobs::Demo;
 

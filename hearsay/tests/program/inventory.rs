@@ -1,5 +1,6 @@
 //! Tests `hearsay host import`, which turns the groups of an Ansible inventory into labels, and the labelling of
 //! several hosts at once. The tests run on a demo: a server and the hosts `h1`, `h2` … as local processes.
+//! `Demo::up` takes the number of hosts, and `demo.0` is the demo's temporary folder.
 
 use serde_json::Value;
 

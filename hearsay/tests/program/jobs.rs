@@ -20,7 +20,9 @@ pub(crate) struct Demo(pub(crate) Sandbox);
 impl Demo {
     /// Starts a demo with the given number of hosts.
     pub(crate) fn up(hosts: &str) -> Self {
-        let demo = Self(Sandbox::new(0));
+        // The number selects the sandbox's loopback addresses, 127.0.N.x, which a demo does not use.
+        let network = 0;
+        let demo = Self(Sandbox::new(network));
         let ended = demo.run(&["demo", "up", hosts]);
         assert_eq!(ended.code, Some(0), "{ended:?}");
         demo

@@ -9,7 +9,8 @@ use test_support::{need, require};
 use crate::browser::Browser;
 use crate::support::{Sandbox, Signal, hearsay};
 
-/// A demo (a server and its hosts as local processes) that is shut down when it is dropped.
+/// A demo (a server and its hosts as local processes) that is shut down when it is dropped. The field is its temporary
+/// folder. The number in `Sandbox::new` selects loopback addresses, 127.0.N.x, which a demo does not use.
 struct PageDemo(Sandbox);
 
 impl PageDemo {

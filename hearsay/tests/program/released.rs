@@ -1,4 +1,7 @@
-//! The command line with the login files, job files and server of release 5318529.
+//! Tests the command line with the login files, job files and server of release 0.1.1 (commit 5318529).
+//!
+//! `Demo::up("6")` starts a server and the hosts h1 to h6 as local processes. A `Sandbox` is a temporary folder, and
+//! its number selects the loopback addresses 127.0.N.x.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};

@@ -1,4 +1,5 @@
-//! A server and its hosts continue from the folders that a release stored.
+//! Tests that a server and its hosts continue from the folders that an earlier release stored. The commit a4a1164 is
+//! release 0.1.2. They run as a *demo*, which means as local processes, and `demo.0` is their temporary folder.
 
 #[path = "../../../released/answers.rs"]
 mod answers;
@@ -145,6 +146,7 @@ fn unpack_0_1_3(folder: &Path) {
     rewrite_stored_paths(folder, new_folder);
 
     RELEASE_0_1_3.unpack("server/files.tar.gz", folder);
+    // The stored times are shifted, as if the release had written its database just now.
     let dump = RELEASE_0_1_3
         .shift_to_present()
         .apply(&RELEASE_0_1_3.read("server/database.sql"));

@@ -1,5 +1,8 @@
 //! Tests `hearsay agent --serf-config`, which reads the JSON configuration files of HashiCorp's Serf.
 //! `.ci/serf-differential` compares more of this behaviour with Serf itself.
+//!
+//! `Sandbox::new(N)` gives a test a temporary folder and its own loopback addresses. Its `address(2)` is
+//! 127.0.N.2:7400.
 
 use std::fs::{self, File};
 
@@ -18,9 +21,9 @@ const ENCRYPT_KEY: &str = "AAECAwQFBgcICQoLDA0ODw==";
 fn start_serf_agent(sandbox: &Sandbox, number: u8, config: &Value, flags: &[&str]) -> Agent {
     let name = format!("n{number}");
     let ip = |number| sandbox.address(number).replace(":7400", "");
-    let base = json!({ "node_name": name, "bind": ip(number), "rpc_addr": ip(number), "retry_join": [ip(1)] });
+    let identity = json!({ "node_name": name, "bind": ip(number), "rpc_addr": ip(number), "retry_join": [ip(1)] });
     fs::create_dir_all(sandbox.path(&name)).unwrap();
-    sandbox.write(&format!("{name}/1.json"), &format!("\u{feff}{base}"));
+    sandbox.write(&format!("{name}/1.json"), &format!("\u{feff}{identity}"));
     sandbox.write(&format!("{name}/2.json"), &config.to_string());
     sandbox.write(&format!("{name}/README"), "This is no JSON.");
 

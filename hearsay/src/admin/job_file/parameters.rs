@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
+// An error holds the position of the mistake in the file, if it has one, and a message.
 use super::JobFileError;
 use crate::admin::input::FILE_BYTES_MAX;
 use crate::admin::view::is_plain_word;
@@ -31,8 +32,9 @@ pub(super) fn substitute(job: &mut DeTable<'_>, given: &[String]) -> Result<(), 
     if declarations.is_none() {
         return Ok(());
     }
+    let is_code = false;
     job.iter_mut()
-        .try_for_each(|(_, value)| substitute_in_value(value, &values, false))
+        .try_for_each(|(_, value)| substitute_in_value(value, &values, is_code))
 }
 
 /// Returns the value of each declared parameter: the given value, or otherwise its default.

@@ -77,7 +77,8 @@ pub(crate) async fn log_in_locally(path: &Path, url: Url, name: &str, password: 
 /// Exchanges the password for a token, and saves the login with that token at `path`.
 async fn log_in(path: &Path, login: Login, password: &str) -> Result<(), Error> {
     let body = json!({ "name": login.account, "password": password }).to_string();
-    let client = Client::server(login.url.clone(), login.trust.clone(), String::new());
+    let no_token = String::new();
+    let client = Client::server(login.url.clone(), login.trust.clone(), no_token);
     let TokenResponse { token } = parse(&client.send("POST", "/api/login", &body).await?)?;
     Login { token, ..login }.save(path)
 }

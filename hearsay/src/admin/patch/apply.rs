@@ -1,6 +1,9 @@
 //! Implements `hearsay patch apply`, which starts a patch: an upgrade of the packages that hosts have installed.
 //!
 //! `hearsay schedule add --patch` uses the same flags and request body.
+//!
+//! The server treats a patch as a kind of *update*: its *release* says what to install, and its *rollout* says on which
+//! hosts and in what order.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -73,6 +76,7 @@ impl PatchApplyArguments {
             "no_rollback": limits.no_rollback,
             "force": limits.force,
         });
+        // These flags say how the hosts find their package updates.
         self.sources.add_to(&mut body);
         rollout.add_to_body(&mut body)?;
         for (field, time) in [("ready", self.ready), ("soak", self.soak), ("timeout", limits.timeout)] {

@@ -53,7 +53,8 @@ struct HostSearch {
 
 impl PatchListArguments {
     pub(super) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
-        let on = expand_host_files(&self.on, Path::new(""))?;
+        let current_folder = Path::new("");
+        let on = expand_host_files(&self.on, current_folder)?;
         let job = if self.cached {
             None
         } else {
@@ -97,7 +98,9 @@ impl PatchListArguments {
         let mut interrupts = Interrupts::catch()?;
         self.sources.add_to(&mut body);
 
-        let job: Job = parse(&submit::post_idempotent(client, "/api/patches/pending", &body.to_string(), None).await?)?;
+        let user_key = None;
+        let response = submit::post_idempotent(client, "/api/patches/pending", &body.to_string(), user_key).await?;
+        let job: Job = parse(&response)?;
         follow::wait(client, &job, &mut interrupts).await?;
         Job::fetch(client, job.id).await
     }

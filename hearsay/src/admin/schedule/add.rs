@@ -1,5 +1,6 @@
 //! Implements `hearsay schedule add`, which saves a job, a patch or an `update sync` at the server, to be run on
-//! request or at set times.
+//! request or at set times. A *patch* upgrades the hosts' packages, and a *sync* installs the latest release of a
+//! component on the hosts that lack it.
 
 use std::path::PathBuf;
 
@@ -99,6 +100,7 @@ impl ScheduleAddArguments {
                 local_files.upload(client, &mut spec).await?;
             }
 
+            // The user is warned of local files that not everybody may read, because the job could expose them.
             local_files.private.iter().for_each(PrivateFile::warn_in_advance);
             body["job"] = json!(spec);
         } else if let Some(component) = sync {

@@ -1,5 +1,6 @@
 //! Prints the server's responses for `hearsay schedule`, as text or as JSON. A schedule is a saved job, patch or
-//! `update sync` that runs on request or at set times.
+//! `update sync` that runs on request or at set times. A *patch* upgrades the hosts' packages, and a *sync* installs
+//! the latest release of a component on the hosts that lack it.
 
 use control::fleet::Event;
 use control::model::job::JobId;

@@ -49,7 +49,7 @@ pub(super) async fn run(client: &Client, id: JobId, json: bool, interrupts: Opti
 }
 
 /// Prints the output of the operation's jobs, unless `is_quiet` is set, until the operation is settled: it has ended,
-/// or its rollback is deferred. Returns the operation and its JSON text.
+/// or its rollback is deferred, for example until an absent host is back. Returns the operation and its JSON text.
 async fn watch(client: &Client, id: JobId, is_quiet: bool) -> Result<(Operation, String), Error> {
     let mut shown_jobs = BTreeSet::new();
     let mut reuse_guard = IdReuseGuard::default();

@@ -1,5 +1,5 @@
 //! Implements `hearsay service logs`. It starts a job that prints the latest output of a service's members, and follows
-//! that job.
+//! that job. A *member* is one role of a service on one host.
 
 use serde_json::json;
 
@@ -31,7 +31,8 @@ impl ServiceLogsArguments {
         let path = format!("{}/logs", self.service.resolve_path(client).await?);
 
         let interrupts = Interrupts::catch()?;
-        let job = parse(&submit::post_idempotent(client, &path, &body, None).await?)?;
+        let user_key = None;
+        let job = parse(&submit::post_idempotent(client, &path, &body, user_key).await?)?;
         follow::run(client, &job, OutputStyle::live(), json, Some(interrupts)).await
     }
 }

@@ -43,6 +43,7 @@ pub(crate) struct ServiceSelector {
 pub(crate) struct OperationArguments {
     #[command(flatten)]
     service: ServiceSelector,
+    // These flags say how the operation runs, and whether the command waits for it.
     #[command(flatten)]
     manner: OperationFlags,
 }
@@ -210,7 +211,8 @@ impl ServiceSelector {
 
 impl ServiceCommand {
     pub(crate) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
-        let (plain, route, body) = match self {
+        // Each command that starts an operation yields the arguments that all operations take, its route and its body.
+        let (common, route, body) = match self {
             Self::Add(arguments) => return arguments.run(client, json).await,
             Self::Ls { cluster } => return show::print_list(client, cluster.as_deref(), json).await,
             Self::Status(service) => {
@@ -225,10 +227,12 @@ impl ServiceCommand {
             Self::Follow(service) => {
                 let status: ServiceStatus = client.get_json(&service.resolve_path(client).await?).await?;
                 let id = status.operation.map_or(0, |operation| operation.id);
-                return follow::run(client, id, json, None).await;
+                // Without `Interrupts`, a signal ends only this command and does not cancel the operation.
+                let interrupts = None;
+                return follow::run(client, id, json, interrupts).await;
             }
 
-            Self::Set(ServiceSetArguments { plain, settings, unset, stack, content }) => {
+            Self::Set(ServiceSetArguments { plain: common, settings, unset, stack, content }) => {
                 let mut settings = parse_pairs(&settings, "a setting is NAME=VALUE")?;
                 if let Some(name) = unset.iter().find(|name| settings.contains_key(*name)) {
                     return Err(Error::Usage(format!("{name:?} is both set and unset: choose one")));
@@ -236,34 +240,34 @@ impl ServiceCommand {
                 settings.extend(unset.into_iter().map(|name| (name, json!(null))));
 
                 // A wrong name must be found before a large package is uploaded.
-                plain.service.resolve_path(client).await?;
+                common.service.resolve_path(client).await?;
                 let body = json!({ "settings": settings, "stack": stack });
-                (plain, "settings", content.add_to(client, body).await?)
+                (common, "settings", content.add_to(client, body).await?)
             }
 
-            Self::Revert { plain, version } => (plain, "revert", json!({ "version": version })),
-            Self::Grow { plain, role } => (plain, "grow", json!({ "roles": parse_roles(&role)? })),
-            Self::Shrink { plain, on, role } => (
-                plain,
+            Self::Revert { plain: common, version } => (common, "revert", json!({ "version": version })),
+            Self::Grow { plain: common, role } => (common, "grow", json!({ "roles": parse_roles(&role)? })),
+            Self::Shrink { plain: common, on, role } => (
+                common,
                 "shrink",
                 json!({ "on": expand_hosts(on)?, "roles": parse_roles(&role)? }),
             ),
-            Self::Replace { plain, old, new } => (plain, "replace", json!({ "old": old, "new": new })),
-            Self::Promote { plain, host } => (plain, "promote", json!({ "host": host })),
+            Self::Replace { plain: common, old, new } => (common, "replace", json!({ "old": old, "new": new })),
+            Self::Promote { plain: common, host } => (common, "promote", json!({ "host": host })),
             Self::Logs(logs) => return logs.run(client, json).await,
-            Self::Restart { plain, on } => (
-                plain,
+            Self::Restart { plain: common, on } => (
+                common,
                 "restart",
                 expand_hosts(on)?.map_or(json!({}), |on| json!({ "on": on })),
             ),
-            Self::Start(plain) => (plain, "start", json!({})),
-            Self::Stop(plain) => (plain, "stop", json!({})),
-            Self::Rm(plain) => (plain, "remove", json!({})),
+            Self::Start(common) => (common, "start", json!({})),
+            Self::Stop(common) => (common, "stop", json!({})),
+            Self::Rm(common) => (common, "remove", json!({})),
         };
 
-        let path = format!("{}/{route}", plain.service.resolve_path(client).await?);
+        let path = format!("{}/{route}", common.service.resolve_path(client).await?);
         let method = if route == "settings" { "PUT" } else { "POST" };
-        plain.manner.run(client, (method, &path), body, json).await
+        common.manner.run(client, (method, &path), body, json).await
     }
 }
 
@@ -278,7 +282,7 @@ impl ServiceAddArguments {
             set,
             uses,
             content,
-            manner,
+            manner: flags,
         } = self;
         let on = expand_hosts(on)?;
         let body = json!({
@@ -287,6 +291,6 @@ impl ServiceAddArguments {
         });
 
         let body = content.add_to(client, body).await?;
-        manner.run(client, ("POST", "/api/services"), body, json).await
+        flags.run(client, ("POST", "/api/services"), body, json).await
     }
 }

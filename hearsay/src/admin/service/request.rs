@@ -77,7 +77,8 @@ pub(super) fn parse_pairs(words: &[String], form: &str) -> Result<Map<String, Va
 
 /// Expands each `@FILE` in an optional choice of hosts.
 pub(super) fn expand_hosts(on: Option<String>) -> Result<Option<String>, Error> {
-    on.map(|on| expand_host_files(&on, Path::new(""))).transpose()
+    let current_folder = Path::new("");
+    on.map(|on| expand_host_files(&on, current_folder)).transpose()
 }
 
 /// Parses arguments of the form `ROLE=HOSTS` into a JSON object, and expands each `@FILE` among the hosts.
@@ -130,6 +131,7 @@ impl OperationFlags {
         let interrupts = (!self.detach).then(Interrupts::catch).transpose()?;
         let has_key = self.key.is_some();
         let text = submit::send_idempotent(client, (method, path), &body.to_string(), self.key).await?;
+        // `replayed` is true if the server already knew the request's key, and has returned that earlier operation.
         let Operation { id, replayed, .. } = parse(&text)?;
         if has_key && replayed {
             output::warn(format_args!("the key belongs to job {id}: nothing new starts"));

@@ -78,7 +78,8 @@ pub(super) struct Operation {
     skipped: Vec<String>,
     #[serde(default)]
     notes: Vec<String>,
-    /// The members that the operation may have changed, and that a rollback has not restored yet.
+    /// The members that the operation may have changed, and that a rollback has not restored yet. Each `Debt` names one
+    /// member to which a restore is still owed.
     unrestored: Vec<Debt>,
     /// True if the rollback cannot be expected to end soon, because a host is absent or a member cannot be spared.
     pub(super) deferred: bool,
@@ -132,6 +133,7 @@ fn table<const N: usize>(head: [&str; N], rows: impl Iterator<Item = [String; N]
 /// Returns one line for each changed setting, and for each host that joins, leaves or changes its role.
 fn describe_changes(changes: &Changes) -> Vec<String> {
     let line = |(name, [old, new]): (&String, &[serde_json::Value; 2])| {
+        // The entry `member.HOST` holds the old and the new role of a host. Any other entry is a setting.
         let host = name.strip_prefix("member.");
         match (host, old.as_str(), new.as_str()) {
             (Some(host), None, Some(role)) => format!("{host} joins as {role}"),
@@ -335,8 +337,8 @@ pub(super) async fn print_settings(client: &Client, path: &str, version: Option<
         settings,
         defaults,
     } = parse(&text)?;
-    let extras = [("package", package), ("secrets in", env_file)];
-    let extras = extras
+    let package_and_secrets = [("package", package), ("secrets in", env_file)];
+    let package_and_secrets = package_and_secrets
         .into_iter()
         .filter_map(|(name, value)| Some(format!(", {name} {}", escape(&value?))));
     let row = |(name, value): (&String, &serde_json::Value)| {
@@ -350,10 +352,10 @@ pub(super) async fn print_settings(client: &Client, path: &str, version: Option<
             escape(&default.unwrap_or_default()),
         ]
     };
-    let extras = extras.collect::<String>();
+    let package_and_secrets = package_and_secrets.collect::<String>();
     let rows = table(["SETTING", "VALUE", "DEFAULT"], settings.iter().map(row));
     output::print(format_args!(
-        "settings version {version}: {stack} {stack_version}{extras}\n{rows}"
+        "settings version {version}: {stack} {stack_version}{package_and_secrets}\n{rows}"
     ))
 }
 

@@ -2,6 +2,9 @@
 //!
 //! The module prints the progress of each host, and cancels the update on a signal. The exit code reports whether the
 //! hosts ended up with the wanted version.
+//!
+//! An *update* installs a *release*, which is one version of some software, on many hosts. A *patch* is an update that
+//! upgrades their packages. A *restore* brings back the earlier version on one host during a rollback.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Display;
@@ -142,10 +145,10 @@ async fn poll_until_settled(client: &Client, mut text: String, is_quiet: bool) -
         new_warnings(&saved, &mut warned);
     }
 
-    let mut identity = IdReuseGuard::default();
+    let mut reuse_guard = IdReuseGuard::default();
     loop {
         // A server that was restored from a backup may have given the same number to another update.
-        identity.check(
+        reuse_guard.check(
             saved.update.created_at,
             format_args!("{} {id}", saved.update.release.noun()),
         )?;
@@ -227,6 +230,8 @@ fn describe_host(row: &UpdateHost, release: &Release) -> Option<String> {
     let is_patch = release.is_patch();
     let version = if is_patch { "packages" } else { &release.version };
 
+    // A host is `Touched` once its installation has begun, and `Owed` while it still needs a restore. `deferred` means
+    // that this restore cannot run now, and `kept` lists the packages that a restore did not bring back.
     Some(match (row.state, &row.previous, &row.reason) {
         (HostState::Owed, _, Some(reason)) if row.deferred => format!("owes a restore: {reason}"),
         (HostState::Owed, _, Some(reason)) if row.failed_restores > 0 => format!("will try again: {reason}"),

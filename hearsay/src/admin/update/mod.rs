@@ -146,6 +146,8 @@ impl UpdateOperation {
             ),
         };
 
-        follow::run(client, text, goal, json, None).await
+        // Without `Interrupts`, a signal ends only this command and does not cancel the update.
+        let interrupts = None;
+        follow::run(client, text, goal, json, interrupts).await
     }
 }

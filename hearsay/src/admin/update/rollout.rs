@@ -1,5 +1,6 @@
 //! Defines the flags of all commands that start an update or a patch, and sends the request that starts it.
-//! The *rollout* is the choice of hosts, and the order and pace at which they change.
+//! An *update* installs one version of some software on many hosts, and a *patch* upgrades their packages. The
+//! *rollout* is the choice of hosts, and the order and pace at which they change.
 
 use std::path::Path;
 use std::time::Duration;
@@ -62,7 +63,8 @@ pub(in crate::admin) struct RolloutLimits {
 impl RolloutFlags {
     /// Parses the choice of hosts in `--on`, after expanding each `@FILE`.
     pub(super) fn parse_hosts(&self) -> Result<Select, Error> {
-        let on = target::expand_host_files(self.on.as_deref().unwrap_or_default(), Path::new(""))?;
+        let current_folder = Path::new("");
+        let on = target::expand_host_files(self.on.as_deref().unwrap_or_default(), current_folder)?;
         Select::try_from(on).map_err(Error::Usage)
     }
 

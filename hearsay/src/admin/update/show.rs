@@ -1,5 +1,8 @@
 //! Prints updates and patches for `hearsay update` and `hearsay patch`: the list, the details of one, the preview of a
 //! dry run, and the final summary.
+//!
+//! An *update* installs a *release*, which is one version of some software, on many hosts. A *patch* is an update that
+//! upgrades their packages. A *restore* undoes either on one host, and a *canary* is a host that is changed first.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -102,6 +105,7 @@ fn list_row(SavedUpdate { update, hosts, .. }: SavedUpdate) -> [String; 8] {
     };
 
     let [first, second, third] = if release.is_patch() {
+        // The `version` of a patch describes its choice of packages.
         [release.version, count_packages(false), count_packages(true)]
     } else {
         [release.name, release.version, release.kind.name().to_owned()]

@@ -1,5 +1,6 @@
 //! Implements `hearsay update sync`, which installs the latest release of a component on the hosts that lack it or lag
-//! behind. A component is a named piece of software that `hearsay update` has installed.
+//! behind. A component is a named piece of software that `hearsay update` has installed, and a release is one of its
+//! versions.
 
 use control::fleet::sync::Plan;
 use serde::Deserialize;
@@ -61,6 +62,7 @@ fn describe_plan(name: &str, plan: &Plan) -> Vec<String> {
     let patch = if plan.patched { " and a patch" } else { "" };
     let heading = format!("the latest release is {name} {version}, from update {source}{patch}");
 
+    // The hosts in `current` already have the release, and those in `ahead` have a newer version.
     let current = plan.current.iter().map(|host| match plan.unhealthy.get(host) {
         Some(reason) => {
             let remedy = format!("`hearsay update {name}={version} --force` installs it again");

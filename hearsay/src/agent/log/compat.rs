@@ -31,13 +31,13 @@ mod tests {
     fn the_most_specific_of_the_former_targets_decides() {
         let filter = parse_filter("off,hearsay=error,hearsay::tasks=warn,hearsay::tasks::session=info").unwrap();
 
-        for (target, last, next) in [
+        for (target, enabled, disabled) in [
             ("hearsay::agent", Level::ERROR, Level::WARN),
             ("hearsay_host::identity", Level::WARN, Level::INFO),
             ("hearsay_host::session", Level::INFO, Level::DEBUG),
         ] {
             assert!(
-                filter.would_enable(target, &last) && !filter.would_enable(target, &next),
+                filter.would_enable(target, &enabled) && !filter.would_enable(target, &disabled),
                 "{target}"
             );
         }

@@ -27,6 +27,7 @@ const TOMBSTONE_LIFETIME: Duration = Duration::from_secs(24 * 3600);
 /// An import in progress. Each method moves one group of Serf's keys from `files` into `settings`.
 struct SerfImport<'a> {
     files: SerfFiles,
+    /// The agent's settings. Their `config` is for the library `gossip_node`, and their `program` for this program.
     settings: &'a mut Settings,
 }
 

@@ -2,6 +2,8 @@
 //! It trusts either certificate authorities or one *pinned* certificate with its renewals.
 //!
 //! The first argument of `run_ok` and `assert_exit` names the login file, so one test can keep several logins.
+//! `assert_exit` ends with the expected exit code and error. The number in `wait_for_log` says how often the text must
+//! appear. The file `system.pem` stands in for the system's authorities.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader, Read as _};
@@ -78,6 +80,7 @@ struct CertifiedServer {
 }
 
 impl CertifiedServer {
+    /// Starts a server with this chain in PEM. `network` is the N of the test's own loopback addresses, 127.0.N.x.
     fn start(network: u8, chain: &str, key: &KeyPair) -> Self {
         let site = ServerSite::new(network);
         let (chain, key) = Self::write_pem_files(&site, chain, key);

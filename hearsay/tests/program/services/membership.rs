@@ -3,6 +3,10 @@
 //!
 //! The test stack `pair` has two roles. There is one `head`, like a primary, and any number of `hand` members, like
 //! replicas, one of which can be promoted to head.
+//!
+//! A *stack* is a folder of scripts that runs some software, and a *member* is one of its roles on one host.
+//! `cluster.0` runs commands against a local server, and `cluster.0.0` is its temporary folder. `run_operation` runs
+//! `hearsay service`, and checks its exit code and the beginning of its last line.
 
 use std::fs;
 

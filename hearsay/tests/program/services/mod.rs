@@ -56,7 +56,8 @@ const QUORUM_SCRIPTS: [(&str, &str); 5] = [
 /// The flags that keep operations short: a member needs no soak time, and has 30 s to become healthy.
 const QUICK_FLAGS: [&str; 4] = ["--soak", "0s", "--ready", "30s"];
 
-/// A demo (a server and its hosts as local processes) on which a test runs services.
+/// A demo (a server and its hosts as local processes) on which a test runs services. `cluster.0` is the demo, which
+/// runs commands, and `cluster.0.0` is its temporary folder.
 struct ServiceCluster(Demo);
 
 impl ServiceCluster {
@@ -108,7 +109,7 @@ impl ServiceCluster {
             .to_owned()
     }
 
-    /// Runs `hearsay service` with these arguments and the `QUICK_FLAGS` flags. Asserts that it exits with `code`, and
+    /// Runs `hearsay service` with these arguments and `QUICK_FLAGS`. Asserts that it exits with `code`, and
     /// that its last line of output begins with `line`.
     fn run_operation(&self, arguments: &[&str], code: i32, line: &str) -> CommandOutput {
         let quick = if arguments.contains(&"--ready") {

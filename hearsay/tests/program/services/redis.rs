@@ -1,5 +1,9 @@
 //! Tests that the built-in stack `redis` protects the data of its members. Shell scripts stand in for Redis. The
 //! service is called `q`, with its primary on h1 and its replica on h2.
+//!
+//! A *stack* is a folder of scripts that runs some software, and a *member* is one of its roles on one host.
+//! `cluster.0` runs commands against a local server, and `cluster.0.0` is its temporary folder. `run_operation` runs
+//! `hearsay service`, and checks its exit code and the beginning of its last line.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
@@ -178,7 +182,7 @@ fn after_a_refused_add_an_empty_primary_waits_for_an_absent_replica() {
 #[test]
 fn a_restored_snapshot_is_loaded_or_refused() {
     let cluster = ServiceCluster::with_redis();
-    // The last character of this snapshot is what `value` returns once the snapshot has become the append-only file.
+    // `last_value` returns the last character of this snapshot once the snapshot has become the append-only file.
     let restore = || cluster.0.0.write(&format!("{PRIMARY_STORAGE}/dump.rdb"), "REDIS0010 s");
 
     cluster.run_operation(&["stop", "q"], 0, "stop q SUCCESSFUL");

@@ -1,5 +1,9 @@
 //! Tests the scripts of the Hadoop stacks that decide whether a member is healthy (`check.sh`), and whether it may stop
 //! (`safe.sh`). Each expected result is the script's exit code, followed by its output.
+//!
+//! A *stack* is a folder of scripts that runs some software, and a *member* is one of its roles on one host.
+//! `hadoop.pages` is a mock of the daemons' web pages, and `hadoop.cluster.0.0` is the test's folder. `run_operation`
+//! runs `hearsay service`, and checks its exit code and the beginning of its last line.
 
 use std::fs;
 use std::net::TcpStream;
@@ -14,8 +18,8 @@ use super::pages::NODE_PATH;
 const DATANODE_PORT: u32 = 9876;
 
 /// The namenode's message for the safe mode that follows its start, and that ends by itself.
-const STARTUP_SAFE_MODE: &str = "Safe mode is ON. The reported blocks 34 has reached the threshold 0.9990 of total blocks 34. \
-    In safe mode extension. Safe mode will be turned off automatically in 25 seconds.";
+const STARTUP_SAFE_MODE: &str = "Safe mode is ON. The reported blocks 34 has reached the threshold 0.9990 of total \
+    blocks 34. In safe mode extension. Safe mode will be turned off automatically in 25 seconds.";
 
 /// The namenode's message for a safe mode that a person has turned on.
 const MANUAL_SAFE_MODE: &str = "Safe mode is ON. It was turned on manually.";
