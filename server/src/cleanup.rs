@@ -44,10 +44,13 @@ pub(crate) async fn run(app: Arc<App>) {
 /// Deletes the artifacts that have expired and are not in use. A file without a database row is kept, because the
 /// database may be an empty or older one.
 async fn clean_artifacts(app: &Arc<App>) -> Result<(), Problem> {
+    // Read the artifacts of all uploaders, from the first one on, without a limit.
     let rows = app.read(|store| store.artifacts(None, None, u64::MAX)).await?;
 
     // Keep the artifacts of the versions that hosts currently have, because `update sync` needs them.
-    let standing = app.read(|store| store.releases(true)).await?;
+    // An update is *standing* if it is still the latest successful one on one of its hosts.
+    let only_standing = true;
+    let standing = app.read(move |store| store.releases(only_standing)).await?;
     let is_standing = |sha256: &_| {
         standing
             .iter()

@@ -191,7 +191,8 @@ impl Inside {
 
             Step::End { counters } => {
                 self.record(RecordBody::NodeStopped);
-                self.record_counts(counters, true);
+                let with_process = true;
+                self.record_counts(counters, with_process);
             }
             _ => {}
         }
@@ -298,14 +299,16 @@ impl Inside {
     /// Records the node's cumulative traffic and counters, with the timestamp `now`.
     pub fn collect(&mut self, now: Instant, counters: &Counters) {
         self.now = now;
-        self.record_counts(counters, true);
+        let with_process = true;
+        self.record_counts(counters, with_process);
     }
 
     /// Does the same as [`Self::collect`], but omits the processor time and memory of this process. An adapter uses it,
     /// because the program under study runs in another process.
     pub(crate) fn collect_without_process(&mut self, now: Instant, counters: &Counters) {
         self.now = now;
-        self.record_counts(counters, false);
+        let with_process = false;
+        self.record_counts(counters, with_process);
     }
 
     /// Writes three records: the traffic, the counts of the fault models, and all other counters that are not zero.

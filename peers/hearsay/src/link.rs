@@ -77,7 +77,8 @@ impl LinkEvent {
 #[must_use]
 pub fn connect(master: SocketAddr, hello: Report) -> mpsc::Receiver<Message> {
     let (sender, receiver) = mpsc::channel(QUEUED_ORDERS_MAX);
-    let (mut events, _) = keep_connected(master, ExtendedHello::new(hello, false));
+    let takes_extended_orders = false;
+    let (mut events, _) = keep_connected(master, ExtendedHello::new(hello, takes_extended_orders));
 
     tokio::spawn(async move {
         loop {
@@ -100,7 +101,8 @@ pub(crate) fn connect_extended(
     master: SocketAddr,
     hello: Report,
 ) -> (mpsc::Receiver<LinkEvent>, mpsc::Sender<NodeReport>) {
-    keep_connected(master, ExtendedHello::new(hello, true))
+    let takes_extended_orders = true;
+    keep_connected(master, ExtendedHello::new(hello, takes_extended_orders))
 }
 
 /// Spawns the task that connects to the master, and reconnects with exponential backoff.

@@ -117,6 +117,7 @@ pub(crate) async fn run_with(flags: Flags, overrides: Overrides, order_token: Op
     let ordered_to_leave = laboratory.lock().leave_ordered.clone();
     let (agent, _) = compat::start(config.clone(), laboratory.clone(), overrides).await?;
 
+    // `life` is the number that identifies this start of the node's process.
     let life = laboratory.lock().life;
     let hello = Report::Hello {
         schema: event_log::SCHEMA,
@@ -337,7 +338,7 @@ fn start_event(driver: &mut Driver, laboratory: &Laboratory, index: u32, payload
 
     // While `starting` is set, the hook records the start of an event with this index and length.
     laboratory.lock().starting = Some((index, payload_bytes));
-    let started = driver.event(String::new(), vec![0x68; len.saturating_sub(1)].into());
+    let started = driver.event(String::new(), vec![b'h'; len.saturating_sub(1)].into());
     laboratory.lock().starting = None;
     started.map(drop)
 }

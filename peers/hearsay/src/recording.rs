@@ -83,6 +83,7 @@ impl RecordingFile {
 
                 let snapshot = snapshot.map(|(bytes, ago)| (bytes.to_vec(), ago));
                 let labels = self.labels(setup.local);
+                // The *birth* is the head of a recording: all that is needed to create the same node again.
                 let birth = Birth { labels, snapshot, ..Birth::new(at, config, setup) };
                 match Recording::new(self.bytes_max, &birth) {
                     Ok(recording) => self.recording = Some(recording),
@@ -101,6 +102,7 @@ impl RecordingFile {
                 recording.outputs().event(event);
                 Ok(())
             }),
+            // The driver has pulled all outputs that the node had ready.
             Step::Drained => self.record(|recording| recording.pulled(at)),
 
             Step::End { .. } => {

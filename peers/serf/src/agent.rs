@@ -87,6 +87,7 @@ pub(crate) async fn run(flags: &Flags) -> Result<(), AgentError> {
         addr: flags.bind,
         pid: std::process::id(),
         boot_id: boot_id(),
+        // The number that identifies this start of the node's process.
         life: unix_time.as_nanos() as u64,
     };
     let mut messages = link::connect(master, hello);
@@ -173,7 +174,7 @@ impl SerfAgent {
 
         // Counting needs a network namespace for this node alone, so it is skipped on a loopback address; see
         // [`Firewall`].
-        let wire = if flags.bind.ip().is_loopback() {
+        let firewall = if flags.bind.ip().is_loopback() {
             None
         } else {
             Firewall::install(flags.bind.port())
@@ -185,7 +186,7 @@ impl SerfAgent {
             addr: flags.bind,
             process: serf,
             rpc,
-            firewall: wire,
+            firewall,
             recorder: Recorder::default(),
             reports: Reports::default(),
             next_event_number: (unix_time.as_millis() as u64) << 16,
@@ -230,11 +231,11 @@ impl SerfAgent {
             }
 
             Order::Impair { fault, impairment: Impairment::Loss(loss) } => {
-                let Some(wire) = &self.firewall else {
+                let Some(firewall) = &self.firewall else {
                     self.refuse("loss needs a network namespace of the node's own");
                     return Ok(());
                 };
-                wire.set_loss(self.addr.port(), loss.probability.value())?;
+                firewall.set_loss(self.addr.port(), loss.probability.value())?;
                 self.active_faults.push(fault);
                 self.recorder
                     .record(now_ns(), RecordBody::FaultApplied { fault, active: true });
@@ -243,8 +244,8 @@ impl SerfAgent {
             Order::HoldClock { .. } => self.refuse("the clock of a Serf agent cannot be held"),
             Order::Impair { .. } => self.refuse("loss is the only fault for a Serf agent"),
             Order::Heal => {
-                if let Some(wire) = &self.firewall {
-                    wire.heal()?;
+                if let Some(firewall) = &self.firewall {
+                    firewall.heal()?;
                 }
                 for fault in std::mem::take(&mut self.active_faults) {
                     self.recorder
@@ -339,7 +340,7 @@ impl SerfAgent {
 
     /// Records the agent's traffic, processor time and memory. Records nothing if the traffic is not being counted.
     fn record_traffic(&mut self) {
-        let Some(counts) = self.firewall.as_ref().and_then(|wire| wire.counts().ok()) else {
+        let Some(counts) = self.firewall.as_ref().and_then(|firewall| firewall.counts().ok()) else {
             return;
         };
         let pid = self.process.id().unwrap_or(0);

@@ -214,8 +214,8 @@ impl App {
         })
     }
 
-    /// Restricts the choices of hosts in a new job or update to the clusters that the account may operate. Fails with
-    /// status 403 if that makes a valid choice invalid, or if the account may operate no cluster.
+    /// Restricts the choices of hosts in a new job or software update to the clusters that the account may operate.
+    /// Fails with status 403 if that makes a valid choice invalid, or if the account may operate no cluster.
     pub(crate) async fn restrict_to_operable(
         self: &Arc<Self>,
         account: &Account,
@@ -228,11 +228,11 @@ impl App {
 
         let hosts = self.read(Store::hosts).await?;
         let visible = hosts.iter().filter(|host| account.can_view(host));
-        for on in choices {
-            let chosen = on.choose(visible.clone());
-            on.narrow(clusters.clone());
+        for choice in choices {
+            let chosen = choice.choose(visible.clone());
+            choice.narrow(clusters.clone());
             if let Ok(chosen) = chosen
-                && on.choose(visible.clone()).is_err()
+                && choice.choose(visible.clone()).is_err()
             {
                 // At least one of the chosen hosts is in a cluster that the account may not operate. Name that cluster
                 // in the error.

@@ -95,6 +95,7 @@ impl App {
     /// Checks that the account may use every artifact in the stages of a new job.
     pub(super) async fn check_artifacts(self: &Arc<Self>, account: &Account, job: &NewJob) -> Result<(), Problem> {
         for (i, stage) in job.stage.iter().enumerate() {
+            // Only a *step*, an action that the agent's own program carries out, can use artifacts.
             let Some(step) = stage.action.view().into_step() else {
                 continue;
             };
@@ -125,8 +126,10 @@ pub(super) async fn list(
     let read = move |store: &Store| {
         let mut rows = store.artifacts(uploader.as_deref(), page.after.as_ref(), limit)?;
 
+        // An artifact that an update installs is labelled with that update's *release*, one version of some software.
+        let only_standing = false;
         let own_updates = store
-            .releases(false)?
+            .releases(only_standing)?
             .into_iter()
             .filter(|update| uploader.as_ref().is_none_or(|name| update.author == *name));
         let titles: BTreeMap<_, _> = own_updates
@@ -166,10 +169,10 @@ pub(super) async fn show(
 
     // The artifact is not complete, but the account may have uploaded a part of it.
     let path = app.artifacts.parts.path(&sha256, &account.name);
-    let extent = run_blocking(move || Ok(parts::upload_progress(&path)))
+    let progress = run_blocking(move || Ok(parts::upload_progress(&path)))
         .await
         .map_err(|error| disk_problem(&error))?;
-    let UploadProgress { size, received } = extent.ok_or_else(|| artifact_not_found(&account, &sha256))?;
+    let UploadProgress { size, received } = progress.ok_or_else(|| artifact_not_found(&account, &sha256))?;
     Ok(Json(UploadStatus { sha256, size, received }))
 }
 

@@ -1,4 +1,5 @@
 //! Adds and removes the files of artifacts together with their rows in the database, and removes the files of jobs.
+//! An artifact is a file that is stored at the control server and named by its SHA-256.
 
 use std::fs;
 use std::io::Write as _;
@@ -73,6 +74,7 @@ impl App {
                 fs::create_dir_all(&folder)?;
                 let draft = AtomicFile::with_temporary_path(folder.join("new"), &path)?;
                 draft.file().write_all(&content)?;
+                // The one level is the folder above `folder`, because `folder` may be new.
                 draft.commit().and_then(|()| sync_ancestors(&folder, 1))
             };
 
@@ -104,7 +106,7 @@ impl App {
         .await
     }
 
-    /// Does the work of `remove_artifact`. The caller must hold the `catalogue_lock` lock.
+    /// Does the work of `remove_artifact`. The caller must hold `catalogue_lock`.
     pub(crate) async fn remove_artifact_locked(
         self: &Arc<Self>,
         sha256: Digest,

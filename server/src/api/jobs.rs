@@ -100,6 +100,7 @@ impl App {
         let call = if dry_run {
             Call::Plan(job, options)
         } else {
+            // The driver fills in `former`, the job that this key has started before.
             Call::Submit(Submission { author: account.name, job, key, former: None }, options)
         };
         let answer = self.ask_driver(|reply| DriverMessage::Call(call, reply)).await?;
@@ -197,6 +198,7 @@ pub(super) async fn submit(
     {
         (Answer::Plan(plan), _) => Ok(Json(plan).into_response()),
         (answer, replayed) => {
+            // The answer to a submission always names its job, so the fallback number 0 is not used.
             let (status, mut job) = app.accepted_response(answer, 0).await?;
             job.replayed = replayed;
             Ok((status, job).into_response())

@@ -152,7 +152,7 @@ pub(crate) fn router(app: Arc<App>) -> Router {
     let guarded = authenticated_routes()
         .into_iter()
         .fold(Router::new(), |router, (path, methods)| router.route(path, methods));
-    // A layer applies only to the routes above it, so the routes after `access::check` need no token.
+    // A layer applies only to the routes above it, so the routes after `access::authenticate` need no token.
     guarded
         .fallback(async || Problem::new(404, "no such route", "GET /api/openapi.json lists them"))
         .layer(middleware::from_fn(dry_run::refuse_unsupported))

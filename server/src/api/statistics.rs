@@ -108,10 +108,12 @@ pub(super) async fn metrics(
     Ok(([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], text))
 }
 
-/// Appends the gauges for updates, patches and the health of components.
+/// Appends the gauges for updates, patches and the health of components. An update installs a version of a component,
+/// which is a named piece of software. A patch upgrades installed packages.
 async fn add_update_metrics(app: &App, text: &mut String) -> Result<(), Problem> {
     use update::State::{Failed, Inconsistent, RolledBack, RollingBack, Running, Successful};
     let read = |store: &Store| {
+        // The flag selects the patches instead of the other updates.
         Ok((
             store.updates_by_state(false)?,
             store.updates_by_state(true)?,

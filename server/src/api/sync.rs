@@ -167,6 +167,7 @@ impl App {
         components.retain(|row| row.component.name == name);
 
         let hosts = Vec::from_iter(choose_visible_hosts(&account, &hosts, Some(&request.on))?);
+        // A ticket is a random name for the update.
         let requester = (account.name, generate_ticket()?);
         let planned = sync::plan_after_rollbacks(&name, &hosts, &updates, &history, &components, requester);
         let (plan, start) = planned.map_err(refusal_to_problem)?;
@@ -181,7 +182,8 @@ impl App {
         update.skip_absent = request.skip_absent;
         start.key = key;
 
-        let started = self.submit_update(start, dry_run, false).await?;
+        let replayed = false;
+        let started = self.submit_update(start, dry_run, replayed).await?;
         Ok(SyncResponse { plan: Some(plan), update: Some(started) })
     }
 

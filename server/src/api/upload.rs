@@ -177,8 +177,8 @@ async fn open_part(claim: PathClaim, offset: Option<u64>, size: Option<u64>) -> 
     let open = move || {
         let received = claim
             .upload_progress()
-            .filter(|extent| Some(extent.size) == size)
-            .map_or(0, |extent| extent.received);
+            .filter(|progress| Some(progress.size) == size)
+            .map_or(0, |progress| progress.received);
         if let Some(offset) = offset.filter(|&offset| offset != received) {
             let detail = format!("the server has {received} bytes of this file, not {offset}: go on from there");
             return Ok(Err(Problem::new(409, "conflict", detail).at("offset")));

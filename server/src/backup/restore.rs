@@ -190,7 +190,9 @@ fn restore_database(
     let sqlite_place = DatabaseLocation::sqlite(&place.data);
     let failed = |error: &dyn std::fmt::Display| Error(format!("cannot restore into {place}: {error}"));
 
-    preflight::check_database(&sqlite_place, true)?;
+    // The backup had a complete database, so an empty file counts as damage.
+    let was_used = true;
+    preflight::check_database(&sqlite_place, was_used)?;
     let mut store = Store::open(&sqlite_place)?;
     let cancelled = store.prevent_repetition(wall_time()).map_err(|error| failed(&error))?;
     let open_jobs = store.all_open_jobs().map_err(|error| failed(&error))?;

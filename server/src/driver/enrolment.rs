@@ -51,8 +51,10 @@ impl Driver {
             return Ok(());
         }
 
-        // A token that names a host replaces any existing host of that name.
+        // An *order* is the numbered message that tells a host to run a task. `last_order` is the highest number that
+        // the agent has accepted, and `used_order` the highest that the database has for this name.
         let used_order = self.store.highest_order(&name)?;
+        // A token that names a host replaces any existing host of that name.
         let replaces = host.is_some();
         let enrolment = Enrolment {
             host: name,

@@ -47,15 +47,17 @@ mod tests {
     #[test]
     fn a_flood_is_counted_in_few_events() {
         let mut logins = FailedLogins::default();
-        let mut single = 0;
-        let mut rests = Vec::new();
+        let mut admitted = 0;
+        let mut suppressed_counts = Vec::new();
 
         for now in (0..130).map(Duration::from_secs) {
-            rests.extend(Some(logins.take_suppressed(now, false)).filter(|&rest| rest > 0));
-            single += (0..5).filter(|_| logins.admit(now)).count();
+            let is_ending = false;
+            suppressed_counts.extend(Some(logins.take_suppressed(now, is_ending)).filter(|&count| count > 0));
+            admitted += (0..5).filter(|_| logins.admit(now)).count();
         }
-        rests.push(logins.take_suppressed(Duration::from_secs(130), true));
+        let is_ending = true;
+        suppressed_counts.push(logins.take_suppressed(Duration::from_secs(130), is_ending));
 
-        assert_eq!((single, rests), (30, vec![290, 290, 40]));
+        assert_eq!((admitted, suppressed_counts), (30, vec![290, 290, 40]));
     }
 }

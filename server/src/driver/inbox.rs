@@ -11,7 +11,7 @@ use super::{Driver, Reply};
 use crate::store::inbox::{InboxAnswer, InboxChange, SourcePosition};
 use crate::store::{self, StoreWrite};
 
-/// The kind of the event for an [`Answer`] that refuses a message.
+/// The kind of the event for an [`InboxAnswer`] that refuses a message.
 pub(crate) const REFUSED_EVENT: &str = "inbox.refused";
 /// The kind of the event for an answer to a message whose key already has a job.
 pub(crate) const REPEATED_EVENT: &str = "inbox.repeated";
@@ -37,6 +37,7 @@ impl Driver {
                 let (mut submission, options) = *job;
                 let author = submission.author.clone();
                 let (key, hash) = submission.key.clone().unwrap_or_default();
+                // Look up whether an earlier request with this idempotency key has started a job.
                 submission.former = self.store.job_by_request_key(&author, &key)?;
                 self.pass_call(Call::Submit(submission, options), reply);
 
@@ -52,6 +53,7 @@ impl Driver {
             InboxDriverMessage::Answer(who, answer, position, reply) => {
                 let InboxAnswer { source, key, job, detail, .. } = &answer;
                 let what = if job.is_some() { REPEATED_EVENT } else { REFUSED_EVENT };
+                // The fleet is the driver's state machine, and `note` makes it record an event.
                 let event = self
                     .fleet
                     .note(self.now(), &who, what, *job, format!("{source}, key {key}: {detail}"));

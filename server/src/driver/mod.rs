@@ -182,6 +182,7 @@ impl Driver {
                 if let Call::Submit(submission, _) = &mut call
                     && let Some((key, _)) = &submission.key
                 {
+                    // Look up whether an earlier request with this idempotency key has started a job.
                     submission.former = self.store.job_by_request_key(&submission.author, key)?;
                 }
                 self.pass_call(call, reply);

@@ -1,5 +1,6 @@
 //! The driver's handling of changes to schedules. Each change is saved in one transaction with the events that describe
-//! it.
+//! it. The driver is the thread that writes the database and owns the *fleet*, the server's state machine, whose method
+//! `note` records an event.
 
 use control::engine::Answer;
 

@@ -1,4 +1,6 @@
-//! The driver's handling of requests to add a stack or to begin an operation on a service.
+//! The driver's handling of requests to add a stack or to begin an operation on a service. A *stack* describes how to
+//! run some software, and a *service* is a stack that runs in one cluster. The driver is the thread that writes the
+//! database.
 
 use control::engine::Answer;
 use control::fleet::{Begin, Input};

@@ -1,7 +1,8 @@
 //! The driver's side of sessions, the connections that agents keep to the server. It opens and ends them, and passes
 //! their messages to and from the engine, the state machine for hosts and jobs.
 //!
-//! An order is the numbered message that tells a host to run a task.
+//! An order is the numbered message that tells a host to run a task. The *former* task of an order is the task that the
+//! database has for that number. The *fleet* wraps the engine, and takes its inputs.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, PoisonError};
@@ -152,7 +153,8 @@ impl Driver {
         info!(host = name, "connected");
 
         self.send_to_host(&name, ToHost::Welcome(Welcome { log_window: LOG_WINDOW_BYTES, logs }));
-        // The task that receives this answer always reports the end of the session with `Message::SessionClosed`.
+        // The task that receives this answer always reports the end of the session with
+        // `DriverMessage::SessionClosed`.
         let _ = answer.send(Ok(OpenedSession {
             id: SessionId { host, number },
             outgoing: receiver,
@@ -170,7 +172,8 @@ impl Driver {
             return;
         };
         if session.outgoing.try_send(Ok(message.into())).is_err() {
-            // End the session, so that no later order overtakes the lost message. `Message::SessionClosed` follows.
+            // End the session, so that no later order overtakes the lost message. `DriverMessage::SessionClosed`
+            // follows.
             session.end_signal = None;
         }
     }

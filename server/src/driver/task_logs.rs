@@ -41,14 +41,15 @@ impl Driver {
         let Some(session) = self.sessions.get_mut(host) else {
             return Ok(None);
         };
+        // `former_task` looks up the task that the database has for an order.
         let log = match session.logs.entry(order) {
             Entry::Occupied(log) => Ok(log.into_mut()),
             Entry::Vacant(slot) => match self.store.former_task(host, order)? {
-                Some(former) if order > session.newest_order => {
+                Some(row) if order > session.newest_order => {
                     session.newest_order = order;
-                    Ok(slot.insert(TaskLog::empty(&self.data_folder, &former.task)))
+                    Ok(slot.insert(TaskLog::empty(&self.data_folder, &row.task)))
                 }
-                Some(former) => TaskLog::open(&self.data_folder, &former.task).map(|log| slot.insert(log)),
+                Some(row) => TaskLog::open(&self.data_folder, &row.task).map(|log| slot.insert(log)),
                 // The database does not have this order. Confirm the data without storing it, so that the agent can
                 // drop the log.
                 None => return Ok(Some(offset.saturating_add(data.len() as u64))),

@@ -1,5 +1,5 @@
 //! Records the events that the driver notices itself, because the engine (the state machine for hosts and jobs) does
-//! not see them: lost hosts and failed logins.
+//! not see them: lost hosts and failed logins. The events are recorded through the *fleet*, which wraps the engine.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;

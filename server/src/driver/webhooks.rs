@@ -1,4 +1,6 @@
 //! The driver's handling of requests to add, change or remove a webhook. Each change is saved together with an event.
+//! The driver is the thread that writes the database and owns the *fleet*, the server's state machine, whose method
+//! `note` records an event.
 
 use control::engine::Answer;
 
@@ -18,6 +20,7 @@ impl Driver {
 
         match self.store.check_webhook_request(request)? {
             Ok(change) => {
+                // Only a new webhook comes with a number, that of the event after which it starts to receive events.
                 let (what, detail) = match &change {
                     WebhookChange::Put(webhook, Some(_)) => ("webhook.added", webhook.to_string()),
                     WebhookChange::Put(webhook, None) => ("webhook.changed", webhook.to_string()),

@@ -53,8 +53,9 @@ impl IncomingFile {
     pub(crate) fn begin(folder: PathBuf, claim: PathClaim, size: u64) -> io::Result<Self> {
         remove(&folder)?;
         fs::create_dir_all(&folder)?;
+        let (offset, saved_progress) = (0, None);
         let incoming = Self {
-            sink: HashingFile::open(&folder.join("file"), 0, None)?,
+            sink: HashingFile::open(&folder.join("file"), offset, saved_progress)?,
             folder,
             is_committed: false,
             _claim: claim,

@@ -96,6 +96,7 @@ pub(crate) async fn run(flags: Flags, order_token: Option<Token>) -> Result<(), 
     let timer =
         Timer::new(Time::system()).map_err(|error| application_error(format!("cannot make a timer: {error}")))?;
 
+    // A *life* is one start of the node's process. Here it is identified by the time of that start.
     let life = now_ns();
     let seed = config.seed.map_or(life, |seed| netem::seed::child(seed, "netem"));
     let laboratory = Laboratory::new(Faults::new(seed, bind), None);
@@ -231,6 +232,7 @@ impl MaelstromAdapter {
             self.reports.send(Report::Refused { reason });
         }
 
+        // The session is in doubt until the program has answered its reads with all earlier values.
         let is_in_doubt = self.process.is_some() && self.session.as_ref().is_some_and(Session::is_in_doubt);
         if self.is_collecting && !is_in_doubt {
             self.send_records();

@@ -136,7 +136,7 @@ pub(super) struct Session {
     known_values: BTreeSet<u64>,
     /// The values that any response to a read has listed.
     returned_values: BTreeSet<u64>,
-    /// The time since which the responses to reads have lacked one of the `returned_values` values.
+    /// The time since which the responses to reads have lacked one of the `returned_values`.
     value_missing_since: Option<Duration>,
     /// Values that a read has listed twice.
     duplicated_values: BTreeSet<u64>,
@@ -328,8 +328,10 @@ impl Session {
 
     /// Returns the kind of request that the program has not answered in time, and its time limit.
     fn overdue_request(&self, now: Duration) -> Option<(&'static str, Duration)> {
-        let start = self.pending_setup.map(|open| (open.kind, open.sent_at, START_TIMEOUT));
-        let (kind, since, timeout) = start.or_else(|| Some(("read", self.reads.oldest_sent_at()?, READ_TIMEOUT)))?;
+        let (kind, since, timeout) = match self.pending_setup {
+            Some(setup) => (setup.kind, setup.sent_at, START_TIMEOUT),
+            None => ("read", self.reads.oldest_sent_at()?, READ_TIMEOUT),
+        };
         (now >= since + timeout).then_some((kind, timeout))
     }
 

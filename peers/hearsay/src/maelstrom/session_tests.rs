@@ -1,4 +1,7 @@
 //! Tests the adapter's conversation with a Maelstrom program: polling it with reads, relaying messages, and failures.
+//!
+//! The program is the node `n1`, and the session speaks to it as the client `c2`. A program *announces* that it has
+//! received a value with a message to `lab`. A session is *in doubt* while a read is unanswered or a value is missing.
 
 use super::*;
 
@@ -34,7 +37,8 @@ fn respond_to_read(session: &mut Session, now: Duration, messages: &Value) -> Re
 
 /// Returns the session of node `n1`, the second of three nodes, after its initialisation and its first read.
 fn ready_session() -> Session {
-    let mut session = Session::new(ms(0), 1, 3, Topology::Line);
+    let (own_index, cluster_size) = (1, 3);
+    let mut session = Session::new(ms(0), own_index, cluster_size, Topology::Line);
     let body = json!({ "type": "init", "msg_id": 1, "node_id": "n1", "node_ids": ["n0", "n1", "n2"] });
     assert_eq!(
         take_input(&mut session),

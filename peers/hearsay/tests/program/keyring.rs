@@ -38,6 +38,7 @@ fn an_agent_seals_and_reads_its_keys_again_when_it_is_told_to() {
     write_key_file(&file, &[1]);
     let both_keys = Keyring::new(&[key(1), key(2)]).unwrap();
 
+    // `life` numbers the starts of a node, so that no two of them encrypt with the same nonces.
     let mut member = InProcessMember::new(&Setup {
         life: 1,
         keyring: Some(&both_keys),

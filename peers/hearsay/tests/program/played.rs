@@ -1,5 +1,5 @@
-//! Helpers for tests with two members of a cluster: a `InProcessMember` that runs inside the test, and an `Agent` that
-//! is a process of `hearsay-node`.
+//! Helpers for tests with two members of a cluster: an `InProcessMember` that runs inside the test, and an `Agent`
+//! that is a process of `hearsay-node`.
 
 use std::fs::File;
 use std::net::{SocketAddr, UdpSocket};

@@ -1,4 +1,8 @@
 //! Released snapshots, key files and flags still work, and no unreadable file is lost.
+//!
+//! The samples are files that earlier versions wrote, in folders named after their commits. `unpack` copies one to a
+//! temporary folder, and `EARLY_LABS` names the early samples of the laboratory. A program's *surface* is the commands,
+//! flags and variables in its help. The last argument of `run` is the expected exit code.
 
 #[path = "../../../../released/support.rs"]
 mod samples;
@@ -53,6 +57,7 @@ fn flags_are_still_offered() {
 
 #[test]
 fn a_node_rejoins_from_a_released_snapshot_with_a_released_key_file() {
+    // Each sample's snapshot was written at addresses with this third byte and this port.
     for (lab, (network, port)) in EARLY_LABS.into_iter().zip([(41, 17431), (41, 17431), (42, 28431)]) {
         let address = |last| SocketAddr::from(([127, 83, network, last], port));
         for (program, flag) in [(PROGRAM, "--data ."), (DEPRECATED_PROGRAM, "--snapshot snapshot")] {

@@ -38,7 +38,7 @@ fn a_killed_agent_comes_back_from_its_snapshot_and_a_damaged_one_is_no_obstacle(
     drop(first);
 
     let mut second = start(None);
-    // A restarted node begins its new life at the next multiple of 256.
+    // The incarnation of a restarted node begins at the next multiple of 256.
     member.run_until("it comes back", |node| {
         member_state(node, agent_addr) == Some((MemberState::Alive, 256))
     });

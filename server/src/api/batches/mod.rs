@@ -218,6 +218,7 @@ async fn list_items(
     Parameters(filter): Parameters<ItemFilter>,
 ) -> Result<Json<Vec<Item>>, Problem> {
     let SavedBatch { batch, progress, .. } = app.check_batch(&account, &id, Role::Viewer).await?;
+    // The number of the first item that has not had its turn since the batch was started or retried.
     let next = progress.next;
     let limit = list_limit(filter.limit);
     let mut items = app

@@ -1,6 +1,8 @@
 //! The API routes for schedules. A schedule is a saved job, patch or sync, which the control server runs on request or
 //! at the times of a cron expression. The module `save` adds and replaces schedules, `view` builds the responses, and
 //! `runs` starts the runs.
+//!
+//! A patch upgrades installed packages, and a sync installs the latest version of some software on the hosts that lag.
 
 mod runs;
 mod save;
@@ -29,6 +31,9 @@ use crate::store::schedules::ScheduleChange;
 use runs::StartedRun;
 pub(crate) use runs::{Scheduler, run_due};
 use view::{ScheduleDetails, ScheduleView};
+
+/// The number of upcoming due times in the summary of a schedule.
+const SUMMARY_DUE_TIMES: usize = 1;
 
 pub(super) fn routes() -> Routes {
     vec![
@@ -100,7 +105,9 @@ async fn list(
             .schedules()?
             .into_iter()
             .filter(|schedule| require_schedule_role(&account, Role::Viewer, schedule).is_ok());
-        visible.map(|schedule| ScheduleView::read(store, schedule, 1)).collect()
+        visible
+            .map(|schedule| ScheduleView::read(store, schedule, SUMMARY_DUE_TIMES))
+            .collect()
     };
     app.read_in(ReadLane::List, read).await.map(Json)
 }
@@ -161,7 +168,8 @@ async fn set_paused(
                 .await?;
         }
 
-        app.read(move |store| ScheduleView::read(store, schedule, 1)).await
+        app.read(move |store| ScheduleView::read(store, schedule, SUMMARY_DUE_TIMES))
+            .await
     });
     change.await.map(Json)
 }

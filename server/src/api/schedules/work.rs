@@ -1,4 +1,5 @@
-//! Submits the work of a schedule through the same code as an ordinary API request.
+//! Submits the work of a schedule through the same code as an ordinary API request. The *work* is a job, a patch (an
+//! upgrade of installed packages), or a sync (which installs the latest version of some software on hosts that lag).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

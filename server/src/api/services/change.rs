@@ -2,6 +2,10 @@
 //!
 //! Each route builds a draft of the changed service, renders its configuration files, and hands the result to the
 //! fleet, the state machine that runs the operation as a job. A dry run returns a preview instead.
+//!
+//! A *stack* describes how to run some software. A *recipe* is all that users choose about a service's software, such
+//! as its stack and settings. A *bundle* has the rendered files of all members, and a *deployment* refers to a stored
+//! bundle.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -190,6 +194,7 @@ impl OperationCall {
             return Ok(Json(self.preview(draft).await?).into_response());
         }
 
+        // `kept` is the service's current deployment, if the operation leaves it as it is.
         let (draft, deployment) = match draft.kept.clone() {
             Some(kept) => (draft, kept),
             None => self.store_deployment(draft).await?,
@@ -261,6 +266,7 @@ impl OperationCall {
         request.host = fields.host.or(fields.new);
         request.old = fields.old;
 
+        // The *manner* holds the time limits and flags with which the operation runs.
         let manner = &mut request.manner;
         manner.force = fields.force;
         manner.skip_absent = fields.skip_absent;

@@ -1,7 +1,8 @@
 //! The API routes that read services, their settings and their operations, and the metrics about their health.
 //!
 //! A service is a stack that runs in one cluster. A member is one of its roles on one host, and an operation is one
-//! command that acts on it, such as `add` or `restart`.
+//! command that acts on it, such as `add` or `restart`. A stack describes how to run some software, and a *recipe* is
+//! all that users choose about a service's software, such as its stack and settings.
 
 use std::sync::{Arc, PoisonError};
 
@@ -80,7 +81,7 @@ pub(super) struct OperationView {
     /// The hosts that were left out because they were absent or removed.
     skipped: Vec<String>,
     notes: Vec<String>,
-    /// The members that have not been rolled back.
+    /// The members that have not been rolled back. A `Debt` is a member that must be restored if its operation fails.
     unrestored: Vec<Debt>,
     /// True if the rollback cannot be expected to end soon.
     deferred: bool,
@@ -235,6 +236,7 @@ impl VisibleRows {
             members.iter_mut().for_each(|member| member.stale = false);
         }
 
+        // A service is behind if a service that it uses has changed since its own files were rendered.
         let is_behind = service.wanted == Wanted::Running && self.services.iter().any(|used| service.is_behind(used));
         Ok(ServiceStatus {
             name: service.name.clone(),

@@ -250,6 +250,7 @@ impl Inbox {
         let JobSpec { mut job, options, .. } = spec.clone();
         self.app.admit_job(&self.operator_account().await?, &mut job).await?;
 
+        // The driver, the thread that writes the database, fills in `former`: the job that this key has started before.
         let submission = Submission {
             author: self.account.clone(),
             job,
