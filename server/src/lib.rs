@@ -144,12 +144,12 @@ impl Server {
         let fingerprint = tls.as_ref().map(Certificate::fingerprint);
         let tls = tls.map(watch::Sender::new);
 
-        let place = DatabaseLocation::new(database, &data)?;
+        let database_location = DatabaseLocation::new(database, &data)?;
         let start = opening::StartConditions {
             is_new_identity,
             erase_unreadable: options.erase_unreadable,
         };
-        let (store, saved, reader) = opening::open(place.clone(), start).await?;
+        let (store, saved, reader) = opening::open(database_location.clone(), start).await?;
 
         let (http_listener, http) = bind(http).await?;
         let keyring = if join.is_empty() && keyring.is_none() {
@@ -165,7 +165,7 @@ impl Server {
         let shared = Arc::new(SharedState::default());
         let app = Arc::new(App {
             driver: driver.clone(),
-            readers: ReaderPool::new(place, reader),
+            readers: ReaderPool::new(database_location, reader),
             stream_permits: api::stream_permits(),
             shared: Arc::clone(&shared),
             data_folder: data.clone(),
@@ -184,10 +184,12 @@ impl Server {
         let sessions = SessionService::new(driver.clone(), keyring);
         let sessions = sessions.serve(agents_listener, &identity.pem, TransferService::new(Arc::clone(&app)))?;
 
-        let (finished, logs) = std::sync::mpsc::channel();
-        let engine = Driver::new(store, saved, data, inputs, finished, Arc::clone(&shared));
+        let (finished_log_sender, finished_logs) = std::sync::mpsc::channel();
+        let engine = Driver::new(store, saved, data, inputs, finished_log_sender, Arc::clone(&shared));
         let log_sync_sender = driver.clone();
-        let thread = start_threads(engine, lock, move || driver::sync_finished_logs(logs, &log_sync_sender))?;
+        let thread = start_threads(engine, lock, move || {
+            driver::sync_finished_logs(finished_logs, &log_sync_sender)
+        })?;
 
         let mut servers = start_background_tasks(&app);
         servers.spawn(sessions);

@@ -47,15 +47,15 @@ fn open_blocking(place: &DatabaseLocation, start: StartConditions) -> Result<(St
     let mut store = Store::open(place)?;
     let read_error = |error| Error(format!("cannot read the database {place}: {error}"));
 
-    let count = store
+    let host_count = store
         .hosts()
         .map_err(|error| Error(format!("{}. Restore it from a backup", read_error(error))))?
         .len();
-    if start.is_new_identity && count > 0 {
+    if start.is_new_identity && host_count > 0 {
         warn!(
-            "the database {place} has hosts ({count}), but {} had no identity.pem, so they will not trust this server. \
-             Stop it and copy the files of the former data folder into this one, or use `hearsay server restore`. \
-             Otherwise enrol each host again with `hearsay host add NAME`",
+            "the database {place} has hosts ({host_count}), but {} had no identity.pem, so they will not trust this \
+             server. Stop it and copy the files of the former data folder into this one, or use \
+             `hearsay server restore`. Otherwise enrol each host again with `hearsay host add NAME`",
             data.display()
         );
     }

@@ -1,7 +1,7 @@
 //! The gRPC service through which agents transfer files, beside the service for their sessions.
 //!
 //! Hosts download artifacts (files stored at the server) through it, and upload the files that `hearsay get` asks for.
-//! It also accepts an agent's request to update its own host.
+//! It also accepts an agent's request to update its own host. An *order* is the number of a task on its host.
 
 use std::fs::File;
 use std::io::{self, Seek as _, SeekFrom};
@@ -125,21 +125,22 @@ impl Transfer for TransferService {
         let task = task.ok_or_else(|| Status::permission_denied("this order is no running `get` of this host"))?;
 
         let folder = fetched::task_folder(&self.app.data_folder, &task);
+        // The claim keeps a second upload out of this folder for as long as it is held.
         let claim = self.app.artifacts.parts.claim(folder.clone());
         let claim = claim.ok_or_else(|| Status::unavailable("an earlier attempt to send the file has not ended"))?;
-        let mut arrival = run_blocking(move || IncomingFile::begin(folder, claim, size))
+        let mut incoming_file = run_blocking(move || IncomingFile::begin(folder, claim, size))
             .await
             .map_err(|error| disk_status(&error))?;
 
         loop {
             let UploadRequest { data, sha256, .. } = message;
-            check_size(arrival.sink.length() + data.len() as u64)?;
-            let write = move || arrival.sink.append(&data).map(|()| arrival);
-            arrival = run_blocking(write).await.map_err(|error| disk_status(&error))?;
+            check_size(incoming_file.sink.length() + data.len() as u64)?;
+            let write = move || incoming_file.sink.append(&data).map(|()| incoming_file);
+            incoming_file = run_blocking(write).await.map_err(|error| disk_status(&error))?;
 
             // Only the last message of an upload has a checksum.
-            if sha256 == arrival.sink.digest().as_str() {
-                run_blocking(move || arrival.commit(mode))
+            if sha256 == incoming_file.sink.digest().as_str() {
+                run_blocking(move || incoming_file.commit(mode))
                     .await
                     .map_err(|error| disk_status(&error))?;
                 return Ok(Response::new(UploadReply {}));

@@ -49,6 +49,7 @@ impl From<tokio::task::JoinError> for TransientError {
 ///
 /// After a failure, the source counts as failing until this part succeeds or is dropped.
 pub(super) struct SourcePart {
+    /// The receiving side of the source, which has its name and leads to the server's state.
     inbox: Arc<Inbox>,
     what: String,
 }

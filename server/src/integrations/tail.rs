@@ -19,6 +19,7 @@ use crate::store::unknown_job;
 
 /// A reader of one job's progress and output.
 pub(super) struct JobTail {
+    /// The receiving side of the source, which has its account and leads to the server's state.
     inbox: Arc<Inbox>,
     job: JobId,
     /// The account's level of access to the job, which decides whether some output is hidden.

@@ -56,7 +56,8 @@ impl CronCalendar {
 
 impl Calendar for CronCalendar {
     fn after(&self, time: Time) -> Option<Time> {
-        let next = self.cron.find_next_occurrence(&self.zoned(time)?, false).ok()?;
+        let is_inclusive = false;
+        let next = self.cron.find_next_occurrence(&self.zoned(time)?, is_inclusive).ok()?;
         u64::try_from(next.timestamp().as_millisecond()).ok().map(Time)
     }
 }
@@ -82,6 +83,7 @@ fn parse_cron(expression: &str) -> Result<Cron, String> {
 
     // Refuse a step that exceeds its field's range. Cron would read `*/90` as the first value only, not as every 90
     // minutes.
+    // The counts are those of weekday, month, day, hour, minute and second.
     for (field, value_count) in fields.iter().rev().zip([7, 12, 31, 24, 60, 60]) {
         let mut steps = field
             .split(',')

@@ -38,6 +38,7 @@ pub(crate) struct Schedule {
     pub(crate) timing: Option<Timing>,
     pub(crate) paused: bool,
     pub(crate) saved_at: Time,
+    /// The record of which due times have been handled, and of the latest runs.
     pub(crate) progress: Progress,
 }
 

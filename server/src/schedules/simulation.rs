@@ -3,6 +3,9 @@
 //!
 //! The expected due times come from arithmetic, not from the calendar under test. The simulated server accepts the same
 //! idempotency key twice, so only the schedule's `Progress` prevents a second start.
+//!
+//! `Progress` is the saved record of the due times that were handled. The server first saves a *claim* to a due time,
+//! then submits the job, and then *settles* the claim with the outcome.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -311,8 +314,9 @@ impl Simulation {
 #[test]
 fn a_calm_year_starts_exactly_the_due_times() {
     for case in cases() {
-        let mut simulation = Simulation::new(0, case, false);
-        simulation.run_year(false);
+        let (seed, is_faulty, has_restores) = (0, false, false);
+        let mut simulation = Simulation::new(seed, case, is_faulty);
+        simulation.run_year(has_restores);
         assert_eq!(
             BTreeSet::from_iter(simulation.started.range(..YEAR_END).copied()),
             simulation.expected
@@ -324,6 +328,7 @@ fn a_calm_year_starts_exactly_the_due_times() {
 #[test]
 fn a_year_of_faults_starts_no_time_twice_and_reports_each_that_does_not_start() {
     let mut seen = BTreeMap::<_, u32>::new();
+    // `size` chooses between a number for a quick run of the tests and one for a full run.
     for seed in 0..test_support::size(6, 12) {
         for case in cases() {
             let mut simulation = Simulation::new(seed, case, true);

@@ -1,4 +1,5 @@
-//! The work that a schedule runs: a job, a patch or a sync.
+//! The work that a schedule runs: a job, a patch (an upgrade of the hosts' system packages) or a sync (see
+//! `SyncOptions`).
 
 use std::collections::BTreeSet;
 
@@ -48,7 +49,7 @@ impl ScheduledWork {
         }
     }
 
-    /// Returns the artifacts that each run needs.
+    /// Returns the artifacts, the files stored on the server, that each run needs.
     pub(crate) fn artifacts(&self) -> BTreeSet<Digest> {
         match self {
             Self::Job(spec) => {

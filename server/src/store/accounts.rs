@@ -288,7 +288,8 @@ pub(super) fn write(database: &Database, change: &AccessChange) -> Result<()> {
         AccessChange::AddToken(token) | AccessChange::LogIn { token, .. } => rows::write_token(database, token)?,
         AccessChange::RemoveToken(id) => {
             // Record the highest token number before a row is deleted, because older releases did not save it.
-            rows::advance_token_id(database, 0)?;
+            let increment = 0;
+            rows::advance_token_id(database, increment)?;
             database.execute("DELETE FROM token WHERE id = ?1", params![sql_int(*id)])?;
         }
     }

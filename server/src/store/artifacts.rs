@@ -13,7 +13,7 @@ use super::database::{Database, SqlRow, params};
 use super::rows::{self, TASK_COLUMNS, read_name, read_optional_u64, read_u64, sql_int};
 use super::{Result, Store};
 
-/// The columns that [`artifact`] reads.
+/// The columns that [`read_artifact`] reads.
 const ARTIFACT_COLUMNS: &str = "sha256, size, uploaded_at, (SELECT max(coalesce(job.ended_at, job.created_at))
     FROM artifact_use JOIN job ON job.id = artifact_use.job_id WHERE artifact_use.sha256 = artifact.sha256)";
 
@@ -134,7 +134,7 @@ impl Store {
         self.query_all(&sql, params![sql_int(job)], read_artifact)
     }
 
-    /// Refuses to remove an artifact that an open job, a stack, a service or a schedule uses.
+    /// Refuses to remove an artifact that an open job, a service, a stack (a service's scripts) or a schedule uses.
     pub(crate) fn refuse_artifact_change(&self, change: &ArtifactChange) -> Result<Option<Refusal>> {
         let (ArtifactChange::Release(sha256, _) | ArtifactChange::Remove(sha256)) = change else {
             return Ok(None);

@@ -198,6 +198,7 @@ impl Store {
         let open: Vec<BatchId> = batches.iter().map(|saved| saved.batch.id).collect();
         if !open.is_empty() {
             let now = Now { wall: now, ..Now::default() };
+            // The fleet is the state machine that runs all jobs and batches. It yields the writes that cancel them.
             let mut fleet = self.load()?.into_fleet(now);
             for &batch in &open {
                 let cancel = Request::Cancel { who: "restore".to_owned(), batch };

@@ -2,6 +2,9 @@
 //! missing.
 //!
 //! Only rows with a secret are encrypted, so losing a key loses only those rows.
+//!
+//! An *update* installs a version of some software on hosts, and is a row of the table `rollout`. A *batch* runs one
+//! command for each of many items.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;

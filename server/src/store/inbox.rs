@@ -1,7 +1,8 @@
 //! Stores the state of the control server's integrations, such as Kafka, Redis and webhooks: how far each has read or
 //! written, and the answers to incoming messages that started no job.
 //!
-//! An integration is called a *source* here.
+//! An integration is called a *source* here. The number that is passed to `upsert` says how many of the leading columns
+//! form the primary key.
 
 use std::collections::BTreeMap;
 
@@ -62,7 +63,7 @@ pub(crate) struct OutgoingEvent {
     pub(crate) key: Option<String>,
     /// The current state of the event's job.
     pub(crate) state: Option<State>,
-    /// The message's ID and the detail of an [`Answer`], if the event is one.
+    /// The message's ID and the detail of an [`InboxAnswer`], if the event is one.
     pub(crate) answer: Option<(String, String)>,
 }
 
@@ -178,6 +179,7 @@ impl Store {
         );
 
         let events = self.query_all(&sql, params![source, account, sql_int(after), sql_int(last)], |row| {
+            // Columns 0 to 6 are the event. The key, the job's state, and the answer's message and detail follow.
             let state = row.get::<Option<String>>(8)?.map(|_| read_name(row, 8)).transpose()?;
             let answer = row.get::<Option<String>>(9)?.zip(row.get(10)?);
             Ok(OutgoingEvent {

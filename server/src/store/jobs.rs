@@ -22,6 +22,7 @@ pub(crate) struct JobFilter {
     pub(crate) author: Option<String>,
     /// Selects the jobs of this batch. With `None`, the jobs of all batches are left out.
     pub(crate) batch: Option<BatchId>,
+    /// Selects only the jobs with a lower number than this, to continue a list on its next page.
     pub(crate) after: Option<u64>,
     pub(crate) limit: Option<u64>,
 }

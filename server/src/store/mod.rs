@@ -2,7 +2,8 @@
 //! and writes changes in transactions. The submodules have the queries for each subject.
 //!
 //! Most changes come from two state machines: the *engine*, which decides about hosts and jobs, and the *fleet*, which
-//! wraps it and adds updates, services and batches.
+//! wraps it and adds updates, services and batches. An *update* installs a version of a *component*, a named piece of
+//! software. A *service* runs from a *stack* of scripts, and a *batch* runs one command for each of many items.
 
 pub(crate) mod accounts;
 pub(crate) mod artifacts;

@@ -1,5 +1,8 @@
 //! Erases individual jobs on request. A removed job keeps its row, hidden and without content, so that a repeated
 //! request with its idempotency key starts nothing.
+//!
+//! A job cannot be removed while larger work needs it: a batch (one job for each of many items), an operation on a
+//! service, or an update (the installation of a release on hosts).
 
 use control::engine::{Problem, Refusal};
 use control::model::job::JobId;

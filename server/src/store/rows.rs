@@ -20,11 +20,11 @@ use super::{Token, TokenPurpose, artifacts};
 /// functions below read and write the columns.
 pub(super) const HOST_COLUMNS: &str =
     "name, cluster, machine, key_hash, labels, facts, next_order, seen_order, gossip_address, enrolled_at, seen_at";
-pub(super) const JOB_COLUMNS: &str = "id, name, state, reason, author, request_key, request_hash, exclusive, retry_of, created_at, started_at, \
-                              cancelled_at, ended_at";
+pub(super) const JOB_COLUMNS: &str = "id, name, state, reason, author, request_key, request_hash, exclusive, \
+     retry_of, created_at, started_at, cancelled_at, ended_at";
 pub(super) const STAGE_COLUMNS: &str = "job_id, number, state, action, parallel, tolerate, wait, timeout";
-pub(super) const TASK_COLUMNS: &str = "job_id, stage, host, state, reason, order_number, exit_code, log_bytes, start_by, started_at, deadline, \
-                               ended_at, reported_at";
+pub(super) const TASK_COLUMNS: &str = "job_id, stage, host, state, reason, order_number, exit_code, log_bytes, \
+     start_by, started_at, deadline, ended_at, reported_at";
 pub(super) const EVENT_COLUMNS: &str = "id, at, who, what, job_id, host, detail";
 
 pub(super) fn write(database: &Database, change: &Change) -> Result<()> {

@@ -1,5 +1,10 @@
 //! Stores schedules, which are saved jobs, patches or syncs that run on request or at set times. It also finds the
 //! events, runs and retries that belong to a schedule.
+//!
+//! A *patch* upgrades the hosts' packages, and a *sync* brings lagging hosts to the latest release of some software.
+//! Each of their runs is an *update*: a row of the table `rollout` that has the number of its first job.
+//!
+//! The number that is passed to `upsert` says how many of the leading columns form the primary key.
 
 use control::fleet::Event;
 use control::model::job::JobId;

@@ -2,6 +2,8 @@
 //!
 //! A stack describes how to run some software, and a service is a stack that runs in one cluster. An operation is one
 //! command that acts on a service, such as `restart`.
+//!
+//! The number that is passed to `upsert` says how many of the leading columns form the primary key.
 
 use control::fleet::ServiceChange;
 use control::model::digest::Digest;

@@ -42,11 +42,13 @@ impl Store {
         // The median is computed from row numbers, because not every database has a function for it. Tasks that never
         // started are sorted last, and do not count for the median.
         let sql = format!(
-            "SELECT name, count(*), count(CASE WHEN state = 'FAILED' THEN 1 END), max(CASE WHEN place = (started + 1) / 2 THEN took END)
+            "SELECT name, count(*), count(CASE WHEN state = 'FAILED' THEN 1 END), \
+             max(CASE WHEN place = (started + 1) / 2 THEN took END)
              FROM (SELECT name, state, took, count(took) OVER (PARTITION BY name) AS started,
                      row_number() OVER (PARTITION BY name ORDER BY CASE WHEN took IS NULL THEN 1 ELSE 0 END, took) AS place
                    FROM (SELECT {group_column} AS name, task.state AS state, task.ended_at - task.started_at AS took
-                         FROM task JOIN job ON job.id = task.job_id JOIN stage ON stage.job_id = task.job_id AND stage.number = task.stage
+                         FROM task JOIN job ON job.id = task.job_id \
+                     JOIN stage ON stage.job_id = task.job_id AND stage.number = task.stage
                          WHERE task.ended_at >= ?1 AND task.state IN ('SUCCESSFUL', 'FAILED') AND task.job_id IN (
                            SELECT id FROM job AS seen WHERE (ended_at IS NULL OR ended_at >= ?1)
                              AND {})) AS ended) AS placed

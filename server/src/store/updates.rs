@@ -3,7 +3,9 @@
 //! An update installs one version of a component (a named piece of software) on many hosts, and is a row of the table
 //! `rollout`. A patch, which upgrades the hosts' packages, is stored as an update with the name `patch::NAME`. A
 //! successful update is *standing* as long as at least one of its hosts still has the component, and no later update of
-//! that component has replaced it on that host.
+//! that component has replaced it on that host. A *restore* puts back on a host what it had before the update.
+//!
+//! The number that is passed to `upsert` says how many of the leading columns form the primary key.
 
 use control::engine::SavedJob;
 use control::fleet::rolled_back::is_withdrawn;
@@ -187,7 +189,8 @@ impl Store {
         let sees_all = sees_all("?4");
         let sees_host = sees_host("?4", "rollout_host.host");
         let sql = format!(
-            "SELECT id, substr(content, 1, 64) FROM rollout WHERE id < ?1 AND (?2 IS NULL AND name <> ?5 OR name = ?2) AND ({sees_all}
+            "SELECT id, substr(content, 1, 64) FROM rollout WHERE id < ?1 \
+             AND (?2 IS NULL AND name <> ?5 OR name = ?2) AND ({sees_all}
                OR NOT EXISTS (SELECT 1 FROM rollout_host WHERE rollout_id = rollout.id AND NOT {sees_host}))
              ORDER BY id DESC LIMIT ?3"
         );

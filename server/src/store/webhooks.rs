@@ -1,5 +1,8 @@
 //! The control server's table of webhooks, and the checks of requests that change it. A webhook is a URL to which the
 //! server posts events, such as a failed job.
+//!
+//! A webhook's *position* is the number of the last event that it has handled. The number that is passed to `upsert`
+//! says how many of the leading columns form the primary key.
 
 use control::engine::{Problem, Refusal};
 

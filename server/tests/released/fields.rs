@@ -1,4 +1,7 @@
-//! The fields that tell programs what the name of a job and the reason of a task tell people.
+//! Tests the API's fields `update` of a job and `skipped` of a task. They save programs from parsing the job's name and
+//! the task's reason, which are written for people.
+//!
+//! An *update* installs a release on hosts, and its *restore* undoes that. a4a1164 is the commit of release 0.1.2.
 
 use serde_json::{Value, json};
 use server::Server;

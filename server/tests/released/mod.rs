@@ -1,4 +1,6 @@
-//! The server opens the databases and files that releases stored, and a sample of each schema between them.
+//! Tests that the server opens the databases and files that releases stored, and a sample of each schema between them.
+//!
+//! 5318529 and a4a1164 are the commits of releases. A *sample* is the saved data of such a version.
 
 #[path = "../../../released/answers.rs"]
 mod answers;
@@ -178,6 +180,7 @@ async fn the_options_in_schema_2_open_whole() {
     server.end().await;
 }
 
+/// The debt is that of the host h1, which has yet to undo an update that is being rolled back.
 #[tokio::test]
 async fn the_debt_in_schema_3_opens_whole() {
     let data = tempfile::tempdir().unwrap();

@@ -1,4 +1,7 @@
-//! The data folder and the backup of release 0.1.3, which have the same content. It is the first with encrypted values.
+//! Tests that the server opens the data folder and the backup of release 0.1.3, which have the same content. That
+//! release is the first with encrypted values.
+//!
+//! A `Shift` moves the stored times to the present, so that the server does not delete the data as too old.
 
 use std::fs;
 use std::path::{Path, PathBuf};

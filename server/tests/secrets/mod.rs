@@ -1,5 +1,8 @@
 //! Tests how the server protects the secrets of jobs in its database: their encryption, the behaviour when a key is
 //! missing, and the removal of jobs.
+//!
+//! An *order* is a task as a host gets it, with a number. A mock agent opens a session with the highest number that it
+//! has seen and the orders that it still has. `succeed` takes an order and the length of its log.
 
 use std::fs;
 use std::path::Path;
@@ -11,7 +14,7 @@ use server::{Options, Server};
 
 use crate::support::{AgentSession, ApiClient, MockAgent, config, database, sqlite_config, start_server};
 
-/// The secrets of [`job`]. Standard input is stored as base64.
+/// The secrets of [`job_with_secrets`]. Standard input is stored as base64.
 const SECRETS: [&str; 4] = ["script-secret", "env-secret", "c3RkaW4tc2VjcmV0", "file-secret"];
 
 /// Returns a job for h1 whose script, environment, standard input and file each contain a secret.
@@ -66,7 +69,7 @@ async fn submit_with_key(client: &ApiClient, job: &Value) -> (u16, Value) {
     client.send("POST", "/api/jobs", &["Idempotency-Key: k1"], job).await
 }
 
-/// Runs [`job`] as job 1, which fails in its first stage.
+/// Runs [`job_with_secrets`] as job 1, which fails in its first stage.
 async fn fail_job(client: &ApiClient, session: &mut AgentSession) {
     assert_eq!(submit_with_key(client, &job_with_secrets()).await.0, 202);
     let order = next_order(session).await;

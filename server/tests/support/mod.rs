@@ -161,8 +161,8 @@ impl ApiClient {
         (response.status, response.body)
     }
 
-    /// Sends a request as `text` does, and parses the response as JSON. A response that is not JSON becomes a JSON
-    /// string.
+    /// Sends a request as `send_for_text` does, and parses the response as JSON. A response that is not JSON becomes a
+    /// JSON string.
     pub(crate) async fn send(&self, method: &str, path: &str, headers: &[&str], body: &Value) -> (u16, Value) {
         let (status, text) = self.send_for_text(method, path, headers, body).await;
         (status, serde_json::from_str(&text).unwrap_or(Value::String(text)))

@@ -142,6 +142,7 @@ async fn events_wait_for_their_receiver_across_a_restart_and_a_new_url() {
     assert_eq!(client.send("PATCH", "/api/webhooks/chat", &[], &new_url).await.0, 200);
 
     let again = receiver.next_request("").await;
+    // The repeated delivery has the same ID and the same body.
     assert_eq!((&again.1["webhook-id"], &again.2), (&first.1["webhook-id"], &first.2));
     assert_eq!(
         again.1["authorization"],

@@ -121,9 +121,15 @@ impl Client {
             None => (Topic::Tasks, &mut link.tasks),
         };
 
-        let offset = producer.write(vec![(None, message)]).await?.unwrap_or_default();
+        // The message belongs to no job yet, and the producer writes only to partition 0.
+        let (job, partition) = (None, 0);
+        let offset = producer.write(vec![(job, message)]).await?.unwrap_or_default();
         self.link = Some(link);
-        Ok(Sent(message_id_prefix(&self.cluster.topic_name(topic), 0, offset)))
+        Ok(Sent(message_id_prefix(
+            &self.cluster.topic_name(topic),
+            partition,
+            offset,
+        )))
     }
 
     /// Returns the next messages, or an empty list after a short wait. Records that other programs have written are

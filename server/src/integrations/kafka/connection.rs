@@ -102,7 +102,7 @@ impl ClusterConnection {
         TopicName(self.topic_name(topic).into())
     }
 
-    /// Returns the address of a partition's leader, as of the last [`layout`](Self::refresh_layout).
+    /// Returns the address of a partition's leader, as of the last [`Self::refresh_layout`].
     pub(super) fn leader(&self, topic: Topic, number: i32) -> Option<String> {
         let known = lock(&self.metadata);
         known.brokers.get(known.leaders.get(&(topic, number))?).cloned()

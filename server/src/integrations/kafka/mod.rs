@@ -48,6 +48,9 @@ const NEW_TOPIC_CHECKS_MAX: u32 = 10;
 const NEW_TOPIC_CHECK_DELAY: Duration = Duration::from_millis(200);
 
 /// Serves the Kafka source for as long as the server runs, and reconnects after each failure.
+///
+/// The `inbox` turns messages into jobs and saves read positions. A `SourcePart` is one activity of the source, which
+/// is retried and reports its health on its own.
 pub(super) async fn run(inbox: Arc<Inbox>, cluster: ClusterConfig) {
     let part = SourcePart::new(&inbox, format!("use Kafka at {}", cluster.brokers.join(",")));
     part.retry(|| serve(&inbox, &cluster, &part)).await;

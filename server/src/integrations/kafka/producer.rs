@@ -168,6 +168,7 @@ async fn produce(partition: &Partition, batch: Vec<(String, Vec<u8>)>) -> Result
             .with_index(partition.number)
             .with_records(Some(batch.clone()));
         let topic = TopicProduceData::default().with_name(partition.connection.protocol_topic_name(partition.topic));
+        // With `acks` at -1, the broker responds once all in-sync replicas have the batch.
         let request = ProduceRequest::default()
             .with_acks(-1)
             .with_timeout_ms(BROKER_TIMEOUT_MS);

@@ -2,7 +2,7 @@
 //! starts or cancels the job.
 //!
 //! The read position is saved in the server's database. If the partition no longer has that position, reading continues
-//! from the oldest record.
+//! from the oldest record. A *hidden* record has an offset but no message to handle, such as a transaction's marker.
 
 use std::time::Duration;
 
@@ -100,6 +100,7 @@ pub(super) fn message_id_prefix(topic: &str, partition: i32, offset: i64) -> Str
 }
 
 /// Passes the messages of `partition` to the inbox, starting after the saved position. Returns only with an error.
+/// `part` tracks the health of this reader.
 pub(super) async fn read(inbox: &Inbox, partition: &Partition, part: &SourcePart) -> Result<(), TransientError> {
     let topic = partition.connection.topic_name(partition.topic);
     let number = partition.number;

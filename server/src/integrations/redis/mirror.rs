@@ -32,7 +32,8 @@ struct MirrorSnapshot {
     open_jobs: Vec<JobId>,
 }
 
-/// Keeps the copy in Redis up to date. Returns only with an error.
+/// Keeps the copy in Redis up to date. Returns only with an error. `inbox` provides the server's state and the account
+/// as which Redis acts, and `part` tracks the health of this writer.
 pub(super) async fn write(inbox: &Inbox, redis: &RedisConfig, part: &SourcePart) -> Result<(), TransientError> {
     let feed = &inbox.app.shared.feed;
     let mut connection = redis.connect().await?;

@@ -42,6 +42,7 @@ impl From<RedisError> for TransientError {
 
 impl RedisConfig {
     pub(super) fn parse(url: &str) -> Result<Self, String> {
+        // The default port is the same with and without TLS.
         let address = ServiceAddress::parse(url, "redis", [6379; 2], &["prefix", "ca"])?;
         let [server] = &address.servers[..] else {
             return Err("name one server, the primary".to_owned());
@@ -97,7 +98,7 @@ impl RedisConfig {
 /// Reads jobs, writes their status and updates the mirror, retrying each of these parts after a failure.
 ///
 /// Each part has its own connection, because reading blocks a connection, and so that a failing part leaves the others
-/// working.
+/// working. The `inbox` turns the entries into jobs, and saves how far each part has come.
 pub(super) async fn run(inbox: Arc<Inbox>, redis: RedisConfig) {
     let [read, write, mirror] = [("read", "tasks"), ("write", "status"), ("write", "queue")].map(|(verb, name)| {
         SourcePart::new(

@@ -206,10 +206,13 @@ mod tests {
 
     #[test]
     fn without_a_count_a_loss_is_only_possible() {
-        let old = |first, last| stream_info(first, last).map(|facts| StreamInfo { added: None, ..facts });
+        let uncounted_info = |first, last| stream_info(first, last).map(|info| StreamInfo { added: None, ..info });
         let mut tally = EntryTally::new(Some(EntryId(20, 0)), None);
-        assert_eq!(tally.count_read(&ids(3..=3), old(2, 3)), None);
-        assert_eq!(tally.count_read(&ids(6..=6), old(6, 6)), Some(EntryLoss::Possible));
-        assert_eq!(tally.count_read(&[], old(7, 6)), None);
+        assert_eq!(tally.count_read(&ids(3..=3), uncounted_info(2, 3)), None);
+        assert_eq!(
+            tally.count_read(&ids(6..=6), uncounted_info(6, 6)),
+            Some(EntryLoss::Possible)
+        );
+        assert_eq!(tally.count_read(&[], uncounted_info(7, 6)), None);
     }
 }

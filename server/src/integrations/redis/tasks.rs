@@ -43,6 +43,7 @@ impl fmt::Display for EntryId {
 }
 
 /// Passes the entries of the stream to the inbox, starting after the saved position. Returns only with an error.
+/// `part` tracks the health of this reader.
 pub(super) async fn read(inbox: &Inbox, redis: &RedisConfig, part: &SourcePart) -> Result<(), TransientError> {
     let mut connection = redis.connect().await?;
     let stream = redis.prefixed_key("tasks");

@@ -107,7 +107,9 @@ impl WebhookSender {
             .get(&self.webhook.id)
             .and_then(|number| number.parse().ok())
             .unwrap_or(0);
-        let mut outbox = Outbox::new(&self.app, WEBHOOK_SOURCE, None, &self.webhook.id, saved);
+        // An outbox is a cursor over the events. Without an account, it returns all of them.
+        let account = None;
+        let mut outbox = Outbox::new(&self.app, WEBHOOK_SOURCE, account, &self.webhook.id, saved);
 
         loop {
             for event in outbox.read_events().await?.into_iter().map(|row| row.event) {

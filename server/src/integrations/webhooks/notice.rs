@@ -2,6 +2,9 @@
 //!
 //! A message has only names, numbers and states. Commands, output and reasons that quote output are left out, because
 //! they may contain secrets.
+//!
+//! A *batch* runs a job for each of many items. An *update* installs a version of a component on hosts, and a *patch*
+//! upgrades their system packages.
 
 use control::fleet::Event;
 use control::model::action::ActionView;

@@ -1,5 +1,9 @@
 //! Tests that the Kafka stack keeps the cluster-wide default of `min.insync.replicas` at the lowest value in the
 //! brokers' configuration files.
+//!
+//! `expect(script, code, end)` runs one of the broker's scripts, and asserts its exit code and the end of its output.
+//! `expect_in` first names the operation that is under way, where `set` changes the service's settings. The code 124
+//! is that of a timeout. The brokers have the IDs 4 and 5.
 
 use std::fs;
 

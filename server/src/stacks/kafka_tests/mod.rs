@@ -1,5 +1,7 @@
 //! Tests the shell scripts of the built-in Kafka stack without Kafka. The scripts run against stubs of Kafka's tools,
 //! and against mock nodes whose responses follow the specification of Kafka's protocol.
+//!
+//! The script `check` reports a member's health, `safe` says whether it may be stopped, and `leader` whether it leads.
 
 mod minimum;
 mod voters;

@@ -45,7 +45,8 @@ pub(super) struct PostgresConnection {
 impl PostgresConnection {
     /// Connects as the only server that uses this database.
     pub(super) fn open(url: &str) -> Result<Self> {
-        let postgres = Self::connect(url, false)?;
+        let is_reader = false;
+        let postgres = Self::connect(url, is_reader)?;
         postgres.execute_script(&format!("SET lock_timeout = {}", WAIT_TIMEOUT.as_millis()))?;
         let query_text = |sql: &str| -> Result<String> {
             let rows = postgres.query(sql, &[])?;
@@ -70,7 +71,8 @@ impl PostgresConnection {
 
         if let Err(error) = query_text(&format!("SELECT pg_advisory_lock({ADVISORY_LOCK_ID})::text")) {
             let holder = query_text(&format!(
-                "SELECT application_name FROM pg_stat_activity JOIN pg_locks USING (pid) WHERE granted AND locktype = 'advisory'
+                "SELECT application_name FROM pg_stat_activity JOIN pg_locks USING (pid) \
+                 WHERE granted AND locktype = 'advisory'
                  AND objid = {ADVISORY_LOCK_ID} AND database = (SELECT oid FROM pg_database WHERE datname = current_database())"
             ))?;
             return Err(if holder.is_empty() {
@@ -85,7 +87,8 @@ impl PostgresConnection {
 
     /// Connects for reading only.
     pub(super) fn open_reader(url: &str) -> Result<Self> {
-        Self::connect(url, true)
+        let is_reader = true;
+        Self::connect(url, is_reader)
     }
 
     fn connect(url: &str, is_reader: bool) -> Result<Self> {

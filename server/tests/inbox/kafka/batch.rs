@@ -71,6 +71,7 @@ pub(crate) fn seal(offset: i64, rest: &[u8]) -> Vec<u8> {
     [
         &offset.to_be_bytes()[..],
         &length.to_be_bytes(),
+        // The leader epoch 0, and the magic byte 2.
         &[0, 0, 0, 0, 2],
         &crc.to_be_bytes(),
         rest,

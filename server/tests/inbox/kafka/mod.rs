@@ -3,6 +3,9 @@
 //!
 //! The server reads jobs from the topic `tasks`, and answers in the topic `status`. Its *position* is the saved offset
 //! up to which it has read. Each job in these tests has an idempotency key, by which the tests recognise its answer.
+//!
+//! `InboxServer` is a running server with the host h1. `Batch::marker` ends the transaction of a numbered producer,
+//! with `true` for a commit and `false` for an abort.
 
 mod batch;
 mod broker;
