@@ -8,6 +8,7 @@ mod agent;
 mod batches;
 #[cfg(all(feature = "server", feature = "tasks"))]
 mod browser;
+#[cfg(all(feature = "server", feature = "tasks"))]
 mod clusters;
 mod commands;
 #[cfg(all(feature = "server", feature = "tasks"))]
