@@ -1,5 +1,8 @@
 //! Analyses the *result* of an experiment, the folder with its log and the times of simulated clusters. `Analysis` is
 //! the entry point: it reads the folder, measures the runs, and writes the report.
+//!
+//! A *setting* is a named variant within the experiment's plan. A *sweep* expands the settings into one for each value
+//! of a key.
 
 use std::path::{Path, PathBuf};
 
@@ -168,6 +171,7 @@ impl StudySupplement {
     pub(crate) fn compares_settings(&self) -> bool {
         let extensions = &self.extras.plan.extensions;
         let has_rivals = self.has_programs() || extensions.settings.iter().any(|setting| setting.protocol.is_some());
+        // `group.setting` is an index, so a value above 0 shows that there is a second setting.
         (has_rivals || extensions.sweep.is_some()) && self.groups.iter().any(|group| group.setting > 0)
     }
 }

@@ -2,6 +2,9 @@
 //!
 //! The [`SeedBook`] decides which seeds to resolve and to call, where to call means to send a `Join`. This file has the
 //! agent's methods for joining, and the background task that carries out the book's decisions.
+//!
+//! The `Driver` is the agent's inner state, which owns the socket and the protocol core. `Agent::with` runs a closure
+//! on it. `network.paths` holds what the agent knows about the network paths to other agents.
 
 mod book;
 mod resolve;

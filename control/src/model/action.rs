@@ -7,7 +7,8 @@ use serde::{Deserialize, Serialize};
 use super::step::Step;
 use super::text;
 
-/// Something that a task does. Its JSON is in the API, in the database and in orders:
+/// Something that a task does. Its JSON is in the API, in the database and in the orders that the server sends to
+/// hosts:
 /// `{"exec":{"command":["uname","-r"]}}`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]

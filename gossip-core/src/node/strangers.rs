@@ -90,7 +90,8 @@ impl<A: Address> Node<A> {
     }
 
     /// Returns true if a message responds to one that this node recently sent to `from`, so that it would make `from` a
-    /// member. A driver on a network with virtual addresses can check the sender's own address first.
+    /// member. A driver (the code that owns the node's socket) on a network with virtual addresses can check the
+    /// sender's own address first.
     #[must_use]
     pub fn is_proof(&self, now: Instant, from: &A, message: &Message<'_, A>) -> bool {
         self.echoed_proof(now, &from.canonical(), message).is_some()
@@ -109,7 +110,7 @@ impl<A: Address> Node<A> {
     }
 
     /// Answers a sender that is not a live member, usually by asking it to validate its address. `has_claim` is true if
-    /// the sender holds a claim about this node.
+    /// the sender holds a claim about this node, which is a statement of its state and incarnation.
     pub(super) fn answer_stranger(&mut self, now: Instant, from: A, message: &Message<'_, A>, has_claim: bool) {
         let (flags, echo) = match *message {
             // The sender knows this node from before a restart, so this node is the one that joins. The two cannot
@@ -135,7 +136,8 @@ impl<A: Address> Node<A> {
             Message::Leave => return,
 
             // This is the response to a `Join`, from a member that this node considers dead and that cannot refute that
-            // yet. Another `Join` would only bring another list.
+            // yet. Another `Join` would only bring another list. A node that emulates wire version 1 has no extensions,
+            // and joins again nevertheless.
             Message::Members if self.members.peer_count() == 0 && self.has_extensions() => return,
             _ if self.members.peer_count() == 0 => {
                 self.send_join(now, from);

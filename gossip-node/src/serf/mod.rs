@@ -167,5 +167,6 @@ async fn accept_clients(listener: TcpListener, agent: Agent, access: Arc<Access>
 /// be lost, because the server does not wait for that request.
 fn refuse_client(stream: &TcpStream) {
     let text = format!("{CONNECTIONS_MAX} clients are connected: end one of them");
-    let _ = stream.try_write(&messages::encode_header(0, &text));
+    let seq = 0;
+    let _ = stream.try_write(&messages::encode_header(seq, &text));
 }

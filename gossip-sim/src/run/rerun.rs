@@ -69,7 +69,8 @@ impl Rerun {
     }
 }
 
-/// Repeats the experiment that the manifest of `result` describes, and writes a new result folder in `out`.
+/// Repeats the experiment that the manifest of `result` describes, and writes a new result folder in `out`. `show`
+/// selects whether progress is shown.
 ///
 /// # Errors
 /// Returns a [`RerunError`] if the result is unreadable, unfinished or not from the simulator, or if the new run fails.
@@ -88,7 +89,7 @@ pub fn rerun(result: &Path, out: &Path, build: Build, threads: usize, show: Show
     };
 
     // Retired settings are those that this version no longer uses. A plan with a removed one cannot be repeated.
-    let (_, retired) = event_log::compat::manifest::split_question(&manifest.plan);
+    let (_question, retired) = event_log::compat::manifest::split_question(&manifest.plan);
     if let Some(setting) = retired.iter().find(|setting| setting.is_removed) {
         return Err(ReadError::Line {
             file: path.display().to_string(),

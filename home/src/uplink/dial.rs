@@ -1,6 +1,6 @@
-//! Keeps a smart home's module connected to its provider over MQTT, and fails over between the provider's sites. The
-//! task here only carries messages: it reports to the module through `UplinkEvent`s, and publishes what the module
-//! queues.
+//! Keeps a smart home's module (the process in the household) connected over MQTT to its provider (the service for many
+//! homes), and fails over between the provider's sites. The task here only carries messages: it reports to the module
+//! through `UplinkEvent`s, and publishes what the module queues.
 
 use std::convert::Infallible;
 use std::io::{self, ErrorKind};

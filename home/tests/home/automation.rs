@@ -1,5 +1,8 @@
 //! Tests rules with timers and further conditions, scenes and notifications. They run at a *module*, the smart home's
 //! process in one household, and through a *provider*, the service that gives many homes remote access.
+//!
+//! A *point* is one value of a device, a *channel* is a destination for notifications, and the *place* is the home's
+//! time zone and coordinates. `FakeDevices` wraps the MQTT client that plays the devices, which is `devices.0`.
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpListener;

@@ -1,5 +1,7 @@
 //! The backend that runs the nodes of an experiment as plain processes. Each node has a loopback address of its own:
 //! `127.77.0.1:7400`, `127.77.0.2:7400`, …
+//!
+//! The *master* is the process that conducts the experiment.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
@@ -66,6 +68,7 @@ impl Backend for Local {
         self.processes.kill(name).await
     }
 
+    /// Returns the name of each node whose process has exited, with the cause.
     async fn ended(&mut self) -> Vec<(String, String)> {
         self.processes.ended()
     }

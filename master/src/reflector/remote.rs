@@ -1,5 +1,6 @@
 //! Carries the master's instructions to the reflector, which injects faults in the network. They travel over a Unix
 //! socket, one JSON object per line, because on Docker the master is in a container and the reflector is on the host.
+//! The *master* is the process that conducts the experiment.
 
 use std::io;
 use std::path::Path;

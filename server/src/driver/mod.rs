@@ -92,8 +92,10 @@ pub(crate) struct Driver {
     waiting: HashMap<u64, WaitingCaller>,
     /// Unsaved changes that bypass the fleet, each with the reply to send once it is saved.
     pending_writes: Vec<(StoreWrite, Reply<Answer>)>,
-    /// Sends complete task logs, each with its session and order number, to the thread that syncs them to disk.
+    /// Sends complete task logs, each with its session and order number, to the thread that syncs them to disk. An
+    /// order is a task as it is sent to a host.
     finished_logs: Sender<(SessionId, u64, TaskLog)>,
+    /// The hosts that have no session but do not count as lost yet.
     absences: Absences,
     failed_logins: FailedLogins,
     /// The time of the last clean-up of old jobs. `None` means that a clean-up is due.
@@ -367,6 +369,7 @@ impl Driver {
     fn perform_effect(&mut self, effect: Effect) {
         match effect {
             Effect::Save(_) => {}
+            // `Forget` lets the host delete an order, so it is only sent once the task's log is on disk.
             Effect::Send { host, message: ToHost::Forget(order) } => self.finish_log(&host, order),
             Effect::Send { host, message: ToHost::Order(mut order) } => {
                 order.variables.insert("HEARSAY_HOST".to_owned(), host.clone());

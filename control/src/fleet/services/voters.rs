@@ -15,7 +15,7 @@ use crate::services::{Kind, Operation};
 impl Fleet {
     /// Inserts the stage that saves the voters' data, if the operation may initialise storage. The stage follows the
     /// first of `stages`, which prepares the hosts.
-    pub(super) fn insert_voter_backup_stage(&self, stages: &mut Vec<StageHosts>, draft: &Draft, row: &Operation) {
+    pub(super) fn insert_voter_backup_stage(&self, stages: &mut Vec<StageHosts>, draft: &Draft, operation: &Operation) {
         let role = match &*draft.version.recipe.stack.manifest.name {
             "zookeeper" => "server",
             "kafka" => "controller",
@@ -25,14 +25,15 @@ impl Fleet {
         let voters = draft
             .members
             .iter()
-            .filter(|member| member.role == role && self.host_in_cluster(&row.cluster, &member.host).is_some());
-        let initialises = row.manner.force || voters.clone().any(|voter| !voter.initialised);
+            .filter(|member| member.role == role && self.host_in_cluster(&operation.cluster, &member.host).is_some());
+        let initialises = operation.manner.force || voters.clone().any(|voter| !voter.initialised);
         let (absent, present): (Vec<_>, Vec<_>) = voters
             .map(|voter| &voter.host)
-            .partition(|host| row.skipped.contains(host));
+            .partition(|host| operation.skipped.contains(host));
 
-        if matches!(row.kind, Kind::Add | Kind::Start) && initialises && !present.is_empty() {
-            let backup = script_stage(row, include_str!("voters.sh"), role, &absent, present.into_iter());
+        if matches!(operation.kind, Kind::Add | Kind::Start) && initialises && !present.is_empty() {
+            // The script runs on the present hosts, and gets the names of the absent ones as arguments.
+            let backup = script_stage(operation, include_str!("voters.sh"), role, &absent, present.into_iter());
             stages.insert(1, backup);
         }
     }

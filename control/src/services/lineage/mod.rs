@@ -14,8 +14,8 @@ use serde::{Deserialize, Serialize};
 /// Format version of a [`Note`].
 pub const FORMAT: u32 = 1;
 
-/// The environment variable in which later steps get the result of a survey. A survey is the step in which the primary
-/// reports its [`Extent`].
+/// The environment variable in which the later steps of an operation on the service get the result of a survey. A
+/// survey is the step in which the primary reports its [`Extent`].
 pub const VARIABLE: &str = "HEARSAY_SURVEY";
 
 /// The largest number of streams in an [`Extent`], which must fit into the result of a task.
@@ -242,7 +242,7 @@ impl Note {
         }
 
         // Equal last writes are weaker evidence than offsets, so they are reported only if the offsets may be inexact.
-        let is_certain = is_rewound || mark.after(look).is_promoted || look.is_primary && since == Since::Stopped;
+        let is_certain = is_rewound || mark.after(look).is_promoted || (look.is_primary && since == Since::Stopped);
         let writes = if is_certain {
             Vec::new()
         } else {
@@ -276,7 +276,7 @@ impl Extent {
 
         !replica.has_data
             || replica.history.last().is_some_and(has_reached)
-            || ends_alike && has_distinct_end(self) && has_distinct_end(replica)
+            || (ends_alike && has_distinct_end(self) && has_distinct_end(replica))
     }
 }
 
@@ -285,7 +285,7 @@ impl Mark {
     /// mark, or is missing while its server responds.
     #[must_use]
     pub fn is_rewound(&self, look: &Look) -> bool {
-        look.is_primary && (look.files.log < self.log || look.files.log.is_none() && look.live.is_some())
+        look.is_primary && (look.files.log < self.log || (look.files.log.is_none() && look.live.is_some()))
     }
 
     /// Returns the mark, updated with a new observation of the member.

@@ -68,7 +68,9 @@ fn a_latecomer_pays_for_all_state_once_and_a_member_that_was_away_for_the_differ
     // Returns the time until all hosts agree, and the bytes about state that they send meanwhile.
     let cost = |world: &mut World| {
         world.traffic = (0, 0);
-        (world.settle(MS(10)), world.traffic.1)
+        let took = world.settle(MS(10));
+        let (_, bytes) = world.traffic;
+        (took, bytes)
     };
 
     world.start(10, &[0]);

@@ -50,7 +50,7 @@ impl HistoryKeeper {
             let ends = self.store.series_ends(&home.id).await?;
 
             // The last hour is not summarised yet, so that a small backward step of the clock of a home's module (the
-            // process in the household) does no harm even if no collector notices it.
+            // process in the household) does no harm even if the collector, which receives its readings, misses it.
             let summarised = self
                 .summarise(home, &ends, pass.readings_cutoff.max(pass.now - HOUR))
                 .await;
@@ -99,11 +99,13 @@ impl HistoryKeeper {
     /// Repairs the summaries of points whose progress is damaged, then deletes one home's old summaries and its expired
     /// history that is dated far ahead.
     async fn expire_home(&self, home: &Home, pass: RetentionPass<'_>) -> Result<(), Problem> {
-        let points = self.store.progress(&home.id, None).await?;
+        let all_points = None;
+        let points = self.store.progress(&home.id, all_points).await?;
         for (name, stored_progress) in points.iter().filter(|(_, progress)| progress.damaged.is_some()) {
+            let (no_days, days_max) = (Vec::new(), 0);
             let summaries = self
                 .reader(home, name)
-                .load_summaries(stored_progress.clone(), Vec::new(), 0)
+                .load_summaries(stored_progress.clone(), no_days, days_max)
                 .await?;
             self.commit_updates(
                 home,
@@ -115,6 +117,7 @@ impl HistoryKeeper {
         let summarised_until = points.values().map(|progress| progress.until).max().unwrap_or(0);
         self.expire_summaries(home, points, pass.summaries_cutoff).await?;
 
+        // The watches are saved in the provider's database as a note about the home, by the address of their store.
         let mut watches: AheadWatches = self.database.note(home).await?.unwrap_or_default();
         let ahead = watches.0.entry(pass.store_address.to_owned()).or_default();
         let before = ahead.clone();
@@ -220,7 +223,8 @@ impl HistoryKeeper {
 
     /// Deletes the summaries of all points of a home within a range of time.
     async fn discard_summaries(&self, home: &Home, range: &Range<i64>) -> Result<(), Problem> {
-        for (name, stored_progress) in self.store.progress(&home.id, None).await? {
+        let all_points = None;
+        for (name, stored_progress) in self.store.progress(&home.id, all_points).await? {
             let mut is_done = stored_progress.until <= range.start;
             while !is_done {
                 let mut summaries = self

@@ -190,6 +190,7 @@ fn timeout_reason(limit: Duration) -> String {
 /// Selects when SQLite's file is rewritten (with `VACUUM`) after a deletion. All writes wait during a rewrite.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum VacuumPolicy {
+    /// Only if the bytes in use do not exceed `REWRITE_BYTES_MAX`.
     IfSmall,
     Always,
 }
@@ -215,6 +216,7 @@ pub(super) struct Sql {
     timeout: Duration,
     /// True if this handle uses the connections for history.
     is_history: bool,
+    /// The metrics that count how often each limit was exceeded. Failures count under the limit "database".
     limits: LimitCounters,
 }
 
@@ -282,7 +284,8 @@ impl Sql {
 
     /// Like [`Self::write`], but returns the `SqlError` itself, for callers that expect conflicts.
     pub(super) async fn try_write(&self, statements: Vec<Statement>) -> Result<Vec<SqlRow>, SqlError> {
-        self.run(statements, true).await
+        let writes = true;
+        self.run(statements, writes).await
     }
 
     async fn run(&self, mut statements: Vec<Statement>, writes: bool) -> Result<Vec<SqlRow>, SqlError> {
@@ -387,7 +390,8 @@ impl Sql {
     /// version other than 1. `schema` must be safe to run twice.
     pub(super) async fn ensure_schema(&self, part: &str, schema: &'static str) -> Result<(), Problem> {
         let select_version = Statement::One("SELECT version FROM home_versions WHERE part = ?1", cells![part]);
-        let rows = self.run(vec![select_version], false).await.ok();
+        let writes = false;
+        let rows = self.run(vec![select_version], writes).await.ok();
         match rows.and_then(|rows| rows.first()?.maybe_int(0)) {
             Some(1) => Ok(()),
             Some(version) => Err(self.report_failure(SqlError::Other(format!(

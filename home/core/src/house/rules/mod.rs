@@ -186,9 +186,9 @@ impl RuleEngine {
                         }
                     }
                 }
-                CommandEvent::Ended(command, origin, silence) => {
+                CommandEvent::Ended(command, origin, reason) => {
                     if let Some(index) = self.position(&origin.rule) {
-                        self.entries[index].on_command_ended(house, &command, silence, origin.serial, now);
+                        self.entries[index].on_command_ended(house, &command, reason, origin.serial, now);
                         self.awake.insert(index);
                     }
                 }
@@ -203,6 +203,7 @@ impl RuleEngine {
         while !self.awake.is_empty() {
             let mut awake = Vec::from_iter(mem::take(&mut self.awake));
             for &index in &awake {
+                // An error names rules that trigger each other in a loop. Setting `loop_of` stops each of them.
                 if let Err(loop_names) = self.entries[index].evaluate(house, now) {
                     for member in Vec::from_iter(loop_names.iter().filter_map(|name| self.position(name))) {
                         self.entries[member].progress.loop_of.clone_from(&loop_names);
@@ -213,7 +214,7 @@ impl RuleEngine {
             self.dispatch_events(house, now);
 
             // If several rules wait for one device, the rule with the latest run sends its command first, and the
-            // others yield to it.
+            // others yield to it. An episode is a period throughout which the conditions of a rule with `keep` hold.
             awake.sort_by_key(|&index| {
                 Reverse(
                     self.entries[index]

@@ -115,7 +115,8 @@ impl Rule {
         })
     }
 
-    /// Checks that the place, the scenes and the channels that the rule needs exist.
+    /// Checks that the place (the home's time zone and coordinates), the scenes and the notification channels that the
+    /// rule needs exist.
     pub(crate) fn check_references(&self, settings: &ExtendedSettings) -> Result<(), Error> {
         let check_place = |is_solar: bool| match settings.place.calendar() {
             None => Err(unworkable(
