@@ -23,7 +23,8 @@ fn updates_end_all_new_or_all_old_among_faults() {
         tally.add(&outcome.tally);
     }
 
-    // The seeds must between them cover each of these outcomes.
+    // The seeds must between them cover each of these outcomes. An update is "widened" if some of its hosts had the
+    // release already.
     for kind in [
         "updates that succeeded",
         "updates that were rolled back",

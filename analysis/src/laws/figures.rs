@@ -1,6 +1,8 @@
 //! Draws the figures of the report of `gossip-analysis laws`, one for each of its claims. They plot the gossip rounds
 //! against the number of nodes N, against the load of the busiest node, and against the copies of the rumor that were
 //! sent. The report on goodness of fit shares the functions that place labels.
+//!
+//! A `Study` holds one strategy's runs, and how their rounds grow with N. The flag of `text_style` selects bold type.
 
 use plotters::element::{Circle, PathElement, Text};
 use plotters::prelude::{DashedLineSeries, LineSeries};

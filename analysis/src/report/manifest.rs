@@ -2,7 +2,7 @@
 //! where and how the experiment ran (machine, commit, seed), and what its plan asked for.
 //!
 //! A setting is a named variant of the plan. `LogExtras` holds the whole plan, whose *released* part is the part that
-//! the public type `Plan` can express.
+//! the public type `Plan` can express. A *program* is a node implementation that a setting runs instead of Hearsay.
 
 use event_log::plan::{ExtendedPlan, Setting, Start};
 use event_log::protocol::Protocol;
@@ -108,7 +108,8 @@ fn add_plan_rows(extras: &LogExtras, add_row: &mut dyn FnMut(&str, String)) {
         format!("{} per run{payload}, waited for {}", events.count, events.limit),
     );
 
-    // The plan's own protocol is shown only if at least one setting runs Hearsay with it.
+    // The plan's own protocol is shown only if at least one setting runs Hearsay with it. Exclusive traffic overrides
+    // the protocol's strategy, so that news travels only on the application's messages.
     let uses_plan_protocol = |setting: &Setting| {
         extras.describe_program(&setting.name).is_none()
             && *extras.plan.protocol(&setting.name) == plan.protocol
@@ -120,7 +121,8 @@ fn add_plan_rows(extras: &LogExtras, add_row: &mut dyn FnMut(&str, String)) {
     if let Ok(config) = plan.protocol.config()
         && plan.settings.iter().any(uses_plan_protocol)
     {
-        // The plan of an old result may name a strategy that no longer exists. Such keys are kept in its question.
+        // The plan of an old result may name a strategy that no longer exists. Such keys are kept in the text of the
+        // plan's `question`.
         let (_, retired) = event_log::compat::manifest::split_question(plan);
         let removed = retired.into_iter().find(|setting| setting.key == "strategy");
         let strategy = removed.map_or_else(

@@ -32,7 +32,8 @@ impl Member for AgentMember {
     }
 
     async fn key_count(&self) -> anyhow::Result<usize> {
-        Ok(self.0.state("").await?.entries.len())
+        let key_prefix = "";
+        Ok(self.0.state(key_prefix).await?.entries.len())
     }
 
     async fn bytes_sent(&self) -> anyhow::Result<u64> {

@@ -1,6 +1,6 @@
 //! Tests of `Members`, a node's member table, and of the order in which it chooses members to probe. A slot is the
 //! index of a member's row in the table, a claim is a member's incarnation and state, and the digest is a hash of the
-//! live members.
+//! live members. `Members::check` asserts the table's invariants, and `Members::me` is the slot of the node itself.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;

@@ -60,7 +60,8 @@ impl<A: Address> Node<A> {
 
         let mut retry_delay = None;
         for &to in &pending.members {
-            self.enqueue_request(now, to, pending.attempts > 0, || {
+            let is_repeated = pending.attempts > 0;
+            self.enqueue_request(now, to, is_repeated, || {
                 MessageContent::Ask(Box::new(pending.query.clone()))
             });
             retry_delay = retry_delay.max(Some(self.response_timeout(&to)));

@@ -3,6 +3,8 @@
 //! The agent that starts a change is its coordinator. A change takes two rounds of calls. In the first, the coordinator
 //! reserves every live member and learns which keys it holds. If `plan` finds the change safe for all members, each of
 //! them saves and applies it in the second round.
+//!
+//! The *driver* is the task that runs the agent's protocol, and `Agent::with` runs a function in that task.
 
 // Every agent takes part in a change, but only Serf's RPC starts one.
 #![cfg_attr(not(feature = "serf"), allow(dead_code))]

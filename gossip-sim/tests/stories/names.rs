@@ -109,6 +109,7 @@ fn a_takeover_that_nobody_notices_as_a_restart_is_no_renaming() {
             "{name} after {away} s"
         );
 
+        // The jump from the former metadata version, 1, must show that another process has taken over the address.
         let member = cluster.node(1).member(&6).unwrap();
         assert!(
             member.life() == u32::from(away > 0) && !is_same_process(1, member.metadata_version),

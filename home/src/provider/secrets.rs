@@ -67,7 +67,9 @@ pub(super) async fn open(data: &Path, database: &Database, is_shared: bool) -> R
     };
     let unavailable = |problem: Problem| Error(format!("{}. {remedy}", problem.detail));
     // This check comes before the tables are created, because even empty tables would block a restore.
-    if !(is_new || has_sqlite || (is_shared && database.exists_in_postgres().await.map_err(unavailable)?)) {
+    let may_create_tables =
+        is_new || has_sqlite || (is_shared && database.exists_in_postgres().await.map_err(unavailable)?);
+    if !may_create_tables {
         return Err(empty_database_error());
     }
     database.create_tables().await.map_err(unavailable)?;
@@ -76,21 +78,23 @@ pub(super) async fn open(data: &Path, database: &Database, is_shared: bool) -> R
         Some(pem) => pem,
         None if is_new => {
             let new_pem = Identity::generate(Some("localhost"))?.pem;
-            let replaces = false;
-            database.save_secret(IDENTITY_SECRET, &new_pem, replaces).await?
+            let overwrites_stored = false;
+            database
+                .save_secret(IDENTITY_SECRET, &new_pem, overwrites_stored)
+                .await?
         }
         None => return Err(empty_database_error()),
     };
     let identity = Identity::from_pem(pem)?;
 
     let has_key_file = !is_missing(&key_file);
-    let replaces = if has_key_file { is_new || !is_shared } else { !is_new };
+    let overwrites_stored = if has_key_file { is_new || !is_shared } else { !is_new };
     let key = if has_key_file {
         read_or_create_secret(&key_file, KEY_LENGTH_MIN)?
     } else {
         random_hex()?
     };
-    let key_in_force = database.save_secret(OPERATOR_KEY, &key, replaces).await?;
+    let key_in_force = database.save_secret(OPERATOR_KEY, &key, overwrites_stored).await?;
     if has_key_file && key_in_force != key {
         warn!(
             "the database has another operator's key, which replaces the one in {}",

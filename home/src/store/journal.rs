@@ -1,5 +1,5 @@
-//! Lets the table of readings serve as the queue of the *uplink*, the connection from the smart home's module to its
-//! provider.
+//! Lets the table of readings serve as the queue of the *uplink*, the connection from the smart home's module (the
+//! process in the household) to its provider. A reading is a stored value of a *point*, one quantity of a device.
 //!
 //! Readings are numbered in the order of their arrival. The *journal* is a random id for that numbering, and
 //! the *position* is the number of the last reading that the provider has stored.
@@ -47,8 +47,8 @@ impl Store {
             && let Some(row) = rows.next()?
         {
             let n = row.get(0)?;
-            let reading = (row.get(1)?, row.get(2)?, row.get(3)?, column::get(row, 4)?);
-            batch.push(n, reading);
+            let (device, point, at, value) = (row.get(1)?, row.get(2)?, row.get(3)?, column::get(row, 4)?);
+            batch.push(n, (device, point, at, value));
         }
         Ok(())
     }

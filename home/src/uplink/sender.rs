@@ -1,6 +1,9 @@
 //! Decides what a smart home's module sends to its provider, and when. It sends *live messages* with the changes of the
 //! home's state, and *batches* of stored readings, on one MQTT topic each.
 //!
+//! The *module* is the home's process in the household, and a *point* is one value of a device. An *answer* responds to
+//! an API request that the provider has passed on to the module.
+//!
 //! This state machine does no IO and reads no clock. All times are milliseconds of a monotonic clock.
 //!
 //! At most one message per topic awaits its response, so nothing queues up between a module and the provider's
@@ -43,6 +46,9 @@ const BUDGET_MAX: usize = 240 << 10;
 /// If the response to a batch takes this long, messages get smaller, so that a large message on a slow line does not
 /// delay the result of a command.
 const SLOW_RESPONSE_TIME: i64 = 2000;
+
+/// The number of repeats of an unanswered batch from which the sender counts as stuck.
+const STUCK_REPEATS: u32 = 6;
 
 /// A time long before any other.
 const NEVER: i64 = i64::MIN / 2;
@@ -213,7 +219,7 @@ impl UplinkSender {
 
     /// Returns whether a batch has had no response for half a minute.
     pub(crate) fn is_stuck(&self) -> bool {
-        self.unacked_last_reading.is_some() && self.batch_repeats >= 6
+        self.unacked_last_reading.is_some() && self.batch_repeats >= STUCK_REPEATS
     }
 
     /// Records that a new connection is open. Messages on the previous connection may have been lost, so they are sent

@@ -52,7 +52,12 @@ fn split_url(url: &str) -> Result<(ServiceAddress, &str), String> {
         .find(['/', '?'])
         .map_or(url.len(), |at| server_start + at);
     let (origin, path) = url.split_at(path_start);
-    Ok((ServiceAddress::parse(origin, "http", [80, 443], &[])?, path))
+    let default_ports = [80, 443];
+    let allowed_options: &[&str] = &[];
+    Ok((
+        ServiceAddress::parse(origin, "http", default_ports, allowed_options)?,
+        path,
+    ))
 }
 
 /// Returns the scheme and the server of a URL, without a default port. The result is empty for an invalid URL.
@@ -112,7 +117,8 @@ impl WebhookReceiver {
 
     /// Posts `body` once. `id` identifies the message, and stays the same across retries.
     pub(crate) async fn send(&self, id: &str, body: &str) -> Result<(), DeliveryFailure> {
-        let timestamp = wall_time().0 / 1000;
+        let unix_millis = wall_time().0;
+        let timestamp = unix_millis / 1000;
         let signature = hmac::sign(&self.signing_key, format!("{id}.{timestamp}.{body}").as_bytes());
         let mut head = Request::builder()
             .uri(self.path.clone())

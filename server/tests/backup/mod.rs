@@ -148,7 +148,8 @@ async fn a_restored_server_has_everything_and_repeats_nothing() {
         let client = ApiClient { http: server.http(), token: client.token.clone() };
         assert_eq!(responses(&client).await, before);
 
-        agent.token.server = server.agents().to_owned();
+        let address_for_agents = server.agents().to_owned();
+        agent.token.server = address_for_agents;
         assert_eq!(client.submit_command(&["echo", "new", "job", "3"]).await, 3);
         let mut session = agent.open_session(order, &[]).await.unwrap();
         assert_eq!(

@@ -297,8 +297,8 @@ impl ExtendedPlan {
     }
 
     /// Returns the protocol of the setting called `setting`: its own, or else the plan's. The protocol has no meaning
-    /// if the setting runs a [program](Self::program). If the setting has exclusive [traffic](Self::traffic), the
-    /// protocol's strategy is overridden.
+    /// if the setting runs a [program](Self::program). If the setting has exclusive [traffic](Self::traffic), whose
+    /// messages alone carry the news, the protocol's strategy is overridden.
     #[must_use]
     pub fn protocol(&self, setting: &str) -> &Protocol {
         self.setting_extensions(setting)

@@ -446,7 +446,8 @@ proptest! {
             assert!(lengths.len() <= config.events_max && lengths.len() == node.rumors.len());
             assert!(lengths.len() == 1 || lengths.iter().sum::<usize>() <= config.event_bytes_max);
             assert!(lengths.iter().all(|len| *len <= event_payload_max::<u16>(&config)));
-            assert!(node.rumors.snapshot_identities(now).1.count() <= config.event_ids_max);
+            let remembered_ids = node.rumors.snapshot_identities(now).1.count();
+assert!(remembered_ids <= config.event_ids_max);
             assert!(node.members.len() <= config.members_max);
 
             // The health score is at most 8, so a protocol period lasts at most nine probe intervals.

@@ -127,7 +127,8 @@ impl UpdateKind for Driver {
         if !is_identical {
             module::ensure_unused(&files.name, &new.services)?;
         }
-        if old.is_some() && !on_disk.is_some_and(|file| is_loaded(&file)) && !new.no_rollback {
+        let is_restorable = old.is_none() || on_disk.is_some_and(|file| is_loaded(&file));
+        if !is_restorable && !new.no_rollback {
             let name = &files.name;
             return Err(format!(
                 "the loaded {name} is not the one that modprobe finds, so it could not be restored: reboot, or use \
@@ -379,7 +380,8 @@ fn build_preview(
 
         // The index files are not linked, because depmod writes new ones.
         let is_index = |entry: &str| {
-            entry.starts_with("modules.") && !matches!(&entry[8..], "order" | "builtin" | "builtin.modinfo")
+            entry.starts_with("modules.")
+                && !matches!(&entry["modules.".len()..], "order" | "builtin" | "builtin.modinfo")
         };
         for entry in list_names(&modules)?
             .iter()

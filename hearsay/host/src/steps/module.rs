@@ -87,7 +87,8 @@ pub(super) fn prepare(release: &Release, name: &str) -> Result<Option<ModuleIden
 pub(super) fn ensure_unused(name: &str, services: &[String]) -> Result<(), String> {
     let holders = list_names(&sysfs_folder(name).join("holders")).unwrap_or_default();
     let is_used = read_attribute(name, "refcnt").parse().is_ok_and(|users: u64| users > 0);
-    if holders.is_empty() && !(is_used && services.is_empty()) {
+    let may_become_free = !is_used || !services.is_empty();
+    if holders.is_empty() && may_become_free {
         return Ok(());
     }
 

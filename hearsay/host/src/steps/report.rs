@@ -20,6 +20,7 @@ pub(crate) fn read_facts(data: &Path) -> Facts {
     // The levels tell the server which kinds of steps and which options of updates this agent supports.
     facts.steps = step::LEVEL;
     facts.updates = release::LEVEL;
+    // The report has the warnings and other results that an update's steps have left for the person who started it.
     facts.report = notes::read(data);
     facts.pending = packages::read_pending(data);
 
@@ -58,7 +59,8 @@ pub(super) fn read_component(component: &ComponentFolder) -> (Vec<Record>, Optio
     let (records, mut described) = match component.records() {
         Ok(records) => {
             let is_changing = was_changing || lock::is_held(&component.change_lock());
-            let described = describe(&records, &component.verdict(), is_changing);
+            let health_verdict = component.verdict();
+            let described = describe(&records, &health_verdict, is_changing);
             (records, described)
         }
         Err(error) => {

@@ -13,8 +13,8 @@ use rustix::system::uname;
 use super::component::list_names;
 use super::usage::{self, ProcessUsage};
 
-/// Patterns of the units that are never restarted unless a patch names them. Their restart would end sessions or
-/// containers, cut off the network, or repeat work of the boot.
+/// Patterns of the systemd units that are never restarted unless a patch names them. Their restart would end sessions
+/// or containers, cut off the network, or repeat work of the boot. `fits` matches them, with `*` for any characters.
 const CRITICAL_UNITS: [&str; 19] = [
     "dbus.service",
     "dbus-broker.service",

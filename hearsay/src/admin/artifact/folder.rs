@@ -36,6 +36,7 @@ pub(in crate::admin) struct FolderOptions {
 /// message suggests them.
 pub(in crate::admin) fn pack(root: &Path, options: Option<&FolderOptions>) -> Result<UploadSource, Error> {
     let entries = list_entries(root, options)?;
+    // The spool is an unnamed temporary file that hashes what is written to it.
     let spool = Spool::new(root.display().to_string())?;
     let mut archive = Builder::new(BufWriter::with_capacity(64 << 10, spool));
     for (path, metadata) in &entries {

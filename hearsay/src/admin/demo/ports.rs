@@ -108,6 +108,7 @@ fn ports_of_running_demos() -> io::Result<BTreeSet<u16>> {
 /// folder in `/proc`.
 fn demo_folder(process: &Path) -> Option<PathBuf> {
     let arguments = fs::read(process.join("cmdline")).ok()?;
+    // A demo starts its processes as `hearsay SUBCOMMAND --data=FOLDER`, with a subfolder of its own folder.
     let data = arguments.split(|&byte| byte == 0).nth(2)?.strip_prefix(b"--data=")?;
 
     let folder = Path::new(OsStr::from_bytes(data)).parent()?;

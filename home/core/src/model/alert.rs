@@ -1,5 +1,5 @@
 //! Recognises alarms, low batteries and dead devices from the descriptions and values of their points. A point is one
-//! value of a device.
+//! value of a device. Only secondary points, such as diagnostic ones, have a `category`.
 
 use super::channel::Alert;
 use super::point::{Description, PointKind, Value};
@@ -81,8 +81,7 @@ pub(crate) fn is_dead<'a>(
         && points.clone().any(|(point, ..)| point.is_battery())
         && points.clone().any(|(point, ..)| is_measurement(point));
 
-    is_silent
-        || !points
-            .into_iter()
-            .any(|(point, _, available)| available && rank(point) == main_rank)
+    let is_available_main_point =
+        |(point, _, available): (&'a Description, Option<i64>, bool)| available && rank(point) == main_rank;
+    is_silent || !points.into_iter().any(is_available_main_point)
 }

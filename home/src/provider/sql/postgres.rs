@@ -1,5 +1,5 @@
-//! Runs the provider's SQL statements on a PostgreSQL connection. It translates their placeholders, parameters, rows
-//! and errors between the form that is shared with SQLite and PostgreSQL's own.
+//! Runs the SQL statements of the smart home's provider on a PostgreSQL connection. It translates their placeholders,
+//! parameters, rows and errors between the form that is shared with SQLite and PostgreSQL's own.
 
 use std::pin::pin;
 
@@ -43,6 +43,7 @@ pub(super) async fn execute(client: &Client, statement: &Statement) -> Result<Ve
         }
         Statement::Append(table, rows) => return copy_rows(client, table, rows).await.map(|()| Vec::new()),
         Statement::Schema(sql) => {
+            // `{clustered}` stands for SQLite's `WITHOUT ROWID`, so it is dropped here.
             let sql = sql.replace("{serial}", "BIGINT GENERATED ALWAYS AS IDENTITY PRIMARY KEY");
             client
                 .batch_execute(&format!("{SCHEMA_LOCK}\n{}", sql.replace("{clustered}", "")))
