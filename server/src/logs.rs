@@ -52,8 +52,8 @@ pub(crate) fn remove(data: &Path, job: JobId) -> io::Result<()> {
     }
 }
 
-/// Renames any logs that already exist under the number of a new job. Returns their new path, or `None` if there were
-/// none.
+/// Renames any logs that already exist under the number of a new job to `JOB.replaced-N`. Returns their new path, or
+/// `None` if there were none.
 pub(crate) fn set_aside(data: &Path, job: JobId) -> io::Result<Option<PathBuf>> {
     let folder = job_folder(data, job);
     folder.exists().then(|| gossip_node::keep_replaced(&folder)).transpose()

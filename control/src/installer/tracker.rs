@@ -3,6 +3,7 @@
 //! A *component* is a piece of software that an update has installed, and each update leaves a `Record` on the host.
 //! A *recovery* is a restore of the old version that the agent begins by itself after an interrupted update. A record's
 //! *release* describes the new version, and its field `every` is the interval between two health checks.
+//! A *patch* is an update that upgrades the host's installed packages, and a *step* carries out a part of an update.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -60,6 +61,7 @@ impl Verdict {
     /// Returns this verdict if the component has not changed since it was made. Otherwise returns a new verdict with
     /// the health that the last change found.
     fn valid_for(&self, records: &[Record]) -> Self {
+        // An update in one of these two phases has changed nothing.
         let changes = records
             .iter()
             .filter(|record| !matches!(record.phase, Phase::Prepared | Phase::Dropped));

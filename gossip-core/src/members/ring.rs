@@ -3,6 +3,8 @@
 //!
 //! The successors form a ring. With `Fanout::Logarithmic`, a node that forwards an event includes its successor among
 //! the receivers, so that the random choice of the others leaves no member out.
+//!
+//! A `Slot` identifies a member's row in the member table, and `me` is the slot of the local node.
 
 use super::{Slot, SlotTable};
 use crate::model::address::Address;

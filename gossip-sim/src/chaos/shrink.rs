@@ -165,7 +165,8 @@ fn simpler_plans(plan: &Plan) -> Vec<Plan> {
             ..plan.clone()
         },
     ];
-    if !plan.acts.iter().any(|act| matches!(act.what, ActKind::Rotate { .. })) {
+    let rotates_key = plan.acts.iter().any(|act| matches!(act.what, ActKind::Rotate { .. }));
+    if !rotates_key {
         // The key 0 turns encryption off.
         candidates.push(Plan { key: 0, ..plan.clone() });
     }

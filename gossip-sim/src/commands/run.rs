@@ -1,6 +1,6 @@
 //! `gossip-sim run` runs the plan of an experiment on simulated clusters in virtual time, and writes a result folder.
-//! It can also resume an unfinished result. A `Sweep` carries out the runs of a plan: one for each size, setting and
-//! repetition.
+//! It can also resume an unfinished result. A `Sweep` carries out the runs of a plan: one for each size, setting (a
+//! named set of faults) and repetition.
 
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -59,7 +59,8 @@ pub(crate) fn run(arguments: &RunArguments) -> Result<ExitCode, String> {
     plan.extensions.place = arguments.place.unwrap_or(plan.extensions.place);
 
     let mut sweep = Sweep::new(&plan, find_build(source));
-    sweep.show = Show::Yes;
+    let show_progress = Show::Yes;
+    sweep.show = show_progress;
     sweep.part = arguments
         .part
         .or(resumed_header.as_ref().and_then(|header| header.part));

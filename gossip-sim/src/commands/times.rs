@@ -72,8 +72,9 @@ pub(crate) fn run(arguments: &TimesArguments) -> Result<ExitCode, String> {
     }
 
     let threads = plans::threads_for(&plan, &plan.runs(), arguments.threads)?;
-    let mut curves =
-        measure(&plan, threads, Show::Yes, |measured| spread_curve(&measured)).map_err(|error| error.to_string())?;
+    let show_progress = Show::Yes;
+    let mut curves = measure(&plan, threads, show_progress, |measured| spread_curve(&measured))
+        .map_err(|error| error.to_string())?;
     // The rows are grouped by size and setting, and within each group by cluster.
     let key_count = (curves.len() / arguments.clusters as usize) as u32;
     curves.sort_by_key(|(run, _)| (run.index % key_count, run.repetition));
@@ -110,6 +111,7 @@ pub(crate) fn run(arguments: &TimesArguments) -> Result<ExitCode, String> {
 /// Returns pairs of a number of informed nodes and the median time until that many nodes knew an event. The last pair
 /// has the time until all nodes knew, even for events that had more nodes to reach than others.
 fn spread_curve(cluster: &Measured) -> Vec<(usize, f64)> {
+    // Each item of `events` holds the sorted times, in milliseconds, until each awake node knew that event.
     let Some(node_count) = cluster.events.iter().map(Vec::len).min() else {
         return Vec::new();
     };

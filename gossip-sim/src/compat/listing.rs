@@ -39,6 +39,7 @@ pub fn list(
     let mut ended_full = None;
     let mut members = BTreeMap::new();
     while let Some(entry) = entries.next_entry()? {
+        // A `Drained` entry gives the time of the `Transmit` entries that follow it.
         if let Entry::Input { at_ns, .. } | Entry::Drained { at_ns } = entry {
             now = Duration::from_nanos(at_ns.saturating_sub(start_parameters.at_ns));
         }

@@ -1,6 +1,6 @@
 //! The metrics of the propagation gate, which compares simulated gossip clusters with a stored baseline table, and the
 //! statistical test that distinguishes a regression from chance. A node is *awake* while it neither sleeps nor is cut
-//! off from the network.
+//! off from the network. An event's *spread* holds the milliseconds until half, and until all, of the nodes knew it.
 
 use super::records::RunFacts;
 
@@ -94,7 +94,8 @@ pub(super) const DETECTION_INDEX: usize = 8;
 #[derive(Debug, Clone, Default)]
 pub(super) struct Sample(Vec<Vec<f64>>);
 
-/// Adds a cluster, which should have started `planned` events, to the samples of [`METRICS`].
+/// Adds a cluster, which should have started `planned` events, to the samples of [`METRICS`]. An event is
+/// finished if it has reached all awake nodes within `limit_ns`.
 pub(super) fn add_run(samples: &mut [Sample; METRICS.len()], run: &RunFacts, planned: u32, limit_ns: u64) {
     let (half, all): (Vec<f64>, Vec<f64>) = run.spreads().map(|spread| (spread.half, spread.all)).unzip();
     let awake: Vec<_> = run.awake_spreads(limit_ns).collect();

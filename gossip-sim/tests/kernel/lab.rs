@@ -135,6 +135,7 @@ fn model_rounds(size: usize, loss: f64, stream: &mut Stream) -> (u64, u64) {
 fn the_real_core_takes_the_rounds_of_its_model() {
     // The small test size leaves out the largest cluster, because it would make only two runs, which can show no
     // difference.
+    // `test_support::size` returns its first argument in a small test run, and its second in a full one.
     let largest = test_support::size(None, Some((10_000, 0.0, 40)));
     let medium = test_support::size(256, 1024);
 

@@ -1,4 +1,5 @@
-//! Holds the result of `hearsay-home load`, and prints it as a table or as JSON.
+//! Holds the result of `hearsay-home load`, and prints it as a table or as JSON. That command is a load test of a
+//! provider, the service for many homes.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write as _};
@@ -11,6 +12,7 @@ use crate::error::Error;
 #[derive(Default, Serialize)]
 pub(super) struct LoadReport {
     pub(super) homes: usize,
+    /// The number of points (values of devices) in each home.
     pub(super) points: i64,
     pub(super) seconds: f64,
     /// Readings that the homes produced.

@@ -2,7 +2,7 @@
 //! resend, move and delete a home's history.
 //!
 //! These tests use SQLite. `checks/provider/homes.py` covers the other databases. A `Relay` with `Route::Close` plays a
-//! server that is unreachable.
+//! server that is unreachable. A home's *module* is its process in the household.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader, Write as _};

@@ -110,12 +110,13 @@ impl SweepPace {
             .checked_div(self.runs_finished)?;
 
         let estimates = runs.windows(2).map(|pair| {
-            let present = if shares_cluster(plan, &pair[0], &pair[1]) {
-                pair[0].key.size
+            let (previous, run) = (&pair[0], &pair[1]);
+            let reused_nodes = if shares_cluster(plan, previous, run) {
+                previous.key.size
             } else {
                 0
             };
-            per_run + per_node * pair[1].key.size.saturating_sub(present)
+            per_run + per_node * run.key.size.saturating_sub(reused_nodes)
         });
         Some(estimates.sum())
     }
@@ -159,7 +160,7 @@ impl<B: Backend> Conductor<B> {
             }
 
             if let Err(error) = self.run_with_retry(run).await {
-                // This record is for the report. The caller prints the returned error on the terminal.
+                // This writes a record for the report. The caller prints the returned error on the terminal.
                 let _ = self.store.tell(RecordBody::Warning { text: error.to_string() });
                 return Err(error);
             }

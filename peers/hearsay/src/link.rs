@@ -61,7 +61,7 @@ pub(crate) enum LinkEvent {
 }
 
 impl LinkEvent {
-    /// Converts to the released type, or returns `None` for an order that this type cannot express.
+    /// Converts to the public [`Message`], or returns `None` for an order that a `Message` cannot express.
     fn into_message(self) -> Option<Message> {
         match self {
             Self::Connected(reports) => Some(Message::Connected(reports)),

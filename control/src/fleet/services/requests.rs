@@ -7,6 +7,9 @@
 //! `manner` holds the operation's time limits and flags. A *deployment* is a version of the settings with the files
 //! rendered from it. `Facts` says what a host's agent supports: `stacks` is its feature level for services, and
 //! `membership` is true if it can add, remove and promote members.
+//!
+//! An operation's `Ticket` is the random name by which the hosts know it. It starts, changes or stops its *chosen*
+//! members, and only runs a script of the *informed* ones.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -362,6 +365,7 @@ impl Fleet {
 fn check_agents(draft: &Draft, row: &Operation) -> Result<(), Refusal> {
     let manifest = &draft.version.recipe.stack.manifest;
     let needs_new_agent = |member: &&Member| {
+        // An admission introduces a new member to the others, by the script `join.sh` or `admit.sh`.
         let is_admitted = row.kind.changes_member_set() && manifest.role(&member.role).is_ok_and(Role::has_admission);
         is_admitted || row.kind == Kind::Promote || member.folder() != member.role
     };

@@ -93,10 +93,10 @@ impl Host {
     }
 }
 
-/// The steps between the formation of a cluster and its first event.
+/// What a run does between the formation of its cluster and its first event.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Prelude {
-    /// No steps. This reproduces logs from before schema 1.4.
+    /// Nothing. This reproduces logs from before schema 1.4.
     None,
     /// The run waits until the gossip about the joins has died down, and then leaves the cluster idle for this time.
     Idle(Duration),
@@ -240,7 +240,8 @@ impl<'a> Conductor<'a> {
 
         // The random wait before the first event must come before the faults are scheduled, because their times count
         // from that event.
-        self.wait_random_phase(0)?;
+        let first_event = 0;
+        self.wait_random_phase(first_event)?;
         self.begin_faults()?;
 
         let count = self.plan.events.count;

@@ -173,8 +173,9 @@ impl Shell {
         // Reap first, because a daemon that has become a zombie must not look alive to a health check.
         reap(None);
 
-        for name in tool_settings::forwarded_names() {
-            command.env_remove(name);
+        // The agent's Docker and proxy settings reach the step under prefixed names, which no command may inherit.
+        for variable in tool_settings::forwarded_names() {
+            command.env_remove(variable);
         }
         command.stdin(self.input.take().map_or_else(Stdio::null, Stdio::from));
         let (pid, mut streams) =
@@ -186,10 +187,12 @@ impl Shell {
 
         // After a timeout, or if a quiet command has left processes that hold its output, all its processes are killed.
         // Otherwise a helper process takes over each pipe that a daemon still has open.
-        if status.is_none() || mode == OutputMode::Quiet && open_pipes[0].is_some() {
+        let has_timed_out = status.is_none();
+        let is_stdout_open = open_pipes[0].is_some();
+        if has_timed_out || (mode == OutputMode::Quiet && is_stdout_open) {
             let descendants = processes::descendants(pid)
                 .ok()
-                .filter(|_| status.is_none())
+                .filter(|_| has_timed_out)
                 .unwrap_or_default();
             let marked = processes::with_step_mark(&mark).unwrap_or_default();
             let _ = kill_process_group(pid, Signal::KILL);

@@ -97,7 +97,7 @@ impl ImportPlan {
             // Without `--prune`, a label is removed only if the inventory has both the host and that group.
             let (removed, kept) = unwanted
                 .map(|(label, _)| label.clone())
-                .partition(|label| rules.prune || alias.is_some() && group_labels.contains(label));
+                .partition(|label| rules.prune || (alias.is_some() && group_labels.contains(label)));
 
             let change = LabelChange {
                 host: host.name.clone(),

@@ -1,5 +1,8 @@
 //! Builds the views of a home that the API returns, limited to the devices that the caller's key may see. It also names
 //! devices and their points (their individual values) in messages for people.
+//!
+//! The *module* is the home's process in the household, and `connected` is true while it is connected to the MQTT
+//! broker. A point's `group` is the physical device, if the points of that device have several device ids.
 
 use std::collections::BTreeSet;
 
@@ -93,8 +96,8 @@ impl House {
             .collect()
     }
 
-    /// Answers a request about the status of rules, channels or skipped messages. Two kinds of request also act: one
-    /// resumes a rule, and the other queues a test notification.
+    /// Answers a request about the status of rules, notification channels or skipped messages. Two kinds of request
+    /// also act: one resumes a rule, and the other queues a test notification.
     pub fn inquire(&mut self, inquiry: &Inquiry, now: Now) -> Result<serde_json::Value, Error> {
         self.advance(now);
 

@@ -100,8 +100,12 @@ pub(super) fn message_id_prefix(topic: &str, partition: i32, offset: i64) -> Str
 }
 
 /// Passes the messages of `partition` to the inbox, starting after the saved position. Returns only with an error.
-/// `part` tracks the health of this reader.
-pub(super) async fn read(inbox: &Inbox, partition: &Partition, part: &SourcePart) -> Result<(), TransientError> {
+/// Each successful fetch is recorded in `reader_health`.
+pub(super) async fn read(
+    inbox: &Inbox,
+    partition: &Partition,
+    reader_health: &SourcePart,
+) -> Result<(), TransientError> {
     let topic = partition.connection.topic_name(partition.topic);
     let number = partition.number;
     let position_name = format!("read {topic}/{number}");
@@ -125,9 +129,9 @@ pub(super) async fn read(inbox: &Inbox, partition: &Partition, part: &SourcePart
 
         let needed = last.map_or(next_offset, |last| last.offset + 1);
         let is_lost = match &fetched {
-            FetchOutcome::Page(page, end) => {
+            FetchOutcome::Page(page, high_watermark) => {
                 last.is_some_and(|record| record.is_lost(&page.entries))
-                    || watermark.ends_before(partition, *end, needed).await?
+                    || watermark.ends_before(partition, *high_watermark, needed).await?
             }
             FetchOutcome::OutOfRange => true,
         };
@@ -150,7 +154,7 @@ pub(super) async fn read(inbox: &Inbox, partition: &Partition, part: &SourcePart
             }
         };
 
-        part.record_success();
+        reader_health.record_success();
 
         let mut unsaved = None;
         for PageEntry { offset, time, body, .. } in page.entries {

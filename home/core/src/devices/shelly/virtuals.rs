@@ -16,6 +16,7 @@ pub(super) fn points(component: &ShellyComponent<'_>, settings: &Json) -> Option
         || format!("{} {}", humanize(component.kind), component.number),
         bounded_text,
     );
+    // This is the unfinished JSON of a request. The encoders append the value and the two closing braces.
     let set_request = component.request_start("Set") + r#","value":"#;
     // `domain` is the kind of entity in Home Assistant's terms.
     let (kind, domain, encode) = match component.kind {

@@ -71,19 +71,19 @@ struct RegexSearch {
 }
 
 impl RegexSearch {
-    /// Compiles the pattern in the first argument, and charges fuel for one search. `flag_position` is the position of
-    /// the argument `ignorecase`.
+    /// Compiles the pattern in the first argument, and charges fuel for one search. `ignorecase_position` is the
+    /// position of the argument `ignorecase`.
     fn new(
         state: &State<'_, '_>,
         text: &Value,
         arguments: &[ValueOrKwargs],
-        flag_position: usize,
+        ignorecase_position: usize,
     ) -> Result<Self, Error> {
         let pattern = argument(arguments, 0, "find").unwrap_or_default();
         let text = text.to_string().into_bytes();
         state.consume_fuel(1000 + 8 * text.len() as u64)?;
 
-        let ignore_case = argument(arguments, flag_position, "ignorecase").is_some_and(|flag| flag.is_true());
+        let ignore_case = argument(arguments, ignorecase_position, "ignorecase").is_some_and(|flag| flag.is_true());
         let regex = pattern.as_str().and_then(|pattern| compile(pattern, ignore_case));
         Ok(Self {
             regex: regex.ok_or_else(|| invalid_operation("the pattern is not supported"))?,
