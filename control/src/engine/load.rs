@@ -81,6 +81,7 @@ impl Engine {
         let (deadline, time_limit) = match (task.order_number, task.start_by) {
             (Some(number), _) => {
                 host.running.insert(number, place);
+                // After a cancellation, the server waits only `GRACE_PERIOD` for the task to end.
                 let ends_soon = job.row.cancelled_at.is_some() && !job.stages[place.stage].is_uninterruptible();
                 (
                     task.deadline,
@@ -93,7 +94,8 @@ impl Engine {
             }
             (None, Some(start_by)) => {
                 host.due.insert(place);
-                (Some(start_by), stage.wait.unwrap_or(NewStage::WAIT))
+                let session_wait = stage.wait.unwrap_or(NewStage::WAIT);
+                (Some(start_by), session_wait)
             }
             (None, None) => return,
         };

@@ -5,6 +5,9 @@
 //! or confirmed a suspicion. The *health score* is Lifeguard's measure of this node's own trouble, where 0 is healthy.
 //! A *slot* is an index into the member table. A *claim* is an incarnation and a state of a member, and a *life* is one
 //! run of a node. A *detour* records which helper, if any, reached a member that did not answer directly.
+//!
+//! A node can emulate older ones: `is_current_release` is false if it emulates release 0.1.2 or earlier, and
+//! `has_extensions` is false if it emulates wire version 1.
 
 use core::time::Duration;
 
@@ -472,7 +475,7 @@ impl<A: Address> Node<A> {
         let known = self.members.row(me).claim();
 
         // A process this young cannot have been declared dead yet, so a claim that it is dead or has left is about an
-        // earlier process at its address.
+        // earlier process at its address. The ledgers, which record the delivered events, know the node's uptime.
         let is_young = self.ledgers.uptime(now) < self.config.probe_interval * self.config.suspicion_multiplier.into();
         let is_new_life = self.is_current_release && is_young && known.incarnation == 0 && !claim.state.is_live();
         let incarnation = if is_new_life {

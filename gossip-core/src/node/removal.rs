@@ -65,6 +65,7 @@ impl<A: Address> Node<A> {
         self.counters.updates_applied += 1;
 
         let addr = self.members.row(slot).addr;
+        // Only a node that emulates wire version 1 lacks the extensions.
         if self.has_extensions() {
             // This node keeps contacting dead members indefinitely, but a removed one only for a while.
             self.former_members.limit_calls(&addr);

@@ -1,5 +1,7 @@
 //! The receiving side of long messages, which go reliably to one member over TCP. It accepts connections, limits their
 //! number and memory, and passes each message to the inbox from which the application takes it.
+//!
+//! `agent.with` runs a closure in the *driver*, the task that owns the agent's socket and the protocol's state.
 
 use std::io;
 use std::sync::Arc;

@@ -100,8 +100,10 @@ fn run_with_faults(seed: u64) -> (HashingObserver, super::Stats) {
     cluster.at(now + S(2), |cluster| {
         cluster.unblock_all();
         cluster.pause(7, S(1));
+        // After each time that host 8 has run, it pauses for 10 to 400 ms.
         cluster.starve(8, MS(10), MS(400));
     });
+    // Host 9 takes 5 ms for each datagram, and at most 20 can wait for it.
     cluster.at(now + S(3), |cluster| cluster.slow_down(9, MS(5), 20));
     cluster.at(now + S(4), |cluster| {
         cluster.crash(11);
@@ -112,6 +114,7 @@ fn run_with_faults(seed: u64) -> (HashingObserver, super::Stats) {
         let fault_id = 1;
         cluster.impair(2, fault_id, Impairment::Loss(loss));
     });
+    // The clock of host 4 jumps ahead by 100 ms, and then drifts by 200 ppm.
     cluster.at(now + S(5), |cluster| cluster.set_clock(4, 200, MS(100)));
     cluster.at(now + S(9), |cluster| {
         cluster.restart(11, &Restart::FromSnapshot).unwrap();
@@ -441,7 +444,8 @@ fn a_node_with_a_fast_clock_probes_more_often() {
 #[test]
 fn datagrams_to_unknown_addresses_are_lost_and_applications_answer_queries() {
     let mut cluster = formed_cluster(3);
-    cluster.inject(0, 77, b"not a datagram").unwrap_err();
+    let (to, from) = (0, 77);
+    cluster.inject(to, from, b"not a datagram").unwrap_err();
     cluster.join(0, &[500]);
     cluster.run_for(MS(10));
     assert!(cluster.stats().dropped_by(Cause::Nobody) > 0);

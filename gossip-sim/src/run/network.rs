@@ -38,7 +38,9 @@ fn convert_latency(description: &plan::Latency) -> Result<Latency, String> {
         plan::Latency::Regions(plan::Regions { between }) => {
             let row = |row: &Vec<plan::Latency>| row.iter().map(convert_latency).collect::<Result<Vec<_>, _>>();
             let between = between.iter().map(row).collect::<Result<Vec<_>, _>>()?;
-            Latency::Regions(Arc::new(Regions::new(Vec::new(), between).map_err(str::to_owned)?))
+            // No host is given a region, so all are assigned round-robin.
+            let region_of_host = Vec::new();
+            Latency::Regions(Arc::new(Regions::new(region_of_host, between).map_err(str::to_owned)?))
         }
     })
 }

@@ -9,6 +9,7 @@ use crate::stats::{assert_p_value, counts, scaled_runs, two_sample_p};
 
 #[test]
 fn the_chain_of_ranks_has_the_rounds_of_every_node() {
+    // The first number is for a small test run, and the second for a full one.
     let largest = test_support::size(20_000, 100_000);
 
     for (nodes, count) in [(30, 40_000), (300, 20_000), (3_000, 5_000), (largest, 400)] {
@@ -16,6 +17,7 @@ fn the_chain_of_ranks_has_the_rounds_of_every_node() {
             let seed = 5;
             let skewed = Skewed::new(nodes, loss, seed).unwrap();
             let by_nodes: Vec<Outcome> = (0..scaled_runs(count)).map(|run| skewed.node_by_node(run)).collect();
+            // `chain` draws a run from an approximate Markov chain that groups the ranks into classes.
             let by_chain: Vec<Outcome> = (0..scaled_runs(40_000)).map(|run| skewed.chain(run)).collect();
 
             let rounds_to_half = |sample: &[Outcome]| counts(sample.iter().map(|run| run.reached.half.unwrap() as u64));

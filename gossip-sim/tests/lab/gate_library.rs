@@ -16,6 +16,7 @@ fn measure_with_fanout(fanout: &str) -> Vec<Cell> {
     let text = losses
         .replace("sizes = [50, 150]", "sizes = [50]")
         .replace("\"logarithmic\"", fanout);
+    // A small test run uses two seeds, and a full one four.
     let seeds = test_support::size(2, 4);
     let threads = 2;
 

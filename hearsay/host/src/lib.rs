@@ -194,7 +194,8 @@ fn run_order_thread(
 
         // Health checks pause while a step of an update is running.
         let is_tracking = !host.is_updating();
-        if is_tracking && components.tick(started.elapsed()) {
+        let facts_changed = is_tracking && components.tick(started.elapsed());
+        if facts_changed {
             host.tell_facts();
         }
 

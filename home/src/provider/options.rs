@@ -1,5 +1,8 @@
 //! The command line of the smart home's provider. This file also builds the clients for the *engines* that the flags
 //! name: the database, the history stores, the cache and the message bus.
+//!
+//! A *module* is the process that runs one home. A `Shard` is the history store of one region, and a `DataPlace` names
+//! a store or cache that may hold data of homes.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -235,7 +238,8 @@ impl ProviderOptions {
         let mut shards = BTreeMap::new();
         let mut displaced = None;
         let database = Database(sql);
-        let database_store = || Arc::new(SqlStore::new(&database.0));
+        let Database(database_sql) = &database;
+        let database_store = || Arc::new(SqlStore::new(database_sql));
         for text in self
             .series
             .iter()

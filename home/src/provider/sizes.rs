@@ -1,5 +1,6 @@
 //! Counts the stored history of each home in the background, in the provider's telemetry role. The sizes are saved in
-//! the database, so that the operator's list of homes needs no query of a history store.
+//! the database as *notes* (records about a home), so that the operator's list of homes needs no query of a history
+//! store.
 //!
 //! A home's *cursor* holds the number of its last stored reading, so a changed cursor means that its history has grown.
 
@@ -83,7 +84,8 @@ async fn count_outdated_homes(context: &ProviderContext, region: &str, lifetime:
     // All replicas must lock the rows in the same order, or they could deadlock.
     notes.sort_by_key(|&(id, _)| id);
     let statements = notes.into_iter().map(|(_, note)| note).collect();
-    database.0.for_history().write(statements).await?;
+    let history_sql = database.0.for_history();
+    history_sql.write(statements).await?;
     Ok(spent)
 }
 

@@ -160,6 +160,7 @@ impl App {
     }
 
     /// Returns the job that an earlier request with the same idempotency key started, and the hash of that request.
+    /// `key` holds the idempotency key and the hash of the present request.
     pub(super) async fn earlier_request(
         self: &Arc<Self>,
         account: &Account,
@@ -194,6 +195,7 @@ impl App {
             }
         }
 
+        // With `inherit`, the systemd units, health check and container options come from the previous release.
         let inherited = if release.inherit {
             Some(self.inherited_settings(&account, &update).await?)
         } else {
@@ -205,8 +207,8 @@ impl App {
         self.submit_update(start, dry_run, earlier.is_some()).await
     }
 
-    /// Sends a checked update to the driver thread, which starts it or, in a dry run, previews it. `replayed` says that
-    /// the request repeats an idempotency key.
+    /// Sends a checked update to the driver, the thread that runs the server's state machines. The driver starts it or,
+    /// in a dry run, previews it. `replayed` says that the request repeats an idempotency key.
     pub(super) async fn submit_update(
         self: &Arc<Self>,
         start: Start,

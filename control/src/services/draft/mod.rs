@@ -84,7 +84,8 @@ pub struct Draft {
     pub uses: BTreeMap<String, Service>,
     /// The settings version, which may be the current one.
     pub version: Version,
-    /// The service's deployment, if the operation keeps it. Otherwise the templates have to be rendered.
+    /// The service's deployment (a settings version with its rendered files), if the operation keeps it. Otherwise the
+    /// stack's templates have to be rendered.
     pub kept: Option<Deployment>,
 }
 
@@ -195,8 +196,10 @@ impl Draft {
         let mut roster = Roster::from_service(service);
         let manifest = &recipe.stack.manifest;
         let is_resumed = kind == Kind::Start && service.wanted == Wanted::Running;
+        // The closure says whether a member takes over the current address of its host.
         let has_moved = roster.refresh_addresses(&hosts, |member, host| match kind {
             Kind::Stop | Kind::Remove | Kind::Shrink | Kind::Replace | Kind::Promote => false,
+            // Format 2 of a stack's manifest is the one in which the optional scripts of its roles run.
             Kind::Grow => manifest.format < Some(2) || member.joining,
             // A member that keeps running keeps its address.
             _ if is_resumed => {
@@ -207,7 +210,7 @@ impl Draft {
         });
         // A `start` of a running service keeps the rendered files unless an address has changed, so that starting one
         // member again does not leave the running members with outdated files.
-        let keeps_deployment = matches!(kind, Kind::Stop | Kind::Remove) || is_resumed && !has_moved;
+        let keeps_deployment = matches!(kind, Kind::Stop | Kind::Remove) || (is_resumed && !has_moved);
 
         let mut change = MembershipEdit {
             service,

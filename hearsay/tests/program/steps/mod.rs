@@ -24,8 +24,10 @@ use crate::following::{spawn_hearsay, wait_for_output};
 use crate::jobs::Demo;
 use crate::support::CommandOutput;
 
-/// The only host of a demo (a server and its hosts as local processes). The tests install a component named `web` on
-/// it.
+/// The only host of a demo (a server and its hosts as local processes). The tests install a *component*, a named piece
+/// of software, called `web` on it.
+///
+/// `Demo` in turn wraps the sandbox, the test's temporary folder, so `self.0.0` is that sandbox.
 struct StepHost(Demo);
 
 /// An update of `web`. Its ticket, which identifies an update on the host, is derived from the version number.

@@ -1,7 +1,9 @@
 //! The event streams of a provider's API, and the requests that wait for a response from a home's module.
 //!
-//! Both are driven by *notices*, the `ChangeNotice` messages on the bus. Each stream checks its caller's key again
-//! every second, so that it ends when the key is revoked or expires.
+//! The *module* is the process that runs the home, and messages to it travel *down*.
+//!
+//! Streams and requests are driven by *notices*, the `ChangeNotice` messages on the bus. Each stream checks its
+//! caller's key again every second, so that it ends when the key is revoked or expires.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::mem;
@@ -270,6 +272,7 @@ impl UpdateStream {
             }
             self.shown_devices.insert(device.id.clone(), device);
         }
+        // A removed device is shown as a view without points, and without the name that it gave itself.
         self.queued_updates.extend(
             removed
                 .keys()

@@ -92,8 +92,8 @@ impl HistoryKeeper {
         SeriesReader { store: &*self.store, home: &home.id, name }
     }
 
-    /// Adds the readings before `until` to the summaries of the points in `ends`, which comes from
-    /// [`HistoryStore::series_ends`].
+    /// Adds the readings before `until` to the summaries of the points in `ends`, which holds for each point the time
+    /// just after its newest reading, as [`HistoryStore::series_ends`] returns it.
     pub(super) async fn summarise(
         &self,
         home: &Home,
@@ -171,7 +171,8 @@ impl HistoryKeeper {
         self.change_history(home, commit).await
     }
 
-    /// Resets the home's cursor, so that its module sends all readings again from the first.
+    /// Resets the home's cursor, so that its module (the process that runs the home) sends all readings again from the
+    /// first. A cursor is the id of a *journal*, which is one numbering of the readings, and the last stored number.
     pub(in crate::provider) async fn rewind_cursor(&self, home: &Home) -> Result<(), Problem> {
         let Self { store, database, .. } = self;
         let rewind = async {

@@ -36,7 +36,8 @@ pub(super) type ConnectionSlots = unmanaged::Pool<Option<Connection>>;
 pub(super) struct SqlitePool {
     file: Arc<Path>,
     writer: ConnectionSlots,
-    /// Writes of history take this lock before they queue for the writer, so at most one of them is ahead of a command.
+    /// Writes of history take this lock before they queue for the writer, so at most one of them is ahead of a command
+    /// to a device.
     history_lock: Arc<Mutex<()>>,
     checkpointer: Arc<Checkpointer>,
     /// The connections that read, indexed by [`Lane`].
@@ -57,6 +58,7 @@ struct SqliteLease {
 struct FinishedScrub {
     /// The value of `SqlitePool::scrub_count` once this scrub had begun.
     number: u64,
+    /// `Ok(true)` if the scrub rewrote the file, and `Ok(false)` if it only emptied the write-ahead log.
     result: Result<bool, SqlError>,
     /// The time before which no further scrub starts.
     pause_end: Instant,
@@ -156,7 +158,8 @@ impl SqlitePool {
         let earlier_scrubs = self.scrub_count.load(Ordering::SeqCst);
         let mut last = Arc::clone(&self.last_scrub).lock_owned().await;
         if let Some(FinishedScrub { number, result, pause_end }) = &*last {
-            if *number > earlier_scrubs && (rewrite == VacuumPolicy::IfSmall || !matches!(result, Ok(false))) {
+            let lacks_rewrite = rewrite != VacuumPolicy::IfSmall && matches!(result, Ok(false));
+            if *number > earlier_scrubs && !lacks_rewrite {
                 return result.clone();
             }
             sleep_until(*pause_end).await;
@@ -203,7 +206,8 @@ impl SqliteLease {
         // If the rollback fails, the connection is dropped, which also rolls back.
         if connection.is_autocommit() || connection.execute_batch("ROLLBACK").is_ok() {
             if writes {
-                checkpointer.after_write(&connection, matches!(result, Err(SqlError::Other(_))));
+                let has_failed = matches!(result, Err(SqlError::Other(_)));
+                checkpointer.after_write(&connection, has_failed);
             }
             *self.slot = Some(connection);
         }

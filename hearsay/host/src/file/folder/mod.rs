@@ -51,7 +51,7 @@ pub(super) fn run(put: &Put, task: &mut Task<'_>) -> Result<(), TaskStop> {
     if !is_new && !root.path.is_dir() {
         return Err(format!("{to} is no folder: name another path").into());
     }
-    if put.delete && fs::canonicalize(task.folder.path()).is_ok_and(|order| order.starts_with(&root.path)) {
+    if put.delete && fs::canonicalize(task.folder.path()).is_ok_and(|task_path| task_path.starts_with(&root.path)) {
         return Err(format!("{to} has the agent's own data, so nothing is deleted in it: name another folder").into());
     }
 
@@ -262,7 +262,7 @@ impl UnpackedArchive {
             let first = archive.entries().ok()?.next()?.ok()?;
             (first.path().ok()? == Path::new(".")).then(|| first.header().mode().ok())?
         };
-        read().unwrap_or(0o755) & 0o755 | 0o700
+        (read().unwrap_or(0o755) & 0o755) | 0o700
     }
 }
 
