@@ -2,6 +2,9 @@
 //!
 //! The number before the random generator in a call is the count of permutations or bootstrap replicates. It is 0 where
 //! only the statistic matters. `unit` draws a random number between 0 and 1.
+//!
+//! `distance` returns the difference of a statistic between two samples, with bootstrap intervals. `ways(n, k)` is the
+//! binomial coefficient C(n, k).
 
 use super::*;
 use crate::stats::{rng, unit};

@@ -267,6 +267,7 @@ async fn resolve_setting(
             ))
         };
         let found = resolve(host).await.map_err(unknown)?;
+        // This skips a loopback address to which the machine's own name resolves, as other machines cannot use it.
         ips.extend(found.iter().filter(|found| !found.is_own_name).map(|found| found.ip));
     }
 

@@ -241,7 +241,8 @@ impl JobFollower {
                 return Ok(items);
             }
 
-            stage.poll(now, follow, follow && is_open, &mut bytes_left, &mut items)?;
+            let round_robin = follow && is_open;
+            stage.poll(now, follow, round_robin, &mut bytes_left, &mut items)?;
             if !stage.tasks.is_empty() {
                 return Ok(items);
             }
@@ -259,7 +260,8 @@ impl JobFollower {
     }
 }
 
-/// Returns a key that orders the versions of a task's row by the task's progress.
+/// Returns a key that orders the versions of a task's row by the task's progress. `start_by`, the time until which the
+/// task waits for its host, is set when the task becomes due.
 fn progress_rank(task: &Task) -> (bool, bool, bool, bool) {
     (
         !task.state.is_open(),

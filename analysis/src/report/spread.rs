@@ -1,6 +1,9 @@
 //! Builds three sections of the report on how events spread: the curves of informed nodes for each cluster size and
 //! setting (a variant of the experiment), the time until applications beside the nodes noted an event, and the paths
 //! that the events took.
+//!
+//! `SheetBuilder::for_runs` takes a function that returns the rows of a run, given its index. `add` takes a column's
+//! heading, its name in the CSV file, and a function that returns its cell for a row.
 
 use std::collections::BTreeSet;
 

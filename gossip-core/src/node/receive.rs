@@ -6,6 +6,10 @@
 //! number that shows that it receives datagrams at its address. Until it sends one, nothing that it reports is
 //! believed. A *rumor* is an event or query in transit, and a *digest* is a hash of the members and events that a node
 //! knows. The *extensions* are the items and messages that wire version 2 added.
+//!
+//! A *short* datagram has at most `SHORT_LEN` bytes, for a path that may lose long ones. `is_current_release` is false
+//! if the node emulates release 0.1.2 or earlier. `routes` lead through a third member to members that do not respond
+//! directly.
 
 use alloc::vec::Vec;
 
@@ -215,6 +219,8 @@ impl<A: Address> Node<A> {
         sender_is_live: bool,
         begins_life: bool,
     ) -> (Vec<Slot>, ExtensionItems<'a>) {
+        // In a `Repair`, an origin resends events that this node lacks. An `Ask` is a query that is sent directly to a
+        // few members instead of being gossiped.
         let is_repair = matches!(message, Message::Extension { kind: KIND_REPAIR, .. });
         let is_direct = self.is_current_release && matches!(message, Message::Extension { kind: KIND_ASK, .. });
         let arrival = RumorArrival {
@@ -237,7 +243,8 @@ impl<A: Address> Node<A> {
                     self.begin_life(update.claim.incarnation);
                 }
                 Item::Update(ref update) => {
-                    self.on_update(now, from, update, matches!(message, Message::Members));
+                    let from_member_list = matches!(message, Message::Members);
+                    self.on_update(now, from, update, from_member_list);
                     if collects_corrections && update.claim.state.is_live() {
                         let is_gone = |slot: &Slot| !self.members.row(*slot).state.is_live();
                         corrections.extend(self.members.find(&update.addr).filter(is_gone));
@@ -367,7 +374,9 @@ impl<A: Address> Node<A> {
                     && !is_outdated
                     && now < self.former_members.inherits_until
                 {
-                    self.former_members.inherit(addr, claim, self.has_extensions());
+                    // A node that has just asked to join adopts the list's dead and departed members as former members.
+                    let limits_calls = self.has_extensions();
+                    self.former_members.inherit(addr, claim, limits_calls);
                 }
                 // Only a claim that an unknown member is alive adds it to the table.
                 self.counters.updates_stale += 1;
@@ -492,6 +501,7 @@ impl<A: Address> Node<A> {
             self.on_equal_digest(now);
         }
         if sender_is_live && !self.updates.is_empty() {
+            // Enough equal digests in a row show that the waiting updates about alive members need not be sent.
             self.on_feedback(from, digest, differs, message);
         }
 

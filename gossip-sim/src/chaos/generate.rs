@@ -9,6 +9,9 @@
 //! A `Span` is a duration in a plan, and the plan's own `span` is the length of its fault phase. `chance` takes a
 //! percentage. A `Swizzle` cuts nodes off one after the other, and a `Twin` is a second process at a node's address. An
 //! event's priority goes from 0 (low) through 1 (normal) to 3 (urgent).
+//!
+//! In an act, `back` says whether or how the node returns, and `most` is the longest pause or delay. A `Slow` node
+//! needs the time `service` for each datagram, and queues up to `waiting` of them.
 
 use core::time::Duration;
 

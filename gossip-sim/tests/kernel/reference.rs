@@ -1,5 +1,8 @@
 //! Checks that the kernel reproduces the mean rounds of an independent prototype, written in another language. The
 //! prototype's figures are known to a tenth of a round.
+//!
+//! The *kernel* simulates the spread of one rumor in rounds. `simulate_nodes` simulates every node, whereas
+//! `simulate_chain` draws only the counts of nodes from their exact distribution.
 
 use gossip_sim::kernel::{HeavyTail, Options, Outcome, Spec, Strategy, simulate_chain, simulate_nodes};
 
@@ -123,7 +126,7 @@ fn the_trees_of_the_prototype_are_reproduced() {
             // it may therefore be faster, but not slower.
             let mean = times.iter().sum::<f64>() / times.len() as f64;
             assert!(
-                agrees || repair && mean < reference,
+                agrees || (repair && mean < reference),
                 "√-tree, N = {nodes}, p = {loss}: {mean} rounds, there {reference}"
             );
         }

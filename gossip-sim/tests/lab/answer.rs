@@ -2,6 +2,8 @@
 //!
 //! `rounds` answers whether the time to spread an event grows like log N or like log log N. `ladder` checks step by
 //! step that the models describe the real protocol code. The number after a command line is its expected exit code.
+//!
+//! The *chain* is the model that follows only the counts of nodes from round to round.
 
 use crate::{Workdir, assert_contains, rows};
 

@@ -217,7 +217,7 @@ fn many_nodes_join_through_one_slow_seed_at_a_bounded_cost() {
     let suspected = cluster
         .up()
         .flat_map(|(_, host)| &host.journal.changes)
-        .filter(|change| change.2 == MemberState::Suspect);
+        .filter(|(_, _, state)| *state == MemberState::Suspect);
     assert_eq!(suspected.count(), 0);
 }
 
@@ -229,7 +229,8 @@ fn anti_entropy_works_with_buffers_shorter_than_the_configured_datagrams() {
         ..Config::lan()
     };
     let mut cluster = converged_cluster(70, &config, 2);
-    cluster.set_buffer(512);
+    let datagram_buffer_bytes = 512;
+    cluster.set_buffer(datagram_buffer_bytes);
     cluster.block(&[1], &[2]);
 
     // There are so many events that anti-entropy prefers a sketch to a list. The two long events do not fit into the

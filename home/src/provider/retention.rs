@@ -2,7 +2,8 @@
 //! date, deletes history and commands by age, and cleans up after deleted homes.
 //!
 //! Each region has a history store. Its *keeper* runs the passes over it, and its *place* is its address as deletions
-//! record it.
+//! record it. A *shard* holds the keeper and the place of one region. *Notes* are entries in the database with the
+//! state of work on a home's history, such as a move to another region.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -102,12 +103,13 @@ async fn sweep_store(
 
     // Unknown homes are deleted only from SQLite, because a PostgreSQL database may also be another provider's
     // `--series`.
-    if place.is_none() && context.database.0.is_sqlite() && !unknown_homes.is_empty() {
+    let sql = &context.database.0;
+    if place.is_none() && sql.is_sqlite() && !unknown_homes.is_empty() {
         for id in std::mem::take(&mut unknown_homes) {
             store.erase(&id).await?;
             info!("deleted the history that was left of the deleted home {id}");
         }
-        context.database.0.scrub(VacuumPolicy::IfSmall).await?;
+        sql.scrub(VacuumPolicy::IfSmall).await?;
     }
 
     Ok(unknown_homes)

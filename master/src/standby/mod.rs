@@ -1,5 +1,5 @@
 //! Runs the cluster of an experiment on several machines. A *standby* is a process that runs one node on behalf of a
-//! master on another machine.
+//! *master*, the program that conducts the experiment from another machine.
 //!
 //! An existing scheduler, such as Docker Swarm or Slurm, starts `gossip-master standby` once for each node. Every
 //! standby connects to a master that runs with `--await-nodes`, and both prove that they know a shared token. The

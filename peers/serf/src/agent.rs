@@ -344,11 +344,13 @@ impl SerfAgent {
             return;
         };
         let pid = self.process.id().unwrap_or(0);
+        let (datagrams_sent, bytes_sent) = counts.sent;
+        let (datagrams_received, bytes_received) = counts.received;
         let traffic = RecordBody::Traffic {
-            datagrams_sent: counts.sent.0,
-            bytes_sent: counts.sent.1,
-            datagrams_received: counts.received.0,
-            bytes_received: counts.received.1,
+            datagrams_sent,
+            bytes_sent,
+            datagrams_received,
+            bytes_received,
             receive_buffer_overflows: 0,
             cpu_ns: cpu_ns(pid),
             resident_bytes: resident_bytes(pid),

@@ -30,15 +30,15 @@ use crate::store::{DatabaseLocation, Store};
 /// # Errors
 /// Something cannot be read or written, or the database is not the one that the data folder was last used with.
 pub fn back_up(data: &Path, database: Option<String>, file: &Path) -> Result<Backup, Error> {
-    let place = DatabaseLocation::new(database, data)?;
-    check_source(&place)?;
+    let location = DatabaseLocation::new(database, data)?;
+    check_source(&location)?;
     let (file, earlier) = &check_target(data, file)?;
     let write_error = |error| Error(format!("cannot write the backup {}: {error}", file.display()));
     let scratch = ScratchFolder::beside(file).map_err(write_error)?;
 
     let created_at = wall_time();
-    let copy_error = |error| Error(format!("cannot copy the database {place}: {error}"));
-    let source = Store::open_source(&place).map_err(copy_error)?;
+    let copy_error = |error| Error(format!("cannot copy the database {location}: {error}"));
+    let source = Store::open_source(&location).map_err(copy_error)?;
     if let Some(lost) = source.find_unreadable().map_err(copy_error)? {
         return Err(Error(format!(
             "a backup would be incomplete, so none is written: {}",
@@ -46,12 +46,12 @@ pub fn back_up(data: &Path, database: Option<String>, file: &Path) -> Result<Bac
         )));
     }
 
-    let mut snapshot = source.snapshot(&place, &scratch.folder).map_err(copy_error)?;
+    let mut snapshot = source.snapshot(&location, &scratch.folder).map_err(copy_error)?;
     let contents = snapshot.summary().map_err(copy_error)?;
     let earlier_last_job = earlier.as_ref().map(|manifest| manifest.last_job);
     if let Some(newer) = earlier_last_job.filter(|&last_job| last_job > contents.last_job) {
         return Err(Error(format!(
-            "{} has jobs up to {newer}, but the database {place} only up to {}. If that is the right one, move the \
+            "{} has jobs up to {newer}, but the database {location} only up to {}. If that is the right one, move the \
              file away",
             file.display(),
             contents.last_job
@@ -78,9 +78,10 @@ pub fn back_up(data: &Path, database: Option<String>, file: &Path) -> Result<Bac
         .map_err(write_error)?;
     archive.add_tree(Path::new("")).map_err(write_error)?;
 
-    let gone = snapshot.drop_missing_artifacts(|name| archive.artifacts.contains(Path::new(name.as_str())));
+    let missing_artifacts =
+        snapshot.drop_missing_artifacts(|name| archive.artifacts.contains(Path::new(name.as_str())));
     let warning = |name| format!("the artifact {name} is left out: its file is gone");
-    let warnings = gone.map_err(copy_error)?.iter().map(warning).collect();
+    let warnings = missing_artifacts.map_err(copy_error)?.iter().map(warning).collect();
 
     // Closing the snapshot merges its write-ahead log into the database file.
     drop(snapshot);
@@ -92,7 +93,7 @@ pub fn back_up(data: &Path, database: Option<String>, file: &Path) -> Result<Bac
 
     Ok(Backup {
         created_at,
-        database: place.to_string(),
+        database: location.to_string(),
         hosts: contents.hosts,
         last_job: contents.last_job,
         files,

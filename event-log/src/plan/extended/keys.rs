@@ -141,6 +141,7 @@ fn take_setting(setting: &mut DeTable<'_>) -> Result<SettingExtensions, Error> {
         topology: remove(setting, "topology")?,
         traffic: remove(setting, "traffic")?,
         origin: remove(setting, "origin")?,
+        // Only a setting that the sweep generates has a point, which is its swept value.
         point: None,
     })
 }

@@ -109,7 +109,7 @@ impl Replicator {
     }
 
     /// Announces the states in the buckets whose bit is set in `buckets`, out of 2^`bits` buckets. A state that did not
-    /// fit into memory is announced only to its owner, which may have to replace it with a higher epoch.
+    /// fit into memory is announced only to its owner, which may have to replace it with a whole new state.
     pub(super) fn announce_buckets(&mut self, view: NodeView<'_>, to: SocketAddr, bits: u8, buckets: u64) {
         let held = self
             .live_states(view.node)

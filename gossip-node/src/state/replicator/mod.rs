@@ -47,7 +47,7 @@ impl NodeView<'_> {
         event_payload_max::<SocketAddr>(self.node.config()) - 1
     }
 
-    /// Returns true for a live member that is not known to ignore state.
+    /// Returns true for a live member that is not known to ignore state, as a member with wire version 1 does.
     fn replicates(self, member: SocketAddr) -> bool {
         self.node.member(&member).is_some_and(|known| known.state.is_live()) && !self.node.lacks_extensions(&member)
     }
@@ -212,7 +212,8 @@ impl Replicator {
                 addr
             }
             Event::MemberRestarted { addr } => {
-                self.greet_with_digest(view, addr, false);
+                let has_met = false;
+                self.greet_with_digest(view, addr, has_met);
                 addr
             }
             Event::MemberForgotten { addr } => {

@@ -58,6 +58,7 @@ impl UpdateSyncArguments {
 
 /// Returns the lines about the chosen release, and about the hosts that do not get it.
 fn describe_plan(name: &str, plan: &Plan) -> Vec<String> {
+    // `patched` is true if a patch (an upgrade of system packages) has raised the version since the update `source`.
     let Plan { source, version, .. } = plan;
     let patch = if plan.patched { " and a patch" } else { "" };
     let heading = format!("the latest release is {name} {version}, from update {source}{patch}");

@@ -1,6 +1,9 @@
 //! Tests how an agent tracks the health of an installed component between updates, and how it reads the records that it
 //! has stored about updates. The three strings that `StepHost::build_update` takes are the hooks that install the
 //! version, check its health and roll it back.
+//!
+//! A `StepHost` wraps a demo with the single host `h1`. The component is the piece of software that the updates install
+//! there.
 
 use std::fs;
 

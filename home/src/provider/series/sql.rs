@@ -2,6 +2,9 @@
 //!
 //! Each point (one value of a device) is a *series* with a numeric id, to which its readings and hourly summaries
 //! refer. Each home also has a *cursor*, which says up to which of its module's readings the store is complete.
+//!
+//! The *module* is the home's process in the household, and a *collector* is the provider's role that talks to modules.
+//! A cursor consists of the id of the module's *journal* (one numbering of its readings) and a reading's number.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Range;
@@ -203,7 +206,7 @@ impl SqlStore {
         let batch_indexes: HashMap<_, _> = batches
             .iter()
             .enumerate()
-            .map(|(index, batch)| (batch.0, index))
+            .map(|(index, (home, ..))| (*home, index))
             .collect();
         for row in self.sql.write(vec![Statement::Many(insert, missing)]).await? {
             if let Some(&index) = row.maybe_text(0).and_then(|home| batch_indexes.get(home)) {

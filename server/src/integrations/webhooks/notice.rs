@@ -143,7 +143,7 @@ fn is_generated_name(name: &str, command: &[String]) -> bool {
     // Clients count the length in different units, each of which is at least a byte.
     let may_be_cut = name.len() >= GENERATED_NAME_MAX;
     let name = name.trim();
-    let is_source_of_name = |source: &str| source == name || may_be_cut && source.starts_with(name);
+    let is_source_of_name = |source: &str| source == name || (may_be_cut && source.starts_with(name));
 
     [words.as_str(), shell_line, first_line]
         .into_iter()

@@ -59,7 +59,7 @@ impl SeedUnits {
         };
         let component_units = units
             .iter()
-            .filter(|unit| self.ships(unit) || self.users.contains(&unit.name) && is_daemon(unit));
+            .filter(|unit| self.ships(unit) || (self.users.contains(&unit.name) && is_daemon(unit)));
         // These are the dependencies along which systemd passes on a stop.
         let relations = ["RequiredBy", "RequisiteOf", "BoundBy", "ConsistsOf", "PropagatesStopTo"];
         let bound = reachable_units(
