@@ -2,7 +2,8 @@
 //!
 //! The folder `released` keeps the files that each release wrote, under the hash of its commit, such as `ac33f68`.
 //! `LABS` lists the laboratory's folders there, `EARLY_LABS` those that have a chaos plan, and `unpack` returns a
-//! private copy of one. The last argument of `run` is the expected exit code.
+//! private copy of one. The last argument of `run` is the expected exit code. A *gate table* is the stored baseline
+//! against which the command `gate` judges new results.
 
 #[path = "../../released/support.rs"]
 mod released;
@@ -137,13 +138,10 @@ fn recordings_of_version_1_give_the_latencies_that_their_release_measured() {
 fn mutated_recordings_of_version_1_never_panic_and_damage_is_reported() {
     let stored = fs::read(released::root().join("ac33f68/node/sealed.rec")).unwrap();
     let read = |bytes: &[u8]| {
-        list(
-            "",
-            bytes,
-            Some((Duration::ZERO, Duration::MAX)),
-            Some(Duration::MAX),
-            &mut vec![],
-        )
+        let name = "";
+        let trace_range = Some((Duration::ZERO, Duration::MAX));
+        let members_at = Some(Duration::MAX);
+        list(name, bytes, trace_range, members_at, &mut vec![])
     };
 
     let mut rng = rand_xoshiro::Xoshiro256PlusPlus::seed_from_u64(1);

@@ -26,6 +26,7 @@ pub(crate) fn ensure_own_keyring(data: &Path) -> Result<PathBuf, Error> {
     let keyring = data.join("keyring");
     if base::stored::is_missing(&keyring) {
         let key = secret::hash(&secret::encode(&secret::generate()?));
+        // A line of a keyring file has the id of a key and its secret.
         folder::write_secret(&keyring, &format!("1 {key}\n"))?;
     }
     Ok(keyring)

@@ -6,7 +6,7 @@
 //!
 //! A request's `manner` holds its flags, such as `force`. An operation's `debts` are the members that it has yet to
 //! restore. `World::run_order` takes the index of a waiting step, and the number of accesses to its member after which
-//! the step is killed.
+//! the step is killed. `World::orders` lists the steps that wait to run on their hosts.
 
 mod chaos;
 mod machines;
@@ -459,7 +459,8 @@ fn a_start_gives_a_member_that_is_down_its_new_address() {
     let draft = world.draft(Kind::Start, "zk", &empty_request()).unwrap();
     let place = |(_, host): (_, serde_json::Value)| json!([host["address"], host["offset"]]);
     let places = json!(draft.member_variables().map(place).collect::<Vec<_>>());
-    // The offset is added to a member's ports, and tells apart members that share an address.
+    // The offset is added to a member's ports, and tells apart members that share an address. `kept` is `None` if the
+    // configuration files have to be rendered anew.
     assert_eq!(
         (places, draft.kept),
         (json!([["192.0.2.1", 0], ["h2.example.org", 0], ["192.0.2.1", 2]]), None)

@@ -2,7 +2,8 @@
 //! starts. Real and simulated runs share these functions, and all choices are derived from the seed.
 //!
 //! A [`Strike`] is one occurrence of a fault, with its time and the nodes that it affects. An *exclusive* fault is one
-//! that makes its nodes unreachable.
+//! that makes its nodes unreachable. `stream` returns the random number generator for a seed, a run and a purpose, and
+//! `below` draws a number below a limit from it.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

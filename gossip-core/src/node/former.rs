@@ -288,6 +288,7 @@ impl<A: Address> Node<A> {
     /// Returns the number of minutes for which to call a member that has just died or left.
     pub(super) const fn minutes_to_call(&self, state: MemberState) -> u8 {
         match (state, self.phase) {
+            // A node without extensions emulates wire version 1, which has no such time limit.
             _ if !self.has_extensions() => UNLIMITED_MINUTES,
             (MemberState::Left, NodePhase::Leaving(_)) => LEFT_TOGETHER_MINUTES,
             (MemberState::Left, _) => GRACE_MINUTES,

@@ -3,6 +3,9 @@
 //!
 //! A *claim* is an incarnation and a state of a member. A *slot* is an index into the member table, and a *life* is one
 //! run of a node. A *tombstone* is the row of a member that is dead or has left, which a timer removes later.
+//!
+//! `life_of` returns the number of restarts that an incarnation shows. `is_current_release` is false only while the
+//! node emulates release 0.1.2 or earlier, for old recordings and simulations.
 
 use alloc::vec::Vec;
 
@@ -173,6 +176,7 @@ impl<A: Address> Node<A> {
         } else {
             self.timers
                 .set(Timer::Tombstone(slot), now + self.config.tombstone_lifetime);
+            // A former member is still called, which means that it is sent a `Join` from time to time.
             let minutes = self.minutes_to_call(state);
             self.former_members.insert(FormerMember {
                 addr,

@@ -168,11 +168,11 @@ impl<A: Address> Node<A> {
         let outcome = match decoded {
             Ok((mut datagram, seal, is_other_life)) => {
                 let is_expected = self.note_restart(&from, datagram.sender.incarnation, is_other_life);
-                let is_proven = self.on_decoded(now, from, &mut datagram, is_other_life && !is_expected);
+                let has_address_proof = self.on_decoded(now, from, &mut datagram, is_other_life && !is_expected);
 
                 // A new session counts only after an expected restart, or once the sender has validated its address.
                 if is_other_life
-                    && (is_expected || is_proven)
+                    && (is_expected || has_address_proof)
                     && let Some(state) = &mut self.sealing.state
                 {
                     state.windows.begin_life(&from, seal.session, seal.counter);

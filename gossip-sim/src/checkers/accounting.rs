@@ -57,8 +57,8 @@ impl Accounting {
     }
 
     /// Returns the earliest and the latest time at which the origin may believe that the receiver started. The
-    /// uncertainty comes from the origin's timeline of its events, clocks that drift or stood still, and delayed
-    /// datagrams.
+    /// uncertainty comes from the origin's timeline of its events, which is exact only to 1/64 of their age, from
+    /// clocks that drift or stood still, and from delayed datagrams.
     fn start_time_range(&self, world: &World, (receiver, origin): (NodeId, NodeId)) -> [Duration; 2] {
         let started = self.start_times.get(&receiver).copied().unwrap_or_default();
         let period = world
@@ -110,6 +110,7 @@ impl Accounting {
 
 /// Returns true if either node shares its address with another process.
 fn has_twin(world: &World, (a, b): (NodeId, NodeId)) -> bool {
+    // A host's `address` is the id of the host whose address it uses, which is normally its own id.
     let addresses = world.ids().filter_map(|id| Some((id, world.node(id)?.address)));
     addresses
         .filter(|(id, address)| id != address)

@@ -1,4 +1,5 @@
-//! Converts the types of the smart home's model, such as devices, commands and history, to gRPC messages.
+//! Converts the types of the smart home's model, such as devices, commands and history, to gRPC messages. A
+//! *point* is one value of a device.
 
 use home_core::model::command::Command;
 use home_core::model::history::History;

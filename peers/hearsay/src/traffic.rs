@@ -3,6 +3,9 @@
 //!
 //! If the traffic is *exclusive*, the agent's own gossip rounds and probes are all but switched off, so that news
 //! travels only on these messages.
+//!
+//! The agent's *driver* is the task that runs its protocol, and its *hook*, the `Laboratory`, sees all inputs and
+//! outputs of that protocol.
 
 use std::net::SocketAddr;
 

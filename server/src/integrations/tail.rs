@@ -39,14 +39,16 @@ impl JobTail {
     pub(super) async fn open(inbox: &Arc<Inbox>, job: JobId) -> Result<Self, Problem> {
         let app = &inbox.app;
         let data = inbox.app.data_folder.clone();
-        let subscriber = app.shared.feed.subscribe(job, None);
+        let only_host = None;
+        let subscriber = app.shared.feed.subscribe(job, only_host);
         let visibility = app.check_job(&inbox.account().await?, job, Role::Viewer).await?;
         let saved = app
             .read(move |store| store.job(job))
             .await?
             .ok_or_else(|| refusal_to_problem(unknown_job(job)))?;
 
-        let opened = spawn_blocking(move || JobFollower::open(&data, saved, FollowUntil::JobEnds, u64::MAX)).await;
+        let log_bytes_max = u64::MAX;
+        let opened = spawn_blocking(move || JobFollower::open(&data, saved, FollowUntil::JobEnds, log_bytes_max)).await;
         let mut follower = opened.map_err(internal_error)?.map_err(unreadable_logs)?;
         follower.hide_output(|stage| visibility.hides_output(&stage.action));
 

@@ -1,6 +1,8 @@
 //! Stores accounts, their roles and tokens, and builds the SQL conditions that decide what an account may see.
 //!
 //! The arguments of the functions that build conditions are SQL expressions, such as `?1` or `task.host`, not values.
+//! A role in the cluster `ALL`, which is `*`, applies to all clusters. The key of a removed host is kept in the table
+//! `token`, with the purpose `removed`.
 
 use std::collections::BTreeMap;
 

@@ -76,7 +76,9 @@ async fn the_model_sees_what_the_asker_sees_and_starts_nothing() {
     let (options, requests) = start_model().await;
     let site = InboxServer::new(data.path(), options).await;
     let ci = site.admin.log_in("ci", "password of ci").await;
-    let mut session = site.h1.open_session(0, &[]).await.unwrap();
+    let last_order = 0;
+    let open_orders = [];
+    let mut session = site.h1.open_session(last_order, &open_orders).await.unwrap();
 
     for host in ["h1", "d1"] {
         assert_eq!(site.admin.send("POST", "/api/jobs", &[], &job(host)).await.0, 202);

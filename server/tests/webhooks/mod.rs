@@ -62,8 +62,9 @@ impl MockReceiver {
     async fn next_request(&mut self, last_id: &str) -> ReceivedRequest {
         loop {
             let request = timeout(TIMEOUT, self.requests.recv()).await.unwrap().unwrap();
-            assert_eq!(request.0, "/hook/url-secret/?a=b", "no redirect is followed");
-            if request.1["webhook-id"] != last_id {
+            let (path, headers, _) = &request;
+            assert_eq!(path, "/hook/url-secret/?a=b", "no redirect is followed");
+            if headers["webhook-id"] != last_id {
                 return request;
             }
         }

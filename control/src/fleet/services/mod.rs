@@ -173,7 +173,8 @@ impl Services {
             Verb::Repair | Verb::Change | Verb::Rotate => row.kind.is_rolling(),
             _ => matches!(verb, Verb::Hold | Verb::Promote) && row.switch.is_some(),
         };
-        if needs_undo && task.order_number.is_some() && has_no_debt(row) {
+        let was_told = task.order_number.is_some();
+        if needs_undo && was_told && has_no_debt(row) {
             let debt = Debt {
                 host: host.clone(),
                 role: role.to_owned(),
@@ -351,6 +352,7 @@ impl Fleet {
                 service.deployment = row.target;
                 service.revision = id;
             }
+            // A service is established once it has been added completely.
             service.established |= is_done && matches!(row.kind, Kind::Add | Kind::Start) && row.skipped.is_empty();
         });
 
@@ -380,6 +382,7 @@ impl Fleet {
         };
         let cluster = row.cluster.clone();
 
+        // A report's `role` is the name of the member's folder on its host, which a promotion does not change.
         for Report { service, role, state, detail, .. } in Facts::of(row).services {
             let key = (cluster.clone(), service.clone());
             let is_reported = |member: &Member| member.host == host && member.folder() == role;

@@ -66,6 +66,7 @@ fn a_primary_covers_only_what_it_has_written() {
 
 #[test]
 fn equal_last_writes_count_unless_they_repeat() {
+    // `writes` holds hashes of the last commands in the append-only file, the newest first.
     let ending = |writes: &[u32]| Extent {
         has_data: true,
         history: Vec::new(),
@@ -83,6 +84,7 @@ fn a_mark_outlasts_a_restore_and_a_crash() {
         [true, false, false]
     );
 
+    // This member has the role of a replica, but its Redis acts as a master, as after a promotion by hand.
     let mut promoted = Look {
         is_primary: false,
         ..look(true, 600, Some((8, 900)))

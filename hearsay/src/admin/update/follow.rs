@@ -93,6 +93,7 @@ pub(super) async fn run(
         ));
     })?;
 
+    // Hosts that got the release from `hearsay update sync` keep it even if this update was rolled back.
     for warning in notes::synced_copy_warnings(&text) {
         if json {
             output::warn(warning);
@@ -269,7 +270,7 @@ async fn print_outcome(
         .all(|row| matches!(row.state, HostState::Untouched | HostState::Skipped));
     let is_reached = match goal {
         UpdateGoal::New => state == State::Successful,
-        UpdateGoal::Old => state == State::RolledBack || state == State::Failed && is_unchanged,
+        UpdateGoal::Old => state == State::RolledBack || (state == State::Failed && is_unchanged),
     };
 
     if json.is_none() {

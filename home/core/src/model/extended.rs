@@ -1,4 +1,5 @@
-//! Defines the extended settings of a home: scenes, channels, the place, overrides for devices, and advanced rules.
+//! Defines the extended settings of a home: scenes, notification channels, the place (the home's location), overrides
+//! for devices and their points (the single values of a device), and advanced rules.
 //!
 //! The module (the process in the household) and its provider (the service for many homes) each announce a level, which
 //! says which settings they understand. The extended settings need level 2. They are a single field of the settings,
@@ -218,6 +219,7 @@ impl ExtendedSettings {
             .is_none();
 
         let uses_scene = |rule: &Rule| rule.then.contains(&Action::Scene(name.to_owned()));
+        // A rule with `keep` retries its commands until they are confirmed, which must be possible with the new scene.
         let check = |rule: &Rule| rule.check_references(self).and_then(|()| rule.check_keep(self, points));
         self.check_dependent_rules(|rule| if uses_scene(rule) { check(rule) } else { Ok(()) })?;
         Ok(is_new)

@@ -2,8 +2,9 @@
 //! state of a move is a *note*, a JSON record in the shared database, so any process with the registry role can take
 //! the next step.
 //!
-//! A move first copies the history. The history cannot change meanwhile, and the home's module keeps its new readings.
-//! Then the home's region changes, and the history is deleted from the former store.
+//! A move first copies the history. The history cannot change meanwhile, and the home's module (its process in the
+//! household) keeps the new readings, which a *collector* of the provider would otherwise save. Then the home's region
+//! changes, and the history is deleted from the former store.
 //!
 //! A region's `shard` holds its `store`, the `keeper` that guards changes to the store with locks, and its `place`,
 //! which identifies a store outside the shared database.

@@ -77,15 +77,19 @@ impl RuleEntry {
             return false;
         };
 
+        // An episode is a period in which a rule keeps retrying its commands, which are its goals.
         self.end_episode(house, "a unit changed");
         self.conditions_hold = false;
         self.causing_point = None;
         self.is_triggered = false;
+        // An armed rule waits for a fresh report to decide whether it runs.
         self.is_armed = false;
 
         self.timer = None;
         self.is_scheduled = false;
-        self.is_dirty |= self.progress.timer.take().is_some() | self.progress.next.take().is_some();
+        let had_timer = self.progress.timer.take().is_some();
+        let had_scheduled_time = self.progress.next.take().is_some();
+        self.is_dirty |= had_timer || had_scheduled_time;
 
         // The change is reported even if another failure has already been reported.
         if !mem::replace(&mut self.progress.is_unit_reported, true) {

@@ -1,7 +1,8 @@
 //! A test harness that runs a `House`, the smart home's logic without IO, in virtual time. It simulates the database,
 //! plugs that respond to commands, and a receiver of notifications.
 //!
-//! Times are in milliseconds, and *ticks* are the monotonic clock, which starts at 0.
+//! Times are in milliseconds, and *ticks* are the monotonic clock, which starts at 0. A *point* is one value of a
+//! device, and an *order* is a request for a command.
 
 use std::collections::BTreeMap;
 
@@ -98,6 +99,7 @@ impl Household {
         let extended = json!({"place": place, "channels": {"phone": {"webhook": "http://127.0.0.1/"}}});
         disk.settings.extended = serde_json::from_value(extended).unwrap();
 
+        // The devices describe themselves in Home Assistant's MQTT discovery format, with its abbreviated keys.
         let plugs = PLUGS.map(|id| (id, "switch", json!({"avty_t": format!("{id}/online")})));
         let sensors = SENSORS.map(|(id, kind)| (id, kind, json!({"dev_cla": id, "unit_of_meas": "%"})));
         let light = (
