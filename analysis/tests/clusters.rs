@@ -4,7 +4,9 @@
 //!
 //! `Sweep::new` starts a log from extra top-level keys of the plan, the number of nodes, the number of events and the
 //! end of the plan. `add_cluster` takes the run's number, the delay in milliseconds for each event and node, and a
-//! closure that adds further records. `analyse` returns the terminal's output and the Markdown report.
+//! closure that adds further records. `analyse` returns the terminal's output and the Markdown report. `t0` returns the
+//! start time of an event, and `BEGIN` and `END` are the times at which each run begins and ends. The methods of a
+//! `script` take the run's number first, and `record_node` then takes the node's index.
 
 mod synthetic;
 

@@ -50,7 +50,8 @@ async fn start_cluster(size: u16) -> Vec<Agent> {
             .join(address(0))
             .name(format!("n{number}"))
             .state("key", "value");
-        agents.push(builder.start().await.expect("it starts").0);
+        let (agent, _) = builder.start().await.expect("it starts");
+        agents.push(agent);
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
 

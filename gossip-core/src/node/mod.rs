@@ -309,6 +309,7 @@ impl<A: Address> Node<A> {
             self.counters.transmits_refused += 1;
         } else {
             let outgoing = OutgoingMessage { to, content, is_short: self.sends_short };
+            // The result is false if the oldest failure detection message was dropped to make room.
             let keeps_all = self.outbox.push_back(outgoing, self.config.datagrams_per_second_max);
             self.counters.transmits_refused += u64::from(!keeps_all);
         }

@@ -29,6 +29,7 @@ pub(crate) enum Trouble {
     },
     /// A peer has another network name, and so belongs to another cluster.
     OtherNetwork(SocketAddr),
+    /// A peer has other encryption keys.
     OtherKeys(SocketAddr),
     /// A peer advertises the same address as this agent.
     SameAddress(SocketAddr),
@@ -80,7 +81,7 @@ pub(crate) enum Trouble {
     FullBuffer,
     /// Long datagrams get lost: members succeed in exchanging their lists only with short ones.
     LongDatagramsLost,
-    /// The state of some members does not fit into `state_memory`.
+    /// The key-value state of some members does not fit into the memory limit `state_memory`.
     StateMemoryFull,
     /// A newer state of this member has been known for a long time, but has not arrived.
     StateLags(String),

@@ -144,6 +144,7 @@ impl<A: Addresses> Checker<A> for Spread<A> {
                 // The node may have forgotten events that were a lifetime old. Those events have expired elsewhere too,
                 // or do so up to a round later, unless the members' lifetimes differ.
                 let lifetime = self.lifetimes.get(&node).copied().unwrap_or_default();
+                // `gone_since` is the time at which the previous process crashed or finished leaving.
                 let gone_since = world.node(node).map_or(world.now(), |host| host.gone_since);
                 self.mark_forgotten_until(node, (gone_since + lifetime / 8).saturating_sub(lifetime));
             }

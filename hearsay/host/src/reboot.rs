@@ -1,7 +1,8 @@
 //! Implements the action `reboot` on a managed host.
 //!
 //! The reboot kills the process that runs the task. So that process first saves an id of the current boot in the task's
-//! folder, and the agent reports success when it later finds a different id.
+//! folder, and the agent reports success when it later finds a different id. The host knows a task as an *order* from
+//! the server, so that folder is an `OrderFolder`. It lies two levels below the agent's data folder.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
@@ -42,10 +43,10 @@ pub(super) fn run(task: &mut Task<'_>) -> Result<i32, TaskStop> {
 /// Fails if several agents share this machine, as those of `hearsay demo` do. Such an agent has an id of its own in the
 /// file `machine`, which differs from the real `machine_id`.
 pub(super) fn refuse_shared_machine(folder: &OrderFolder<'_>, machine_id: &str) -> Result<(), String> {
-    let Some(data) = folder.path().parent().and_then(Path::parent) else {
+    let Some(data_folder) = folder.path().parent().and_then(Path::parent) else {
         return Ok(());
     };
-    let id_file = data.join("machine");
+    let id_file = data_folder.join("machine");
     let agent_id =
         stored::read(&id_file).map_err(|error| format!("cannot read {}: {error}. Restore it", id_file.display()))?;
 

@@ -110,11 +110,12 @@ pub(crate) async fn start<I: DriverInput>(
     let listener = listener_builder(address).bind().map_err(failed)?;
     let address = listener.local_addr().map_err(failed)?;
 
-    // The birth message, a topic and a payload, asks devices to describe themselves.
+    // The birth message asks devices to describe themselves.
+    let (birth_topic, birth_payload) = BIRTH_MESSAGE;
     let mut retained = RetainedStore::default();
     for (topic, message) in saved
         .into_iter()
-        .chain([(BIRTH_MESSAGE.0.to_owned(), RetainedMessage::plain(BIRTH_MESSAGE.1))])
+        .chain([(birth_topic.to_owned(), RetainedMessage::plain(birth_payload))])
     {
         retained.set(&topic, message);
     }
@@ -185,7 +186,8 @@ impl<I: DriverInput> BrokerState<I> {
                 publish.properties = Some(PublishProperties { message_expiry_interval, ..Default::default() });
             }
 
-            let _ = SessionState::forwards(context, self.origin.clone(), publish, false, None).await;
+            let has_storage = false;
+            let _ = SessionState::forwards(context, self.origin.clone(), publish, has_storage, None).await;
         }
     }
 
@@ -261,7 +263,8 @@ impl<I: DriverInput> BrokerState<I> {
         {
             let from = From::from_lastwill(id.clone());
             let will = self.on_publish(&from, &will).await;
-            let _ = SessionState::forwards(&session.scx, from, will, false, None).await;
+            let has_storage = false;
+            let _ = SessionState::forwards(&session.scx, from, will, has_storage, None).await;
         }
 
         // The text is matched because rmqtt passes on only the text of the decoder's error.
@@ -412,7 +415,9 @@ impl<I: DriverInput> Handler for BrokerHooks<I> {
                 return (false, Some(HookResult::SubscribeAclResult(refusal)));
             }
             Parameter::MessagePublishCheckAcl(_, publish) if has_alias(publish) => {
-                let refusal = PublishAclResult::rejected(true, Some("this broker grants no topic aliases".into()));
+                let disconnect = true;
+                let refusal =
+                    PublishAclResult::rejected(disconnect, Some("this broker grants no topic aliases".into()));
                 return (false, Some(HookResult::PublishAclResult(refusal)));
             }
             Parameter::MessagePublish(_, from, publish) if !has_alias(publish) => {

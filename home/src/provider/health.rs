@@ -2,7 +2,8 @@
 //!
 //! `/health` says whether commands to homes would work. `/ready` says whether a load balancer should send requests to
 //! this process. A process has some of the provider's roles, such as gateway or commander, and depends on *engines*:
-//! the database, the message bus and the cache.
+//! the database, the message bus and the cache. The gateway receives API requests, the commander handles commands, and
+//! the collector exchanges MQTT messages with homes. A *site* is one location at which the provider runs.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

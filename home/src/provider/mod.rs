@@ -3,6 +3,10 @@
 //!
 //! The work is divided into five roles, which run in one process or in many. This file starts the roles of a process,
 //! and stops them in order. `docs/home/provider.md` is the guide.
+//!
+//! A *site* is one location at which the provider runs. The roles exchange messages over the *bus*. Its subject `Down`
+//! carries messages to modules, and `Live` their values and states of commands. `Erase` asks to delete a home's
+//! history, and `Forget` its cached values.
 
 mod activity;
 mod bus;
@@ -142,6 +146,7 @@ pub(crate) async fn run(options: ProviderOptions) -> Result<(), Error> {
         .broker
         .as_deref()
         .map(|url| crate::flags::parse_secret_flag::<BrokerUrl>("--broker", url));
+    // This exits if the flags for the retention of history contradict each other.
     options.keep.check();
     let roles = options.roles();
     let context = Arc::new(options.build_context().await);

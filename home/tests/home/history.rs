@@ -1,5 +1,8 @@
 //! Tests the history of a module, the smart home's process in one household: which readings it stores, how it returns
 //! them in pages and in *buckets* (`[start, minimum, mean, maximum]`), and when it deletes them.
+//!
+//! A *point* is one value of a device, and a reading is `[time, value]`. `devices.0` is the MQTT client of the fake
+//! devices. `assert_fits` compares numbers by value, so that 3 equals 3.0.
 
 use rumqttc::QoS;
 use rusqlite::Connection;

@@ -6,7 +6,9 @@
 //! master *collects* them, which it avoids during the *quiet* time after the start of an event.
 //!
 //! The *fleet* is the master's list of the nodes with their states. A node is *living* if it has neither left nor
-//! crashed. The master's *knowledge* is what the collected records say about events and deaths.
+//! crashed. The master's *knowledge* is what the collected records say about events and deaths. The *reflector*
+//! carries the frames between the nodes, and applies the faults that the plan places in the network. `store.tell`
+//! writes a record of the master to the result's log.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -105,6 +107,7 @@ impl<B: Backend> Conductor<B> {
         self.accepts_requests = true;
         self.wait_until(now).await?;
 
+        // The barrier waits until the nodes have carried out all earlier orders of the master.
         let living = owned_names(&self.fleet.living());
         self.barrier(&living).await
     }

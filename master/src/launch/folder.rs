@@ -129,6 +129,7 @@ pub(super) fn prepare_resume(job: &mut LaunchJob<'_>, result: &Path) -> Result<C
         && stored.backend != BackendKind::Sim
         && [Choice::Auto, Choice::Fixed(stored.backend)].contains(&request.backend);
 
+    // Each result folder holds a copy of its plan.
     let is_copy = request.plan.canonicalize().ok() == result.join(PLAN).canonicalize().ok();
     if is_copy && job.runs_in_plan_folder() {
         return Err(fail(
@@ -173,7 +174,8 @@ pub(super) fn prepare_resume(job: &mut LaunchJob<'_>, result: &Path) -> Result<C
         )));
     }
 
-    if (build.dirty || stored.dirty) && !request.inside {
+    let is_in_own_container = request.inside;
+    if (build.dirty || stored.dirty) && !is_in_own_container {
         print_note("warning: a build had local changes, so the commit does not prove that all runs have the same code");
     }
     Ok(Choice::Fixed(stored.backend))

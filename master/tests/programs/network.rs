@@ -1,5 +1,8 @@
 //! Tests faults that are injected in the network instead of in the nodes (`--place network`). All datagrams then pass
 //! the reflector, which drops or delays them.
+//!
+//! The *master* is the program that conducts an experiment. The first argument of `ExperimentFixture::new` is a tag for
+//! the name of the test's instance, and `clean` removes what that instance has left behind.
 
 use event_log::record::{FaultCounts, MemberState};
 

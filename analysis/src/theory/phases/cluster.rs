@@ -197,9 +197,9 @@ struct SimulatedCluster<'a> {
 impl<'a> SimulatedCluster<'a> {
     fn new(model: Model, calls: &'a [u32], starts: &[(f64, usize)], rng: &mut impl Rng) -> Self {
         let size = calls.len();
-        let digits = (size as f64 + 1.0).log10().ceil() as u32;
+        let size_digits = (size as f64 + 1.0).log10().ceil() as u32;
         let is_fanout_fixed = matches!(model.fanout, Fanout::Fixed(_) | Fanout::Logarithmic);
-        let node = NodeState {
+        let initial_state = NodeState {
             exchange_opened_at: f64::NEG_INFINITY,
             events_before_exchange: 0,
             exchange_answered: false,
@@ -217,7 +217,7 @@ impl<'a> SimulatedCluster<'a> {
             calls,
             events: Vec::with_capacity(starts.len()),
             active: Vec::new(),
-            nodes: vec![node; size],
+            nodes: vec![initial_state; size],
             rtt_measured: vec![Vec::new(); size],
             queue: BinaryHeap::new(),
             last_sequence: 0,
@@ -225,7 +225,7 @@ impl<'a> SimulatedCluster<'a> {
             sends_max: model
                 .multiplier
                 .filter(|_| is_fanout_fixed)
-                .map(|multiplier| multiplier * digits),
+                .map(|multiplier| multiplier * size_digits),
         };
 
         for node in 0..size {
@@ -388,10 +388,8 @@ impl<'a> SimulatedCluster<'a> {
         let has_no_news = !self.has_news(node);
         let state = &mut self.nodes[node];
 
-        let (fruitless, unanswered) = match (
-            state.exchange_answered,
-            state.events_received == state.events_before_exchange,
-        ) {
+        let was_fruitless = state.events_received == state.events_before_exchange;
+        let (fruitless, unanswered) = match (state.exchange_answered, was_fruitless) {
             (true, false) => (0, 0),
             (true, true) => (state.fruitless_exchanges + 1, 0),
             (false, true) => (state.fruitless_exchanges, state.unanswered_exchanges + 1),

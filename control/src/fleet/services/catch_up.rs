@@ -7,6 +7,7 @@
 //!
 //! A `Verb` says what a step does on a host: `Follow` redirects a member to the promoted one, and `Dismiss` removes it.
 //! A `Draft` is the service as it should be after an operation, and its `based_on` is the service before.
+//! A `ServiceKey` is the cluster and the name of a service.
 
 use super::stages::{Participants, verb_stage};
 use super::{Fleet, ServiceKey, Services, requests};
@@ -66,19 +67,19 @@ impl Fleet {
 
     /// Returns the catch-up stages that must precede an operation's own stages, in case an earlier catch-up job has
     /// failed.
-    pub(super) fn preceding_catch_up_stages(&self, draft: &Draft, row: &Operation) -> Vec<StageHosts> {
-        let Some(service) = draft.based_on.as_ref().filter(|_| row.kind != Kind::Stop) else {
+    pub(super) fn preceding_catch_up_stages(&self, draft: &Draft, operation: &Operation) -> Vec<StageHosts> {
+        let Some(service) = draft.based_on.as_ref().filter(|_| operation.kind != Kind::Stop) else {
             return Vec::new();
         };
 
-        let is_selected = |member: &Member, has_departed: bool| match row.kind {
+        let is_selected = |member: &Member, has_departed: bool| match operation.kind {
             Kind::Remove => has_departed,
             // A promotion that moves a role redirects the members itself, and must not wait for them to catch up.
             Kind::Promote => super::plan::demoted_member(draft).is_none() && !has_departed,
             _ => super::plan::chosen_members(draft).any(|chosen_member| chosen_member.host == member.host),
         };
 
-        let also_start = service.wanted == Wanted::Running && row.kind.is_rolling();
+        let also_start = service.wanted == Wanted::Running && operation.kind.is_rolling();
         self.catch_up_stages(service, is_selected, also_start)
     }
 
@@ -110,14 +111,20 @@ impl Fleet {
             .collect();
 
         // This operation is never saved. It only supplies the fields of the steps.
-        let mut row = requests::new_operation(Kind::Promote, service.deployment.clone(), service.operation.into());
-        row.service.clone_from(&service.name);
-        row.folders = requests::folder_names(members.iter().chain(&departed).copied());
+        let mut operation =
+            requests::new_operation(Kind::Promote, service.deployment.clone(), service.operation.into());
+        operation.service.clone_from(&service.name);
+        operation.folders = requests::folder_names(members.iter().chain(&departed).copied());
 
-        let dismiss = |member: &&Member| verb_stage(&row, Verb::Dismiss, &member.role, [&member.host].into_iter());
+        let dismiss =
+            |member: &&Member| verb_stage(&operation, Verb::Dismiss, &member.role, [&member.host].into_iter());
         let mut stages: Vec<StageHosts> = departed.iter().map(dismiss).collect();
 
-        let participants = Participants { operation: &row, members, informed: Vec::new() };
+        let participants = Participants {
+            operation: &operation,
+            members,
+            informed: Vec::new(),
+        };
         stages.push(participants.prepare_stage());
         stages.extend(participants.stages_by_role(Verb::Follow, &participants.members));
         if also_start {

@@ -113,6 +113,7 @@ impl Unimodal {
         let peak = ln_probability(self.mode);
 
         loop {
+            // x is uniform in (0, 1], and y in [0, 1).
             let (x, y) = (stream.positive_unit(), stream.unit());
             let k = (center + width * (y - 0.5) / x).floor();
             if (0.0..=self.max).contains(&k) && 2.0 * libm::log(x) <= ln_probability(k) - peak {

@@ -31,8 +31,9 @@ pub(super) fn restart_and_report(
 ) -> Result<(), String> {
     let release = &record.release;
     let is_identical = record.findings.is_identical;
+    let has_changed_packages = !is_identical && matches!(release.kind, Kind::Apt | Kind::Dnf);
     // Packages below another root folder (`DPKG_ROOT`) do not concern the processes of this machine.
-    if has_other_root() || !release.is_patch() && (is_identical || !matches!(release.kind, Kind::Apt | Kind::Dnf)) {
+    if has_other_root() || !(release.is_patch() || has_changed_packages) {
         return Ok(());
     }
 

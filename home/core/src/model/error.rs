@@ -1,7 +1,8 @@
 //! The reasons for which a request to a home is refused.
 //!
 //! A *point* is one value of a device, the *module* is the process in a household, and a *provider* is the service that
-//! gives many homes access from outside.
+//! gives many homes access from outside. A *channel* is a destination for notifications, and a *stream* sends a home's
+//! changes to a client as they happen.
 
 use super::command::OPEN_COMMANDS_MAX;
 use super::extended::CHANNELS_MAX;

@@ -1,7 +1,8 @@
 //! The settings that the owner of a home edits: the names and rooms of devices, rules and access keys.
 //!
 //! The module (the process in the household) and its provider each have a copy, which their databases store as JSON.
-//! Settings that release 0.1.2 does not know, such as scenes and channels, are grouped in the field `extended`.
+//! Settings that release 0.1.2 does not know, such as scenes and notification channels, are grouped in the field
+//! `extended`. A *point* is one value of a device.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -354,6 +355,7 @@ impl Settings {
         if before.is_none() || self.to_json().ok() != before {
             self.version = now.max(self.version.saturating_add(1));
             if !self.extended.is_unused() {
+                // The origin is the version at which the extended settings were first edited.
                 self.extended.origin.get_or_insert(self.version);
             }
             if self.is_blank() {

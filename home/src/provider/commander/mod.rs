@@ -148,13 +148,14 @@ impl Caller {
         let issuer = self.key.name.clone();
         let command = order.clone().into_command(id, CommandState::Accepted, issuer, now);
         let command = self.settings.with_confirm_by(command);
+        // Both times are on the module's monotonic clock. `deadline` takes the milliseconds from now.
         let deadline = presence.deadline(command.expires_at.saturating_sub(now));
         let issued = presence.deadline(0);
         let down = DownMessage::command(command.clone(), presence.boot_id, issued, deadline);
 
         let is_new = database.insert_command(home, &command).await;
-        // After a 502 the command may have been saved. It is forwarded anyway, because a repeat of the request would
-        // find it saved, and would not forward it.
+        // The status 502 means that the outcome is unknown, so the command may have been saved. It is forwarded anyway,
+        // because a repeat of the request would find it saved, and would not forward it.
         if is_new.as_ref().is_err_and(|problem| problem.status == 502) {
             bus.publish(Subject::Down, home, &down).await;
         }
@@ -197,6 +198,7 @@ async fn get_session(caller: Caller) -> RestResult {
 }
 
 async fn list_devices(caller: Caller) -> RestResult {
+    // `connected` says whether the module is connected to its MQTT broker.
     let connected = caller.presence().await?.is_some_and(|presence| presence.connected);
     let devices = caller.devices().await?;
     json_response(Ok(DeviceList {

@@ -86,14 +86,16 @@ impl DiskReserve {
         Ok(())
     }
 
-    /// Fails if more readings in the shard's store would use up the reserve or exceed the database's maximum size.
+    /// Fails if more readings in `shard`, the history store of one region, would use up the reserve or exceed the
+    /// database's maximum size.
     pub(in crate::provider) async fn check_room(
         &self,
         context: &ProviderContext,
         shard: &Shard,
     ) -> Result<(), Problem> {
         let sql = &context.database.0;
-        // The limits do not apply to a store outside the provider's own database.
+        // The limits do not apply to a store outside the provider's own database. A shard has a `place` only if its
+        // store has an address of its own, which may still be that of this database.
         if shard
             .place
             .as_ref()
@@ -103,12 +105,8 @@ impl DiskReserve {
         }
 
         let hold_back = |reason: &str| {
-            Err(hold_back_readings(
-                &context.limits,
-                "disk",
-                "all homes in the database",
-                reason,
-            ))
+            let (counter, affected) = ("disk", "all homes in the database");
+            Err(hold_back_readings(&context.limits, counter, affected, reason))
         };
         let select_unused = "SELECT freelist_count * page_size FROM pragma_freelist_count, pragma_page_size";
         if let Some(disk) = self.measure_disk().filter(|disk| !disk.has_room(0))

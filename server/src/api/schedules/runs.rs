@@ -76,6 +76,7 @@ pub(crate) async fn run_due(app: Arc<App>) {
 
 /// Polls every schedule. Returns the time until the next poll, or `None` if no schedule has due times.
 async fn poll_all(app: &Arc<App>) -> Option<Duration> {
+    // The lane selects the share of the database connections that is set aside for reading lists.
     let schedules = match app.read_in(ReadLane::List, Store::schedules).await {
         Ok(schedules) => schedules,
         Err(problem) => {
@@ -133,7 +134,8 @@ impl App {
             .ok_or_else(removed)
     }
 
-    /// Saves a change of a schedule, together with the events in `notes`.
+    /// Saves a change of a schedule, together with the events in `notes`. The server's driver, which owns the writing
+    /// connection to the database, does the saving.
     pub(crate) async fn save_schedule(
         &self,
         schedule: &Schedule,

@@ -4,6 +4,9 @@
 //!
 //! An *entity* is one function of a device in Home Assistant's discovery, and a *point* is one of its values. Keys such
 //! as `cmd_t` are Home Assistant's abbreviations, here of `command_topic`.
+//!
+//! `command_messages` returns the MQTT messages that would set a point, each as `TOPIC PAYLOAD`. A point's
+//! `fresh_values` are those of the reports that were not replays of earlier messages.
 
 use serde_json::json;
 

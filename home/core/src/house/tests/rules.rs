@@ -3,6 +3,8 @@
 //!
 //! The tests run in virtual time, so their times are exact. `take_commands` and `take_notifications` return what was
 //! sent since their last call, each item starting with its second. A plug that is *away* is offline.
+//! `run_results` returns a rule's state and the results of its runs, newest first, as `STATE: RESULT RESULT …`.
+//! Durations are in milliseconds, and the argument of `restart` is the downtime.
 
 use serde_json::json;
 
@@ -281,6 +283,7 @@ fn a_time_runs_once_whatever_the_clock_does_and_a_missed_one_is_reported() {
     }
     assert_eq!(home.take_commands(), NONE);
 
+    // Let `run_for` advance the time by up to an hour at once.
     home.step_max = HOUR;
     home.run_for(DAY);
     assert_eq!(
