@@ -1,5 +1,8 @@
 //! Tests `gossip-analysis compare`, which decides whether events spread differently in two sets of results. The results
 //! are synthetic logs.
+//!
+//! `event.learnt` holds each node's first receipt of an event, with its time `at` in nanoseconds. `energy` is the test
+//! that compares whole spread curves, and `area` is the area between the mean curves of the two sides.
 
 mod synthetic;
 

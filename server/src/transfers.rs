@@ -126,7 +126,8 @@ impl Transfer for TransferService {
 
         let folder = fetched::task_folder(&self.app.data_folder, &task);
         // The claim keeps a second upload out of this folder for as long as it is held.
-        let claim = self.app.artifacts.parts.claim(folder.clone());
+        let unfinished_uploads = &self.app.artifacts.parts;
+        let claim = unfinished_uploads.claim(folder.clone());
         let claim = claim.ok_or_else(|| Status::unavailable("an earlier attempt to send the file has not ended"))?;
         let mut incoming_file = run_blocking(move || IncomingFile::begin(folder, claim, size))
             .await

@@ -59,6 +59,7 @@ fn bytes_to_victim(members: u32, forged: Option<&[u8]>, has_left: bool) -> i32 {
     let mut now = Instant::from_millis(1);
     let victim = address(VICTIM_INDEX);
     let addresses = (0..members).map(address).chain(has_left.then_some(victim));
+    // Each member is given as address, incarnation and metadata.
     let table = MemberTable::new(addresses.map(|addr| (addr, 0, &b""[..])));
     let config = Config { members_max: 100_000, ..Config::lan() };
     let mut node = Node::with_members(now, config, &Setup::new(address(0)), &table).expect("a preset");

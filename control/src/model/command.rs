@@ -129,6 +129,7 @@ impl From<Command> for NewJob {
                 (format!("kill {process}"), on, action)
             }
             Command::Update { on, package } => {
+                // An exclusive job waits for earlier exclusive jobs on its hosts. With `None`, the actions decide.
                 exclusive = Some(true);
                 (
                     format!("update {package}"),

@@ -13,7 +13,7 @@ pub fn is_newer(kind: Kind, version: &str, than: &str) -> bool {
     let (Some(a), Some(b)) = (split_version(kind, version), split_version(kind, than)) else {
         return false;
     };
-    let is_comparable = |(a, b): &(&String, &String)| kind != Kind::Dnf || !a.is_empty() && !b.is_empty();
+    let is_comparable = |(a, b): &(&String, &String)| kind != Kind::Dnf || (!a.is_empty() && !b.is_empty());
     let mut orders = a.iter().zip(&b).filter(is_comparable).map(|(a, b)| compare_parts(a, b));
     orders.find(|order| order.is_ne()) == Some(Ordering::Greater)
 }

@@ -40,7 +40,8 @@ impl Header {
             self.check_differing(bytes)?
         };
         if *header == theirs.bytes_for_body(body) {
-            Ok((bytes[1], body))
+            let [_magic, version, ..] = bytes;
+            Ok((version, body))
         } else {
             Err(DecodeError::Checksum)
         }

@@ -106,7 +106,8 @@ impl StateFetch {
         1 + by_records.min(by_size).min(BURST_SEGMENTS_MAX as u64 - 1) as usize
     }
 
-    /// Returns true if this segment would complete the transfer.
+    /// Returns true if this segment would complete the transfer. A segment covers the versions after `from`, up to and
+    /// including `to`.
     pub(super) fn is_completed_by(&self, segment: &Segment) -> bool {
         segment.from <= self.position && segment.to == segment.head.version
     }

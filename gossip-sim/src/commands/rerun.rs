@@ -36,7 +36,8 @@ pub(crate) fn run(arguments: &RerunArguments) -> Result<ExitCode, String> {
     let header = extended_manifest_of(&log).map_err(|error| error.to_string())?;
     let threads = super::plans::threads_for(&header.plan(), &header.runs(), arguments.threads)?;
 
-    let outcome = rerun(&arguments.result, out, build, threads, Show::Yes).map_err(|error| error.to_string())?;
+    let show_progress = Show::Yes;
+    let outcome = rerun(&arguments.result, out, build, threads, show_progress).map_err(|error| error.to_string())?;
 
     let mut stdout = std::io::stdout().lock();
     for warning in &outcome.warnings {

@@ -57,7 +57,7 @@ pub(super) struct ProviderSession {
     /// True if the provider has responded on this connection.
     has_responded: bool,
     agreement: SettingsAgreement,
-    /// The state of the points as it was last reported to the provider.
+    /// The state of the points (the values of the devices) as it was last reported to the provider.
     mirror: ProviderMirror,
     /// The latest state of each command that has not been reported to the provider yet.
     reports: VecDeque<Command>,
@@ -219,6 +219,7 @@ impl Driver {
                     }
                 }
 
+                // `stored` is the provider's acknowledgement of a batch of readings.
                 if down.stored.is_some() {
                     self.store.set_position(session.position());
                 }

@@ -3,7 +3,8 @@
 //! and flags of earlier releases.
 //!
 //! The samples in `tests/samples/` describe the same home. `a4a1164` in the names of tests is the commit of release
-//! 0.1.2. A sample opens *whole* if none of its content is lost.
+//! 0.1.2. A sample opens *whole* if none of its content is lost. A *point* is one value of a device, and `LEVEL` is the
+//! id of a meter's point.
 
 #[path = "../../../released/answers.rs"]
 mod answers;

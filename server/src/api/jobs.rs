@@ -141,6 +141,7 @@ pub(super) async fn list(
             .collect()
     };
 
+    // Reads of lists have their own share of the database connections.
     app.read_in(ReadLane::List, read).await.map(Json)
 }
 

@@ -1,5 +1,7 @@
 //! Stores the records of artifacts, which are files on the server that are named by their SHA-256. It tracks which
 //! accounts uploaded each artifact, and which stages of jobs use it.
+//!
+//! A `Store` wraps a `Database`, and a `Time` wraps Unix milliseconds.
 
 use control::engine::{Problem, Refusal};
 use control::model::action::{Action, ActionView};

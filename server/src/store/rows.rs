@@ -1,5 +1,8 @@
 //! Converts between database rows and the types of the model: hosts, jobs, stages, tasks, events and tokens. It also
 //! has the helpers with which the rest of the store reads and writes columns.
+//!
+//! An *order* is the numbered message that tells a host to run a task. A stage's `tolerate` is the number of its tasks
+//! that may fail. A `Time` wraps Unix milliseconds.
 
 use std::time::Duration;
 

@@ -2,7 +2,7 @@
 //! server posts events, such as a failed job.
 //!
 //! A webhook's *position* is the number of the last event that it has handled. The number that is passed to `upsert`
-//! says how many of the leading columns form the primary key.
+//! says how many of the leading columns form the primary key. A `Store` wraps a `Database`.
 
 use control::engine::{Problem, Refusal};
 

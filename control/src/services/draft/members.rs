@@ -1,7 +1,8 @@
 //! Assigns hosts to the roles of a service, when the server drafts an operation from a user's request.
 //!
 //! Each role on a host is a *member*. A member gets a permanent id, an address, and an *offset*: a number that
-//! templates add to its ports, so that members with the same address do not collide.
+//! templates add to its ports, so that members with the same address do not collide. A *stack* describes the
+//! service's software, and its `Manifest` lists the roles.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -150,7 +151,8 @@ impl Roster {
                     continue;
                 }
 
-                // A promotion does not rename a member's folder, so the folder for this role may be in use.
+                // A member's folder is named after its first role, and keeps that name if the member is promoted to
+                // another role. The folder for this role may therefore be in use.
                 if let Some(Member { host, role: present_role, .. }) =
                     members_on_host().find(|member| member.folder() == role)
                 {

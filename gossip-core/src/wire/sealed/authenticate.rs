@@ -37,6 +37,7 @@ impl Keyring {
                     .iter()
                     .zip(code)
                     .fold(0, |sum, (a, b)| core::hint::black_box(sum | (a ^ b)));
+                // A keyring that was deserialised has no secrets, and must accept nothing.
                 self.has_secrets() && code.len() == expected.len() && difference == 0
             })
     }

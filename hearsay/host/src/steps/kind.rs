@@ -1,4 +1,5 @@
-//! Defines `UpdateKind`, the interface of the ways to install a component: archive, apt, dnf, container and driver.
+//! Defines `UpdateKind`, the interface of the ways to install a component: archive, apt, dnf, container and driver
+//! (a kernel module).
 //!
 //! A component is a piece of software that `hearsay update` manages on a host. The steps of an update call the methods
 //! of its kind, and pass along the `Record` in which the host stores the update's progress. This file also has the
@@ -86,7 +87,7 @@ pub(super) trait UpdateKind {
     /// installation and with a partial earlier restore.
     fn restore(&self, context: &mut StepContext, record: &Record) -> Result<(), String>;
 
-    /// Checks the health of one version, once.
+    /// Checks the health of the old or the new version, as `side` says, once.
     fn check_health(&self, context: &mut StepContext, record: &Record, side: Side) -> Result<(), String>;
 
     /// Deletes what this kind stores outside the folder `releases`, unless one of the kept records needs it.

@@ -72,7 +72,7 @@ pub(super) fn remove(path: &Path) -> io::Result<()> {
 
 /// Returns the path of a file's spare.
 fn spare_path(path: &Path) -> PathBuf {
-    // An update's record (`TICKET.json`) and its list of neighbouring units (`TICKET.units`) differ only in their
+    // An update's record (`ID.json`) and its list of neighbouring systemd units (`ID.units`) differ only in their
     // extensions, so only `.json` is replaced. Otherwise both would have the same spare.
     if path.extension() == Some("json".as_ref()) {
         path.with_extension("spare")

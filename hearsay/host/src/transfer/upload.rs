@@ -46,9 +46,9 @@ pub(crate) fn get(get: &Get, task: &mut Task<'_>) -> Result<(), TaskStop> {
         retry: RetryState::new(),
     };
 
-    let size = run_cancellable(task, async |data, log| {
+    let size = run_cancellable(task, async |data_folder, log| {
         loop {
-            match upload.attempt(data).await {
+            match upload.attempt(data_folder).await {
                 Ok(size) => return Ok(size),
                 Err(error) => upload.retry.pause_or_give_up(error, log).await?,
             }

@@ -101,7 +101,9 @@ fn extract_entry(entry: &mut ZipFile<'_, impl Read>, tree: &mut Tree<'_>) -> io:
             entry.take(LINK_TARGET_BYTES_MAX).read_to_end(&mut target)?;
             tree.add_link(&name, Path::new(OsStr::from_bytes(&target)))?;
         }
+        // A mode without a file type stands for a regular file.
         0 | TYPE_REGULAR => {
+            // The archive has the whole file as one part, given as offset and length, so there are no holes.
             let content = FileLayout {
                 size,
                 parts: vec![(0, size)],

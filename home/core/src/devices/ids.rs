@@ -87,6 +87,7 @@ impl IdOwners {
     ) -> BTreeSet<Arc<str>> {
         let mut losers = BTreeSet::new();
         for spec in &parsed.specs {
+            // The holder is the entity that provides the point now, and its `source` is the topic of its description.
             let Some(holder) = registry.active_claim(spec).filter(|holder| *holder.source != *topic) else {
                 continue;
             };

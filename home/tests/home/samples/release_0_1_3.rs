@@ -1,9 +1,9 @@
 //! Tests that the stored databases of release 0.1.3 still open with all their content. They come from a module (one
 //! household's process) and from a provider (the service for many homes), and describe the same home.
 //!
-//! Summaries are binary and belong to calendar days, so they cannot be shifted in time. The readings therefore keep
-//! their times, and [`KEEP_ALL`] keeps them from expiring. Only commands are shifted to the present, because no flag
-//! extends how long they are kept.
+//! A *point* is one value of a device, and *summaries* condense its readings by the hour. They are binary and belong to
+//! calendar days, so they cannot be shifted in time. The readings therefore keep their times, and [`KEEP_ALL`] keeps
+//! them from expiring. Only commands are shifted to the present, because no flag extends how long they are kept.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader};
@@ -94,8 +94,9 @@ fn assert_module_whole(sample: &ReleaseSample, folder: TempDir) -> Module {
 
     // The rule `plain` needs the tank's description, and the type that the owner gave to its point.
     let mut devices = FakeDevices::connect(&module);
-    devices.0.subscribe("lamp/set", QoS::AtMostOnce);
-    devices.0.publish("tank", "95");
+    let FakeDevices(mqtt_client) = &mut devices;
+    mqtt_client.subscribe("lamp/set", QoS::AtMostOnce);
+    mqtt_client.publish("tank", "95");
     assert_eq!(devices.await_commands(1), ["lamp/set OFF"]);
 
     module

@@ -1,6 +1,6 @@
 //! Tests small clusters of real agents on the loopback interface, each a process of `hearsay-node`. The test itself
 //! acts as the master, the program that conducts an experiment: it sends orders to the agents, and collects their
-//! records.
+//! records. The number `fault` in an order identifies the fault in the records.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Write};

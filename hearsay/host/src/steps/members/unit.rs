@@ -3,7 +3,7 @@
 //! If an automatic restart could erase data, the unit gets a *guard*: a drop-in that lets Hearsay refuse each start.
 //!
 //! A *member* is one role of a service on this host, a *stack* is the folder that describes the service's software, and
-//! a *release* is the files and settings that the member runs with.
+//! a *release* is the files and settings that the member runs with. A *promotion* makes another member the primary.
 
 use std::fs::{self, File};
 use std::io::Write as _;
@@ -28,7 +28,8 @@ const GUARD_FILE: &str = "hearsay-guard.conf";
 /// The value of `ExecMainCode` after an exit that no signal caused.
 const CLD_EXITED: &str = "1";
 
-/// Returns whether members run as systemd units on this host. That needs systemd and root, and a demo never does it.
+/// Returns whether members run as systemd units on this host. That needs systemd and root, and the agents of
+/// `hearsay demo` never do it.
 pub(super) fn is_available(folder: &MemberFolder) -> bool {
     !folder.is_in_demo() && geteuid().is_root() && Path::new("/run/systemd/system").is_dir()
 }
@@ -103,13 +104,13 @@ fn drop_in_folder(folder: &MemberFolder) -> PathBuf {
 /// promotions needs it, because a primary must not restart while another member takes over. A stack can also ask for it
 /// with a `guard.sh`.
 fn needs_guard(folder: &MemberFolder, release: &Release) -> bool {
-    let stack = folder.archive(&release.stack);
-    let promotes = list_names(&stack)
+    let stack_folder = folder.archive(&release.stack);
+    let promotes = list_names(&stack_folder)
         .unwrap_or_default()
         .iter()
-        .any(|role| stack.join(role).join("promote.sh").exists());
-    let is_known = redis::is_redis(folder, release) || folder.config(release).join("zoo.cfg").exists();
-    promotes || is_known || release.scripts.contains(&Script::Guard)
+        .any(|role| stack_folder.join(role).join("promote.sh").exists());
+    let is_redis_or_zookeeper = redis::is_redis(folder, release) || folder.config(release).join("zoo.cfg").exists();
+    promotes || is_redis_or_zookeeper || release.scripts.contains(&Script::Guard)
 }
 
 /// Writes the drop-in that runs `hearsay step guard-member` as root before each start. Only the exit code 1 refuses the
