@@ -1,4 +1,6 @@
 //! Applies a new configuration to a running agent, and reports which of the changed settings need a restart.
+//!
+//! The `Driver` is the agent's event loop, and `Agent::with` runs a closure on it.
 
 use std::sync::Arc;
 

@@ -27,6 +27,7 @@ const CLEANUP_INTERVAL: Duration = Duration::from_secs(600);
 /// Cleans up for as long as the server runs.
 pub(crate) async fn run(app: Arc<App>) {
     loop {
+        // The parts are the unfinished uploads.
         let parts = Arc::clone(&app.artifacts.parts);
         let parts_cleaned = run_blocking(move || parts.remove_stale(DAY))
             .await
@@ -62,7 +63,8 @@ async fn clean_artifacts(app: &Arc<App>) -> Result<(), Problem> {
         // Check again under the lock, because the artifact may have been uploaded again meanwhile.
         let _guard = app.artifacts.catalogue_lock.lock().await;
         let name = sha256.clone();
-        let current = app.read(move |store| store.artifact(&name, None)).await?;
+        let any_uploader = None;
+        let current = app.read(move |store| store.artifact(&name, any_uploader)).await?;
         if current.is_some_and(|row| is_expired(&row)) {
             match app.remove_artifact_locked(sha256.clone(), None).await {
                 Ok(()) => info!(%sha256, "deleted an unused artifact"),

@@ -21,6 +21,7 @@ pub(crate) fn figure(
         Gone::Killed => ("crash", "crashes", "declared the node dead"),
         _ => ("leave", "leaves", "received the goodbye or declared the node dead"),
     };
+    // The time axis ends 15 % beyond the longest axis that any cluster size needs. `end` is in milliseconds.
     let end = curves.values().map(|curves| axis_end(curves).0).fold(1.0, f64::max) * 1.15;
 
     let total = curves.values().flatten().count();
@@ -28,10 +29,11 @@ pub(crate) fn figure(
         "Setting \"{label}\": survivors that have {reaction}. Thin lines are single {plural} ({total} in all), thick \
          ones their median."
     );
+    let full_share = 1.0;
     let cut_off = curves
         .values()
         .flatten()
-        .filter(|curve| curve.time_to(1.0) > end)
+        .filter(|curve| curve.time_to(full_share) > end)
         .count();
     if cut_off > 0 {
         caption.push_str(&format!(" Not known to all survivors at the right edge: {cut_off}."));
@@ -44,8 +46,11 @@ pub(crate) fn figure(
         caption,
         small::CANVAS_SIZE,
         |area| {
-            let darkest_color = sequential(0, 2);
-            let remaining = small::draw_header(area, &title, &[(label.to_owned(), darkest_color, Mark::Line(6))])?;
+            let (rank, series_count) = (0, 2);
+            let darkest_color = sequential(rank, series_count);
+            let line_width = 6;
+            let legend = [(label.to_owned(), darkest_color, Mark::Line(line_width))];
+            let remaining = small::draw_header(area, &title, &legend)?;
             let x_title = format!("time since the {singular} (ms)");
             sizes::draw_curves(&remaining, curves, end, [&x_title, "informed nodes"], |size| {
                 format!("N = {size}")

@@ -77,7 +77,9 @@ fn compare_clusters(size: usize) {
             .map(|percent| format!("{:.2}", quantile(times, percent)))
             .join(", ")
     };
-    let [tokio_ratio, agent_ratio] = [1, 2].map(|kind| quantile(&times[kind], 50) / quantile(&times[0], 50));
+    let [baseline_times, tokio_times, agent_times] = &times;
+    let [tokio_ratio, agent_ratio] =
+        [tokio_times, agent_times].map(|times| quantile(times, 50) / quantile(baseline_times, 50));
     println!(
         "| {size} | {} ms | {tokio_ratio:.2}, {agent_ratio:.2} |",
         times.each_ref().map(cell).join(" ms | ")

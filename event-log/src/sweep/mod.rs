@@ -64,6 +64,7 @@ pub fn create_folder(
 pub fn differences(found: &ExtendedManifest, wanted: &ExtendedManifest) -> Vec<String> {
     let facts = |header: &ExtendedManifest| {
         let manifest = &header.manifest;
+        // `awaited` is set if another tool started the nodes. `backend` is then only the most similar backend.
         let backend = if header.awaited.is_some() {
             "--await-nodes".to_owned()
         } else {

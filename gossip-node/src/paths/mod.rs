@@ -8,6 +8,10 @@
 //!
 //! A *called* address is one that this agent contacts, such as a seed. It may be a virtual address that leads to an
 //! agent with another address, and `admission` keeps such an address from becoming a member.
+//!
+//! A `Prove` message asks a non-member to show that it receives datagrams at its address. The handshake's flag
+//! `TRANSLATED` says that two agents need envelopes. Envelopes leave from a *second port* that nobody sends to, so that
+//! a NAT never mistakes them for responses.
 
 mod admission;
 mod handshake;
@@ -207,7 +211,8 @@ impl Paths {
     /// Drops the ticket from `peer`, and starts a handshake to exchange new tickets.
     pub(crate) fn renew_tickets(&mut self, view: AgentView<'_>, peer: SocketAddr) {
         self.tickets.remove(peer);
-        self.send_hello(view, peer, TRANSLATED, SendRoute::SecondPort, usize::MAX);
+        let len_max = usize::MAX;
+        self.send_hello(view, peer, TRANSLATED, SendRoute::SecondPort, len_max);
     }
 
     /// Diagnoses a datagram that the core refused. Decryption fails both with a different secret and with a rewritten

@@ -4,6 +4,7 @@
 //!
 //! `cluster.client(2)` connects to the agent n2. A client's `request` returns the error text, which is empty on
 //! success, and `seq` is the sequence number of its last request. The agents do not answer queries named `silent`.
+//! `cluster.agents` holds each agent together with its RPC server.
 
 use std::net::UdpSocket;
 

@@ -5,7 +5,8 @@
 //! a clock that never steps.
 //!
 //! The *module* is the process in a household, and the *uplink* is its connection to a *provider*, the service that
-//! gives access from outside. A *point* is one value of a device.
+//! gives access from outside. A *point* is one value of a device. `house.channels` queues the notifications for each
+//! notification channel, such as a webhook.
 
 use std::sync::Arc;
 use std::time::Duration;

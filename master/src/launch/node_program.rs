@@ -1,5 +1,8 @@
 //! Finds out whether the executable that `--node-binary` names is Hearsay's own node or another implementation, such as
 //! the node for Serf. Another implementation is named in the result's manifest, and cannot run every plan.
+//!
+//! The *master* conducts the experiment. `request.inside` is true if it runs in its own Docker container. A *setting*
+//! is a named variant of the plan.
 
 use std::path::Path;
 use std::process::Stdio;

@@ -1,5 +1,5 @@
 //! The *reflector* injects faults in the network, outside the nodes of an experiment. All frames between the nodes pass
-//! through it, and it drops, delays or returns each of them.
+//! through it, and it drops, delays or returns each of them. The *master* is the program that conducts the experiment.
 //!
 //! ```text
 //!  node ── macvlan (VEPA) ──┐

@@ -3,6 +3,9 @@
 //! Its `Switch` *judges* each frame, and returns the verdict together with the host whose fault delays the frame.
 //! `Pass` means that faults do not apply, `Deliver` that the frame is sent after a delay, and `Forward` that it meets
 //! its receiver's faults after a delay. The number given to `Switch::new` and `Switch::reset` is the random seed.
+//!
+//! The *master* conducts the experiment. `Effect::Loss(_, None)` is loss without bursts, and `Effect::Block(None)`
+//! blocks both directions.
 
 use netem::spec::{Delay, Distribution, Loss, Probability, Span};
 

@@ -8,7 +8,8 @@
 //!
 //! This file starts and stops a member. The module `rolling` changes and restores it, and `membership` lets it join,
 //! leave and take another role. A step's `manner` holds the time limits and flags of its operation, and its `ticket`
-//! identifies that operation.
+//! identifies that operation. The *stack* is the folder of scripts that runs the software, and a *verdict* is the
+//! assessment of the member's health that the agent reports to the server.
 
 mod membership;
 mod record;
@@ -83,6 +84,7 @@ pub fn guard(site: &mut impl Site, record: &Record, release: &Release, service: 
         }
     }
 
+    // The site adds its own check of whether the start would erase data.
     site.guard(release)
 }
 
@@ -107,9 +109,10 @@ fn lost_storage_error(service: &str) -> String {
 
 /// Checks a member's health while no step is running, and returns the verdict that follows the previous `verdict`.
 pub fn track(site: &mut impl Site, record: &Record, verdict: &Verdict) -> Verdict {
-    match (site.process(), &record.current) {
+    let liveness = site.process();
+    match (liveness, &record.current) {
         (Ok(()), Some(release)) => verdict.after(record, &site.check(release)),
-        (process, _) => Verdict::certain(record, &process.map(|()| String::new())),
+        (liveness, _) => Verdict::certain(record, &liveness.map(|()| String::new())),
     }
 }
 

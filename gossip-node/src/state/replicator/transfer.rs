@@ -4,6 +4,9 @@
 //! A *state* is the keys and values that one member owns, and a *segment* carries a range of its versions. A *head*
 //! identifies one version, and its *rank* is greater for a newer state. A higher *epoch* replaces the whole state. An
 //! *offer* announces that a member holds a head, and is *news* if the receiver should forward the change.
+//!
+//! `store.admit` decides whether a head is worth fetching. It returns the version after which to fetch, or `None` if
+//! the state is not new or does not fit into memory.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -73,6 +76,7 @@ impl Replicator {
         let mut fetch = running
             .filter(|fetch| fetch.offer.head.epoch >= epoch)
             .unwrap_or(StateFetch::new(offer, base_version, view.now));
+        // This is `None` if the segment brings no progress. Otherwise it says whether the response has ended.
         let progress = if fetch.offer.head.epoch == epoch {
             fetch.receive(segment)
         } else {
@@ -184,7 +188,8 @@ impl Replicator {
     }
 }
 
-/// Returns the number of failed requests after which a transfer turns to other members.
+/// Returns the number of failed requests after which a transfer turns to other members. Its `newest_head` is `None`
+/// until a segment has been applied.
 fn source_failures_max(fetch: &StateFetch) -> u8 {
     if fetch.newest_head.is_some() {
         FAILURES_AFTER_PROGRESS

@@ -96,7 +96,7 @@ fn extract_entry(entry: &mut Entry<'_, impl Read>, tree: &mut Tree<'_>) -> io::R
     let mode = entry.header().mode()?;
     let target = entry.link_name()?.unwrap_or_default().into_owned();
     match kind {
-        _ if kind.is_dir() || kind.is_file() && entry.path_bytes().ends_with(b"/") => tree.add_folder(&name, mode),
+        _ if kind.is_dir() || (kind.is_file() && entry.path_bytes().ends_with(b"/")) => tree.add_folder(&name, mode),
         EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => {
             // The `tar` crate itself reads sparse files in GNU's own format, and fills their holes with zeros.
             let size = entry.size();

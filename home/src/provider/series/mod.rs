@@ -3,6 +3,9 @@
 //!
 //! A *point* is one value of a device, and a *series* is the history of one point. A home's *cursor* says up to which
 //! of its module's readings the store is complete. A reading is always durable before the cursor that covers it.
+//!
+//! A *module* is the process in a household. It numbers its readings, and a batch holds those above the number `after`
+//! and up to `last`. The `last` of a response is the number up to which the provider has the readings.
 
 mod copy;
 mod expiry;
@@ -165,7 +168,8 @@ struct QueuedBatch {
 /// The store of one region, with the task that saves the batches of many homes in one transaction.
 pub(super) struct Shard {
     pub(super) store: Arc<dyn HistoryStore>,
-    /// The store's address as deletions record it, or `None` if the store is the provider's own database.
+    /// The store's address as deletions record it, or `None` if the store is the provider's own database. It is noted
+    /// in that database before the first write to the store.
     pub(super) place: Option<Arc<DataPlace>>,
     /// Limits the memory of the batches in progress. It has one permit for each byte.
     pub(super) byte_permits: Semaphore,

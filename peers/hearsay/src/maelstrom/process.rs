@@ -49,7 +49,8 @@ pub(super) struct ProgramProcess {
 impl ProgramProcess {
     /// Starts the program, and the tasks that read its output. `node` is the node's name in the experiment's plan.
     pub(super) fn start(node: &str, program: &OsString, arguments: &[OsString]) -> io::Result<Self> {
-        let guard = spawn_guard(None)?;
+        let folder_to_remove = None;
+        let guard = spawn_guard(folder_to_remove)?;
         let mut command = Command::new(program);
         command
             .args(arguments)

@@ -38,6 +38,7 @@ fn node_command(program: &str, folder: &Path, arguments: &str) -> Command {
 /// Runs a node until a new member at `peer` knows it, and stops it. Returns its metadata and its log.
 fn join_and_stop(command: &mut Command, peer: &Setup<'_, SocketAddr>, node: SocketAddr) -> (Vec<u8>, String) {
     let mut member = InProcessMember::new(peer);
+    // `Agent` wraps the child process, and kills it when it is dropped.
     let mut agent = Agent(command.spawn().unwrap());
     member.run_until("the node joins", |peer| peer.member(&node).is_some());
     let joined = std::time::Instant::now();

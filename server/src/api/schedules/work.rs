@@ -26,6 +26,7 @@ impl ScheduledWork {
         };
         app.restrict_to_operable(account, choices.iter_mut().collect()).await?;
 
+        // The lane selects the share of the database's connections that this kind of read may use.
         let hosts = app.read_in(ReadLane::List, Store::hosts).await?;
         let mut chosen = BTreeSet::new();
         for on in &choices {

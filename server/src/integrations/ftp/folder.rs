@@ -152,6 +152,7 @@ impl DropFolder {
     pub(super) fn set_result_aside(&self, name: &str) -> io::Result<bool> {
         let result = self.0.join("out").join(format!("{name}.json"));
         if result.symlink_metadata().is_ok() && !read_plain_file(&result).is_ok_and(|bytes| super::is_refusal(&bytes)) {
+            // This appends `.replaced-N` to the file's name.
             gossip_node::keep_replaced(&result)?;
         }
         Ok(result.with_added_extension("replaced-1").symlink_metadata().is_ok())
@@ -160,6 +161,7 @@ impl DropFolder {
     /// Moves a job back into `in/`, unless a newer upload has its name.
     pub(super) fn unclaim(&self, work: &ClaimedJob) -> io::Result<()> {
         let file = work.file_name();
+        // In `work/`, the name of the upload is preceded by the job's key and a separator.
         let upload = self.0.join("in").join(&file[work.key.len() + 1..]);
         if upload.symlink_metadata().is_ok() {
             return Ok(());

@@ -3,6 +3,9 @@
 //! A *point* is one value of a device. A rule with `keep` has *goals*, values that it sets until the devices confirm
 //! them, during an *episode*, a period throughout which its conditions hold. `progress.next` is the next Unix time at
 //! which a condition on the time becomes true, and *ticks* are milliseconds on the monotonic clock.
+//!
+//! The *module* is the process in a household. `progress.loop_of` names the rules of the loop in which a rule was
+//! stopped. The outcomes of a run that compare as at least `Failed` are `Failed`, `Missed` and `Stopped`.
 
 use std::collections::BTreeMap;
 
