@@ -55,7 +55,8 @@ fn each_law_is_found_in_data_that_follow_it_and_predicts_them() {
         });
         assert_eq!(best, Some(truth));
 
-        let (form, miss) = out_of_sample(&points, 1e6)
+        let fitted_nodes_max = 1e6;
+        let (form, miss) = out_of_sample(&points, fitted_nodes_max)
             .into_iter()
             .min_by(|a, b| a.1.total_cmp(&b.1))
             .expect("laws");
@@ -127,10 +128,11 @@ fn sweep_output(strategy: &str, law: impl Fn(f64) -> f64, end: impl Fn(f64) -> f
 fn a_strategy_is_judged_by_its_phases() {
     let text = sweep_output("a", |nodes| 0.63 * nodes.log2(), |nodes| nodes.log2().log2())
         + &sweep_output("b", |nodes| 1.5 * nodes.log2().log2(), |_| 2.0);
+    let seed = 1;
     let studies: Vec<Study> = read(text.as_bytes())
         .expect("lines")
         .into_iter()
-        .map(|series| Study::of(series, 1))
+        .map(|series| Study::of(series, seed))
         .collect();
 
     assert_eq!(studies.len(), 2);
@@ -152,7 +154,7 @@ fn a_strategy_is_judged_by_its_phases() {
     );
     assert!(window.p_no_loglog < 1e-6);
     assert_eq!(
-        Growth::of(&log.series, Quantity::All, 1),
+        Growth::of(&log.series, Quantity::All, seed),
         log.all,
         "the same runs, the same numbers"
     );

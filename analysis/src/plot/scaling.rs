@@ -3,6 +3,9 @@
 //! The figure of one setting (a variant of the experiment) shows the medians with their intervals, the fitted log N and
 //! log log N curves with their coefficients, and the model's prediction. A second figure compares the medians of
 //! several settings.
+//!
+//! Positions on the canvas are in pixels, as are the widths given to `stroke` and `Mark::Line`. `Summary::top` is the
+//! upper end of a median's interval, or the median if that end is infinite.
 
 use plotters::element::{Circle, PathElement, Text};
 use plotters::prelude::{DashedLineSeries, LineSeries};
@@ -135,6 +138,7 @@ impl Panel {
         // Only measured sizes get a label, so the chart's own labels are blank and `mark_sizes` draws them. The axis is
         // linear in log2 N.
         let no_label = |_: &f64| String::new();
+        let time_axis_bottom = 0.0;
         let mut chart = chart(
             &remaining,
             &Axis {
@@ -150,7 +154,7 @@ impl Panel {
                 labels: 7,
             },
         )?;
-        mark_sizes(&remaining, &chart, &sizes, 0.0)?;
+        mark_sizes(&remaining, &chart, &sizes, time_axis_bottom)?;
 
         if let Ok(fits) = &self.fits {
             let curve = |fit: Fitted| {
@@ -273,7 +277,8 @@ pub fn settings(name: &str, share: &str, lines: &[SettingLine]) -> Result<Figure
                 labels: 8,
             },
         )?;
-        mark_sizes(&remaining, &chart, &sizes, 0.0)?;
+        let time_axis_bottom = 0.0;
+        mark_sizes(&remaining, &chart, &sizes, time_axis_bottom)?;
 
         for (index, (_, points)) in lines.iter().enumerate() {
             // The settings are shifted sideways, so that their intervals do not cover each other.

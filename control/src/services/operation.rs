@@ -89,7 +89,7 @@ pub struct Operation {
     pub reason: Option<String>,
     /// The account that started the operation.
     pub author: String,
-    /// The ticket by which the hosts identify the operation.
+    /// The identifier by which the hosts know the operation.
     pub ticket: Ticket,
     /// The time limits and flags of the operation.
     pub manner: Manner,

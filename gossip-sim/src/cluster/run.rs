@@ -123,6 +123,7 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
             self.schedule_timer_at(id, due);
         } else {
             self.handle_timers(id);
+            // Starvation is a fault that pauses a process for a random time whenever it has run.
             self.pause_if_starved(id);
         }
     }

@@ -64,7 +64,7 @@ impl Skewed {
     }
 
     /// Simulates every call of run number `run`, with six bytes of memory per node. Of the traffic, it counts only the
-    /// maximum loads of a node.
+    /// most datagrams that one node sends of its own accord (`out_max`) and receives (`in_max`) in one round.
     #[must_use]
     pub fn node_by_node(&self, run: u64) -> Outcome {
         let mut stream = StreamKey::for_run(self.seed, run).child(1).stream();

@@ -80,9 +80,10 @@ pub fn verify(result: &Path) -> Result<Vec<Finding>, RerunError> {
     findings.push(compare_plan_file(&path.with_file_name(PLAN), &header));
 
     if manifest.backend == Backend::Sim {
+        let (records_hash, _) = hash_of(&path).map_err(io_error)?;
         findings.push(compare(
             "the records' hash",
-            &hash_of(&path).map_err(io_error)?.0,
+            &records_hash,
             manifest.trace_hash.as_ref(),
         ));
         findings.push(compare(
@@ -131,6 +132,7 @@ fn is_same_plan(path: &Path, header: &ExtendedManifest) -> Result<bool, String> 
     let ExtendedPlan { mut plan, mut extensions, .. } =
         ExtendedPlan::unchecked(&text).map_err(|error| error.message().to_owned())?;
     let manifest = &header.manifest;
+    // The manifest stores the plan's retired settings, which are keys of release 0.1.0, in the text of its question.
     let (question, retired) = split_question(&manifest.plan);
     let stated = Plan {
         question: question.to_owned(),
@@ -188,6 +190,7 @@ fn extension_effects(plan: &ExtendedPlan) -> impl PartialEq + use<> {
     (
         plan.runs(),
         plan.extensions.idle,
+        // `judge` is the kind of packets that faults in the network affect.
         plan.extensions.judge,
         plan.extensions.image.clone(),
         plan.settings().iter().map(setting_effects).collect::<Vec<_>>(),

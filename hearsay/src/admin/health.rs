@@ -56,7 +56,8 @@ impl HealthArguments {
             let on = on.map(|on| format!("?on={}", encode(&on))).unwrap_or_default();
             let hosts: Vec<ListedHost> = client.get_json(&format!("/api/hosts{on}")).await?;
             let differences = version_differences(&rows, &hosts);
-            if rows.is_empty() && self.name.is_none() || !differences.is_empty() {
+            let has_no_components = rows.is_empty() && self.name.is_none();
+            if has_no_components || !differences.is_empty() {
                 return Err(Error::Failed(if rows.is_empty() {
                     "there are no components".into()
                 } else {

@@ -41,9 +41,13 @@ mod tests {
     fn an_order_counts_once_and_for_one_life() {
         let token = Token::random();
         let mut verifier = OrderVerifier::new(token.clone());
+        let (own_life, fault) = (5, 0);
         let mut accepts = |life, sequence| {
             verifier
-                .accept(5, &DatagramOrder::new(life, sequence, 0, Outage::Leave).encode(&token))
+                .accept(
+                    own_life,
+                    &DatagramOrder::new(life, sequence, fault, Outage::Leave).encode(&token),
+                )
                 .is_some()
         };
 

@@ -21,6 +21,7 @@ async fn list(State(app): AppState, Extension(account): Extension<Account>) -> J
     // Only a viewer of all clusters gets the details, because they contain addresses, paths and the names of other
     // people's jobs.
     if account.require_role(Role::Viewer, ALL).is_err() {
+        // `problem` is a source's longest failure, and `loss` the last time that messages disappeared unread.
         let notes = reports
             .iter_mut()
             .flat_map(|report| report.problem.iter_mut().chain(&mut report.loss));

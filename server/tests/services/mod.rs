@@ -43,7 +43,8 @@ async fn a_service_outlasts_the_server_and_keeps_its_artifacts() {
     let client = ApiClient::log_in_as_admin(&server, data.path()).await;
     let agent = MockAgent::new(client.join_token(json!({ "cluster": "web" })).await, "h1");
     agent.enrol().await.unwrap();
-    let mut session = agent.open_session(0, &[]).await.unwrap();
+    let last_accepted_order = 0;
+    let mut session = agent.open_session(last_accepted_order, &[]).await.unwrap();
 
     let new_service = json!({ "name": "cache", "stack": "redis", "on": "h1", "settings": { "port": 7000 } });
     let (status, problem) = client.send("POST", "/api/services", &[], &new_service).await;

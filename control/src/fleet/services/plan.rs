@@ -6,6 +6,7 @@
 //!
 //! A draft's `based_on` is the service before the operation, and `named_ids` are the members that the command names. A
 //! `Verb` says what a step does on a host. A role *has an admission* if the existing members must take in each new one.
+//! To *rotate* is to make running members accept the secrets that their hosts have now. `row` is the saved operation.
 
 use super::Fleet;
 use super::stages::{Participants, service_stage};
@@ -152,7 +153,7 @@ impl Fleet {
         }
 
         // The next two calls insert their stages after the preparation, so they must come before the catch-up stages
-        // are put in front.
+        // are put in front. In those, members learn of a promotion or removal that their absent host has missed.
         self.insert_comparison_stages(&mut stages, draft, row, &participants.members);
         self.insert_voter_backup_stage(&mut stages, draft, row);
         stages.splice(..0, self.preceding_catch_up_stages(draft, row));
@@ -251,6 +252,7 @@ fn promotion_stages(draft: &Draft, participants: &Participants<'_>) -> [Vec<Stag
     };
 
     let manifest = &draft.version.recipe.stack.manifest;
+    // A role's successor is the role whose members can be promoted to it.
     let successor = manifest
         .role(&promoted.role)
         .ok()

@@ -134,6 +134,7 @@ impl<'a> SiteMeasurements<'a> {
     pub(super) fn finish(mut self, scale: TimeScale) -> Result<ParsedLatencies, Diagnostic> {
         self.check_selection()?;
 
+        // `options.within` is the plan's time within a site. If the plan gives it, the file may have no times.
         let shortest = self.times.iter().map(|&(_, _, nanos)| nanos).min();
         let shortest = shortest
             .or(self.options.within.map(|_| 0))

@@ -148,7 +148,7 @@ impl RemoteScript<'_> {
     }
 
     /// Returns the whole text for the remote shell. Nothing runs before its last line, so a truncated text has no
-    /// effect.
+    /// effect. `token` is the connection's random word, which marks the wrapper's reports.
     fn wrapped_text(&self, token: &str, task: &Task<'_>) -> String {
         let exclusive = if task.order.exclusive { "1" } else { "" };
         // For an exclusive task, `wrapper.sh` opens the SSH user's folder as descriptor 4, which serves as the lock.
@@ -175,7 +175,7 @@ impl RemoteScript<'_> {
 
 /// Waits until this task may log in, and returns a locked file that reserves its turn until it is dropped.
 fn wait_for_login_turn(task: &mut Task<'_>) -> Result<Option<File>, TaskStop> {
-    let data = task
+    let data_folder = task
         .folder
         .path()
         .parent()
@@ -185,7 +185,7 @@ fn wait_for_login_turn(task: &mut Task<'_>) -> Result<Option<File>, TaskStop> {
         File::options()
             .append(true)
             .create(true)
-            .open(data.join(format!("login.{number}")))
+            .open(data_folder.join(format!("login.{number}")))
             .ok()
     };
     // If no lock file can be opened, as on a full disk, there is no limit and the result is `None`.

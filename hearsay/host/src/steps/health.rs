@@ -60,6 +60,7 @@ pub(super) fn check(context: &mut StepContext, record: &Record, side: Side, is_r
     }
 
     let Some(check) = &release.check else { return Ok(()) };
+    // `findings.previous` is the version that was installed before the update.
     let version = record
         .findings
         .previous

@@ -35,7 +35,8 @@ struct SerfImport<'a> {
 pub(super) fn import(settings: &mut Settings) -> Result<(), Error> {
     let mut files = SerfFiles::default();
     for path in &settings.program.serf_config {
-        if files.add(path)? == 0 {
+        let added_files = files.add(path)?;
+        if added_files == 0 {
             settings.warnings.push(format!(
                 "{} contains no file *.json: Serf's defaults apply",
                 path.display()

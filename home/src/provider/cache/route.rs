@@ -101,6 +101,7 @@ impl CacheRoute {
         })
     }
 
+    /// Finds the primary. Only Sentinels report its `epoch`, a number that grows with each failover, and its replicas.
     pub(super) async fn primary(&self) -> Result<Primary, String> {
         match &self.discovery {
             PrimaryDiscovery::Direct(server) => Ok(Primary { server: server.clone(), epoch: None, replicas: 0 }),

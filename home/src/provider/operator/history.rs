@@ -2,7 +2,8 @@
 //! request it again from the home's module, move it to another region (a named history store), and delete the history
 //! of one device.
 //!
-//! A *note* is a JSON record about a home in the shared database. A store's *keeper* guards changes to it with locks.
+//! A home's *module* is its process in the household. A *note* is a JSON record about a home in the shared database. A
+//! store's *keeper* guards changes to it with locks.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -92,6 +93,8 @@ impl Operator {
 async fn resync(operator: Operator, Segment(name): Segment) -> RestResult {
     let home = operator.idle_home(&name).await?;
     let context = &operator.context;
+    // The cursor is the number of the last stored reading, so rewinding it makes the module send all readings again.
+    // Resetting the catalogue's marker does the same for descriptions and values.
     context.shard(&home.region)?.keeper.rewind_cursor(&home).await?;
     context.database.commit(vec![clear_note::<HistorySize>(&home)]).await?;
     context.database.reset_catalog_marker(&home).await?;
@@ -192,7 +195,9 @@ async fn erase_device_history(
             clear_note::<HistorySize>(&home),
         ])
         .await?;
-    context.database.0.scrub(VacuumPolicy::IfSmall).await?;
+    // Scrubbing removes the remains of deleted rows from SQLite's files.
+    let sql = &context.database.0;
+    sql.scrub(VacuumPolicy::IfSmall).await?;
 
     if !is_found {
         let detail = format!("the home has no history of a device {device:?}: its export has the ids");

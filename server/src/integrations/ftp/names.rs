@@ -70,8 +70,9 @@ pub(super) fn find_markers(files: &[String]) -> Vec<MarkedUpload> {
 
 impl ClaimedJob {
     pub(super) fn new(marked_at: Time, random: [u8; 16], name: String, format: MessageFormat) -> Self {
+        let Time(millis) = marked_at;
         Self {
-            key: format!("drop-{}-{:032x}", marked_at.0, u128::from_be_bytes(random)),
+            key: format!("drop-{millis}-{:032x}", u128::from_be_bytes(random)),
             marked_at,
             name,
             format,

@@ -64,8 +64,8 @@ pub(super) fn run(step: &ServiceStep, data: &Path, order: &Path) -> Result<(), S
                 .map_err(cannot("write in", config))
         })?;
 
-        // Redis needs no such check, because a later step compares the copies themselves and finds which has all the
-        // data.
+        // A new member must not start empty while a removed member has left data under another role. Redis needs no
+        // such check, because a later step compares the copies themselves and finds which has all the data.
         if !redis::is_redis(folder, release) {
             leftovers::refuse_empty_start(step, folder, &folders)?;
             if let Some(warning) = leftovers::old_data_warning(folder) {

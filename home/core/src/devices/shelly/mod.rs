@@ -70,7 +70,8 @@ pub(super) enum ShellyEvent<'a> {
     },
 }
 
-/// Recognises a message from a Shelly that carries more than values. Returns `None` for all other messages.
+/// Recognises a message from a Shelly that carries more than values. Returns `None` for all other messages. `meter`
+/// limits the work that one message may cause.
 pub(super) fn parse_notice<'a>(
     topic: &'a str,
     message: &'a DeviceMessage<'_>,
@@ -185,7 +186,7 @@ pub(super) fn parse_outline(topic: &str, root: &JsonObject) -> Result<ParsedDesc
         .flatten()
         .take(super::limits::DYNAMIC_COMPONENTS_MAX);
     let dynamic: BTreeMap<_, _> = listed.filter_map(|item| Some((item["key"].as_str()?, item))).collect();
-    let mut covered = Vec::new();
+    let mut handled_keys = Vec::new();
     for (&key, settings) in &dynamic {
         let Some((kind, number @ DYNAMIC_NUMBER_MIN..)) = parse_component_key(key).filter(|&(kind, _)| kind != "group")
         else {
@@ -203,14 +204,14 @@ pub(super) fn parse_outline(topic: &str, root: &JsonObject) -> Result<ParsedDesc
         match bluetooth::points(&component, settings, &dynamic).or_else(|| virtuals::points(&component, settings)) {
             Some(points) => {
                 points.into_iter().for_each(|spec| parsed.add(spec));
-                covered.push(key);
+                handled_keys.push(key);
             }
             None if status.contains_key(key) => {}
             None => parsed.note_problem(&format!("The component {} is not supported.", truncate(key, 40))),
         }
     }
 
-    for (key, values) in status.iter().filter(|(key, _)| !covered.contains(&key.as_str())) {
+    for (key, values) in status.iter().filter(|(key, _)| !handled_keys.contains(&key.as_str())) {
         let Some((kind, number)) = parse_component_key(key).filter(|_| parsed.exceeded_limit.is_none()) else {
             continue;
         };

@@ -120,6 +120,7 @@ impl RuleEntry {
         if hashes[0] != self.progress.hashes[0] {
             self.timer = None;
             self.progress.timer = None;
+            // `next` is the next time at which one of the rule's conditions on the time becomes true.
             self.progress.next = None;
             self.is_armed = false;
         }
@@ -184,12 +185,14 @@ impl RuleEntry {
         let needs_no_edge =
             is_trigger && (std::mem::take(&mut self.is_armed) || point.description.kind == PointKind::Event);
 
-        if holds_now == Some(true) && (needs_no_edge || held_before != holds_now) && (is_trigger || self.rule.keep) {
+        let has_changed = held_before != holds_now;
+        let becomes_true = holds_now == Some(true) && (needs_no_edge || has_changed);
+        if becomes_true && (is_trigger || self.rule.keep) {
             self.causing_point = Some(handle);
             self.is_triggered = is_trigger;
             return true;
         }
-        held_before != holds_now && (self.rule.keep || self.progress.timer.is_some())
+        has_changed && (self.rule.keep || self.progress.timer.is_some())
     }
 
     /// Handles a step of the wall clock. A timer that was started in this process keeps its length, whereas older

@@ -1,7 +1,7 @@
 //! Answers queries for the consumption of a counter, such as an energy meter, per local day or month.
 //!
 //! `ConsumptionQuery::prepare` validates a query and lays out its periods, and `Consumption::fill` takes their amounts
-//! from the point's hourly summaries.
+//! from the hourly summaries of the counter's *point*, which is one value of a device. Times are Unix milliseconds.
 
 use std::ops::Range;
 
@@ -149,7 +149,7 @@ impl ConsumptionQuery {
 }
 
 impl Consumption {
-    /// Returns the range of days whose summaries `fill` needs.
+    /// Returns the range of time whose summaries `fill` needs. It begins at the start of a UTC day.
     pub fn days(&self) -> Range<i64> {
         self.periods
             .first()
