@@ -287,6 +287,7 @@ fn resample_points(series: &Series, quantity: Quantity, points: &[Point], rng: &
             .iter()
             .find(|cell| cell.nodes == point.nodes)
             .expect("a point is that of a cell");
+        // `below` draws a random index below its bound.
         let sum: f64 = (0..cell.runs.len())
             .map(|_| quantity.of(&cell.runs[below(rng, cell.runs.len())]))
             .sum();

@@ -90,10 +90,11 @@ pub(crate) fn draw_ticks(area: &Area<'_>, chart: &Chart<'_, '_>, ticks: &[(f64, 
 
         let half_width = width(label, LABEL_FONT_SIZE) / 2;
         if x + half_width < free_until {
+            let bold = false;
             area.draw(&Text::new(
                 label.clone(),
                 (x, y + 12),
-                text_style(LABEL_FONT_SIZE, INK, false, TOP_CENTER),
+                text_style(LABEL_FONT_SIZE, INK, bold, TOP_CENTER),
             ))?;
             free_until = x - half_width - 8;
         }
@@ -105,10 +106,11 @@ pub(crate) fn draw_ticks(area: &Area<'_>, chart: &Chart<'_, '_>, ticks: &[(f64, 
 /// Writes labels above the right ends of lines. `labels` must be ordered from the lowest line to the highest. A label
 /// that would touch the label above it is left out.
 pub(crate) fn label_ends(area: &Area<'_>, chart: &Chart<'_, '_>, labels: &[(String, (f64, f64))]) -> Drawn {
+    let bold = false;
     let style = text_style(
         LABEL_FONT_SIZE,
         INK,
-        false,
+        bold,
         Pos { h_pos: HPos::Right, v_pos: VPos::Bottom },
     );
     let mut free_from = i32::MIN;
@@ -145,10 +147,11 @@ pub(crate) fn draw_name_column(area: &Area<'_>, left: i32, mut ends: Vec<LineEnd
     }
 
     for ((end, name, color), name_y) in ends.into_iter().zip(name_ys) {
+        let (dash_length, gap_length) = (3, 5);
         area.draw(&DashedPathElement::new(
             vec![end, (left - 6, name_y)],
-            3,
-            5,
+            dash_length,
+            gap_length,
             stroke(color, 2),
         ))?;
         area.draw(&Text::new(

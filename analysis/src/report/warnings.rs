@@ -71,7 +71,7 @@ pub(super) fn collect_warnings(study: &Study, supplement: &StudySupplement) -> V
 
 /// Warns of faults that fewer than half of the events in `group` met, because the median then describes events that the
 /// fault did not affect. An event meets a fault if it spreads while the fault is in effect. Faults that differ only in
-/// their nodes and times count together, but each of them must meet at least one event.
+/// their nodes and times are *alike*. They count together, but each of them must meet at least one event.
 fn seldom_met_warnings(study: &Study, supplement: &StudySupplement, group: &ClusterGroup) -> Vec<String> {
     let events = group.events.curves.len();
     let first_run = group.runs[0];
@@ -218,6 +218,7 @@ fn distortion_warnings(study: &Study, supplement: &StudySupplement, run_index: u
     }
 
     let suspicions_per_node = metrics.detection.false_suspicions as f64 / f64::from(run.key.size.max(1));
+    // The time counts from the run's first record to its end.
     let seconds = (run.to - run.first).max(1) as f64 / 1e9;
     let rate = suspicions_per_node / seconds;
     if suspicions_per_node >= FLOOD_SUSPICIONS_MIN && rate > SUSPICION_RATE_MAX {

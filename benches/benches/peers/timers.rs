@@ -173,7 +173,7 @@ impl CoreHarness {
         let updates = members
             .iter()
             .map(|&index| update(index, self.incarnations[index as usize]));
-        let bytes = datagram(self.sender(), &Message::Gossip { answer: false }, updates).0;
+        let (bytes, _item_count) = datagram(self.sender(), &Message::Gossip { answer: false }, updates);
         self.node
             .handle(self.now, Input::Datagram { from: address(1), bytes: &bytes })
             .expect("valid");
@@ -335,8 +335,8 @@ impl FocaHarness {
 
     /// Fires a timer, and returns the time that foca takes to handle it.
     fn fire_timer(&mut self, timer: Timer<SocketAddrV4>) -> Duration {
-        let Self { foca, runtime: host, .. } = self;
-        timed(|| foca.handle_timer(timer, host).expect("a timer that it asked for"))
+        let Self { foca, runtime, .. } = self;
+        timed(|| foca.handle_timer(timer, runtime).expect("a timer that it asked for"))
     }
 
     /// Acknowledges the ping of the current protocol period.
@@ -394,13 +394,13 @@ impl FocaHarness {
             self.receive_updates(first..size.min(first + 126));
         }
 
-        let Self { foca, runtime: host, .. } = self;
+        let Self { foca, runtime, .. } = self;
         // The first datagram is the ping of the current period, which must still be acknowledged.
-        let ping = host.sent.first().copied();
-        let took = timed(|| foca.gossip(&mut *host).expect("connected"));
+        let ping = runtime.sent.first().copied();
+        let took = timed(|| foca.gossip(&mut *runtime).expect("connected"));
 
-        host.sent.clear();
-        host.sent.extend(ping);
+        runtime.sent.clear();
+        runtime.sent.extend(ping);
         took
     }
 }

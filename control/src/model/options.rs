@@ -11,7 +11,7 @@ use super::action::Action;
 use super::text;
 
 /// The feature level of [`HostOptions`] that this version implements. An agent reports it to the server as `options` in
-/// its facts.
+/// its facts (its report about its host).
 pub const LEVEL: u64 = 2;
 
 /// The maximum length of a stage's name, a user or an owner, in bytes.

@@ -27,6 +27,7 @@ impl<A: Address> Node<A> {
         self.sends_short = false;
         match request {
             Request::Flush => {
+                // Members are polled until they have all events that this node has started so far.
                 self.polls.target = self.log.end();
                 self.poll_members(now);
             }

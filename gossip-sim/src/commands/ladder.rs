@@ -84,6 +84,7 @@ pub(crate) fn run(arguments: &LadderArguments) -> ExitCode {
 
 /// Runs the chosen step and prints its table. Returns true if all rows are within the tolerance.
 fn run_step(arguments: &LadderArguments) -> Result<bool, String> {
+    // `Show::Yes` prints the progress on standard error, and `noun` names what it counts.
     let batch = Batch {
         noun: "batches of clusters",
         threads: super::run::thread_count(arguments.threads),

@@ -76,7 +76,9 @@ impl JobCommand {
                     return submit::print_plan(client, &spec, json).await;
                 }
                 local_files.upload(client, &mut spec).await?;
-                submit.run(client, &spec, &local_files.private, json).await
+                // The user is warned if the copies of these files become readable by more users.
+                let private_files = &local_files.private;
+                submit.run(client, &spec, private_files, json).await
             }
             Self::Ls(arguments) => arguments.run(client, json).await,
             Self::Show { id } if json => output::print_json(&client.get(&format!("/api/jobs/{id}")).await?),

@@ -1,5 +1,5 @@
 //! Keeps the retained MQTT messages of the smart home's embedded broker for devices in memory, within limits on their
-//! number and size.
+//! number and size. Times are Unix time in milliseconds.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;

@@ -15,7 +15,8 @@ use crate::support::relay::{Relay, Route};
 
 const HOME_PATH: &str = "/api/homes/smithers";
 
-/// Returns a provider with the home `smithers`, which has two readings and a command. The home's module is stopped.
+/// Returns a provider with the home `smithers`, which has two readings and a command. The home's module (the
+/// process in the household) is stopped.
 fn provider_with_home() -> Provider {
     let provider = Provider::start();
     let mut home = provider.join("smithers");

@@ -1,5 +1,6 @@
 //! Records the events that the driver notices itself, because the engine (the state machine for hosts and jobs) does
 //! not see them: lost hosts and failed logins. The events are recorded through the *fleet*, which wraps the engine.
+//! The *driver* is the server's thread that decides about jobs.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -27,6 +28,8 @@ impl Driver {
         }
     }
 
+    /// Records an event for each host that is not connected, and is either dead by gossip or has been absent for too
+    /// long. `alive` says for each member of the gossip network whether it is alive.
     pub(super) fn record_lost_hosts(&mut self, alive: &BTreeMap<String, bool>) {
         // Save pending changes first, because a host may just have connected.
         self.flush();
@@ -37,6 +40,7 @@ impl Driver {
         }
     }
 
+    /// Records an event for a failed login, unless it exceeds the rate limit and is only counted.
     pub(super) fn record_failed_login(&mut self, account: Option<&str>, from: IpAddr) {
         if self.failed_logins.admit(self.now().steady) {
             let who = account.unwrap_or(UNKNOWN_ACCOUNT);

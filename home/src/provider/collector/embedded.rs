@@ -2,7 +2,8 @@
 //! existing broker.
 //!
 //! It routes nothing between clients, so no home can reach another. A *module* is the process in a household, and the
-//! *collector* is the provider's role that receives its messages. Messages to a module go *down*.
+//! *collector* is the provider's role that receives its messages. Messages to a module go *down*. Those that come from
+//! the provider's other roles are *forwarded*, after a check that the module's login is still valid.
 
 use std::collections::HashMap;
 use std::io;

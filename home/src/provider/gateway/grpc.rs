@@ -1,5 +1,7 @@
 //! The gRPC API of the smart home's provider. The gateway translates each call into requests to the REST routes of the
 //! other roles: the *commander* serves devices and commands, and *telemetry* serves history.
+//!
+//! An `Order` is a caller's request for a command, and a command is *open* until it has a result.
 
 use std::fmt::Write as _;
 use std::time::Duration;

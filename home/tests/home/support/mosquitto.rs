@@ -1,4 +1,5 @@
-//! Runs the MQTT broker Mosquitto on loopback, for tests of a module that uses an existing broker.
+//! Runs the MQTT broker Mosquitto on loopback, for tests in which a module (the smart home's process in the household)
+//! uses an existing broker.
 
 use std::ffi::OsStr;
 use std::fs;

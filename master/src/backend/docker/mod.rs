@@ -154,6 +154,7 @@ impl Backend for Containers {
         SocketAddr::new(self.subnet.master(), CONTROL_PORT)
     }
 
+    /// Returns the number of nodes to start at a time.
     fn batch(&self) -> usize {
         PARALLEL_CONTAINERS
     }

@@ -247,9 +247,10 @@ async fn start(
     app.restrict_to_operable(&account, vec![&mut batch.on]).await?;
     batch.check().map_err(|error| check_error_to_problem(&error))?;
 
-    let request = key.clone().map(|(key, _)| (account.name.clone(), key));
+    // An earlier request with the same author and idempotency key has started the same batch.
+    let author_and_key = key.clone().map(|(key, _)| (account.name.clone(), key));
     let earlier_batch = app
-        .read(move |store| request.map_or(Ok(None), |(who, key)| store.batch_by_request_key(&who, &key)))
+        .read(move |store| author_and_key.map_or(Ok(None), |(who, key)| store.batch_by_request_key(&who, &key)))
         .await?;
     let list = match (batch.items.take(), batch.artifact.take()) {
         // A repeated request needs no list, so it gets its batch even if the artifact has been deleted since.

@@ -4,7 +4,8 @@
 //!
 //! A *member* is the primary or a replica on this host, its *storage* is the folder with its data, and its *site* does
 //! its IO. A note's `since` says which writes may have happened since the note was saved. A step's `manner` has the
-//! time limits and flags of the operation.
+//! time limits and flags of the operation. A member's *record* has the release that was prepared last (`prepared`), and
+//! the one that was started last (`current`). A primary is *rewound* if its files are older than what it has written.
 //!
 //! This code is in the agent and not in the stack's scripts, because a service keeps the version of the stack that it
 //! was added with.
@@ -186,7 +187,8 @@ impl RedisState {
         let storage = self.folder.storage();
         let files = &self.observed.files;
         let runs_without_log = self.observed.is_primary && self.observed.live.is_some() && files.log.is_none();
-        let is_ignored = self.note.has_foreign_snapshot(&self.observed) || runs_without_log && files.snapshot.is_some();
+        let is_ignored =
+            self.note.has_foreign_snapshot(&self.observed) || (runs_without_log && files.snapshot.is_some());
         if !is_ignored {
             return Ok(());
         }

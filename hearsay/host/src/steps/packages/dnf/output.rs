@@ -39,7 +39,9 @@ pub(super) fn parse_problem(line: &str) -> Option<(&str, &str, bool, &str)> {
 
     let installed = dependent.strip_prefix("(installed) ");
     let label = Some(installed.unwrap_or(dependent)).filter(|label| !label.contains(' '))?;
-    Some((capability, label.rsplitn(3, '-').nth(2)?, installed.is_some(), line))
+    // The label is `NAME-VERSION-RELEASE.ARCH`, and the name may contain hyphens.
+    let name = label.rsplitn(3, '-').nth(2)?;
+    Some((capability, name, installed.is_some(), line))
 }
 
 /// Parses a line with a package's name, version and architecture, separated by tabs.
