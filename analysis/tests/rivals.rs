@@ -3,7 +3,8 @@
 //!
 //! `Sweep::new` starts a log from extra top-level keys of the plan, the number of nodes, the number of events and the
 //! end of the plan. `add_cluster` takes the run's number, the delay in milliseconds for each event and node, and a
-//! closure that adds further records. `analyse` returns the terminal's output and the Markdown report.
+//! closure that adds further records. `record_node` takes the run's number, the node's index, a time and the record.
+//! `analyse` returns the terminal's output and the Markdown report.
 
 mod synthetic;
 

@@ -116,6 +116,8 @@ impl Server {
     }
 
     fn enrol(&mut self, host: &str, cluster: &str) {
+        // `last_order` is the highest order number that the agent has accepted, and `used_order` the highest that the
+        // database has for this name.
         let enrolment = Enrolment {
             host: host.to_owned(),
             cluster: cluster.to_owned(),
@@ -144,6 +146,7 @@ impl Server {
             open_orders,
             gossip_address: String::new(),
         };
+        // `former` would have the tasks of the agent's open orders as the database has them.
         self.request_engine(engine::Request::Open {
             host: host.into(),
             key_hash: host.into(),
@@ -188,6 +191,8 @@ impl Server {
             reason: String::new(),
             log_bytes,
         };
+        // `saved` is the number of the log's bytes that the server has on disk, and `former` is the order's task as the
+        // database has it.
         self.handle(Input::Result {
             host: host.to_owned(),
             result,

@@ -139,7 +139,8 @@ impl Server {
 
         let host = advertised.as_ref().map(|it| it.host.as_str());
         let is_new_identity = base::stored::is_missing(&data.join(IDENTITY_FILE));
-        let identity = Identity::open(&data.join(IDENTITY_FILE), host, "enrol all hosts again")?;
+        let remedy_after_loss = "enrol all hosts again";
+        let identity = Identity::open(&data.join(IDENTITY_FILE), host, remedy_after_loss)?;
         let tls = Certificate::choose(http, files.as_ref(), options.plain_http, &identity.certificate)?;
         let fingerprint = tls.as_ref().map(Certificate::fingerprint);
         let tls = tls.map(watch::Sender::new);

@@ -73,6 +73,7 @@ fn paint_times(area: &crate::plot::style::Area<'_>, cells: &[&Cell]) -> Drawn {
     sizes.dedup();
     let x = |size: u32| f64::from(size).log2();
     let y = |ms: f64| ms.max(0.1).log10();
+    // `top` is the upper end of a summary's interval, or its median if that end is infinite.
     let (fastest_ms, slowest_ms) = shown
         .iter()
         .fold((f64::INFINITY, 0.0_f64), |(low, high), (_, summary)| {
@@ -281,10 +282,12 @@ pub fn load(setting: &str, cells: &[&Cell]) -> Result<Figure, PlotError> {
     Figure::draw(format!("load-{}", slug(setting)), alt, caption, (1800, 900), |area| {
         let remaining = titled(area, title, &format!("N = {size} · setting: {setting}"))?;
 
-        let load_max = points.iter().map(|point| point.1).fold(1.0, f64::max) * 1.35;
-        let (low, high) = points.iter().fold((f64::INFINITY, 1.0_f64), |(low, high), point| {
-            (low.min(point.2), high.max(point.2))
-        });
+        let load_max = points.iter().map(|&(_, load, _)| load).fold(1.0, f64::max) * 1.35;
+        let (low, high) = points
+            .iter()
+            .fold((f64::INFINITY, 1.0_f64), |(low, high), &(_, _, time)| {
+                (low.min(time), high.max(time))
+            });
         let power_label = |value: &f64| {
             if value.fract().abs() < 1e-9 {
                 plain(&10_f64.powf(*value))

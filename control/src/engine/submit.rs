@@ -1,4 +1,7 @@
 //! Checks and creates new jobs: submissions, dry runs, and retries of ended jobs.
+//!
+//! A host's *facts* are the JSON in which its agent describes the host and itself. A stage's `tolerate` is the number
+//! of its tasks that may fail without failing the stage.
 
 use std::collections::{BTreeMap, BTreeSet};
 

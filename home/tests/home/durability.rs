@@ -1,5 +1,8 @@
 //! Tests which data and states survive when a module (the smart home's process in one household) is killed or stopped,
 //! or when a device loses its connection.
+//!
+//! `devices.0` is the MQTT client that plays all fake devices. `await_commands(N)` waits for at least N commands, and
+//! returns all that the devices have received.
 
 use std::thread::sleep;
 use std::time::Duration;

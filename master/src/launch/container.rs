@@ -1,5 +1,5 @@
 //! The two halves of an experiment on Docker. The master on the host starts a second master in a container, and that
-//! second master runs the plan.
+//! second master runs the plan. A *master* is the program that conducts an experiment.
 
 use std::path::Path;
 
@@ -137,11 +137,14 @@ async fn connect_backend(job: &LaunchJob<'_>, folder: &mut ResultFolder) -> Resu
         folder.sweep.reflector = Some(ReflectorLink::new(client, request.subnet.gateway()));
     }
 
-    let user = job
+    // Nodes that start a user's program run as the owner of the result, or else as root, to read the plan's folder.
+    let application_user = job
         .runs_in_plan_folder()
         .then(|| request.owner.map_or(0, |(user, _)| user));
     let backend = Containers::connect(&request.instance, request.subnet, folder.path.join("nodes")).await?;
-    backend.with_application(user).with_folder(folder.inputs.clone())
+    backend
+        .with_application(application_user)
+        .with_folder(folder.inputs.clone())
 }
 
 /// Changes the owner of `path`, recursively, to the user who started the experiment. This is needed because the

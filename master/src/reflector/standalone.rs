@@ -114,6 +114,7 @@ pub async fn run(instance: &Instance, options: &Options) -> Result<(), BackendEr
                 .await
                 .map_err(|why| BackendError::new("reflect", why))
         };
+        // `judge` selects the kinds of packets that suffer the faults, and `nodes: None` includes all hosts.
         call(Instruction::Reset {
             seed: options.seed,
             judge: options.judge,

@@ -176,8 +176,8 @@ impl App {
         self.read_in(ReadLane::Lookup, query).await
     }
 
-    /// Runs a query on one of the connections of `lane`, so that slow queries do not delay lookups. A row whose
-    /// encryption key is missing causes status 409.
+    /// Runs a query on one of the connections of `lane`. Each lane (lookups, lists or reports) has its own connections,
+    /// so that slow queries do not delay lookups. A row whose encryption key is missing causes status 409.
     pub(crate) async fn read_in<T: Send + 'static>(
         &self,
         lane: ReadLane,

@@ -1,7 +1,8 @@
 //! Rolls back a failed operation on a service.
 //!
 //! Each member that the operation may have changed has a `Debt`: it owes a restore. The server starts rollback jobs for
-//! these members, with growing delays, until each of them is restored or has failed too often.
+//! these members, with growing delays, until each of them is restored or has failed too often. A rollback is *deferred*
+//! if it cannot be expected to end soon, because a host is absent or a member cannot be spared.
 
 use std::time::Duration;
 
@@ -130,7 +131,10 @@ impl Fleet {
                 let stages = stages::rollback_stages(&open.row, &connected);
                 let name = format!("roll back service {} (job {id})", open.row.service);
                 // The job is not exclusive, so it does not wait behind other jobs.
-                let job = self.engine.submit_steps(now, &author, name, None, false, stages);
+                let (request_key, exclusive) = (None, false);
+                let job = self
+                    .engine
+                    .submit_steps(now, &author, name, request_key, exclusive, stages);
 
                 self.services
                     .open_operations

@@ -73,8 +73,9 @@ impl SweepArguments {
                 (10_000_000 / spec.nodes).max(5).min(self.runs)
             };
             let options = Options { threads: self.threads, detail: Detail::Fast };
+            let mut ignore_progress = |_round: u64, _informed: u64| {};
             (0..runs)
-                .filter_map(|run| simulate_nodes(spec, run, &options, &mut |_, _| {}).ok())
+                .filter_map(|run| simulate_nodes(spec, run, &options, &mut ignore_progress).ok())
                 .collect()
         })
     }

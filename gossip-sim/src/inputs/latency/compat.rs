@@ -1,5 +1,8 @@
 //! Reads a real node's recording in format version 1, and collects the times at which the node sent and received
 //! datagrams. Such a recording is not replayed, so it does not show how late the node's timers were.
+//!
+//! The recording's addresses (`local`, `from` and `to`) each wrap a `SocketAddr`. A datagram is identified by its
+//! sender, its receiver and the hash of its bytes.
 
 use super::{Collected, datagram_hash};
 use crate::compat::recording::{Entry, Input, Recording};

@@ -2,7 +2,8 @@
 //! have been detected, and then records the final counters.
 //!
 //! The time limits match those of the *master*, the program that conducts experiments with real nodes. A *strike* is
-//! one occurrence of a fault, and the *agenda* holds the tasks that are scheduled for later.
+//! one occurrence of a fault, and the *agenda* holds the tasks that are scheduled for later. The cluster's *observer*
+//! is the recorder that writes the run's log.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -70,7 +71,7 @@ impl Conductor<'_> {
     }
 
     /// Waits until each node that crashed for good has been declared dead by all survivors that were members at the
-    /// time. After a time limit it records a warning and gives up.
+    /// time of the crash. After a time limit it records a warning and gives up.
     fn await_deaths(&mut self) -> Result<(), RunError> {
         let limit = DEATH_TIMEOUT_MIN.max(self.plan.events.limit.get());
         let deadline = self.now() + limit;
@@ -78,10 +79,10 @@ impl Conductor<'_> {
         loop {
             // Each entry has a crashed node, and the survivors that have not declared it dead yet.
             let mut unaware: Vec<(NodeId, Vec<NodeId>)> = Vec::new();
-            for &(member, at) in &self.crashed {
+            for &(member, crashed_at) in &self.crashed {
                 let recorder = self.cluster.observer();
                 let survivors: Vec<NodeId> = self
-                    .awaited_nodes(at)
+                    .awaited_nodes(crashed_at)
                     .filter(|&id| !recorder.knows_death(id, member))
                     .collect();
                 if !survivors.is_empty() {

@@ -2,7 +2,7 @@
 //!
 //! Each action becomes a shell script, such as `exec.sh` or `file.sh` with its variables prepended, which runs on the
 //! remote machine. A *step* is an action that Hearsay's own program performs, such as a part of an update. The only
-//! step that works here is the `put` of one file.
+//! step that works here is the `put` of one file. A task's *order* is the server's message that asked for it.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -197,6 +197,7 @@ fn fetch_artifact(artifact: &Digest, task: &mut Task<'_>) -> Result<(Arc<std::fs
 /// Reboots the remote machine, and succeeds when it answers again with another boot id.
 fn reboot_machine(remote: &RemoteMachine, task: &mut Task<'_>) -> Result<i32, TaskStop> {
     let before = MachineProbe::run(remote, Some(task))?;
+    // A machine that several agents share, as in `hearsay demo`, is never rebooted.
     reboot::refuse_shared_machine(task.folder, before.machine_id())?;
 
     // The shutdown may close the connection or kill the command with a signal. So only an exit code from 1 to 127

@@ -118,7 +118,8 @@ impl UpdateFamily {
     }
 }
 
-/// Follows an update or a patch that this process has started, and cancels it on a signal.
+/// Follows an update or a patch that this process has started, and cancels it on a signal. It fails unless the hosts
+/// end up with the new version.
 pub(super) async fn follow_new(
     client: &Client,
     family: UpdateFamily,
@@ -136,6 +137,7 @@ impl UpdateOperation {
         let (text, goal) = match self {
             Self::Show { follow: false } => return show::print_details(&client.get(&path).await?, json),
             Self::Show { follow: true } => (client.get(&path).await?, UpdateGoal::New),
+            // Cancelling and rolling back succeed if the hosts end up with the version from before the update.
             Self::Cancel => (
                 client.send("POST", &format!("{path}/cancel"), "").await?,
                 UpdateGoal::Old,

@@ -1,5 +1,6 @@
 //! Tests `hearsay put` of a folder, which merges it into a folder on the host. The hosts are local processes, so the
-//! tests can read the results directly. `Demo::up` starts a server with the given number of such hosts.
+//! tests can read the results directly. `Demo::up` starts a server with the given number of such hosts, and `demo.0`
+//! is its temporary folder.
 
 use std::fs;
 use std::os::unix::fs::symlink;

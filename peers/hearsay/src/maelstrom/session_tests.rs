@@ -163,6 +163,7 @@ fn an_unanswered_read_is_repeated_and_the_response_to_any_counts() {
     );
     assert_eq!(respond_to_read(&mut session, ms(22), &json!([3])), Ok(vec![]));
     assert!(!session.is_in_doubt());
+    // A wait lasts from an original read until the first response to it or to a repetition.
     assert_eq!((session.reads.waits, session.reads.wait_sum), (2, ms(8)));
 
     // The last read took 5 ms, so the next one is repeated after 10 ms.

@@ -29,7 +29,8 @@ fn accept_at_provider(home: &Household, id: &str, mut command: Json) -> RemoteCo
 /// Delivers a command from the provider to the house. Returns its state, followed by the reason if there is one.
 fn deliver(home: &mut Household, remote: RemoteCommand) -> String {
     let id = remote.id.clone();
-    home.house.submit_remote_order(remote, None, home.now);
+    let stored_command = None;
+    home.house.submit_remote_order(remote, stored_command, home.now);
     home.commit();
 
     let command = &home.commands[&id];

@@ -1,4 +1,5 @@
-//! Converts the conditions and actions of a home's rules to and from JSON.
+//! Converts the conditions and actions of a home's rules to and from JSON. A *point* is one value of a device, and a
+//! *channel* is a destination for notifications.
 //!
 //! The JSON has no tag: the fields that are present determine the kind of a condition or action. Each is first read
 //! into a flat struct of optional fields, so that an error can name the field that is missing or misplaced.
