@@ -19,6 +19,7 @@ pub(crate) fn counter_increase(experiment: &Experiment, extras: &LogExtras, run:
         Some(last_count.saturating_sub(base_count))
     };
 
+    // `t0` is the time at which an event started.
     let start = run.events.iter().map(|event| event.t0).min().unwrap_or(run.from);
     let at_nodes = experiment.stays.iter().filter_map(|stay| {
         let last = stay.counters.iter().rfind(|snapshot| snapshot.run == run.index)?;

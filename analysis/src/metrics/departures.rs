@@ -29,6 +29,7 @@ impl DepartedNode {
     /// Returns the nodes that were killed or left gracefully during `run`.
     pub(crate) fn all_in_run(experiment: &Experiment, run: &Run) -> Vec<Self> {
         let stays = &experiment.stays;
+        // `Gone::Stopped` is neither a leave nor a crash, and usually means the end of the experiment.
         let end = |id: StayId| {
             stays[id]
                 .gone
@@ -75,7 +76,8 @@ impl DepartedNode {
         times
     }
 
-    /// Returns the curve of the survivors that know that the node is gone.
+    /// Returns the curve of the survivors that know that the node is gone. A `Curve` is made for the spread of an
+    /// event, so the event's index and `all_ms`, the times at which any node received it, are placeholders here.
     pub(crate) fn curve(&self) -> Curve {
         let reached_ms = self.reaction_times_ms(&[MemberState::Left, MemberState::Dead]);
         Curve {

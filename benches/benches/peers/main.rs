@@ -40,7 +40,7 @@ fn bench_peers(criterion: &mut Criterion) {
         let sender = Sender { incarnation: 0, digest: ours.digest() };
         let mut buffer = [0; 1400];
 
-        let ping = datagram(sender, &Message::Ping { seq: 9 }, []).0;
+        let (ping, _item_count) = datagram(sender, &Message::Ping { seq: 9 }, []);
         group.bench_function(BenchmarkId::new("ping in, ack out: gossip-core", size), |bencher| {
             bencher.iter(|| {
                 let _ = ours.handle(now, Input::Datagram { from: address(1), bytes: black_box(&ping) });
@@ -94,7 +94,8 @@ fn time_core_updates(node: &mut Node<SocketAddr>, now: Instant, chosen: &[u32], 
         let count = (rounds - first).min(DATAGRAMS_PER_BATCH.into()) as u32;
         let fresh_datagram = |step| {
             let updates = chosen.iter().map(|&index| update(index, base_incarnation + step));
-            datagram(sender, &Message::Gossip { answer: false }, updates).0
+            let (bytes, _item_count) = datagram(sender, &Message::Gossip { answer: false }, updates);
+            bytes
         };
         let datagrams: Vec<_> = (1..=count).map(fresh_datagram).collect();
 
@@ -176,7 +177,8 @@ fn settled_foca(size: u32, runtime: impl Runtime<SocketAddrV4>) -> FocaNode {
     let config = foca::Config::new_lan(NonZeroU32::new(size).expect("a size above 0"));
     let rng = rand::SeedableRng::seed_from_u64(1);
     let mut foca = Foca::new(address_v4(0), config, rng, BinaryCodec);
-    foca.apply_many(alive_members(1..size, 0).into_iter(), false, runtime)
+    let do_broadcast = false;
+    foca.apply_many(alive_members(1..size, 0).into_iter(), do_broadcast, runtime)
         .expect("fresh members");
     assert_eq!(foca.num_members(), size as usize - 1);
     foca

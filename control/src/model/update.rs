@@ -38,7 +38,7 @@ pub struct NewUpdate {
 }
 
 /// The keys of a request for an update. They repeat the release's fields, because serde cannot refuse unknown keys
-/// beside a flattened struct.
+/// beside a flattened struct. [`Release`] and [`NewUpdate`] describe each key.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Fields {
@@ -243,8 +243,8 @@ pub struct Update {
     /// If `update sync` started this update: the original update, whose release this one brings to further hosts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sync_of: Option<JobId>,
-    /// If the release has `inherit`: the options that the hosts have kept from earlier updates, as far as the server
-    /// knows them.
+    /// If the release has `inherit`, with which hosts keep their former services, check and container options: the
+    /// options that the hosts have kept from earlier updates, as far as the server knows them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub inherited: Option<Inherited>,
     /// For a patch: the package changes of all hosts that have prepared.

@@ -1,6 +1,8 @@
 //! Changes the settings of a service under random faults, and checks that every member ends on the current version or
 //! is named as not restored. [`machines`](crate::machines) checks the quorum whenever a member stops.
 //!
+//! `world.orders` are the steps of the change that have reached their hosts and have not run yet.
+//!
 //! `HEARSAY_SERVICE_SEEDS` sets the number of runs.
 
 use std::collections::BTreeMap;
@@ -45,6 +47,7 @@ fn take_random_action(world: &mut World, rng: &mut SplitMix64, job: u64) {
             .for_each(|host| world.machines.member_mut("zk", host).is_broken = false),
         // The step is killed partway, after a random number of calls to its host.
         (30..36, Some(order)) => world.run_order(order, rng.below(12) as u32),
+        // The clock jumps by 1,000 seconds.
         (36, _) => world.sleep(1000),
         // The step runs to its end.
         (_, Some(order)) => world.run_order(order, u32::MAX),

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use netem::seed::child;
+use netem::seed::child as derive_seed;
 use rand_core::{Rng, SeedableRng};
 use rand_xoshiro::Xoshiro256PlusPlus;
 use thiserror::Error;
@@ -204,7 +204,10 @@ pub fn is_exclusive(action: &Action) -> bool {
 /// Returns the random number generator for `purpose` in the run `key`.
 #[must_use]
 pub fn stream(seed: u64, key: &RunKey, purpose: &str) -> Xoshiro256PlusPlus {
-    Xoshiro256PlusPlus::seed_from_u64(child(seed, &format!("run/{}/{}/{purpose}", key.size, key.setting)))
+    Xoshiro256PlusPlus::seed_from_u64(derive_seed(
+        seed,
+        &format!("run/{}/{}/{purpose}", key.size, key.setting),
+    ))
 }
 
 /// Draws `count` distinct numbers below `bound`. All sets are equally likely, because the function performs the first
@@ -251,14 +254,14 @@ pub const SEEDS_MAX: usize = 3;
 /// Returns the random seed of the node called `name`.
 #[must_use]
 pub fn node_seed(seed: u64, name: &str) -> u64 {
-    child(seed, &format!("node/{name}"))
+    derive_seed(seed, &format!("node/{name}"))
 }
 
 /// Draws the seed nodes through which the node called `name` joins. Returns the indices of up to [`SEEDS_MAX`] of the
 /// `members` nodes that started before it.
 #[must_use]
 pub fn seeds(seed: u64, name: &str, members: usize) -> Vec<usize> {
-    let mut rng = Xoshiro256PlusPlus::seed_from_u64(child(seed, &format!("seeds/{name}")));
+    let mut rng = Xoshiro256PlusPlus::seed_from_u64(derive_seed(seed, &format!("seeds/{name}")));
     sample(&mut rng, members, members.min(SEEDS_MAX))
 }
 

@@ -39,7 +39,7 @@ pub struct Change<'a, A> {
 
 impl<'a, A> Member<'a, A> {
     /// Returns the number of the member's *life*, which is one run of its process. A restart raises the number, and so
-    /// do 256 refutations.
+    /// do 256 refutations of claims that the member is suspect, dead or has left.
     #[must_use]
     pub fn life(&self) -> u32 {
         life_of(self.incarnation)

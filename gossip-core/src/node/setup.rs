@@ -167,6 +167,7 @@ impl<A: Address> Node<A> {
             updates: Backlog::default(),
             rumors: Rumors::new(hash_seed),
             wire_version: VERSION,
+            // Only old recordings and simulated mixed clusters make a node emulate an earlier release.
             is_current_release: true,
             header: Header::new(VERSION, config.cluster),
             log: EventLog::default(),

@@ -38,7 +38,8 @@ pub fn run(data: &[u8]) {
     }
 }
 
-/// The node under test, its twin, and the records against which their outputs are checked.
+/// The node under test, its twin, and the records against which their outputs are checked. A `World` is an address
+/// type of which scripts use only 16 addresses.
 struct Subject<A: World> {
     node: Node<A>,
     twin: Node<A>,
@@ -134,6 +135,7 @@ impl<A: World> Subject<A> {
                 let from = A::numbered(script.u8());
                 let version = wire::VERSION - 1 + script.u8() % 3;
                 let body = script.string();
+                // The body gets a valid header and checksum, and is not encrypted.
                 self.hear(from, &forge::sealed(body, self.config.cluster, version));
             }
             5 => self.hear(A::numbered(script.u8()), script.string()),
@@ -223,7 +225,7 @@ impl<A: World> Subject<A> {
         let asked = wire::decode::<A>(&bytes, self.config.cluster).expect("the node's own");
         let contents;
         let answer: Message<'_, A> = match asked.message {
-            // This extension kind is `Receipt`.
+            // This extension kind is `Receipt`, with which a member reports the events that it lacks.
             Message::Ping { seq } if at >= 128 => {
                 contents = forge::receipt(seq, script);
                 Message::Extension { kind: wire::KIND_EXTENSION + 1, body: &contents }
@@ -488,7 +490,7 @@ impl<A: World> Subject<A> {
         self.evicted + self.node.counters().event_ids_evicted
     }
 
-    /// Takes datagrams from the node until there are none left, as a driver does.
+    /// Takes datagrams from the node until there are none left, as the code that owns the socket does.
     fn drain(&mut self) {
         // This bounds the number of datagrams. A message takes one datagram, or at most one for each member and event,
         // or up to eight for the symbols of an anti-entropy sketch.

@@ -1,4 +1,5 @@
-//! Encodes and decodes the messages with which members replicate their state (keys and values).
+//! Encodes and decodes the messages with which members replicate their state (keys and values). The *owner* of a state
+//! is the member that publishes it.
 //!
 //! A datagram holds several messages, each of which begins with a byte for its kind. In this layout, `v` is a varint:
 //!

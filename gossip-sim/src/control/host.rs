@@ -2,7 +2,9 @@
 //! files and processes.
 //!
 //! The server sends the agent orders, each of which tells it to run one task. The agent starts a runner process for
-//! each order.
+//! each order. The machine's `site` holds its installed software, and the steps of updates that are changing it.
+//!
+//! The argument of `chance` is a probability in percent.
 
 use std::cell::RefCell;
 use std::fmt;
@@ -103,11 +105,12 @@ impl Host {
 
     /// Returns whether the host has a session with the server and nothing left to do.
     pub(super) fn is_idle(&self) -> bool {
+        let open_orders = || self.machine.borrow().orders().1;
         self.agent.as_ref().is_some_and(|agent| agent.has_session)
             && self.runners.is_empty()
             && self.machine.borrow().site.is_idle()
             && self.machine.borrow().commands.is_empty()
-            && self.machine.borrow().orders().1.is_empty()
+            && open_orders().is_empty()
     }
 
     /// Returns whether the agent is running, not stalled and not cut off from the network.
@@ -189,7 +192,8 @@ impl Host {
                 Some(DownMessage::Message(message)) => {
                     let writes_to_disk = matches!(message, ToHost::Order(_) | ToHost::Forget(_));
                     if writes_to_disk && context.draw_fault(20) {
-                        agent.process.die_after(context.draw.between(1, 14));
+                        let disk_operations = context.draw.between(1, 14);
+                        agent.process.die_after(disk_operations);
                         self.loses_power_on_death = context.draw.chance(50);
                     }
 
@@ -226,12 +230,13 @@ impl Host {
                 && server.is_up()
                 && let Ok((orders, _)) = Orders::open(process, data_folder)
             {
+                let highest_order_number = orders.last();
                 server.enrol(
                     context,
                     &self.name,
                     self.machine_id.clone(),
                     self.key.clone(),
-                    orders.last(),
+                    highest_order_number,
                 );
             }
             return;

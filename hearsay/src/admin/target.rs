@@ -54,6 +54,7 @@ impl TargetFlags {
         let current_folder = Path::new("");
         let on = Select::try_from(expand_host_files(&on, current_folder)?).map_err(Error::Usage)?;
 
+        // `--parallel` is a number of hosts or a percentage, and a job stores these in separate fields.
         let (parallel, percent) = parallel.split();
         let defaults = NewStage::new(on, action);
         let stage = NewStage {

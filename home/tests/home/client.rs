@@ -2,6 +2,9 @@
 //!
 //! The client calls a *direct* address first, and a *reserve* address if that gives no result. A `Relay` is a TCP proxy
 //! with which a test breaks either path.
+//!
+//! The *module* is the home's process in the household, and a *point* is one value of a device. `devices.0` is the MQTT
+//! client through which the fake devices report.
 
 use std::io::{Read as _, Write as _};
 use std::process::Command;
@@ -77,6 +80,7 @@ fn devices_and_history_are_printed_as_text_or_json() {
         "--json",
     ]))["buckets"]
         .take();
+    // Columns 1 to 3 of a bucket are its minimum, mean and maximum.
     assert_fits(
         &json!([1, 2, 3].map(|index| column(&buckets, index))),
         &json!([[4711], [4712], [4713]]),
@@ -183,7 +187,8 @@ fn the_reserve_path_takes_over_and_switches_once() {
             earlier + 1,
         )
         .assert_success();
-        assert_eq!(devices.await_commands(0).len(), earlier + 1);
+        let commands_so_far = devices.await_commands(0);
+        assert_eq!(commands_so_far.len(), earlier + 1);
     }
     assert_eq!(
         column(&module.api.get("/api/commands"), "state"),

@@ -1,5 +1,6 @@
 //! Runs the program `ip`, which manages network interfaces, addresses and namespaces. The master's backends use it to
-//! create and remove the veth pairs that carry the nodes' traffic.
+//! create and remove the veth pairs that carry the nodes' traffic. The *master* conducts an experiment, and a *backend*
+//! is one way of running its nodes.
 
 use std::io;
 use std::process::{Output, Stdio};

@@ -1,5 +1,7 @@
 //! The messages between the master of an experiment and a *standby*, a process that runs one node for the master on
 //! another machine. Each message is one line of JSON. Both sides are the same executable.
+//!
+//! The master conducts the experiment. The *token* is a secret that it shares with its standbys.
 
 use std::io;
 use std::net::SocketAddr;

@@ -60,6 +60,7 @@ impl RankChain {
                     .min(nodes / CLASS_WIDTH_DIVISOR)
                     .clamp(1, nodes - first_rank)
             };
+            // `share_below` is the probability that a call goes to a rank below the given one.
             let call_probability =
                 (share_below(first_rank + width, nodes) - share_below(first_rank, nodes)) / width as f64;
             let log_missed = libm::log1p(-(1.0 - loss) * call_probability);

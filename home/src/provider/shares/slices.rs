@@ -42,7 +42,7 @@ pub(in crate::provider) async fn save_in_slices(
     {
         let slice_start = Instant::now();
         let stored = shard.save(home.clone(), slice).await?;
-        // If the store has not accepted the slice, the module must continue from the store's cursor.
+        // If the store has not accepted the slice, the module must continue after the last reading that the store has.
         if stored.last != rest.after {
             return Ok(BatchAck { after, ..stored });
         }

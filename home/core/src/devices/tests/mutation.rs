@@ -57,6 +57,7 @@ fn corpus() -> Vec<(String, Json)> {
         ),
         ("tele/strip/SENSOR", json!({"x": 2, "ENERGY": {"Power": [3, 4]}})),
         ("tele/strip/LWT", json!("Online")),
+        // The two status answers differ in the watts of one switch.
         (shelly::ANSWER_TOPIC, shelly::status_answer(1)),
         ("hearsay/shelly/other/rpc", shelly::status_answer(2)),
         (
@@ -88,6 +89,7 @@ fn corpus() -> Vec<(String, Json)> {
             json!({"cmd_t": "c", "uniq_id": "e", "dev": {"ids": "d", "cns": [["mac", "1"]]}}),
         ),
         ("other/switch/e/x/config", json!({"cmd_t": "c"})),
+        // This page lists all seven of the Shelly's dynamic components.
         (shelly::ANSWER_TOPIC, shelly::page_answer(0..7, 7)),
         (shelly::ANSWER_TOPIC, shelly::config_answer()),
         (
