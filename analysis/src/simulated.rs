@@ -1,7 +1,8 @@
 //! Reads the times of simulated clusters, against which a report checks the times of real clusters. They are in the
 //! file `simulated.csv`, which `gossip-sim times` writes into a result folder.
 //!
-//! The *band* is the range in which the middle 95 % of the simulated clusters lie.
+//! The *band* is the range in which the middle 95 % of the simulated clusters lie. A *setting* is a named variant of
+//! the experiment's plan.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -82,8 +83,7 @@ impl fmt::Display for NoBandReason {
     }
 }
 
-/// Reads the bands of the result in `folder`. `extras` tells which settings (variants of the plan) ran another program
-/// than Hearsay.
+/// Reads the bands of the result in `folder`. `extras` tells which settings ran another program than Hearsay.
 pub(crate) fn read_bands(
     folder: &Path,
     manifest: &Manifest,

@@ -1,8 +1,9 @@
 //! The history: a bounded log of everything that happened at an agent, such as events, queries and changes of
 //! membership. Its numbered entries are called lines.
 //!
-//! Each reader has its own cursor into the log. The driver therefore never waits when it appends a line, and a slow
-//! reader costs no memory. A reader that falls too far behind gets a gap in place of the lines that it missed.
+//! Each reader has its own cursor into the log. The driver (the agent's event loop) therefore never waits when it
+//! appends a line, and a slow reader costs no memory. A reader that falls too far behind gets a gap in place of the
+//! lines that it missed.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt::{self, Write as _};

@@ -1,5 +1,8 @@
 //! Finds and removes the processes, namespaces, containers and networks that a killed master left behind. This happens
 //! before an experiment starts its nodes, and for `gossip-master clean`.
+//!
+//! The *master* conducts an experiment. Its *instance* name sets its resources apart from those of other masters on the
+//! same machine.
 
 use crate::backend::process::StateFolder;
 use crate::backend::{BackendError, Instance, docker, ip, netns};
@@ -44,6 +47,7 @@ pub async fn sweep(instance: &Instance, state: &StateFolder) -> Result<Leftovers
     netns::sweep(instance, &mut found).await?;
     docker::sweep(instance, &mut found).await?;
 
+    // Each `PARENT` names one end of a veth pair. Removing one end removes both.
     for parent in [docker::PARENT, crate::reflector::standalone::PARENT] {
         let is_removed = ip::remove_link(&instance.interface(parent)).await?;
         found.add(usize::from(is_removed), "pair of network interfaces");

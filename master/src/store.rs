@@ -12,7 +12,8 @@
 //!     inputs/<name>.<life>.rec                  inputs of each node, if they were recorded
 //! ```
 //!
-//! A *life* is one start of a node's process. A *run* measures one setting of the plan at one cluster size.
+//! The *master* conducts the experiment. A *life* is one start of a node's process. A *run* measures one setting of the
+//! plan (a named set of faults) at one cluster size.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -62,7 +63,7 @@ impl Store {
         Ok(Self { path, writer, run: 0, next_number: 0 })
     }
 
-    /// Does the same as [`Self::create`], with a header that adds the newer fields to the manifest.
+    /// Does the same as [`Self::create`], with a first line that also has the keys for which [`Manifest`] has no field.
     pub(crate) fn create_extended(folder: &Path, header: &ExtendedManifest) -> Result<Self, StoreError> {
         let path = folder.join(RECORDS);
         let writer = Writer::create_extended(&path, header);

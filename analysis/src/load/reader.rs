@@ -2,7 +2,7 @@
 //! the time that a node spends in the cluster, from its start to its end.
 //!
 //! A line comes from a node, from the master that conducts the experiment, or from the reflector, which injects faults
-//! in the network.
+//! in the network. A *run* measures one *setting* of the plan (a named set of faults) at one cluster size.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -307,6 +307,7 @@ impl Loader {
             RecordBody::Converged { size, took_ns, joined } => {
                 let converged = Convergence { size: *size, joined: *joined, took_ns: *took_ns };
                 self.run_entry(line.run, at).converged.push(converged);
+                // If all its nodes have just joined, the cluster is a fresh one.
                 if joined == size {
                     self.start_fresh_cluster(line.run);
                 }
@@ -577,6 +578,7 @@ impl Loader {
     /// Attaches to each event the master's record of when it stopped waiting for that event.
     fn attach_settled(&mut self) {
         for (id, settled) in std::mem::take(&mut self.pending_settled) {
+            let (_, key) = &id;
             match self.event_positions.get(&id) {
                 Some((run, index)) => {
                     let run = self.runs.get_mut(run).expect("an event's run is in the table");
@@ -584,7 +586,7 @@ impl Loader {
                 }
                 None => self.notes.push(format!(
                     "The master waited for event {}, but the log has no record of its start: it is left out.",
-                    id.1.0
+                    key.0
                 )),
             }
         }

@@ -40,7 +40,8 @@ pub(crate) struct StrategyPoint {
 /// Draws the number of informed containers against time, from the curves of the events at each cluster size.
 pub(crate) fn informed_figure(sizes: &BTreeMap<u32, Vec<Curve>>) -> Result<Figure, PlotError> {
     let title = "Informed containers against time";
-    let end = sizes.values().map(|curves| axis_end(curves).0).fold(1.0, f64::max);
+    let axis_ends = sizes.values().map(|curves| axis_end(curves)).map(|(end, _)| end);
+    let end = axis_ends.fold(1.0, f64::max);
 
     Figure::draw(
         "informed".to_owned(),
@@ -321,10 +322,11 @@ pub(crate) fn cost_figure(points: &[StrategyPoint]) -> Result<Figure, PlotError>
 
                 let last = strategy_points[strategy_points.len() - 1];
                 let (x, y) = small::pixel_position(&remaining, &chart, (last.x, last.y));
+                let is_bold = false;
                 remaining.draw(&Text::new(
                     name.to_owned(),
                     (x + 18, y - 6),
-                    text_style(23.0, INK, false, MIDDLE_LEFT),
+                    text_style(23.0, INK, is_bold, MIDDLE_LEFT),
                 ))?;
             }
 

@@ -128,6 +128,7 @@ impl CheckerBench {
 
 /// Returns the time limits that the checkers allow in a cluster of this size.
 fn bounds(members: usize, config: &Config) -> Bounds<'_> {
+    // `health` is Lifeguard's local health score, which is 0 for a node without trouble.
     Bounds { config, members, health: 0 }
 }
 
@@ -136,7 +137,8 @@ const MS: Duration = Duration::from_millis(1);
 #[test]
 fn a_healthy_member_may_count_as_dead_up_to_the_bound() {
     let config = Config::lan();
-    // `reverse_state` is the state in which node 1 sees node 0. The limit depends on it.
+    // `reverse_state` is the state in which node 1 sees node 0. The limit depends on it: it is the time to refute a
+    // death, or the time until two members meet that consider each other dead.
     for (reverse_state, bound) in [
         (MemberState::Alive, bounds(3, &config).refuting()),
         (MemberState::Dead, bounds(3, &config).meeting()),

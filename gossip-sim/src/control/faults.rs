@@ -65,7 +65,7 @@ pub(super) struct Faults {
 }
 
 impl Faults {
-    /// Chooses the faults of a run at random.
+    /// Chooses the faults of a run at random. The argument of `chance` is a probability in per cent.
     pub(super) fn draw(draw: &mut RandomStream) -> Self {
         let kinds = FAULT_KINDS
             .into_iter()
@@ -98,8 +98,8 @@ impl World {
     /// Gives each enabled kind of fault one chance to happen, on a random host.
     pub(super) fn inject_faults(&mut self) {
         for i in 0..self.faults.kinds.len() {
-            let (kind, rate, name) = self.faults.kinds[i];
-            if self.base.draw_fault(rate) {
+            let (kind, per_mille, name) = self.faults.kinds[i];
+            if self.base.draw_fault(per_mille) {
                 let index = self.base.draw.below(self.hosts.len() as u64) as usize;
                 if self.apply_fault(kind, index) {
                     self.base.count_event(name, &self.hosts[index].name);
@@ -116,7 +116,7 @@ impl World {
             network,
             server,
             hosts,
-            alive,
+            alive: seems_alive,
             faults,
             ..
         } = self;
@@ -139,7 +139,7 @@ impl World {
                 if has_step && context.draw.chance(50) {
                     network.cut(&host.name, now, &mut context.draw);
                     host.cut_until = now + context.draw.duration_between(Duration::ZERO, until - now);
-                    alive[index] = false;
+                    seems_alive[index] = false;
                 }
                 return has_step;
             }
@@ -152,7 +152,7 @@ impl World {
             FaultKind::AgentStalls => host.stalled_until = until,
             FaultKind::DiskIsFull => host.machine.borrow_mut().disk.is_full = true,
             FaultKind::DiskHasRoom => return std::mem::take(&mut host.machine.borrow_mut().disk.is_full),
-            FaultKind::HostSeemsDead => alive[index] = false,
+            FaultKind::HostSeemsDead => seems_alive[index] = false,
             FaultKind::HostIsRemoved => server.request(
                 context,
                 Request::Remove { who: "ivan".to_owned(), host: host.name.clone() },

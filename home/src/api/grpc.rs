@@ -1,7 +1,7 @@
 //! Serves the smart home's gRPC API, which `proto/home.proto` defines.
 //!
 //! The service runs on a `GrpcBackend`: either the module that runs one household, or the gateway of a provider of many
-//! homes.
+//! homes. An `Order` is a request to set a *point*, which is one value of a device.
 
 use std::convert::Infallible;
 use std::pin::Pin;

@@ -2,7 +2,7 @@
 //! process that runs one household, either directly or through a provider of outside access.
 //!
 //! It uses gRPC, over up to two *paths* to the same home: a direct address, and a reserve address that is tried when
-//! the direct one is slow or unreachable.
+//! the direct one is slow or unreachable. A *point* is one value of a device, such as a temperature or a relay.
 
 pub(crate) mod output;
 mod path;
@@ -213,7 +213,8 @@ impl Client {
         loop {
             let page = self.hedged_call(async |path| path.history(range.clone()).await).await?;
             range.from = page.next;
-            if !printer.print_page(page)? || range.from.is_none() {
+            let is_output_open = printer.print_page(page)?;
+            if !is_output_open || range.from.is_none() {
                 return Ok(());
             }
         }

@@ -21,7 +21,7 @@ use crate::store::backup::DraftFile;
 const TAIL_BYTES: usize = 1024;
 
 /// Writes the export of the home `name` to a new file, or to standard output if `file` is missing or `-`. With
-/// `partial`, it goes on even if a former store of the home's region may have history too.
+/// `partial`, it goes on even if part of the history may be in a database that the home's region used earlier.
 pub(super) async fn export_home(
     operator: &OperatorClient,
     name: &str,
@@ -38,11 +38,11 @@ pub(super) async fn export_home(
         return Err(write_error(&"the file exists. Name another, or delete it"));
     }
 
-    let signalled = server::prepare_process()?;
+    let stop_signal = server::prepare_process()?;
     let (draft, output) = DraftFile::create(file).map_err(|error| write_error(&error))?;
     let closing_line = tokio::select! {
         closing_line = download(operator, &path, output) => closing_line?,
-        () = signalled => return Err(Error("interrupted".to_owned())),
+        () = stop_signal => return Err(Error("interrupted".to_owned())),
     };
     draft.publish(file).map_err(|error| write_error(&error))?;
 

@@ -314,7 +314,8 @@ impl<B: Backend> Conductor<B> {
     /// [`BackendError`] if the backend may have left something behind. The records are safe in any case.
     pub async fn shut_down(&mut self) -> Result<(), BackendError> {
         let _ = self.store.flush();
-        self.display.phase("stopping all nodes", 1);
+        let total_steps = 1;
+        self.display.phase("stopping all nodes", total_steps);
         self.stop_nodes().await;
         let result = self.backend.stop_all().await;
         self.display.finish();

@@ -156,7 +156,8 @@ impl StageView {
             file.content = None;
         }
 
-        let options = options.stage((stage.number as usize).saturating_sub(1));
+        let stage_index = (stage.number as usize).saturating_sub(1);
+        let options = options.stage(stage_index);
         let step = stage.action.view().into_step().map(|step| step.to_string());
         Self {
             name: options.name.clone(),

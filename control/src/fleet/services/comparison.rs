@@ -21,7 +21,7 @@ impl Fleet {
         &self,
         stages: &mut Vec<StageHosts>,
         draft: &Draft,
-        row: &Operation,
+        operation: &Operation,
         members: &[&Member],
     ) {
         // A copy of the built-in stack may have any name, so Redis is recognised by a setting and a role. The hosts
@@ -30,7 +30,9 @@ impl Fleet {
         let is_redis = manifest.settings.contains_key("appendfsync") && manifest.role("primary").is_ok();
 
         // A change of a stopped service has a single stage, which only prepares, so it needs no comparison.
-        if !is_redis || matches!(row.kind, Kind::Stop | Kind::Remove | Kind::Shrink | Kind::Promote) || stages.len() < 2
+        if !is_redis
+            || matches!(operation.kind, Kind::Stop | Kind::Remove | Kind::Shrink | Kind::Promote)
+            || stages.len() < 2
         {
             return;
         }
@@ -45,14 +47,16 @@ impl Fleet {
             .find(|member| member.role == "primary" && can_compare(member));
         let replicas = members.iter().filter(|member| member.role == "replica");
 
-        // An unasked member can neither compare its data nor set it aside, because its host is absent or its agent is
-        // too old.
+        // An unasked member can neither compare its data nor move it to a separate folder, as `force` would have it do,
+        // because its host is absent or its agent is too old.
         let is_unasked = |member: &&Member| {
-            host_row(member).is_some() && !can_compare(member) && !(is_present(member) && row.manner.force)
+            host_row(member).is_some() && !can_compare(member) && !(is_present(member) && operation.manner.force)
         };
-        // After a refused `add`, a member that was never initialised may hold the storage of a removed service.
-        let may_have_data = |member: &&Member| member.initialised || row.kind != Kind::Add && !is_present(member);
-        let mut survey = row.step(Verb::Survey, "primary");
+        // Removing a service keeps its members' data folders. So if adding a service was refused, a member that was
+        // never initialised may still hold the data of a removed one.
+        let may_have_data =
+            |member: &&Member| member.initialised || (operation.kind != Kind::Add && !is_present(member));
+        let mut survey = operation.step(Verb::Survey, "primary");
         survey.unasked = draft
             .members
             .iter()
@@ -63,7 +67,7 @@ impl Fleet {
 
         let primary_host = || primary.into_iter().map(|member| &member.host);
         let replica_hosts = replicas.filter(|member| can_compare(member)).map(|member| &member.host);
-        let compare = verb_stage(row, Verb::Compare, "replica", replica_hosts);
+        let compare = verb_stage(operation, Verb::Compare, "replica", replica_hosts);
 
         // Agents of release 0.1.2 cannot compare data, so they run a script with simpler checks instead. If the primary
         // has such an agent, all replicas run the script.
@@ -75,10 +79,10 @@ impl Fleet {
                 .iter()
                 .filter(|member| member.role == role && (is_primary_old || !can_compare(member)));
             script_stage(
-                row,
+                operation,
                 include_str!("compat.sh"),
                 role,
-                &[&row.manner.force.to_string()],
+                &[&operation.manner.force.to_string()],
                 old.map(|member| &member.host),
             )
         });
@@ -87,15 +91,15 @@ impl Fleet {
             1..1,
             [
                 old_primary,
-                service_stage(row, survey, primary_host()),
+                service_stage(operation, survey, primary_host()),
                 compare,
                 old_replicas,
             ],
         );
-        if matches!(row.kind, Kind::Add | Kind::Start | Kind::Grow | Kind::Replace) {
+        if matches!(operation.kind, Kind::Add | Kind::Start | Kind::Grow | Kind::Replace) {
             // The primary begins a new replication stream when its first replica connects. This last check records the
             // stream before the primary can crash.
-            stages.push(verb_stage(row, Verb::Verify, "primary", primary_host()));
+            stages.push(verb_stage(operation, Verb::Verify, "primary", primary_host()));
         }
         stages.retain(|(_, hosts)| !hosts.is_empty());
     }

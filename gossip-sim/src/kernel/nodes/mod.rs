@@ -150,7 +150,8 @@ pub fn nodes_max(strategy: Strategy, detail: Detail) -> u64 {
 /// Simulates rounds until the strategy has finished, or until `ROUNDS_MAX` is reached.
 fn run_protocol(world: &mut World, protocol: &mut dyn Protocol, watch: &mut dyn FnMut(u64, u64)) -> Outcome {
     let mut outcome = Outcome::default();
-    outcome.record_round(0.0, 1, world.nodes);
+    let initially_informed = 1;
+    outcome.record_round(0.0, initially_informed, world.nodes);
 
     for round in 1..=u64::from(ROUNDS_MAX) {
         if (world.uninformed == 0 && !protocol.outlasts_spread()) || protocol.is_silent() {

@@ -2,6 +2,9 @@
 //! recovers from the half-written files that a crash leaves. The folder `data/orders` is the agent's *journal*, with a
 //! subfolder for each *order*, a numbered task from the server.
 //!
+//! The file `data/server` holds the host's credentials, and is called `server.new` until the server has granted them.
+//! `data/machine` identifies the machine, and `data/keyring` has the key of the gossip network.
+//!
 //! Each test passes `AgentFixture::new` a number of its own, which selects its loopback addresses, 127.0.NUMBER.x.
 
 use std::fs::{self, Permissions};

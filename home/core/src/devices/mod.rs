@@ -151,7 +151,7 @@ pub struct DeviceTranslator {
     call_count: AtomicU32,
     registry: PointRegistry,
     templates: TemplateCache,
-    /// Counts exceeded limits, and the work that the current message causes.
+    /// Counts exceeded limits, and the work (*fuel*) that the current message causes. `refill` resets the fuel.
     meter: FuelMeter,
 }
 
@@ -210,6 +210,7 @@ impl DeviceTranslator {
 
     /// Handles an MQTT message, and appends its effects to `changes`. A message is not `fresh` if it is a replay.
     pub fn receive(&mut self, topic: &str, payload: &[u8], fresh: bool, changes: &mut Vec<DeviceChange>) {
+        // The owners of point ids are saved under pseudo-topics, which no real message has.
         if topic.len() > limits::TOPIC_BYTES_MAX || topic.starts_with(ids::OWNER_TOPIC_PREFIX) {
             return;
         }

@@ -1,5 +1,6 @@
 //! Handles *late* readings at the smart home's provider: readings that are not the newest of their point (one value of
-//! a device). They occur when a home's module repeats readings, or after its clock has stepped back.
+//! a device). They occur when a home's module (the process in the household) repeats readings, or after its clock has
+//! stepped back. The module numbers its readings, and a batch covers the numbers `after + 1..=last`.
 //!
 //! The consumption of a meter depends on the order in which its readings arrived, and a store does not record that
 //! order. Late readings that are not repeats are therefore added to the hourly summaries as soon as they arrive.
@@ -124,7 +125,8 @@ pub(super) async fn save(
     for name in &names {
         let reader = keeper.reader(home, name);
         let stored_progress = progress.remove(name).unwrap_or_default();
-        let readings = points.remove(&(&name.0, &name.1)).unwrap_or_default();
+        let (device, point) = name;
+        let readings = points.remove(&(device, point)).unwrap_or_default();
 
         let times = Vec::from_iter(readings.iter().map(|&(at, _)| at));
         let stored = stored_times(reader, &times).await?;
@@ -154,7 +156,8 @@ pub(super) async fn save(
             }
         }
 
-        if !new_readings.is_empty() || summaries.progress != stored_progress || !summaries.damaged.is_empty() {
+        let has_unreadable_rows = !summaries.damaged.is_empty();
+        if !new_readings.is_empty() || summaries.progress != stored_progress || has_unreadable_rows {
             updates.push(SummaryUpdate::new(name, stored_progress, summaries, new_readings));
         }
     }

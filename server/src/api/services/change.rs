@@ -1,7 +1,8 @@
 //! The API routes that begin an operation on a service, such as `add`, `set` or `restart`.
 //!
 //! Each route builds a draft of the changed service, renders its configuration files, and hands the result to the
-//! fleet, the state machine that runs the operation as a job. A dry run returns a preview instead.
+//! fleet, the state machine that runs the operation as a job. The *driver* is the thread that owns the fleet. A dry
+//! run returns a preview instead of beginning the operation.
 //!
 //! A *stack* describes how to run some software. A *recipe* is all that users choose about a service's software, such
 //! as its stack and settings. A *bundle* has the rendered files of all members, and a *deployment* refers to a stored
@@ -120,7 +121,8 @@ pub(super) fn route(kind: Kind) -> MethodRouter<Arc<App>> {
                               Parameters(DryRunQuery { dry_run }): Parameters<DryRunQuery>,
                               headers: HeaderMap,
                               body: Bytes| {
-        let route = format!("{} {}/{}", kind.name(), name.0, name.1);
+        let ServicePath(cluster, service) = &name;
+        let route = format!("{} {cluster}/{service}", kind.name());
         OperationCall::new(app, account, dry_run, &headers, (&route, &body))?
             .run(kind, Some(name), body)
             .await

@@ -4,7 +4,8 @@
 //! runs the scripts of the member's stack, starts and stops `run.sh`, and saves the member's record.
 //!
 //! A *stack* is the folder that describes the service's software, a *release* is the files and settings that the member
-//! runs with, and the *storage* is the folder with its data.
+//! runs with, and the *storage* is the folder with its data. An *order* is the server's message that tells the host to
+//! run a task. `run.sh` runs as a systemd unit where that is available, and otherwise as a detached process.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -122,7 +123,8 @@ impl MemberSite {
     /// Saves the replication position of a Redis member that is running or has just stopped. Errors are ignored,
     /// because a missing position only makes a later comparison of the members more likely to refuse.
     fn save_redis_position(&self, has_stopped: bool) {
-        let _ = RedisState::read(&self.folder, true).and_then(|redis| redis.save_position(has_stopped));
+        let queries_server = true;
+        let _ = RedisState::read(&self.folder, queries_server).and_then(|redis| redis.save_position(has_stopped));
     }
 
     /// Adds the guard, a check that runs before each start, to a systemd unit that an earlier version of the agent has
@@ -179,7 +181,7 @@ impl MemberSite {
         let ended = scripts::as_user(scripts::script_user(&self.folder, release), &mut command, run);
 
         let code = ended.as_ref().ok().and_then(|ended| ended.status.code());
-        self.has_timed_out = code == Some(TIMEOUT_EXIT_CODE) || ended.is_err() && started_at.elapsed() >= limit;
+        self.has_timed_out = code == Some(TIMEOUT_EXIT_CODE) || (ended.is_err() && started_at.elapsed() >= limit);
 
         let mut ended = ended?;
         if code != Some(0) {
@@ -292,7 +294,8 @@ impl member::Site for MemberSite {
             // A last check saves the replication position, and the built-in stack's `check.sh` also saves Redis's
             // users.
             let _ = self.check(&release);
-            if let Ok(redis) = RedisState::read(&self.folder, true) {
+            let queries_server = true;
+            if let Ok(redis) = RedisState::read(&self.folder, queries_server) {
                 redis.before_stop(self)?;
             }
         }
@@ -366,6 +369,7 @@ impl member::Site for MemberSite {
         if script == Script::Promote
             && let Some(order) = &self.order_folder
         {
+            // The result of a promotion goes into the same file as that of a survey of Redis's data.
             std::fs::write(order.join(SURVEY_FILE), &last_line).map_err(cannot("write in", order))?;
         }
         Ok(last_line)
@@ -393,6 +397,7 @@ impl member::Site for MemberSite {
         }
     }
 
+    /// Moves the member's data into a separate folder within its storage.
     fn set_aside(&mut self) -> Result<(), String> {
         let storage = self.folder.storage();
         let names = list_names(&storage).map_err(cannot("read", &storage))?;

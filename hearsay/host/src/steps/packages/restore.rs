@@ -3,6 +3,8 @@
 //!
 //! A *restore* is the step of a rollback that does this. A change `is_beside` if its package is installed beside its
 //! other versions. The module `reserved` keeps JSON files that can be replaced even on a full disk.
+//!
+//! `Packages` wraps a package manager, apt or dnf. A *ticket* is the random name that identifies an update.
 
 use std::collections::BTreeSet;
 
@@ -169,7 +171,8 @@ impl Packages {
                 .any(|found| found.is_complete)
         });
         let is_finished = is_complete && !changes.iter().any(|change| change.is_at(Side::Old, &installed));
-        // An agent of release 0.1.2 wrote no file `marked`, and marked the added packages only with apt.
+        // The marker file exists once the added packages are marked as dependencies. An agent of release 0.1.2 wrote no
+        // such file, and marked the added packages only with apt.
         let is_marked =
             (is_finished || kept_before.is_some()) && (store.marked_file().exists() || self.0.kind() == Kind::Apt);
         let has_added = changes
@@ -197,7 +200,7 @@ impl Packages {
             } else if is_added && is_kernel {
                 Some("it is the running kernel: boot the old one to leave it")
             } else {
-                let is_taken_over = is_changed || is_added && !change.is_beside && requested.contains(&new.name);
+                let is_taken_over = is_changed || (is_added && !change.is_beside && requested.contains(&new.name));
                 is_taken_over.then_some("somebody has installed, changed or held it after the update")
             }
         };
