@@ -1,5 +1,8 @@
 //! Tests how `gossip-core` uses the heap: a node allocates nothing in its steady state, and needs little memory per
 //! member.
+//!
+//! The measured node has `address(0)`. `update(index, incarnation)` says that a member is alive, and `datagram` returns
+//! the encoded bytes and the number of items that fit. A *sealed* datagram is an encrypted one.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
@@ -228,13 +231,16 @@ fn nodes_that_share_a_table_cost_little_until_they_learn_something_else() {
 
 const KEY: Key = Key::new(1, [7; 32]);
 
+/// The number of the run in which each node seals its datagrams.
+const SESSION: u64 = 1;
+
 /// Takes all output of a node with a keyring, and answers its probes with encrypted datagrams. `counter` is the counter
 /// of the last answer's nonce.
 fn answer_sealed_pings(node: &mut Node<SocketAddr>, now: Instant, sender: Sender, counter: &mut u64) {
     let mut buffer = [0; 1400];
     let mut opened = [0; 1400];
     let mut answer = [0; 128];
-    let node_key = SenderKey::new(&KEY, &address(0), 1);
+    let node_key = SenderKey::new(&KEY, &address(0), SESSION);
 
     while let Some(transmit) = node.poll_transmit(now, &mut buffer) {
         let bytes = &buffer[..transmit.len];
@@ -249,8 +255,8 @@ fn answer_sealed_pings(node: &mut Node<SocketAddr>, now: Instant, sender: Sender
             .unwrap()
             .finish();
         *counter += 1;
-        let seal = Seal::new(KEY.id(), 1, *counter);
-        let peer_key = SenderKey::new(&KEY, &transmit.to, 1);
+        let seal = Seal::new(KEY.id(), SESSION, *counter);
+        let peer_key = SenderKey::new(&KEY, &transmit.to, SESSION);
         let len = peer_key
             .seal(&mut answer, len, &seal, ClusterTag::default(), &address(0))
             .unwrap();

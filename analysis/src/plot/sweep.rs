@@ -105,6 +105,7 @@ pub(crate) fn figure(
             .map(|(rank, (name, points))| (name.clone(), qualitative(rank), mark(points)));
         let plot_area = small::draw_header(area, title, &entries.collect::<Vec<_>>())?;
 
+        // `labels` is the approximate number of labels. The horizontal axis has none, because `draw_ticks` labels it.
         let mut chart = chart(
             &plot_area,
             &Axis {
@@ -131,8 +132,8 @@ pub(crate) fn figure(
 
 /// Draws the points of one line with their intervals, and connects them. `rank` is the line's index in the figure.
 fn draw_line(chart: &mut Chart<'_, '_>, sweep_axis: &SweepAxis, points: &[Measurement], rank: usize) -> Drawn {
-    // Later lines get smaller points, so that they do not hide the points of earlier lines at the same position.
     let color = qualitative(rank);
+    // Later lines get smaller points, so that they do not hide the points of earlier lines at the same position.
     let radius = [11, 8].get(rank).copied().unwrap_or(6);
 
     let mut line: Vec<(f64, f64)> = Vec::new();

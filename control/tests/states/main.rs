@@ -81,7 +81,7 @@ impl World {
     /// Enrols a host. `last_order` is the highest order that its agent has ever accepted, and `replaces` allows
     /// replacing a host of the same name.
     fn enrol(&mut self, host: &str, last_order: u64, replaces: bool) -> Result<Answer, Refusal> {
-        let used_order = self
+        let highest_stored_order = self
             .server
             .store
             .tasks
@@ -98,7 +98,7 @@ impl World {
             machine: id.clone(),
             key_hash: id,
             last_order,
-            used_order: used_order.unwrap_or(0),
+            used_order: highest_stored_order.unwrap_or(0),
             replaces,
         }))
     }
@@ -106,7 +106,7 @@ impl World {
     /// Opens a session. The agent reports the highest order that it has ever accepted, and the orders that it still
     /// has.
     fn open_session(&mut self, host: &str, last_order: u64, open_orders: &[u64]) -> Result<Answer, Refusal> {
-        let former = open_orders
+        let stored_tasks = open_orders
             .iter()
             .filter_map(|&order| self.server.store.stored_task(host, order))
             .collect();
@@ -123,7 +123,12 @@ impl World {
             .get(host)
             .map(|host| host.key_hash.clone())
             .unwrap_or_default();
-        self.request(Request::Open { host: host.to_owned(), key_hash, hello, former })
+        self.request(Request::Open {
+            host: host.to_owned(),
+            key_hash,
+            hello,
+            former: stored_tasks,
+        })
     }
 
     /// Ends the host's session.
@@ -157,8 +162,13 @@ impl World {
             reason: reason.to_owned(),
             log_bytes,
         };
-        let former = self.server.store.stored_task(host, order);
-        self.handle_input(Input::Result { host: host.to_owned(), result, saved, former });
+        let stored_task = self.server.store.stored_task(host, order);
+        self.handle_input(Input::Result {
+            host: host.to_owned(),
+            result,
+            saved,
+            former: stored_task,
+        });
     }
 
     /// Submits a job that is written in TOML, as in a job file.
@@ -166,20 +176,25 @@ impl World {
         self.submit_with_key(job, None)
     }
 
-    /// Submits a job with an optional idempotency key. Like the server's driver, it first looks for an earlier job with
-    /// that key.
+    /// Submits a job with an optional idempotency key. Like the server's driver (the thread that runs the engine), it
+    /// first looks for an earlier job with that key.
     fn submit_with_key(&mut self, job: &str, key: Option<&str>) -> Result<JobId, Refusal> {
         let key = key.map(|key| (key.to_owned(), format!("hash of {job}")));
         let mut rows = self.server.store.jobs.values();
         let has_same_key = |row: &&control::model::job::Job| {
             row.request_key.is_some() && row.request_key == key.clone().map(|key| key.0)
         };
-        let former = rows
+        let job_with_same_key = rows
             .find(has_same_key)
             .map(|row| (row.id, row.request_hash.clone().unwrap()));
 
         let job: NewJob = toml::from_str(job).unwrap();
-        let submission = Submission { author: "olga".to_owned(), job, key, former };
+        let submission = Submission {
+            author: "olga".to_owned(),
+            job,
+            key,
+            former: job_with_same_key,
+        };
         match self.request(Request::Submit(submission))? {
             Answer::Job(id) => Ok(id),
             other => panic!("{other:?} names no job"),

@@ -2,7 +2,7 @@
 //!
 //! A *task* is one stage of a job on one host, and an *order* is the message that tells the host to run it. Each host's
 //! orders count from 1, and `report_result` takes such a number. The last argument of `submit_exec` holds further keys
-//! of the job's only stage.
+//! of the job's only stage: `parallel` is how many hosts run at once, and `tolerate` is how many may fail.
 
 use control::model::job::State::{Canceled, Failed, Pending, Running, Successful};
 use control::session::Outcome;

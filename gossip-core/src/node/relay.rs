@@ -12,7 +12,8 @@
 //! three nodes checks that the other two are live members, so all addresses are validated.
 //!
 //! A *poll* asks a member which of this node's events it lacks, and a *repair* resends them. A *detour* of the failure
-//! detector records which helper, if any, reached a member that did not answer a probe directly.
+//! detector records which helper, if any, reached a member that did not answer a probe directly. A *receipt* answers a
+//! poll, `Owed` tells a member from which event on it is to get the sender's events, and `Ask` is a direct query.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -155,8 +156,10 @@ impl<A: Address> Node<A> {
 
     /// Handles a live member's request to pass a message on to another member.
     pub(super) fn on_relay(&mut self, from: A, relay: Relay<'_, A>) {
-        // A message must not wait at this node, because the ages and uptimes in it would become wrong.
+        // A message must not wait at this node, because the ages of events and the uptimes in it would become wrong. It
+        // may wait under the rate limit, and may have waited unread if this node's process has just stalled.
         let can_forward = !self.is_rate_limited() && self.detector.stall.input_delayed_since().is_none();
+        // A node that allows both encrypted and plain datagrams could reveal secrets, or vouch for a forgery.
         #[cfg(feature = "keyring")]
         let can_forward = can_forward && !self.sealing.is_mixed();
         let can_forward =

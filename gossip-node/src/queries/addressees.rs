@@ -16,6 +16,7 @@ pub(super) const REQUEST_LABEL: &str = "\x01";
 pub(super) fn with_addresses(labels: Vec<String>, addresses: &BTreeSet<SocketAddr>, room: usize) -> Vec<String> {
     let addresses = addresses.iter().map(SocketAddr::to_string);
     let full_list: Vec<String> = labels.iter().cloned().chain([String::new()]).chain(addresses).collect();
+    // A query's frame has one byte for the number of entries, and one before each entry for its length.
     let fits = full_list.len() <= u8::MAX.into() && full_list.iter().map(|text| 1 + text.len()).sum::<usize>() <= room;
     if fits { full_list } else { labels }
 }

@@ -50,7 +50,7 @@ impl EventFilter {
         };
 
         let is_wanted = |(kind, wanted): &(String, Option<String>)| {
-            kind == "*" || kind == event && (wanted.is_none() || wanted.as_ref() == name)
+            kind == "*" || (kind == event && (wanted.is_none() || wanted.as_ref() == name))
         };
         self.0.is_empty() || self.0.iter().any(is_wanted)
     }

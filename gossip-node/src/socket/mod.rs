@@ -53,6 +53,8 @@ pub(crate) struct Traffic {
 }
 
 impl Socket {
+    /// Binds a UDP socket. `source` is the IP address from which to send, which matters only on Linux and only if the
+    /// socket is bound to all addresses.
     pub(crate) fn bind(address: SocketAddr, source: Option<IpAddr>) -> io::Result<Self> {
         Ok(Self {
             backend: SocketBackend::Udp(Udp::bind(address, source)?),

@@ -5,7 +5,7 @@
 //! refutes it.
 //!
 //! `World` is the true history of the simulated hosts. A node is *healthy* while it is a running member, and neither it
-//! nor the whole network has a fault.
+//! nor the whole network has a fault. Its *bounds* are the time limits that follow from its configuration.
 
 use gossip_core::{Event, MemberState};
 

@@ -1,7 +1,8 @@
 //! Sends the notifications of a module (the process in a household) over HTTP, to webhooks and to the push service
 //! ntfy.
 //!
-//! Error messages never include a channel's address, because the address is a secret.
+//! A *channel* is a configured destination of notifications. Error messages never include its address, because the
+//! address is a secret. The *driver* is the thread that owns the home's state.
 
 use std::time::Duration;
 

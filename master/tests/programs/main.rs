@@ -265,7 +265,8 @@ fn replay_recordings(fixture: &ExperimentFixture) -> BTreeMap<String, End> {
     let play = |path: &PathBuf| {
         let bytes = fs::read(path).expect("it can be read");
         let (birth, recording) = Reader::new(&bytes).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
-        // `birth` has the parameters with which the recorded node was created.
+        // `birth` has the parameters with which the recorded node was created. The replay needs no encryption keys,
+        // and nothing watches its steps.
         let played = play(&birth, recording, &[], &mut ()).expect("it is whole");
         assert!(
             played.datagrams > 5 && played.sent > 5 && played.events > 5,

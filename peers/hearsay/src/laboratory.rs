@@ -2,7 +2,7 @@
 //!
 //! It turns the agent's events into *records* for the master, which conducts the experiment, and passes every datagram
 //! through the fault models. On request it also writes a *recording* of all inputs, from which the node can be
-//! replayed.
+//! replayed. An *order* is an instruction from the master, and the *driver* is the agent's main task.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -117,6 +117,7 @@ impl Hook for Laboratory {
         self.lock().observe(at, step);
     }
 
+    /// Returns true if the datagram is taken from the agent, because it is an order or a fault drops or delays it.
     fn intercept(&mut self, at: Instant, way: Way, peer: SocketAddr, bytes: &[u8]) -> bool {
         let mut state = self.lock();
         if let Some(recording) = state.recording.as_mut().filter(|_| way == Way::Out) {

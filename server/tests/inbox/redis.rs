@@ -179,7 +179,8 @@ async fn messages_are_answered_and_a_restart_reads_on() {
     let redis = MockRedis::default();
     let options = redis.start().await;
     let site = InboxServer::new(data.path(), options.clone()).await;
-    let mut session = site.h1.open_session(0, &[]).await.unwrap();
+    let last_order = 0;
+    let mut session = site.h1.open_session(last_order, &[]).await.unwrap();
     until_found("a read", || redis.sent_commands("XREAD").pop()).await;
 
     // Jobs older than 10 minutes are refused, and the account `ci` has no role in the cluster of d1.
@@ -196,7 +197,8 @@ async fn messages_are_answered_and_a_restart_reads_on() {
     })
     .await;
 
-    session.succeed(order, 0).await;
+    let log_bytes = 0;
+    session.succeed(order, log_bytes).await;
     assert_eq!(redis.until_status("k", "job.ended").await["state"], "SUCCESSFUL");
     assert!(
         redis.until_status("old", "refused").await["detail"]

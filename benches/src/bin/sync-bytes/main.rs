@@ -81,7 +81,6 @@ fn main() {
 struct SyncCost {
     bytes: usize,
     datagrams: u32,
-    /// The number of round trips.
     round_trips: u32,
 }
 

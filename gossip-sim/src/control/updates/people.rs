@@ -1,5 +1,8 @@
 //! The simulated users of updates and patches (upgrades of installed packages). At random, they start them, extend them
 //! to more hosts, cancel them and roll them back.
+//!
+//! `draw` is the source of random numbers, and `draw.chance` takes a percentage. A machine's `site` holds its installed
+//! software.
 
 use std::time::Duration;
 
@@ -18,6 +21,7 @@ impl World {
     pub(in super::super) fn make_update_request(&mut self) {
         let who = "olga".to_owned();
         let tables = &self.server.store.updates;
+        // The request concerns the newest update in two of three cases, and otherwise the one before it.
         let age = self.base.draw.below(3).saturating_sub(1) as usize;
         let update = tables.updates.keys().nth_back(age).copied();
         let last_job = self.server.store.jobs.keys().next_back().copied();

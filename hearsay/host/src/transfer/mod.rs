@@ -113,7 +113,8 @@ fn run_cancellable<T>(
     task: &mut Task<'_>,
     work: impl AsyncFnOnce(&Path, &mut dyn FnMut(&str)) -> Result<T, String>,
 ) -> Result<T, TaskStop> {
-    // The task's folder is `orders/N` in the agent's data folder.
+    // The task's folder is `orders/N` in the agent's data folder. N is the number of the order, the server's message
+    // that told this host to run the task.
     let data = task
         .folder
         .path()

@@ -91,7 +91,8 @@ pub(super) async fn run(
 
 /// Waits until a job has ended, successfully or not. Prints no output, only notices about what the job waits for.
 pub(super) async fn wait(client: &Client, job: &Job, interrupts: &mut Interrupts) -> Result<(), Error> {
-    let work = async { watch(client, job, false, None).await.map(drop) };
+    let is_quiet = false;
+    let work = async { watch(client, job, is_quiet, None).await.map(drop) };
     cancel_on_signal(client, job.id, interrupts, work).await
 }
 
@@ -155,6 +156,8 @@ async fn watch_and_report(
 ) -> Result<(), Error> {
     let is_live = !json && !style.group && !style.quiet;
     let live = is_live.then(|| LivePrinter::for_job(job));
+    // `Closed` means that the reader of standard output has closed it, and `Outdated` that the server's release is too
+    // old for the request.
     let watched = match watch(client, job, style.quiet, live).await {
         Err(Error::Closed) if style.cancel_on_close => {
             output::warn(format_args!("standard output was closed: cancelling job {}", job.id));

@@ -7,6 +7,8 @@
 //! A *stack* is a folder of scripts that runs some software, and a *member* is one of its roles on one host.
 //! `cluster.0` runs commands against a local server, and `cluster.0.0` is its temporary folder. `run_operation` runs
 //! `hearsay service`, and checks its exit code and the beginning of its last line.
+//!
+//! A member's *offset* is added to its ports. A service is *stale* if a restart would change the files of a member.
 
 use std::fs;
 

@@ -25,8 +25,8 @@ pub const RECENT_COMMANDS_MAX: usize = 100;
 /// The age at which a command's id may be used again, in milliseconds.
 pub const ID_LIFETIME: i64 = 30 * DAY;
 
-/// The prefix that marks the sender of a command as a rule. The name of a key has no colon. `Command::by` is stored and
-/// sent to clients, so this text is a format.
+/// The prefix that marks the sender of a command as a rule. Other senders are named after their API key, whose name has
+/// no colon. `Command::by` is stored and sent to clients, so this text is a format.
 const RULE_SENDER_PREFIX: &str = "rule:";
 
 /// Returns the value of `Command::by` for the commands of a rule.
@@ -154,7 +154,8 @@ pub struct RemoteCommand {
     pub by: String,
     /// The boot (one run of the process) of the module to which `deadline` and `issued` refer.
     pub boot: String,
-    /// The deadline, in the ticks (see `Now`) of that boot. With 0, the message only asks for the command's state.
+    /// The deadline, in the ticks (milliseconds of the monotonic clock) of that boot. With 0, the message only asks for
+    /// the command's state.
     pub deadline: i64,
     /// The time at which the provider accepted the command, in the ticks of that boot. It is an estimate, which network
     /// delays make too early.

@@ -1,5 +1,7 @@
 //! The history store of the smart home's provider for InfluxDB 1. It holds the readings of homes, their hourly
-//! summaries, and each home's *cursor*, which says up to which reading the store is complete.
+//! summaries, and each home's *cursor*, which says up to which reading the store is complete. A cursor has the id of a
+//! *journal*, which is one numbering of the home's readings, and the number of the last stored reading. A *point* is
+//! one value of a device, and its *progress* is the state from which its summaries continue.
 //!
 //! A reading has either the field `text` or the field `number`, and a boolean also has `flag`. Tags and texts are
 //! percent-encoded, because the line protocol cannot carry every character. All cursors are written with the time 0, so
@@ -558,9 +560,10 @@ impl HistoryStore for InfluxStore {
         Ok(())
     }
 
-    /// The one day that a call may delete starts at the oldest reading after the previous deletion, whose end the
-    /// measurement `pruned` records. A home whose clock is far behind therefore does not delay the deletion for its
-    /// whole region.
+    /// Deletes at most one day of the readings before `before`, except those of the `spared` homes.
+    ///
+    /// That day starts at the oldest reading after the previous deletion, whose end the measurement `pruned` records. A
+    /// home whose clock is far behind therefore does not delay the deletion for the other homes in this store.
     async fn prune(&self, before: i64, spared: &BTreeSet<String>) -> Result<(), Problem> {
         let exclusions = spared
             .iter()

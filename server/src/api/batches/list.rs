@@ -2,7 +2,7 @@
 //! item.
 //!
 //! The items are saved in chunks. A long list takes many short transactions, and a list from a file is never in memory
-//! as a whole.
+//! as a whole. The *driver*, the thread that owns the database, runs the transactions.
 
 use std::fs::File;
 use std::io::{BufRead as _, BufReader, Read as _};

@@ -1,5 +1,6 @@
 //! The API routes that list, export and add stacks. A stack is a folder that describes how to run some software as a
-//! service. It is either built into the server or added by an admin as an artifact (an uploaded file).
+//! service. It is either built into the server or added by an admin as an artifact (an uploaded file). The *driver*,
+//! the thread that owns the database, saves an added stack.
 
 use std::fs::File;
 use std::io::BufReader;

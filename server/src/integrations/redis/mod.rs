@@ -98,7 +98,8 @@ impl RedisConfig {
 /// Reads jobs, writes their status and updates the mirror, retrying each of these parts after a failure.
 ///
 /// Each part has its own connection, because reading blocks a connection, and so that a failing part leaves the others
-/// working. The `inbox` turns the entries into jobs, and saves how far each part has come.
+/// working. A `SourcePart` retries one part, and makes Redis count as failing until that part succeeds. The `inbox`
+/// turns the entries into jobs, and saves how far each part has come.
 pub(super) async fn run(inbox: Arc<Inbox>, redis: RedisConfig) {
     let [read, write, mirror] = [("read", "tasks"), ("write", "status"), ("write", "queue")].map(|(verb, name)| {
         SourcePart::new(
@@ -113,7 +114,8 @@ pub(super) async fn run(inbox: Arc<Inbox>, redis: RedisConfig) {
     );
 }
 
-/// Appends the server's events to the stream `status`. Returns only with an error.
+/// Appends the server's events to the stream `status`. The `Outbox` is a cursor over these events. Returns only with an
+/// error.
 async fn write_status(inbox: &Arc<Inbox>, redis: &RedisConfig, part: &SourcePart) -> Result<(), TransientError> {
     let mut connection = redis.connect().await?;
     let mut outbox = Outbox::open(inbox, "status").await?;

@@ -22,7 +22,7 @@ use crate::steps::{archive::hooks, cannot};
 pub(super) type Variables = Vec<(String, OsString)>;
 
 /// Returns the user as which the role's scripts run, or `None` if they run as the agent's user. Only root can switch
-/// users. A demo never switches, because other users may not enter its folder.
+/// users. An agent of `hearsay demo` never switches, because other users may not enter its folder.
 pub(super) fn script_user<'a>(folder: &MemberFolder, release: &'a Release) -> Option<&'a str> {
     release
         .user
@@ -30,7 +30,8 @@ pub(super) fn script_user<'a>(folder: &MemberFolder, release: &'a Release) -> Op
         .filter(|_| geteuid().is_root() && !folder.is_in_demo())
 }
 
-/// Makes the role's user the owner of the folders in which it writes. The files inside them keep their owners.
+/// Makes the role's user the owner of the folders in which it writes: `storage` for the data, and `root` for other
+/// files of the scripts. The files inside them keep their owners.
 pub(super) fn chown_folders(folder: &MemberFolder, release: &Release) -> Result<(), String> {
     let Some(user) = script_user(folder, release).map(Account::find).transpose()? else {
         return Ok(());

@@ -2,7 +2,8 @@
 //! values, so it changes only when the device's points (the things that it reports or that can be set) change.
 //!
 //! An outline has the form of an answer with the status, so that replaying it describes the device again. It has two
-//! more fields: `names`, by component, and `dynamic`, the list of Bluetooth and virtual components.
+//! more fields: `names`, by component, and `dynamic`, the list of Bluetooth and virtual components. A *component* is a
+//! part of a Shelly, with a key such as `switch:0`.
 
 use serde_json::{Value as Json, json};
 
@@ -118,7 +119,7 @@ impl<'a> RpcAnswer<'a> {
 }
 
 /// Reduces a status to the keys that make points. Each value is replaced by an empty object, so that replaying the
-/// outline reports no value.
+/// outline reports no value. Components of the `SERVICE_KINDS`, such as scripts, neither measure nor switch anything.
 fn outline_status(status: &JsonObject) -> JsonObject {
     let mut outline = JsonObject::new();
     for (key, values) in status {
