@@ -392,15 +392,15 @@ fn mistaken_share(truth: &Fitted, sizes: &[&SizeTimes], points: &[(u32, f64, f64
     let residuals: Vec<Vec<f64>> = sizes
         .iter()
         .zip(points)
-        .map(|(size, point)| {
+        .map(|(size, &(_, median_ms, _))| {
             size.times_ms
                 .iter()
                 .filter(|t| t.is_finite())
-                .map(|t| t - point.1)
+                .map(|t| t - median_ms)
                 .collect()
         })
         .collect();
-    let errors: Vec<f64> = points.iter().map(|point| point.2).collect();
+    let errors: Vec<f64> = points.iter().map(|(_, _, error)| *error).collect();
     let other = if truth.law == Law::Log { Law::LogLog } else { Law::Log };
 
     let mut wrong_count = 0;

@@ -23,12 +23,12 @@ fn bench_node_steps(criterion: &mut Criterion) {
             });
         });
 
-        let (known_updates, count) = datagram(
+        let (known_updates, updates_per_datagram) = datagram(
             sender,
             &Message::Gossip { answer: false },
             (1..size).map(|index| update(index, 0)),
         );
-        group.throughput(Throughput::Elements(count as u64));
+        group.throughput(Throughput::Elements(updates_per_datagram as u64));
         group.bench_function(
             BenchmarkId::new("a datagram full of known updates, per update", size),
             |bencher| {
@@ -48,8 +48,9 @@ fn bench_node_steps(criterion: &mut Criterion) {
             |bencher| {
                 let fresh_updates = |incarnation: &mut u32| {
                     *incarnation += 1;
-                    let updates = (1..=count as u32).map(|index| update(index, *incarnation));
-                    datagram(sender, &Message::Gossip { answer: false }, updates).0
+                    let updates = (1..=updates_per_datagram as u32).map(|index| update(index, *incarnation));
+                    let (bytes, _) = datagram(sender, &Message::Gossip { answer: false }, updates);
+                    bytes
                 };
                 bencher.iter_batched(
                     || fresh_updates(&mut incarnation),

@@ -109,8 +109,13 @@ pub fn measure(plan: &Plan, seeds: u64, threads: usize) -> Result<Vec<Cell>, Gat
 ///
 /// # Errors
 /// [`GateError`].
-pub fn measure_extended(plan: &ExtendedPlan, seeds: u64, threads: usize, show: Show) -> Result<Vec<Cell>, GateError> {
-    Ok(Measurement::of(plan, seeds, threads, show)?.table.cells)
+pub fn measure_extended(
+    plan: &ExtendedPlan,
+    seeds: u64,
+    threads: usize,
+    show_progress: Show,
+) -> Result<Vec<Cell>, GateError> {
+    Ok(Measurement::of(plan, seeds, threads, show_progress)?.table.cells)
 }
 
 /// All metrics of a plan, with their scatter between clusters.
@@ -148,15 +153,15 @@ impl Measurement {
     ///
     /// # Errors
     /// [`GateError`].
-    pub fn of(plan: &ExtendedPlan, seeds: u64, threads: usize, show: Show) -> Result<Self, GateError> {
+    pub fn of(plan: &ExtendedPlan, seeds: u64, threads: usize, show_progress: Show) -> Result<Self, GateError> {
         let keys = keys_of(plan);
         let mut plan = plan.clone();
         plan.extensions.idle = netem::spec::Span::default();
-        let planned = plan.events().count;
+        let planned_events = plan.events().count;
         let limit_ns = plan.events().limit.get().as_nanos() as u64;
 
         let mut samples: Vec<[Sample; METRICS.len()]> = vec![Default::default(); keys.len()];
-        let mut meter = ProgressMeter::new(show);
+        let mut meter = ProgressMeter::new(show_progress);
         for done in 0..seeds {
             meter.update(done as f64 / seeds as f64, &format!("{done} of {seeds} seeds"));
 
@@ -176,7 +181,7 @@ impl Measurement {
 
             for (index, run) in collector.0.iter().enumerate() {
                 // Each repetition has the same sizes and settings in the same order, and adds to the same samples.
-                metrics::add_run(&mut samples[index % keys.len()], run, planned, limit_ns);
+                metrics::add_run(&mut samples[index % keys.len()], run, planned_events, limit_ns);
             }
 
             plan.set_root_seed(plan.root_seed().wrapping_add(1));
@@ -186,7 +191,8 @@ impl Measurement {
         for (key, samples) in keys.into_iter().zip(&samples) {
             let values: [Option<f64>; METRICS.len()] =
                 std::array::from_fn(|metric| METRICS[metric].value(&samples[metric]));
-            if values[0].is_none() {
+            let [half_know_ms, ..] = values;
+            if half_know_ms.is_none() {
                 return Err(GateError::NoEvent(key.size));
             }
             table.push(key.size, key.setting, values);

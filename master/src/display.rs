@@ -19,7 +19,7 @@ const LINE_INTERVAL: Duration = Duration::from_secs(10);
 /// The width of the list of node names in the table, in columns.
 const NAMES_WIDTH: usize = 60;
 
-/// The master's progress output.
+/// The progress output of the master, which conducts the experiment.
 #[derive(Debug)]
 pub struct Display {
     /// The live bar and table. It is `None` if there is no terminal, and after `finish`.

@@ -81,6 +81,7 @@ fn open_blocking(place: &DatabaseLocation, start: StartConditions) -> Result<(St
     }
     warn_of_unencrypted_copies(data);
 
+    // Record which database is in use, so that a backup cannot copy an outdated one by mistake.
     crate::backup::record_database(place)?;
     add_first_account(data, &mut store)?;
     Ok((store, saved, Store::open_reader(place).map_err(read_error)?))

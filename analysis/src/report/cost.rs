@@ -1,5 +1,7 @@
 //! Builds the report's section on the cost per node: datagrams, bytes, processor time and memory. If the nodes ran
 //! another program than Hearsay, the section also counts that program's messages.
+//!
+//! `SheetBuilder::add` adds a column to a table. It takes the heading on the page, and then the name in the CSV file.
 
 use event_log::plan::Backend;
 

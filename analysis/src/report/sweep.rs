@@ -59,6 +59,7 @@ pub(super) fn add_section(supplement: &StudySupplement, page: &mut ReportPage) -
     page.add_figure_row(figures(key, &rows, &lines)?);
 
     let has_series = rows.iter().any(|row| row.series() != rows[0].series());
+    // Each column has a heading on the page and its names in the CSV file. Without a heading, it is only in the file.
     let sheet = SheetBuilder::new(lines.concat())
         .add("N", "size", |row| Cell::integer(row.group.key.size as usize))
         .add("", "setting", |row| Cell::text(&row.group.key.setting))
@@ -127,6 +128,7 @@ fn figures(key: &str, rows: &[SweepRow<'_>], lines: &[Vec<SweepRow<'_>>]) -> Res
             )
         };
 
+        // Each line needs a colour of its own from the palette `QUALITATIVE`.
         let shown: Vec<(String, Vec<Measurement>)> = lines.iter().take(QUALITATIVE.len()).map(named_line).collect();
         let more_note = if shown.len() < lines.len() {
             " The table has more sizes and series."

@@ -34,7 +34,7 @@ impl Engine {
             machine,
             key_hash,
             last_order,
-            used_order,
+            used_order: highest_saved_order,
             replaces,
         } = enrolment;
 
@@ -74,7 +74,7 @@ impl Engine {
         }
 
         let labels = old.map(|old| old.labels.clone()).unwrap_or_default();
-        let old_order = old.map_or(0, |old| old.next_order - 1);
+        let replaced_host_order = old.map_or(0, |old| old.next_order - 1);
         self.drop_host(now, &name, "was enrolled again");
 
         let row = host::Host {
@@ -84,7 +84,8 @@ impl Engine {
             key_hash,
             labels,
             facts: String::new(),
-            next_order: last_order.max(used_order).max(old_order) + 1,
+            // `last_order` is the highest order that the agent has ever accepted. No number may be issued twice.
+            next_order: last_order.max(highest_saved_order).max(replaced_host_order) + 1,
             seen_order: last_order,
             gossip_address: String::new(),
             enrolled_at: now.wall,

@@ -6,6 +6,9 @@
 //! told to install *owes* a restore of its old version, and gets restore jobs until one succeeds or too many have
 //! failed. A task runs at most once, but an owed restore outlasts the task that attempted it.
 //!
+//! A *component* is a named piece of software that updates install. A batch runs one command for each of its *items*.
+//! An *order* is the numbered message that tells a host to run a task.
+//!
 //! `tests/updates.rs` has a test case for each rule.
 
 mod api;
@@ -88,6 +91,7 @@ impl Fleet {
             last_batch,
         } = saved;
         let mut fleet = Self { engine, ..Self::default() };
+        // The jobs from here on are new, so no earlier server can have run them.
         fleet.engine.begin_new_jobs();
 
         fleet.add_services(services, operations);

@@ -92,6 +92,7 @@ pub async fn prepare(host: &mut impl Surroundings, ticket: &Ticket, release: &Re
         old_release: current.map(|record| record.release.clone()),
         findings: host.prepare(ticket, release, current).await?,
         was_healthy: false,
+        // The mark identifies the processes of a step that installs or restores.
         mark: None,
         recoveries: 0,
     };
@@ -280,6 +281,7 @@ pub async fn restore(host: &mut impl Surroundings, ticket: &Ticket) -> Result<()
         return Err(format!("the update to {} has replaced this one here", newer.release.title()).into());
     }
 
+    // `confirm_harmless` fails if undoing the installation would break other software.
     match record.phase {
         // A mark shows that this update had begun to change the host before it was dropped.
         Phase::Dropped if record.mark.is_some() => {

@@ -86,7 +86,8 @@ pub(super) fn check_plan(extended: &ExtendedPlan) -> Result<(), Violation> {
     let mut names = BTreeSet::new();
     for (index, setting) in plan.settings.iter().enumerate() {
         let name = &setting.name;
-        // A sweep lengthens the names of the settings that it generates, so the limit applies to the name in the file.
+        // A sweep generates one setting for each value (`point`) of a key, and lengthens their names. The limit applies
+        // to the name in the file, which is the point's `series`.
         let extra_keys = extensions.settings.get(index);
         let name_in_file = extra_keys
             .and_then(|extra_keys| extra_keys.point.as_ref())
@@ -287,6 +288,7 @@ pub(super) fn check_protocol(
 
 /// Checks the faults of the setting at `index` for a cluster of `size` nodes.
 fn check_faults(extended: &ExtendedPlan, index: usize, setting: &Setting, size: u32) -> Result<(), Violation> {
+    // This is the form from which the affected nodes are drawn. In it, shares have become numbers of nodes.
     let setting_for_draw = extended.setting_for_draw(setting, size);
     let mut unreachable = UnreachableNodes::default();
     for (fault_index, (fault_in_file, fault)) in setting.faults.iter().zip(&setting_for_draw.faults).enumerate() {

@@ -131,7 +131,8 @@ impl EventLog {
         while let Some(oldest) = self.entries.front() {
             let is_full = self.entries.len() > config.events_max
                 || (self.entries.len() > 1 && self.payload_bytes > config.event_bytes_max);
-            if now.since(oldest.started) < config.event_lifetime && !(is_full && self.floor < self.confirmed) {
+            let is_displaced = is_full && self.floor < self.confirmed;
+            if now.since(oldest.started) < config.event_lifetime && !is_displaced {
                 return;
             }
 

@@ -129,6 +129,7 @@ impl<A: Address> Node<A> {
         let count = self.config.fanout.calls(&self.local(), self.members.live_count()) as usize;
         self.members
             .random_peers(count, except, &mut self.rng, &mut self.drawn_slots);
+        // A node has the extensions unless it emulates wire version 1.
         let has_successor =
             self.config.fanout == Fanout::Logarithmic && self.has_extensions() && self.draw_successor(except);
 
@@ -143,6 +144,7 @@ impl<A: Address> Node<A> {
         self.round.forwards += calls as u16;
         self.counters.events_forwarded += calls as u64;
 
+        // The call to the successor is scheduled for repetition, unless this node emulates release 0.1.2 or earlier.
         if has_successor && calls > 0 && self.is_current_release {
             self.on_forwarded_to_successor(now);
         }

@@ -96,7 +96,8 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         let to = receiver.expect("datagrams to nobody are dropped");
         let sender = self.host(from);
         let address = sender.address;
-        let draw_key = DrawKey { from, to, at: self.now, number: sender.last_sent.1 };
+        let (_, number) = sender.last_sent;
+        let draw_key = DrawKey { from, to, at: self.now, number };
         let len = self.network.damage(&self.seeds, draw_key, &mut self.buffer[..len]);
         self.stats.duplicated += u64::from(copy_delay.is_some());
 

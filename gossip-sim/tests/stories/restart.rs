@@ -91,6 +91,7 @@ fn a_restored_node_refutes_its_death_at_once() {
         "{:?}",
         cluster.sizes()
     );
+    // Each life of a node, which is one run of it, begins at a multiple of 256 incarnations.
     assert_eq!(
         cluster.node(1).member(&3).unwrap().incarnation,
         256,

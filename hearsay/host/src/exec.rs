@@ -52,7 +52,7 @@ pub(super) fn run_step(step: Step, exec: &Exec, options: &HostOptions, task: &mu
 
     match StepFailure::parse(code, &task.last_line()) {
         Some(StepFailure::Cancelled) => {
-            // The outcome is "cancelled" only if the order really has been cancelled, and otherwise a failure.
+            // The outcome is "cancelled" only if the task really has been cancelled, and otherwise a failure.
             task.check_cancel(CANCELLED)?;
             Err(CANCELLED.to_owned().into())
         }

@@ -1,5 +1,7 @@
 //! The driver's handling of messages from job sources: Kafka, Redis and the drop folder.
 //!
+//! The *driver* is the server's thread that does all writing to the database.
+//!
 //! A position records how far the server has read a source. The position after a message is saved in the same
 //! transaction as the message's job or answer.
 

@@ -233,6 +233,7 @@ impl World {
         self.checker.on_member(node);
 
         if self.has_planted_bug {
+            // Pins keep a transfer at one version of a state. Without them, it chases the newest state.
             replicator.lose_pins();
         }
         let state_due = replicator.advance(NodeView { now, node });

@@ -83,6 +83,7 @@ pub struct House {
     /// Converts times of day to Unix time. It is `None` while the home has no time zone.
     calendar: Option<Calendar>,
     alerts: alerts::AlertScanner,
+    /// The notification channels.
     pub channels: Channels,
     /// Lines for the driver to log.
     pub warnings: Vec<String>,

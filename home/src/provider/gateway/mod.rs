@@ -3,6 +3,9 @@
 //!
 //! It uses that role in this process if there is one. Otherwise it calls a live replica in another process, preferring
 //! its own site. A process *drains* when it finishes its open requests before it exits.
+//!
+//! The role *registry* manages homes and their settings, the *commander* serves live state and commands, and
+//! *telemetry* serves history.
 
 mod grpc;
 #[cfg(test)]
@@ -181,7 +184,9 @@ impl Gateway {
 /// Handles a request below `/api`, by passing it to the role that its path and method select.
 async fn forward(State(gateway): State<Gateway>, request: Request) -> Result<Response, Problem> {
     let (parts, body) = request.into_parts();
-    let role = match parts.uri.path().split('/').nth(2).unwrap_or_default() {
+    // The path is `/api/RESOURCE/ID/ACTION`, or a beginning of that.
+    let resource = parts.uri.path().split('/').nth(2).unwrap_or_default();
+    let role = match resource {
         "devices" if !parts.method.is_safe() => Role::Registry,
         "scenes" if parts.uri.path().split('/').nth(4).is_some() => Role::Commander,
         "session" | "devices" | "commands" | "stream" | "status" | "skipped" => Role::Commander,

@@ -3,7 +3,11 @@
 //!
 //! *Sidecars* are other containers that are tied to the replaced one, for example by sharing its network, and are
 //! replaced along with it. A *ticket* is an update's random identifier, and a `Record` stores its progress on this
-//! host. A *trial* is a container with the new options that is only inspected, and never started.
+//! host. A *trial* is a container with the new options that is only inspected, and never started. The *component* is
+//! the named piece of software that is updated.
+//!
+//! To *set aside* a container is to stop it and to rename it to its name, an infix and the ticket. The infix is
+//! `REPLACED_INFIX` for the updated container, and `COPIED_INFIX` for a sidecar.
 
 pub(super) mod docker;
 mod hidden;
@@ -69,6 +73,7 @@ impl UpdateKind for ContainerKind {
             name: images::name(new).to_owned(),
             id: image.clone(),
         };
+        // Only remembered images are ever pruned.
         images::remember(context, used)?;
         let trial = trial::validate_options(context, ticket, new, &image)?;
 
@@ -77,8 +82,8 @@ impl UpdateKind for ContainerKind {
         let last_update = current
             .filter(|record| read_details::<ContainerDetails>(record).is_ok_and(|saved| has_image(&saved.image)));
         let is_same = |Record { phase, release, .. }: &Record| {
-            let has_options = release.arguments == new.arguments || new.inherit && new.arguments.is_empty();
-            *phase == Phase::Installed && release.version == new.version && has_options
+            let has_same_options = release.arguments == new.arguments || (new.inherit && new.arguments.is_empty());
+            *phase == Phase::Installed && release.version == new.version && has_same_options
         };
         let is_identical = !new.force
             && has_image(&image)
