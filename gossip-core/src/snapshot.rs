@@ -314,6 +314,7 @@ fn read_address<A: Address>(reader: &mut Reader<'_>, previous: &mut PreviousAddr
         reader.u8()?;
         previous.read_plain(reader)
     } else {
+        // `false` means that these bytes may not have been validated yet, so the form of the address is checked.
         previous.read_delta::<A, false>(reader)
     }
 }
@@ -452,6 +453,7 @@ pub fn sealed_snapshot(cluster: ClusterTag, body: &[u8]) -> Vec<u8> {
 
 fn write_address<A: Address>(writer: &mut Writer<'_>, previous: &mut PreviousAddress, address: &A) -> Option<()> {
     let coded = previous.encode_next(address)?;
+    // Without shared leading and trailing bytes, a zero byte announces the whole address.
     if coded.shared_ends.is_none() {
         writer.u8(0)?;
     }

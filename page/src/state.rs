@@ -274,6 +274,7 @@ impl ExperimentState {
 
     /// Returns what the page shows.
     pub(crate) fn view(&self) -> ExperimentView {
+        // If another tool started the nodes, `self.manifest.awaited` describes them, and is shown as the backend.
         let manifest = &self.manifest.manifest;
         let present = self
             .planned_runs

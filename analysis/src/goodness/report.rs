@@ -36,6 +36,8 @@ pub fn report(goodness: &Goodness) -> Result<Report, PlotError> {
     for setting in goodness.settings() {
         let cells = goodness.under(setting);
         blocks.push(Block::Heading(2, format!("Setting: {setting}")));
+        // The figures show the time until all nodes know, the share of uninformed nodes over time, and the time
+        // against the busiest node's load.
         blocks.push(Block::Figure(times(setting, &cells)?));
         blocks.push(Block::Figure(uninformed(setting, &cells)?));
         blocks.push(Block::Figure(load(setting, &cells)?));
@@ -233,6 +235,7 @@ fn costs_table(cells: &[&Cell]) -> Table {
     ]);
 
     for cell in cells {
+        // `cell.times` has the times to inform 50, 90, 99 and 100 % of the nodes, in this order.
         let time_cell = |share: usize| or_none(cell.times.get(share), |summary: &Summary| ms(summary.median));
         let traffic_cell = |field: fn(&crate::metrics::traffic::TrafficSummary) -> Option<f64>| {
             or_none(cell.traffic.as_ref().and_then(field), significant)

@@ -45,6 +45,7 @@ impl Overload {
             return None;
         }
 
+        // There is a summary for each share of informed nodes, and the last is that for all nodes.
         let measured_ms = metrics.times.summary.last()?.median;
         let limit_ms = experiment.manifest.plan.events.limit.get().as_secs_f64() * 1e3;
         let all_know_ms = if measured_ms.is_finite() { measured_ms } else { limit_ms };

@@ -5,6 +5,9 @@
 //! injects them in the network between the nodes. A datagram is *judged* when the shim checks it for faults.
 //! `StudySupplement` and its `LogExtras` hold what a `Study` lacks, such as the reflector's records and the number of
 //! events that spread while each fault was in effect.
+//!
+//! `SheetBuilder::add` adds a column to a table. It takes the heading on the page, the names of the CSV columns
+//! (separated by spaces), and a function that makes a row's cell.
 
 use event_log::record::APPLICATION_FAULTS;
 

@@ -86,6 +86,7 @@ impl ReportPage {
     pub(crate) fn add_table(&mut self, name: &str, sheet: Sheet) {
         if !sheet.values.is_empty() {
             let path = format!("tables/{name}.csv");
+            // A sheet has a table in two forms: `table` for the page, and column `names` and `values` for the CSV file.
             let head = sheet.names.into_iter().map(CsvValue::Text).collect();
             self.csv_files
                 .entry(path.clone())

@@ -4,7 +4,7 @@
 //! A *stamp* is a number that an application attaches to an event. A *service* message goes from one driver (the code
 //! that owns a node's socket and clock) to another. A *poll* asks a member which of the sender's events it lacks, and a
 //! `Receipt` answers it. `Owed` names the sender's first event since the receiver started. An *ask* is a query that is
-//! sent directly to a member.
+//! sent directly to a member. A *relay* asks a member to pass a message on, which then arrives as *relayed*.
 
 use bytes::Bytes;
 

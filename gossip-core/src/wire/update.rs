@@ -99,6 +99,8 @@ pub(super) fn write_update<A: Address>(
         .filter(|metadata| state.is_live() && metadata.version > 0);
     let coded = previous.encode_next(&update.addr)?;
 
+    // `shared_ends` counts the leading and trailing bytes that the address shares with the previous one. It is `None`
+    // if writing the difference would not be shorter.
     let tag = TAG_UPDATE
         | state as u8
         | if coded.shared_ends.is_some() {

@@ -158,7 +158,8 @@ impl<'a> ChaosRun<'a> {
             }
             self.perform_stage(act, stage);
         }
-        self.run_to(self.plan.span.get());
+        let fault_phase_end = self.plan.span.get();
+        self.run_to(fault_phase_end);
     }
 
     /// Advances the cluster to the time `end`, and lets the checkers inspect it at each tick. Stops at a violation.
@@ -258,7 +259,8 @@ impl<'a> ChaosRun<'a> {
         };
         let is_uniform = members.iter().all(|&node| *self.cluster.node(node).config() == config);
         // A small store makes the burst cheap. Without indirect probes, the two ends would declare each other dead.
-        let is_chosen = draw.chance(if config.events_max < 1_000 { 100 } else { 10 }) && config.indirect_probes > 0;
+        let percent_of_runs = if config.events_max < 1_000 { 100 } else { 10 };
+        let is_chosen = draw.chance(percent_of_runs) && config.indirect_probes > 0;
         if self.has_failed() || !is_chosen || !is_uniform || !(3..=16).contains(&members.len()) {
             return;
         }

@@ -4,7 +4,8 @@
 //! `converged_cluster(seed, config, size)` returns nodes that know each other and are numbered from 1. A cluster is
 //! *complete* if every live node sees exactly the live nodes, and `sizes` returns how many each of them sees. A
 //! journal's `changes` are the changes that one node has reported, as (time, member, new state). A *life* is one start
-//! of a node's process, and `Restart::Fresh` begins one without saved state.
+//! of a node's process, and `Restart::Fresh` begins one without saved state. `test_support::size(small, full)` chooses
+//! between the cases of a small and of a full test run.
 
 use std::time::Duration;
 
@@ -323,6 +324,7 @@ fn a_suspended_machine_does_not_tell_a_newcomer_of_a_member_that_left() {
 fn a_seed_may_answer_from_another_address() {
     let mut cluster = converged_cluster(1, &Config::lan(), 3);
     let joins = cluster.capture(|cluster| start_newcomer(cluster, 4, &Config::lan(), &[77]));
+    // Node 4 has sent its request to the address 77, where no node runs. Node 1 receives it instead.
     _ = cluster.inject(1, 4, &joins[0].bytes);
     cluster.run_for(S(10));
     assert_eq!(cluster.sizes(), [4; 4]);

@@ -125,16 +125,19 @@ impl System for Machine {
         let _ = runner.wait();
     }
 
+    /// Kills the processes that an order has left behind, and returns whether there were any.
     fn kill_left(&self, folder: &Path) -> io::Result<bool> {
         let left = processes::left_by_order(folder)?;
         left.iter().for_each(|process| process.signal(Signal::KILL));
         Ok(!left.is_empty())
     }
 
+    /// Returns whether the machine has rebooted since the order asked it to, or `None` if the order has not asked.
     fn has_restarted(&self, folder: &Path) -> io::Result<Option<bool>> {
         reboot::has_rebooted(&OrderFolder::new(self, folder.to_owned()))
     }
 
+    /// Undoes what the dead runner of an order has left half done.
     fn undo(&self, folder: &Path) -> Result<(), String> {
         runner::recover(&OrderFolder::new(self, folder.to_owned()))
     }

@@ -107,7 +107,8 @@ fn last_started_stage(job: &Job, host: Option<&str>) -> Option<u32> {
         .iter()
         .rposition(|(_, task)| task.started_at.is_some())
         .unwrap_or(0);
-    let number = tasks.get(index)?.0.number;
+    let (stage, _) = tasks.get(index)?;
+    let number = stage.number;
 
     if tasks[..index].iter().any(|(_, task)| task.log_bytes > 0) {
         output::warn(format_args!(

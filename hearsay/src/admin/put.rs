@@ -70,6 +70,7 @@ impl PutArguments {
         };
         let mut local_files = LocalFiles::default();
         let stage_number = 1;
+        // The closure returns the advice for the warning about a file that not everybody may read.
         local_files.add(stage_number, &local, &mut file, preserve, folder, |_| {
             "--preserve keeps its mode".to_owned()
         })?;

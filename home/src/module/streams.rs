@@ -31,6 +31,7 @@ struct UpdateStream {
     caller: Caller,
     /// The changes of devices that the stream has already fetched.
     cursor: StreamCursor,
+    /// A counter that changes whenever a device changes.
     revision: watch::Receiver<u64>,
     commands: broadcast::Receiver<Command>,
     /// The updates that wait to be sent.

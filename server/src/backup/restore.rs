@@ -194,10 +194,11 @@ fn restore_database(
     let was_used = true;
     preflight::check_database(&sqlite_place, was_used)?;
     let mut store = Store::open(&sqlite_place)?;
-    let cancelled = store.prevent_repetition(wall_time()).map_err(|error| failed(&error))?;
+    let cancelled_batches = store.prevent_repetition(wall_time()).map_err(|error| failed(&error))?;
     let open_jobs = store.all_open_jobs().map_err(|error| failed(&error))?;
     let contents = store.summary().map_err(|error| failed(&error))?;
 
+    // The data folder records which database the server uses, so that no later backup copies an outdated one.
     record_database(place)?;
     if let Some(target) = target {
         store.copy_into(target).map_err(|error| failed(&error))?;
@@ -211,7 +212,7 @@ fn restore_database(
              may run again: `hearsay batch retry {batch}`"
         )
     };
-    let warnings = cancelled
+    let warnings = cancelled_batches
         .iter()
         .map(warning)
         .chain(open_jobs_warning(&open_jobs))

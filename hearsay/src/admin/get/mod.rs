@@ -93,7 +93,7 @@ impl GetArguments {
         )?;
         // Reading harms nothing, so a host without the file does not stop the others.
         spec.options.keep_going = true;
-        let tolerated = spec.job.stage[0].tolerate as usize;
+        let tolerated_failures = spec.job.stage[0].tolerate as usize;
 
         submit::check_can_follow(client).await?;
         if step.is_archive() {
@@ -132,12 +132,12 @@ impl GetArguments {
             job.id,
             hosts - failed
         );
-        if (1..=tolerated).contains(&failed) {
+        if (1..=tolerated_failures).contains(&failed) {
             output::warn(format_args!(
                 "warning: no file was saved for {failed} of {hosts} hosts. Older copies stay"
             ));
         }
-        if failed > tolerated {
+        if failed > tolerated_failures {
             return Err(Error::Failed(summary));
         }
         if json { Ok(()) } else { output::print(summary) }

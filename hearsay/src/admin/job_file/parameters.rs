@@ -127,6 +127,7 @@ fn substitute_in_value(
         }
         DeValue::Array(words) => {
             let mut has_interpreter = false;
+            // Within the loop, this says whether the current word is code. It replaces the parameter of that name.
             let mut is_code = false;
             let mut is_option_name = false;
             for word in words.iter_mut() {

@@ -56,6 +56,8 @@ fn timeout_and_cancellation_kill_without_pidfd() {
         session.send_script(1, "echo works");
         assert_eq!(session.wait_for_report(1).log_text(), "works\n");
 
+        // The script starts the command five times. Four of these processes use a new session, an empty environment,
+        // or both, to escape being killed.
         session.send_script(2, &escaping_script("sleep 68.68"));
         until("all processes", || find_processes("sleep 68.68").len() == 5);
         session.send(ToHost::Cancel(2));

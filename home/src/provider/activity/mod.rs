@@ -4,7 +4,10 @@
 //! operator's list of homes, the log of lost modules, and an accurate reason when a command fails.
 //!
 //! A *collector* is the provider's role that receives the messages of modules, and a *commander* the role that sends
-//! them commands. In the table, `program` is the module's release, and `held` is why its readings are held back.
+//! them commands. In the table, `program` is the module's release, and `held` is why its readings are held back. `lost`
+//! is the time of the last contact of a module that is logged as lost, and otherwise 0.
+//!
+//! `Database` wraps the SQL connection, which is `database.0`.
 
 mod tally;
 

@@ -1,5 +1,8 @@
 //! Copies the history of a home from one store to another, when the provider's operator moves the home to another
 //! region. The copy proceeds in steps, each of which can safely be repeated.
+//!
+//! A *point* is one value of a device. Its history consists of readings and of their summaries, and its *progress* says
+//! how far the summaries have got.
 
 use home_core::model::summary::BATCH_DAYS_MAX;
 use serde::{Deserialize, Serialize};

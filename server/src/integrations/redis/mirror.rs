@@ -69,7 +69,7 @@ pub(super) async fn write(inbox: &Inbox, redis: &RedisConfig, part: &SourcePart)
 }
 
 impl MirrorSnapshot {
-    /// Takes a snapshot of the hosts and open jobs that the source's account may see.
+    /// Takes a snapshot of the hosts and open jobs that the account as which Redis acts may see.
     async fn read(inbox: &Inbox) -> Result<Self, Problem> {
         let app = &inbox.app;
         let account = inbox.account().await?;
@@ -85,6 +85,7 @@ impl MirrorSnapshot {
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
             .clone();
+        // A host is `connected` if it has a session with the server, and `alive` if the gossip network says so.
         let alive = app.shared.alive.lock().unwrap_or_else(PoisonError::into_inner);
 
         let hosts = hosts.into_iter().filter(|host| account.can_view(host)).map(|host| {

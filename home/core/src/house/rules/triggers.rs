@@ -5,7 +5,8 @@
 //!
 //! A *point* is one value of a device, and a *chain* lists the rules that have led to a change. `progress.next` is the
 //! next Unix time at which a condition on the time becomes true, and `progress.served` holds the latest such times at
-//! which the rule ran. *Ticks* are milliseconds on the monotonic clock.
+//! which the rule ran. *Ticks* are milliseconds on the monotonic clock. `is_dirty` means that `progress` must be saved,
+//! and `is_armed` that the next fresh report decides whether the rule runs.
 
 use std::mem;
 
@@ -229,6 +230,7 @@ impl RuleEntry {
             .rule
             .conditions()
             .filter(|condition| !has_lit || house.class_of(condition) != Some("illuminance"));
+        // `Truth` is ordered so that the minimum is the result of all conditions together.
         let truth = conditions
             .map(|condition| house.evaluate_condition(condition, now))
             .min();
@@ -255,6 +257,8 @@ impl RuleEntry {
             return Ok(());
         }
 
+        // The period is the latest start among the open time windows. If it differs from the episode's, a window has
+        // ended in between.
         let period = self
             .rule
             .conditions()
@@ -317,6 +321,7 @@ impl RuleEntry {
     /// Clears the state of a rule that was stopped in a loop.
     pub(super) fn resume(&mut self) {
         if !mem::take(&mut self.progress.loop_of).is_empty() {
+            // The serial number 0 marks the empty episode that a failed loop check has left.
             self.progress.episode.take_if(|episode| episode.serial == 0);
             self.progress.is_failing = false;
             self.is_dirty = true;
