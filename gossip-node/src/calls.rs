@@ -190,7 +190,8 @@ impl WeakHandle {
                 return response.map_err(|_| Error::Ended);
             }
 
-            // The first attempts skip this check, because the member may have been upgraded since its last datagram.
+            // A member lacks extensions if its last datagram had wire version 1, which has no calls. The first attempts
+            // skip this check, because the member may have been upgraded since that datagram.
             if attempt >= 2 && self.with(move |driver| driver.node.lacks_extensions(&to)).await? {
                 return Err(Error::OldMember(name));
             }

@@ -242,6 +242,7 @@ fn strategy_label(experiment: &Experiment) -> String {
         Strategy::Eager => "eager",
     };
 
+    // An old plan may ask for behaviour that the protocol no longer has. `removed` lists those keys of the plan.
     if let Some(removed) = event_log::compat::manifest::removed(&experiment.manifest.plan) {
         return if removed.contains("strategy =") {
             removed

@@ -24,6 +24,11 @@ use crate::study::{SettingStudy, Study, pooled_times, runs_by_size};
 /// The four shares of the nodes, as they are written in a sentence.
 const SHARE_LABELS: [&str; 4] = ["50 %", "90 %", "99 %", "100 %"];
 
+/// The index of the share 99 %.
+const T99: usize = 2;
+/// The index of the share 100 %.
+const T100: usize = 3;
+
 /// Returns each cluster size of `setting` with the summary of its times to inform one share of the nodes.
 fn size_summaries(study: &Study, setting: &SettingStudy, share: usize) -> Vec<(u32, Summary)> {
     let sizes = runs_by_size(&study.experiment, &setting.runs);
@@ -120,7 +125,7 @@ pub(super) fn add_section(study: &Study, extras: &LogExtras, page: &mut ReportPa
     if study.settings.len() > 1 {
         page.add_heading(3, "All settings");
         for (suffix, chunk) in spread::setting_chunks(study) {
-            for share in [2, 3] {
+            for share in [T99, T100] {
                 let line = |setting: &SettingStudy| {
                     (
                         setting_label(study, &setting.name),
@@ -178,7 +183,7 @@ fn times_sheet(study: &Study, setting: &SettingStudy) -> Sheet {
 
     columns
         .add("never reached 100 %", "events_incomplete", |(.., summaries)| {
-            Cell::maybe(summaries[3], |summary| Cell::integer(summary.censored))
+            Cell::maybe(summaries[T100], |summary| Cell::integer(summary.censored))
         })
         .sheet
 }
@@ -327,7 +332,7 @@ pub fn agreement(setting: &SettingStudy) -> String {
         return String::new();
     };
 
-    let (_, p) = size.tests[2];
+    let (_, p) = size.tests[T99];
     let p = if p < 0.001 {
         "p < 0.001".to_owned()
     } else {
@@ -335,7 +340,7 @@ pub fn agreement(setting: &SettingStudy) -> String {
     };
     format!(
         " Theory without fitted parameters has a median t99 of {} ms at N = {} ({p}).",
-        ms(size.medians_ms[2]),
+        ms(size.medians_ms[T99]),
         size.size
     )
 }
@@ -344,7 +349,7 @@ pub fn agreement(setting: &SettingStudy) -> String {
 /// time to the last node, t100, scatters more, and because the two are the same in small clusters.
 #[must_use]
 pub fn law(setting: &SettingStudy) -> String {
-    match setting.fits.get(2) {
+    match setting.fits.get(T99) {
         Some(Ok(fits)) => {
             let (first, last) = fits.range();
             let sizes = format!("N = {first} to {last}");

@@ -115,6 +115,7 @@ impl Engine {
         if is_old_database {
             // The host still has to report the result of an open order, so that outcome is not unknown.
             let reason = format!("outcome unknown: the server's database is older than the last order of {name}");
+            // An earlier server can have run only the jobs that were in the database when it was loaded.
             let last_old_job = self.last_loaded_job.unwrap_or(self.last_job);
             self.fail_host_tasks(now, name, last_old_job, &open_orders, &reason);
         }
@@ -204,6 +205,7 @@ impl Engine {
             return;
         }
 
+        // A result that was held back until its output is complete may be processed now.
         self.release_result(now, name, order, saved);
         let Some(session) = self.hosts.get_mut(name).and_then(|host| host.session.as_mut()) else {
             return;

@@ -4,6 +4,8 @@
 //! alive. Such a life is a *newcomer*: its line is held back until the metadata arrive or a timeout expires, and is
 //! then *introduced*. What the lines so far have said about a member is its *shown* record. If another name appears at
 //! an address, the former member is reported as gone, and the new one as a different member.
+//!
+//! The `Driver` is the task that owns an agent's state. A `metadata_version` of 0 means that no metadata have arrived.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;

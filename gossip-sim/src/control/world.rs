@@ -3,6 +3,8 @@
 //!
 //! The work is *jobs*, which run commands on hosts in stages, *updates*, which install software, or *batches*, which
 //! run one command for each of many items.
+//!
+//! `draw` is the run's stream of random numbers, and `draw.chance` takes a percentage.
 
 use std::time::Duration;
 
@@ -259,6 +261,7 @@ impl World {
         self.base.has_faults = false;
         self.hosts.iter_mut().for_each(Host::end_faults);
 
+        // The strings that `run_until` gets are the names of the checked properties.
         let away = self.base.draw.below(self.hosts.len() as u64) as usize;
         self.hosts[away].stalled_until = Duration::MAX;
         self.run_until("items", |world, _| {

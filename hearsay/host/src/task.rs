@@ -18,7 +18,8 @@ use super::machine::OrderFolder;
 use super::mask::SecretMask;
 use super::wake;
 
-/// The longest interval between two checks for the file `cancel`, in case nothing wakes the runner.
+/// The longest interval between two checks for the file `cancel`, which marks the order as cancelled, in case nothing
+/// wakes the runner.
 const CANCEL_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The shortest interval at which the agent is woken for new output, so that many small writes do not become as many

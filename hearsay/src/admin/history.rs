@@ -45,7 +45,7 @@ impl HistoryArguments {
         let who = self.who.map(|who| format!("who={}&", encode(&who))).unwrap_or_default();
         let since = self
             .since
-            .map(|since| format!("since={}&", since.0))
+            .map(|Time(unix_ms)| format!("since={unix_ms}&"))
             .unwrap_or_default();
         let path = format!("/api/events?kinds=all&{host}{job}{who}{since}");
 

@@ -106,6 +106,7 @@ impl SimulatedHome {
             return;
         };
         let now = clock::now();
+        // The deadline and `ticks` are milliseconds on the monotonic clock.
         if deadline > now.ticks {
             self.arrivals.entry(id.clone()).or_insert_with(Instant::now);
         }
@@ -187,21 +188,25 @@ pub(super) async fn run(home: Arc<Mutex<SimulatedHome>>, token: Token) {
         let mut link = None;
         loop {
             let now = clock::now().ticks;
-            let mut wait = 1000;
+            let mut wait_ms = 1000;
             if let Some(link) = &link {
                 uplink
                     .poll(&mut *lock(&home), now)
                     .into_iter()
                     .for_each(|up| drop(mpsc::UnboundedSender::send(link, up)));
-                wait = (uplink.next_poll_at(now) - now).max(0) as u64;
+                wait_ms = (uplink.next_poll_at(now) - now).max(0) as u64;
             }
 
-            match timeout(Duration::from_millis(wait), events.recv()).await.ok().flatten() {
-                Some(UplinkEvent::Connected(_, new_link)) => {
+            match timeout(Duration::from_millis(wait_ms), events.recv())
+                .await
+                .ok()
+                .flatten()
+            {
+                Some(UplinkEvent::Connected(_url, new_link)) => {
                     link = Some(new_link);
                     uplink.on_connected();
                 }
-                Some(UplinkEvent::Failed(reason, _)) => {
+                Some(UplinkEvent::Failed(reason, _remedy)) => {
                     link = None;
                     lock(&home).errors.push(reason);
                 }

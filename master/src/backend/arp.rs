@@ -40,20 +40,22 @@ pub fn make_room(nodes: u32) -> Neighbours {
 }
 
 fn make_room_in(folder: &Path, nodes: u32) -> Neighbours {
-    // The entries beyond the mesh are for the master, which talks to every node, and for the machine's own neighbours.
+    // The entries beyond the mesh are for the master, which conducts the experiment and talks to every node, and for
+    // the machine's own neighbours.
     let needed = u64::from(nodes) * u64::from(nodes) + 2 * u64::from(nodes) + 256;
 
     let Ok(before) = read_limits(folder) else {
         // This is another kind of kernel, or a sandbox that hides the limits.
         return Neighbours::Enough;
     };
-    if before[2] >= needed {
+    let [_, _, hard_limit] = before;
+    if hard_limit >= needed {
         return Neighbours::Enough;
     }
 
     match write_limits(folder, RAISED_LIMITS.map(|value| value.max(needed))) {
         Ok(()) => Neighbours::Raised { before },
-        Err(error) => Neighbours::TooFew { limit: before[2], why: error.to_string() },
+        Err(error) => Neighbours::TooFew { limit: hard_limit, why: error.to_string() },
     }
 }
 

@@ -1,5 +1,7 @@
 //! A cluster of mock nodes in this process, for tests of the master, and helpers that run a plan and read its log.
 //!
+//! The master is the process that conducts an experiment.
+//!
 //! The nodes accept the agent's command line and speak the control protocol over real TCP: they obey the master's
 //! orders, and return their records when the master collects them. Their gossip is only a table in memory. [`Quirks`]
 //! makes them misbehave.
@@ -183,6 +185,7 @@ impl Backend for MockBackend {
         SocketAddr::from(([127, 0, 0, 1], 0))
     }
 
+    /// Returns the number of nodes to start at a time.
     fn batch(&self) -> usize {
         2
     }

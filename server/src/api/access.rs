@@ -143,8 +143,8 @@ impl App {
         self.read(find).await?.ok_or_else(no_token)
     }
 
-    /// Returns the account with this name, for an integration, which has no token. An account that does not exist has
-    /// no roles.
+    /// Returns the account with this name, for work that comes without a token, such as a job from Kafka or a
+    /// schedule's run. An account that does not exist has no roles.
     pub(crate) async fn account_named(self: &Arc<Self>, name: String) -> Result<Account, Problem> {
         self.read(move |store| {
             Ok(Account {

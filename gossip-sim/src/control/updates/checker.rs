@@ -168,7 +168,8 @@ impl UpdateChecker {
             let Some(mark) = &self.progress_mut(&update.ticket, &row.host).mark else {
                 continue;
             };
-            // The mark of a step is the folder of its order, which ends in the order's number.
+            // The mark of a step is the folder of its order (the message that tells the host to run the task), which
+            // ends in the order's number.
             let order = mark.rsplit_once('/').and_then(|(_, number)| number.parse().ok());
             let is_open = order
                 .and_then(|order| store.task_of_order(&row.host, order))
@@ -264,6 +265,7 @@ impl UpdateChecker {
                 Some(&update.release.version)
             };
             if let Some(version) = version.filter(|_| row.state == HostState::Updated) {
+                // The simulated software consists of two files, and both must have the new version.
                 self.expect_files(hosts, id, host, [Some(version.clone()), Some(version.clone())])?;
             }
         }

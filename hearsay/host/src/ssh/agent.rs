@@ -33,6 +33,7 @@ const LINGER_POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// file for `ssh`. Returns only after an error.
 pub async fn run(token: &str, destination: &str, config_file: Option<&Path>, config: &Config) -> Result<(), Error> {
     let remote = RemoteMachine::new(destination.to_owned(), config_file.map(find_config).transpose()?);
+    // The file `server` holds an enrolment. Without the SSH settings beside it, that is the enrolment of this machine.
     if let Some(data) = &config.data
         && stored::is_missing(&data.join(SSH_FILE))
         && !stored::is_missing(&data.join("server"))
@@ -87,6 +88,7 @@ fn find_config(file: &Path) -> Result<PathBuf, Error> {
 /// Probes the machine once, on a thread that may block.
 async fn probe_once(remote: &RemoteMachine) -> Result<MachineProbe, String> {
     let remote = remote.clone();
+    // `None` says that the probe belongs to no task.
     let probed = tokio::task::spawn_blocking(move || MachineProbe::run(&remote, None).map_err(|stop| stop.reason));
     probed.await.map_err(|error| error.to_string())?
 }

@@ -46,10 +46,10 @@ pub(super) fn with_agent_unit(release: &Release, cgroups: &str) -> Release {
     release
 }
 
-/// Fails unless the agent is connected to the server within the time `ready`. It keeps trying until then, because the
-/// server may be restarting for an update of its own.
-pub(super) fn await_connection(data: &Path, ready: Duration) -> Result<(), String> {
-    let (token, _) = identity::credentials(data)?;
+/// Fails unless the agent is connected to the server within `timeout`. It keeps trying until then, because the server
+/// may be restarting for an update of its own.
+pub(super) fn await_connection(data_folder: &Path, timeout: Duration) -> Result<(), String> {
+    let (token, _) = identity::credentials(data_folder)?;
     let port = token
         .server
         .rsplit(':')
@@ -57,13 +57,18 @@ pub(super) fn await_connection(data: &Path, ready: Duration) -> Result<(), Strin
         .and_then(|port| port.parse().ok())
         .unwrap_or_default();
     // The agent's lock file contains its process id.
-    let agent_sockets = || connected_sockets(fs::read_to_string(data.join("lock")).unwrap_or_default().trim(), port);
+    let agent_sockets = || {
+        connected_sockets(
+            fs::read_to_string(data_folder.join("lock")).unwrap_or_default().trim(),
+            port,
+        )
+    };
 
-    let deadline = Instant::now() + ready.max(CONNECT_TIMEOUT_MIN);
+    let deadline = Instant::now() + timeout.max(CONNECT_TIMEOUT_MIN);
     loop {
         let before = agent_sockets();
         std::thread::sleep(CONNECTION_AGE_MIN);
-        let connected = match check_server_reachable(data) {
+        let connected = match check_server_reachable(data_folder) {
             Ok(()) if agent_sockets().iter().any(|socket| before.contains(socket)) => Ok(()),
             Ok(()) => Err("the new agent does not connect to the server".to_owned()),
             Err(error) => Err(format!("the server is not reachable: {error}")),

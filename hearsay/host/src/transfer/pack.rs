@@ -84,8 +84,8 @@ impl Packer<'_> {
     }
 
     fn is_excluded(&self, path: &Path, is_folder: bool) -> bool {
-        // When a single folder is fetched, the exclusion patterns are relative to that folder, as those of `put` are.
-        // So its own name is dropped from the path.
+        // When a single folder is fetched, the exclusion patterns are relative to that folder, as those of
+        // `hearsay put` are. So its own name is dropped from the path.
         let path: PathBuf = path.iter().skip(usize::from(!self.request.glob)).collect();
         !path.as_os_str().is_empty() && self.exclusions.has(&path, is_folder)
     }
@@ -121,6 +121,7 @@ impl Packer<'_> {
             return Ok(path.file_name().map(PathBuf::from).into_iter().collect());
         }
 
+        // Each level is the pattern for one component of the path below the base folder.
         let mut paths = vec![PathBuf::new()];
         for level in &self.selection.levels {
             for folder in std::mem::take(&mut paths) {

@@ -47,7 +47,7 @@ pub struct SavedHouse {
     pub descriptions: Vec<(String, Bytes)>,
     /// The embedded broker's retained messages.
     pub retained: Vec<(String, Bytes)>,
-    /// The progress of rules and channels, as JSON.
+    /// The progress of rules and notification channels, as JSON.
     pub states: BTreeMap<String, String>,
 }
 
@@ -64,7 +64,7 @@ pub struct UnsavedChanges {
     pub wills: BTreeMap<String, Option<(String, Bytes)>>,
     /// Each new state of a command, in order.
     pub commands: Vec<Command>,
-    /// The progress of rules and channels as JSON, by name. `None` deletes an entry.
+    /// The progress of rules and notification channels as JSON, by name. `None` deletes an entry.
     pub states: BTreeMap<String, Option<String>>,
     estimated_bytes: usize,
 }
