@@ -198,6 +198,7 @@ async fn clean_up(instance: &Instance) -> Result<(), LaunchError> {
 /// Validates a plan, and prints its runs.
 fn check_plan(path: &std::path::Path) -> Result<(), LaunchError> {
     let plan = ExtendedPlan::load(path)?;
+    // These warn of retired keys, and of names of settings that get an apostrophe in the CSV files of a report.
     event_log::compat::plan::warn(path);
     plan.warn_of_formula_names(path);
     let network_files = event_log::plan::network::describe_files(path);

@@ -1,5 +1,6 @@
-//! Passes the changes that the driver thread has saved to the tasks that follow a job, so that they need not read the
-//! database again. It also signals new events and changes of hosts and webhooks.
+//! Passes saved changes to the async tasks that follow a job, so that they need not read the database again. They come
+//! from the driver, the thread that runs the control plane's state machines and saves their decisions. The feed also
+//! signals new events and changes of hosts and webhooks.
 //!
 //! A subscriber holds only the newest version of each row. A slow subscriber therefore delays nobody, and its memory is
 //! bounded by the size of its job.

@@ -108,7 +108,9 @@ impl Engine {
             .is_some_and(|result| result.log_bytes <= saved)
             && let Some(result) = session.held_results.remove(&order)
         {
-            self.on_result(now, name, &result, saved, None);
+            // Only a task whose job has ended would have to be supplied from the database.
+            let stored_task = None;
+            self.on_result(now, name, &result, saved, stored_task);
         }
     }
 
@@ -122,7 +124,8 @@ impl Engine {
         let Some(result) = result else { return false };
 
         let saved_log_bytes = 0;
-        self.on_result(now, &host, &result, saved_log_bytes, None);
+        let stored_task = None;
+        self.on_result(now, &host, &result, saved_log_bytes, stored_task);
         true
     }
 }

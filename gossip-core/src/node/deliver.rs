@@ -44,6 +44,7 @@ impl<A: Address> Node<A> {
         arrival: RumorArrival<A>,
         (rumor, stamp): StampedRumor<'_, A>,
     ) -> bool {
+        // A node that emulates release 0.1.2 or earlier, as in a simulation, does not make this check.
         let is_too_long = self.is_current_release && rumor.payload.len() > event_payload_max::<A>(&self.config);
         let is_event = rumor.attributes.kind == RumorKind::Event;
         let delayed_since = self.detector.stall.input_delayed_since();
@@ -56,11 +57,13 @@ impl<A: Address> Node<A> {
         };
         self.count_evicted(evicted);
 
+        // A node that emulates wire version 1 has no extensions, and so no stamps. The stamp 0 means none.
         let stamp = if self.has_extensions() { stamp } else { 0 };
         let is_repair = arrival.is_repair && arrival.from == rumor.origin;
         match received {
             ReceiveOutcome::New { payload, kept } => {
                 let id = EventId { origin: rumor.origin, sequence: rumor.sequence };
+                // If the rumor names this node as its origin, this node's own numbers must continue beyond it.
                 self.skip_event_numbers(&id);
                 self.rumors.set_stamp(&id, stamp);
 
@@ -102,6 +105,8 @@ impl<A: Address> Node<A> {
         self.counters.events_too_long += 1;
         if asks_origin && self.live_peer(&origin).is_some() {
             let uptime_ms = self.ledgers.uptime(now).as_millis() as u64;
+            // The token 0 says that this receipt answers no poll. `wants_polls` asks the origin to poll all members for
+            // their holes.
             let receipt = Receipt {
                 token: 0,
                 uptime_ms,
@@ -220,7 +225,8 @@ impl<A: Address> Node<A> {
                 holes,
             }
             .to_bytes();
-            self.enqueue(stream.0, MessageContent::Extension { kind: KIND_RECEIPT, body });
+            let (origin, _life) = stream;
+            self.enqueue(origin, MessageContent::Extension { kind: KIND_RECEIPT, body });
         }
     }
 
@@ -254,7 +260,8 @@ impl<A: Address> Node<A> {
             return None;
         };
 
-        self.report_missed(stream.0, missed);
+        let (origin, _life) = stream;
+        self.report_missed(origin, missed);
         Some(result)
     }
 

@@ -74,6 +74,7 @@ pub(super) fn load_plan(source: &str) -> Result<Plan, String> {
 
     let text = event_log::file::read_text(Path::new(source)).map_err(|error| format!("{source}: {error}"))?;
     let plan = Plan::parse(&text).map_err(|error| format!("{source}: {error}"))?;
+    // This warns of each retired setting in the file.
     compat::plan::warn(Path::new(source));
     Ok(plan)
 }

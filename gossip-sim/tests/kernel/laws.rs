@@ -23,6 +23,7 @@ fn the_chain_follows_the_exact_law_of_the_time_to_all() {
         for (strategy, push, pull) in strategies {
             let law = rounds_to_all(nodes, fanout as usize, loss, push, pull);
             let spec = Spec { strategy, nodes: nodes as u64, loss, seed: 11 };
+            // `reached.all` is the number of rounds after which all nodes knew the rumor.
             let draw_rounds = |run| {
                 simulate_chain(&spec, run)
                     .expect("a count")

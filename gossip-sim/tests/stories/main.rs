@@ -60,8 +60,9 @@ fn start_newcomer(cluster: &mut Cluster, id: NodeId, config: &Config, seeds: &[N
 fn suspend(cluster: &mut Cluster, id: NodeId, span: Duration) {
     cluster.disconnect(id, span);
     // A drift of −999,999 ppm all but stops the clock.
-    cluster.set_clock(id, -999_999, Duration::ZERO);
+    let clock_jump = Duration::ZERO;
+    cluster.set_clock(id, -999_999, clock_jump);
     cluster.at(cluster.now() + span, move |cluster| {
-        cluster.set_clock(id, 0, Duration::ZERO);
+        cluster.set_clock(id, 0, clock_jump);
     });
 }

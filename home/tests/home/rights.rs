@@ -1,5 +1,8 @@
 //! Tests access control at a module, the smart home's process in one household: API keys, their roles (owner, member
 //! and guest), and the password of the embedded MQTT broker.
+//!
+//! `start_house` returns a module with the devices `lamp` and `meter`, and a wrapper of the MQTT client that plays
+//! them. A *point* is one value of a device, such as `POWER` or `LEVEL`.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;

@@ -51,6 +51,7 @@ pub struct Status {
 
 impl Status {
     fn new(OutgoingEvent { event, key, state, answer }: OutgoingEvent) -> Self {
+        // An event that answers an incoming message, by refusing it or finding it repeated, has that message's ID.
         let (message, detail) = match answer {
             Some((message, detail)) => (Some(message), detail),
             None => (None, event.detail),
@@ -131,6 +132,7 @@ impl Outbox {
         let source = self.source;
         let account = self.account.clone();
         let after = self.last_event;
+        // The read uses the share of the database connections that is reserved for reading lists.
         let read = self.app.read_in(ReadLane::List, move |store| {
             store.outgoing_events(source, account.as_deref(), after, BATCH_EVENTS_MAX)
         });

@@ -1,5 +1,5 @@
 //! Copies all tables between SQLite and PostgreSQL databases, for backups and restores, and prepares a restored
-//! database for use.
+//! database for use. A [`Store`] wraps one [`Database`]. An *artifact* is a file that the server stores for hosts.
 
 use std::path::Path;
 
@@ -89,7 +89,7 @@ fn copy_table(from: &Database, to: &Database, table: &str, columns: &[String], k
     let select =
         |condition: &str| format!("SELECT {names} FROM {table} {condition} ORDER BY {key} LIMIT {PAGE_ROWS_MAX}");
     let select_next = select(&format!("WHERE ({key}) > ({})", placeholders(key_columns)));
-    let read = |row: &SqlRow| Ok(row.0.clone());
+    let read = |SqlRow(values): &SqlRow| Ok(values.clone());
 
     let mut rows = from.query_all(&select(""), &[], read)?;
     while let Some(last) = rows.last() {
@@ -194,7 +194,7 @@ impl Store {
     /// A host itself avoids repeating its own tasks, but an item of a batch or the job of an old message could go to
     /// any host.
     pub(crate) fn prevent_repetition(&mut self, now: Time) -> Result<Vec<BatchId>> {
-        let (batches, _) = self.open_batches()?;
+        let (batches, _last_batch) = self.open_batches()?;
         let open: Vec<BatchId> = batches.iter().map(|saved| saved.batch.id).collect();
         if !open.is_empty() {
             let now = Now { wall: now, ..Now::default() };
@@ -204,10 +204,11 @@ impl Store {
                 let cancel = Request::Cancel { who: "restore".to_owned(), batch };
                 fleet.handle_input(now, Input::Batch(batch, cancel));
             }
-            let (writes, _) = self.drain_fleet(&mut fleet, now)?;
+            let (writes, _effects) = self.drain_fleet(&mut fleet, now)?;
             self.write(&writes)?;
         }
 
+        // Each source has a position named `since`, the time of its first use, so this writes one row for each source.
         let sql = "INSERT INTO inbox_position SELECT source, ?1, ?2 FROM inbox_position WHERE name = 'since'
                    ON CONFLICT (source, name) DO UPDATE SET value = excluded.value";
         self.0

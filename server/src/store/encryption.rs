@@ -4,7 +4,7 @@
 //! Only rows with a secret are encrypted, so losing a key loses only those rows.
 //!
 //! An *update* installs a version of some software on hosts, and is a row of the table `rollout`. A *batch* runs one
-//! command for each of many items.
+//! command for each of many items. A [`Store`] wraps one [`Database`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -123,7 +123,8 @@ impl MaybeSecret for Batch {
 }
 
 impl MaybeSecret for Update {
-    /// The arguments of a container are secret, because they include its environment variables.
+    /// The arguments of a container are secret, because they include its environment variables. This also holds for
+    /// `inherited`, the options that the hosts have kept from earlier updates.
     fn has_secrets(&self) -> bool {
         !self.release.arguments.is_empty()
             || self
@@ -235,7 +236,8 @@ impl Database {
         self.keys.current_id = ids.iter().rfind(|id| self.keys.has(id)).cloned();
         if self.keys.current_id.is_none() {
             ids.push(self.keys.create()?);
-            self.transaction(|| upsert(self, "meta", 1, "name, value", params!["keys", ids.join(" ")]))?;
+            let key_columns = 1;
+            self.transaction(|| upsert(self, "meta", key_columns, "name, value", params!["keys", ids.join(" ")]))?;
             self.keys.current_id = ids.pop();
         }
 

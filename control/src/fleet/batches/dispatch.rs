@@ -159,7 +159,8 @@ impl Fleet {
                     .all(|other| has_tried(item, other))
         };
 
-        let has_next = !run.prefetched.is_empty() || run.needs_items() && run.can_generate_items();
+        // The next item is either in memory, or is a plain number that need not be read from the database.
+        let has_next = !run.prefetched.is_empty() || (run.needs_items() && run.can_generate_items());
         let next = (has_next && run.retry_queue.len() < RETRY_QUEUE_MAX).then_some(ItemChoice::Next);
         run.retry_queue
             .iter()

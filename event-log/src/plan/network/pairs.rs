@@ -153,6 +153,7 @@ fn find_sites_by_content(rows: &[Row], has_column: bool) -> Option<(Option<usize
     } else {
         body
     };
+    // In a matrix, the diagonal holds the latency within a site: no positive time, or the shortest of its row.
     let is_square = || square.len() == 3 && count_plausible_diagonal(square, first_column) == 3;
     let are_numbers =
         width == 3 && !has_column && site_cells().all(|cell| whole_number(cell).is_some()) && !is_square();

@@ -1,7 +1,8 @@
 //! Decides between the two copies of a home's settings, and recovers the entries that the losing copy had. One copy is
 //! in the module (the process in the household), and the other at its provider (the service for many homes).
 //!
-//! Each side has a level, which says which settings it understands. A side of level 1 drops the extended settings.
+//! Each side has a level, which says which settings it understands. A side of level 1 drops the extended settings,
+//! such as the notification channels.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Display, Formatter};

@@ -86,7 +86,8 @@ pub(in crate::provider) struct Resync(pub(in crate::provider) JournalCursor);
 #[derive(Default, Serialize, Deserialize)]
 pub(in crate::provider) struct AheadWatches(pub(in crate::provider) BTreeMap<String, FutureHistory>);
 
-/// The damaged rows of summaries that have been set aside, newest first, each with its point, day and text.
+/// The damaged rows of summaries that have been replaced, newest first, each with its point (one value of a device),
+/// day and text. The day is `None` for the row that records the progress of summarising.
 #[derive(Default, Serialize, Deserialize)]
 pub(in crate::provider) struct DamagedSummaries(pub(in crate::provider) Vec<(SeriesName, Option<i64>, String)>);
 
@@ -140,6 +141,8 @@ impl Database {
     pub(in crate::provider) async fn delete_orphaned_notes(&self) -> Result<(), Problem> {
         let sql = "DELETE FROM home_secrets
             WHERE name LIKE ?1 || '/%' AND substr(name, length(?1) + 2) NOT IN (SELECT id FROM home_homes)";
+        // Three kinds of notes have no `Note` type: the home's suspension, its module's protocol level, and its
+        // replaced settings.
         let statements = KINDS
             .iter()
             .chain(&["suspended", "level", "replaced"])
@@ -149,7 +152,8 @@ impl Database {
     }
 
     /// Resets the marker of the home's catalogue, so that the collector responds to the module's next message by asking
-    /// for all descriptions and values.
+    /// for all descriptions and values. The catalogue lists the home's points, and the marker names the last message
+    /// that has been applied to it.
     pub(in crate::provider) async fn reset_catalog_marker(&self, home: &Home) -> Result<(), Problem> {
         let sql = "UPDATE home_homes SET catalog_boot = '', catalog_n = 0 WHERE name = ?1";
         self.commit(vec![Statement::One(sql, cells![&home.name])]).await

@@ -1,7 +1,8 @@
 //! Tests, step by step, how the provider moves a home's history to another *region*, which is a named history store.
 //!
 //! All stores are SQLite files. The region `default` is the provider's own database, and `eu` and `alias` share a
-//! second file.
+//! second file. A `Shard` is the provider's access to one region. The home has the id `a.1`, and its readings, which
+//! come from its module (the process in the household), are those of the point `p` of the device `d`.
 
 use std::sync::Arc;
 
@@ -63,6 +64,7 @@ impl MoveFixture {
             fixture.save(fixture.home().await, after, last).await.unwrap();
         }
 
+        // The periodic pass over the store summarises the readings. With cutoffs of 0, nothing expires.
         let pass = RetentionPass {
             store_address: "",
             now: READING_COUNT * DAY,
