@@ -116,12 +116,13 @@ pub fn times_with(study: &Study, path: &Path, names: Names) -> Result<(), csv::E
         let timely = TimelyDeliveries::from_run(&study.experiment, run);
         let curves = metrics.curves.iter().zip(&timely.curves);
         for ((event, (curve, timely_curve)), times) in run.events.iter().zip(curves).zip(&metrics.times.events) {
+            let event_key = &event.key.0;
             let mut row = vec![
                 run.index.to_string(),
                 run.key.size.to_string(),
                 names.cell_text(&run.key.setting),
                 event.index.to_string(),
-                names.cell_text(&event.key.0),
+                names.cell_text(event_key),
                 names.cell_text(&study.experiment.stays[event.origin].name),
                 curve.expected.to_string(),
                 curve.reached_ms.len().to_string(),

@@ -2,6 +2,9 @@
 //!
 //! The last two arguments of `compare` only seed its bootstrap. A fitted line has the intercept `a` and the slope `b`.
 //! `unit` draws a random number between 0 and 1.
+//!
+//! A positive `delta_aic` is evidence for the log law. `log_mistaken` is the share of the data sets drawn from the log
+//! law for which log log was preferred, and `loglog_mistaken` is the reverse.
 
 use super::*;
 use crate::stats::unit;

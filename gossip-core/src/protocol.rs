@@ -181,7 +181,7 @@ impl Protocol {
     /// Applies the values that tune the protocol's behaviour, as opposed to durations and size limits.
     fn apply_tuning(&self, config: &mut Config) {
         set_if_given(&mut config.strategy, self.strategy);
-        set_if_given(&mut config.fanout, self.fanout.map(|law| law.0));
+        set_if_given(&mut config.fanout, self.fanout.map(|FanoutLaw(fanout)| fanout));
         set_if_given(&mut config.synchronous_rounds, self.synchronous_rounds);
         set_if_given(&mut config.idle_calls, self.idle_calls);
         set_if_given(&mut config.forwards_max, self.forwards_max);

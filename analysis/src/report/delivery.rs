@@ -1,6 +1,9 @@
 //! Builds the report's section "Exactly once", which checks that every event was delivered exactly once to every node
 //! that had to receive it. It also shows how *sleepers* caught up: nodes that a fault kept from sending and receiving
 //! for a while.
+//!
+//! The *master* is the program that conducts the experiment. An event is *unsettled* if the master stopped waiting for
+//! it before all nodes were informed.
 
 use crate::report::document::Block;
 use crate::report::labels::run_label;

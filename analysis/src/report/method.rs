@@ -1,5 +1,7 @@
 //! Builds the appendix section "Clock and method". It explains how the times were measured and summarised, how large
 //! the error of the clocks can be, and how long the nodes took to join each cluster.
+//!
+//! The *master* is the program that conducts the experiment, and a *setting* is a named variant of the experiment.
 
 use crate::load::LogExtras;
 use crate::report::document::Block;
@@ -50,6 +52,7 @@ pub(super) fn add_section(study: &Study, extras: &LogExtras, page: &mut ReportPa
         );
     }
 
+    // Joining is listed only for the settings whose nodes record the states of members.
     let joins: Vec<String> = experiment
         .runs
         .iter()

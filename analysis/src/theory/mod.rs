@@ -21,7 +21,7 @@ use netem::spec::{Delay, Direction, Distribution, Span};
 
 use phases::{How, Model, Probes};
 
-/// Builds the model of `setting` under `plan`.
+/// Builds the model of `setting`, one named variant of the experiment that `plan` describes.
 ///
 /// # Errors
 /// Returns a sentence for the report that says why the model does not cover this setting.
@@ -55,6 +55,7 @@ pub fn model(plan: &Plan, setting: &Setting) -> Result<Model, String> {
         fanout: config.fanout,
         idle_calls: config.idle_calls,
         multiplier: Some(config.retransmit_multiplier.into()),
+        // Probes and anti-entropy exchanges carry events too.
         probes_carry: true,
         forwards_max: config.forwards_max.into(),
         loss: 0.0,

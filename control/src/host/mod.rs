@@ -2,7 +2,8 @@
 //! the server.
 //!
 //! An *order* is the numbered message in which the server tells a host to run a task. A *runner* is the process that
-//! runs one order, and it outlives the agent. *Facts* are what the agent reports about its machine.
+//! runs one order, and it outlives the agent. *Facts* are what the agent reports about its machine, including its
+//! *components*, the software that updates have installed.
 //!
 //! A *step* is an order that the agent's own program carries out, such as one part of a software update.
 //!
@@ -431,6 +432,7 @@ fn determine_result<S: System>(system: &S, folder: &Folder<'_, S>, number: u64) 
         return Ok(Some(result));
     }
 
+    // `None` means that the order has not asked for a reboot, and `Some(false)` that the reboot is still to come.
     match system.has_restarted(folder.path())? {
         Some(true) => {
             let result = without_code(number, Outcome::Successful, "", system.log_length(folder.path())?);
@@ -440,10 +442,12 @@ fn determine_result<S: System>(system: &S, folder: &Folder<'_, S>, number: u64) 
         _ => {}
     }
 
+    // If there were processes to kill, the order ends at a later check, which finds none.
     if system.kill_left(folder.path())? {
         return Ok(None);
     }
 
+    // Undo what the dead runner has left half done.
     let undone = system.undo(folder.path());
     let reason = undone.map_or_else(
         |error| format!("interrupted, and {error}"),

@@ -7,6 +7,11 @@
 //! Nonces and tickets are keyed hashes of an address. So nothing is stored, and nothing is repeated, for an address
 //! that has not responded. Once an address has responded, `Paths::identities` maps it to the advertised address of the
 //! agent there.
+//!
+//! A message names the address to which the `Hello` was sent (`called`), and the source with which it arrived (`seen`).
+//! It has three flags. `TRANSLATED` says that addresses are translated between the two agents. `INDIRECT` says that the
+//! `Hello` was deliberately not sent from the advertised address, and `REDIRECTED` that it goes to an address which an
+//! earlier response named.
 
 use std::hash::{Hash as _, Hasher as _};
 use std::net::SocketAddr;
@@ -102,6 +107,7 @@ impl Paths {
 
     /// Returns the flag `TRANSLATED` if the path to `peer` is already known to be translated, and otherwise no flags.
     fn flags_for(&self, peer: SocketAddr) -> u8 {
+        // This agent is mapped if its advertised address is not that of its socket.
         if self.is_mapped || self.tickets.get(peer).is_some() {
             TRANSLATED
         } else {

@@ -2,6 +2,9 @@
 //! REST and gRPC servers only translate to and from these.
 //!
 //! Most operations run as a closure on the *driver*, the thread that owns the home's state and database.
+//!
+//! A *point* is one value of a device, and an *order* is a caller's request for a command to a device. `driver.joined`
+//! is the module's session with its provider, if it has one.
 
 use std::sync::Arc;
 
@@ -55,10 +58,10 @@ pub(crate) struct Caller {
 }
 
 impl HomeHandle {
-    pub(super) fn new(driver: mpsc::Sender<QueuedInput>, driver_signals: DriverSignals, limits: LimitCounters) -> Self {
+    pub(super) fn new(driver: mpsc::Sender<QueuedInput>, signals: DriverSignals, limits: LimitCounters) -> Self {
         Self {
             driver,
-            notices: driver_signals,
+            notices: signals,
             limits,
             stream_permits: Arc::new(Semaphore::new(STREAMS_MAX)),
             reader_permits: Arc::new(Semaphore::new(READERS_MAX)),
@@ -175,6 +178,7 @@ impl Caller {
         self.run_with_role(Role::Guest, |driver, key| {
             let connected = driver.house.is_connected();
             let writable = driver.require_writable().is_ok();
+            // `outdated` names the provider if its release has an older level of the settings than this module.
             Ok(Session {
                 name: key.name.clone(),
                 role: key.role,

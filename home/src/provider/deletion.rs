@@ -4,6 +4,10 @@
 //! deletion fails until it has reached them all, or the operator has *retired* those that are gone. A *shard* is a
 //! history store that this process is configured with, and a *keeper* is a store with its locks. The *displaced* store
 //! is the history that remains in the database when `--series` names another store for the default region.
+//!
+//! A *site* is a group of the provider's processes that share a cache. The *commander* role keeps values and sends
+//! commands, and the *telemetry* role serves history. A *move* takes a home to another region. Two addresses are
+//! *linked* if they lead to the same database, and `database.0` is the database's SQL handle.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

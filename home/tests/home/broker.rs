@@ -1,6 +1,9 @@
 //! Tests the MQTT broker that is embedded in a module (the smart home's process in one household), and the flag
 //! `--broker` for an existing broker. The embedded broker of a second module plays the existing one. A `Relay` is a
 //! TCP proxy with which a test breaks or redirects the connection to it.
+//!
+//! A *point* is one value of a device. `devices.0` is the MQTT client that plays the devices, and `module.ready` is the
+//! line of JSON that the module printed when it was ready.
 
 use std::net::SocketAddr;
 

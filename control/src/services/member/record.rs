@@ -3,7 +3,8 @@
 //! hosts.
 //!
 //! A *member* is one role of a service on one host, and its *storage* is its data folder. A *stack* is the folder of
-//! scripts and templates that describes the service's software.
+//! scripts and templates that describes the service's software. An *operation* changes a service in *steps*, which the
+//! hosts carry out. A *promotion* is an operation that changes a member's role.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -218,7 +219,7 @@ impl Rendered {
     }
 
     /// Like [`new`](Self::new), but also sets the fields that a member needs to reload its files or to change its role.
-    /// `uses` is the value of the template variable `uses`.
+    /// `uses` is the value of the template variable `uses`, which describes the other services that this one uses.
     #[must_use]
     pub fn of(
         member: &Member,

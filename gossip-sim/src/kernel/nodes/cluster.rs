@@ -20,7 +20,7 @@
 //! simulation runs on one thread.
 //!
 //! `sent_traffic` takes the number of datagrams with the rumor, the number of all datagrams, and the most that one node
-//! sent.
+//! sent. `World::count_arrival` and `World::count_answer` add a received datagram or a sent answer to a node's load.
 
 use super::Protocol;
 use super::uniform::sent_traffic;
@@ -192,6 +192,7 @@ impl ClusterProtocol {
 
             let dissolved = count < size / 2;
             let parts = if dissolved { 1 } else { (count / size).max(1) };
+            // The leader of each part into which the cluster is split.
             let mut heads = vec![leader];
             let mut active = vec![stream.chance(1.0 / size as f64)];
             if dissolved {
@@ -225,6 +226,7 @@ impl ClusterProtocol {
     fn relay(&mut self, world: &World, smaller: bool, stream: &mut Stream) -> RoundResult {
         let mut datagrams = 0;
         let n = self.leader.len();
+        // For each leader, the number of addresses that it has been told, and its choice among them.
         let mut chosen = vec![(0_u32, NO_NODE); n];
         for node in 0..n {
             let leader = self.leader[node];
@@ -447,6 +449,7 @@ impl Protocol for ClusterProtocol {
             self.choose_leaders(world);
         }
 
+        // As in `choose_leaders`, the numbers only select a random stream.
         let mut stream = world.stream(9, 0);
         let action = self.actions.next().unwrap_or(RoundAction::Ask);
         // In a merge all clusters push.

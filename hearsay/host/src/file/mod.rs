@@ -11,6 +11,7 @@
 //! - `compare` writes the output of a dry run.
 //! - `folder` copies a whole folder with the same guarantees.
 //! - `parents` creates the missing folders above the destination.
+//! - `compat` undoes an interrupted change of release 0.1.1, which kept no journal of its steps.
 
 mod attributes;
 mod change;
@@ -84,6 +85,7 @@ fn write_file(
     with_parents: bool,
     task: &mut Task<'_>,
 ) -> Result<(), TaskStop> {
+    // This order keeps a journal, so `compat::undo` must skip it.
     compat::mark_journalled(task.folder.path());
 
     let target = TargetPath::resolve(&file.to)?;

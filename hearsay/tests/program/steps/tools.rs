@@ -1,5 +1,8 @@
 //! Tests the variables and requests that the steps of an update pass to Docker. A script stands in for Docker here, and
 //! `checks/updates` tests with real container engines.
+//!
+//! A *step* is one part of an update on a host. `host.0` is a demo (a server and a host as local processes), and
+//! `host.0.0` is its temporary folder.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
@@ -82,6 +85,7 @@ fn only_tools_get_the_agents_docker_engine_and_proxy() {
     let failure = failure_reason(&host.prepare_with_tools(1, &container_release()));
     assert!(failure.ends_with("got DOCKER_HOST=unix:///agents-engine."), "{failure}");
 
+    // The hooks are those for the installation, the health check and the rollback.
     let update = host.build_update(2, ["env >seen", "", ""]);
     host.install(&update);
     assert!(host.read("root/seen").contains("HEARSAY_VERSION=2") && !host.read("root/seen").contains("agents-"));

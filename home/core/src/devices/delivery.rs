@@ -5,7 +5,8 @@
 //! is an index into its inputs followed by its signals.
 //!
 //! A *description* is the message in which a device announces its points. A message is *fresh* if the device has just
-//! sent it, as opposed to a retained one. The `FuelMeter` limits the work that one message may cause.
+//! sent it, as opposed to a retained one. The `FuelMeter` limits the work that one message may cause, which it counts
+//! in units of *fuel*. A `PointHandle` wraps the index of its point.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -20,7 +20,8 @@ pub(super) async fn list_homes(Operator { context, .. }: Operator) -> RestResult
     let sizes = context.database.notes::<HistorySize>().await?;
     let moves = context.database.notes::<Move>().await?;
 
-    // A presence is the cache's record of a home's module. The module counts as connected while that record is fresh.
+    // A presence is the cache's record of a home's module (its process in the household). The module counts as
+    // connected while that record is fresh.
     let lookups: Vec<_> = homes.iter().map(|home| context.cache.presence(&home.name)).collect();
     let presences: Vec<_> = stream::iter(lookups)
         .buffered(LOOKUPS_MAX)
@@ -29,24 +30,19 @@ pub(super) async fn list_homes(Operator { context, .. }: Operator) -> RestResult
         .unwrap_or_default();
 
     let home_json = |(index, home): (usize, &Home)| {
-        let ActivityReport {
-            last_contact: at,
-            release: program,
-            backlog,
-            rate,
-            hold_reason: held,
-        } = reports.remove(&home.name).unwrap_or_default();
+        let ActivityReport { last_contact, release, backlog, rate, hold_reason } =
+            reports.remove(&home.name).unwrap_or_default();
         json!({
             "name": home.name,
             "region": home.region,
             "connected": presences.get(index).map(|presence| presence.as_ref().is_some_and(ModulePresence::is_fresh)),
             "suspended": home.is_suspended,
             "deleting": home.password_hash.is_empty(),
-            "last_contact": (at > 0).then_some(at),
-            "version": program,
+            "last_contact": (last_contact > 0).then_some(last_contact),
+            "version": release,
             "rate": rate.map(|rate| (rate * 100.0).round() / 100.0),
             "backlog": backlog,
-            "held": held,
+            "held": hold_reason,
             "size": sizes.get(&home.id).map(|it| json!({ "readings": it.readings, "bytes": it.bytes, "at": it.at })),
             "moving_to": moves.get(&home.id).map(|it| &it.to),
         })

@@ -160,7 +160,7 @@ async fn ensure_topics(connection: &ClusterConnection) -> Result<TopicLayout, Tr
     if names.is_empty() {
         return Ok(layout);
     }
-    let cause = refusal.map_or_else(|| "they have no partitions yet".to_owned(), |error| error.0);
+    let cause = refusal.map_or_else(|| "they have no partitions yet".to_owned(), |TransientError(text)| text);
     Err(TransientError(format!(
         "create the topics {}, or allow the server to do so ({cause})",
         names.join(", ")

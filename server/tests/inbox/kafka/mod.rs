@@ -214,15 +214,17 @@ async fn compacted_topics_take_and_keep_all_messages() {
     }
 
     let (site, _data) = kafka.start_server().await;
-    let mut session = site.h1.open_session(0, &[]).await.unwrap();
+    let (last_order, open_orders) = (0, &[]);
+    let mut session = site.h1.open_session(last_order, open_orders).await.unwrap();
     let mut client = Client::new(&kafka.url()).unwrap();
 
     for message in [json!({ "key": "wrong" }), job_message("k"), json!({ "cancel": 99 })] {
         client.send(&message).await.unwrap();
     }
     let order = session.expect_order().await.number;
-    session.send_log(order, 0, "output").await;
-    session.succeed(order, 6).await;
+    let output = "output";
+    session.send_log(order, 0, output).await;
+    session.succeed(order, output.len() as u64).await;
 
     let is_complete = |received: &Vec<Received>| {
         let text = format!("{received:?}");

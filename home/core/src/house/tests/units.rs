@@ -22,7 +22,7 @@ fn describe_with_unit(home: &mut Household, unit: &str) {
     home.report(TOPIC, &description.to_string());
 }
 
-/// Adds or replaces the rule `heat`, which turns the heater on below `limit`.
+/// Adds or replaces the rule `heat`, which turns the heater on while the temperature is below `limit`.
 fn heat_below(home: &mut Household, limit: u32, is_paused: bool) {
     let when = condition("temperature", json!({"below": limit}));
     home.put_rule(
@@ -47,7 +47,8 @@ fn home_with_changed_unit() -> Household {
 #[test]
 fn a_changed_unit_stops_a_rule_until_its_number_is_changed() {
     let mut home = home_with_changed_unit();
-    home.restart(0);
+    let downtime = 0;
+    home.restart(downtime);
     heat_below(&mut home, 66, true);
     heat_below(&mut home, 66, false);
     home.report("temperature", "20");
