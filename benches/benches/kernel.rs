@@ -42,7 +42,10 @@ fn bench_nodes(criterion: &mut Criterion) {
         for detail in [Detail::Fast, Detail::EveryCall] {
             let spec = Spec { strategy, nodes: 1_000_000, loss: 0.0, seed: 1 };
             let options = Options { threads: 1, detail };
-            let run = || simulate_nodes(&spec, 0, &options, &mut |_, _| {}).expect("a sound spec");
+            let run_number = 0;
+            let run =
+                || simulate_nodes(&spec, run_number, &options, &mut |_round, _informed| {}).expect("a sound spec");
+            // The curve has the number of informed nodes at the start and after each round.
             let rounds = run().curve.len() as u64 - 1;
 
             group.throughput(Throughput::Elements(spec.nodes * rounds));

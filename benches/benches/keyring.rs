@@ -24,6 +24,7 @@ fn bench_ping(criterion: &mut Criterion) {
             .expect("it has a session");
         let sender = Sender { incarnation: 0, digest: node.digest() };
         let mut buffer = [0; 1400];
+        // The sender's counter, which numbers its sealed datagrams.
         let mut counter = 1_000_000;
 
         group.bench_function(BenchmarkId::new("ping in, ack out, 1,000 members", name), |bencher| {
@@ -31,7 +32,10 @@ fn bench_ping(criterion: &mut Criterion) {
                 || {
                     counter += 1;
                     match keyring {
-                        None => datagram(sender, &Message::Ping { seq: 9 }, []).0,
+                        None => {
+                            let (bytes, _item_count) = datagram(sender, &Message::Ping { seq: 9 }, []);
+                            bytes
+                        }
                         Some(_) => sealed(&KEY, address(1), counter, sender, &Message::Ping { seq: 9 }),
                     }
                 },

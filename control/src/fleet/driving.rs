@@ -1,6 +1,7 @@
 //! The types that the fleet exchanges with its driver, the caller that does its IO: the saved rows at a start, the
 //! inputs, and the resulting decisions. The *fleet* is the state machine that builds software updates, services and
-//! batches from the engine's jobs.
+//! batches from the engine's jobs. A *batch* runs one command for each of many items, and a *component* is a named
+//! piece of software that updates install.
 
 use super::batches::{self, SavedBatch, Wanted};
 use super::{Begin, Change, HostComponent, Request, ServiceChange};

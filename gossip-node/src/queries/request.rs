@@ -62,7 +62,8 @@ impl Agent {
     ) -> Result<Bytes, Error> {
         let member = to.to_owned();
         let payload = Bytes::copy_from_slice(payload.as_ref());
-        let mut events = self.events(None);
+        let from_now_on = None;
+        let mut events = self.events(from_now_on);
         let name_or_address = member.clone();
         let prefer_live = true;
         let address = self
@@ -133,6 +134,7 @@ impl Agent {
     async fn respond(&self, line: u64, result: AnswerResult) -> Result<(), Error> {
         let result_copy = result.clone();
         let accept = move |driver: &mut Driver| -> Result<_, Error> {
+            // The driver returns the query's id only if the response still has to be sent in parts.
             let id = driver.answer(line, result_copy)?;
             Ok(id.map(|id| {
                 (

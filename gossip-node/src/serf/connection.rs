@@ -1,7 +1,7 @@
 //! Serves one client of Serf's RPC over its TCP connection.
 //!
 //! The client's requests are served in order. Its event streams and queries continue while a request waits for the
-//! agent.
+//! agent. The header of each response has the request's sequence number and an error text, which is empty on success.
 
 use std::io;
 use std::pin::Pin;

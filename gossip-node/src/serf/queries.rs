@@ -63,7 +63,12 @@ impl StartedQuery {
     pub(super) async fn forward_replies(mut self, client: mpsc::Sender<Vec<u8>>) {
         let seq = self.seq;
         let send = |r#type, from, payload| {
-            client.send(encode_message(seq, "", &StreamRecord::Answer { r#type, from, payload }))
+            let no_error = "";
+            client.send(encode_message(
+                seq,
+                no_error,
+                &StreamRecord::Answer { r#type, from, payload },
+            ))
         };
 
         while let Some(reply) = self.answers.next_reply().await {

@@ -33,7 +33,7 @@ impl<A: Addresses> Checker<A> for Progress {
         outcome: &Result<Outcome<A>, InputError>,
     ) -> Verdict {
         if let (Command::StartEvent { .. }, Ok(Outcome::Started(id))) = (command, outcome)
-            && world.broken_link().is_some_and(|(origin, _)| origin == node)
+            && world.broken_link().is_some_and(|(origin, _receiver)| origin == node)
         {
             self.undelivered.insert(id.sequence, world.now());
         }

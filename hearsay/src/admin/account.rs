@@ -99,7 +99,8 @@ fn print_accounts(text: &str, json: bool) -> Result<(), Error> {
 
     let accounts: Vec<Account> = parse(text)?;
     let row = |Account { name, roles, has_password }: Account| {
-        let roles = roles.0.iter().map(|(cluster, role)| match cluster.as_str() {
+        let Roles(role_by_cluster) = roles;
+        let roles = role_by_cluster.iter().map(|(cluster, role)| match cluster.as_str() {
             ALL => role.name().to_owned(),
             cluster => format!("{} in {cluster}", role.name()),
         });

@@ -1,6 +1,7 @@
 //! The REST API of a module, the process that runs one household. `api/openapi.json` describes the routes.
 //!
-//! A handler that takes a `Deferred` checks the caller's rights before it reports a malformed request.
+//! A `Deferred` is the `Result` of an extractor, so that a handler can check the caller's rights before it reports a
+//! malformed request. `Body` and `Parameters` wrap the parsed JSON body and query string.
 
 use axum::Router;
 use axum::extract::{FromRequestParts, State};
@@ -121,6 +122,7 @@ async fn recover_settings(caller: Caller, replaced: Deferred<Body<ReplacedSettin
     caller.recover_settings(replaced?.0).await.map(delete_response)
 }
 
+/// Reports whether the MQTT broker is connected. Fails while the database cannot write.
 async fn health(State(home): State<HomeHandle>) -> RestResult {
     let health = home.health().await;
     json_response(health.map(|connected| serde_json::json!({ "connected": connected })))

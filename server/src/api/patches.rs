@@ -111,6 +111,7 @@ async fn show(
     let id = app
         .check_update(&account, (RouteFamily::Patches, &id), Role::Viewer)
         .await?;
+    // If the patch was rolled back on request, the view also names the copies of it that later syncs have installed.
     app.update_with_copies(account, id).await.map(patch_json).map(Json)
 }
 

@@ -24,8 +24,8 @@ impl Driver {
                 .pending_writes
                 .push((StoreWrite::Service(ServiceTableChange::Stack(stack)), reply)),
             ServiceCommand::Begin(mut begin) => {
-                // Look up whether an earlier request with this idempotency key has started a job.
-                if let Some((key, _)) = &begin.key {
+                // `former` is the job that an earlier request with this idempotency key has started, if any.
+                if let Some((key, _body_hash)) = &begin.key {
                     begin.former = self.store.job_by_request_key(&begin.draft.author, key)?;
                 }
                 self.pass_request(WaitingCaller::Reply(reply), |id| Input::Service(id, begin));

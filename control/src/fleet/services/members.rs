@@ -81,7 +81,8 @@ impl Services {
                 .drain(..service.departed.len().saturating_sub(DEPARTED_MEMBERS_MAX));
 
             let manifest = &row.target.version.recipe.stack.manifest;
-            // After a promotion, all members in the successor role, such as Redis replicas, have yet to learn of it.
+            // A role's successor is the role from which members are promoted to it, such as Redis replicas. After a
+            // promotion, all members in that role are `behind`: they have yet to learn of it.
             let successor = switch
                 .moved
                 .iter()
@@ -91,6 +92,7 @@ impl Services {
                     member.set_role(&moved.role);
                 }
                 member.behind |= Some(&member.role) == successor;
+                // A member counts as `replacing` only until the member that it replaces has left.
                 member.replacing &= switch.leaving.is_empty();
             }
 

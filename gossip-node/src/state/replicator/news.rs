@@ -47,6 +47,7 @@ impl Replicator {
     /// wait.
     pub(super) fn advance_news(&mut self, view: NodeView<'_>) -> Option<Instant> {
         while !self.news.is_empty() && view.node.live_members() > 1 {
+            // Each flush advances `flush_clock` by one interval. It may run ahead of the present by one burst.
             let due = self.flush_clock - FLUSH_INTERVAL * (FLUSH_BURST - 1);
             if due > view.now {
                 return Some(due);

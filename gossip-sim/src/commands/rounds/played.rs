@@ -44,7 +44,8 @@ pub(super) fn node_by_node_table(arguments: &RoundsArguments, batch: Batch<'_>) 
     let mut rows = vec![output::header_row(
         "strategy,loss,nodes,runs,rounds,low,high,computed,busiest",
     )];
-    rows.extend(batch.map(&jobs, |&(_, nodes, runs)| (nodes * runs) as f64, simulate_row)?);
+    let relative_duration = |&(_, nodes, runs): &(StrategyRow, u64, u64)| (nodes * runs) as f64;
+    rows.extend(batch.map(&jobs, relative_duration, simulate_row)?);
 
     if arguments.csv {
         return Ok(output::format_csv(&rows));

@@ -66,6 +66,7 @@ impl Protocol for OneAnswerProtocol {
                     (true, true) | (false, false) => {}
                 }
             }
+            // `sent_traffic` takes the datagrams with the rumor, all datagrams, and the most that a node sent unasked.
             RoundResult { traffic: sent_traffic(answers, answers, 1), learnt }
         }));
 

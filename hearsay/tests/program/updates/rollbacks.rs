@@ -82,6 +82,7 @@ fn a_rolled_back_sync_is_not_repeated_and_a_rehearsal_elsewhere_blocks_nothing()
 #[test]
 fn sync_names_a_host_that_has_the_release_but_is_unhealthy() {
     let fleet = Fleet::up(1);
+    // This file in the demo's folder makes the health check of version 1 fail on h1.
     fleet.demo.0.write("h1.fails-1", "");
     until("the failed checks", || {
         fleet.demo.run(&["health"]).stdout.contains("unhealthy")

@@ -72,7 +72,8 @@ async fn follow_job(inbox: &Arc<Inbox>, draft: &ResultDraft, name: &str, job: Jo
     }
 
     let visibility = inbox.app.check_job(&inbox.account().await?, job, Role::Viewer).await?;
-    Ok(json!(inbox.app.job_view(job, visibility).await?.0))
+    let axum::Json(view) = inbox.app.job_view(job, visibility).await?;
+    Ok(json!(view))
 }
 
 /// Appends an item to the log of its host. A task that has started gets a log even if it has no output.

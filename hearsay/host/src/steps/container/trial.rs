@@ -1,5 +1,8 @@
 //! Creates *trial* containers, which are inspected and removed without ever running. They let Docker validate an
 //! update's options before the old container stops, and show which configuration those options produce.
+//!
+//! A *ticket* is the random name that identifies the update on the hosts. A container's `whole` is the complete JSON
+//! that Docker has printed for it.
 
 use control::model::release::Release;
 use control::model::step::Ticket;

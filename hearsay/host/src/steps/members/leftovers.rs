@@ -5,7 +5,8 @@
 //! `hearsay service add` would look for the data in another folder.
 //!
 //! A *member* is one role of a service on this host, its *storage* is the folder with its data, and a *stack* describes
-//! the software that it runs. A step's `manner` has the time limits and flags of the operation.
+//! the software that it runs. A step's `manner` has the time limits and flags of the operation. A member's
+//! *record* is the state that this host has saved for it, in which `current` is the release that was started last.
 
 use control::model::step::service::ServiceStep;
 

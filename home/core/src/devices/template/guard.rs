@@ -4,6 +4,9 @@
 //! printing, comparing or indexing a value, and a list that holds another list many times costs little to create. So
 //! each operand is passed through the filter `_paid`, which charges for its full size. Constructs that this module does
 //! not know are refused.
+//!
+//! Rewritten templates also use three helpers that other modules define: `_copied` makes a deep copy of a value,
+//! `_pairs` builds a map from pairs, and `_sum` adds and subtracts values that may be dates.
 
 use minijinja::value::ValueKind;
 use minijinja::{Environment, Error, State, Value};

@@ -1,5 +1,6 @@
 //! Tests the discovery of devices with the Tasmota firmware, which describe themselves in a `config` and a `sensors`
-//! message.
+//! message. A *point* is one value of a device, such as the state of a relay. Its `fresh_values` are those of all its
+//! reports that were not replays of an earlier message.
 //!
 //! The short keys are Tasmota's own. `rl` lists the relays (1 is a switch, 2 a light, 3 half of a shutter), `lt_st` is
 //! the number of a light's channels, `so` holds the `SetOption` flags by number, `t` is the setting `Topic`, and

@@ -186,6 +186,7 @@ impl PackageManager for Apt {
             .filter_map(|line| line.split_once(' '))
             .filter(|(state, _)| !matches!(*state, "not-installed" | "config-files"));
 
+        // Undoing the changes removes the packages in `going`, and installs those in `coming` from the `old` files.
         let (going, staying): (Vec<_>, Vec<_>) = installed
             .filter_map(|(_, line)| PackageRelations::parse(line))
             .partition(|entry| {
@@ -201,7 +202,7 @@ impl PackageManager for Apt {
 
         // Each comparison of versions runs dpkg, so the results are cached. Errors are reported afterwards.
         let mut answers = BTreeMap::new();
-        let needs = relations::packages_to_keep([&staying, &going, &coming], &mut |comparison| {
+        let kept = relations::packages_to_keep([&staying, &going, &coming], &mut |comparison| {
             let mut compare = tool_command("dpkg", &["--compare-versions"]);
             let ask = || {
                 context
@@ -212,7 +213,7 @@ impl PackageManager for Apt {
             *answers.entry(comparison.join(" ")).or_insert_with(ask) == Ok(true)
         });
 
-        answers.into_values().find_map(Result::err).map_or(Ok(needs), Err)
+        answers.into_values().find_map(Result::err).map_or(Ok(kept), Err)
     }
 }
 

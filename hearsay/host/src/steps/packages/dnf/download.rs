@@ -20,6 +20,8 @@ pub(super) fn resolve(
     wanted: &WantedPackages,
     folder: &Path,
 ) -> Result<Vec<PackageChange>, String> {
+    // `pinned` has the versions that a user wrote, and `offered` the upgrades that the package manager has offered.
+    // `file` is the file of the only pinned package, if the user gave one.
     let WantedPackages { pinned, file, offered } = wanted;
     let specs = pinned
         .iter()
