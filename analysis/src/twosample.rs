@@ -9,6 +9,9 @@
 //! The p-values come from permutations of the units between the samples. They are exact for any size, including
 //! ties and events that never arrived, if the units are exchangeable. If there are few ways to divide the units,
 //! all of them are evaluated.
+//!
+//! A [`Curve`] describes the spread of one event. `expected` is the number of nodes that it had to reach, and
+//! `reached_ms` has the sorted times at which they received it.
 
 use rand_core::Rng;
 

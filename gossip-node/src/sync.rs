@@ -84,7 +84,7 @@ type InventoryItems = BTreeMap<SocketAddr, InventoryItem>;
 /// The time at which an agent's present attempt to sync began. See `SyncProgress::attempt_started_at`.
 type AttemptStart = Option<gossip_core::Instant>;
 
-/// The driver's record of how far this agent has synced.
+/// The record of how far this agent has synced. It belongs to the driver, which is the agent's main task.
 #[derive(Debug, Default)]
 pub(crate) struct SyncProgress {
     /// The time of the agent's start.
@@ -369,6 +369,7 @@ impl Driver {
         // A life is one run of a member, and follows from its incarnation. Versions of metadata count within a life.
         let is_same_life = member.life() == Member { incarnation: item.incarnation, ..member }.life();
         let has_older_metadata = is_same_life && member.metadata_version < item.metadata_version;
+        // Long tags are fetched separately, and `missing_tags_marker` returns `Some` until they have arrived.
         if is_live && (has_older_metadata || self.missing_tags_marker(address).is_some()) {
             return Ok(Some("the name or tags of"));
         }

@@ -1,7 +1,9 @@
 //! The interface through which the steps of an update reach the machine on which they run.
 //!
 //! The agent implements it with real files and processes, and the simulator with simulated ones. A *component* is the
-//! software that an update installs, and a `Record` is the saved state of one update on the host.
+//! software that an update installs, and a `Record` is the saved state of one update on the host. A *step* is one
+//! task of an update on one host, such as installing or restoring. A `Ticket` is the random name that identifies an
+//! update on the hosts.
 
 use std::time::Duration;
 
@@ -89,6 +91,6 @@ pub trait Surroundings {
     /// `timeout`. It must cope with an installation or an earlier restore that stopped at any point.
     async fn restore(&mut self, record: &Record) -> Result<(), String>;
 
-    /// Checks the health of one version, once.
+    /// Checks the health of the old or the new version, as `side` says, once.
     async fn check(&mut self, record: &Record, side: Side) -> Result<(), String>;
 }

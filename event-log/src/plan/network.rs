@@ -1,6 +1,8 @@
 //! Defines the section `[network]` of an experiment plan, which describes the network between simulated nodes. It
 //! applies to all nodes at all times, whereas faults affect chosen nodes. Nodes outside the simulator use the real
 //! network. The submodules read files of measured latencies.
+//!
+//! A `Setting` of the plan is a named set of faults, and may have a network of its own.
 
 mod labels;
 mod list;

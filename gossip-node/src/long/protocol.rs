@@ -46,6 +46,7 @@ pub(super) enum Refusal {
     TooLong = 5,
     NotAMember = 6,
     Busy = 7,
+    /// No program at the receiver took the message in time.
     NotTaken = 8,
 }
 
@@ -222,6 +223,7 @@ impl ReceiverHandshake {
             return Err(Refusal::OtherNetwork);
         }
 
+        // Only `Plain::Refused` makes an agent that has keys reject unencrypted traffic.
         let accepts_plain = identity
             .keyring
             .as_ref()

@@ -221,10 +221,12 @@ impl System for Process {
         Ok(killed_command || killed_step)
     }
 
+    /// Returns `None`, which means that the order has not asked the machine to reboot.
     fn has_restarted(&self, _: &Path) -> io::Result<Option<bool>> {
         Ok(None)
     }
 
+    /// Does nothing. A real system undoes here what the dead runner of an order has left half done.
     fn undo(&self, _: &Path) -> Result<(), String> {
         Ok(())
     }

@@ -33,7 +33,9 @@ struct SavedRun {
     len: u64,
     /// The checksum of the records. It detects records that did not reach the disk before a power failure.
     crc32: u32,
+    /// The virtual time that the run took.
     virtual_ns: u64,
+    /// The number of steps that the simulator executed for the run.
     steps: u64,
     /// The wall-clock time that the experiment had taken at the end of this run, including the time before any
     /// interruptions.

@@ -1,5 +1,9 @@
 //! Deletes old readings, hourly summaries and commands from the database of the smart home's module, by age or when the
 //! disk is almost full. A reading is deleted only once it is in the summaries.
+//!
+//! The *module* is the process in the household, and a *point* is one value of a device. The column `n` numbers the
+//! rows of a table. The table `summarised` has the number of the last reading that is in the summaries, and `progress`
+//! has the state of each point's summaries, as JSON.
 
 use std::path::Path;
 
@@ -99,6 +103,7 @@ impl Store {
             retention.ceilings_set_at = Some(now.ticks);
         }
 
+        // Delete the retained MQTT messages that have expired, and the commands whose ids may be used again.
         retained::expire(&transaction, now.wall)?;
         let mut deleted = transaction.execute(
             &format!("DELETE FROM commands WHERE n IN (SELECT n FROM commands WHERE at < ?1 LIMIT {DELETE_ROWS_MAX})"),
@@ -144,8 +149,12 @@ fn expire_ahead(connection: &Connection, keep: RetentionOptions, now: i64) -> Re
         .and_then(|json: String| serde_json::from_str(&json).ok())
         .unwrap_or_default();
 
-    let end = query_int("SELECT max((SELECT max(at) FROM readings WHERE point = points.id)) + 1 FROM points")?;
-    ahead.update_watches(now, end, query_int("SELECT max(json ->> 'until') FROM progress")?);
+    let readings_end = query_int("SELECT max((SELECT max(at) FROM readings WHERE point = points.id)) + 1 FROM points")?;
+    ahead.update_watches(
+        now,
+        readings_end,
+        query_int("SELECT max(json ->> 'until') FROM progress")?,
+    );
 
     let select_in_range = "SELECT n FROM points CROSS JOIN readings ON readings.point = points.id
         WHERE readings.at >= ?1 AND readings.at < ?2";
@@ -171,7 +180,8 @@ fn expire_ahead(connection: &Connection, keep: RetentionOptions, now: i64) -> Re
             .prepare(select_in_range)?
             .exists((watch.range.start, watch.range.end))?
     {
-        has_more |= !summaries::discard(connection, &watch.range, DELETE_ROWS_MAX)?;
+        let has_finished = summaries::discard(connection, &watch.range, DELETE_ROWS_MAX)?;
+        has_more |= !has_finished;
         if !has_more {
             ahead.summaries = None;
         }

@@ -1,4 +1,5 @@
-//! Appends readings to the SQLite database of the smart home's module, in groups for speed.
+//! Appends readings to the SQLite database of the smart home's module (the process in the household), in groups for
+//! speed. A reading is the value of a *point*, such as a sensor's temperature, at one time.
 
 use home_core::model::point::Value;
 use rusqlite::{Connection, ErrorCode, Result, ToSql, params_from_iter};
@@ -27,7 +28,7 @@ pub(super) fn insert(connection: &Connection, readings: &[ReadingRow]) -> Result
             let cells = group
                 .iter()
                 .zip(&values)
-                .flat_map(|((series, at, _), value)| [series as &dyn ToSql, at, value]);
+                .flat_map(|((point_id, at, _), value)| [point_id as &dyn ToSql, at, value]);
             match insert_group.execute(params_from_iter(cells)) {
                 Err(error) if error.sqlite_error_code() != Some(ErrorCode::ConstraintViolation) => return Err(error),
                 // OR FAIL keeps the rows before the first duplicate time. The rest are inserted one by one below.
@@ -35,8 +36,8 @@ pub(super) fn insert(connection: &Connection, readings: &[ReadingRow]) -> Result
             }
         }
 
-        for &(series, mut at, ref value) in group {
-            while insert_one.execute((series, at, Column(value)))? == 0 {
+        for &(point_id, mut at, ref value) in group {
+            while insert_one.execute((point_id, at, Column(value)))? == 0 {
                 at += 1;
             }
         }

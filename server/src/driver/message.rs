@@ -37,13 +37,13 @@ pub(crate) enum DriverMessage {
     RemoveJob(String, JobId, Reply<Answer>),
     /// A request about an update.
     Update(fleet::Request, Reply<Answer>),
-    /// A request about a stack or a service.
+    /// A request about a service, or about a stack, which is the template that services are made from.
     Service(super::services::ServiceCommand, Reply<Answer>),
     /// Rolls back an update.
     RollBack(String, JobId, Reply<Answer>),
     /// Asks what an update would do.
     Preview(Box<NewUpdate>, Reply<Preview>),
-    /// A request about a batch.
+    /// A request about a batch, which runs one command for each of many items.
     Batch(super::batches::BatchMessage, Reply<Answer>),
     /// Changes accounts or tokens.
     Access(String, AccessChange, Reply<Answer>),

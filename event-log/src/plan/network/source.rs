@@ -73,7 +73,8 @@ pub fn describe_files(path: &Path) -> Vec<String> {
         let Ok(ParsedLatencies { summary, warnings, .. }) = read(folder, source) else {
             continue;
         };
-        let file = folder.join(FileOptions::detach(source).0);
+        let (file_name, _) = FileOptions::detach(source);
+        let file = folder.join(file_name);
         lines.push(format_diagnostic(&file, &(None, summary)));
         lines.extend(
             warnings
@@ -150,7 +151,8 @@ fn parse_by_layout(text: &str, options: &FileOptions) -> Result<ParsedLatencies,
     }
 }
 
-/// Returns true if only spaces separate the cells of a line that ends with a time.
+/// Returns true if only spaces separate the cells of a line that ends with a time, or with a gap, which is a marker for
+/// a missing measurement such as `null`.
 fn has_spaced_cells(line: &str) -> bool {
     let cells: Vec<&str> = line.split_whitespace().collect();
     let is_time = |cell: &&str| is_numeric(cell) || is_gap(cell);

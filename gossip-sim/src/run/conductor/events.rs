@@ -80,7 +80,7 @@ impl Conductor<'_> {
 
         let start = self.now();
         let payload_bytes = self.plan.events.payload_bytes;
-        let payload = vec![0x68; payload_bytes as usize];
+        let payload = vec![b'h'; payload_bytes as usize];
         match self.cluster.command(origin, Command::event(&payload)) {
             Ok(Outcome::Started(id)) => {
                 let recorder = self.cluster.observer_mut();

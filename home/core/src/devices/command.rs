@@ -108,6 +108,7 @@ impl CommandSpec {
     /// user. `meter` limits the work that a template may do.
     pub(super) fn encode(&self, value: &Value, meter: &mut FuelMeter) -> Result<EncodedCommand, String> {
         let mut topic = &self.topic;
+        // For a colour, this is how far each RGB channel of the report may differ from the expected one.
         let mut tolerance = 0;
         let is_off = *value == Value::Bool(false);
         let template = self.off_template.as_ref().filter(|_| is_off).or(self.template.as_ref());

@@ -36,7 +36,9 @@ pub struct Channel {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Alert {
+    /// A device signals an alarm.
     Alarm,
+    /// A device's battery is low.
     Battery,
     Dead,
     /// A rule fails.

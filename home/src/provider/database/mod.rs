@@ -3,6 +3,9 @@
 //!
 //! Besides secrets, the table `home_secrets` holds *notes*: small records under names such as `level/ID`, where ID is a
 //! home's id.
+//!
+//! A *point* is one value of a device, and a *key* is an API key. A `Statement::Required` makes its transaction fail
+//! unless it returns a row, whereas a `Statement::One` need not return any.
 
 mod commands;
 mod deletion;
@@ -303,6 +306,7 @@ fn upsert_note(name: &str, text: &str) -> Statement {
 
 /// Reads a home from a row of a `homes!` query.
 fn home_from_row(row: &SqlRow) -> Home {
+    // A module that has announced no protocol level has the first one.
     let level = row
         .maybe_text(7)
         .and_then(|level| level.parse().ok())

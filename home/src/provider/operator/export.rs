@@ -1,5 +1,8 @@
 //! Streams all data of one home as JSON Lines, for the operator of the smart home's provider. `docs/home/homes.md`
 //! describes the format.
+//!
+//! A *point* is one value of a device. A *shard* holds the history of the homes of one region: its `store` gives the
+//! readings, and its `keeper` the hourly summaries.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -137,7 +140,8 @@ impl Export {
             let Some((last, _)) = page.last() else { return Ok(count) };
             from = last + 1;
             count += page.len();
-            self.send_line(json!({ "type": "readings", "device": name.0, "point": name.1, "readings": page }))
+            let (device, point) = name;
+            self.send_line(json!({ "type": "readings", "device": device, "point": point, "readings": page }))
                 .await?;
         }
     }
@@ -155,7 +159,8 @@ impl Export {
             let hours = summaries.export();
             from = last + 1;
             count += hours.len();
-            self.send_line(json!({ "type": "summaries", "device": name.0, "point": name.1, "hours": hours }))
+            let (device, point) = name;
+            self.send_line(json!({ "type": "summaries", "device": device, "point": point, "hours": hours }))
                 .await?;
         }
     }

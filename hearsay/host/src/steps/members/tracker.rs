@@ -1,5 +1,7 @@
 //! Schedules the regular health checks of the members of services on this host, and reads their states for the facts
 //! (what the agent reports to the server about its host). It runs in the agent, and each check is a child process.
+//!
+//! A *member* is one role of a service on one host. Its `Verdict` sums up its latest health checks.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -106,7 +108,8 @@ impl MemberTracker {
                 .take_if(|check| !matches!(check.try_wait(), Ok(None)))
                 .is_some();
             if has_ended {
-                member.check_at = now + folder.verdict().pause_after(now.saturating_sub(member.check_at));
+                let check_duration = now.saturating_sub(member.check_at);
+                member.check_at = now + folder.verdict().pause_after(check_duration);
             }
 
             let new_report = (has_ended || is_reading_all).then(|| read_report(folder));

@@ -6,7 +6,8 @@
 //!
 //! The keys of `config` are Home Assistant's abbreviations, such as `stat_t` for `state_topic` and `cmd_t` for
 //! `command_topic`. `value_after` publishes a message and returns a point's value. `command_messages` returns the
-//! messages of a command, each as `TOPIC PAYLOAD`.
+//! messages of a command, each as `TOPIC PAYLOAD`. `devices.skipped()` lists the topics that are not used, wholly or in
+//! part, each with the reason.
 
 use serde_json::{Value as Json, json};
 
@@ -265,8 +266,9 @@ fn a_trigger_fires_on_each_fresh_match() {
         "type": "button_long_press", "stype": "button_2"});
     home.add_entity("device_automation", config);
 
-    // Neither the message before the description nor this replay (`false` means not fresh) may fire the trigger.
-    home.receive("t", br#"{"key": 2}"#, false);
+    // Neither the message before the description nor this replay may fire the trigger.
+    let is_fresh = false;
+    home.receive("t", br#"{"key": 2}"#, is_fresh);
     for key in [2, 1, 2] {
         home.send("t", json!({"key": key}));
     }
