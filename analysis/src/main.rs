@@ -208,6 +208,7 @@ fn print_summary(analysis: &Analysis, page: &Path) -> std::io::Result<()> {
     let mut out = std::io::stdout().lock();
     let study = analysis.study();
     write!(out, "{}", analysis.terminal())?;
+    // The manifest keeps the retired options at the end of the plan's question.
     let (_, retired_options) = event_log::compat::manifest::split_question(&study.experiment.manifest.plan);
     for setting in retired_options {
         writeln!(
@@ -262,6 +263,7 @@ fn run_laws(runs: &Path, out: &Path, seed: u64) -> Result<(), String> {
 
 /// Tests `results` against the theoretical model, writes the report, and prints the p-values and the verdict.
 fn run_goodness(results: &[PathBuf], out: &Path) -> Result<(), String> {
+    // `load_plain` refuses a result in which a setting (a variant of the experiment) has its own protocol or program.
     let results = results
         .iter()
         .map(|path| load_plain(path))
@@ -281,14 +283,15 @@ fn run_goodness(results: &[PathBuf], out: &Path) -> Result<(), String> {
     let page = goodness::report::write(&tested, out).map_err(|error| error.to_string())?;
 
     let mut text = String::new();
+    // For each setting, say whether the strategies rank in the order that the model predicts.
     for setting in tested.settings() {
-        let wrong = goodness::report::wrong_order(&tested.under(setting));
+        let misordered_pairs = goodness::report::wrong_order(&tested.under(setting));
         let order = if tested.under(setting).iter().all(|cell| cell.tests.is_err()) {
             "not tested".to_owned()
-        } else if wrong.is_empty() {
+        } else if misordered_pairs.is_empty() {
             "as the model says".to_owned()
         } else {
-            wrong.join("; ")
+            misordered_pairs.join("; ")
         };
         text.push_str(&format!("order under {setting}: {order}\n"));
     }

@@ -84,7 +84,8 @@ impl Driver {
         self.drain_path_outputs();
     }
 
-    /// Gives the core a datagram, unless the hook intercepts it.
+    /// Gives the core a datagram, unless it is intercepted by the hook, which a program can install to observe the
+    /// agent's inputs and outputs.
     fn deliver(&mut self, at: Instant, from: SocketAddr, bytes: &[u8]) {
         if !self.hook.intercept(at, Way::In, from, bytes) {
             self.on_datagram(at, from, bytes);
@@ -113,6 +114,7 @@ impl Driver {
                     let now = self.now();
                     self.deliver(now, from, &bytes);
                 }
+                // This non-member has become reachable, so a `Join` that failed before may now succeed.
                 PathOutput::Opened(peer) => {
                     self.network.seed_book.call_again(peer);
                     self.call_seeds();

@@ -2,7 +2,8 @@
 //! ("goodbyes"), and how often they suspected live nodes or declared them dead.
 //!
 //! A setting is a named variant of the experiment. `StudySupplement` and `LogExtras` hold what a `Study` lacks: the
-//! departed nodes of each run, and the program that the nodes of each setting ran.
+//! departed nodes of each run, and the program that the nodes of each setting ran. A *false death* is a declaration
+//! that a living node is dead, which is unavoidable if that node was asleep.
 
 use std::collections::BTreeMap;
 
@@ -175,7 +176,8 @@ fn suspicions_sheet<'a>(study: &Study, detection_of: &dyn Fn(usize) -> Vec<&'a D
             Cell::count(detection.old_news)
         })
         .add("sleepers suspected", "sleepers_suspected sleepers", |detection| {
-            Cell::part_of(detection.sleepers_suspected.0, detection.sleepers_suspected.1)
+            let (suspected, sleepers) = detection.sleepers_suspected;
+            Cell::part_of(suspected, sleepers)
         })
         .sheet
 }

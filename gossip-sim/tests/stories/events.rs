@@ -4,6 +4,9 @@
 //! `converged_cluster(seed, config, size)` returns nodes that know each other and are numbered from 1. `informed`
 //! counts the nodes that know an event, and `deaths` lists the nodes' reports that a member is dead. A host's *journal*
 //! has all that its node has reported.
+//!
+//! A *call* is the gossip message that a node sends to a peer in a round. With `idle_calls`, a node calls even if it
+//! has no news.
 
 use std::time::Duration;
 

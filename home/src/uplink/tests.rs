@@ -28,7 +28,7 @@ impl UplinkSource for FakeModule {
         false
     }
 
-    fn changes(&mut self, _: bool) -> Vec<LiveItem> {
+    fn changes(&mut self, _full: bool) -> Vec<LiveItem> {
         Vec::new()
     }
 
@@ -66,7 +66,7 @@ impl FakeProvider {
     fn receive_batch(&mut self, batch: &ReadingsBatch) -> DownMessage {
         let stored = batch.response(self.cursor.as_ref());
         if stored.last > batch.after {
-            self.times.extend(batch.readings.iter().map(|reading| reading.2));
+            self.times.extend(batch.readings.iter().map(|(_, _, at, _)| *at));
             self.cursor = Some((stored.journal.clone(), stored.last));
         }
         DownMessage { stored: Some(stored), ..DownMessage::default() }

@@ -2,6 +2,8 @@
 //!
 //! The embedded broker acknowledges a report only after the commands that it causes are saved. So when a test has
 //! published a report, no command can still be pending.
+//!
+//! A *point* is one value of a device. `devices.0` is the MQTT client of the simulated devices.
 
 use std::thread::sleep;
 use std::time::Duration;

@@ -2,7 +2,8 @@
 //! stopped gossiping about the joins, and then measures the traffic of the idle cluster.
 //!
 //! A node's *backlog* is the number of membership updates that it still has to spread. The *fleet* is the master's list
-//! of the nodes, each with its `link`, the control connection to the master.
+//! of the nodes, each with its `link`, the control connection to the master. The master conducts the experiment, and a
+//! *setting* is a named variant of that experiment.
 
 use std::time::Duration;
 
@@ -31,15 +32,17 @@ impl<B: Backend> Conductor<B> {
             .fleet
             .iter()
             .any(|node| node.link.as_ref().is_some_and(|link| !link.is_extended()));
+        let total_steps = 1;
         if has_old_nodes {
             self.display.phase(
                 &format!("waiting {idle}, since these nodes cannot say when their join news ends"),
-                1,
+                total_steps,
             );
             self.idle_until(Instant::now() + idle.get()).await?;
         }
 
-        self.display.phase(&format!("measuring idle traffic for {idle}"), 1);
+        self.display
+            .phase(&format!("measuring idle traffic for {idle}"), total_steps);
         // This collection of records starts the measurement, and the collection at the start of the run ends it.
         self.collect_records(&owned_names(&self.fleet.living())).await?;
         self.idle_until(Instant::now() + idle.get()).await

@@ -260,6 +260,7 @@ async fn run_local(job: &LaunchJob<'_>, state: StateFolder, signals: &mut Signal
 /// Runs the experiment in network namespaces, and starts a reflector if the plan needs one.
 async fn run_netns(job: &LaunchJob<'_>, state: StateFolder, signals: &mut Signals) -> Result<(), LaunchError> {
     let request = job.request;
+    // Raise the limits of the kernel's neighbour table, if so many nodes need that.
     if let Some(note) = arp::make_room(job.size_max()).note() {
         print_note(&note);
     }

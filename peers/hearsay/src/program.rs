@@ -51,6 +51,7 @@ fn run_in_mode(program: &str, flags: Flags, overrides: Overrides, mode: NodeMode
         }
     };
 
+    // `order_token` is the secret that authenticates the experiment's orders if they arrive as datagrams.
     let result = match mode {
         NodeMode { order_token, is_maelstrom: true } => runtime.block_on(maelstrom::run(flags, order_token)),
         NodeMode { order_token, .. } => runtime.block_on(node::run_with(flags, overrides, order_token)),

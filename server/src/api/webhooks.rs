@@ -1,5 +1,7 @@
 //! The API routes that manage webhooks, the URLs to which the server posts events that need attention. Webhooks report
 //! events of all clusters, so only an admin of all clusters may see or change them.
+//!
+//! Changes go through the *driver*, the server's thread that owns the database.
 
 use std::sync::Arc;
 

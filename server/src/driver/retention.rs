@@ -1,4 +1,5 @@
-//! The driver's periodic clean-up, which deletes old jobs, batches, events and logs.
+//! The periodic clean-up, which deletes old jobs, batches, events and logs. It runs in the *driver*, the control
+//! server's thread that owns the database and the task logs.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -36,6 +37,7 @@ impl Driver {
             .inspect_err(warn)
             .unwrap_or_default();
         if has_more {
+            // Erase the remains of the deleted values from the database's files.
             self.store.purge_deleted();
         } else {
             jobs = self

@@ -158,7 +158,7 @@ impl Simulation {
             self.save(&progress, skip)?;
         }
 
-        let open = progress
+        let running_job = progress
             .last_run()
             .and_then(|run| run.job)
             .filter(|&index| self.database.jobs[index as usize].1 > self.steady);
@@ -166,14 +166,18 @@ impl Simulation {
             wall: Time(self.wall),
             steady: Duration::from_millis(self.steady - self.booted_at),
         };
-        let skips = progress.poll(now, &self.calendar, Situation { id: "a", owner: "olga", open });
+        let skips = progress.poll(
+            now,
+            &self.calendar,
+            Situation { id: "a", owner: "olga", open: running_job },
+        );
         self.save(&progress, skips)?;
 
         let Some(claim) = progress.claim().cloned() else {
             return Some(());
         };
         let due = claim.due.unwrap().0;
-        assert!(self.taken.insert(due) && (due..due + MINUTE).contains(&self.wall) && open.is_none());
+        assert!(self.taken.insert(due) && (due..due + MINUTE).contains(&self.wall) && running_job.is_none());
 
         if self.draw_fault("crash before the request", 40) {
             return None;

@@ -187,6 +187,8 @@ pub(crate) fn diff_bundles(old: &Bundle, new: &Bundle) -> Vec<FileDiff> {
     let mut diffs: Vec<FileDiff> = Vec::new();
     for Rendered { host, role: folder, files, release, .. } in &new.members {
         let before = old_files.get(&(host, folder));
+        // A member's folder is named after the role in which it joined. `release.role` is set if the role has changed
+        // since, as after a promotion.
         let role = release.role.as_ref().unwrap_or(folder);
         let removed = before
             .into_iter()

@@ -5,7 +5,8 @@
 //! release 0.1.2 respond to this request too.
 //!
 //! A *head* identifies one version of a state. `Have` announces a head, with `is_news` if the receiver should forward
-//! it, and `Want` asks for the records after a version.
+//! it, and `Want` asks for the records after a version. Versions count within an *epoch*, and a state with a higher
+//! epoch replaces all keys.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::net::SocketAddr;

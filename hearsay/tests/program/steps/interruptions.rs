@@ -1,5 +1,9 @@
 //! Tests steps of an update that are cancelled or killed, or that run out of disk space. The three strings that
 //! `StepHost::build_update` takes are the hooks that install the version, check its health and roll it back.
+//!
+//! `host.0` is the demo (a server and the host h1 as local processes), and `host.0.0` is its temporary folder. The
+//! *component* is the software that is updated. Its state reads as `VERSION STATE REASON`, and is empty if the host
+//! does not have it.
 
 use std::fs;
 

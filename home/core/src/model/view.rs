@@ -33,7 +33,7 @@ pub struct Session {
     /// Whether module and provider are in contact, or `None` for a module without a provider.
     pub uplink: Option<bool>,
     /// Names the other side, `module` or `provider`, while its release is too old for the extended settings, such as
-    /// scenes and channels.
+    /// scenes and notification channels.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub outdated: Option<&'static str>,
 }
@@ -137,7 +137,10 @@ impl DeviceView {
             dead: is_dead(liveness, now),
             points: states
                 .iter()
-                .map(|&state| (state.0.point.clone(), PointView::new(state, settings)))
+                .map(|&state| {
+                    let (description, ..) = state;
+                    (description.point.clone(), PointView::new(state, settings))
+                })
                 .collect(),
             ..self
         }

@@ -52,9 +52,9 @@ impl Quotas {
         };
 
         let mut limiters = lock(&self.limiters);
-        let now = clock::now().ticks * 1000;
+        let now_micros = clock::now().ticks * 1000;
         if limiters.len() > HOMES_MAX {
-            limiters.retain(|_, limiter| !limiter.is_idle(now));
+            limiters.retain(|_, limiter| !limiter.is_idle(now_micros));
         }
 
         let hold_back = || {
@@ -64,12 +64,13 @@ impl Quotas {
                 &format!("it has over {rate} a second (--quota-rate)"),
             )
         };
-        let delay = limiters
-            .entry(home.id.clone())
-            .or_insert(RateLimiter::IDLE)
-            .admit(rate.into(), batch, now);
-        let delay = delay.ok_or_else(hold_back)?;
-        Ok((delay > 0).then(|| (Duration::from_micros(delay as u64), hold_back().detail)))
+        let delay_micros =
+            limiters
+                .entry(home.id.clone())
+                .or_insert(RateLimiter::IDLE)
+                .admit(rate.into(), batch, now_micros);
+        let delay_micros = delay_micros.ok_or_else(hold_back)?;
+        Ok((delay_micros > 0).then(|| (Duration::from_micros(delay_micros as u64), hold_back().detail)))
     }
 
     /// Fails if a batch would add points beyond the quota.

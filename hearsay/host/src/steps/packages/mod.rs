@@ -5,7 +5,8 @@
 //! neither depends on a repository.
 //!
 //! A *patch* installs pending upgrades, and a *restore* undoes an update. A *release* describes what an update
-//! installs, and a record's *findings* are what its prepare step has found out.
+//! installs, and a record's *findings* are what its prepare step has found out. A *ticket* identifies an update. The
+//! *pool* keeps the files of installed packages for later updates.
 
 mod apt;
 mod dnf;
@@ -310,9 +311,10 @@ impl UpdateKind for Packages {
             .run(context, &self.install_transaction(context, record, &changes))?;
         self.ensure_at_side(context, &changes, Side::New)?;
 
-        self.mark_own_package(context, &record.release, false)?;
-        // The error is ignored. Without this file, a restore with dnf removes the added packages even if somebody has
-        // requested them since.
+        let is_dependency = false;
+        self.mark_own_package(context, &record.release, is_dependency)?;
+        // This file records that the added packages are marked as dependencies. The error is ignored. Without the file,
+        // a restore with dnf removes the added packages even if somebody has requested them since.
         let _ = std::fs::write(PackageStore::new(self.0, context, &record.ticket).marked_file(), "");
 
         tracked::update_recorded_versions(self.0, context, &changes, Side::New)?;

@@ -1,5 +1,7 @@
 //! Builds the points of a fan from its entity in Home Assistant's MQTT discovery. A point is one value that is read or
 //! set: here on and off, and optionally the speed, preset, oscillation and direction.
+//!
+//! `input_for(KEY)` uses the entity's option `KEY_state_topic`, and `command_for(KEY, …)` its `KEY_command_topic`.
 
 use super::entity::Entity;
 use super::kinds::{EntityPoints, choice_point, encode_options, parse_options, required};
@@ -40,7 +42,9 @@ fn speed_point(entity: &mut Entity<'_>) -> Result<PointSpec, String> {
     }
 
     let scale = NumberScale::Speed { off, steps };
-    let decode = ValueDecoder::Setting(scale, config.text_or("payload_reset_percentage", "None").into_owned());
+    // This payload makes the speed unknown.
+    let reset_payload = config.text_or("payload_reset_percentage", "None").into_owned();
+    let decode = ValueDecoder::Setting(scale, reset_payload);
     let point = entity
         .secondary_point("percentage", "Speed", PointKind::Number)
         .with_unit(Some("%"))
