@@ -12,7 +12,8 @@ const SENDER: Sender = Sender { incarnation: 3, digest: 0x1234_5678 };
 
 fn bench_wire(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("wire");
-    let updates = || (1..1_000).map(|index| update(index, index % 3));
+    let incarnation_of = |index: u32| index % 3;
+    let updates = || (1..1_000).map(|index| update(index, incarnation_of(index)));
     let rumors = || (0..1_000).map(rumor);
     let gossip = Message::Gossip { answer: true };
     let (ping, _) = datagram(SENDER, &Message::Ping { seq: 77 }, []);
@@ -31,7 +32,10 @@ fn bench_wire(criterion: &mut Criterion) {
         });
     });
     group.bench_function("encode a datagram full of updates, per update", |bencher| {
-        bencher.iter(|| datagram(SENDER, &gossip, updates()).1);
+        bencher.iter(|| {
+            let (_bytes, item_count) = datagram(SENDER, &gossip, updates());
+            item_count
+        });
     });
 
     group.throughput(Throughput::Elements(rumor_count as u64));

@@ -5,6 +5,10 @@
 //! a failure, each host that was told to install *owes* a restore of its old version. The restore is *deferred* while
 //! it cannot be expected soon, and a host asks for it to be repeated later with the exit code `LATER`. A *component* is
 //! the software that an update has installed on a host, and a *patch* is an update of system packages.
+//!
+//! An *order* is the numbered message that tells a host to run a task. An update is *settled* once it has ended, or
+//! only waits for deferred restores. In a host's facts, `steps` and `updates` are the versions of these features that
+//! its agent implements.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -256,11 +260,12 @@ impl Server {
             reason: reason.to_owned(),
             log_bytes: 0,
         };
+        let (saved_log_bytes, stored_task) = (0, None);
         self.handle(Input::Result {
             host: host.to_owned(),
             result,
-            saved: 0,
-            former: None,
+            saved: saved_log_bytes,
+            former: stored_task,
         })
         .unwrap();
     }

@@ -1,7 +1,8 @@
 //! Publishes this agent's events, and makes it leave the cluster gracefully.
 //!
 //! An event waits while too many earlier ones have not spread yet. A leave begins with a *handover*, in which the agent
-//! waits for other members to confirm its events, its answers and its key-value state.
+//! waits for other members to confirm its events, its answers and its key-value state. An event is *unconfirmed* while
+//! some live member has not confirmed it, and *not handed over* while no other member is known to have it.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -228,6 +229,7 @@ impl Driver {
         // The core limits the unconfirmed events of an agent that has met no member yet, but only once it has the
         // seeds' addresses. This applies the same limit while the seeds' names are still being resolved.
         let now = self.now();
+        // An agent that has applied no membership update has met no member.
         if self.node.events_not_handed_over() >= self.node.config().events_max as u64
             && self.node.seeds().is_empty()
             && self.node.counters().updates_applied == 0

@@ -3,6 +3,8 @@
 //! A query collects one answer from each member that it asks. A *request* is a query to one member whose response may
 //! be long or an error. A *receipt* confirms that a member has received a query. Applications see a query as a line (an
 //! entry) of the agent's history, and answer it by that line's number.
+//!
+//! The `Driver` runs the agent's *core*, which is the protocol's state machine from `gossip-core`.
 
 mod addressees;
 mod request;

@@ -1,4 +1,5 @@
-//! Sends one HTTP request to an outside service, for webhooks and the adviser. It follows no redirects.
+//! Sends one HTTP request to an outside service, for webhooks and for the adviser, which consults a language model.
+//! It follows no redirects.
 
 use std::sync::Arc;
 

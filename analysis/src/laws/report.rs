@@ -170,11 +170,16 @@ fn verdicts_table(studies: &[Study]) -> Table {
             or_none(to_all.windows.first(), |window| format_estimate(window.b)),
             or_none(to_all.windows.first(), |window| format_estimate(window.c)),
             or_none(to_all.last_window(), |window| format_estimate(window.b)),
+            // This is the law that best predicts the larger sizes.
             or_none(to_all.predicts(), |(form, error)| {
                 format!("{} (misses by {error:.2})", form.name())
             }),
-            or_none(to_all.mistaken, |(log, _)| percent(log)),
-            or_none(to_all.mistaken, |(_, loglog)| percent(loglog)),
+            or_none(to_all.mistaken, |(log_taken_for_loglog, _)| {
+                percent(log_taken_for_loglog)
+            }),
+            or_none(to_all.mistaken, |(_, loglog_taken_for_log)| {
+                percent(loglog_taken_for_log)
+            }),
         ]);
     }
 
@@ -280,6 +285,7 @@ fn mean_cost(study: &Study) -> Option<Cost> {
     let cost = Cost {
         name: study.series.title(),
         rounds,
+        // `out_max` is the greatest number of calls that one node made in one round.
         load: mean(|run| run.out_max),
         copies: mean(|run| run.copies),
     };

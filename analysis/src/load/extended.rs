@@ -28,7 +28,8 @@ pub(crate) struct LogExtras {
     pub is_serf: bool,
     /// True if any node recorded the state of a member.
     pub has_changes: bool,
-    /// Each node's traffic counts at the beginning of the idle time before a run, by run and node.
+    /// Each node's traffic counts at the beginning of the idle time before a run, by run and stay. A stay is a node's
+    /// time in the cluster from one start to its end.
     pub idle: BTreeMap<(u32, StayId), Snapshot<Traffic>>,
     /// The records of the reflector, by run.
     pub reflected: BTreeMap<u32, ReflectorRecords>,
@@ -103,9 +104,10 @@ impl LogExtras {
         {
             Err(format!("the fault \"{text}\""))
         } else {
+            let without_extensions = plan.as_released();
             Ok(Plan {
                 protocol: plan.protocol(name).clone(),
-                ..plan.as_released().clone()
+                ..without_extensions.clone()
             })
         }
     }

@@ -50,7 +50,8 @@ fn legend_entries(series: &[OverviewSeries<'_>], mark: Mark) -> Vec<(String, RGB
 pub(crate) fn informed_figure(series: &[OverviewSeries<'_>], group_count: usize) -> Result<Figure, PlotError> {
     let end = series
         .iter()
-        .map(|series| axis_end(&series.group.events.curves).0)
+        .map(|series| axis_end(&series.group.events.curves))
+        .map(|(end_ms, _cut_off_curves)| end_ms)
         .fold(1.0, f64::max);
     let curves = || series.iter().flat_map(|series| &series.group.events.curves);
     let top = curves().map(|curve| curve.expected).max().unwrap_or(1) as f64;
@@ -60,7 +61,8 @@ pub(crate) fn informed_figure(series: &[OverviewSeries<'_>], group_count: usize)
     if series.iter().any(|series| series.band.is_some()) {
         caption.push_str(" Grey: the medians of 95 % of the simulated clusters.");
     }
-    let cut_off = curves().filter(|curve| curve.time_to(1.0) > end).count();
+    let full_share = 1.0;
+    let cut_off = curves().filter(|curve| curve.time_to(full_share) > end).count();
     if cut_off > 0 {
         caption.push_str(&format!(
             " Events that had not reached all at the right edge: {cut_off}."
@@ -76,10 +78,11 @@ pub(crate) fn informed_figure(series: &[OverviewSeries<'_>], group_count: usize)
 
     let alt = "Informed nodes against time for each size and setting".to_owned();
     Figure::draw("informed".to_owned(), alt, caption, CANVAS_SIZE, |area| {
+        let legend_line_width = 6;
         let remaining = small::draw_header(
             area,
             "Informed nodes against time",
-            &legend_entries(series, Mark::Line(6)),
+            &legend_entries(series, Mark::Line(legend_line_width)),
         )?;
         let mut chart = chart(
             &remaining,
@@ -115,6 +118,7 @@ pub(crate) fn informed_figure(series: &[OverviewSeries<'_>], group_count: usize)
         let mut labels = Vec::new();
         for OverviewSeries { group, .. } in series {
             let line = median_curve(&group.events.curves, end);
+            // `setting` is an index. Only the curves of the first setting are labelled with their size.
             if let Some(last) = line.last().filter(|_| group.setting == 0) {
                 labels.push((format!("N = {}", group.key.size), *last));
             }

@@ -3,7 +3,7 @@
 //!
 //! Its *release* describes what to install, and a *rollout* is an update that is open. A *step* is the work of one
 //! stage on a host, and a *restore* returns a host to its old version. In its facts, an agent announces which *level*
-//! (version) of each feature it implements.
+//! (version) of each feature it implements. A *ticket* is the random name by which the hosts know an update.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -204,6 +204,7 @@ impl Fleet {
             hosts.map(|row| row.host.clone()).collect()
         };
 
+        // The health check must pass within the time `ready`, and then keep passing for the time `soak`.
         // A new version of Hearsay's own agent gets the time `ready` a second time, to connect. A patch may install
         // such a version too.
         let ready = release.ready * (1 + u32::from(release.is_hearsay() || release.is_patch()));

@@ -3,6 +3,8 @@
 //! Each host that was told to install *owes* a restore of its old version, and gets restore jobs until one succeeds or
 //! too many have failed. A restore ends *without a verdict* if it was cancelled, was not reported, or asked to be
 //! repeated later.
+//!
+//! The `row` of an update or of one of its hosts is the part of its state that is saved in the database.
 
 use std::time::Duration;
 
@@ -95,7 +97,10 @@ impl Fleet {
 
         let name = format!("{step} ({} {id})", row.release.noun());
         // The job is not exclusive, so that no other job delays it.
-        let job = self.engine.submit_steps(now, &row.author, name, None, false, stages);
+        let (idempotency_key, exclusive) = (None, false);
+        let job = self
+            .engine
+            .submit_steps(now, &row.author, name, idempotency_key, exclusive, stages);
 
         if let Some(member) = rollout.hosts.get_mut(host) {
             member.is_restoring = true;

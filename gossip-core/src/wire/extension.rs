@@ -105,7 +105,7 @@ pub(crate) struct Receipt {
     pub(crate) token: u32,
     /// The time since the sender started.
     pub(crate) uptime_ms: u64,
-    /// True if the sender asks for an `Owed` message.
+    /// True if the sender asks for an `Owed` message, which names the first event since the sender's start.
     pub(crate) wants_owed: bool,
     /// True if the sender cannot pass one of the events on because it is too long, and so asks the origin to poll all
     /// members.

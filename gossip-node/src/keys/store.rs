@@ -69,7 +69,7 @@ impl KeyStore {
     }
 
     /// Checks that a change could be saved: the file must be writable and still hold the keys in use. Returns whether
-    /// the file's format stores ids.
+    /// the file's format stores the ids of keys, which Serf's format does not.
     pub(super) fn check_can_save(&self, in_use: &Keyring) -> Result<bool, String> {
         let path = self.path()?;
         let file = self.read()?;
@@ -127,6 +127,7 @@ impl KeyStore {
 /// repeat.
 fn looks_like_key(text: &str) -> bool {
     let last = text.rsplit(' ').next().unwrap_or(text);
+    // A key of 16 or 32 bytes has 24 or 44 characters in Base64, and one of 32 bytes has 64 hexadecimal digits.
     match last.len() {
         24 | 44 => last.ends_with('='),
         len => len == 64 && last.bytes().all(|byte| byte.is_ascii_hexdigit()),

@@ -1,8 +1,8 @@
 //! Reads and writes the CSV table of the propagation gate, the baseline with which simulated gossip clusters are
 //! compared. The reader also accepts a table that a spreadsheet program has saved again.
 //!
-//! A `Cell` is one row of the table: the values for one cluster size and setting. A `Notation` is the way in which a
-//! sheet writes numbers, such as with a decimal comma.
+//! A `Cell` is one row of the table: the values for one cluster size and setting (a variant of the experiment). A
+//! `Notation` is the way in which a sheet writes numbers, such as with a decimal comma.
 
 use event_log::plan::RunKey;
 use event_log::sheet::{self, Notation, Row, Sheet};
@@ -187,6 +187,7 @@ impl Table {
         let setting = &row.cells[columns[1]];
         let mut values = [None; METRICS.len()];
         for (&metric, &column) in self.columns.iter().zip(&columns[2..]) {
+            // Only the crash detection time may be empty, because a setting without crashes has none.
             if metric != DETECTION_INDEX || !row.cells[column].is_empty() {
                 values[metric] = Some(read_number(column, METRICS[metric].is_count())?);
             }

@@ -3,6 +3,9 @@
 //!
 //! Its exit code is 0 if the plan passes, 1 if it is worse than the table, and 2 if the gate cannot decide. The
 //! number after a command line is the expected exit code.
+//!
+//! `rows(table, "20,")` returns the cells of each line that begins with `20,`, which are the rows for 20 nodes.
+//! `size(small, full)` chooses a number by whether this is a small or a full run of the tests.
 
 use test_support::size;
 

@@ -148,10 +148,12 @@ impl LoadTest {
             .await?;
 
         let mut homes = Vec::new();
-        let mut modules = JoinSet::new();
+        let mut home_tasks = JoinSet::new();
+        // One point (value of a device) of each home is its switch, and the others are sensors.
+        let sensors = points - 1;
         for token in tokens {
-            let home = Arc::new(Mutex::new(SimulatedHome::new(random_hex()?, points - 1)));
-            modules.spawn(home::run(Arc::clone(&home), token));
+            let home = Arc::new(Mutex::new(SimulatedHome::new(random_hex()?, sensors)));
+            home_tasks.spawn(home::run(Arc::clone(&home), token));
             homes.push(home);
             // The pause staggers the homes, so that they do not all report at the same moment.
             sleep(Duration::from_secs(1) / count.max(50)).await;
@@ -197,7 +199,7 @@ impl LoadTest {
     /// latencies.
     async fn send_commands(&self, homes: &SharedHomes, end: Instant, report: &mut LoadReport) {
         let start = Instant::now();
-        let order = json!({ "device": SWITCH_IDS.0, "point": SWITCH_IDS.1, "value": true });
+        let command = json!({ "device": SWITCH_IDS.0, "point": SWITCH_IDS.1, "value": true });
         let interval = Duration::from_secs(1).checked_div(self.options.commands);
         let times = (0..)
             .map_while(|index| Some(start + interval? * index))
@@ -208,7 +210,7 @@ impl LoadTest {
             let id = format!("c{index}");
             let key = lock(home).key.clone();
             self.rest
-                .call(&key, Method::PUT, &format!("/api/commands/{id}"), &order)
+                .call(&key, Method::PUT, &format!("/api/commands/{id}"), &command)
                 .await
                 .map(|_| (id, time, Arc::clone(home)))
         };

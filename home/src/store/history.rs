@@ -1,5 +1,5 @@
-//! Answers queries about the history of one point (one value of a device) from the database of the smart home's module.
-//! Each query opens a connection of its own, so that a long query delays no command.
+//! Answers queries about the history of one point (one value of a device) from the database of the module, the smart
+//! home's process for one household. Each query opens a connection of its own, so that a long query delays no command.
 //!
 //! The column `n` numbers the readings in order of arrival, and the table `summarised` holds the last `n` that is in
 //! the hourly summaries.
@@ -47,8 +47,8 @@ impl HistoryReader {
             .map(|()| connection)
     }
 
-    /// Returns a page of raw readings or, if the period has a step, a chart. The chart is built from the hourly
-    /// summaries where possible, and from readings elsewhere.
+    /// Returns a page of raw readings or, if the period has a step (the length of a bucket of time), a chart. The chart
+    /// is built from the hourly summaries where possible, and from readings elsewhere.
     pub(crate) fn history(&self, HistoryPeriod { from, to, step }: HistoryPeriod) -> Result<History> {
         let connection = self.open_snapshot()?;
         let point = self.point;
@@ -62,7 +62,7 @@ impl HistoryReader {
         };
 
         let mut chart = Chart::new(from..to, step);
-        let mut ranges = vec![chart.range.clone()];
+        let mut ranges_to_read = vec![chart.range.clone()];
         if let Some(days) = chart.days() {
             let mut summaries = summaries::load(&connection, point, Some(days), usize::MAX)?;
             // The readings that are not summarised yet are added in memory.
@@ -77,10 +77,10 @@ impl HistoryReader {
             let oldest = connection.query_row("SELECT min(at) FROM readings WHERE point = ?1", [point], |row| {
                 row.get(0)
             });
-            ranges = chart.add_summaries(&summaries, oldest?);
+            ranges_to_read = chart.add_summaries(&summaries, oldest?);
         }
 
-        for range in ranges {
+        for range in ranges_to_read {
             for_each_number(
                 &connection,
                 SELECT_READINGS,

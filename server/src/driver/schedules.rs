@@ -17,7 +17,8 @@ impl Driver {
         reply: Reply<Answer>,
     ) {
         let now = self.now();
-        let name = &change.0.name;
+        let (schedule, _) = &*change;
+        let name = &schedule.name;
         let record_event = |note: ScheduleNote| {
             self.fleet
                 .note(now, &note.who, note.what, note.job, note.event_detail(name))

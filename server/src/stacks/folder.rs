@@ -108,7 +108,7 @@ impl StackFolder {
         for folder in ["templates/".to_owned(), format!("{role}/templates/")] {
             for (path, content) in &self.files {
                 // Skip the hidden files and backups that editors and file managers leave behind.
-                let is_ignored = |name: &str| name.starts_with('.') && !name.ends_with(".j2") || name.ends_with('~');
+                let is_ignored = |name: &str| (name.starts_with('.') && !name.ends_with(".j2")) || name.ends_with('~');
                 let Some(name) = path.strip_prefix(&folder).filter(|name| !is_ignored(name)) else {
                     continue;
                 };
@@ -212,7 +212,7 @@ fn check_role(files: &StackFiles, role: &str, optional: &[Script]) -> Result<(),
         let is_similar = |name: &str| {
             let name = name.to_ascii_lowercase();
             let differences = name.bytes().zip(script.bytes()).filter(|(a, b)| a != b).count();
-            name.split('.').next() == script.split('.').next() || name.len() == script.len() && differences == 1
+            name.split('.').next() == script.split('.').next() || (name.len() == script.len() && differences == 1)
         };
         let is_misnamed = |other: &&String| {
             *other == script

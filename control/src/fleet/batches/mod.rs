@@ -7,7 +7,8 @@
 //! any size adds only a few events to the history.
 //!
 //! Items from the number `progress.fresh` on have never started. A retried batch first repeats the unsuccessful items
-//! below that number.
+//! below that number. `progress.next` is the first item that has not had its turn since the batch was started or
+//! retried.
 //!
 //! `tests/batches.rs` has a test case for each rule.
 

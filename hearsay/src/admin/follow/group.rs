@@ -37,8 +37,9 @@ pub(in crate::admin) fn print(stages: &[(Stage, Vec<TaskOutcome>)], stage_count:
             );
 
             let mut lines = LineSplitter::default();
-            lines.push(&group[0].output, "", &mut out);
-            lines.finish("", &mut out);
+            let no_prefix = "";
+            lines.push(&group[0].output, no_prefix, &mut out);
+            lines.finish(no_prefix, &mut out);
             output::write(std::mem::take(&mut out).as_bytes())?;
         }
     }

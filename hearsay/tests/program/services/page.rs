@@ -15,8 +15,12 @@ fn a_setting_is_previewed_and_applied() {
     }
 
     let cluster = ServiceCluster::with_service();
-    let port = cluster.read("demo/ports");
-    let url = format!("http://127.0.0.1:{}/#/services/demo/q", port.split(' ').next().unwrap());
+    // The file has the port of the API and the port for agents, in this order.
+    let ports = cluster.read("demo/ports");
+    let url = format!(
+        "http://127.0.0.1:{}/#/services/demo/q",
+        ports.split(' ').next().unwrap()
+    );
     let mut page = Browser::open(&url);
 
     page.fill_field("password", &cluster.read("demo/server/first-password"));

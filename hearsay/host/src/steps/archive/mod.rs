@@ -5,7 +5,8 @@
 //! the link `root/current` points to the installed one.
 //!
 //! A `Release` describes the version to install, and a `Record` stores an update's progress on this host. `Findings`
-//! are the result of preparing it, and its `Footprint` is the installed files that it replaces.
+//! are the result of preparing it, and its `Footprint` is the installed files that it replaces. A `Ticket` is the
+//! random name by which hosts know an update, and a `Side` is either the old or the new version.
 
 pub(super) mod hooks;
 mod plain;
@@ -150,6 +151,7 @@ fn download_and_unpack(
     };
     let unpacked = unpack_with(&file, partial, links);
 
+    // `link_to_top` is the first symbolic link whose target passes through the archive's top level, if there is one.
     let moved = unpacked.and_then(|link_to_top| {
         let names = list_names(partial).map_err(cannot("read", partial))?;
         let top_entries = Vec::from_iter(names.iter().filter(|name| !is_from_macos(name)));

@@ -152,7 +152,7 @@ fn float(value: &Value, Rest(arguments): FilterArguments) -> FilterResult {
     or_default(value, to_float(value).map(Value::from), &arguments)
 }
 
-/// Converts a number to an integer by dropping its fraction.
+/// Converts a number to an integer by dropping its fraction. The limit of 1e38 keeps it within the range of `i128`.
 fn truncate_to_int(number: f64) -> FilterResult {
     if number.abs() < 1e38 {
         Ok(Value::from(number as i128))

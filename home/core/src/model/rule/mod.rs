@@ -77,7 +77,7 @@ pub(crate) enum Action {
         point: String,
     },
     Scene(String),
-    /// Sends a notification to one channel, or to all channels if none is named.
+    /// Sends a text to one notification channel, or to all of them if none is named.
     Notify {
         text: String,
         channel: Option<String>,
@@ -156,8 +156,8 @@ impl Rule {
         }
     }
 
-    /// Returns whether release 0.1.2, whose settings have level 1, supports the rule. Such a basic rule has one
-    /// comparison, one command and no options.
+    /// Returns whether release 0.1.2, whose settings have level (protocol version) 1, supports the rule. Such a basic
+    /// rule has one comparison, one command and no options.
     pub fn is_basic(&self) -> bool {
         matches!(
             (&self.when, &*self.then),
