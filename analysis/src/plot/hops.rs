@@ -10,7 +10,8 @@ use crate::plot::style::{Area, Axis, Drawn, Mark, chart, legend, sequential, str
 use crate::plot::{Figure, PlotError};
 
 /// Draws the share of first deliveries at each number of hops, with one line per cluster size. `name` is the figure's
-/// file name, and `runs` pairs each cluster size with its hop counts.
+/// file name, `setting` names the variant of the experiment's plan, and `runs` pairs each cluster size with its hop
+/// counts.
 ///
 /// # Errors
 /// Returns [`PlotError::Draw`] if the drawing library fails.

@@ -45,7 +45,7 @@ pub(super) async fn await_ready(host: &mut impl Surroundings, record: &Record, s
     let mut interval = FIRST_CHECK_INTERVAL;
     loop {
         let health = host.check(record, side).await;
-        if health.is_ok() || host.now() >= deadline || side == Side::New && is_abandoned(host, record) {
+        if health.is_ok() || host.now() >= deadline || (side == Side::New && is_abandoned(host, record)) {
             return health;
         }
 
@@ -54,7 +54,7 @@ pub(super) async fn await_ready(host: &mut impl Surroundings, record: &Record, s
     }
 }
 
-/// Returns whether the step is cancelled and the new version will therefore be undone, whatever its health.
+/// Returns whether the installation is cancelled and the new version will therefore be undone, whatever its health.
 fn is_abandoned(host: &impl Surroundings, record: &Record) -> bool {
     host.is_cancelled() && !record.release.no_rollback
 }

@@ -4,7 +4,7 @@
 //! A *task* is one stage of a job on one host, and an *order* is the message that tells the host to run it. Each host's
 //! orders count from 1, and `report_result` takes such a number. `open_session` takes the highest order that the agent
 //! has accepted, and those that it still has. `set_alive` gives the gossip network's opinion of a host. The last
-//! argument of `submit_exec` holds further keys of the job's only stage.
+//! argument of `submit_exec` holds further keys of the job's only stage, and `sleep` takes seconds.
 
 use std::time::Duration;
 

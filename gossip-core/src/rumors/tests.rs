@@ -2,6 +2,7 @@
 //! and its identity is remembered for 90 s.
 //!
 //! The argument of `Rumors::new` is a hash seed. The `None` passed to `receive` says that the copy did not wait unread.
+//! `recent(now, since)` returns the events that were received at `since` or later and were not in the last `offer`.
 
 use proptest::prelude::{any, prop, proptest};
 

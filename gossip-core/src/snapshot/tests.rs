@@ -18,6 +18,7 @@ struct SnapshotContents {
     metadata: (u32, Vec<u8>),
     seeds: Vec<SocketAddr>,
     members: Vec<SocketAddr>,
+    /// The node may have forgotten the identities of events of this age or older.
     forgotten_before: Option<Duration>,
     events: Vec<RememberedId<SocketAddr>>,
 }

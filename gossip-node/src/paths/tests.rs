@@ -39,6 +39,7 @@ impl Host {
         // Each entry is an address, an incarnation and metadata.
         let table = MemberTable::new([local, member].map(|address| (address, 0, &b""[..])));
         let node = Node::with_members(NOW, Config::lan(), &setup, &table).unwrap();
+        // `is_mapped` says that the advertised address is not that of the socket.
         let (secret, is_mapped, members_max) = ([1, 2], true, 8);
         Self {
             node,
@@ -129,7 +130,8 @@ fn encode_packet(packet: Packet<'_>) -> Vec<u8> {
     bytes
 }
 
-/// Returns a handshake packet without a valid nonce or ticket.
+/// Returns a handshake packet without a valid nonce or ticket. `from` is the sender's advertised address, and `called`
+/// is the address to which the `Hello` was sent.
 fn handshake(kind: HandshakeKind, from: SocketAddr, called: SocketAddr) -> Vec<u8> {
     let cluster = Config::lan().cluster;
     let message = Handshake {

@@ -61,6 +61,7 @@ pub(crate) struct RoundsArguments {
 }
 
 pub(crate) fn run(arguments: &RoundsArguments) -> Result<ExitCode, String> {
+    // A `Batch` runs jobs on several threads. `noun` and `show` configure its progress display.
     let batch = Batch {
         noun: "sizes",
         threads: super::run::thread_count(arguments.threads),
@@ -178,6 +179,8 @@ fn value_cells(
     digits: usize,
     [law_width, load_width]: [usize; 2],
 ) -> impl Iterator<Item = String> {
+    // The additions A₁, A₂, A₃ are the rounds that each squaring of N adds. `ratio_low` is the lower 95 % limit of
+    // A₃/A₂, and `excess_high` is the upper one of A₃ − A₂.
     let growth = Growth::from_rounds(rounds);
     let values = rounds
         .map(|estimate| estimate.value)

@@ -48,7 +48,8 @@ pub(super) fn conduct_all<R: Send, E>(
             scope.spawn(move || {
                 while let Some((run, gauge)) = runs.get(next.fetch_add(1, Ordering::Relaxed)) {
                     let outcome = work(run, gauge);
-                    gauge.share(1.0);
+                    let fraction_done = 1.0;
+                    gauge.share(fraction_done);
                     gauge.phase("");
                     if sender.send((run, outcome)).is_err() {
                         return;

@@ -1,4 +1,5 @@
-//! Connects the gRPC API to a module, the process that runs one household.
+//! Connects the gRPC API to a module, the process that runs one household. An `Order` is a caller's request for a
+//! command to a device.
 
 use futures_util::TryStreamExt as _;
 use home_core::model::command::{Command, Order};

@@ -1,6 +1,8 @@
 //! The registry, the role of the smart home's provider that keeps each home's settings and its *catalog*. The catalog
 //! holds the descriptions of the home's points, which are the values that its devices report or accept.
 //!
+//! A *module* is the process in one household, and a *collector* is the provider's role that receives its messages.
+//!
 //! Users change the settings through the REST routes here. A home's module sends its descriptions and its own copy of
 //! the settings in *live messages*, which a collector passes on to `on_live`. A `LiveMarker` identifies the last such
 //! message that was applied. A home's `level` is the version of the protocol that its module understands.
@@ -237,7 +239,8 @@ async fn reconcile_settings(
         .to_json()
         .ok()
         .filter(|json| serde_json::from_str::<Settings>(json).is_ok());
-    // Keys are stored as hashes of 64 hexadecimal digits.
+    // The version has the same upper limit as the time of a reading. Keys are stored as hashes of 64 hexadecimal
+    // digits.
     let is_valid = settings.version < READING_TIME_MAX && settings.keys.keys().all(|hash| hash.len() == 64);
     let Some(json) = json.filter(|_| is_valid) else {
         return Ok(Some("they are not valid".to_owned()));

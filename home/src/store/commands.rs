@@ -1,5 +1,5 @@
-//! Saves and reads commands in the SQLite database of the smart home's module. A command is a request to set one point
-//! of a device to a value, and its row records the outcome.
+//! Saves and reads commands in the SQLite database of the smart home's module, the process in one household. A command
+//! is a request to set one point of a device, such as its brightness, to a value. Its row records the outcome.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;

@@ -3,7 +3,8 @@
 //!
 //! A *sweep* is the series of runs of a plan. `PLAN` has the cluster sizes `3, 5`, which some tests replace, and three
 //! events in each run. `assert_complete(log, sizes, events)` checks that runs with these cluster sizes have each spread
-//! this number of events to all nodes.
+//! this number of events to all nodes. `fixture.master(backend)` returns the command of the *master*, the program that
+//! conducts the experiment.
 
 use event_log::plan::{ExtendedPlan, origins};
 

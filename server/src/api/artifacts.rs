@@ -142,6 +142,7 @@ pub(super) async fn list(
         Ok(rows)
     };
 
+    // Reads of lists have their own share of the database connections.
     app.read_in(ReadLane::List, read).await.map(Json)
 }
 

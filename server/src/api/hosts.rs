@@ -1,5 +1,6 @@
 //! The API routes that list, label, move and remove the control server's hosts, and the route that creates join tokens,
-//! with which machines enrol as hosts.
+//! with which machines enrol as hosts. Changes go through the *driver*, the one thread that owns the server's state and
+//! writes its database.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, PoisonError};

@@ -53,6 +53,7 @@ impl Fleet {
         item.reason.clone_from(&task.reason);
 
         run.progress.running -= 1;
+        // This slot is the number that replaced `{%}` in the item's command.
         if let Some(slot) = &item.slot {
             run.used_slots.remove(slot);
         }
@@ -188,7 +189,8 @@ impl Fleet {
                 .keys()
                 .filter(|host| self.is_batch_host(run, host))
                 .peekable();
-            let waiting_reason = if progress.running > 0 || run.needs_items() && !run.can_generate_items() {
+            let waits_for_database = || run.needs_items() && !run.can_generate_items();
+            let waiting_reason = if progress.running > 0 || waits_for_database() {
                 None
             } else if hosts.peek().is_none() {
                 return self.cancel_pending_items(id, "all its hosts were removed");

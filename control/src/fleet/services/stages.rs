@@ -104,7 +104,7 @@ impl<'a> Participants<'a> {
         let Operation { kind, manner, .. } = self.operation;
         let role_stages = |role| {
             let in_role: Vec<&Member> = members.iter().copied().filter(|member| member.role == role).collect();
-            let is_new = |member: &&Member| !member.initialised || *kind == Kind::Start && manner.force;
+            let is_new = |member: &&Member| !member.initialised || (*kind == Kind::Start && manner.force);
             let to_initialise: Vec<&Member> = in_role.iter().copied().filter(is_new).collect();
             let start = if *kind == Kind::Add { Verb::Replace } else { Verb::Start };
             [
@@ -128,16 +128,17 @@ impl<'a> Participants<'a> {
         let (may_lead, rest): (Vec<&Member>, Vec<&Member>) = members
             .iter()
             .partition(|member| leaders.iter().any(|leader| leader.id == member.id));
-        let is_up_to_date = |member: &&Member| !self.operation.outdated.contains(&member.host);
-        let up_to_date: Vec<&Member> = members
+        // `outdated` lists the hosts whose agents are too old to run optional scripts.
+        let has_current_agent = |member: &&Member| !self.operation.outdated.contains(&member.host);
+        let with_current_agent: Vec<&Member> = members
             .iter()
             .copied()
-            .filter(|member| is_up_to_date(member) && members.len() > 1)
+            .filter(|member| has_current_agent(member) && members.len() > 1)
             .collect();
 
         let mut stages = self.rotate_stages();
         stages.extend(self.stages_by_role(Verb::Repair, members));
-        stages.extend(self.stages_in_pass(Verb::Repair, Pass::Slow, &up_to_date));
+        stages.extend(self.stages_in_pass(Verb::Repair, Pass::Slow, &with_current_agent));
 
         for role in role_names(self.operation) {
             for (pass, members) in [(Pass::All, &rest), (Pass::Followers, &may_lead)] {
@@ -182,7 +183,8 @@ pub(super) fn rollback_stages(operation: &Operation, debts: &[&Debt]) -> Vec<Sta
             .map(|debt| &debt.host);
 
         let (mut stage, hosts) = verb_stage(operation, verb, role, hosts);
-        stage.tolerate = u32::try_from(hosts.len()).unwrap_or(u32::MAX);
+        let tolerated_failures = u32::try_from(hosts.len()).unwrap_or(u32::MAX);
+        stage.tolerate = tolerated_failures;
         (stage, hosts)
     };
 

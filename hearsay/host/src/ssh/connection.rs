@@ -61,6 +61,7 @@ impl SshConnection {
     /// Logs in, and waits until the remote shell is ready. After an error, nothing has run on the machine.
     pub(super) fn open(remote: &RemoteMachine, task: Option<&mut Task<'_>>) -> Result<Self, TaskStop> {
         let mut command = remote.command();
+        // This environment variable marks `ssh` as one of the task's processes.
         command.envs(task.as_ref().map(|task| (TASK_MARK, task.folder.path())));
         let token = names::random().map_err(|error| format!("cannot draw a name: {error}"))?;
         let ssh = command

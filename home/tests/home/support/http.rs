@@ -1,4 +1,5 @@
-//! A blocking client of the smart home's REST API for tests. It works with both a module and a provider.
+//! A blocking client of the smart home's REST API for tests. It works with both a *module*, the process
+//! in one household, and a *provider*, the service for many households. A *point* is one value of a device.
 
 use std::io::{BufRead as _, BufReader};
 use std::net::TcpStream;

@@ -115,6 +115,7 @@ impl Provider {
             || api.status("GET", "/api/session"),
             |&status| status == 200,
         );
+        // `LEVEL` is the id of the meter's *point*, the value that it reports.
         api.await_point(&meter, LEVEL, &json!({ "available": true }));
         Household {
             module,

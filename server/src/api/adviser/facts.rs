@@ -61,6 +61,7 @@ pub(super) async fn gather(
             store.events(&filter, RECENT_EVENTS_MAX, &name)?,
         ))
     };
+    // Reads of lists have their own share of the database connections.
     let (mut hosts, mut components, mut services, events) = app.read_in(ReadLane::List, read).await?;
 
     services.retain(|service| account.require_role(Role::Viewer, &service.cluster).is_ok());
@@ -147,6 +148,7 @@ fn describe_services(app: &App, services: &[Service], hosts: &[Host]) -> Vec<Str
         .iter()
         .map(|service| (service.wanted == Wanted::Running, describe(service)))
         .collect();
+    // A service with a single line has no unhealthy member.
     described.sort_by_key(|(should_run, lines)| !should_run || lines.len() == 1);
     described.into_iter().flat_map(|(_, lines)| lines).collect()
 }

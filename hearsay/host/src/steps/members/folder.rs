@@ -14,7 +14,7 @@
 //!     state/          only the agent's user may enter
 //!       record.json
 //!       health        the last verdict
-//!       mark          what Redis has reached since its start
+//!       mark          a saved state of a Redis member: what it has reached since its start
 //!       secrets/HASH  the env file of each release
 //!       lock          held by a step
 //!       environment   the variables of the unit
@@ -250,8 +250,8 @@ impl MemberFolder {
             let _ = fs::remove_dir(folder);
         }
 
-        // A later `add` looks for the storage under the member's last role, so the folder of a promoted member is
-        // renamed. A mount point has to stay where it is.
+        // If the service is added again, it looks for the storage under the member's last role, so the folder of a
+        // promoted member is renamed. A mount point has to stay where it is.
         let may_move = *self != renamed && !self.has_mounted_storage();
         if may_move
             && self.storage().exists()
@@ -260,7 +260,7 @@ impl MemberFolder {
             && !renamed.has_mounted_storage()
         {
             // An earlier service has left older data under the new name, which an `add` would mistake for this
-            // member's.
+            // member's. That data moves into a new folder `set-aside-N` inside this member's storage.
             let aside = super::redis::set_aside(&self.storage(), &[]);
             let moved = aside.and_then(|aside| fs::rename(&renamed.path, aside.join(renamed.role())));
             moved.map_err(cannot("set aside", &renamed.path))?;
