@@ -150,6 +150,7 @@ fn add_runs(comparison: &Comparison, page: &mut ReportPage) -> Result<(), PlotEr
         page.add_text(&verdict(comparison, run));
 
         let series = (0..2).map(|side| (comparison.names[side].clone(), qualitative(side), &run.curves[side][..]));
+        // `common` describes what the series share, and `each` is the word for what one series stands for.
         let overlay = Overlay {
             name: format!("compare-{}", run.slug),
             common: run.title.clone(),

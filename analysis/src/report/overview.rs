@@ -5,6 +5,7 @@
 //! lie. A row is marked if it is beyond the *limits of chance*, which are at least as wide as the band.
 //!
 //! The data come from the `StudySupplement`, which has the bands, and a `ClusterGroup` for each size and setting.
+//! A *program* is other software that the nodes run instead of Hearsay.
 
 use crate::clusters::{CLUSTERS_MIN, ClusterGroup, PERCENTILE_EVENTS_MIN, largest_of_each_setting};
 use crate::plot::overview::{OverviewSeries, informed_figure, times_figure};

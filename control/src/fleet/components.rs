@@ -1,7 +1,7 @@
 //! Tracks the components of each host, that is, the software that updates have installed there.
 //!
 //! Their versions and health come from the facts that the host's agent reports. An update can override that by marking
-//! a component inconsistent.
+//! a component inconsistent. The mark is the field `HostComponent::update`, which names that update.
 //!
 //! A `Rollout` is an open update, and its *ticket* is the random name by which the hosts know it. A *restore* returns a
 //! host to the version that it had before the update.
@@ -37,6 +37,8 @@ impl Fleet {
             return;
         };
 
+        // By ticket, `previous` has the host's version before an update, and `unchanged` has the updates that found
+        // their release already installed.
         for id in self.open_updates_of(host) {
             let ticket = &self.rollouts[&id].row.ticket;
             if let Some(version) = previous.get(ticket) {

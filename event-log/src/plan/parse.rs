@@ -211,6 +211,7 @@ impl ExtendedPlan {
             && key == "setting"
         {
             let names = self.plan.settings[..=*index].iter().map(|setting| &setting.name);
+            // For a setting that the sweep has created, `series` is the name of its original in the file.
             let mut names_in_file: Vec<_> = names
                 .map(|name| self.sweep_point(name).map_or(name, |point| &point.series))
                 .collect();
@@ -356,11 +357,11 @@ fn to_plan_error(path: &Path, violation: Violation) -> PlanError {
 /// Reads the latency files that the networks of the plan and of its settings name.
 fn load_latency_files(plan: &mut Plan, folder: &Path) -> Result<(), Violation> {
     let key = |key: &str| PathStep::Key(key.to_owned());
-    let mut pairs = 0;
+    let mut region_pairs = 0;
     let mut load_network = |network: &mut Network, mut path: Vec<PathStep>| {
         network
             .load_files(folder)
-            .and_then(|()| network.add_pair_count(&mut pairs))
+            .and_then(|()| network.add_pair_count(&mut region_pairs))
             .map_err(|message| {
                 path.extend([key("network"), key("latency")]);
                 Violation {

@@ -17,7 +17,9 @@
 //! In small clusters, or if the two nodes have little in common, a list of all items in the differing buckets is
 //! shorter than a sketch. Then the nodes send lists instead (`SyncList`). B keeps no state between two messages.
 //!
-//! `self.rumors` is the store of events. A *short* datagram is one of at most `SHORT_LEN` bytes.
+//! `self.rumors` is the store of events. A *short* datagram is one of at most `SHORT_LEN` bytes. A node has
+//! *news* while it still has a membership update or an event to gossip. `has_extensions` is false only for a node that
+//! emulates wire version 1.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -413,7 +415,8 @@ impl<A: Address> Node<A> {
         self.send(peer, Message::SyncMore { bits, buckets, first, datagrams });
     }
 
-    /// Sends the items that the peer lacks, and requests the items that this node lacks.
+    /// Sends the items that the peer lacks (`difference.subtracted`), and requests the items that this node lacks
+    /// (`difference.added`).
     fn repair_difference(&mut self, peer: A, difference: &SetDifference) {
         self.anti_entropy.answered = true;
 

@@ -12,6 +12,11 @@
 //!     Repair × n, and a new poll  ──▶
 //! ```
 //! A member of wire version 1 gets the events in order on `Ping`s instead, and its `Ack` confirms each datagram.
+//!
+//! An event is *handed over* once at least one other member has it. The log's `life` identifies this start of the node.
+//! A *helper* is a member that relays datagrams to another one. A *short* datagram has at most `SHORT_LEN` bytes, and
+//! `sends_short` asks for such datagrams. `has_extensions` is false only for a node that emulates wire version 1, and
+//! `is_current_release` only for one that emulates release 0.1.2 or earlier.
 
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;

@@ -72,7 +72,8 @@ pub(crate) fn run(arguments: &CostArguments) -> Result<ExitCode, String> {
             idle: measured.idle.unwrap_or_default(),
             busy: measured.busy,
         };
-        let runs = measure(plan, *threads, Show::Yes, reduce).map_err(|error| format!("{}: {error}", plan.name()))?;
+        let progress = Show::Yes;
+        let runs = measure(plan, *threads, progress, reduce).map_err(|error| format!("{}: {error}", plan.name()))?;
 
         for (first, _) in runs.iter().filter(|(run, _)| run.repetition == 0) {
             let clusters: Vec<&ClusterCost> = runs
@@ -131,7 +132,7 @@ fn table_row(plan: &ExtendedPlan, key: &RunKey, clusters: &[&ClusterCost]) -> Ve
 
 /// Returns the probability that a datagram is lost in the network, or by the fault that a sweep of `loss` adds.
 fn total_loss(plan: &ExtendedPlan, setting: &str) -> f64 {
-    let definition = plan.as_released().setting(setting).expect("a setting of the plan");
+    let definition = plan.plan.setting(setting).expect("a setting of the plan");
     let network_loss = plan.plan.network_of(definition).loss.value();
     let point = plan
         .sweep_point(setting)

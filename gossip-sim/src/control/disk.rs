@@ -179,7 +179,8 @@ impl Disk {
     /// synced state.
     pub(super) fn lose_power(&mut self, draw: &mut RandomStream) {
         for node in &mut self.nodes {
-            let is_lost = draw.chance(50);
+            let loss_percent = 50;
+            let is_lost = draw.chance(loss_percent);
             match node {
                 Inode::File { content, synced, .. } if is_lost => *content = Rc::clone(synced),
                 Inode::File { content, synced, .. } => *synced = Rc::clone(content),

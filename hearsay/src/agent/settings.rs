@@ -276,6 +276,7 @@ impl SettingsSources {
         }
         #[cfg(feature = "tasks")]
         if let Some(token) = &settings.program.server {
+            // An enrolled host joins the gossip network of its control server.
             host::join_network(token, &mut settings.config);
         }
 

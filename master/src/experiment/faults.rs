@@ -4,7 +4,7 @@
 //! A *strike* is one occurrence of a fault, with its time and its *victims*, the nodes that suffer it. The *place* of a
 //! fault says what carries it out: the node itself, or the reflector, through which all frames of the network pass.
 //! Its *model* is what it does to datagrams, and an *outage* is a sleep, a leave or a crash. The *fleet* is the
-//! master's list of the nodes with their states.
+//! master's list of the nodes with their states. `store.tell` writes a record of the master to the result folder.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;

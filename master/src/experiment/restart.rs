@@ -37,7 +37,8 @@ impl Restarts {
         self.due.insert(name.to_owned(), at);
     }
 
-    /// Saves a fault that the node `name` begins now, so that it can be resumed after a restart.
+    /// Saves a fault that the node `name` begins now, so that it can be resumed after a restart. `fault` is its index,
+    /// and `model` is what it does to datagrams.
     pub(super) fn save_fault(&mut self, name: &str, fault: u32, model: &Fault<SocketAddr>) {
         let faults = self.faults.entry(name.to_owned()).or_default();
         faults.retain(|(earlier, ..)| *earlier != fault);

@@ -46,7 +46,7 @@ pub(crate) struct Application {
 
 impl Application {
     /// Serves the API on a private Unix socket, and starts `command` as the application. Returns `None` if `command` is
-    /// empty.
+    /// empty. The application does not inherit `token::VARIABLE`, the secret that the node shares with the master.
     pub(crate) async fn start(
         agent: &Agent,
         laboratory: &Laboratory,

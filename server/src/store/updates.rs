@@ -5,7 +5,8 @@
 //! successful update is *standing* as long as at least one of its hosts still has the component, and no later update of
 //! that component has replaced it on that host. A *restore* puts back on a host what it had before the update.
 //!
-//! The number that is passed to `upsert` says how many of the leading columns form the primary key.
+//! The number that is passed to `upsert` says how many of the leading columns form the primary key. A `Store`
+//! wraps its `Database` as `self.0`.
 
 use control::engine::SavedJob;
 use control::fleet::rolled_back::is_withdrawn;

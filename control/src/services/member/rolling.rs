@@ -6,7 +6,8 @@
 //! checks time out, except when a change that has never passed its checks is rolled back.
 //!
 //! All IO goes through the member's [`Site`]. A step's `manner` holds the time limits and flags of its operation, and
-//! its `ticket` identifies that operation. To *soak* is to keep checking a restarted member for a set time.
+//! its `ticket` identifies that operation. To *soak* is to keep checking a restarted member for a set time. A member's
+//! *verdict* is the saved result of its health checks.
 
 use std::time::Duration;
 
@@ -255,6 +256,7 @@ impl<S: Site> ActiveMember<'_, S> {
 
         let is_last_pass = self.step.verb == Verb::Undo;
         if self.step.operation == Kind::Promote.name() {
+            // During a promotion, a hold lets only an operation start the member, because its role is uncertain.
             if is_last_pass {
                 self.release_hold()?;
             }
@@ -272,7 +274,7 @@ impl<S: Site> ActiveMember<'_, S> {
         let is_restored = from.as_ref().is_some_and(|from| self.has_release(from)) && self.is_running();
         if !is_restored {
             let health = self.assess_health();
-            if health == MemberHealth::Healthy || health == MemberHealth::Slow && has_passed {
+            if health == MemberHealth::Healthy || (health == MemberHealth::Slow && has_passed) {
                 if !is_last_pass {
                     return Ok(());
                 }
@@ -283,6 +285,7 @@ impl<S: Site> ActiveMember<'_, S> {
             }
 
             if let Some(from) = &from {
+                // This fails if starting the former release could erase data.
                 guard(self.site, &self.record, from, &self.step.service)?;
             }
             self.site.say("rolling back");

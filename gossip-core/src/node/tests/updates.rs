@@ -2,7 +2,8 @@
 //! that stalls during a probe.
 //!
 //! `node.updates` is the queue of updates to send. It holds slots, which are indices into the member table, each with
-//! the number of times that its update was sent.
+//! the number of times that its update was sent. An update is *finished* if the most recent attempt to fill a datagram
+//! from the queue sent it for the last time.
 
 use super::*;
 

@@ -25,6 +25,9 @@ use crate::kernel::random::Stream;
 use crate::kernel::strategy::{Spec, aged_fanout};
 
 /// The chain of equations (1) to (5).
+///
+/// In the `Traffic` of a round, `rumor` counts the datagrams that carry the rumor, and `out_max` is the most calls that
+/// one node makes.
 pub(super) struct CountChain {
     nodes: u64,
     uninformed: u64,

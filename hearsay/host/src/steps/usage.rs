@@ -27,7 +27,7 @@ pub(super) struct ProcessUsage {
 }
 
 /// Returns all processes, or with `only_services` those of system services. Kernel threads, processes in containers,
-/// and Hearsay's own runner and step processes are left out.
+/// and Hearsay's own processes for tasks (`hearsay runner` and `hearsay step`) are left out.
 pub(super) fn list_processes(only_services: bool) -> Vec<ProcessUsage> {
     let pids = fs::read_dir("/proc")
         .into_iter()

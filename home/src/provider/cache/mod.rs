@@ -62,7 +62,8 @@ pub(super) struct CachedHome {
     presence: ModulePresence,
     /// The time at which the last live message arrived, on this process's monotonic clock.
     arrival: i64,
-    /// The latest values, by device and point.
+    /// The latest values, by device and point (one value of a device). These two are also the first two fields of a
+    /// `PointSample`.
     values: HashMap<(String, String), PointSample>,
 }
 

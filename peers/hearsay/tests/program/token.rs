@@ -50,6 +50,7 @@ fn an_agent_with_a_token_obeys_only_a_master_that_knows_it() {
         "--orphan-timeout",
         "2s",
     ]);
+    // The wrapper kills the child process, `agent.0`, when it is dropped.
     let mut agent = crate::played::Agent(
         command
             .env(VARIABLE, token.secret())

@@ -132,8 +132,8 @@ impl App {
         // Without an idempotency key, `submit` is a dry run that only validates the work.
         let warning = match work.clone().submit(self, account.clone(), None).await {
             Ok(_) => None,
-            // A conflict such as an absent host, or a full queue, causes only a warning, because it may be over by the
-            // first run.
+            // A conflict such as an absent host (409), or a full queue (429), causes only a warning, because it may be
+            // over by the first run.
             Err(problem) if [409, 429].contains(&problem.status) => Some(problem.detail),
             Err(problem) => return Err(problem),
         };
