@@ -1,6 +1,8 @@
 //! Counts the unfinished events on the two sides of a comparison, the baseline and the candidate. An event is
 //! unfinished if a node still lacked it when the wait for it ended. `gossip-analysis compare` reports these events
 //! separately, because a median does not show them until they are half of all events.
+//!
+//! A *size* is a number of nodes, and a *setting* is a named set of faults in an experiment's plan.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,6 +12,9 @@ use event_log::plan::RunKey;
 use crate::load::Outcome;
 use crate::metrics::timely::TimelyDeliveries;
 use crate::slower::Side;
+
+/// The index of the candidate in `Unfinished::counts`.
+const CANDIDATE: usize = 1;
 
 /// The events of one size and setting on one side.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -68,11 +73,15 @@ impl Unfinished {
 
     /// Describes the unfinished events of both sides in words.
     pub(crate) fn describe(&self) -> String {
-        let [a, b] = self.counts;
-        let name = if b.unfinished > 0 { "UNFINISHED" } else { "unfinished" };
+        let [baseline, candidate] = self.counts;
+        let name = if candidate.unfinished > 0 {
+            "UNFINISHED"
+        } else {
+            "unfinished"
+        };
         format!(
             "{name} events: {} of {} in the candidate, {} of {} in the baseline",
-            b.unfinished, b.events, a.unfinished, a.events
+            candidate.unfinished, candidate.events, baseline.unfinished, baseline.events
         )
     }
 }
@@ -83,13 +92,13 @@ impl Unfinished {
 /// Returns a message with the reason and the remedy if the candidate has no unfinished events but lacks some runs or
 /// events, since the missing ones might have been unfinished.
 pub fn in_candidate(all: &[Unfinished]) -> Result<usize, String> {
-    let unfinished: usize = all.iter().map(|row| row.counts[1].unfinished).sum();
+    let unfinished: usize = all.iter().map(|row| row.counts[CANDIDATE].unfinished).sum();
     if unfinished > 0 {
         return Ok(unfinished);
     }
 
     for Unfinished { title, counts, .. } in all {
-        let EventCounts { events, planned, .. } = counts[1];
+        let EventCounts { events, planned, .. } = counts[CANDIDATE];
         if planned == 0 {
             return Err(format!(
                 "{title}: the candidate has no such run: give both sides the same sizes and settings"

@@ -150,8 +150,8 @@ pub struct Events {
     pub count: u32,
     /// Length of each payload, bytes.
     pub payload_bytes: u32,
-    /// The time after an event's start during which the master collects no records from the nodes, so that this traffic
-    /// does not disturb the spread. Faults that are due in this time are still ordered.
+    /// The time after an event's start during which the master, which conducts the experiment, collects no records from
+    /// the nodes, so that this traffic does not disturb the spread. Faults that are due in this time are still ordered.
     pub quiet: Span,
     /// Time limit for an event to reach the last living node.
     pub limit: Span,

@@ -20,6 +20,7 @@ fn fleet_with_job() -> Fleet {
         cluster: "web".to_owned(),
         machine: "machine".to_owned(),
         key_hash: "key".to_owned(),
+        // Neither the agent nor the database knows of an order (a numbered task) for this host.
         last_order: 0,
         used_order: 0,
         replaces: false,
@@ -46,7 +47,7 @@ fn fleet_with_job() -> Fleet {
 #[test]
 fn one_drain_takes_all_in_the_order_of_the_transaction() {
     let mut fleet = fleet_with_job();
-    let note = fleet.note(NOW, "olga", "inbox.refused", None, String::new());
+    let event_id = fleet.note(NOW, "olga", "inbox.refused", None, String::new());
 
     let Decisions { saves, effects } = fleet.drain().unwrap();
     let [
@@ -58,7 +59,7 @@ fn one_drain_takes_all_in_the_order_of_the_transaction() {
     else {
         panic!("{saves:?}")
     };
-    assert_eq!(event.id, note);
+    assert_eq!(event.id, event_id);
     assert!(
         matches!(effects[..], [Effect::Answer { id: 2, answer: Ok(Answer::Job(1)) }]),
         "{effects:?}"

@@ -3,7 +3,8 @@
 //!
 //! A *rumor* is an event or query that spreads by gossip. The upper half of its sequence number identifies the *life*
 //! (one run) of the node that started it. The *window* is the amount of this node's events that may be unconfirmed at a
-//! time, and a *stamp* is a number that the application attaches to a rumor.
+//! time, and a *stamp* is a number that the application attaches to a rumor. A node's *driver* is the code that does
+//! its IO.
 
 use core::time::Duration;
 
@@ -95,6 +96,7 @@ impl<A: Address> Node<A> {
     /// Returns the identity of the next event or query.
     pub(super) fn next_id(&mut self, kind: RumorKind) -> EventId<A> {
         let origin = self.local();
+        // A node that emulates wire version 1 has no extensions, and numbers its queries together with its events.
         let uses_query_numbers = kind != RumorKind::Event && self.has_extensions();
         let next = if uses_query_numbers {
             &mut self.next_query_sequence

@@ -80,7 +80,8 @@ fn find_regressions(arguments: &GateArguments) -> Result<Vec<String>, String> {
     };
 
     let threads = plans::threads_for(&plan, &plan.runs(), arguments.threads)?;
-    let measured = Measurement::of(&plan, SEEDS, threads, Show::Yes).map_err(|error| error.to_string())?;
+    let show_progress = Show::Yes;
+    let measured = Measurement::of(&plan, SEEDS, threads, show_progress).map_err(|error| error.to_string())?;
     let table = measured.table.to_csv();
     let _ = write!(std::io::stdout(), "{table}");
 

@@ -22,9 +22,9 @@ impl WatchArguments {
     pub(crate) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
         let mut lines = HistoryStream::open(client, &self.what, self.after).await?;
         for _ in 0..self.count.unwrap_or(usize::MAX) {
-            let (line, event) = lines.next().await?;
+            let (json_text, event) = lines.next().await?;
             if json {
-                output::print(line)?;
+                output::print(json_text)?;
             } else {
                 output::print(event)?;
             }

@@ -78,10 +78,16 @@ impl Catalog {
         }
     }
 
-    /// Returns the devices that `key` may see, with the latest values in `samples`. A point without a sample is
-    /// unavailable.
+    /// Returns the devices that the holder of the API key `key` may see, with the latest values in `samples`. A point
+    /// without a sample is unavailable.
     pub(super) fn devices(&self, samples: &[PointSample], settings: &Settings, key: &Key, now: i64) -> Vec<DeviceView> {
-        let samples: HashMap<_, _> = samples.iter().map(|sample| ((&sample.0, &sample.1), sample)).collect();
+        let samples: HashMap<_, _> = samples
+            .iter()
+            .map(|sample| {
+                let (device, point, ..) = sample;
+                ((device, point), sample)
+            })
+            .collect();
 
         let device = |(id, points): (&String, &BTreeMap<String, Description>)| {
             let states = points.values().map(|it| match samples.get(&(&it.device, &it.point)) {

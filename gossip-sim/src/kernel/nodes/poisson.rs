@@ -7,7 +7,7 @@ use crate::kernel::random::Stream;
 use crate::kernel::strategy::Spec;
 
 /// Simulates one run. The unit of time is the mean interval between two calls of a node.
-pub(super) fn simulate(spec: &Spec, stream: &mut Stream) -> Outcome {
+pub(super) fn simulate(spec: &Spec, random: &mut Stream) -> Outcome {
     let nodes = spec.nodes;
     let knows = AtomicBitSet::new(spec.nodes);
     let mut outcome = Outcome::default();
@@ -15,15 +15,17 @@ pub(super) fn simulate(spec: &Spec, stream: &mut Stream) -> Outcome {
     let mut informed = 1;
     knows.insert(0);
     outcome.reached.record(time, informed, nodes);
+    // `out_max` is the most datagrams that one node sends of its own accord at a time. `rumor`, below, counts the
+    // datagrams that carry the rumor.
     outcome.traffic.out_max = 1;
 
     while informed < nodes {
-        time += stream.exponential() / nodes as f64;
-        let caller = stream.below(nodes);
-        let called = stream.other_node(caller, nodes);
+        time += random.exponential() / nodes as f64;
+        let caller = random.below(nodes);
+        let called = random.other_node(caller, nodes);
         let caller_knows = knows.contains(caller);
         let called_knows = knows.contains(called);
-        let arrives = !stream.chance(spec.loss);
+        let arrives = !random.chance(spec.loss);
 
         outcome.traffic.datagrams += 1;
         outcome.traffic.rumor += u128::from(caller_knows);
@@ -34,7 +36,7 @@ pub(super) fn simulate(spec: &Spec, stream: &mut Stream) -> Outcome {
         if called_knows {
             outcome.traffic.datagrams += 1;
             outcome.traffic.rumor += 1;
-            if stream.chance(spec.loss) {
+            if random.chance(spec.loss) {
                 continue;
             }
         }

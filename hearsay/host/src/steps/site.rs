@@ -6,7 +6,8 @@
 //!
 //! A *component* is a piece of software that updates manage, a *release* describes the version to install, and a
 //! *restore* undoes an update. A *patch* installs pending package upgrades. An update *is identical* if its version is
-//! installed already.
+//! installed already. A *record* is the saved state of one update on this host, and an *order* is a task that the
+//! server has sent.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -94,7 +95,9 @@ impl ComponentSite {
 
         let mut neighbours = Neighbours::load(&self.context, record);
         neighbours.start_stopped(&mut self.context);
+        // Woken units were not running until the scripts of packages started them.
         neighbours.record_woken(&mut self.context)?;
+        // A daemon is unwatched if its unit stays active when it exits, as with an init script.
         neighbours.record_unwatched(&mut self.context, record)?;
         restarts::restart_and_report(&mut self.context, record, neighbours)
     }
@@ -123,6 +126,7 @@ impl ComponentSite {
 
         neighbours.start_stopped(&mut self.context);
         if stopped.is_empty() && record.findings.previous.is_some() {
+            // Newcomers are the units that began to run after the update, and that this restore has stopped.
             neighbours.start_newcomers(&mut self.context);
         }
         restarts::restart_and_report(&mut self.context, record, neighbours)?;

@@ -4,6 +4,8 @@
 //! Each check or recovery is a child process, and [`Tracker`] decides when it is due. This file has both the agent's
 //! side and the code of the child processes. A `Duty` says which of the two a child does, and the exit code `LATER`
 //! says that it has to be repeated later.
+//!
+//! A *step* is one part of an update on this host, such as preparing, installing or restoring a component.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

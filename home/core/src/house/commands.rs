@@ -242,6 +242,7 @@ impl House {
         let command = self.settings.with_confirm_by(command);
         let turns_on = encoded.turns_on.clone();
         let is_lamp_off = turns_on.as_ref().is_some_and(|lamp| self.is_off(&command.device, lamp));
+        // The origin's `chain` names the rules that have led to this command.
         self.await_command_effects(
             &command,
             &encoded,

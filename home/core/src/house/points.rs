@@ -4,6 +4,8 @@
 //! fresh report of the device or from a replay, such as a retained MQTT message that is delivered again. A
 //! *reading* is an entry in the point's history. In a series, `at` is the Unix time of the last fresh report, and
 //! `stored_value` and `stored_at` belong to the last reading. To *wake* rules is to have them evaluated again.
+//!
+//! A `PointHandle` wraps an index into `House::points`.
 
 use super::causes::CauseTracker;
 use super::{House, SavedPoint, Series};
@@ -29,6 +31,8 @@ pub(super) struct LivePoint {
     is_shown_silent: bool,
     /// The house's `revision` at the last change of this point.
     pub(super) changed_revision: u64,
+    /// Finds out what has caused a change of the value. Its `is_current` is true if the point has reported since it
+    /// last became reachable.
     pub(super) causes: CauseTracker,
     /// True if the point is an alarm or a battery.
     pub(super) can_alert: bool,

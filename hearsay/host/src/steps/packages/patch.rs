@@ -1,7 +1,7 @@
 //! Searches for the pending package upgrades of this host, and prepares a patch, which installs a selection of them.
 //!
 //! A `Choice` is the user's selection. *Stale* processes still use replaced files. The module `reserved` keeps JSON
-//! files that can be replaced even on a full disk.
+//! files that can be replaced even on a full disk. `Packages` wraps the host's package manager.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -52,6 +52,7 @@ pub(in crate::steps) fn read_pending(data: &Path) -> Option<Pending> {
 pub(in crate::steps) fn scan(data: &Path, scan: &Scan) -> Result<(), String> {
     let Packages(manager) = for_manager(scan.manager)?;
     create_folder(&data.join("components"), 0o755)?;
+    // Standard output is the log of the server's task, and there is no update for a ticket to identify.
     let (has_task, ticket) = (true, None);
     let context = &mut StepContext::new(ComponentFolder::new(data, patch::NAME), has_task, ticket)?;
     context.shell.set_time_limit(Scan::TIMEOUT);
@@ -66,6 +67,7 @@ pub(in crate::steps) fn scan(data: &Path, scan: &Scan) -> Result<(), String> {
     let mut pending = Pending::default();
     pending.packages = manager.pending_upgrades(context)?;
 
+    // Processes are not searched if the packages are those below `DPKG_ROOT` instead of this machine's.
     if !has_other_root() {
         pending.staleness = StaleProcesses::find().staleness().cleaned();
     }
@@ -131,7 +133,8 @@ impl Packages {
             ));
         }
 
-        store.fill_old(context, new, None, &changes)?;
+        let current_record = None;
+        store.fill_old(context, new, current_record, &changes)?;
 
         let upgrade = |PackageChange { old, new, .. }: &PackageChange| {
             let mut upgrade = new.upgrade_from(old.as_ref().map(|old| &*old.version));
@@ -145,9 +148,11 @@ impl Packages {
         plan.packages = changes.iter().map(upgrade).collect();
         context.notes.update(|report| report.plan = Some(plan))?;
 
+        let previous_version = Some("packages".to_owned());
+        let is_identical = changes.is_empty();
         Ok(build_findings(
-            Some("packages".to_owned()),
-            changes.is_empty(),
+            previous_version,
+            is_identical,
             &PackageDetails { changes, ..PackageDetails::default() },
         ))
     }

@@ -1,5 +1,5 @@
 //! Lists the fields in the status of a Shelly's components that become points, the values that the smart home reads and
-//! sets.
+//! sets. A *component* is Shelly's term for one function of a device, such as a switch or an input.
 
 use serde_json::Value as Json;
 
@@ -131,7 +131,7 @@ const FIELDS: &[StatusField] = &[
 pub(super) fn present_fields<'a>(kind: &'a str, values: &'a Json) -> impl Iterator<Item = &'static StatusField> + 'a {
     let is_present = move |field: &StatusField| {
         field.path.iter().try_fold(values, |json, &key| json.get(key)).is_some()
-            || field.role == Buttons && values.get("state").is_some_and(Json::is_null)
+            || (field.role == Buttons && values.get("state").is_some_and(Json::is_null))
     };
     FIELDS
         .iter()

@@ -1,6 +1,7 @@
 //! Watches the goals that a rule with `keep` has reached, to notice changes that no person has made.
 //!
-//! A goal is a value that the rule tries to set on a point (one value of a device) until the device confirms it.
+//! A goal is a value that the rule tries to set on a point (one value of a device) until the device confirms it. An
+//! *episode* is a period throughout which the rule's conditions hold.
 
 use serde::{Deserialize, Serialize};
 
@@ -46,6 +47,7 @@ impl RuleEntry {
                 // confirmation. The goal is tried again.
                 ChangeSource::Command => {
                     episode.goals.push(Goal::new(target.clone()));
+                    // The episode's run thus has one more action without an outcome, which `open` counts.
                     self.progress
                         .runs
                         .iter_mut()

@@ -1,5 +1,8 @@
 //! Implements the package manager's interface for RPM packages, for updates and patches. dnf runs the transactions, or
 //! yum where dnf is absent. rpm changes packages directly only to repair what an interrupted run has left.
+//!
+//! An *update* installs one version of a piece of software, a *patch* installs pending package upgrades, and a
+//! *restore* undoes either.
 
 mod download;
 mod output;
@@ -249,7 +252,7 @@ impl PackageManager for Dnf {
         &self,
         context: &mut StepContext,
         changes: &[&PackageChange],
-        old: &[PathBuf],
+        old_files: &[PathBuf],
     ) -> Result<Vec<KeptPackage>, String> {
         let added: Vec<PackageChange> = changes
             .iter()
@@ -268,7 +271,7 @@ impl PackageManager for Dnf {
         let mut errors = String::new();
         for trial in [
             erase.args(added.iter().map(|found| full_name(&found.package))),
-            downgrade.arg("--test").args(old),
+            downgrade.arg("--test").args(old_files),
         ] {
             errors += &context.shell.execute("rpm", trial, OutputMode::Captured)?.stderr;
         }
