@@ -90,6 +90,7 @@ impl Side {
 /// The judgement of one size and setting.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Verdict {
+    /// The counts of the events that did not reach all nodes in time, on each side.
     pub(crate) unfinished: Unfinished,
     /// The numbers of clusters of the baseline and of the candidate.
     clusters: [usize; 2],
@@ -126,7 +127,8 @@ impl fmt::Display for Verdict {
             );
         };
 
-        let passes = if self.unfinished.counts[1].unfinished > 0 {
+        let [_, candidate_events] = &self.unfinished.counts;
+        let passes = if candidate_events.unfinished > 0 {
             "the median is not slower"
         } else {
             "passes"

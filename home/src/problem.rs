@@ -76,6 +76,7 @@ fn status_and_title(error: &Error) -> (u16, &'static str) {
         Error::NoCommand => (404, "no such command"),
         Error::NoRule => (404, "no such rule"),
         Error::NoScene => (404, "no such scene"),
+        // A channel is a destination for notifications.
         Error::NoChannel => (404, "no such channel"),
         Error::NoKey => (404, "no such key"),
         Error::CommandIdTaken(_) => (409, "id taken"),

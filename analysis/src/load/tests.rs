@@ -2,7 +2,8 @@
 //!
 //! The *master* is the program that conducts the experiment. A *stay* is a node's time in the cluster, from its start
 //! to its end. Within a stay, each start of the node's process begins a new *life*, whose records are numbered from 0.
-//! A *nap* is a period in which a fault silences a node.
+//! A *nap* is a period in which a fault silences a node. An event's `learnt` has the first receipt of each stay, by the
+//! stay's index. A run's `orphans` count the receipts of events whose start is not in the log.
 
 use std::io::Cursor;
 

@@ -39,6 +39,7 @@ impl RunSpread<'_> {
     /// Returns [`PlotError::Draw`] if the drawing library fails.
     pub fn figure(&self) -> Result<Figure, PlotError> {
         let (end, cut_off_awake) = axis_end(self.curves);
+        // `all_ms` has the times at which any node received the event.
         let cut_off = self
             .curves
             .iter()
@@ -145,6 +146,7 @@ impl Overlay<'_> {
             .iter()
             .map(|(_, _, curves)| axis_end(curves).0)
             .fold(1.0, f64::max);
+        // `reached_ms` has the times of receipt of only those nodes that were in the cluster and awake throughout.
         let count_cut_off = |curves: &[Curve]| {
             curves
                 .iter()

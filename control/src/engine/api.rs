@@ -14,7 +14,7 @@ use crate::model::job::{Job, JobId, NewJob, Stage, Task};
 use crate::model::options::JobOptions;
 use crate::session::{Hello, TaskResult, ToHost};
 
-/// The maximum number of tasks that may be open at once.
+/// The maximum number of tasks that may be open, that is unfinished, at once.
 pub const OPEN_TASKS_MAX: usize = 100_000;
 
 /// Something that happens to the engine.
@@ -310,7 +310,7 @@ pub enum Problem {
     Missing,
     /// The request conflicts with the current state (409).
     Conflict,
-    /// The agent's state is a copy or an old backup. The agent cancels its orders.
+    /// The agent's saved state is a copy or an old backup. The agent cancels its orders.
     OldAgent,
     /// Too many tasks are open (429).
     Full,

@@ -2,6 +2,8 @@
 //! simulate whole years with its real calendar.
 //!
 //! A poll *claims* a run when it decides to start it, and `settle` ends the claim with the outcome of that attempt.
+//! `request` claims a run that somebody has asked for, or fails with the number of the job that is still open. `begin`
+//! passes over all due times up to the given one, without reporting them. A `Time` wraps Unix milliseconds.
 
 use super::*;
 

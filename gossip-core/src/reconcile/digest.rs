@@ -112,7 +112,7 @@ pub(crate) fn estimate_difference(bits: u8, differing: u32) -> Option<u32> {
     let buckets = 1_u32 << bits;
     let alike = buckets.checked_sub(differing).filter(|&alike| alike > 0)?;
 
-    // ln 2 in units of 1/65536.
+    // Both `LN_2` (ln 2) and `log2` are in units of 1/65536, so their product is in units of 2^-32.
     const LN_2: u64 = 45_426;
     let log2 = log2_fixed(buckets) - log2_fixed(alike);
     Some((u64::from(buckets) * log2 * LN_2).div_ceil(1 << 32) as u32)

@@ -69,7 +69,8 @@ fn without_former_addresses(mut members: Vec<crate::Member>) -> Vec<crate::Membe
 }
 
 /// Removes all dead members with the given name, or the member with the given address. As under Serf, a member that has
-/// already left is not an error. With `prune`, all members also forget the removed ones.
+/// already left is not an error. With `prune`, all members also forget the removed ones. With `ignores_unknown`, it is
+/// not an error either if no member has that name or address.
 pub(super) async fn force_leave(agent: &Agent, request: NodeRequest, ignores_unknown: bool) -> Result<(), RpcError> {
     let NodeRequest { node, prune } = request;
     let members = agent.members().await?;

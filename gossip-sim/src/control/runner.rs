@@ -139,7 +139,8 @@ impl Runner {
     }
 
     /// Returns the result of the update's step if it has ended, or if the runner now kills it because of a timeout
-    /// (`is_late`) or a cancellation. Returns `None` while the step goes on.
+    /// (`is_late`) or a cancellation. Returns `None` while the step goes on. The step runs in `machine.site`, which
+    /// simulates the host's installed software.
     fn poll_update_step(
         &self,
         machine: &mut Machine,
@@ -188,6 +189,7 @@ impl Runner {
         let mut machine = machine.borrow_mut();
 
         context.log(|| format!("task {task} starts as order {}", self.order.number));
+        // A task must start at most once, and not after it has ended.
         let verdict = context.checkers.once.on_start(&task);
         context.checkers.record("once", verdict);
         let verdict = context.checkers.ended.on_start(&task);
@@ -228,7 +230,8 @@ impl Runner {
     fn finish(&mut self, context: &mut SimContext, result: &TaskResult) -> bool {
         if context.draw_fault(30) {
             context.count_event("runners die while they write the result", self.task());
-            self.process.die_after(context.draw.between(1, 4));
+            let disk_operations = context.draw.between(1, 4);
+            self.process.die_after(disk_operations);
         }
 
         // The error can be ignored: if there is no result, the agent notices that the order's lock is free.

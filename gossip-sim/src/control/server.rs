@@ -4,6 +4,7 @@
 //!
 //! An *order* is the numbered message that tells a host to run one task. The engine's `former` fields hold the saved
 //! tasks of earlier orders. An *update* installs new software on hosts, and a *batch* runs one command for many items.
+//! On a network link, *up* is the direction from an agent to the server, and *down* is the opposite one.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -262,10 +263,8 @@ impl Server {
                 Ok(decisions) => break decisions,
                 // The engine needs more items of a batch from the database before it can finish.
                 Err(wanted) => {
-                    let items = self
-                        .store
-                        .batches
-                        .wanted_items(&wanted, context.draw.between(1, 5) as usize);
+                    let items_max = context.draw.between(1, 5) as usize;
+                    let items = self.store.batches.wanted_items(&wanted, items_max);
                     engine.handle_input(context.now, fleet::Input::Items(wanted, items));
                 }
             }

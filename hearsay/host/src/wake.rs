@@ -5,7 +5,7 @@
 //!
 //! ```text
 //! orders/57/wake-agent    the runner's standard output: a byte announces output, and end of file its exit
-//! orders/57/wake-runner   a byte makes the runner look for `cancel`
+//! orders/57/wake-runner   a byte makes the runner look for the file `cancel`
 //! ```
 //!
 //! A restarted agent can reopen the pipes, and unlike inotify they have no limit per user. They are only hints: where

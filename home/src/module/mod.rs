@@ -200,6 +200,7 @@ fn open_data_folder(
 
     let boot_id = u128::from_le_bytes(secret::generate()?) as u64;
     let mut house = House::new(saved, boot_id, clock::now());
+    // The channels are the destinations of notifications, such as an ntfy server.
     house.channels.set_ntfy_daily_limit(options.ntfy_daily_limit);
     let mut driver = Driver::new(house, store, Retention::new(options.keep), limits.clone(), notifier);
     if options.provider.is_some() {

@@ -1,5 +1,6 @@
 //! Implements `hearsay-home restore --database`, which copies the backup of a provider's SQLite database into an empty
-//! PostgreSQL database, in one transaction.
+//! PostgreSQL database, in one transaction. A *provider* serves many homes, and a *module* is the process that runs one
+//! household.
 
 use std::fmt::Display;
 use std::path::Path;
@@ -60,8 +61,8 @@ pub(crate) async fn restore(file: &Path, url: &str) -> Result<(), Error> {
             file.display()
         ))
     };
-    let (source, name, _) = open_backup(file)?;
-    if name != PROVIDER_FILE {
+    let (source, database_file, _secrets) = open_backup(file)?;
+    if database_file != PROVIDER_FILE {
         return Err(failed(Error(
             "it is a module's backup, so use --data in place of --database".to_owned(),
         )));

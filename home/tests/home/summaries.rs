@@ -282,8 +282,8 @@ fn a_provider_has_the_same_summaries_after_repeats_and_erases_them_with_their_ho
     );
     assert_summaries(&provider.api(&module), "a-meter", &readings);
 
-    // Without its journal, the module acts as if restored from a backup, and sends everything again. In the first round
-    // the provider has deleted these readings, and in the second it has them.
+    // Without the rows of its table `journal`, the module acts as if restored from a backup, and sends everything
+    // again. In the first round the provider has deleted these readings, and in the second it has them.
     provider.restart(&KEEP_ALL);
     for _ in 0..2 {
         edit_database(&mut module, |database| {
@@ -555,6 +555,7 @@ fn damaged_summaries_are_set_aside_and_stop_no_deletion() {
         restart_both(&mut module, &mut provider, &KEEP_SUMMARIES);
         await_rows(&module, &provider, [0, 1]);
 
+        // The provider keeps the damaged data in its table of secrets, and the module keeps it in a file.
         assert_eq!(
             count_rows(
                 &provider.folder.path().join("provider.db"),

@@ -61,6 +61,7 @@ impl<B: Backend> Conductor<B> {
 
         let took_ns = clock::now_ns() - first_start_ns;
         let joined = u32::try_from(new_nodes.len()).expect("the plan bounds the size");
+        // This appends the master's own record to the experiment's log.
         self.store.tell(RecordBody::Converged { size, took_ns, joined })?;
         self.sync_clocks().await?;
         self.store.flush()?;
@@ -85,7 +86,8 @@ impl<B: Backend> Conductor<B> {
             .phase(&format!("starting {} node{plural}", names.len()), names.len() as u64);
 
         let mut started = 0;
-        for batch in names.chunks(self.backend.batch().max(1)) {
+        let batch_size = self.backend.batch().max(1);
+        for batch in names.chunks(batch_size) {
             let specs: Vec<NodeSpec> = batch.iter().map(|name| self.node_spec(name)).collect();
             self.backend.start(&specs).await?;
             started += batch.len() as u64;
@@ -120,6 +122,7 @@ impl<B: Backend> Conductor<B> {
             flags.push(("--record", folder.to_string_lossy().into_owned()));
             flags.push(("--record-max", self.plan().record.inputs_max_mib.to_string()));
         }
+        // The reflector, which injects faults in the network, may order a node by datagram to sleep, leave or crash.
         if self.sweep.has_datagram_orders() {
             flags.push(("--obey", "network".to_owned()));
         }
@@ -293,6 +296,7 @@ impl<B: Backend> Conductor<B> {
 
         loop {
             let round_start = Instant::now();
+            // This asks the nodes how many members they see, and leaves their responses in `member_counts`.
             self.barrier(&to_ask).await?;
             let names = everybody.iter().map(String::as_str);
             let behind = owned_names(&convergence::behind(count, names, &self.member_counts));

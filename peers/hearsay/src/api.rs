@@ -73,7 +73,8 @@ async fn post_note(
         return Err(Problem::new(413, "note too long", detail).at("text"));
     }
 
-    if !laboratory.lock().note(now(), text) {
+    let is_recorded = laboratory.lock().note(now(), text);
+    if !is_recorded {
         return Err(Problem::new(
             429,
             "no room",

@@ -126,7 +126,8 @@ pub(super) async fn add(
     let NewAccount { name, password, roles } = new;
     let invalid_name = |detail| Problem::new(400, "not valid", detail).at("name");
     text::check_name("the account", &name).map_err(invalid_name)?;
-    check_clusters(roles.0.keys())?;
+    let Roles(roles_by_cluster) = &roles;
+    check_clusters(roles_by_cluster.keys())?;
 
     let change = AccessChange::AddAccount {
         name: name.clone(),

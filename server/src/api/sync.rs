@@ -1,5 +1,6 @@
 //! The server's side of `hearsay update sync`, which installs the latest release of a component on the hosts that lag
-//! behind. A component is a named piece of software, and a release is one version of it.
+//! behind. A component is a named piece of software, and a release is one version of it. An *update* installs a release
+//! on hosts, and a *patch* is an update of their installed packages.
 //!
 //! The module also finds the hosts to which a sync has copied a release that was later rolled back.
 
@@ -70,7 +71,8 @@ fn synced_copies(store: &Store, original: &SavedUpdate, account: &str) -> store:
         // An update is standing if it succeeded and is still the latest successful update on one of its hosts.
         for saved in store.standing_updates(name, account)? {
             let Update { id, sync_of, release, .. } = &saved.update;
-            if sync_of.is_none() || *id < original.update.id || !installs(original, name, &release.version) {
+            let is_from_sync = sync_of.is_some();
+            if !is_from_sync || *id < original.update.id || !installs(original, name, &release.version) {
                 continue;
             }
 

@@ -39,7 +39,8 @@ impl WebhookNotice {
         if text_only {
             return json!({ "text": text }).to_string();
         }
-        let timestamp = humantime::format_rfc3339_millis(UNIX_EPOCH + Duration::from_millis(self.at.0)).to_string();
+        let Time(unix_millis) = self.at;
+        let timestamp = humantime::format_rfc3339_millis(UNIX_EPOCH + Duration::from_millis(unix_millis)).to_string();
         json!({ "type": self.kind, "timestamp": timestamp, "text": text, "data": self.data }).to_string()
     }
 }

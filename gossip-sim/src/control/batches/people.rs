@@ -1,5 +1,5 @@
 //! The simulated users of batches. At random, they start, cancel and retry batches, and change how many items a host
-//! may run at once (its slots).
+//! may run at once (its slots). A *batch* runs one command for many items.
 
 use std::time::Duration;
 
@@ -60,7 +60,8 @@ impl World {
 
         let mut start = Start::new(who, batch);
         if draw.chance(50) {
-            start.list = Some(("list".to_owned(), count));
+            let list_name = "list".to_owned();
+            start.list = Some((list_name, count));
         } else {
             start.batch.count = Some(count);
         }

@@ -1,6 +1,8 @@
 //! Tests the options of `hearsay put` and `hearsay get`: links that lead out of a folder, missing parent folders,
 //! `--exclude` and `--delete`, and fetching folders and patterns. The hosts are local processes, so the tests can read
 //! the results directly.
+//!
+//! A `Demo` is a control server with the hosts `h1`, `h2` and so on, and wraps the temporary folder with their files.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -106,7 +108,8 @@ fn a_file_keeps_its_name_in_a_folder_that_may_be_new() {
 
 #[test]
 fn deleting_spares_what_is_excluded_and_is_undone_by_a_failed_check() {
-    let demo = Demo::up("1");
+    let host_count = "1";
+    let demo = Demo::up(host_count);
     for name in [
         "new/a",
         "new/b/c",

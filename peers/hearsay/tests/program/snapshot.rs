@@ -52,7 +52,8 @@ fn a_killed_agent_comes_back_from_its_snapshot_and_a_damaged_one_is_no_obstacle(
     member.run_until("it says goodbye", |node| {
         member_state(node, agent_addr) == Some((MemberState::Left, 256))
     });
-    assert!(second.0.wait().unwrap().success());
+    let Agent(process) = &mut second;
+    assert!(process.wait().unwrap().success());
     assert!(knows_the_member(), "written at the goodbye");
     assert_eq!(
         std::fs::metadata(&file).unwrap().permissions().mode() & 0o777,
