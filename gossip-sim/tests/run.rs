@@ -1,6 +1,6 @@
 //! Tests `gossip_sim::run`, which carries out the plan of an experiment in virtual time. Its records must be
 //! repeatable, and must look like those that real agents and their master, the program that conducts an experiment,
-//! would write.
+//! would write. `Show::No` turns the progress display off.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;

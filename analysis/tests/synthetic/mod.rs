@@ -67,7 +67,7 @@ pub struct Script {
 }
 
 impl Script {
-    /// Adds a record of the master.
+    /// Adds a record of the master, the program that conducts an experiment.
     pub fn record_master(&mut self, run: u32, at_ns: u64, what: RecordBody) {
         self.record(run, MASTER, at_ns, what);
     }

@@ -128,7 +128,8 @@ impl Progress {
         self.cursor = now.wall;
 
         if let Some(due) = due {
-            let cause = if self.taken.insert(due, calendar) {
+            let is_first_turn = self.taken.insert(due, calendar);
+            let cause = if is_first_turn {
                 situation.open.map(Cause::Overlap)
             } else {
                 Some(Cause::Repeated)
@@ -136,10 +137,11 @@ impl Progress {
             match cause {
                 Some(cause) => skips.push(Skip { at: now.wall, due, cause }),
                 None => {
+                    let due_unix_seconds = due.0 / 1000;
                     self.claim = Some(Claim {
                         due: Some(due),
                         author: situation.owner.to_owned(),
-                        key: format!("schedule-{}-{}", situation.id, due.0 / 1000),
+                        key: format!("schedule-{}-{}", situation.id, due_unix_seconds),
                     });
                 }
             }
@@ -248,7 +250,8 @@ fn due_times_after(calendar: &impl Calendar, after: Time) -> impl Iterator<Item 
     successors(calendar.after(after), |&time| calendar.after(time))
 }
 
-/// Returns the time that is `duration` earlier than `time`, but not before the Unix epoch.
+/// Returns the time that is `duration` earlier than `time`, but not before the Unix epoch. A `Time` wraps the
+/// milliseconds since that epoch.
 fn time_before(time: Time, duration: Duration) -> Time {
     Time(time.0.saturating_sub(Time(0).after(duration).0))
 }

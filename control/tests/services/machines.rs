@@ -113,6 +113,7 @@ impl member::Site for SimulatedSite<'_> {
         self.now += time;
     }
 
+    /// Discards a line of the step's log.
     fn say(&mut self, _: &str) {}
 
     fn is_cancelled(&self) -> bool {
@@ -168,6 +169,7 @@ impl member::Site for SimulatedSite<'_> {
         Ok(())
     }
 
+    /// Checks that the member's process is running.
     fn process(&mut self) -> Result<(), String> {
         self.access_member()
             .running
@@ -184,11 +186,13 @@ impl member::Site for SimulatedSite<'_> {
         }
     }
 
+    /// Moves the data of the stopped member away, which leaves its storage empty.
     fn set_aside(&mut self) -> Result<(), String> {
         self.access_member().has_data = false;
         Ok(())
     }
 
+    /// Simulates `safe.sh`, which fails if the service cannot spare the member.
     fn safe(&mut self, _: &Release, _: &Release) -> Result<(), String> {
         if self.key.0 != "zk" || self.machines.working_peers(&self.key) == 2 {
             Ok(())

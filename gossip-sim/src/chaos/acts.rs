@@ -391,7 +391,8 @@ impl ChaosRun<'_> {
         let _ = self.cluster.inject(to, SocketAddr::of(reporter), &buffer[..len]);
     }
 
-    /// Restarts a crashed node in the way that `back` describes.
+    /// Restarts a crashed node in the way that `back` describes. `Fresh` and `Alone` both start without a snapshot, but
+    /// only with `Fresh` is the node told to join.
     fn restart_crashed(&mut self, index: usize, act: &Act, node: NodeId, back: AfterCrash) {
         let restart = match back {
             AfterCrash::Never => return,

@@ -134,7 +134,7 @@ fn replay(
     keep_going: bool,
 ) -> Result<(Played, Option<Difference>), ReplayError> {
     let mut node = birth.node_with_keys(keys)?;
-    // An earlier release, which spoke wire version 1, made such a recording.
+    // An "older" recording comes from an earlier release, which spoke wire version 1.
     if recording.is_older() {
         node.emulate_version_1();
     }

@@ -172,10 +172,8 @@ async fn run_once(
         Shutdown::AlreadyLeft => Ok(()),
     };
 
-    running
-        .handlers
-        .drain(matches!(shutdown, Shutdown::Leave | Shutdown::AlreadyLeft))
-        .await;
+    let has_left = matches!(shutdown, Shutdown::Leave | Shutdown::AlreadyLeft);
+    running.handlers.drain(has_left).await;
     api.end().await;
     if let Some(serf) = serf {
         serf.end().await;

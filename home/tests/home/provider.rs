@@ -1,6 +1,6 @@
 //! Tests a *provider*, the service that gives many homes remote access and keeps a copy of their history. Each home
-//! runs a real *module*, whose connection to the provider (the uplink) passes through a relay that a test can cut or
-//! hold.
+//! runs a real *module*, the server process in the household. Its connection to the provider (the uplink) passes
+//! through a relay that a test can cut or hold. The field `.0` of `FakeDevices` is their MQTT client.
 //!
 //! The provider is a single process with SQLite. `home/check.sh roles` covers separate processes with external
 //! databases.
@@ -21,7 +21,7 @@ use crate::support::relay::{Relay, Route};
 use crate::support::{assert_fits, await_match, column};
 
 /// Asserts that the module has `count` readings of `a-meter`, and waits until the provider has the same readings and
-/// buckets.
+/// the same buckets, which summarise the readings of each minute.
 #[track_caller]
 fn await_history(provider: &Provider, home: &Household, count: usize) {
     let api = provider.api(&home.module);
@@ -335,7 +335,7 @@ fn a_command_on_both_paths_switches_once() {
     home.devices.0.publish("a-lamp/power", "ON");
     api.await_state("both", "confirmed");
 
-    // The direct path is closed, so the client takes the reserve.
+    // The direct path is closed, so the client falls back on its reserve address, which is the provider's.
     let closed = Relay::start(Route::Close);
     let arguments = [
         "set",
@@ -429,6 +429,7 @@ fn a_new_token_voids_the_old_one_and_keeps_the_history() {
     home.devices.report_levels("a-meter", [2]);
     assert_eq!(provider.api(&home.module).history("a-meter", LEVEL), json!([1]));
 
+    // The token is the value of `--provider`, the module's first flag.
     home.module.flags[1] = renewed["token"].as_str().unwrap().to_owned();
     home.module.restart();
     await_history(&provider, &home, 2);

@@ -49,7 +49,8 @@ impl ScheduledWork {
         }
     }
 
-    /// Returns the artifacts, the files stored on the server, that each run needs.
+    /// Returns the artifacts, the files stored on the server, that each run needs. For a patch these are the files of
+    /// the package versions that are installed now, which hosts may need for a rollback.
     pub(crate) fn artifacts(&self) -> BTreeSet<Digest> {
         match self {
             Self::Job(spec) => {

@@ -100,7 +100,8 @@ pub(super) fn compare(quick: bool, only: Option<&str>, seed: u64, batch: Batch<'
             .into_iter()
             .chain(values.map(|value| format!("{value:.3}")))
             .collect();
-        (cells, low >= -TOLERANCE && high <= TOLERANCE)
+        let is_within_tolerance = low >= -TOLERANCE && high <= TOLERANCE;
+        (cells, is_within_tolerance)
     };
     Ok(Comparison {
         title: format!("Mean rounds until all know. The 99 % interval of the difference must lie within ±{TOLERANCE}."),

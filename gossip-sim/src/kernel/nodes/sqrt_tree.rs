@@ -88,6 +88,7 @@ impl SqrtTree {
         }
 
         let sends = sender.sent;
+        // The three counts are equal, because every datagram carries the rumor, and one node sent them all unasked.
         result.traffic.add(sent_traffic(sends, sends, sends));
     }
 }
@@ -125,7 +126,8 @@ impl RangeSender<'_> {
             }
 
             // The acknowledgement is one datagram without the rumor.
-            self.result.traffic.add(sent_traffic(0, 1, 0));
+            let (with_rumor, datagrams, unasked) = (0, 1, 0);
+            self.result.traffic.add(sent_traffic(with_rumor, datagrams, unasked));
             self.world.count_answer(head.into());
             is_acknowledged = self.world.draw_arrival(stream);
             if is_acknowledged {

@@ -78,6 +78,7 @@ impl Conductor<'_> {
     pub(super) fn run_to(&mut self, until: Duration) -> Result<(), RunError> {
         while self.now() < until {
             self.cluster.run_to(until.min(self.now() + PROGRESS_INTERVAL));
+            // The gauge passes the virtual time and the number of steps on to the progress display.
             self.gauge.at(self.now(), self.cluster.stats().steps);
             self.remove_left_nodes();
         }

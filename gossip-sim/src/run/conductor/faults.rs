@@ -72,7 +72,7 @@ impl Conductor<'_> {
         }
     }
 
-    /// Records that a fault was ordered for node `id`, as the master of real nodes would.
+    /// Records that a fault was ordered for node `id`, as the master, which conducts experiments on real nodes, would.
     fn record_fault_order(&mut self, fault: u32, text: &str, id: NodeId) {
         self.record(RecordBody::FaultOrdered {
             fault,
@@ -84,6 +84,7 @@ impl Conductor<'_> {
     /// Applies a fault that affects datagrams to each victim. For a sleep or a partition, `outage` has the state that
     /// the victims enter, and the time at which that state ends.
     fn impair(&mut self, strike: &Strike, victims: &[NodeId], outage: Option<(HostState, Duration)>) {
+        // This is the fault's model for the network emulator. Its peers are node ids, which become endpoints below.
         let model = self
             .extended
             .model(self.run, strike, self.hosts.len() as NodeId)

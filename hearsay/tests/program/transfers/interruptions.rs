@@ -2,7 +2,7 @@
 //! the server has moved. The tests pause the demo's server with SIGSTOP to catch a transfer half-way.
 //!
 //! A *demo* is a server and a given number of hosts as local processes. To *fetch* is to download a file from the
-//! server to a host.
+//! server to a host. The field `.0` of a `Demo` is its temporary folder.
 
 use std::fs;
 use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
@@ -104,6 +104,7 @@ fn upload_fetch_and_get_go_on_after_the_server_was_killed() {
     assert!(fs::read(&remote).unwrap() == content);
 
     let get = spawn_hearsay(&demo, &["get", &remote, &demo_path(&demo, "got"), "--on", "h1"]);
+    // The server stores the file from `h1` under the number of the job, and `get` is the second job.
     freeze_server(&demo, &demo_path(&demo, "demo/server/fetched/2/1-h1"));
     restart_server(&demo);
 

@@ -2,7 +2,7 @@
 //! does. The sensor's points (its individual values) then become unavailable.
 //!
 //! A message is *fresh* if the device has just sent it, as opposed to a retained one. The `FuelMeter` limits the work
-//! that one message may cause.
+//! that one message may cause. A `PointHandle` wraps the point's index in `points`.
 
 use serde_json::Value as Json;
 

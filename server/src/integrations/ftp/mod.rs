@@ -46,7 +46,8 @@ struct DropFolderWatcher {
     failed_markers: BTreeSet<(Time, String)>,
 }
 
-/// Watches the drop folder for as long as the server runs, and starts over after each failure.
+/// Watches the drop folder for as long as the server runs, and starts over after each failure. The `inbox` receives the
+/// jobs. A `SourcePart` retries one activity of this source, and reports the source as failing until that succeeds.
 pub(super) async fn run(inbox: Arc<Inbox>, folder: DropFolder) {
     let part = SourcePart::new(&inbox, format!("use the drop folder {}", folder.path().display()));
     part.retry(|| {
@@ -118,10 +119,13 @@ impl DropFolderWatcher {
         let message = InboxMessage {
             id: work.key.clone(),
             sent_at: work.marked_at,
+            // The file may have been there before the server began to watch the folder.
             was_waiting: true,
             content,
         };
-        let outcome = self.inbox.handle_message(&message, None).await;
+        // Unlike a stream, a folder has no read position to save.
+        let position = None;
+        let outcome = self.inbox.handle_message(&message, position).await;
 
         let inbox = Arc::clone(&self.inbox);
         let folder = self.folder.clone();

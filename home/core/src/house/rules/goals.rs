@@ -157,6 +157,7 @@ impl RuleEntry {
             self.progress.episode = Some(episode);
         }
 
+        // The timer runs until the rule's `when` has held for its required duration.
         if self.goals().is_empty() && self.timer.is_none_or(|end| end <= now.ticks) {
             self.chain.clear();
         }
@@ -244,7 +245,8 @@ impl RuleEntry {
     /// were any.
     ///
     /// `run` is the serial number of the run that issued the command, or `u64::MAX` for a person's command. The
-    /// commands of this episode's own run and of earlier runs are ignored.
+    /// commands of this episode's own run and of earlier runs are ignored. `turns_on` is the id of the lamp's point
+    /// that the command also turns on, if there is one.
     pub(super) fn yield_to_command(
         &mut self,
         house: &House,
@@ -294,7 +296,8 @@ impl RuleEntry {
         }
     }
 
-    /// Returns an explanation of what prevents the rule from working at present, if anything does.
+    /// Returns an explanation of what prevents the rule from working at present, if anything does. The first candidate
+    /// is the rule's `defect`: a condition that no longer fits its point.
     pub(super) fn describe_trouble(&self, house: &House, now: Now) -> Option<String> {
         let explain = |Goal { target, problem, .. }: &Goal| {
             problem
@@ -348,7 +351,8 @@ impl RuleEntry {
         }
 
         // A time window may end while a device is away, so the rule is evaluated again from time to time.
-        if self.progress.next.is_some() {
+        let awaits_time_condition = self.progress.next.is_some();
+        if awaits_time_condition {
             self.wake_at(now.ticks + RETRY_DELAY_MAX);
         }
         if !self.progress.is_failing {

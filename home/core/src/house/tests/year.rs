@@ -109,6 +109,7 @@ impl SimulatedYear {
             }
             6 | 7 => self.home.set_offline(plug, self.random.random_bool(0.3)),
             8 | 9 => self.home.plug(plug).ignores_commands = self.random.random_bool(0.3),
+            // The process crashes at its next command: before the commit (0), after it (1), or after publishing (2).
             10 => self.home.crash_point = Some(self.random.random_range(0..3)),
             _ => {
                 let downtime = [2000, 20_000, MINUTE, 3 * HOUR][self.random.random_range(0..4)];
