@@ -201,6 +201,7 @@ impl<'a> StayIndex<'a> {
         // earlier cluster. Each simulated run has a cluster of its own.
         let is_simulated = self.experiment.manifest.backend == Backend::Sim;
         let starts_cluster = |run: &&Run| run.index <= self.run && (is_simulated || run.has_fresh_cluster());
+        // `Run::first` is the time of a run's first record.
         let cluster_start = self
             .experiment
             .runs

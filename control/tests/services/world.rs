@@ -1,6 +1,8 @@
 //! The harness of the service tests. It drives the fleet, which is the server's state machine, with tables in memory in
 //! place of a database. Simulated hosts carry out its orders by running the real service steps on the members of
 //! `machines`. Time is virtual.
+//!
+//! An *order* is a task as a host gets it, and a *member* is a service's part on one host.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -93,6 +95,7 @@ impl World {
                 cluster: "c".to_owned(),
                 machine: host.clone(),
                 key_hash: host.clone(),
+                // Neither the agent (`last_order`) nor the database (`used_order`) knows of an earlier order.
                 last_order: 0,
                 used_order: 0,
                 replaces: true,
@@ -326,6 +329,7 @@ impl World {
         );
         self.bundles.insert(config, members);
 
+        // An operation may keep the service's present deployment, that is, its settings and rendered files.
         let deployment = draft.kept.clone().unwrap_or(rendered);
         let ticket = self.jobs.len() as u64;
         let begin = Begin::new(draft, deployment, ticket.into());
@@ -417,7 +421,8 @@ impl World {
         if !self.disconnected.contains(&host) {
             self.report_facts(&host);
             let result = TaskResult { order, outcome, exit_code, reason, log_bytes: 0 };
-            self.handle(Input::Result { host, result, saved: 0, former });
+            let saved_log_bytes = 0;
+            self.handle(Input::Result { host, result, saved: saved_log_bytes, former });
         }
     }
 

@@ -56,6 +56,7 @@ impl<A: Address> Node<A> {
         let age_max = self.config.event_lifetime;
         let forgotten_before = Some(forgotten_before.map_or(age_max, |age| age.min(age_max)));
         let ids = ids.filter(|remembered| !undelivered.contains(&remembered.id));
+        // The floors are the highest forgotten event of each life of an origin.
         writer.write_events(forgotten_before, ids.chain(self.rumors.snapshot_floors()));
 
         writer.finish();

@@ -4,7 +4,9 @@
 //! knowledge. Most messages are filled up with *news*: the membership updates and events that are still to be gossiped.
 //!
 //! A *rumor* is a stored or transmitted event, and a *claim* is a member's incarnation and state. To *seal* a datagram
-//! is to encrypt it. A *life* is one run of a node, and `life_of` returns the restarts that an incarnation shows.
+//! is to encrypt it. A *life* is one run of a node, and `life_of` returns the restarts that an incarnation shows. The
+//! *driver* is the program that does the node's IO. For old recordings and simulations, a node can emulate release
+//! 0.1.2 or earlier (`is_current_release` is false) and wire version 1 (`has_extensions` is false).
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -300,10 +302,12 @@ impl<A: Address> Node<A> {
             encoder.push(&Item::<A>::Coordinate(coordinates.own()));
         }
         if matches!(message, Message::Ping { .. } | Message::Ack { .. }) && self.log.floor() > 0 {
+            // The item states the log's floor, its oldest event, so the receiver learns which it can no longer get.
             encoder.push_extension(&self.progress_item());
         }
 
-        if !(self.updates.is_settled() && self.rumors.is_settled()) {
+        let may_have_news = !(self.updates.is_settled() && self.rumors.is_settled());
+        if may_have_news {
             let is_call = matches!(message, Message::Gossip { .. });
             let with_events = !is_call || self.config.strategy.rules().calls_carry_events;
             self.push_news(now, &mut encoder, to, with_events);

@@ -5,6 +5,7 @@
 //!
 //! A `Stream` is a seeded generator of random numbers. `Detail` says whether a simulation skips the calls that can
 //! have no effect (`Fast`), draws them all (`EveryCall`), or also counts the datagrams at each node (`Loads`).
+//! `test_support::size` selects its first argument in a small test run, and its second in a full one.
 
 use gossip_sim::kernel::{Detail, HeavyTail, Options, Outcome, Spec, Strategy, Stream, simulate_chain, simulate_nodes};
 
@@ -27,7 +28,8 @@ const CHAIN_STRATEGIES: [Strategy; 10] = [
 
 /// Simulates every node of one run, on one thread.
 fn run_nodes(spec: &Spec, run: u64, detail: Detail) -> Outcome {
-    simulate_nodes(spec, run, &Options { threads: 1, detail }, &mut |_, _| {}).expect("a sound spec")
+    let mut on_round = |_: u64, _: u64| {};
+    simulate_nodes(spec, run, &Options { threads: 1, detail }, &mut on_round).expect("a sound spec")
 }
 
 /// Draws one run from the Markov chain.

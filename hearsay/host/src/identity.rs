@@ -160,7 +160,8 @@ impl HostIdentity {
 
             let (orders, _) = Orders::open(Machine, &data).map_err(failed)?;
             let machine = resolve_machine_id(&data, machine_id(&data).await?)?;
-            let EnrolReply { gossip_key } = identity.request_enrolment(name, machine, orders.last()).await?;
+            let last_order = orders.last();
+            let EnrolReply { gossip_key } = identity.request_enrolment(name, machine, last_order).await?;
 
             let keyring = data.join("keyring");
             let former_keys = stored::read_edited(&keyring).map_err(failed)?;
@@ -196,7 +197,8 @@ impl HostIdentity {
         }
     }
 
-    /// Sends the enrolment request, and repeats it until the server grants or refuses it.
+    /// Sends the enrolment request, and repeats it until the server grants or refuses it. `last_order` is the highest
+    /// order number that this host ever accepted.
     async fn request_enrolment(&self, name: String, machine: String, last_order: u64) -> Result<EnrolReply, Error> {
         let request = EnrolRequest {
             secret: self.token.secret_text(),

@@ -36,8 +36,9 @@ impl JobListArguments {
             .as_ref()
             .map(|host| format!("host={}&", encode(host)))
             .unwrap_or_default();
+        let cursor_name = "after";
         let (jobs, has_more) =
-            pages::fetch_newest(client, &format!("/api/jobs?{state}{host}"), "after", self.limit).await?;
+            pages::fetch_newest(client, &format!("/api/jobs?{state}{host}"), cursor_name, self.limit).await?;
 
         if json {
             jobs.iter().try_for_each(output::print)?;

@@ -89,7 +89,7 @@ impl StackCommand {
 
             Self::Show { name } => {
                 let is_requested = |candidate: &Stack| {
-                    candidate.latest && candidate.name == name
+                    (candidate.latest && candidate.name == name)
                         || format!("{}={}", candidate.name, candidate.version) == name
                 };
                 for value in client.get_json::<Vec<Value>>("/api/stacks").await? {
@@ -175,7 +175,8 @@ async fn upload_stack(client: &Client, path: &Path) -> Result<control::model::di
     }
 
     let path = path.to_owned();
-    let archive = UploadSource::prepare(move || folder::pack(&path, None)).await?;
+    let folder_options = None;
+    let archive = UploadSource::prepare(move || folder::pack(&path, folder_options)).await?;
     artifact::send(client, &archive).await
 }
 

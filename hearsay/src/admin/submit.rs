@@ -70,7 +70,7 @@ impl SubmitFlags {
             ));
         }
 
-        if interrupts.is_none() {
+        if detach {
             private_files.iter().for_each(PrivateFile::warn_in_advance);
             return if json {
                 output::print_json(&text)

@@ -98,7 +98,8 @@ pub(crate) fn restore(file: &Path, data: &Path) -> Result<(), Error> {
         if copy.table_exists(None, "journal")? {
             copy.execute_batch("DELETE FROM journal")?;
         }
-        // The devices' states have changed since the backup, so rules must reach their goals again.
+        // The devices' states have changed since the backup, so rules that keep a state must reach it again. Such a
+        // rule's `episode` is the period throughout which its conditions have held.
         if copy.table_exists(None, "states")? {
             copy.execute_batch("UPDATE states SET json = json_remove(json, '$.episode')")?;
         }

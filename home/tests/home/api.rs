@@ -1,5 +1,8 @@
 //! Tests the REST API of a module, the smart home's process in one household: bad requests, limits, the routes that
 //! need no key, and the agreement between the routes and their OpenAPI description.
+//!
+//! `start_house` starts a module with the fake devices `lamp` and `meter`, and `devices.0` is their MQTT client. A
+//! *point* is one value of a device.
 
 use std::collections::BTreeSet;
 

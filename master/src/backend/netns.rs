@@ -11,7 +11,7 @@
 //! frames. The backend needs root and the program `ip`.
 //!
 //! The names of namespaces and interfaces depend on the *instance*, the name that keeps the masters on one machine
-//! apart.
+//! apart. A *master* is the program that conducts an experiment.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -44,7 +44,7 @@ pub struct Netns {
 
 impl Netns {
     /// Creates the backend and its veth pair. The nodes run the executable `program`, and write their output to files
-    /// in the folder `logs`.
+    /// in the folder `logs`. The tokens that identify their processes are recorded in the folder `state`.
     ///
     /// # Errors
     /// [`BackendError`] without root or `ip`, or if the machine already has a route into `subnet`.

@@ -1,5 +1,7 @@
 //! Step 3 of `gossip-sim ladder`, which checks the models against real nodes. It reads the result of an experiment with
 //! real clusters, simulates the same plan, and compares the times until all nodes know an event.
+//!
+//! A *setting* is a named variant within the plan, and the *master* is the program that conducted the experiment.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -63,7 +65,8 @@ pub(super) fn compare(result: &Path, clusters: u32, seed: u64, threads: Option<u
     // The plan now repeats each size and setting `clusters` times, with seeds of their own.
     let plan = plans::band_plan(plan, clusters);
     let threads = plans::threads_for(&plan, &plan.runs(), threads)?;
-    let medians = measure(&plan, threads, Show::Yes, |measured| median(measured.all_know_ms()))
+    let show_progress = Show::Yes;
+    let medians = measure(&plan, threads, show_progress, |measured| median(measured.all_know_ms()))
         .map_err(|error| error.to_string())?;
     let simulated_times = |key: &RunKey| {
         medians

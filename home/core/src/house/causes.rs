@@ -43,6 +43,7 @@ struct AwaitedValue {
 pub(super) struct CauseTracker {
     /// True if the point has reported since it last became reachable.
     pub(super) is_current: bool,
+    /// The commands whose values the point has not reported yet, oldest first.
     awaited: Vec<AwaitedValue>,
     /// The time and the chain of the point's last change, if a command caused that change.
     last_commanded: Option<(i64, RuleChain)>,

@@ -80,9 +80,8 @@ impl Valkey {
             script.arg(&encode(point)[..]);
         }
         for sample in &live.values {
-            script
-                .arg(&encode(&(&sample.0, &sample.1))[..])
-                .arg(&encode(sample)[..]);
+            let (device, point, ..) = sample;
+            script.arg(&encode(&(device, point))[..]).arg(&encode(sample)[..]);
         }
 
         self.query(&primary, &script).await.map(|(is_in_order,)| is_in_order)
@@ -97,7 +96,7 @@ impl Valkey {
             self.query(&primary, commands.cmd("TIME")).await?;
 
         // Ignore an entry from before a failover, because the promoted replica may have lagged, and has another clock.
-        // A commander that finds no entry asks the module for all its values.
+        // The provider's process for commands asks the module for all its values if it finds no entry.
         if epoch
             .zip(primary.epoch)
             .is_some_and(|(written, current)| written < current)
@@ -131,7 +130,8 @@ impl Valkey {
     }
 
     pub(super) async fn erase(&self, home: &str) -> Result<(), Problem> {
-        // The first key is spared if it belongs to another provider's home of the same name.
+        // The first key is spared if it belongs to another provider's home of the same name, in which case `select.lua`
+        // sets `is_taken`.
         let script = script!("return redis.call('DEL', KEYS[2], is_taken and KEYS[2] or KEYS[1])");
         let primary = self.primary().await?;
         let mut commands = self.script_pipeline(script, home);

@@ -1,5 +1,5 @@
-//! Finds the line that explains a failure in the last output of a program. The steps of services quote that line when a
-//! member's daemon exits, or when one of its scripts fails with a Java stack trace.
+//! Finds the line that explains a failure in the last output of a program. The agent quotes that line when the daemon
+//! of a service's member on this host exits, or when one of the member's scripts fails with a Java stack trace.
 
 /// The number of final lines that are candidates for the cause. Stack frames, banners and lines of the level INFO do
 /// not count towards it.
@@ -21,7 +21,7 @@ const EXIT_ANNOUNCEMENTS: [&str; 5] = [
 /// Returns whether a line is a frame of a Java stack trace.
 pub(super) fn is_stack_frame(line: &str) -> bool {
     let line = line.trim();
-    line.starts_with("at ") && line.ends_with([')', ']']) || line.starts_with("... ") && line.ends_with(" more")
+    (line.starts_with("at ") && line.ends_with([')', ']'])) || (line.starts_with("... ") && line.ends_with(" more"))
 }
 
 /// Returns whether a line begins with the class name of a Java exception or error.
@@ -31,7 +31,7 @@ fn is_exception(line: &str) -> bool {
         .split(':')
         .next()
         .unwrap_or_default();
-    !name.contains(' ') && (name.ends_with("Exception") || name.contains('.') && name.ends_with("Error"))
+    !name.contains(' ') && (name.ends_with("Exception") || (name.contains('.') && name.ends_with("Error")))
 }
 
 fn has_word(line: &str, words: &[&str]) -> bool {

@@ -157,10 +157,8 @@ pub(super) fn lock_points(entity: &mut Entity<'_>) -> EntityPoints {
 pub(super) fn number_points(entity: &mut Entity<'_>) -> EntityPoints {
     let config = entity.config;
     let (min, max, step) = parse_range(entity, [("min", 0.0), ("max", 100.0), ("step", 1.0)])?;
-    let decode = ValueDecoder::Setting(
-        NumberScale::Within(min, max),
-        config.text_or("payload_reset", "None").into_owned(),
-    );
+    let unknown_payload = config.text_or("payload_reset", "None").into_owned();
+    let decode = ValueDecoder::Setting(NumberScale::Within(min, max), unknown_payload);
     let point = entity
         .main_point(PointKind::Number)
         .with_unit(config.text("unit_of_measurement").as_deref());

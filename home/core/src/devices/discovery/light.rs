@@ -169,7 +169,8 @@ fn basic_schema_points(entity: &mut Entity<'_>, topic: &str) -> EntityPoints {
 /// Builds the points of the template schema, in which two templates, for on and off, produce all commands.
 fn template_schema_points(entity: &mut Entity<'_>, topic: &str) -> EntityPoints {
     let config = entity.config;
-    // The smart home's first release did not support this schema.
+    // The smart home's first release did not support this schema. The flag decides which entity keeps a contested id
+    // after an upgrade.
     entity.is_newly_supported = true;
     let [on_template, off_template] =
         ["command_on_template", "command_off_template"].map(|key| required(entity.compile_template(config, key)?, key));
@@ -218,6 +219,7 @@ fn template_schema_points(entity: &mut Entity<'_>, topic: &str) -> EntityPoints 
                 .topic("state_topic")?
                 .zip(list)
                 .map(|(topic, extract)| PointInput { topic, extract });
+            // With this encoder the command template gets hue and saturation, as well as red, green and blue.
             let command = turning_lamp_on(entity, command(ValueEncoder::color_channels(ColorSpace::Hs, "", "")));
             Ok(color_point(entity, ColorSpace::Rgb, input, Some(command)))
         });
