@@ -16,8 +16,8 @@ use synthetic::sweep::{END, Sweep, assert_contains, run_analysis};
 use synthetic::{MS, Script};
 
 /// Returns the log of a stream of three events, with further records from `more`. The last node receives the first
-/// event after 6 s, although the limit is 1.5 s. The master waits for all events of a stream together, so it records no
-/// node as missing.
+/// event after 6 s, although the limit is 1.5 s. The master, which conducts the experiment, waits for all events of a
+/// stream together, so it records no node as missing.
 fn stream_with_a_late_event(more: impl Fn(&mut Script)) -> Sweep {
     let mut sweep = Sweep::new("", 4, 3, "every = \"2s\"");
     sweep.add_cluster(0, |event, node| if (event, node) == (0, 3) { 6_000 } else { 100 }, more);
@@ -58,9 +58,11 @@ fn an_event_of_a_stream_is_late_by_its_own_start() {
 #[test]
 fn a_crash_after_the_limit_does_not_excuse_a_node_that_lacked_the_event() {
     let crash = |script: &mut Script| {
+        let run = 0;
+        let last_event_start = synthetic::sweep::t0(2);
         script.record_master(
-            0,
-            synthetic::sweep::t0(2) + 1_000 * MS,
+            run,
+            last_event_start + 1_000 * MS,
             RecordBody::NodeKilled { name: node_name(3) },
         );
     };

@@ -16,6 +16,9 @@
 //! Ages are only as good as the clocks. The clock of a suspended machine stands still, so that machine mistakes old
 //! events for young ones. The store therefore also keeps the highest forgotten event number (the *floor*) for each
 //! life, or run, of an origin. An event with a lower number is older than the forgotten event, and is refused.
+//!
+//! An event's `sequence` holds the origin's life in its upper 32 bits, and the event's number in the lower ones. A
+//! `Backlog` is the queue of the events that are still to be gossiped.
 
 #[cfg(any(test, fuzzing, feature = "check"))]
 mod check;
@@ -124,7 +127,7 @@ struct KeptEvent {
     expires_at: Instant,
 }
 
-/// The start time of an event, in nanoseconds since the zero of the driver's clock. It is negative for an event that
+/// The start time of an event, in nanoseconds since the zero of the node's clock. It is negative for an event that
 /// started before that.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct StartTime(i64);
@@ -303,11 +306,12 @@ impl<A: Address> Rumors<A> {
             return (ReceiveOutcome::TooLong, EvictionCounts::default());
         }
 
+        let is_identity_only = false;
         let slot = self.remember(
             id,
             StartTime::new(now, stated_age),
             now + identity_lifetime(config),
-            false,
+            is_identity_only,
         );
         let event = copy_event();
         let payload = event.payload.clone();

@@ -1,6 +1,7 @@
 //! Starts an agent: checks its configuration, opens its socket, restores its snapshot, and spawns its tasks.
 //!
-//! The main task is the driver, which owns the protocol's state machine (the node) and does its IO.
+//! The main task is the driver, which owns the protocol's state machine (the node) and does its IO. A `Hook`
+//! supplies the node's time and observes its steps.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -96,7 +97,7 @@ pub(crate) async fn start(config: Config, inputs: StartInputs) -> Result<(Agent,
         tags: config.tags.clone(),
     }
     .write(core.metadata_max)?;
-    let has_own_keys = keys.is_some();
+    let has_program_keys = keys.is_some();
     let keyring = initial_keyring(&config, keys).await?;
 
     let memory_network = transport.as_ref().and_then(|transport| transport.memory_network());
@@ -148,13 +149,10 @@ pub(crate) async fn start(config: Config, inputs: StartInputs) -> Result<(Agent,
     }
     info!(name = config.name, address = %local, receive_buffer = socket.receive_buffer_size(), "started");
 
+    let paths_secret = [random()?, random()?];
     let network = Network {
         socket,
-        paths: Paths::new(
-            [random()?, random()?],
-            own_addresses.is_mapped(),
-            node.config().members_max,
-        ),
+        paths: Paths::new(paths_secret, own_addresses.is_mapped(), node.config().members_max),
         seed_book: seeds::SeedBook::new(own_addresses, node.seeds()),
         warnings,
         lookups: JoinSet::new(),
@@ -173,7 +171,7 @@ pub(crate) async fn start(config: Config, inputs: StartInputs) -> Result<(Agent,
     };
 
     let mut driver = Driver::new(node, network, parts);
-    driver.has_program_keys = has_own_keys;
+    driver.has_program_keys = has_program_keys;
     driver.change_state(initial_state)?;
     launch_driver(driver, timer, (handle, calls), file)
 }
@@ -190,7 +188,8 @@ fn launch_driver(
     driver.serve_seeds();
 
     let reader = driver.history.reader();
-    let events = Events::new(reader.clone(), None, handle.clone());
+    let after_event = None;
+    let events = Events::new(reader.clone(), after_event, handle.clone());
     let ended = spawn_driver(driver, timer, calls, file);
     Ok((Agent::new(handle, reader, local, ended), events))
 }

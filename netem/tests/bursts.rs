@@ -15,16 +15,18 @@ fn outgoing_loss(probability: f64) -> Loss {
 
 /// Judges `count` datagrams on the links with seven peers in turn. Returns true for each datagram that was lost.
 fn judge_losses(netem: &mut Netem, direction: Direction, count: u64) -> Vec<bool> {
-    let fate = |index| netem.judge(Duration::ZERO, direction, Endpoint(index % 7), 100);
+    let datagram_len = 100;
+    let fate = |index| netem.judge(Duration::ZERO, direction, Endpoint(index % 7), datagram_len);
     (0..count).map(fate).map(|fate| matches!(fate, Fate::Drop(_))).collect()
 }
 
 /// Returns fault models that lose this share of the outgoing datagrams, in bursts with the mean length `length`.
 fn bursty_netem(seed: u64, probability: f64, length: f64) -> Netem {
     let mut netem = Netem::new(seed, Endpoint(9));
+    let fault_id = 0;
     netem.impair_in_bursts(
         Duration::ZERO,
-        0,
+        fault_id,
         outgoing_loss(probability),
         Burst::new(length).unwrap(),
     );
@@ -67,8 +69,9 @@ fn bursts_leave_the_other_direction_and_independent_losses_alone() {
 
     let mut plain = Netem::new(1, Endpoint(9));
     let mut both = bursty_netem(1, 0.1, 5.0);
+    let second_fault_id = 1;
     for netem in [&mut plain, &mut both] {
-        netem.impair(Duration::ZERO, 1, Impairment::Loss(outgoing_loss(0.2)));
+        netem.impair(Duration::ZERO, second_fault_id, Impairment::Loss(outgoing_loss(0.2)));
     }
 
     let plain = judge_losses(&mut plain, Direction::Out, 10_000);

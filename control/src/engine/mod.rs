@@ -2,7 +2,7 @@
 //!
 //! A job is a list of stages, and a task is one stage's action on one host. An *order* is the numbered message that
 //! tells a host to run a task, and a *session* is the connection of a host's agent to the server. The *driver* is the
-//! caller that does the engine's IO.
+//! caller that does the engine's IO. A *batch* runs one command for each of many *items*, each in a job of its own.
 //!
 //! ```text
 //!  requests · sessions · membership · time ─▶ Engine::handle ─▶ Effect::Save ────▶ one transaction
@@ -158,6 +158,7 @@ impl Engine {
     pub fn handle(&mut self, now: Now, input: Input) {
         self.forget_saved_jobs();
 
+        // `saved` is the length of an order's log that is safe on disk, and `former` is the order's stored task.
         match input {
             Input::Request { id, request } => self.on_request(now, id, request),
             Input::Closed { host } => self.on_closed(now, &host),

@@ -171,6 +171,7 @@ fn a_node_that_others_see_at_another_address_reports_it_and_does_not_join() {
         panic!("a node that knows nobody asks its seeds")
     };
 
+    // A seed responds to a `Join` with a `Prove`, whose `to` is the address at which it sees the node.
     // Each case gives the `echo` and `to` of a `Prove`, and the expected numbers of events and of sent datagrams. The
     // node reports the wrong address 5 only if the `Prove` echoes the number of its `Join`.
     for (echo, to, events, answers) in [(0, 5, 0, 0), (seq, 5, 1, 0), (seq, 1, 2, 2)] {

@@ -3,7 +3,7 @@
 //!
 //! `converged_cluster(seed, config, size)` returns nodes that know each other and are numbered from 1. A cluster is
 //! *complete* if every live node sees exactly the live nodes. A journal's `changes` are the changes that one node has
-//! reported, as (time, member, new state).
+//! reported, as (time, member, new state). `test_support::size(small, full)` picks a value by the size of the test run.
 
 use std::time::Duration;
 

@@ -2,7 +2,8 @@
 //! arrival.
 //!
 //! Each point (one value of a device) has a row of summaries per day, and a *progress*: the JSON state from which its
-//! summaries continue.
+//! summaries continue. The column `n` numbers the readings in the order of their arrival, and the table `summarised`
+//! holds the number up to which they are in the summaries.
 
 use std::collections::BTreeMap;
 use std::ops::Range;

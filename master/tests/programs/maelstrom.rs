@@ -2,7 +2,8 @@
 //! lines, and an adapter beside it carries its messages over UDP and through the faults.
 //!
 //! `assert_complete(log, sizes, events)` checks that runs with these cluster sizes have each spread this number of
-//! events to all nodes.
+//! events to all nodes. The *master* conducts the experiment, and the *reflector* injects faults in the network rather
+//! than in the nodes.
 
 use super::*;
 
@@ -253,6 +254,7 @@ fn a_program_runs_in_its_image_behind_the_reflector_with_a_file_of_edges() {
     // The file has a byte order mark, a header, semicolons and CRLF, and numbers its nodes from 1.
     fs::write(fixture.folder.path().join("edges.csv"), "\u{feff}from;to\r\n1;2\r\n").unwrap();
     let _images = ImageGuard::new(&fixture, &[&image]);
+    // The image has only `sh` and `tr`.
     import_image(&image, "tr");
 
     let output = fixture.master("auto").output().unwrap();

@@ -3,7 +3,7 @@
 //!
 //! None of these steps deletes data, and each can be repeated after it was killed. All IO goes through the member's
 //! [`Site`]. A step's `manner` holds the time limits and flags of its operation, and its `ticket` identifies that
-//! operation.
+//! operation. `Site::process` fails unless the member's process is running.
 
 use std::time::Duration;
 
@@ -31,7 +31,8 @@ impl<S: Site> ActiveMember<'_, S> {
     }
 
     /// Returns whether the member can take `release` without a restart. This is so if it differs from the current
-    /// release only in the list of other members and in this member's role.
+    /// release only in the list of other members and in this member's role. A release's `basis` is a hash of everything
+    /// else.
     fn can_adopt(&self, release: &Release) -> bool {
         release.basis.is_some()
             && self
@@ -46,6 +47,7 @@ impl<S: Site> ActiveMember<'_, S> {
         self.site.adopt(&release)?;
         self.update_record(|record| {
             let former = record.current.replace(release);
+            // `launched` remains the release with which the process was started.
             record.launched = record.launched.take().or(former);
             record.hold = None;
         })
@@ -136,6 +138,7 @@ impl<S: Site> ActiveMember<'_, S> {
 
     /// Records that a promotion is under way, so that only an operation may start the member until its role is certain.
     pub(super) fn hold(&mut self) -> Result<(), String> {
+        // This fails if the step arrives after its operation has been rolled back.
         self.check_not_undone()?;
         let hold = Hold {
             ticket: self.step.ticket.clone(),

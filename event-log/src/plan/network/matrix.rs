@@ -111,6 +111,7 @@ pub(super) fn read(text: &str, options: &FileOptions) -> Result<ParsedLatencies,
     let cells = rows.iter().flat_map(|row| &row.cells[1..]).filter(|cell| !is_gap(cell));
     let notation = sheet.notation(cells.map(|cell| split_unit(cell).0));
     for row in rows {
+        // `register` returns the site's index, or `None` if the plan does not select the site.
         let Some(from) = sites.register(site_label(&row.cells[0]))? else {
             continue;
         };

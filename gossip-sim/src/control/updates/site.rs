@@ -250,6 +250,7 @@ impl UpdateSite {
             }
 
             if let Some(newest) = records.iter().max_by_key(|record| record.number) {
+                // The findings say which version the update found installed, and whether that was already its release.
                 let previous = newest.findings.previous.clone();
                 facts
                     .previous
@@ -260,7 +261,7 @@ impl UpdateSite {
             }
         }
 
-        // A `LEVEL` tells the server which features the agent supports.
+        // These levels tell the server which steps and which options of updates the agent supports.
         facts.steps = step::LEVEL;
         facts.updates = release::LEVEL;
         facts.components = Some(components);

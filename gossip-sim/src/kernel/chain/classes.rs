@@ -14,8 +14,8 @@
 //! U_c ← S_c
 //! ```
 //!
-//! The fan-outs are powers of two, so there are at most 62 classes. A rescaled fan-out is rounded up or down, which
-//! splits each class in two.
+//! The fan-outs are powers of two, so there are at most 62 classes. With a *budget*, they are rescaled to that mean
+//! number of calls per node and round. A rescaled fan-out is rounded up or down, which splits each class in two.
 
 use super::Chain;
 use super::binomial::{binomial, hypergeometric};
@@ -116,6 +116,7 @@ impl Chain for HeavyTailChain {
         let uninformed = self.uninformed();
         let probabilities = RoundProbabilities::new(self.nodes, uninformed, self.loss);
         let mut traffic = Traffic {
+            // This is the most datagrams that one node sends of its own accord. The last class has the largest fan-out.
             out_max: self.classes.last().map_or(0, |class| class.fanout),
             ..Traffic::default()
         };

@@ -10,8 +10,9 @@ fn a_filter_with_the_modules_of_a4a1164_selects_their_lines() {
     let loopback_network = 139;
     let fixture = AgentFixture::new(loopback_network);
     let filter = "off,hearsay::tasks=info,hearsay::tasks::identity=warn";
+    let agent_number = 1;
     let agent = fixture.sandbox.start_agent(
-        1,
+        agent_number,
         &[
             "--data",
             &fixture.data_folder(),

@@ -128,6 +128,7 @@ pub struct Channels {
 impl Notification {
     /// Returns a key for what the notification is about. Waiting notifications with the same key are merged.
     fn subject(&self) -> String {
+        // `Alert::Dead` is about devices that do not respond, which its text lists.
         let text = matches!(
             self.kind,
             NotificationCause::Message | NotificationCause::Alert(Alert::Dead)

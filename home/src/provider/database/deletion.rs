@@ -2,7 +2,7 @@
 //!
 //! They also keep the list of *places*: the sites, caches and history stores that have had data of homes, and that a
 //! deletion must therefore reach. A *note* is a small named record in the table `home_secrets`, and a home that is
-//! being deleted has an empty `password_hash`.
+//! being deleted has an empty `password_hash`. `Database` wraps the SQL database, which is SQLite or PostgreSQL.
 
 use std::collections::HashMap;
 
@@ -34,6 +34,8 @@ impl Database {
         };
         let rows = self.0.read(sql, cells![&serde_json::json!(names).to_string()]).await?;
 
+        // Column 2 is the note about a move to another region, if any. In the phase `Clean`, the copying is over, and
+        // only the former store is still being emptied.
         let takes_readings = |row: &SqlRow| {
             row.maybe_text(2).is_none()
                 || self
@@ -51,6 +53,7 @@ impl Database {
     pub(in crate::provider) async fn delete_home(&self, home: &Home) -> Result<(), Problem> {
         let sql = "DELETE FROM home_homes WHERE name = ?1 AND id = ?2 AND password_hash = '' RETURNING name";
         let delete = Statement::Required(sql, cells![&home.name, &home.id]);
+        // These notes hold the home's replaced settings, and the protocol level of the process in its household.
         let [replaced, level] = [replaced_note_name(home), level_note_name(home)].map(|name| delete_note(&name));
         let mut statements = vec![
             delete,
@@ -58,6 +61,7 @@ impl Database {
             level,
             upsert_note(&deletion_mark_name(&home.name), ""),
         ];
+        // `KINDS` lists further kinds of notes, which are named `KIND/HOME_ID`.
         statements.extend(
             KINDS
                 .iter()
@@ -81,7 +85,8 @@ impl Database {
     /// Removes the remains of a deleted home from SQLite's files. The mark of the unfinished deletion is removed too,
     /// unless fragments may be left.
     pub(in crate::provider) async fn finish_deletion(&self, name: &str, rewrite: VacuumPolicy) -> Result<(), Problem> {
-        let update_mark = if self.0.scrub(rewrite).await? {
+        let is_free_of_fragments = self.0.scrub(rewrite).await?;
+        let update_mark = if is_free_of_fragments {
             delete_note(&deletion_mark_name(name))
         } else {
             warn!("unused space in SQLite's file may keep fragments of {name}: repeat its deletion with ?rewrite=true");

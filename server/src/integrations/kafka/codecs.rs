@@ -11,6 +11,9 @@ const DECOMPRESSED_BYTES_MAX: usize = 64 << 20;
 /// blocks. librdkafka writes a single block without this framing.
 const XERIAL_MAGIC: &[u8] = b"\x82SNAPPY\0";
 
+/// The length of the two version numbers that follow the magic bytes.
+const XERIAL_VERSIONS_LEN: usize = 8;
+
 /// Returns the decompressed records of a batch. `codec` is the compression number in the batch's attributes.
 pub(super) fn decompress(codec: i16, data: Bytes) -> io::Result<Bytes> {
     let records = match codec {
@@ -47,7 +50,10 @@ fn read_limited(decoder: impl Read) -> io::Result<Vec<u8>> {
 
 fn decompress_snappy(data: &[u8]) -> io::Result<Vec<u8>> {
     let mut records = Vec::new();
-    let Some(mut blocks) = data.strip_prefix(XERIAL_MAGIC).and_then(|rest| rest.get(8..)) else {
+    let Some(mut blocks) = data
+        .strip_prefix(XERIAL_MAGIC)
+        .and_then(|rest| rest.get(XERIAL_VERSIONS_LEN..))
+    else {
         append_block(&mut records, data)?;
         return Ok(records);
     };

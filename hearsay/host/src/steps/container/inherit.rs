@@ -118,7 +118,7 @@ fn is_unset(value: &Value) -> bool {
 }
 
 fn is_equivalent(a: &Value, b: &Value) -> bool {
-    a == b || is_unset(a) && is_unset(b)
+    a == b || (is_unset(a) && is_unset(b))
 }
 
 /// Returns the key of an entry in one of the `CUMULATIVE_SETTINGS` lists. A new entry replaces an old one with the same
@@ -436,7 +436,8 @@ impl ContainerComparison<'_> {
             fields(&self.old["NetworkSettings"]["Networks"]).filter(|(name, _)| new_networks[name].is_null())
         {
             // The default network is not inherited if the options now name a network, because it only stood in for one.
-            if !(is_given && name == "bridge" && old.network_mode() == "bridge") {
+            let is_replaced_default = is_given && name == "bridge" && old.network_mode() == "bridge";
+            if !is_replaced_default {
                 if !is_exclusive(blueprint.network_mode()) {
                     blueprint.add_network(self.old, name);
                 } else if self.is_inheriting {
@@ -536,7 +537,7 @@ impl ContainerComparison<'_> {
             EXPLICIT_SETTINGS
                 .iter()
                 .any(|(setting, flags)| *setting == key && !self.options.values(flags).is_empty())
-                || key == "Cmd" && !self.options.command.is_empty()
+                || (key == "Cmd" && !self.options.command.is_empty())
         };
 
         for part in ["Config", "HostConfig"] {

@@ -63,6 +63,7 @@ impl ShellyComponent<'_> {
                 scale,
                 "}}",
             ));
+            // This is the id of the lamp's on/off point, which the command also turns on.
             let turns_on = (field.role != FieldRole::Position).then(|| format!("{}.{}", self.kind, self.number));
             point.with_command(command.map(|command| CommandSpec { turns_on, ..command }))
         };
@@ -170,6 +171,7 @@ impl ShellyComponent<'_> {
         let Self { prefix, key, .. } = *self;
         let input_at = |topic, outer: &[&str]| {
             let steps = || outer.iter().chain(path).map(|&key| PathStep::Key(key.into()));
+            // While the lamp is in one of `modes`, it has no such value. Otherwise `then` extracts the value.
             let unless_mode = |modes, then| {
                 Extractor::UnlessMode([Extractor::from_keys(&[outer, &["mode"]].concat()), then].into(), modes)
             };
@@ -207,6 +209,7 @@ impl ShellyComponent<'_> {
     /// Returns an event point for each kind of press of the button with this index.
     pub(super) fn press_points(&self, id: &str, name: &str, button: u8) -> [PointSpec; 4] {
         PRESS_EVENTS.map(|press| {
+            let on_any_payload = ValueDecoder::Trigger(None);
             let extract = Extractor::Event { component: self.key.into(), button, event: press };
             let input = PointInput {
                 topic: format!("{}/events/rpc", self.prefix),
@@ -220,7 +223,7 @@ impl ShellyComponent<'_> {
             point
                 .with_component("event")
                 .with_class("button")
-                .with_inputs([input], ValueDecoder::Trigger(None))
+                .with_inputs([input], on_any_payload)
         })
     }
 
