@@ -24,7 +24,7 @@ pub(crate) struct MemberRecord {
     pub(crate) metadata_version: u32,
     /// The encoded name and tags.
     pub(crate) metadata: Arc<[u8]>,
-    /// The tags that the metadata leave out.
+    /// The long tags, which the encoded metadata leave out.
     pub(crate) long_tags: Tags,
 }
 
@@ -144,7 +144,8 @@ impl MemberWatch {
 
     /// Queues the change of membership that an entry of the history reports, if any.
     fn on_event(&mut self, Event { who, what, .. }: Event) {
-        // An entry without an origin is a gap: this reader was too slow, and has missed entries.
+        // The origin is the member that the entry just read came from or is about. An entry without one is a gap: this
+        // reader was too slow, and has missed entries.
         let Some(origin) = self.events.origin() else {
             return self.catch_up();
         };

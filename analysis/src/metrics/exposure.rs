@@ -2,7 +2,8 @@
 //!
 //! An event spreads from its start until all awake nodes know it, or until its deadline. It met a fault if the fault
 //! was in effect at any node at any moment of that time. A leave or crash is in effect while its node is away.
-//! A *stay* is a node's time in the cluster, from its start to its end.
+//! A *stay* is a node's time in the cluster, from its start to its end. A run's *setting* includes its faults, and an
+//! *order* is the instruction to apply one of them, given by the master that conducts the experiment.
 
 use std::collections::BTreeMap;
 
@@ -68,7 +69,8 @@ impl FaultExposure {
                 .collect();
 
             let until_known = departures.iter().zip(&absences).map(|(departure, (gone_at, back_at))| {
-                let known_at = add_ms(*gone_at, departure.curve().time_to(1.0));
+                let share_of_nodes = 1.0;
+                let known_at = add_ms(*gone_at, departure.curve().time_to(share_of_nodes));
                 (*gone_at, known_at.min(*back_at))
             });
             unnoticed.push(is_departure.then(|| count_overlapping(&spreads, until_known.collect())));

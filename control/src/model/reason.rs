@@ -39,7 +39,8 @@ impl Task {
             .reason
             .as_ref()
             .is_some_and(|reason| reason.starts_with(SKIPPED_PREFIX));
-        self.state == State::Canceled && self.start_by.is_none() && has_prefix
+        let was_never_due = self.start_by.is_none();
+        self.state == State::Canceled && was_never_due && has_prefix
     }
 
     /// Returns the task's reason for a message about its whole job, which has to say which host is meant. The host's

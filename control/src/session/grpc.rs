@@ -1,6 +1,8 @@
 //! The gRPC form of the messages between the control server and its agents. This module has the generated client and
 //! server, and the conversions between the generated types and the plain types of `session`.
 //!
+//! An *order* is the numbered message that tells a host to run a task.
+//!
 //! An agent that enrols or opens a session may get these statuses:
 //!
 //! | status | meaning | the agent |

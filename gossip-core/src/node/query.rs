@@ -87,7 +87,7 @@ impl<A: Address> Node<A> {
         &mut self,
         now: Instant,
         id: EventId<A>,
-        (receipts, is_direct): (bool, bool),
+        (wants_receipts, is_direct): (bool, bool),
         respond_within: Duration,
     ) -> bool {
         if id.origin == self.local() {
@@ -97,7 +97,7 @@ impl<A: Address> Node<A> {
 
         let mut delays = ResponseDelays::new(&mut self.rng, self.members.live_count(), &self.config);
         let deadline = now + respond_within;
-        self.queries.receive(now, id, deadline, receipts, &mut delays);
+        self.queries.receive(now, id, deadline, wants_receipts, &mut delays);
         if is_direct {
             self.queries.respond_at_once(now, id);
         }
@@ -123,8 +123,9 @@ impl<A: Address> Node<A> {
     pub(super) fn on_response(&mut self, now: Instant, from: A, response: &Response<'_>, sender_is_live: bool) {
         let &Response { sequence, part } = response;
         let payload = match part {
-            Part::Acknowledged { answer } => {
-                self.queries.on_acknowledged(EventId { origin: from, sequence }, answer);
+            Part::Acknowledged { answer: is_for_answer } => {
+                self.queries
+                    .on_acknowledged(EventId { origin: from, sequence }, is_for_answer);
                 return;
             }
             Part::Received => None,

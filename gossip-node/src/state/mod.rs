@@ -310,7 +310,7 @@ impl Driver {
         state.is_some_and(|(owner, (head, _))| self.state.name_waits.hides(&owner, &head))
     }
 
-    /// Hides the state of a member's new life until its metadata arrive, but not beyond `until`.
+    /// Hides the state of a member's new life until its metadata (name and tags) arrive, but not beyond `until`.
     pub(crate) fn hide_state_until_named(&mut self, address: SocketAddr, until: Instant) {
         self.state.name_waits.await_name(address, until);
     }

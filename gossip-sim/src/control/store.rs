@@ -58,7 +58,8 @@ impl TaskLog {
 }
 
 impl Store {
-    /// Writes a change, and checks it. `jobs_created` counts all jobs that were ever created.
+    /// Writes a change, and checks it. Each verdict is recorded under the name of its checker, such as `once`.
+    /// `jobs_created` counts all jobs that were ever created.
     pub(super) fn apply(&mut self, change: Change, jobs_created: &mut u64, checkers: &mut Checkers) {
         match change {
             Change::Host(row) => {
@@ -103,10 +104,8 @@ impl Store {
 
     /// Records that an order number belongs to `task`. Fails if another task of the same host has that number.
     fn assign_order(&mut self, order: u64, task: &TaskKey) -> Verdict {
-        let owner = self
-            .orders
-            .entry((task.2.clone(), order))
-            .or_insert_with(|| task.clone());
+        let (_, _, host) = task;
+        let owner = self.orders.entry((host.clone(), order)).or_insert_with(|| task.clone());
         if owner == task {
             Ok(())
         } else {

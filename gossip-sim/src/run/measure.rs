@@ -56,7 +56,7 @@ impl Measured {
 }
 
 /// Executes all runs of a plan, and returns each run with the result of `reduce` for its measurements, in the order of
-/// the plan.
+/// the plan. `show` selects whether progress is shown on standard error.
 ///
 /// # Errors
 /// Returns the error of the first run that fails.
@@ -77,7 +77,8 @@ pub fn measure<R: Send>(
     pool::conduct_all(&plan.runs(), threads, show, work, |run, outcome| {
         let reduced = outcome.map_err(|error| MeasureError { run: pool::run_name(run), error })?;
         results.push((run.clone(), reduced));
-        Ok(None)
+        let line_to_print = None;
+        Ok(line_to_print)
     })?;
 
     results.sort_by_key(|(run, _)| run.index);

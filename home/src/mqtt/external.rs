@@ -89,8 +89,9 @@ impl<'a, I: DriverInput> BrokerLink<'a, I> {
     /// Passes messages in both directions until the connection fails.
     async fn serve(&mut self) -> io::Result<Infallible> {
         // Ask devices to describe themselves. The message is not retained, because the broker outlives the module.
-        self.publish(publish_packet(BIRTH_MESSAGE.0, BIRTH_MESSAGE.1.into(), false))
-            .await?;
+        let (topic, payload) = BIRTH_MESSAGE;
+        let retain = false;
+        self.publish(publish_packet(topic, payload.into(), retain)).await?;
         let (sender, mut outbox) = mpsc::unbounded_channel();
         self.send_event(LinkEvent::Connected(sender)).await?;
 
@@ -147,7 +148,7 @@ impl<'a, I: DriverInput> BrokerLink<'a, I> {
             return Ok(());
         }
 
-        // Waiting until a large message is committed bounds the memory of the driver's queue.
+        // Waiting until a large message is committed to the database bounds the memory of the driver's queue.
         let (committed, done) = (message_size(&publish) >= LARGE_MESSAGE_BYTES)
             .then(oneshot::channel)
             .unzip();

@@ -42,7 +42,8 @@ pub(super) struct ProviderContext {
     /// Distributes notices of changes to event streams. It runs only in a process with the commander role.
     pub(super) hub: Arc<NoticeHub>,
     pub(super) cache: Cache,
-    /// The identity under which the cache is recorded for deletions, or `None` if the cache is in memory.
+    /// The identity under which the cache is recorded as a place that may hold data of homes, or `None` if the cache is
+    /// in memory.
     pub(super) cache_place: Option<DataPlace>,
     /// The history stores, by region.
     pub(super) shards: BTreeMap<String, Shard>,
@@ -52,6 +53,7 @@ pub(super) struct ProviderContext {
     pub(super) totals: ProcessTotals,
     pub(super) activity: ModuleActivity,
     pub(super) health: HealthState,
+    /// How far this process has got with stopping, which it does in phases.
     pub(super) drain: Drain,
     /// The homes that have recently made requests. Heavy work for one home pauses while others are active.
     pub(super) active_homes: ActiveHomes,
@@ -198,6 +200,7 @@ impl HomeAccess for Caller {
         self.context.hub.forward_inquiry(&self, inquiry).await
     }
 
+    /// Submits `order`, the request for a command. Returns the command, and whether this call created it.
     async fn submit(self, id: String, order: Order) -> Result<(Command, bool), Problem> {
         self.submit_order(id, order).await
     }

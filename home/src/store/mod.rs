@@ -3,6 +3,8 @@
 //! It holds the settings, readings, commands and MQTT messages that must survive a restart. The module's logic,
 //! the *house*, starts from a `SavedHouse` and hands its changes over as an `UnsavedChanges`. A change is durable once
 //! its transaction commits.
+//!
+//! A *point* is one value of a device, and a *provider* is the service for remote access to which readings are sent.
 
 pub(crate) mod backup;
 mod column;

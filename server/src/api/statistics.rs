@@ -40,7 +40,10 @@ pub(super) async fn statistics(
     Extension(account): Extension<Account>,
     Parameters(StatisticsQuery { by, since }): Parameters<StatisticsQuery>,
 ) -> Result<Json<Vec<TaskStatistics>>, Problem> {
-    let since = since.map_or(0, |since| wall_time().0.saturating_sub(since.as_millis() as u64));
+    let since = since.map_or(0, |since| {
+        let Time(now_ms) = wall_time();
+        now_ms.saturating_sub(since.as_millis() as u64)
+    });
     app.read_in(ReadLane::Report, move |store| {
         store.statistics(by, Time(since), &account.name)
     })
@@ -113,12 +116,8 @@ pub(super) async fn metrics(
 async fn add_update_metrics(app: &App, text: &mut String) -> Result<(), Problem> {
     use update::State::{Failed, Inconsistent, RolledBack, RollingBack, Running, Successful};
     let read = |store: &Store| {
-        // The flag selects the patches instead of the other updates.
-        Ok((
-            store.updates_by_state(false)?,
-            store.updates_by_state(true)?,
-            store.components()?,
-        ))
+        let count_by_state = |of_patches: bool| store.updates_by_state(of_patches);
+        Ok((count_by_state(false)?, count_by_state(true)?, store.components()?))
     };
     let (updates, patches, mut components) = app.read_in(ReadLane::List, read).await?;
 

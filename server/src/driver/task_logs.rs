@@ -1,7 +1,7 @@
 //! Writes the output of tasks, as agents send it, to log files.
 //!
 //! An agent keeps each order (a task as sent to its host) with its log until the server tells it to forget the order.
-//! The driver does so only once the log is synced to disk.
+//! The driver, the thread that writes the database, does so only once the log is synced to disk.
 
 use std::collections::hash_map::Entry;
 use std::sync::mpsc::Receiver;
@@ -41,10 +41,10 @@ impl Driver {
         let Some(session) = self.sessions.get_mut(host) else {
             return Ok(None);
         };
-        // `former_task` looks up the task that the database has for an order.
         let log = match session.logs.entry(order) {
             Entry::Occupied(log) => Ok(log.into_mut()),
             Entry::Vacant(slot) => match self.store.former_task(host, order)? {
+                // An order above the newest one that is known to have reached the agent has no log yet.
                 Some(row) if order > session.newest_order => {
                     session.newest_order = order;
                     Ok(slot.insert(TaskLog::empty(&self.data_folder, &row.task)))

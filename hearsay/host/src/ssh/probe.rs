@@ -91,7 +91,8 @@ impl MachineProbe {
         let system = Some(self.value("PRETTY_NAME").trim_matches(['"', '\''])).filter(|name| !name.is_empty());
 
         // `options` is a feature level, which tells the server which options of `exec` this agent supports. The indices
-        // select words of the lines that `probe.sh` prints.
+        // select words: `memory` is the line `MemTotal: SIZE kB`, and `disk` is a row of `df`, which begins with the
+        // device, its size, the used space and the free space.
         json!({
             "system": system.unwrap_or("Linux"),
             "kernel": self.value("kernel"),

@@ -1,5 +1,7 @@
 //! Tests updates that come as an archive, and the hooks in it. The three strings that `StepHost::build_update` takes
 //! are the hooks that install the version, check its health and roll it back.
+//!
+//! A *step* is one part of an update on a host: it prepares, installs or restores a version.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;

@@ -25,8 +25,8 @@ impl AptHost {
     fn up() -> Self {
         let unused_network = 0;
         let host = Self(Demo(Sandbox::new(unused_network)));
-        let root = host.0.0.path("root");
-        let sandbox = &host.0.0;
+        let sandbox = host.sandbox();
+        let root = sandbox.path("root");
         host.run_apt_root(&["init"]);
 
         let mut up = hearsay(&["demo", "up", "1"]);
@@ -47,10 +47,16 @@ impl AptHost {
         host
     }
 
+    /// Returns the sandbox that has the test's folder.
+    fn sandbox(&self) -> &Sandbox {
+        let Self(Demo(sandbox)) = self;
+        sandbox
+    }
+
     /// Runs the script `apt-root` on the test's folder, and returns its output.
     fn run_apt_root(&self, arguments: &[&str]) -> String {
         let ended: CommandOutput = Command::new(APT_ROOT_SCRIPT)
-            .arg(self.0.0.path("root"))
+            .arg(self.sandbox().path("root"))
             .args(arguments)
             .output()
             .unwrap()
@@ -119,9 +125,9 @@ fn apt_orders_marks_and_runs_its_hooks_and_siblings_follow_a_downgrade() {
 
     let hook = format!(
         "DPkg::Post-Invoke {{ \"echo ran >>{}\"; }};\n",
-        host.0.0.path("hook").display()
+        host.sandbox().path("hook").display()
     );
-    host.0.0.write("root/etc/apt/apt.conf.d/hook", &hook);
+    host.sandbox().write("root/etc/apt/apt.conf.d/hook", &hook);
     host.assert_exit("update web=2 --apt --on h1 --soak 0s", 0, "SUCCESSFUL");
     assert_eq!(host.package_state(), "web=2 web-common=2 ; web-common");
 
@@ -138,7 +144,10 @@ fn apt_orders_marks_and_runs_its_hooks_and_siblings_follow_a_downgrade() {
     host.assert_exit("update rollback 5", 0, "1 restored");
     assert_eq!(host.package_state(), "web=2 web-common=2 ; web-common");
     // apt has run its hook for each of the three updates and the two rollbacks.
-    assert_eq!(fs::read_to_string(host.0.0.path("hook")).unwrap().lines().count(), 5);
+    assert_eq!(
+        fs::read_to_string(host.sandbox().path("hook")).unwrap().lines().count(),
+        5
+    );
 
     host.run_shell("apt-get install --yes web=2");
     host.publish("stable", "web=3", &[]);
@@ -252,7 +261,7 @@ fn a_patch_names_the_old_files_that_it_lacks_and_a_repository_that_fails() {
     }
 
     let apply = "patch apply --on h1 --soak 0s";
-    let [a, b] = ["a", "b"].map(|name| host.0.0.path(&format!("root/repository/{name}_1_all.deb")));
+    let [a, b] = ["a", "b"].map(|name| host.sandbox().path(&format!("root/repository/{name}_1_all.deb")));
     host.assert_exit(
         apply,
         1,
@@ -280,7 +289,7 @@ fn a_patch_names_the_old_files_that_it_lacks_and_a_repository_that_fails() {
     host.assert_exit(&format!("{apply} a=3"), 0, "patch 6 SUCCESSFUL");
     assert_eq!(host.package_state(), "a=3 b=2 ;");
 
-    host.0.0.write(
+    host.sandbox().write(
         "root/etc/apt/sources.list.d/gone.list",
         "deb [trusted=yes] copy:/nonexistent ./\n",
     );
@@ -367,8 +376,7 @@ fn a_phased_upgrade_is_listed_and_installed_when_it_is_named() {
     }
 
     let host = AptHost::up();
-    host.0
-        .0
+    host.sandbox()
         .write("root/etc/machine-id", "0123456789abcdef0123456789abcdef\n");
     host.publish("stable", "tool=1", &[]);
     host.run_shell("apt-get install --yes tool");

@@ -37,6 +37,7 @@ pub struct HistoryPeriod {
 #[serde(untagged)]
 pub enum History {
     Readings {
+        /// The time and value of each reading.
         readings: Vec<(i64, Value)>,
         /// The value of `from` that requests the next page, if there is one.
         next: Option<i64>,

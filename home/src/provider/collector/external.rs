@@ -89,6 +89,7 @@ async fn serve_connection(
                         if let Some((home, topic)) = UplinkTopic::parse(&publish.topic).filter(|_| !publish.retain) {
                             let job = ModuleMessage {
                                 payload: publish.payload,
+                                // The broker has checked the login of the module.
                                 password_hash: None,
                                 outbox: out.clone(),
                             };

@@ -24,6 +24,7 @@ const COMMAND_BYTES_MAX: usize = 2048;
 
 #[derive(Clone)]
 struct RecentCommand {
+    /// The time of arrival on the monotonic clock, in milliseconds.
     arrival: i64,
     home: String,
     id: String,
@@ -79,6 +80,7 @@ impl RecentCommands {
 
         for RecentCommand { id, payload, .. } in entries {
             let command = database.command(home, &id, now.wall).await?;
+            // `Accepted` means only that the provider has forwarded the command to the module.
             if command.is_none_or(|command| command.state != CommandState::Accepted) {
                 break;
             }

@@ -8,6 +8,9 @@
 //!
 //! A *release* describes the version that an update installs, and its *services* are the units that the user has named
 //! with `--service`. A *patch* upgrades the system's packages.
+//!
+//! A neighbour's rule says what is required of it. A `Part` and a `Dependent` must run, while a `Loose` unit may exit
+//! but must not fail.
 
 mod engine;
 mod relations;
@@ -318,11 +321,12 @@ impl Neighbours {
         let find_problem = |(unit, rule): (&Unit, NeighbourRule)| {
             let has_restarted = restarts.observe_unit(unit);
             // A unit may be gone, because the new version may no longer have it. A loosely bound unit may have exited.
-            let is_excused =
-                !unit.exists() && !unit.is_active_or_starting() || rule == NeighbourRule::Loose && !unit.has_crashed();
+            let is_loose = rule == NeighbourRule::Loose;
+            let is_gone = !unit.exists() && !unit.is_active_or_starting();
+            let is_excused = is_gone || (is_loose && !unit.has_crashed());
             unit.check_health(has_restarted)
                 .err()
-                .filter(|_| !is_excused || has_restarted && rule != NeighbourRule::Loose)
+                .filter(|_| !is_excused || (has_restarted && !is_loose))
         };
         let mut problems: Vec<String> = services::show(&mut context.shell, &names)?
             .iter()

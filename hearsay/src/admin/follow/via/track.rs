@@ -1,5 +1,5 @@
 //! Picks the messages about one job from Kafka's topics of status and output, drops duplicates, and tracks the job's
-//! state. It serves `--via`, and does no IO.
+//! state. It serves the option `--via`, with which a job is followed through Kafka, and does no IO.
 
 use std::collections::BTreeMap;
 

@@ -229,6 +229,6 @@ impl ResolvedInventory {
 pub(in crate::admin) fn is_yaml(text: &str) -> bool {
     let mut lines = text.lines().filter_map(|line| line.split_whitespace().next());
     lines.find(|word| !word.starts_with('#')).is_some_and(|word| {
-        word == "---" || word == "-" || word.starts_with(['{', '%']) || word.ends_with(':') && !word.starts_with(';')
+        word == "---" || word == "-" || word.starts_with(['{', '%']) || (word.ends_with(':') && !word.starts_with(';'))
     })
 }

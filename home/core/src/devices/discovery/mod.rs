@@ -25,6 +25,9 @@ use super::template::TemplateCache;
 
 pub(super) const DEFAULT_PREFIX: &str = "homeassistant";
 
+/// The fuel that is charged for each component in the description of a whole device.
+const COMPONENT_FUEL: usize = 100;
+
 /// The parts of a description's topic, `PREFIX/KIND/[NODE/]OBJECT/config`.
 #[derive(Clone, Copy)]
 pub(super) struct DiscoveryTopic<'a> {
@@ -75,6 +78,7 @@ pub(super) fn prefix_of(topic: &str) -> Option<&str> {
 
 /// Guesses from its keys whether a JSON payload is a description.
 pub(super) fn is_description(json: &Json) -> bool {
+    // Descriptions may abbreviate `topic` as `t`, and `components` as `cmps`.
     let is_typical =
         |key: &String| key.ends_with("topic") || key.ends_with("_t") || ["t", "cmps", "components"].contains(&&**key);
     json.as_object().is_some_and(|object| object.keys().any(is_typical))
@@ -171,7 +175,7 @@ fn add_component(
         return Ok(());
     }
 
-    meter.spend(100);
+    meter.spend(COMPONENT_FUEL);
     add_entity(
         DiscoveryTopic { kind: &kind, ..address },
         config,

@@ -2,7 +2,8 @@
 //!
 //! The tests run in virtual time, with a disk that fails, a process that crashes and a wall clock that steps. Times are
 //! in milliseconds, and *ticks* are the monotonic clock. A report is *fresh* if the device has just sent it, and
-//! a *replay* otherwise, like a retained MQTT message.
+//! a *replay* otherwise, like a retained MQTT message. A *point* is one value of a device, and an *order* is the
+//! request for a command.
 
 mod household;
 mod notifications;
