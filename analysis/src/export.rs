@@ -167,7 +167,11 @@ pub(crate) fn write_departures(
 
     for (run, departed_in_run) in study.experiment.runs.iter().zip(departed) {
         for (index, departed) in departed_in_run.iter().enumerate() {
-            let kind = if departed.how == Gone::Killed { "crash" } else { "leave" };
+            let kind = if departed.departure_kind == Gone::Killed {
+                "crash"
+            } else {
+                "leave"
+            };
             for (informed, ms) in [0.0].into_iter().chain(departed.curve().reached_ms).enumerate() {
                 out.write_record([
                     &run.index.to_string(),

@@ -39,7 +39,7 @@ struct AgentResults {
     /// True if the cluster converged, so that the run began.
     begun: bool,
     /// Time that joining took in milliseconds, and the number of new nodes.
-    joined: Option<(f64, u32)>,
+    joining: Option<(f64, u32)>,
     metrics: RunMetrics,
 }
 
@@ -407,7 +407,7 @@ impl AgentResults {
             .map(|convergence| (convergence.took_ns as f64 / 1e6, convergence.joined));
         Self {
             begun: run.begun,
-            joined,
+            joining: joined,
             metrics: RunMetrics::of(experiment, run),
         }
     }
@@ -431,7 +431,7 @@ impl AgentResults {
             return Cell::new("never".to_owned(), &[f64::INFINITY]);
         }
         Cell::maybe(
-            self.joined.filter(|(_, new_nodes)| *new_nodes > 1),
+            self.joining.filter(|(_, new_nodes)| *new_nodes > 1),
             |(took_ms, new_nodes)| {
                 Cell::new(
                     format!("{} ({new_nodes})", significant(took_ms / 1e3)),

@@ -70,7 +70,7 @@ impl Side {
     /// Returns the seed and the median time (milliseconds) of each cluster whose run is complete, by size and setting.
     /// Every planned size and setting has an entry, even if it has no such cluster.
     fn cluster_medians(&self) -> BTreeMap<&RunKey, Vec<(u64, f64)>> {
-        let planned = self.extras.iter().flat_map(|extras| &extras.planned);
+        let planned = self.extras.iter().flat_map(|extras| &extras.planned_runs);
         let mut clusters: BTreeMap<_, _> = planned.map(|run| (&run.key, Vec::new())).collect();
 
         for (experiment, extras) in self.results() {

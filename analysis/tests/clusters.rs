@@ -4,9 +4,9 @@
 //!
 //! `Sweep::new` starts a log from extra top-level keys of the plan, the number of nodes, the number of events and the
 //! end of the plan. `add_cluster` takes the run's number, the delay in milliseconds for each event and node, and a
-//! closure that adds further records. `analyse` returns the terminal's output and the Markdown report. `t0` returns the
-//! start time of an event, and `BEGIN` and `END` are the times at which each run begins and ends. The methods of a
-//! `script` take the run's number first, and `record_node` then takes the node's index.
+//! closure that adds further records. `analyse` returns the terminal's output and the Markdown report. `event_start`
+//! returns the start time of an event, and `BEGIN` and `END` are the times at which each run begins and ends. The
+//! methods of a `script` take the run's number first, and `record_node` then takes the node's index.
 
 mod synthetic;
 
@@ -15,7 +15,7 @@ use std::path::Path;
 
 use event_log::plan::{Backend, Part, node_name};
 use event_log::record::{APPLICATION_FAULTS, FaultCounts, MemberState, RecordBody};
-use synthetic::sweep::{BEGIN, END, Sweep, assert_contains, run_analysis, t0};
+use synthetic::sweep::{BEGIN, END, Sweep, assert_contains, event_start, run_analysis};
 use synthetic::{MS, addr};
 use tempfile::TempDir;
 
@@ -27,7 +27,7 @@ fn deliveries_after_the_wait_are_late_and_the_headline_agrees_with_the_log() {
     sweep.add_cluster(0, |_, node| if node < 19 { 100 } else { 1_900 }, |_| {});
     let lines = &mut sweep.script.lines;
     let is_received = |what: &RecordBody| matches!(what, RecordBody::EventReceived { .. });
-    lines.retain(|line| !(line.node == "n032" && is_received(&line.record.what) && line.record.at_ns > t0(2)));
+    lines.retain(|line| !(line.node == "n032" && is_received(&line.record.what) && line.record.at_ns > event_start(2)));
 
     let informed = |what: &RecordBody| {
         if let RecordBody::EventCompleted { informed, .. } = what {
@@ -244,7 +244,7 @@ fn what_an_application_orders_counts_like_a_fault_of_the_plan() {
         0,
         |_, node| if node == 1 { 10 } else { 900 },
         |script| {
-            let at = t0(0) + 50 * MS;
+            let at = event_start(0) + 50 * MS;
             let fault = APPLICATION_FAULTS;
             script.record_node(0, 2, at, RecordBody::FaultApplied { fault, active: true });
             script.record_node(0, 2, at + 800 * MS, RecordBody::FaultApplied { fault, active: false });

@@ -59,7 +59,7 @@ fn an_event_of_a_stream_is_late_by_its_own_start() {
 fn a_crash_after_the_limit_does_not_excuse_a_node_that_lacked_the_event() {
     let crash = |script: &mut Script| {
         let run = 0;
-        let last_event_start = synthetic::sweep::t0(2);
+        let last_event_start = synthetic::sweep::event_start(2);
         script.record_master(
             run,
             last_event_start + 1_000 * MS,

@@ -12,7 +12,7 @@ mod synthetic;
 
 use event_log::plan::node_name;
 use event_log::record::{FaultCounts, MemberState, RecordBody};
-use synthetic::sweep::{BEGIN, END, Sweep, assert_contains, t0};
+use synthetic::sweep::{BEGIN, END, Sweep, assert_contains, event_start};
 use synthetic::{MS, Script, addr};
 
 /// Returns a log of 4 nodes and 10 events, which start every 2 s and take 5 ms. `faults` is the plan's list of faults
@@ -70,9 +70,9 @@ fn a_fault_that_under_half_of_the_events_met_has_a_warning() {
     // The partition begins after the last event, or lasts from the start until just before the second event, or covers
     // half of the events.
     for (from, to, met) in [
-        (t0(9) + 10 * MS, END, 0),
-        (BEGIN, t0(1) - MS, 1),
-        (BEGIN, t0(4) + MS, 5),
+        (event_start(9) + 10 * MS, END, 0),
+        (BEGIN, event_start(1) - MS, 1),
+        (BEGIN, event_start(4) + MS, 5),
     ] {
         let sweep = sweep_with_faults(PARTITION, |script| record_fault_period(script, 0, from, to));
         let (output, report) = sweep.analyse();
@@ -94,7 +94,7 @@ fn all_periods_of_a_fault_count_and_faults_in_turn_count_together() {
     let sleep = "{ sleep = { duration = \"3s\" }, nodes = { random = 1 } }";
     let sweep = sweep_with_faults(&[sleep; 2].join(", "), |script| {
         for (fault, event) in [(0, 0), (1, 3), (0, 6)] {
-            record_fault_period(script, fault, t0(event) + MS, t0(event) + 3_001 * MS);
+            record_fault_period(script, fault, event_start(event) + MS, event_start(event) + 3_001 * MS);
         }
     });
 
@@ -114,7 +114,7 @@ fn all_periods_of_a_fault_count_and_faults_in_turn_count_together() {
 fn each_crash_of_a_node_has_its_own_detection_and_curve() {
     let sweep = sweep_with_faults("{ crash = { restart = \"1s\" }, nodes = { random = 1 } }", |script| {
         // The node is back before anybody notices its first crash.
-        for (at, is_noticed) in [(t0(2) - 50 * MS, false), (t0(6) - 50 * MS, true)] {
+        for (at, is_noticed) in [(event_start(2) - 50 * MS, false), (event_start(6) - 50 * MS, true)] {
             order_fault(script, 0, 3, at);
             script.record_master(0, at, RecordBody::NodeKilled { name: node_name(3) });
             if is_noticed {
@@ -149,8 +149,8 @@ fn each_crash_of_a_node_has_its_own_detection_and_curve() {
 #[test]
 fn a_leave_has_a_curve_and_is_in_effect_while_its_node_is_away() {
     let sweep = sweep_with_faults("{ leave = {}, nodes = { random = 1 } }", |script| {
-        order_fault(script, 0, 3, t0(2) - 50 * MS);
-        record_state_change(script, MemberState::Left, t0(2) - 50 * MS);
+        order_fault(script, 0, 3, event_start(2) - 50 * MS);
+        record_state_change(script, MemberState::Left, event_start(2) - 50 * MS);
     });
 
     let (output, report) = sweep.analyse();
@@ -204,7 +204,8 @@ fn the_counters_of_queues_show_that_a_bandwidth_was_limited() {
 #[test]
 fn an_event_is_not_unfinished_for_a_node_that_was_still_joining() {
     let added = RecordBody::NodeAdded { name: node_name(4), addr: addr(4) };
-    let (output, _) = sweep_with_faults("", |script| script.record_master(0, t0(9) - MS, added.clone())).analyse();
+    let (output, _) =
+        sweep_with_faults("", |script| script.record_master(0, event_start(9) - MS, added.clone())).analyse();
     assert!(
         !output.contains("warning") && !output.contains("incomplete"),
         "{output}"
@@ -215,7 +216,7 @@ fn an_event_is_not_unfinished_for_a_node_that_was_still_joining() {
 fn the_master_need_not_wait_for_an_origin_that_has_left_or_a_node_that_leaves_at_the_last_moment() {
     for (node, ms) in [(0, 10), (3, 1_500)] {
         let leave = "{ leave = {}, nodes = { random = 1 } }";
-        let mut sweep = sweep_with_faults(leave, |script| order_fault(script, 0, node, t0(9) + ms * MS));
+        let mut sweep = sweep_with_faults(leave, |script| order_fault(script, 0, node, event_start(9) + ms * MS));
 
         let last = sweep
             .script
@@ -265,7 +266,7 @@ fn a_later_outage_does_not_make_the_events_of_a_stream_faster() {
             1,
             &format!("every = \"2s\"\n[[setting]]\nname = \"s\"\nfault = [{faults}]"),
         );
-        let at = t0(0) + 1_000 * MS;
+        let at = event_start(0) + 1_000 * MS;
         let outage = |script: &mut Script| match is_crash {
             true => script.record_master(0, at, RecordBody::NodeKilled { name: node_name(3) }),
             false => record_fault_period(script, 1, at, at + 1_000 * MS),

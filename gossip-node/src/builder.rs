@@ -25,7 +25,7 @@ use crate::{Agent, Bytes, Config, Error, Events, Hook, Protocol, Transport, star
 pub struct Builder {
     config: Config,
     /// Inputs that a `Config` cannot hold, such as the hook, the transport and keys that the program supplies.
-    extras: StartInputs,
+    inputs: StartInputs,
     own_thread: bool,
 }
 
@@ -41,7 +41,7 @@ impl From<Config> for Builder {
         Self {
             config,
             // `()` is the hook that does nothing.
-            extras: StartInputs::new(Box::new(()), Overrides::default()),
+            inputs: StartInputs::new(Box::new(()), Overrides::default()),
             own_thread: false,
         }
     }
@@ -103,7 +103,7 @@ impl Builder {
     /// # }
     /// ```
     pub fn keys(mut self, keys: Keyring) -> Self {
-        self.extras.keys = Some(keys);
+        self.inputs.keys = Some(keys);
         self
     }
 
@@ -121,7 +121,7 @@ impl Builder {
 
     /// Adds a key and its value to the agent's initial state, which is in place before the agent meets any member.
     pub fn state(mut self, key: impl Into<String>, value: impl AsRef<[u8]>) -> Self {
-        self.extras
+        self.inputs
             .state
             .insert(key.into(), Some(Bytes::copy_from_slice(value.as_ref())));
         self
@@ -169,13 +169,13 @@ impl Builder {
 
     /// Replaces the UDP socket. The agent has the transport's address, so `bind` and `advertise` must not be set.
     pub fn transport(mut self, transport: impl Transport) -> Self {
-        self.extras.transport = Some(Box::new(transport));
+        self.inputs.transport = Some(Box::new(transport));
         self
     }
 
     /// Installs a hook, which observes the agent's inputs and outputs and can intercept its datagrams.
     pub fn hook(mut self, hook: impl Hook + 'static) -> Self {
-        self.extras.hook = Box::new(hook);
+        self.inputs.hook = Box::new(hook);
         self
     }
 
@@ -186,9 +186,9 @@ impl Builder {
     /// If the configuration or the address cannot be used.
     pub async fn start(self) -> Result<(Agent, Events), Error> {
         if self.own_thread {
-            start::start_on_thread(self.config, self.extras).await
+            start::start_on_thread(self.config, self.inputs).await
         } else {
-            start::start(self.config, self.extras).await
+            start::start(self.config, self.inputs).await
         }
     }
 }

@@ -179,7 +179,12 @@ impl WeakHandle {
 
     /// Does the work of [`Agent::call`]: repeats the request until the response arrives or the attempts are used up.
     pub(crate) async fn call(&self, to: SocketAddr, service: Service, payload: Bytes) -> Result<Bytes, Error> {
-        let begin = move |driver: &mut Driver| (driver.calls.begin(to, driver.wall.now_ms()), driver.member_name(to));
+        let begin = move |driver: &mut Driver| {
+            (
+                driver.calls.begin(to, driver.wall_clock.now_ms()),
+                driver.member_name(to),
+            )
+        };
         let ((id, mut response), name) = self.with(begin).await?;
 
         for (attempt, timeout_ms) in ATTEMPT_TIMEOUTS_MS.into_iter().enumerate() {

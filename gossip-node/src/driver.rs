@@ -68,13 +68,13 @@ pub struct Driver {
     /// The replicated key-value state of all members.
     pub(crate) state: Replication,
     #[cfg(feature = "long-messages")]
-    pub(crate) long: crate::long::LongMessages,
+    pub(crate) long_messages: crate::long::LongMessages,
     /// The agent's progress in catching up with the cluster.
     pub(crate) sync: SyncProgress,
     /// The monotonic clock.
     time: Time,
     /// The wall clock.
-    pub(crate) wall: WallClock,
+    pub(crate) wall_clock: WallClock,
     /// The Lamport clock that stamps events and queries.
     pub(crate) lamport_clock: LamportClock,
     /// Set once the agent has begun to hand its last events, answers and state over before it leaves.
@@ -138,10 +138,10 @@ impl Driver {
             long_tags,
             state,
             #[cfg(feature = "long-messages")]
-            long: parts.long,
+            long_messages: parts.long,
             sync: SyncProgress::default(),
             time,
-            wall,
+            wall_clock: wall,
             lamport_clock: LamportClock::default(),
             handover: None,
             _tasks: tasks,
@@ -337,7 +337,7 @@ impl Driver {
             .chain(self.network.counters())
             .chain(self.state.counters());
         #[cfg(feature = "long-messages")]
-        let all = all.chain(self.long.counters());
+        let all = all.chain(self.long_messages.counters());
         all.collect()
     }
 

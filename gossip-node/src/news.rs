@@ -55,7 +55,7 @@ impl Driver {
             Event::Stamp { stamp, .. } => self.lamport_clock.announced_stamp = Some(stamp),
             Event::UserEvent { id, payload, .. } => {
                 self.warn_if_too_long(id.origin, &payload);
-                let stamp = self.lamport_clock.receive(self.wall.now_ms());
+                let stamp = self.lamport_clock.receive(self.wall_clock.now_ms());
                 match frame::read_event(payload) {
                     Some((name, payload)) => {
                         self.append_stamped_line(id.origin, EventKind::Event { name, payload }, stamp);

@@ -238,7 +238,7 @@ impl Driver {
             return Err(CommandError::NoRoom.into());
         }
 
-        let stamp = self.lamport_clock.tick(self.wall.now_ms(), coalesce);
+        let stamp = self.lamport_clock.tick(self.wall_clock.now_ms(), coalesce);
         let command = Command::StartEvent { payload: framed, options };
         self.command_with_stamp(command, stamp)
             .map_err(|error| subtract_framing(error, overhead))?;

@@ -259,7 +259,7 @@ impl Queries {
 impl Driver {
     /// Handles a query of another member. If it is addressed to this agent, it becomes a line of the history.
     pub(crate) fn on_query(&mut self, now: Instant, id: EventId<SocketAddr>, payload: Bytes, respond_within: Duration) {
-        let stamp = self.lamport_clock.receive(self.wall.now_ms());
+        let stamp = self.lamport_clock.receive(self.wall_clock.now_ms());
         let query = frame::read_query(payload);
         self.reporting.frames_refused += u64::from(query.is_none());
 
@@ -269,7 +269,7 @@ impl Driver {
             Some((name, to, payload)) => {
                 let is_request = to.first().is_some_and(|label| label == addressees::REQUEST_LABEL);
                 let stamp = Stamp { request: is_request, ..stamp };
-                let ends_at = self.wall.now_ms() + respond_within.as_millis() as u64;
+                let ends_at = self.wall_clock.now_ms() + respond_within.as_millis() as u64;
                 let line = self.append_stamped_line(id.origin, EventKind::Query { name, payload, ends_at }, stamp);
 
                 let incoming = IncomingQuery {

@@ -375,7 +375,7 @@ impl Driver {
         }
 
         // The member's metadata are complete, so its history entry and its state need not wait any longer for a name.
-        self.introduce(address);
+        self.announce_newcomer(address);
         self.show_state_as_named(address);
 
         let Some(head) = item.head.filter(|_| scope == SyncScope::All) else {

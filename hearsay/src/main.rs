@@ -66,7 +66,7 @@ fn run() -> Result<ExitCode, Error> {
     // An agent starts this program again for each task (as a runner) and for each step of an update. These internal
     // commands are recognised first, because they need neither the argument parser nor the runtime.
     #[cfg(feature = "tasks")]
-    if let Some(outcome) = host::steps::from_agent() {
+    if let Some(outcome) = host::steps::run_if_requested() {
         return Ok(outcome?);
     } else if let Some(outcome) = host::runner::run_if_requested() {
         return Ok(outcome.map(|()| ExitCode::SUCCESS)?);

@@ -29,7 +29,7 @@ impl LimitCounters {
     }
 
     /// Counts that a limit was exceeded once more. `detail` is the message for the log.
-    pub(crate) fn count_excess(&self, limit: &'static str, detail: impl Display) {
+    pub(crate) fn count_exceeded_limit(&self, limit: &'static str, detail: impl Display) {
         self.update(limit, |count| count + 1, detail);
     }
 

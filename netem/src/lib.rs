@@ -180,7 +180,7 @@ impl Netem {
         peer: Endpoint,
         len: usize,
     ) -> Option<Duration> {
-        let mut links = self.schedule.links(direction, peer).peekable();
+        let mut links = self.schedule.bandwidth_queues(direction, peer).peekable();
         if links.peek().is_none() {
             return Some(Duration::ZERO);
         }

@@ -242,7 +242,11 @@ impl FaultSchedule {
     }
 
     /// Returns the bandwidth limits, each with its queue, that apply to `peer` in this direction.
-    pub(crate) fn links(&mut self, direction: Direction, peer: Endpoint) -> impl Iterator<Item = &mut BandwidthQueue> {
+    pub(crate) fn bandwidth_queues(
+        &mut self,
+        direction: Direction,
+        peer: Endpoint,
+    ) -> impl Iterator<Item = &mut BandwidthQueue> {
         self.models_mut(peer).filter_map(move |model| match model {
             FaultModel::Bandwidth(link) if link.bandwidth.direction == direction => Some(link),
             _ => None,

@@ -16,23 +16,23 @@ pub(crate) struct LogExtras {
     /// The plan with its extensions.
     pub plan: ExtendedPlan,
     /// All runs of the plan, by index.
-    pub planned: Vec<plan::Run>,
+    pub planned_runs: Vec<plan::Run>,
     /// The part of the plan's runs that the log covers, if the experiment was split into parts.
     pub part: Option<Part>,
     /// A description of the nodes, if another engine than the laboratory's master started them.
-    pub awaited: Option<String>,
+    pub external_nodes: Option<String>,
     /// The program that took the place of Hearsay's node, if the manifest names one.
     pub node_program: Option<NodeProgram>,
     /// True if the nodes were Serf agents. It is taken from the nodes' records, because older manifests do not name the
     /// program.
     pub is_serf: bool,
     /// True if any node recorded the state of a member.
-    pub has_changes: bool,
+    pub has_member_changes: bool,
     /// Each node's traffic counts at the beginning of the idle time before a run, by run and stay. A stay is a node's
     /// time in the cluster from one start to its end.
-    pub idle: BTreeMap<(u32, StayId), Snapshot<Traffic>>,
+    pub idle_traffic: BTreeMap<(u32, StayId), Snapshot<Traffic>>,
     /// The records of the reflector, by run.
-    pub reflected: BTreeMap<u32, ReflectorRecords>,
+    pub reflector_records: BTreeMap<u32, ReflectorRecords>,
 }
 
 /// The reflector's records of one run.
@@ -50,15 +50,15 @@ impl LogExtras {
     /// Creates the extras for a log of `plan`, before any record has been read.
     pub(crate) fn new(plan: ExtendedPlan, part: Option<Part>) -> Self {
         Self {
-            planned: plan.runs(),
+            planned_runs: plan.runs(),
             plan,
             part,
-            awaited: None,
+            external_nodes: None,
             node_program: None,
             is_serf: false,
-            has_changes: false,
-            idle: BTreeMap::new(),
-            reflected: BTreeMap::new(),
+            has_member_changes: false,
+            idle_traffic: BTreeMap::new(),
+            reflector_records: BTreeMap::new(),
         }
     }
 
@@ -83,7 +83,7 @@ impl LogExtras {
     /// Returns true if the nodes of a setting record the states of members. Hearsay's nodes do, and a program that
     /// speaks Maelstrom's protocol never does. Any other node program counts if the log has such a record.
     pub(crate) fn has_membership(&self, setting: &str) -> bool {
-        self.plan.program(setting).is_none() && (self.has_changes || self.describe_program(setting).is_none())
+        self.plan.program(setting).is_none() && (self.has_member_changes || self.describe_program(setting).is_none())
     }
 
     /// Returns the plan with the protocol of `setting` in place of its own, as the theoretical model needs it.
@@ -114,7 +114,7 @@ impl LogExtras {
 
     /// Returns the seed of the cluster of run `index`.
     pub(crate) fn cluster_seed(&self, experiment: &Experiment, index: u32) -> u64 {
-        self.planned
+        self.planned_runs
             .get(index as usize)
             .map_or(experiment.manifest.seed, |run| run.seed)
     }

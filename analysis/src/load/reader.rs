@@ -45,7 +45,7 @@ pub fn understand(log: Log) -> Experiment {
 pub(super) fn load(path: &Path) -> Result<(Experiment, LogExtras), ReadError> {
     let extended = extended_manifest_of(path)?;
     let extras = LogExtras {
-        awaited: extended.awaited.clone(),
+        external_nodes: extended.awaited.clone(),
         node_program: extended.node_program.clone(),
         ..LogExtras::new(extended.plan(), extended.part)
     };
@@ -235,7 +235,7 @@ impl Loader {
     /// Returns the run with this index, and adds it if it is new. A run that has not ended is extended to the time
     /// `at`.
     fn run_entry(&mut self, index: u32, at: Nanos) -> &mut Run {
-        let planned = self.extras.planned.get(index as usize).map(|run| &run.key);
+        let planned = self.extras.planned_runs.get(index as usize).map(|run| &run.key);
         let manifest = &self.manifest;
         let run = self.runs.entry(index).or_insert_with(|| {
             let key = planned
@@ -347,7 +347,7 @@ impl Loader {
     /// Processes a record of the reflector. A fault that the reflector applies on behalf of a node, the `victim`,
     /// counts as a fault of that node.
     fn on_network_line(&mut self, line: &Line, at: Nanos) {
-        let reflected = self.extras.reflected.entry(line.run).or_default();
+        let reflected = self.extras.reflector_records.entry(line.run).or_default();
 
         match (&line.record.what, network_victim(&line.node)) {
             (RecordBody::Counters { counts }, None) => reflected.counters.clone_from(counts),
@@ -420,7 +420,7 @@ impl Loader {
             }
 
             RecordBody::MemberChanged { member, state, incarnation, .. } => {
-                self.extras.has_changes = true;
+                self.extras.has_member_changes = true;
                 let change = Change {
                     observer: stay,
                     member: *member,
@@ -477,7 +477,7 @@ impl Loader {
 
                 let snapshot = Snapshot { run, at, life, counts };
                 if is_idle {
-                    self.extras.idle.insert((run, id), snapshot);
+                    self.extras.idle_traffic.insert((run, id), snapshot);
                 } else {
                     stay.traffic.push(snapshot);
                 }

@@ -31,7 +31,7 @@ pub(crate) fn counter_increase(experiment: &Experiment, extras: &LogExtras, run:
     });
 
     let reflected = extras
-        .reflected
+        .reflector_records
         .get(&run.index)
         .into_iter()
         .flat_map(|reflected| reflected.nodes.values());

@@ -15,7 +15,7 @@ pub(crate) struct DepartedNode {
     /// The node.
     pub node: StayId,
     /// The cause, which is either [`Gone::Killed`] or [`Gone::Left`].
-    pub how: Gone,
+    pub departure_kind: Gone,
     /// The time of the departure.
     pub at: Nanos,
     /// The number of nodes that stayed in the cluster from the departure until the end of the run, or until the next
@@ -52,7 +52,7 @@ impl DepartedNode {
             let survivors = (0..stays.len()).filter(|other| survives(*other)).count();
             Self {
                 node,
-                how,
+                departure_kind: how,
                 at,
                 survivors,
                 changes: run.changes.iter().filter(is_about_node).copied().collect(),

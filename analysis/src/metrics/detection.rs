@@ -146,7 +146,7 @@ impl Detection {
     /// Adds the nodes that were killed or said goodbye in `run`.
     fn add_departures(&mut self, experiment: &Experiment, run: &Run) {
         for departed in DepartedNode::all_in_run(experiment, run) {
-            let list = if departed.how == Gone::Killed {
+            let list = if departed.departure_kind == Gone::Killed {
                 &mut self.crashes
             } else {
                 &mut self.goodbyes
@@ -239,7 +239,7 @@ impl<'a> StayIndex<'a> {
 fn summarise_departure(experiment: &Experiment, departed: &DepartedNode) -> Departure {
     let [suspect_ms, dead_ms, left_ms] =
         [MemberState::Suspect, MemberState::Dead, MemberState::Left].map(|state| departed.reaction_times_ms(&[state]));
-    let known_ms = if departed.how == Gone::Killed {
+    let known_ms = if departed.departure_kind == Gone::Killed {
         &dead_ms
     } else {
         &left_ms

@@ -115,7 +115,7 @@ impl FaultEvidence {
             .filter_map(|stay| counts_in_run(stay, run.index))
             .collect();
         let in_network = extras
-            .reflected
+            .reflector_records
             .get(&run.index)
             .into_iter()
             .flat_map(|reflected| reflected.faults.values());
@@ -207,7 +207,7 @@ impl FaultEvidence {
         let count_gone = |how: Gone| {
             exposure::ordered_departures(experiment, run, fault, departed)
                 .iter()
-                .filter(|node| node.how == how && (how == Gone::Killed || has_left(experiment, run, node)))
+                .filter(|node| node.departure_kind == how && (how == Gone::Killed || has_left(experiment, run, node)))
                 .count()
         };
 

@@ -164,8 +164,8 @@ const IDLE_TIME_MIN: Nanos = 100_000_000;
 impl IdleTraffic {
     /// Measures the traffic in the idle time before `run`. Returns `None` if the log has no such time.
     pub(crate) fn before_run(experiment: &Experiment, extras: &LogExtras, run: &Run) -> Option<Self> {
-        // `idle` has each node's counts at the beginning of the idle time, by run and index of the stay.
-        let begins = extras.idle.range((run.index, 0)..=(run.index, usize::MAX));
+        // `idle_traffic` has each node's counts at the beginning of the idle time, by run and index of the stay.
+        let begins = extras.idle_traffic.range((run.index, 0)..=(run.index, usize::MAX));
         let usages: Vec<NodeUsage> = begins
             .filter_map(|((_, id), begin)| {
                 // The idle time ends with the node's first snapshot in the run.

@@ -32,7 +32,7 @@ pub(super) fn figures(study: &Study, supplement: &StudySupplement) -> Result<Vec
             for run_index in &setting.runs {
                 let size = study.experiment.runs[*run_index].key.size;
                 for departed in &supplement.departed[*run_index] {
-                    if departed.how == how && departed.survivors > 0 {
+                    if departed.departure_kind == how && departed.survivors > 0 {
                         curves.entry(size).or_default().push(departed.curve());
                     }
                 }

@@ -89,7 +89,7 @@ pub(crate) struct ReportLayout {
     /// The warnings that follow the result.
     pub warnings: Range<usize>,
     /// Rows of figures that stand side by side on a wide screen.
-    pub beside: Vec<Range<usize>>,
+    pub figure_rows: Vec<Range<usize>>,
     /// The first block of the appendix, which is collapsed at first.
     pub appendix: Option<usize>,
     /// The path of each table's CSV file, by the index of the table's block.

@@ -203,7 +203,7 @@ fn add_queues(study: &Study, extras: &LogExtras, page: &mut ReportPage) {
 fn add_reflector(study: &Study, extras: &LogExtras, page: &mut ReportPage) {
     let counters_of = |run: usize| {
         extras
-            .reflected
+            .reflector_records
             .get(&study.experiment.runs[run].index)
             .map(|reflected| &reflected.counters)
     };

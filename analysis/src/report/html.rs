@@ -54,7 +54,7 @@ pub(super) fn render_with_layout(report: &Report, layout: &ReportLayout) -> Stri
             "</details>",
         ),
     ];
-    for row in &layout.beside {
+    for row in &layout.figure_rows {
         let class = if row.len() % 3 == 0 { "beside three" } else { "beside" };
         groups.push((row, format!("<div class=\"{class}\">"), "</div>"));
     }

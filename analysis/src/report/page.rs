@@ -76,7 +76,7 @@ impl ReportPage {
     /// Adds figures that stand side by side.
     pub(crate) fn add_figure_row(&mut self, figures: Vec<Figure>) {
         self.layout
-            .beside
+            .figure_rows
             .push(self.blocks.len()..self.blocks.len() + figures.len());
         self.blocks.extend(figures.into_iter().map(Block::Figure));
     }

@@ -100,7 +100,10 @@ fn build_first_screen(study: &Study, supplement: &StudySupplement) -> Result<Rep
         page.add_text(&overview::explanation(supplement));
     }
 
-    page.add_text(&provenance(&study.experiment, supplement.extras.awaited.as_deref()));
+    page.add_text(&provenance(
+        &study.experiment,
+        supplement.extras.external_nodes.as_deref(),
+    ));
     Ok(page)
 }
 

@@ -40,7 +40,7 @@ pub(super) fn collect_warnings(study: &Study, supplement: &StudySupplement) -> V
         );
     }
 
-    let planned = supplement.extras.planned.len();
+    let planned = supplement.extras.planned_runs.len();
     if let Some(part) = supplement.extras.part {
         warnings.push(format!(
             "This is part {part}, with {} of the plan's {planned} runs. Join all parts with gossip-analysis merge.",
@@ -279,7 +279,7 @@ fn overload_warning(overload: Overload) -> String {
 fn reflector_warnings(extras: &LogExtras, run: &Run) -> impl Iterator<Item = String> {
     let counter = |name| {
         extras
-            .reflected
+            .reflector_records
             .get(&run.index)?
             .counters
             .get(name)

@@ -33,7 +33,7 @@ pub const BEGIN: u64 = START + 5_000 * MS;
 pub const END: u64 = BEGIN + 20_000 * MS;
 
 /// Returns the start time of an event. The events of a run are two seconds apart.
-pub fn t0(event: u32) -> u64 {
+pub fn event_start(event: u32) -> u64 {
     BEGIN + (100 + 2_000 * u64::from(event)) * MS
 }
 
@@ -95,7 +95,7 @@ impl Sweep {
             script.record_node(
                 run,
                 0,
-                t0(index),
+                event_start(index),
                 RecordBody::EventStarted { event: event.clone(), index, payload_bytes: 1 },
             );
             for node in 1..size {
@@ -105,7 +105,7 @@ impl Sweep {
                     from: addr(0),
                     via: Via::Push,
                 };
-                script.record_node(run, node, t0(index) + ms(index, node) * MS, what);
+                script.record_node(run, node, event_start(index) + ms(index, node) * MS, what);
             }
 
             let missing: Vec<String> = (1..size)
@@ -115,7 +115,7 @@ impl Sweep {
             let informed = size - missing.len() as u32;
             script.record_master(
                 run,
-                t0(index) + 1_500 * MS,
+                event_start(index) + 1_500 * MS,
                 RecordBody::EventCompleted { event, expected: size, informed, missing },
             );
         }

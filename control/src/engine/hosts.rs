@@ -321,7 +321,7 @@ impl HostEntry {
             session: None,
             disconnected_at: now.steady,
             is_dead: false,
-            due: BTreeSet::new(),
+            due_tasks: BTreeSet::new(),
             running: BTreeMap::new(),
         }
     }

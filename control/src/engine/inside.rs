@@ -52,7 +52,7 @@ impl Engine {
     /// Returns whether a host has a due or running task of a job.
     pub(crate) fn has_active_task(&self, name: &str, job: JobId) -> bool {
         self.hosts.get(name).is_some_and(|host| {
-            host.due
+            host.due_tasks
                 .iter()
                 .chain(host.running.values())
                 .any(|place| place.job == job)

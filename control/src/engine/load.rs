@@ -93,7 +93,7 @@ impl Engine {
                 )
             }
             (None, Some(start_by)) => {
-                host.due.insert(place);
+                host.due_tasks.insert(place);
                 let session_wait = stage.wait.unwrap_or(NewStage::WAIT);
                 (Some(start_by), session_wait)
             }

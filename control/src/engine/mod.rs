@@ -96,7 +96,7 @@ struct HostEntry {
     /// True if gossip membership considers the host dead.
     is_dead: bool,
     /// The tasks whose turn has come, and that wait for a session.
-    due: BTreeSet<TaskPlace>,
+    due_tasks: BTreeSet<TaskPlace>,
     /// Running tasks by the number of their order.
     running: BTreeMap<u64, TaskPlace>,
 }

@@ -123,7 +123,11 @@ impl Engine {
         self.reconcile_running_tasks(now, name, last_order, &open_orders);
         self.reconcile_other_orders(now, name, open_orders, former);
 
-        let due = self.hosts.get(name).map(|host| host.due.clone()).unwrap_or_default();
+        let due = self
+            .hosts
+            .get(name)
+            .map(|host| host.due_tasks.clone())
+            .unwrap_or_default();
         for place in due {
             self.start_task(now, place);
         }

@@ -34,7 +34,7 @@ impl Engine {
         let default_wait = if host.is_dead { Duration::ZERO } else { NewStage::WAIT };
         let wait = stage.row.wait.unwrap_or(default_wait);
         task.start_by = Some(now.wall.after(wait));
-        host.due.insert(place);
+        host.due_tasks.insert(place);
 
         if host.session.is_some() {
             self.start_task(now, place);
@@ -58,7 +58,7 @@ impl Engine {
 
         let number = host.row.next_order;
         host.row.next_order += 1;
-        host.due.remove(&place);
+        host.due_tasks.remove(&place);
         host.running.insert(number, place);
 
         let time_limit = stage.row.timeout + GRACE_PERIOD;
@@ -203,7 +203,7 @@ impl Engine {
         if was_due {
             self.timers.stop(&Timer::Task(place));
             if let Some(host) = self.hosts.get_mut(&task.host) {
-                host.due.remove(&place);
+                host.due_tasks.remove(&place);
                 if let Some(number) = task.order_number {
                     host.running.remove(&number);
                 }

@@ -21,7 +21,7 @@ use super::time::Time;
 
 /// An update that a user asks for.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(from = "Fields")]
+#[serde(from = "RequestFields")]
 #[non_exhaustive]
 pub struct NewUpdate {
     /// The release.
@@ -41,7 +41,7 @@ pub struct NewUpdate {
 /// beside a flattened struct. [`Release`] and [`NewUpdate`] describe each key.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Fields {
+struct RequestFields {
     name: String,
     version: String,
     kind: Kind,
@@ -100,8 +100,8 @@ impl NewUpdate {
     }
 }
 
-impl From<Fields> for NewUpdate {
-    fn from(fields: Fields) -> Self {
+impl From<RequestFields> for NewUpdate {
+    fn from(fields: RequestFields) -> Self {
         let defaults = Release::new(&fields.name, &fields.version, fields.kind);
         let release = Release {
             artifact: fields.artifact,

@@ -24,7 +24,7 @@ impl<A: Address> Node<A> {
             return Err(CommandError::Left);
         }
 
-        self.sends_short = false;
+        self.sends_short_datagrams = false;
         match request {
             Request::Flush => {
                 // Members are polled until they have all events that this node has started so far.

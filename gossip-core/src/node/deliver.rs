@@ -58,7 +58,7 @@ impl<A: Address> Node<A> {
         self.count_evicted(evicted);
 
         // A node that emulates wire version 1 has no extensions, and so no stamps. The stamp 0 means none.
-        let stamp = if self.has_extensions() { stamp } else { 0 };
+        let stamp = if self.speaks_wire_v2() { stamp } else { 0 };
         let is_repair = arrival.is_repair && arrival.from == rumor.origin;
         match received {
             ReceiveOutcome::New { payload, kept } => {
@@ -125,7 +125,7 @@ impl<A: Address> Node<A> {
     /// Records an event in its ledger. Returns false if it was delivered or reported as missed before. Returns true for
     /// a rumor that no ledger tracks, such as a query.
     fn record_in_ledger(&mut self, now: Instant, rumor: &Rumor<'_, A>) -> bool {
-        if rumor.sequence & QUERY_BIT != 0 || rumor.origin == self.local() || !self.has_extensions() {
+        if rumor.sequence & QUERY_BIT != 0 || rumor.origin == self.local() || !self.speaks_wire_v2() {
             return true;
         }
 

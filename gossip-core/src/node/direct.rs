@@ -44,12 +44,12 @@ impl<A: Address> Node<A> {
         let sequence = query.sequence;
         self.direct_queries
             .insert(sequence, PendingDirectQuery { query, members, attempts: 0 });
-        self.on_ask_timeout(now, sequence);
+        self.on_direct_query_timeout(now, sequence);
     }
 
     /// Sends a direct query to the live addressees that have not confirmed it, and schedules the next repetition with
     /// exponential backoff. Drops the query's state if no such addressee is left.
-    pub(super) fn on_ask_timeout(&mut self, now: Instant, sequence: u64) {
+    pub(super) fn on_direct_query_timeout(&mut self, now: Instant, sequence: u64) {
         let Some(mut pending) = self.direct_queries.remove(&sequence) else {
             return;
         };

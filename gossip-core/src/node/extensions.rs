@@ -73,7 +73,7 @@ impl<A: Address> Node<A> {
     }
 
     /// Returns false if this node emulates wire version 1.
-    pub(super) const fn has_extensions(&self) -> bool {
+    pub(super) const fn speaks_wire_v2(&self) -> bool {
         self.wire_version >= EXTENSIONS_VERSION_MIN
     }
 

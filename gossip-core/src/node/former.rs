@@ -289,7 +289,7 @@ impl<A: Address> Node<A> {
     pub(super) const fn minutes_to_call(&self, state: MemberState) -> u8 {
         match (state, self.phase) {
             // A node without extensions emulates wire version 1, which has no such time limit.
-            _ if !self.has_extensions() => UNLIMITED_MINUTES,
+            _ if !self.speaks_wire_v2() => UNLIMITED_MINUTES,
             (MemberState::Left, NodePhase::Leaving(_)) => LEFT_TOGETHER_MINUTES,
             (MemberState::Left, _) => GRACE_MINUTES,
             _ => UNLIMITED_MINUTES,

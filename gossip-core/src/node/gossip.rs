@@ -131,7 +131,7 @@ impl<A: Address> Node<A> {
             .random_peers(count, except, &mut self.rng, &mut self.drawn_slots);
         // A node has the extensions unless it emulates wire version 1.
         let has_successor =
-            self.config.fanout == Fanout::Logarithmic && self.has_extensions() && self.draw_successor(except);
+            self.config.fanout == Fanout::Logarithmic && self.speaks_wire_v2() && self.draw_successor(except);
 
         let allowed = usize::from(self.config.forwards_max.saturating_sub(self.round.forwards));
         if self.drawn_slots.len() > allowed {

@@ -185,7 +185,7 @@ pub struct Node<A: Address> {
     outbox: Outbox<A>,
     /// True while the node answers a datagram that asks for short responses, or queues or encodes a short datagram (see
     /// `SHORT_LEN`).
-    sends_short: bool,
+    sends_short_datagrams: bool,
     /// Events for the application.
     events: VecDeque<Event<A>>,
     counters: Counters,
@@ -202,7 +202,7 @@ impl<A: Address> Node<A> {
     #[cfg_attr(debug_assertions, inline(never))] // See the module `precompiled`.
     pub fn handle(&mut self, now: Instant, input: Input<'_, A>) -> Result<Outcome<A>, InputError> {
         self.check_for_stall(now, matches!(input, Input::Timeout));
-        self.sends_short = false;
+        self.sends_short_datagrams = false;
 
         // Excess queries are dropped at the next input instead of on receipt, so that the application can first close
         // the queries that are not meant for it.
@@ -280,7 +280,7 @@ impl<A: Address> Node<A> {
                 Timer::IndirectProbe(seq) => self.on_indirect_probe_timeout(now, seq),
                 Timer::Tombstone(slot) => self.forget_member(slot),
                 Timer::Successor => self.on_successor_timeout(now),
-                Timer::DirectQuery(sequence) => self.on_ask_timeout(now, sequence),
+                Timer::DirectQuery(sequence) => self.on_direct_query_timeout(now, sequence),
             }
         }
 
@@ -297,9 +297,9 @@ impl<A: Address> Node<A> {
     /// Queues a message whose earlier copy got no answer. The path may lose long datagrams, so this message and its
     /// answers use short ones.
     fn enqueue_short(&mut self, to: A, content: MessageContent<A>) {
-        let was_short = core::mem::replace(&mut self.sends_short, true);
+        let was_short = core::mem::replace(&mut self.sends_short_datagrams, true);
         self.enqueue(to, content);
-        self.sends_short = was_short;
+        self.sends_short_datagrams = was_short;
     }
 
     /// Adds a message to the outbox. If the outbox is full, the message is dropped and counted.
@@ -308,7 +308,7 @@ impl<A: Address> Node<A> {
         if self.outbox.len() >= self.config.outbox_max {
             self.counters.transmits_refused += 1;
         } else {
-            let outgoing = OutgoingMessage { to, content, is_short: self.sends_short };
+            let outgoing = OutgoingMessage { to, content, is_short: self.sends_short_datagrams };
             // The result is false if the oldest failure detection message was dropped to make room.
             let keeps_all = self.outbox.push_back(outgoing, self.config.datagrams_per_second_max);
             self.counters.transmits_refused += u64::from(!keeps_all);

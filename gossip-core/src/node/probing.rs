@@ -7,7 +7,7 @@
 //! run of a node. A *detour* records which helper, if any, reached a member that did not answer directly.
 //!
 //! A node can emulate older ones: `is_current_release` is false if it emulates release 0.1.2 or earlier, and
-//! `has_extensions` is false if it emulates wire version 1.
+//! `speaks_wire_v2` is false if it emulates wire version 1.
 
 use core::time::Duration;
 
@@ -208,7 +208,7 @@ impl<A: Address> Node<A> {
                 self.confirm_suspicion(slot, self.local(), None);
                 // The suspicion is gossiped again, because anti-entropy does not cover suspicions, and the earlier
                 // updates may have reached no live member.
-                if self.has_extensions() {
+                if self.speaks_wire_v2() {
                     self.updates.insert(slot);
                 }
             }

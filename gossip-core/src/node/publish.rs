@@ -97,7 +97,7 @@ impl<A: Address> Node<A> {
     pub(super) fn next_id(&mut self, kind: RumorKind) -> EventId<A> {
         let origin = self.local();
         // A node that emulates wire version 1 has no extensions, and numbers its queries together with its events.
-        let uses_query_numbers = kind != RumorKind::Event && self.has_extensions();
+        let uses_query_numbers = kind != RumorKind::Event && self.speaks_wire_v2();
         let next = if uses_query_numbers {
             &mut self.next_query_sequence
         } else {

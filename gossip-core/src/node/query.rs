@@ -143,7 +143,7 @@ impl<A: Address> Node<A> {
                     let id = EventId { origin: self.local(), sequence };
                     let payload = Bytes::copy_from_slice(payload);
                     self.events.push_back(Event::QueryAnswer { id, from, payload });
-                } else if self.has_extensions() {
+                } else if self.speaks_wire_v2() {
                     self.events.push_back(Event::QueryReceipt {
                         id: EventId { origin: self.local(), sequence },
                         from,

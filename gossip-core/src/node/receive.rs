@@ -95,7 +95,7 @@ impl<A: Address> Node<A> {
             return false;
         }
 
-        self.sends_short = datagram.wants_short;
+        self.sends_short_datagrams = datagram.wants_short;
         self.counters.datagrams_accepted += 1;
         self.counters.datagrams_newer_version += u64::from(datagram.version > wire::VERSION);
 
@@ -106,7 +106,7 @@ impl<A: Address> Node<A> {
         {
             self.on_datagram_accepted(now);
             self.on_equal_digest(now);
-            if self.sends_short || !self.outbox.push_ack(from, seq, self.config.datagrams_per_second_max) {
+            if self.sends_short_datagrams || !self.outbox.push_ack(from, seq, self.config.datagrams_per_second_max) {
                 self.send(from, Message::Ack { seq });
             }
             return false;
@@ -198,7 +198,7 @@ impl<A: Address> Node<A> {
             self.on_proof(now, from, number, message);
         }
 
-        let is_handled = sender_is_live && self.has_extensions() && self.on_extensions(now, from, message, &extensions);
+        let is_handled = sender_is_live && self.speaks_wire_v2() && self.on_extensions(now, from, message, &extensions);
         if !is_handled {
             self.on_message(now, from, message, &sender, sender_is_live, corrections);
         }
@@ -375,7 +375,7 @@ impl<A: Address> Node<A> {
                     && now < self.former_members.inherits_until
                 {
                     // A node that has just asked to join adopts the list's dead and departed members as former members.
-                    let limits_calls = self.has_extensions();
+                    let limits_calls = self.speaks_wire_v2();
                     self.former_members.inherit(addr, claim, limits_calls);
                 }
                 // Only a claim that an unknown member is alive adds it to the table.

@@ -135,8 +135,9 @@ impl<A: Address> Node<A> {
         };
         // Only the body is relayed. Without encryption, `encode` also writes a header, which is cut off here. With
         // encryption it writes none, and only the outer datagram is encrypted.
-        let start = if self.seal_len() == 0 { HEADER_LEN } else { 0 };
-        let mut inner: Vec<u8> = alloc::vec![0; len.checked_sub(self.seal_len() + Relay::<A>::OVERHEAD_MAX)?];
+        let start = if self.encryption_overhead() == 0 { HEADER_LEN } else { 0 };
+        let mut inner: Vec<u8> =
+            alloc::vec![0; len.checked_sub(self.encryption_overhead() + Relay::<A>::OVERHEAD_MAX)?];
         let end = self.encode(now, &mut inner, to, content)?;
 
         let body = Relay { opens_route, peer: to, body: &inner[start..end] }.to_bytes();
@@ -161,9 +162,9 @@ impl<A: Address> Node<A> {
         let can_forward = !self.is_rate_limited() && self.detector.stall.input_delayed_since().is_none();
         // A node that allows both encrypted and plain datagrams could reveal secrets, or vouch for a forgery.
         #[cfg(feature = "keyring")]
-        let can_forward = can_forward && !self.sealing.is_mixed();
-        let can_forward =
-            can_forward && relay.body.len() + self.seal_len() + Relay::<A>::OVERHEAD_MAX <= self.config.datagram_max;
+        let can_forward = can_forward && !self.sealing.allows_plain();
+        let can_forward = can_forward
+            && relay.body.len() + self.encryption_overhead() + Relay::<A>::OVERHEAD_MAX <= self.config.datagram_max;
         if !can_forward || relay.peer == from || self.live_peer(&relay.peer).is_none() {
             self.counters.detours_refused += 1;
             return;

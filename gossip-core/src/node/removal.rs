@@ -66,7 +66,7 @@ impl<A: Address> Node<A> {
 
         let addr = self.members.row(slot).addr;
         // Only a node that emulates wire version 1 lacks the extensions.
-        if self.has_extensions() {
+        if self.speaks_wire_v2() {
             // This node keeps contacting dead members indefinitely, but a removed one only for a while.
             self.former_members.limit_calls(&addr);
         }

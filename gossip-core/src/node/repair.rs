@@ -15,8 +15,8 @@
 //!
 //! An event is *handed over* once at least one other member has it. The log's `life` identifies this start of the node.
 //! A *helper* is a member that relays datagrams to another one. A *short* datagram has at most `SHORT_LEN` bytes, and
-//! `sends_short` asks for such datagrams. `has_extensions` is false only for a node that emulates wire version 1, and
-//! `is_current_release` only for one that emulates release 0.1.2 or earlier.
+//! `sends_short_datagrams` asks for such datagrams. `speaks_wire_v2` is false only for a node that emulates wire
+//! version 1, and `is_current_release` only for one that emulates release 0.1.2 or earlier.
 
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
@@ -119,7 +119,7 @@ impl<A: Address> Node<A> {
 
     /// Appends a new event of this node to the log, from which it can be resent.
     pub(super) fn log_event(&mut self, sequence: u64, entry: LogEntry) {
-        if !self.has_extensions() {
+        if !self.speaks_wire_v2() {
             return;
         }
 
@@ -169,7 +169,7 @@ impl<A: Address> Node<A> {
     /// Full stores differ in what they have evicted, so further datagrams would mostly carry duplicates and overflow
     /// the receiver's buffer. The origins repair the rest.
     pub(super) fn has_synced_enough(&self, now: Instant, datagrams: usize) -> bool {
-        datagrams >= BURST_DATAGRAMS_MAX && self.has_extensions() && self.is_store_full(now)
+        datagrams >= BURST_DATAGRAMS_MAX && self.speaks_wire_v2() && self.is_store_full(now)
     }
 
     /// Returns true if the gossip store has evicted an event within the last `event_lifetime`.
@@ -356,7 +356,7 @@ impl<A: Address> Node<A> {
             return;
         };
 
-        self.sends_short |= attempts % POLLS_PER_ROUND_MAX == POLLS_PER_ROUND_MAX - 1;
+        self.sends_short_datagrams |= attempts % POLLS_PER_ROUND_MAX == POLLS_PER_ROUND_MAX - 1;
         if !holes.is_empty() {
             // Each round without progress halves the burst, since the path may drop these events whenever they come.
             let datagrams = (BURST_DATAGRAMS_MAX / self.window_count())
@@ -483,7 +483,7 @@ impl<A: Address> Node<A> {
             self.outbox.push_front(OutgoingMessage {
                 to,
                 content: MessageContent::Repair(repair),
-                is_short: self.sends_short,
+                is_short: self.sends_short_datagrams,
             });
         }
         Some(encoder.finish())

@@ -101,7 +101,7 @@ impl<A: Address> Sealing<A> {
 
     /// Returns true if this node has a keyring, but also sends or accepts plain datagrams. Such a node must not relay,
     /// because it would reveal encrypted contents, or vouch for a datagram that anybody could have sent.
-    pub(super) fn is_mixed(&self) -> bool {
+    pub(super) fn allows_plain(&self) -> bool {
         self.keyring().is_some_and(|keyring| keyring.plain() != Plain::Refused)
     }
 

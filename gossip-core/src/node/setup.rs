@@ -197,7 +197,7 @@ impl<A: Address> Node<A> {
             #[cfg(feature = "keyring")]
             sealing: Self::initial_sealing(local, setup)?,
             outbox: Outbox::new(),
-            sends_short: false,
+            sends_short_datagrams: false,
             events: VecDeque::new(),
             counters: Counters::default(),
             drawn_slots: Vec::new(),

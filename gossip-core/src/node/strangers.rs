@@ -138,7 +138,7 @@ impl<A: Address> Node<A> {
             // This is the response to a `Join`, from a member that this node considers dead and that cannot refute that
             // yet. Another `Join` would only bring another list. A node that emulates wire version 1 has no extensions,
             // and joins again nevertheless.
-            Message::Members if self.members.peer_count() == 0 && self.has_extensions() => return,
+            Message::Members if self.members.peer_count() == 0 && self.speaks_wire_v2() => return,
             _ if self.members.peer_count() == 0 => {
                 self.send_join(now, from);
                 return;

@@ -138,10 +138,10 @@ impl<A: Address> Node<A> {
         let len = buffer.len().min(self.config.datagram_max);
         // This is the fast path for the unencrypted `Ack` of a routine probe, which the outbox holds apart from its
         // queues.
-        if self.seal_len() == 0
+        if self.encryption_overhead() == 0
             && let Some((to, seq)) = self.outbox.pop_ack()
         {
-            self.sends_short = false;
+            self.sends_short_datagrams = false;
             match self.encode_message(now, &mut buffer[..len], to, &Message::Ack { seq }) {
                 Some(len) => return Some(Transmit { to, len }),
                 None => self.counters.transmits_unencodable += 1,
@@ -159,7 +159,7 @@ impl<A: Address> Node<A> {
         let rate = self.config.datagrams_per_second_max;
         while let Some(outgoing) = self.outbox.pop(now, rate) {
             let OutgoingMessage { mut to, mut content, is_short } = outgoing;
-            self.sends_short = is_short;
+            self.sends_short_datagrams = is_short;
             let len_max = if is_short { len.min(SHORT_LEN) } else { len };
             let buffer = &mut buffer[..len_max];
 
@@ -262,7 +262,7 @@ impl<A: Address> Node<A> {
     }
 
     /// Returns the number of bytes that encryption adds to each datagram, or 0 if this node does not encrypt.
-    pub(super) fn seal_len(&self) -> usize {
+    pub(super) fn encryption_overhead(&self) -> usize {
         #[cfg(feature = "keyring")]
         if self.sealing.seals() {
             return SEALED_HEADER_LEN + TAG_LEN;
@@ -279,11 +279,11 @@ impl<A: Address> Node<A> {
 
     #[inline(always)]
     fn begin_datagram(&self, encoder: &mut Encoder<'_>, message: &Message<'_, A>) -> Option<()> {
-        if self.seal_len() == 0 {
+        if self.encryption_overhead() == 0 {
             encoder.reserve_header(self.header)?;
         }
         encoder.begin(self.sender_fields(), message)?;
-        if self.sends_short {
+        if self.sends_short_datagrams {
             encoder.want_short();
         }
         Some(())
@@ -358,7 +358,7 @@ impl<A: Address> Node<A> {
     pub(super) fn push_news(&mut self, now: Instant, encoder: &mut Encoder<'_>, to: A, with_events: bool) {
         let limit = self.retransmit_limit();
         let is_crowded = self.updates_overflow_datagram();
-        let has_extensions = self.has_extensions();
+        let has_extensions = self.speaks_wire_v2();
         // A restarted node sends updates about itself more often, because a member that learns of the restart from a
         // header alone lacks the node's metadata.
         let restarted_slot = Some(self.members.me())
@@ -454,7 +454,7 @@ impl<A: Address> Node<A> {
             self.outbox.push_front(OutgoingMessage {
                 to,
                 content: MessageContent::List { list: rest, cursor },
-                is_short: self.sends_short,
+                is_short: self.sends_short_datagrams,
             });
         }
         Some(encoder.finish())
@@ -471,7 +471,7 @@ impl<A: Address> Node<A> {
             let mut update = update_about(&self.members, &self.detector, slot);
             // A newcomer would record a removed member as dead, and would try to contact it forever.
             let is_withheld =
-                matches!(list, ListScope::Members) && self.has_extensions() && self.members.is_removed(slot);
+                matches!(list, ListScope::Members) && self.speaks_wire_v2() && self.members.is_removed(slot);
             if is_withheld || !is_in_buckets(protocol_hash(&update.addr).finish(), bits, member_buckets) {
                 continue;
             }
@@ -513,7 +513,7 @@ impl<A: Address> Node<A> {
         // The buffer may be shorter than the configuration says.
         batch.symbols_per_datagram = batch
             .symbols_per_datagram
-            .min(self.symbols_that_fit(buffer.len() + self.seal_len()));
+            .min(self.symbols_that_fit(buffer.len() + self.encryption_overhead()));
 
         if batch.symbol_bytes.is_empty() {
             // All symbols are computed at once, because that takes a pass over all known items. If the items change
@@ -535,7 +535,7 @@ impl<A: Address> Node<A> {
             self.outbox.push_front(OutgoingMessage {
                 to,
                 content: MessageContent::Sketch(batch),
-                is_short: self.sends_short,
+                is_short: self.sends_short_datagrams,
             });
         }
 
@@ -602,7 +602,7 @@ impl<A: Address> Node<A> {
             self.outbox.push_front(OutgoingMessage {
                 to,
                 content: MessageContent::Missing(missing),
-                is_short: self.sends_short,
+                is_short: self.sends_short_datagrams,
             });
         }
         Some(encoder.finish())

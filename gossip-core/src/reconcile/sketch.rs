@@ -53,13 +53,13 @@ impl Symbol {
 
     fn add(&mut self, item: Item, count: u8) {
         self.sum ^= item;
-        self.checksum ^= check(item);
+        self.checksum ^= item_checksum(item);
         self.count = self.count.wrapping_add(count);
     }
 
     /// Returns the item and its count, [`COUNT_ADDED`] or [`COUNT_SUBTRACTED`], if the symbol holds exactly one item.
     fn single_item(self) -> Option<(Item, u8)> {
-        (matches!(self.count, COUNT_ADDED | COUNT_SUBTRACTED) && self.checksum == check(self.sum))
+        (matches!(self.count, COUNT_ADDED | COUNT_SUBTRACTED) && self.checksum == item_checksum(self.sum))
             .then_some((self.sum, self.count))
     }
 }
@@ -167,7 +167,7 @@ impl SymbolIndices {
 }
 
 /// Returns the checksum of an item. The constant is "hearsay!" in ASCII.
-fn check(item: Item) -> u32 {
+fn item_checksum(item: Item) -> u32 {
     (mix(item ^ 0x6865_6172_7361_7921) >> 32) as u32
 }
 
@@ -281,7 +281,7 @@ mod tests {
 
         assert_eq!(places(0), [0, 1, 3, 27, 28, 89, 157, 379]);
         assert_eq!(places(0xdead_beef_0bad_cafe), [0, 2, 4, 6, 7, 10, 84, 130]);
-        assert_eq!(check(1), 0xc07c_d200);
+        assert_eq!(item_checksum(1), 0xc07c_d200);
     }
 
     #[test]
@@ -291,14 +291,22 @@ mod tests {
             // Each symbol claims to hold one item, but the symbols contradict each other.
             let forged: Vec<Symbol> = iter::repeat_with(|| {
                 let sum = rng.next_u64();
-                Symbol { sum, checksum: check(sum), count: COUNT_ADDED }
+                Symbol {
+                    sum,
+                    checksum: item_checksum(sum),
+                    count: COUNT_ADDED,
+                }
             })
             .take(50)
             .collect();
             let _ = peel(forged);
         }
 
-        let one = Symbol { sum: 5, checksum: check(5), count: COUNT_ADDED };
+        let one = Symbol {
+            sum: 5,
+            checksum: item_checksum(5),
+            count: COUNT_ADDED,
+        };
         let _ = peel(vec![one; 100]);
         assert_eq!(Symbol::from_bytes(&one.to_bytes()), one);
     }

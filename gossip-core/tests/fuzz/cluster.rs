@@ -20,7 +20,7 @@ const FLIGHTS_MAX: usize = 64;
 
 /// The time within which the cluster must recover. Recovery is slowest when both sides have declared each other dead,
 /// because a node then sends a `Join` only in every fourth protocol period.
-const BENIGN: Duration = Duration::from_secs(600);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(600);
 
 const LATENCY: Duration = Duration::from_millis(1);
 
@@ -67,9 +67,9 @@ struct Host {
     /// The number of times that the node has been started.
     lives: u64,
     /// Events that the application started or received in this life.
-    known: BTreeSet<EventId<u16>>,
+    known_events: BTreeSet<EventId<u16>>,
     /// True if the node has been told to leave, and has not joined again.
-    away: bool,
+    has_left: bool,
 }
 
 /// A datagram that is on its way.
@@ -93,8 +93,8 @@ impl Cluster {
             addr,
             node: None,
             lives: 0,
-            known: BTreeSet::new(),
-            away: false,
+            known_events: BTreeSet::new(),
+            has_left: false,
         };
         let hosts = (1..=size).map(host).collect();
         let mut cluster = Self {
@@ -114,8 +114,8 @@ impl Cluster {
         let Self { config, now, hosts, .. } = self;
         let host = &mut hosts[at];
         host.lives += 1;
-        host.known.clear();
-        host.away = false;
+        host.known_events.clear();
+        host.has_left = false;
 
         let seed = host.lives << 16 | u64::from(host.addr);
         let setup = Setup { seed, life: host.lives, ..Setup::new(host.addr) };
@@ -132,7 +132,7 @@ impl Cluster {
             .map(|host| host.addr)
             .filter(|other| *other != addr)
             .collect();
-        self.hosts[at].away = false;
+        self.hosts[at].has_left = false;
         self.input(at, Input::Command(Command::Join { seeds: others }));
     }
 
@@ -144,12 +144,12 @@ impl Cluster {
 
         match op {
             // A datagram arrives, possibly out of order.
-            0..3 => drop(self.take(choice).map(|flight| self.arrive(&flight))),
+            0..3 => drop(self.take_flight(choice).map(|flight| self.arrive(&flight))),
             // A datagram is lost.
-            3 => drop(self.take(choice)),
+            3 => drop(self.take_flight(choice)),
             // A datagram arrives, and a duplicate stays in the network.
             4 => {
-                if let Some(flight) = self.take(choice) {
+                if let Some(flight) = self.take_flight(choice) {
                     self.arrive(&flight);
                     self.flights.push_back(flight);
                 }
@@ -162,8 +162,8 @@ impl Cluster {
                 }
             }
             // Time passes while the network holds all datagrams back.
-            6 | 7 => self.pass(SPANS[choice % SPANS.len()], |_| false),
-            8 => self.pass(SPANS[choice % SPANS.len()], |_| true),
+            6 | 7 => self.advance_time(SPANS[choice % SPANS.len()], |_| false),
+            8 => self.advance_time(SPANS[choice % SPANS.len()], |_| true),
             9 => {
                 // All clocks jump, as if the processes had been suspended.
                 self.now += SPANS[choice % SPANS.len()];
@@ -175,7 +175,7 @@ impl Cluster {
                 self.input(at, Input::Command(Command::SetMetadata { metadata }));
             }
             13 => {
-                self.hosts[at].away = self.hosts[at].node.is_some();
+                self.hosts[at].has_left = self.hosts[at].node.is_some();
                 self.input(at, Input::Command(Command::Leave));
             }
             14 => self.join(at),
@@ -186,7 +186,7 @@ impl Cluster {
     }
 
     /// Removes the chosen datagram from the network. Returns `None` if none is in flight.
-    fn take(&mut self, choice: usize) -> Option<Flight> {
+    fn take_flight(&mut self, choice: usize) -> Option<Flight> {
         let count = self.flights.len();
         if count == 0 {
             None
@@ -210,7 +210,7 @@ impl Cluster {
 
         let is_command = matches!(input, Input::Command(_));
         match node.handle(now, input) {
-            Ok(Outcome::Started(id)) => assert!(host.known.insert(id), "{id:?} was started twice"),
+            Ok(Outcome::Started(id)) => assert!(host.known_events.insert(id), "{id:?} was started twice"),
             Ok(Outcome::Done) => {}
             Err(error) => assert!(is_command, "no datagram is forged: {error}"),
         }
@@ -232,14 +232,14 @@ impl Cluster {
 
         while let Some(event) = node.poll_event() {
             if let Event::UserEvent { id, .. } = event {
-                assert!(host.known.insert(id), "node {} got {id:?} again", host.addr);
+                assert!(host.known_events.insert(id), "node {} got {id:?} again", host.addr);
             }
         }
     }
 
     /// Advances the time by `span`, serving all timers. Datagrams arrive in order, as long as `may_arrive` accepts the
     /// next one.
-    fn pass(&mut self, span: Duration, may_arrive: impl Fn(&Flight) -> bool) {
+    fn advance_time(&mut self, span: Duration, may_arrive: impl Fn(&Flight) -> bool) {
         let end = self.now + span;
         loop {
             let timer = self
@@ -275,23 +275,23 @@ impl Cluster {
     fn recover(&mut self) {
         for at in 0..self.hosts.len() {
             // The application of a running node joins again.
-            if !self.hosts[at].away {
+            if !self.hosts[at].has_left {
                 self.join(at);
             }
         }
 
         let start = self.now;
         // A datagram that is still in flight may be the last one from a node that has stopped, so let it arrive first.
-        self.pass(Duration::from_secs(1), |_| true);
-        while !self.is_well() {
-            assert!(self.now.since(start) < BENIGN, "not well: {}", self.report());
-            self.pass(Duration::from_secs(1), |_| true);
+        self.advance_time(Duration::from_secs(1), |_| true);
+        while !self.has_converged() {
+            assert!(self.now.since(start) < RECOVERY_TIMEOUT, "not well: {}", self.report());
+            self.advance_time(Duration::from_secs(1), |_| true);
             self.check();
         }
 
         // The cluster must stay in this state.
-        self.pass(Duration::from_secs(20), |_| true);
-        assert!(self.is_well(), "well and ill again: {}", self.report());
+        self.advance_time(Duration::from_secs(20), |_| true);
+        assert!(self.has_converged(), "well and ill again: {}", self.report());
     }
 
     fn check(&self) {
@@ -305,12 +305,12 @@ impl Cluster {
     fn present(&self) -> impl Iterator<Item = (&Host, &Node<u16>)> {
         self.hosts
             .iter()
-            .filter(|host| !host.away)
+            .filter(|host| !host.has_left)
             .filter_map(|host| Some((host, host.node.as_ref()?)))
     }
 
     /// Returns true if the running nodes see exactly each other, and all know the same events.
-    fn is_well(&self) -> bool {
+    fn has_converged(&self) -> bool {
         let present: Vec<u16> = self.present().map(|(host, _)| host.addr).collect();
         let Some((first, reference)) = self.present().next() else {
             return true;
@@ -322,7 +322,7 @@ impl Cluster {
                 .map(|member| member.addr)
                 .collect();
             live.sort_unstable();
-            live == present && node.digest() == reference.digest() && host.known == first.known
+            live == present && node.digest() == reference.digest() && host.known_events == first.known_events
         })
     }
 
@@ -335,7 +335,7 @@ impl Cluster {
                     .members()
                     .map(|member| (member.addr, member.state, member.incarnation))
                     .collect();
-                (host.addr, (members, node.digest(), &host.known))
+                (host.addr, (members, node.digest(), &host.known_events))
             })
             .collect();
         std::format!("{lines:?}")

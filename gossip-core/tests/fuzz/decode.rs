@@ -20,7 +20,7 @@ pub fn run(data: &[u8]) {
     };
     let version = VERSION - 1 + (mode >> 2 & 1);
     let bytes = if mode & 2 == 0 {
-        forge::sealed(body, CLUSTER, version)
+        forge::with_header(body, CLUSTER, version)
     } else {
         body.to_vec()
     };

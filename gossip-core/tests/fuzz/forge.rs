@@ -8,13 +8,13 @@ use gossip_core::wire::{
 };
 use gossip_core::{Address, Claim, ClusterTag, INCARNATION_MAX, MemberState, Metadata, Priority};
 
-use super::script::{Script, World};
+use super::script::{Script, ScriptAddress};
 
 /// The upper bound for the index of the first symbol in a forged `SyncSketch` or `SyncMore`.
-const SYMBOLS: u32 = 1 << 10;
+const FIRST_SYMBOL_END: u32 = 1 << 10;
 
 /// Returns `body` behind a valid header with a correct checksum. Nothing is encrypted.
-pub(crate) fn sealed(body: &[u8], cluster: ClusterTag, version: u8) -> Vec<u8> {
+pub(crate) fn with_header(body: &[u8], cluster: ClusterTag, version: u8) -> Vec<u8> {
     let sender = Sender { incarnation: 0, digest: 0 };
     let mut datagram = encoded::<u16>(cluster, sender, &Message::Leave, &[]);
     datagram.truncate(HEADER_LEN);
@@ -26,7 +26,7 @@ pub(crate) fn sealed(body: &[u8], cluster: ClusterTag, version: u8) -> Vec<u8> {
 
 /// Returns a well-formed datagram with contents from the script, sometimes followed by arbitrary bytes. `digest` is the
 /// receiver's digest, which the datagram may or may not match.
-pub(crate) fn datagram<A: World>(script: &mut Script<'_>, cluster: ClusterTag, digest: u32) -> Vec<u8> {
+pub(crate) fn datagram<A: ScriptAddress>(script: &mut Script<'_>, cluster: ClusterTag, digest: u32) -> Vec<u8> {
     let sender = Sender {
         incarnation: incarnation(script),
         digest: match script.u8() % 3 {
@@ -86,7 +86,7 @@ pub(crate) fn encode<A: Address>(
     encoder.finish()
 }
 
-fn message<'a, A: World>(script: &mut Script<'a>) -> Message<'a, A> {
+fn message<'a, A: ScriptAddress>(script: &mut Script<'a>) -> Message<'a, A> {
     let kind = script.u8() % 19;
     let seq = script.number() as u32;
 
@@ -116,14 +116,19 @@ fn message<'a, A: World>(script: &mut Script<'a>) -> Message<'a, A> {
             let (bits, buckets) = buckets(script);
             let symbols = script.string();
             let symbols = &symbols[..symbols.len() / SYMBOL_LEN * SYMBOL_LEN];
-            Message::SyncSketch { bits, buckets, first: seq % SYMBOLS, symbols }
+            Message::SyncSketch {
+                bits,
+                buckets,
+                first: seq % FIRST_SYMBOL_END,
+                symbols,
+            }
         }
         12 => {
             let (bits, buckets) = buckets(script);
             Message::SyncMore {
                 bits,
                 buckets,
-                first: seq % SYMBOLS,
+                first: seq % FIRST_SYMBOL_END,
                 datagrams: script.u8(),
             }
         }
@@ -152,7 +157,7 @@ fn buckets(script: &mut Script<'_>) -> (u8, u64) {
     (bits, script.number() & u64::MAX >> (64 - (1 << bits)))
 }
 
-fn item<'a, A: World>(script: &mut Script<'a>) -> Item<'a, A> {
+fn item<'a, A: ScriptAddress>(script: &mut Script<'a>) -> Item<'a, A> {
     let addr = address(script);
 
     if script.bool() {
@@ -200,6 +205,6 @@ fn incarnation(script: &mut Script<'_>) -> u32 {
 }
 
 /// Returns an address in canonical form, as decoding would return it.
-fn address<A: World>(script: &mut Script<'_>) -> A {
+fn address<A: ScriptAddress>(script: &mut Script<'_>) -> A {
     A::numbered(script.u8()).canonical()
 }

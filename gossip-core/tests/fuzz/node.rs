@@ -15,7 +15,7 @@ use gossip_core::{
     MemberTable, Node, Outcome, Priority, QueryOptions, Request, Setup, Snapshot, Strategy, event_payload_max, typed,
 };
 
-use super::script::{Script, World};
+use super::script::{Script, ScriptAddress};
 use super::{decode, forge, snapshot};
 
 /// The maximum number of steps in a script. It is enough for every deadline of a node to pass, and still keeps a script
@@ -26,21 +26,21 @@ const STEPS_MAX: usize = 400;
 const TIMEOUTS_MAX: usize = 4;
 
 /// The number of the node's datagrams that are kept, so that they can be answered or sent back to it.
-const REMEMBERED: usize = 8;
+const SENT_MAX: usize = 8;
 
 /// Runs a script: the type of the addresses, the configuration, then the steps.
 pub fn run(data: &[u8]) {
     let mut script = Script::new(data);
     if script.bool() {
-        Subject::<SocketAddr>::live(&mut script);
+        Subject::<SocketAddr>::run_script(&mut script);
     } else {
-        Subject::<u16>::live(&mut script);
+        Subject::<u16>::run_script(&mut script);
     }
 }
 
-/// The node under test, its twin, and the records against which their outputs are checked. A `World` is an address
-/// type of which scripts use only 16 addresses.
-struct Subject<A: World> {
+/// The node under test, its twin, and the records against which their outputs are checked. A `ScriptAddress` is an
+/// address type of which scripts use only 16 addresses.
+struct Subject<A: ScriptAddress> {
     node: Node<A>,
     twin: Node<A>,
     config: Config,
@@ -50,25 +50,25 @@ struct Subject<A: World> {
     /// The node's incarnation at the last check.
     incarnation: u32,
     /// For each event, the time at which it was first received since its last delivery.
-    heard: BTreeMap<EventId<A>, Instant>,
+    first_received: BTreeMap<EventId<A>, Instant>,
     /// For each delivered or started event, the time at which it was received, and the number of identities that had
     /// been evicted before the input that delivered it.
     delivered: BTreeMap<EventId<A>, (Instant, u64)>,
     /// The number of event identities that had been evicted before the last input.
-    forgotten: u64,
+    evicted_before_input: u64,
     /// The number of event identities that the node evicted before its last restart.
-    evicted: u64,
+    evicted_before_restart: u64,
     mirror: Mirror<A>,
     /// Queries to which the node's application may respond, the newest first.
-    asked: Vec<EventId<A>>,
+    open_queries: Vec<EventId<A>>,
     /// The node's most recent datagrams with their receivers, the newest last.
     sent: Vec<(A, Vec<u8>)>,
 }
 
-impl<A: World> Subject<A> {
+impl<A: ScriptAddress> Subject<A> {
     /// Creates a node and runs the whole script against it.
-    fn live(script: &mut Script<'_>) {
-        let mut subject = Self::born(script);
+    fn run_script(script: &mut Script<'_>) {
+        let mut subject = Self::from_script(script);
         for _ in 0..STEPS_MAX {
             if script.is_empty() {
                 break;
@@ -80,7 +80,7 @@ impl<A: World> Subject<A> {
     }
 
     /// Creates the node and its twin with a configuration and a setup from the script.
-    fn born(script: &mut Script<'_>) -> Self {
+    fn from_script(script: &mut Script<'_>) -> Self {
         let config = config(script);
         config.check().expect("the script only makes good ones");
 
@@ -114,11 +114,11 @@ impl<A: World> Subject<A> {
             longest_metadata: config.metadata_max,
             now,
             incarnation,
-            heard: BTreeMap::new(),
+            first_received: BTreeMap::new(),
             delivered: BTreeMap::new(),
-            forgotten: 0,
-            evicted: 0,
-            asked: Vec::new(),
+            evicted_before_input: 0,
+            evicted_before_restart: 0,
+            open_queries: Vec::new(),
             sent: Vec::new(),
         }
     }
@@ -129,16 +129,16 @@ impl<A: World> Subject<A> {
             0..4 => {
                 let from = A::numbered(script.u8());
                 let bytes = forge::datagram::<A>(script, self.config.cluster, self.node.digest());
-                self.hear(from, &bytes);
+                self.receive(from, &bytes);
             }
             4 => {
                 let from = A::numbered(script.u8());
                 let version = wire::VERSION - 1 + script.u8() % 3;
                 let body = script.string();
                 // The body gets a valid header and checksum, and is not encrypted.
-                self.hear(from, &forge::sealed(body, self.config.cluster, version));
+                self.receive(from, &forge::with_header(body, self.config.cluster, version));
             }
-            5 => self.hear(A::numbered(script.u8()), script.string()),
+            5 => self.receive(A::numbered(script.u8()), script.string()),
             6 => self.reflect(script),
             7 => self.answer(script),
             8 => self.command(script),
@@ -146,7 +146,7 @@ impl<A: World> Subject<A> {
             9 | 10 => self.wait_for_timeout(),
             11 => {
                 self.now += script.pick(&SPANS);
-                self.timeouts();
+                self.serve_timers();
             }
             12 => self.now += script.pick(&SPANS),
             13 => {
@@ -166,14 +166,16 @@ impl<A: World> Subject<A> {
 
     /// Gives an input to the node and to its twin, checks that they agree, and processes their events.
     fn input(&mut self, input: Input<'_, A>) -> Result<Outcome<A>, gossip_core::InputError> {
-        self.forgotten = self.event_ids_evicted();
+        self.evicted_before_input = self.event_ids_evicted();
         if let Input::Datagram { bytes, .. } = input {
             for item in wire::decode::<A>(bytes, self.config.cluster)
                 .into_iter()
                 .flat_map(|datagram| datagram.items)
             {
                 if let wire::Item::Rumor(wire::Rumor { origin, sequence, .. }) = item {
-                    self.heard.entry(EventId { origin, sequence }).or_insert(self.now);
+                    self.first_received
+                        .entry(EventId { origin, sequence })
+                        .or_insert(self.now);
                 }
             }
         }
@@ -183,12 +185,12 @@ impl<A: World> Subject<A> {
         let decoded: Input<'_, A> = typed::decode(&encoded).expect("an encoded input can be decoded");
         assert_eq!(self.twin.handle(self.now, decoded), result, "the twin does the same");
 
-        while self.event() {}
+        while self.take_event() {}
         result
     }
 
     /// Gives the node a datagram, and checks that its counters agree with the result.
-    fn hear(&mut self, from: A, bytes: &[u8]) {
+    fn receive(&mut self, from: A, bytes: &[u8]) {
         let before = self.node.counters();
         let result = self.input(Input::Datagram { from, bytes });
         let after = self.node.counters();
@@ -211,7 +213,7 @@ impl<A: World> Subject<A> {
             bytes[at] = script.u8();
         }
         wire::reseal(&mut bytes);
-        self.hear(from, &bytes);
+        self.receive(from, &bytes);
     }
 
     /// Answers one of the node's datagrams as its receiver would.
@@ -255,7 +257,7 @@ impl<A: World> Subject<A> {
 
         let incarnation = self.node.member(&to).map_or(0, |member| member.incarnation);
         let sender = Sender { incarnation, digest: self.node.digest() };
-        self.hear(to, &forge::encoded(self.config.cluster, sender, &answer, &[]));
+        self.receive(to, &forge::encoded(self.config.cluster, sender, &answer, &[]));
     }
 
     fn command(&mut self, script: &mut Script<'_>) {
@@ -297,7 +299,7 @@ impl<A: World> Subject<A> {
                 }))
             }
             8 | 9 => {
-                let asked = self.asked.get(usize::from(script.u8() % 4)).copied();
+                let asked = self.open_queries.get(usize::from(script.u8() % 4)).copied();
                 let id = asked.unwrap_or(EventId {
                     origin: A::numbered(script.u8()),
                     sequence: script.number(),
@@ -330,7 +332,7 @@ impl<A: World> Subject<A> {
         };
 
         if let Ok(Outcome::Started(id)) = result {
-            self.deliver(id);
+            self.check_delivery(id);
         }
     }
 
@@ -344,7 +346,7 @@ impl<A: World> Subject<A> {
         let before = snapshot::check::<A>(&bytes).expect("the snapshot of a node can be read");
 
         let away = script.pick(&SPANS[..8]);
-        if !self.time_ends() {
+        if !self.is_clock_near_max() {
             self.now += away;
         }
 
@@ -359,7 +361,7 @@ impl<A: World> Subject<A> {
         };
         let node = restore();
         let twin = restore();
-        self.evicted += self.node.counters().event_ids_evicted;
+        self.evicted_before_restart += self.node.counters().event_ids_evicted;
         (self.node, self.twin) = (node, twin);
         self.mirror = Mirror::new(&self.node);
 
@@ -379,7 +381,7 @@ impl<A: World> Subject<A> {
 
     /// Returns true if the clock is within 100 days of its maximum, where a deadline may be unable to lie in the
     /// future.
-    fn time_ends(&self) -> bool {
+    fn is_clock_near_max(&self) -> bool {
         self.now + Duration::from_secs(100 * 86_400) == Instant::from_nanos(u64::MAX)
     }
 
@@ -388,11 +390,11 @@ impl<A: World> Subject<A> {
         if let Some(due) = self.node.poll_timeout() {
             self.now = self.now.max(due);
         }
-        self.timeouts();
+        self.serve_timers();
     }
 
     /// Gives the node timeouts until no timer is due, and checks that a few are enough.
-    fn timeouts(&mut self) {
+    fn serve_timers(&mut self) {
         let early = self.node.poll_timeout().is_none_or(|due| due > self.now);
         let before = (self.node.poll_timeout(), self.node.counters(), self.node.digest());
         let _ = self.input(Input::Timeout);
@@ -402,7 +404,7 @@ impl<A: World> Subject<A> {
         }
 
         let mut served = 1;
-        while !self.time_ends() && self.node.poll_timeout().is_some_and(|due| due <= self.now) {
+        while !self.is_clock_near_max() && self.node.poll_timeout().is_some_and(|due| due <= self.now) {
             assert!(
                 served < TIMEOUTS_MAX,
                 "busy at {:?}: {:?} is still due",
@@ -441,7 +443,7 @@ impl<A: World> Subject<A> {
             (self.incarnation_now(), self.node.digest())
         );
 
-        if self.sent.len() == REMEMBERED {
+        if self.sent.len() == SENT_MAX {
             self.sent.remove(0);
         }
         self.sent.push((transmit.to, bytes.to_vec()));
@@ -449,19 +451,19 @@ impl<A: World> Subject<A> {
     }
 
     /// Takes one event for the application. Returns false if there is none.
-    fn event(&mut self) -> bool {
+    fn take_event(&mut self) -> bool {
         let event = self.node.poll_event();
         assert_eq!(event, self.twin.poll_event(), "the twin tells the same");
 
         match &event {
             Some(Event::UserEvent { id, payload, .. }) => {
                 assert!(payload.len() <= event_payload_max::<A>(&self.config));
-                self.deliver(*id);
+                self.check_delivery(*id);
             }
             Some(Event::Query { id, .. }) => {
-                self.deliver(*id);
-                self.asked.insert(0, *id);
-                self.asked.truncate(4);
+                self.check_delivery(*id);
+                self.open_queries.insert(0, *id);
+                self.open_queries.truncate(4);
             }
             Some(Event::MemberChanged { addr, .. }) => assert_ne!(*addr, self.node.local(), "not its own application"),
             _ => {}
@@ -472,10 +474,10 @@ impl<A: World> Subject<A> {
 
     /// Checks that an event is delivered at most once while its identity is remembered. That lasts for one and a half
     /// event lifetimes from its first receipt, unless an identity was evicted meanwhile.
-    fn deliver(&mut self, id: EventId<A>) {
+    fn check_delivery(&mut self, id: EventId<A>) {
         let forgotten = self.event_ids_evicted();
-        let heard = self.heard.remove(&id).unwrap_or(self.now);
-        if let Some((at, forgotten_then)) = self.delivered.insert(id, (heard, self.forgotten)) {
+        let heard = self.first_received.remove(&id).unwrap_or(self.now);
+        if let Some((at, forgotten_then)) = self.delivered.insert(id, (heard, self.evicted_before_input)) {
             let window = self.config.event_lifetime + self.config.event_lifetime / 2;
             assert!(
                 self.now >= at + window || forgotten > forgotten_then,
@@ -487,7 +489,7 @@ impl<A: World> Subject<A> {
 
     /// Returns the number of evicted event identities, summed over all restarts.
     fn event_ids_evicted(&self) -> u64 {
-        self.evicted + self.node.counters().event_ids_evicted
+        self.evicted_before_restart + self.node.counters().event_ids_evicted
     }
 
     /// Takes datagrams from the node until there are none left, as the code that owns the socket does.
@@ -552,7 +554,7 @@ struct Mirror<A> {
     members: BTreeMap<A, (MemberState, u32, Vec<u8>)>,
 }
 
-impl<A: World> Mirror<A> {
+impl<A: ScriptAddress> Mirror<A> {
     /// Reads all members.
     fn new(node: &Node<A>) -> Self {
         let members = node.members().map(|member| (member.addr, Self::copy(member))).collect();

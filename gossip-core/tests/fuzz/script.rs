@@ -69,20 +69,20 @@ impl<'a> Script<'a> {
 }
 
 /// An address type from which scripts use only 16 addresses, so that they meet the same members again and again.
-pub(crate) trait World: Address + Serialize + DeserializeOwned {
+pub(crate) trait ScriptAddress: Address + Serialize + DeserializeOwned {
     /// Returns the address for a number. The low four bits select the member. The other bits may change parts of the
     /// address that do not identify the member.
     fn numbered(number: u8) -> Self;
 }
 
-impl World for u16 {
+impl ScriptAddress for u16 {
     fn numbered(number: u8) -> Self {
         u16::from(number & 15)
     }
 }
 
 /// Mixes IPv4 and IPv6 addresses. Some of the IPv6 addresses have a flow label or a scope.
-impl World for SocketAddr {
+impl ScriptAddress for SocketAddr {
     fn numbered(number: u8) -> Self {
         let id = u16::from(number & 15);
         if id % 3 == 0 {

@@ -5,7 +5,7 @@
 //! own datagrams must be able to decrypt them, and it may never use a nonce twice. A nonce contains the *session*,
 //! which is the number of one run (`life`) of the sender, and a counter.
 //!
-//! A *script* is the fuzzer's input, read as a series of choices. A `World` is a type of address.
+//! A *script* is the fuzzer's input, read as a series of choices. A `ScriptAddress` is a type of address.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -16,21 +16,21 @@ use gossip_core::wire::{self, DecodeError, Message, SEALED_HEADER_LEN, Sender, T
 use gossip_core::{ClusterTag, Command, Config, Counters, Input, InputError, Instant, Key, Keyring, Node, Setup};
 
 use super::forge;
-use super::script::{Script, World};
+use super::script::{Script, ScriptAddress};
 
 const CLUSTER: ClusterTag = ClusterTag(0xbeef);
 const STEPS_MAX: usize = 100;
 
 /// Identifies a datagram by its sender, key id, session and counter.
-type Number<A> = (A, u8, u64, u64);
+type DatagramId<A> = (A, u8, u64, u64);
 
 /// Runs a script: the type of the addresses, then the steps.
 pub fn run(data: &[u8]) {
     let mut script = Script::new(data);
     if script.bool() {
-        live::<SocketAddr>(&mut script);
+        run_script::<SocketAddr>(&mut script);
     } else {
-        live::<u16>(&mut script);
+        run_script::<u16>(&mut script);
     }
 }
 
@@ -40,7 +40,7 @@ fn key(id: u8) -> Key {
 }
 
 /// Returns a keyring of one to three keys, and their ids in order.
-fn ring(script: &mut Script<'_>) -> (Vec<u8>, Keyring) {
+fn pick_keyring(script: &mut Script<'_>) -> (Vec<u8>, Keyring) {
     let first = script.u8() % 4;
     let ids: Vec<u8> = (0..=script.u8() % 3).map(|next| (first + next) % 4).collect();
     let keys: Vec<Key> = ids.iter().map(|&id| key(id)).collect();
@@ -48,7 +48,7 @@ fn ring(script: &mut Script<'_>) -> (Vec<u8>, Keyring) {
 }
 
 /// Creates a node and runs the whole script against it.
-fn live<A: World>(script: &mut Script<'_>) {
+fn run_script<A: ScriptAddress>(script: &mut Script<'_>) {
     let config = Config {
         cluster: CLUSTER,
         members_max: 6,
@@ -59,11 +59,11 @@ fn live<A: World>(script: &mut Script<'_>) {
     let mut now = Instant::from_millis(1_000);
     let mut node = Node::new(now, config, &setup).expect("a preset");
     let local = node.local();
-    let (mut ids, keyring) = ring(script);
+    let (mut ids, keyring) = pick_keyring(script);
     node.handle(now, Input::Command(Command::SetKeyring { keyring: Some(keyring) }))
         .expect("it has a life");
 
-    let mut accepted = BTreeSet::<Number<A>>::new();
+    let mut accepted = BTreeSet::<DatagramId<A>>::new();
     let mut used_nonces = BTreeSet::<(u64, u64)>::new();
 
     for _ in 0..STEPS_MAX {
@@ -84,16 +84,16 @@ fn live<A: World>(script: &mut Script<'_>) {
                 let is_unheard = unheard(node.counters()) > unheard(before);
                 assert!(taken == 0 || result.is_ok(), "refused or accepted");
 
-                let (_, key_id, forged_session, forged_counter) = forged.number;
+                let (_, key_id, forged_session, forged_counter) = forged.id;
                 let genuine = forged.genuine && ids.contains(&key_id);
                 if result.is_ok() {
                     assert!(
                         genuine,
                         "not sealed by a holder of a key, for this node, as it is: {:?}",
-                        forged.number
+                        forged.id
                     );
                     assert!(
-                        accepted.insert(forged.number) || is_unheard || node.counters().senders_evicted > 0,
+                        accepted.insert(forged.id) || is_unheard || node.counters().senders_evicted > 0,
                         "a second time"
                     );
                 } else if genuine {
@@ -105,12 +105,12 @@ fn live<A: World>(script: &mut Script<'_>) {
                         Err(InputError::Datagram(DecodeError::SendersFull)) => true,
                         _ => false,
                     };
-                    assert!(is_justified, "{:?} is genuine and new: {result:?}", forged.number);
+                    assert!(is_justified, "{:?} is genuine and new: {result:?}", forged.id);
                 }
             }
 
             5 => {
-                let (others, keyring) = ring(script);
+                let (others, keyring) = pick_keyring(script);
                 ids = others;
                 node.handle(now, Input::Command(Command::SetKeyring { keyring: Some(keyring) }))
                     .expect("as before");
@@ -152,11 +152,11 @@ struct Forged<A> {
     bytes: Vec<u8>,
     /// True if its sender sealed it for this node with the key that it names, and nobody changed it.
     genuine: bool,
-    number: Number<A>,
+    id: DatagramId<A>,
 }
 
 /// Builds a sealed `Ping` for the node at `local`. It is either genuine or has one flaw.
-fn forged<A: World>(script: &mut Script<'_>, local: A) -> Forged<A> {
+fn forged<A: ScriptAddress>(script: &mut Script<'_>, local: A) -> Forged<A> {
     let from = A::numbered(script.u8());
     // The flaws are: 1 sealed by another sender, 2 sealed for another receiver, 3 a wrong secret, 4 a changed byte, and
     // 5 truncated.
@@ -198,6 +198,6 @@ fn forged<A: World>(script: &mut Script<'_>, local: A) -> Forged<A> {
         from,
         bytes,
         genuine,
-        number: (from.canonical(), id, session, counter),
+        id: (from.canonical(), id, session, counter),
     }
 }

@@ -111,7 +111,7 @@ impl<'a> Payload<'a> {
 /// and sending both is an error.
 pub(super) fn decode_payload(text: Option<String>, base64: Option<String>) -> Result<Bytes, Problem> {
     match (text, base64) {
-        (Some(_), Some(_)) => Err(Problem::wrong(
+        (Some(_), Some(_)) => Err(Problem::invalid_field(
             "payload_base64",
             "there is a payload as well: send one of them",
         )),
@@ -119,7 +119,7 @@ pub(super) fn decode_payload(text: Option<String>, base64: Option<String>) -> Re
             let bytes = STANDARD.decode(base64);
             bytes
                 .map(Bytes::from)
-                .map_err(|error| Problem::wrong("payload_base64", error))
+                .map_err(|error| Problem::invalid_field("payload_base64", error))
         }
         (text, None) => Ok(text.unwrap_or_default().into()),
     }
@@ -127,7 +127,8 @@ pub(super) fn decode_payload(text: Option<String>, base64: Option<String>) -> Re
 
 /// Parses the field `timeout`.
 pub(super) fn parse_timeout(text: &str) -> Result<Duration, Problem> {
-    humantime::parse_duration(text).map_err(|error| Problem::wrong("timeout", format!("{text:?}: {error}, as in 5s")))
+    humantime::parse_duration(text)
+        .map_err(|error| Problem::invalid_field("timeout", format!("{text:?}: {error}, as in 5s")))
 }
 
 /// Parses the field `timeout` of a request whose response is not streamed. The limit is low because the
@@ -135,7 +136,7 @@ pub(super) fn parse_timeout(text: &str) -> Result<Duration, Problem> {
 pub(super) fn parse_short_timeout(text: &str) -> Result<Duration, Problem> {
     const TIMEOUT_MAX: Duration = Duration::from_secs(55);
     let time = Some(parse_timeout(text)?).filter(|time| *time <= TIMEOUT_MAX);
-    time.ok_or_else(|| Problem::wrong("timeout", format!("it must be at most {TIMEOUT_MAX:?}")))
+    time.ok_or_else(|| Problem::invalid_field("timeout", format!("it must be at most {TIMEOUT_MAX:?}")))
 }
 
 /// An entry ("line") of the agent's history as JSON.

@@ -59,7 +59,7 @@ impl Problem {
     }
 
     /// Returns a 400 error for an invalid field.
-    pub(super) fn wrong(field: impl Into<String>, detail: impl fmt::Display) -> Self {
+    pub(super) fn invalid_field(field: impl Into<String>, detail: impl fmt::Display) -> Self {
         Self::new(400, "not valid", detail).at(field)
     }
 }
@@ -67,7 +67,7 @@ impl Problem {
 impl From<Error> for Problem {
     fn from(error: Error) -> Self {
         match error {
-            Error::Config { key, reason } => Self::wrong(key, reason),
+            Error::Config { key, reason } => Self::invalid_field(key, reason),
             Error::NoMember(_) | Error::NotAlive(_) => Self::new(404, "no such member", error),
             Error::SeveralMembers(_) => Self::new(409, "several members", error),
             Error::NoAnswer | Error::NotJoined(_) => Self::new(404, "no answer", error).at("seeds"),
@@ -97,8 +97,8 @@ impl From<CommandError> for Problem {
                 let detail = format!("{len} bytes are more than the {max} that fit: send a reference");
                 Self::new(413, "payload too long", detail).at("payload")
             }
-            CommandError::Lifetime { max } => Self::wrong("timeout", format!("it must be 1ms to {max:?}")),
-            CommandError::TooManySeeds { .. } => Self::wrong("seeds", error),
+            CommandError::Lifetime { max } => Self::invalid_field("timeout", format!("it must be 1ms to {max:?}")),
+            CommandError::TooManySeeds { .. } => Self::invalid_field("seeds", error),
             CommandError::TooManyQueries { .. } => {
                 Self::new(429, "too many queries", format!("{error}: wait until one of them ends"))
             }

@@ -91,7 +91,7 @@ pub(super) async fn start_query(
     };
     if permit.is_none() && query.timeout > UNSTREAMED_TIMEOUT_MAX {
         let detail = format!("at most {UNSTREAMED_TIMEOUT_MAX:?}, or ask for a stream: Accept: text/event-stream");
-        return Err(Problem::wrong("timeout", detail));
+        return Err(Problem::invalid_field("timeout", detail));
     }
 
     let answers = if body.tags.is_empty() {
@@ -169,7 +169,10 @@ pub(super) async fn answer(
             payload_base64: None,
         } => app.agent.fail(id, reason).await?,
         AnswerBody { error: Some(_), .. } => {
-            return Err(Problem::wrong("error", "there is a payload as well: send one of them"));
+            return Err(Problem::invalid_field(
+                "error",
+                "there is a payload as well: send one of them",
+            ));
         }
         AnswerBody { payload: text, payload_base64, .. } => {
             app.agent.answer(id, decode_payload(text, payload_base64)?).await?;

@@ -20,7 +20,12 @@ pub(super) async fn ready(State(app): State<AppState>, RawQuery(query): RawQuery
     let checked = match synced {
         None | Some("false") => app.agent.check_joined().await,
         Some("true") => app.agent.check_synced().await,
-        Some(other) => return Err(Problem::wrong("synced", format!("{other:?} is neither true nor false"))),
+        Some(other) => {
+            return Err(Problem::invalid_field(
+                "synced",
+                format!("{other:?} is neither true nor false"),
+            ));
+        }
     };
     checked
         .map(|()| "ok\n")

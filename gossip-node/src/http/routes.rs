@@ -162,7 +162,7 @@ async fn list_members(
         .iter()
         .find(|state| !["alive", "dead", "left"].contains(state))
     {
-        return Err(Problem::wrong(
+        return Err(Problem::invalid_field(
             "state",
             format!("{unknown:?} is none of alive, dead, left"),
         ));
@@ -257,7 +257,10 @@ async fn join(
     Body(JoinRequest { seeds }): Body<JoinRequest>,
 ) -> Result<Response, Problem> {
     if seeds.is_empty() {
-        return Err(Problem::wrong("seeds", "name at least one member, as in [\"h1:7400\"]"));
+        return Err(Problem::invalid_field(
+            "seeds",
+            "name at least one member, as in [\"h1:7400\"]",
+        ));
     }
     if seeds.len() > SEEDS_MAX {
         return Err(CommandError::TooManySeeds { count: seeds.len(), max: SEEDS_MAX }.into());

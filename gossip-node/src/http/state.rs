@@ -57,8 +57,8 @@ impl StateValue {
             (Some(text), None) => Ok(text.into()),
             (None, Some(encoded)) => BASE64_STANDARD
                 .decode(encoded)
-                .map_err(|error| Problem::wrong("value_base64", error)),
-            _ => Err(Problem::wrong("value", "send either value or value_base64")),
+                .map_err(|error| Problem::invalid_field("value_base64", error)),
+            _ => Err(Problem::invalid_field("value", "send either value or value_base64")),
         }
     }
 }
@@ -96,7 +96,7 @@ pub(super) async fn list(
     }
 
     if member.is_some() {
-        return Err(Problem::wrong(
+        return Err(Problem::invalid_field(
             "member",
             "a stream has the changes of all members: leave it out",
         ));

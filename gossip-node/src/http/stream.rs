@@ -53,7 +53,7 @@ pub(super) async fn events(
 
     if wants_stream(&headers) {
         if selection.limit.is_some() {
-            return Err(Problem::wrong(
+            return Err(Problem::invalid_field(
                 "limit",
                 "a stream has no limit: leave it out, and close the stream",
             ));
@@ -71,7 +71,7 @@ pub(super) async fn events(
     let limit = usize::try_from(limit)
         .ok()
         .filter(|limit| (1..=LIST_LINES_MAX).contains(limit));
-    let limit = limit.ok_or_else(|| Problem::wrong("limit", format!("it must be 1 to {LIST_LINES_MAX}")))?;
+    let limit = limit.ok_or_else(|| Problem::invalid_field("limit", format!("it must be 1 to {LIST_LINES_MAX}")))?;
 
     // `Some(0)` begins at the oldest line that is still kept.
     let mut events = app.agent.events(after.or(Some(0)));
@@ -158,7 +158,7 @@ pub(super) fn wants_stream(headers: &HeaderMap) -> bool {
 /// Parses a non-negative integer. An error names `field`.
 pub(super) fn parse_number(field: &'static str, text: &str) -> Result<u64, Problem> {
     text.parse()
-        .map_err(|_| Problem::wrong(field, format!("{text:?} is not a whole number from 0 on")))
+        .map_err(|_| Problem::invalid_field(field, format!("{text:?} is not a whole number from 0 on")))
 }
 
 /// The kinds of line that a client wants. An empty filter accepts all lines, and gaps are always accepted.
@@ -193,7 +193,7 @@ impl LineFilter {
                 .map_or((part, None), |(kind, name)| (kind, Some(name.to_owned())));
             if !KINDS.contains(&kind) || (name.is_some() && !["event", "query"].contains(&kind)) {
                 let known = KINDS.join(", ");
-                return Err(Problem::wrong(
+                return Err(Problem::invalid_field(
                     "what",
                     format!("{part:?} is none of {known}, event:NAME, query:NAME"),
                 ));

@@ -111,7 +111,7 @@ impl Agent {
                 to,
                 driver.member_name(to),
                 driver.identity(),
-                driver.long.memory.clone(),
+                driver.long_messages.memory.clone(),
             ))
         };
         let (to, member, identity, memory) = self.with(prepare).await??;
@@ -139,7 +139,7 @@ impl Agent {
     /// # Errors
     /// [`Error::Config`] unless [`long_messages`](Config::long_messages) is set, or [`Error::Ended`].
     pub async fn receive_long(&self) -> Result<LongMessage, Error> {
-        let inbox = self.with(|driver| driver.long.inbox.clone()).await?;
+        let inbox = self.with(|driver| driver.long_messages.inbox.clone()).await?;
         let inbox = inbox.ok_or_else(|| {
             Error::config(
                 "long_messages",

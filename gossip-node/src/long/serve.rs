@@ -60,9 +60,9 @@ async fn serve_connection(mut link: Link, agent: WeakHandle, inbox: Arc<Inbox>, 
 
     let count = move |driver: &mut Driver| {
         if is_taken {
-            driver.long.received += 1;
+            driver.long_messages.received += 1;
         } else {
-            driver.long.refused += 1;
+            driver.long_messages.refused += 1;
         }
     };
     // This fails only if the agent has ended.

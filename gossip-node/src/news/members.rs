@@ -56,7 +56,7 @@ impl Driver {
             MemberState::Alive | MemberState::Suspect => {
                 self.reporting.arrivals.returned = Some(address);
                 if self.refresh_tags(address) || self.lacks_metadata(address) {
-                    self.await_name(at, address);
+                    self.hold_until_named(at, address);
                 } else {
                     self.report_member_change(address, Change::Alive);
                 }
@@ -74,11 +74,11 @@ impl Driver {
 
         let awaits_tags = self.refresh_tags(address);
         if self.has_lost_metadata(address) {
-            self.await_name(at, address);
+            self.hold_until_named(at, address);
         } else if !self.is_newcomer(address) {
             self.report_member_change(address, Change::Restarted);
         } else if !awaits_tags {
-            self.introduce(address);
+            self.announce_newcomer(address);
         }
     }
 
@@ -88,7 +88,7 @@ impl Driver {
             return;
         }
 
-        self.introduce(address);
+        self.announce_newcomer(address);
         let metadata = self.node.member(&address).map(|member| member.metadata);
         if metadata != self.shown_record(address).as_ref().map(|shown| &*shown.metadata) {
             self.report_member_change(address, Change::Tags);
@@ -98,7 +98,7 @@ impl Driver {
     /// Appends the postponed line once a member's long tags, which do not fit into its metadata, have been fetched.
     pub(crate) fn on_tags_fetched(&mut self, address: SocketAddr) {
         if self.is_newcomer(address) {
-            self.introduce(address);
+            self.announce_newcomer(address);
         } else {
             self.report_member_change(address, Change::Tags);
         }
@@ -170,7 +170,7 @@ impl Driver {
     }
 
     /// Makes a live member a newcomer, so that its line and its key-value state are held back until its name arrives.
-    fn await_name(&mut self, at: Instant, address: SocketAddr) {
+    fn hold_until_named(&mut self, at: Instant, address: SocketAddr) {
         let is_live = self.node.member(&address).is_some_and(|member| member.state.is_live());
         if is_live && !self.is_newcomer(address) {
             let timeout = if self.has_lost_metadata(address) {
@@ -197,19 +197,19 @@ impl Driver {
         while let Some(&(due, address)) = self.reporting.arrivals.newcomers.front()
             && due <= now
         {
-            self.introduce(address);
+            self.announce_newcomer(address);
         }
     }
 
     /// Introduces a newcomer before a line that comes from it, unless its name or tags are still on their way.
     pub(super) fn introduce_sender(&mut self, from: SocketAddr) {
         if self.is_newcomer(from) && !self.is_incomplete(from) {
-            self.introduce(from);
+            self.announce_newcomer(from);
         }
     }
 
     /// Appends the line that was held back for a newcomer. Does nothing if the member is no newcomer.
-    pub(crate) fn introduce(&mut self, address: SocketAddr) {
+    pub(crate) fn announce_newcomer(&mut self, address: SocketAddr) {
         if self.take_newcomer(address) {
             self.retire_replaced_member(address, true);
             let was_live = self
@@ -286,7 +286,7 @@ impl Driver {
         if is_nameless {
             self.take_newcomer(address);
         }
-        self.introduce(address);
+        self.announce_newcomer(address);
 
         let old = self.shown_record(address);
         let Some(new) = self

@@ -14,7 +14,7 @@ use std::time::Duration;
 use gossip_core::Instant;
 use gossip_core::wire::{self, Datagram, Encoder, Item, Message, Sender};
 
-use super::wire::TRANSLATED;
+use super::wire::FLAG_TRANSLATED;
 use super::{AgentView, HANDSHAKE_VERSION_MIN, IDENTITY_LIFETIME, PathOutput, Paths, REORDERING_WINDOW};
 use crate::socket::SendRoute;
 use crate::warnings::Trouble;
@@ -93,7 +93,7 @@ impl Paths {
             self.outputs.push_back(PathOutput::Warn(trouble.clone()));
             self.record_failure(view.now, by, trouble);
         } else {
-            self.greet_in_response(view, by, TRANSLATED, received_len);
+            self.greet_in_response(view, by, FLAG_TRANSLATED, received_len);
         }
     }
 

@@ -9,9 +9,9 @@
 //! agent there.
 //!
 //! A message names the address to which the `Hello` was sent (`called`), and the source with which it arrived (`seen`).
-//! It has three flags. `TRANSLATED` says that addresses are translated between the two agents. `INDIRECT` says that the
-//! `Hello` was deliberately not sent from the advertised address, and `REDIRECTED` that it goes to an address which an
-//! earlier response named.
+//! It has three flags. `FLAG_TRANSLATED` says that addresses are translated between the two agents. `FLAG_INDIRECT`
+//! says that the `Hello` was deliberately not sent from the advertised address, and `FLAG_REDIRECTED` that it goes to
+//! an address which an earlier response named.
 
 use std::hash::{Hash as _, Hasher as _};
 use std::net::SocketAddr;
@@ -19,7 +19,7 @@ use std::net::SocketAddr;
 use gossip_core::{Instant, Plain};
 use siphasher::sip::SipHasher24;
 
-use super::wire::{Handshake, HandshakeKind, INDIRECT, Packet, REDIRECTED, TRANSLATED};
+use super::wire::{FLAG_INDIRECT, FLAG_REDIRECTED, FLAG_TRANSLATED, Handshake, HandshakeKind, Packet};
 use super::{AgentView, PathOutput, Paths, REORDERING_WINDOW};
 use crate::socket::SendRoute;
 use crate::warnings::Trouble;
@@ -35,7 +35,7 @@ const fn epoch(now: Instant) -> u64 {
 /// Chooses the source of a handshake message. A translated path uses a second port of the agent, to which nobody sends,
 /// so that a NAT never mistakes the message for a response.
 const fn route_for(flags: u8) -> SendRoute {
-    if flags & TRANSLATED == 0 {
+    if flags & FLAG_TRANSLATED == 0 {
         SendRoute::Advertised
     } else {
         SendRoute::SecondPort
@@ -86,7 +86,11 @@ impl Paths {
     ) {
         let from = view.node.local();
         let cluster = view.node.config().cluster;
-        let route_flags = if route == SendRoute::Advertised { 0 } else { INDIRECT };
+        let route_flags = if route == SendRoute::Advertised {
+            0
+        } else {
+            FLAG_INDIRECT
+        };
         let flags = flags | self.flags_for(called) | route_flags;
         let nonce = self.keyed_hash(called, Some(epoch(view.now)));
         let hello = Handshake {
@@ -105,11 +109,12 @@ impl Paths {
         }
     }
 
-    /// Returns the flag `TRANSLATED` if the path to `peer` is already known to be translated, and otherwise no flags.
+    /// Returns the flag `FLAG_TRANSLATED` if the path to `peer` is already known to be translated, and otherwise no
+    /// flags.
     fn flags_for(&self, peer: SocketAddr) -> u8 {
         // This agent is mapped if its advertised address is not that of its socket.
         if self.is_mapped || self.tickets.get(peer).is_some() {
-            TRANSLATED
+            FLAG_TRANSLATED
         } else {
             0
         }
@@ -191,7 +196,7 @@ impl Paths {
     fn send_refusal(&mut self, view: AgentView<'_>, source: SocketAddr, refusal: Handshake) {
         self.counts.handshakes_refused += 1;
         self.send_handshake(view, SendRoute::Routed, source, refusal, usize::MAX);
-        if refusal.flags & INDIRECT == 0 {
+        if refusal.flags & FLAG_INDIRECT == 0 {
             self.outputs
                 .extend(refusal_warning(refusal.kind, source).map(PathOutput::Warn));
         }
@@ -201,8 +206,8 @@ impl Paths {
     fn on_hello(&mut self, view: AgentView<'_>, source: SocketAddr, hello: Handshake, received_len: usize) {
         let local = view.node.local();
         let is_rewritten = source != hello.from || hello.called != local;
-        let detected_flags = if is_rewritten && hello.flags & INDIRECT == 0 {
-            TRANSLATED
+        let detected_flags = if is_rewritten && hello.flags & FLAG_INDIRECT == 0 {
+            FLAG_TRANSLATED
         } else {
             0
         };
@@ -253,8 +258,8 @@ impl Paths {
             // too.
             if !is_repeated {
                 self.identities.insert(now, called, from);
-                if flags & REDIRECTED == 0 {
-                    let hello_flags = (flags & TRANSLATED) | REDIRECTED;
+                if flags & FLAG_REDIRECTED == 0 {
+                    let hello_flags = (flags & FLAG_TRANSLATED) | FLAG_REDIRECTED;
                     self.send_hello(view, from, hello_flags, route_for(flags), usize::MAX);
                 }
             }
@@ -262,7 +267,7 @@ impl Paths {
         }
 
         self.identities.insert(now, called, from);
-        if flags & TRANSLATED != 0 || source != from {
+        if flags & FLAG_TRANSLATED != 0 || source != from {
             let grant = Handshake {
                 kind: HandshakeKind::Grant,
                 from: local,

@@ -10,8 +10,8 @@
 //! agent with another address, and `admission` keeps such an address from becoming a member.
 //!
 //! A `Prove` message asks a non-member to show that it receives datagrams at its address. The handshake's flag
-//! `TRANSLATED` says that two agents need envelopes. Envelopes leave from a *second port* that nobody sends to, so that
-//! a NAT never mistakes them for responses.
+//! `FLAG_TRANSLATED` says that two agents need envelopes. Envelopes leave from a *second port* that nobody sends to, so
+//! that a NAT never mistakes them for responses.
 
 mod admission;
 mod handshake;
@@ -31,7 +31,7 @@ use crate::socket::SendRoute;
 use crate::warnings::Trouble;
 use admission::HeldProve;
 use table::AddressTable;
-use wire::{Packet, TRANSLATED};
+use wire::{FLAG_TRANSLATED, Packet};
 
 /// The first wire version whose agents support the handshake.
 const HANDSHAKE_VERSION_MIN: u8 = 2;
@@ -170,7 +170,7 @@ impl Paths {
                 }
 
                 if is_stale && view.accepts_plain() && admission::decode(view, datagram).is_some() {
-                    self.greet_in_response(view, from, TRANSLATED, bytes.len());
+                    self.greet_in_response(view, from, FLAG_TRANSLATED, bytes.len());
                 }
                 self.counts.envelopes_refused += u64::from(!is_valid);
                 is_valid.then_some(InboundDatagram { from, bytes: datagram, is_stale: false })
@@ -212,7 +212,7 @@ impl Paths {
     pub(crate) fn renew_tickets(&mut self, view: AgentView<'_>, peer: SocketAddr) {
         self.tickets.remove(peer);
         let len_max = usize::MAX;
-        self.send_hello(view, peer, TRANSLATED, SendRoute::SecondPort, len_max);
+        self.send_hello(view, peer, FLAG_TRANSLATED, SendRoute::SecondPort, len_max);
     }
 
     /// Diagnoses a datagram that the core refused. Decryption fails both with a different secret and with a rewritten

@@ -136,7 +136,7 @@ fn handshake(kind: HandshakeKind, from: SocketAddr, called: SocketAddr) -> Vec<u
     let cluster = Config::lan().cluster;
     let message = Handshake {
         kind,
-        flags: TRANSLATED,
+        flags: FLAG_TRANSLATED,
         cluster,
         from,
         called,
@@ -301,7 +301,7 @@ fn the_packets_of_the_corpus_are_read() {
     };
     assert_eq!(
         (hello.kind, hello.flags, hello.nonce),
-        (HandshakeKind::Hello, TRANSLATED, 0x0001_0203_0405_0607)
+        (HandshakeKind::Hello, FLAG_TRANSLATED, 0x0001_0203_0405_0607)
     );
     let envelope = Packet::read(include_bytes!("../../tests/fuzz/corpus/paths/envelope"));
     assert_eq!(

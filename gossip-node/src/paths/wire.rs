@@ -15,11 +15,11 @@ pub(crate) const MAGIC: u8 = b'p';
 const KIND_ENVELOPE: u8 = 0;
 
 /// Flag: addresses are translated between the two agents, so they use envelopes.
-pub(crate) const TRANSLATED: u8 = 1;
+pub(crate) const FLAG_TRANSLATED: u8 = 1;
 /// Flag: the `Hello` was deliberately not sent from the advertised address, so its source shows no translation.
-pub(crate) const INDIRECT: u8 = 2;
+pub(crate) const FLAG_INDIRECT: u8 = 2;
 /// Flag: the `Hello` goes to an address that an earlier response named. Its own response causes no further redirection.
-pub(crate) const REDIRECTED: u8 = 4;
+pub(crate) const FLAG_REDIRECTED: u8 = 4;
 
 /// Kind of a handshake message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -199,7 +199,7 @@ impl Driver {
         let coalesce = false;
         let stamp = Stamp {
             request,
-            ..self.lamport_clock.tick(self.wall.now_ms(), coalesce)
+            ..self.lamport_clock.tick(self.wall_clock.now_ms(), coalesce)
         };
         let (answers, receiver) = mpsc::channel(if receipts {
             2 * QUEUED_ANSWERS_MAX
@@ -224,7 +224,7 @@ impl Driver {
             let line = (expected.contains(&me) && query.name != PING_QUERY).then(|| {
                 let name = query.name.clone();
                 let payload = query.payload.clone();
-                let ends_at = self.wall.now_ms() + query.timeout.as_millis() as u64;
+                let ends_at = self.wall_clock.now_ms() + query.timeout.as_millis() as u64;
                 self.append_stamped_line(me, EventKind::Query { name, payload, ends_at }, stamp)
             });
 

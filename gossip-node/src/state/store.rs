@@ -162,7 +162,7 @@ impl ReplicaStore {
     /// Decides whether to fetch the state `head`. Returns the version after which to fetch it, or `None` if it is not
     /// new or does not fit into memory. A state that does not fit displaces its owner's older replica.
     pub(super) fn admit(&mut self, now: Instant, node: &CoreNode, head: StateHead) -> Option<u64> {
-        if !is_current(node, &head) {
+        if !is_of_current_life(node, &head) {
             return None;
         }
 
@@ -236,7 +236,7 @@ impl ReplicaStore {
     /// also drops the hidden states of departed members.
     pub(super) fn sweep(&mut self, now: Instant, node: &CoreNode) {
         let is_obsolete = |replica: &&Replica| match node.member(&replica.head.owner) {
-            Some(_) => !is_current(node, &replica.head),
+            Some(_) => !is_of_current_life(node, &replica.head),
             None => now.since(replica.stored_at) > UNKNOWN_OWNER_LIFETIME,
         };
         let obsolete: Vec<_> = self
@@ -292,7 +292,7 @@ const fn replica_memory(head: &StateHead) -> usize {
 }
 
 /// Returns true unless the state was written by a life that is known to be over.
-pub(super) fn is_current(node: &CoreNode, head: &StateHead) -> bool {
+pub(super) fn is_of_current_life(node: &CoreNode, head: &StateHead) -> bool {
     node.member(&head.owner)
         .is_none_or(|owner| head.epoch.life >= owner.life())
 }

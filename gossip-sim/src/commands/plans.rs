@@ -110,7 +110,7 @@ pub(crate) fn set_latency(plan: &mut ExtendedPlan, latency: Span) {
 
 /// Changes a plan to run `clusters` clusters of each size and setting, without idle time. These clusters give the band
 /// of simulated times with which a result is compared, and share no seed with the plan's own clusters.
-pub(crate) fn band_plan(mut plan: ExtendedPlan, clusters: u32) -> ExtendedPlan {
+pub(crate) fn comparison_plan(mut plan: ExtendedPlan, clusters: u32) -> ExtendedPlan {
     plan.set_root_seed(netem::seed::child(plan.root_seed(), "band"));
     plan.extensions.repeat = clusters;
     plan.extensions.idle = Span::default();

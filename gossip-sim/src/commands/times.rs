@@ -54,7 +54,7 @@ pub(crate) fn run(arguments: &TimesArguments) -> Result<ExitCode, String> {
     if let Some(latency) = arguments.latency {
         plans::set_latency(&mut plan, latency);
     }
-    let plan = plans::band_plan(plan, arguments.clusters);
+    let plan = plans::comparison_plan(plan, arguments.clusters);
 
     let out = arguments
         .out

@@ -77,7 +77,7 @@ pub fn list(
         Some(true) => "the recording reached its size limit (--record-max)".to_owned(),
         None => format!(
             "the agent was killed, and {} bytes follow the last whole chunk",
-            entries.rest.len()
+            entries.after_chunk.len()
         ),
     };
     let _ = writeln!(

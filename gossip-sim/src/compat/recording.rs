@@ -40,7 +40,11 @@ impl<'a> Recording<'a> {
     /// Checks the header, and reads the labels and the node's starting parameters.
     pub(crate) fn open(bytes: &'a [u8]) -> Result<Self, ReplayError> {
         let rest = bytes.strip_prefix(HEADER).ok_or(ReplayError::Foreign)?;
-        let mut entries = EntryCursor { total_len: bytes.len(), chunk: &[], rest };
+        let mut entries = EntryCursor {
+            total_len: bytes.len(),
+            chunk: &[],
+            after_chunk: rest,
+        };
         match (entries.next_entry()?, entries.next_entry()?) {
             (Some(Entry::Labels(labels)), Some(Entry::Birth(birth))) => Ok(Self { labels, birth, entries }),
             _ => Err(ReplayError::Damaged { at: HEADER.len() as u64 }),
@@ -55,17 +59,17 @@ pub(crate) struct EntryCursor<'a> {
     /// The unread part of the current chunk.
     chunk: &'a [u8],
     /// The bytes after the current chunk.
-    pub(crate) rest: &'a [u8],
+    pub(crate) after_chunk: &'a [u8],
 }
 
 impl EntryCursor<'_> {
     /// Decodes the next entry. Returns `None` after the last complete chunk.
     pub(crate) fn next_entry(&mut self) -> Result<Option<Entry>, ReplayError> {
         let damaged = ReplayError::Damaged {
-            at: (self.total_len - self.rest.len() - self.chunk.len()) as u64,
+            at: (self.total_len - self.after_chunk.len() - self.chunk.len()) as u64,
         };
         if self.chunk.is_empty() {
-            let Some((len, rest)) = self.rest.split_first_chunk() else {
+            let Some((len, rest)) = self.after_chunk.split_first_chunk() else {
                 return Ok(None);
             };
             let Some((checksum, rest)) = rest.split_first_chunk() else {
@@ -83,7 +87,7 @@ impl EntryCursor<'_> {
                 return Err(damaged);
             }
             self.chunk = chunk;
-            self.rest = rest;
+            self.after_chunk = rest;
         }
 
         let config = bincode::config::standard().with_limit::<DECODED_BYTES_MAX>();

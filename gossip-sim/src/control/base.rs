@@ -43,7 +43,7 @@ impl SimContext {
 
     /// Decides whether a fault happens. Returns true with a probability of `per_mille` in 1000, and never once the
     /// faults have ended.
-    pub(super) fn draw_fault(&mut self, per_mille: u64) -> bool {
+    pub(super) fn fault_per_mille(&mut self, per_mille: u64) -> bool {
         self.has_faults && self.draw.below(1000) < per_mille
     }
 

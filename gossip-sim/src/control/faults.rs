@@ -99,10 +99,10 @@ impl World {
     pub(super) fn inject_faults(&mut self) {
         for i in 0..self.faults.kinds.len() {
             let (kind, per_mille, name) = self.faults.kinds[i];
-            if self.base.draw_fault(per_mille) {
-                let index = self.base.draw.below(self.hosts.len() as u64) as usize;
+            if self.context.fault_per_mille(per_mille) {
+                let index = self.context.draw.below(self.hosts.len() as u64) as usize;
                 if self.apply_fault(kind, index) {
-                    self.base.count_event(name, &self.hosts[index].name);
+                    self.context.count_event(name, &self.hosts[index].name);
                 }
             }
         }
@@ -112,7 +112,7 @@ impl World {
     /// there was no process to kill.
     fn apply_fault(&mut self, kind: FaultKind, index: usize) -> bool {
         let Self {
-            base: context,
+            context,
             network,
             server,
             hosts,
@@ -132,9 +132,13 @@ impl World {
             FaultKind::ServerLosesPower => server.lose_power(context, network),
             FaultKind::AgentDies => host.kill_agent(context, network),
             FaultKind::RunnerDies => return host.kill_runner(context),
-            FaultKind::StepDies => return host.machine.borrow_mut().site.kill_step(&mut context.draw),
+            FaultKind::StepDies => return host.machine.borrow_mut().update_site.kill_step(&mut context.draw),
             FaultKind::StepStalls => {
-                let has_step = host.machine.borrow_mut().site.stall_step(&mut context.draw, until);
+                let has_step = host
+                    .machine
+                    .borrow_mut()
+                    .update_site
+                    .stall_step(&mut context.draw, until);
                 // An overloaded machine also misses its heartbeats, and may recover before the step does.
                 if has_step && context.draw.chance(50) {
                     network.cut(&host.name, now, &mut context.draw);
@@ -179,7 +183,7 @@ impl World {
     /// Takes a backup of a host's disk if there is none, and otherwise tries to restore the backup. Returns whether it
     /// was restored.
     fn back_up_or_restore_disk(&mut self, index: usize) -> bool {
-        let Self { base: context, network, server, hosts, .. } = self;
+        let Self { context, network, server, hosts, .. } = self;
         let host = &mut hosts[index];
         let Some(disk) = host.backup.take() else {
             // The backup has what the disk would have after a power failure at this moment.

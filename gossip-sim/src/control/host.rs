@@ -2,7 +2,7 @@
 //! files and processes.
 //!
 //! The server sends the agent orders, each of which tells it to run one task. The agent starts a runner process for
-//! each order. The machine's `site` holds its installed software, and the steps of updates that are changing it.
+//! each order. The machine's `update_site` holds its installed software, and the steps of updates that are changing it.
 //!
 //! The argument of `chance` is a probability in percent.
 
@@ -108,7 +108,7 @@ impl Host {
         let open_orders = || self.machine.borrow().orders().1;
         self.agent.as_ref().is_some_and(|agent| agent.has_session)
             && self.runners.is_empty()
-            && self.machine.borrow().site.is_idle()
+            && self.machine.borrow().update_site.is_idle()
             && self.machine.borrow().commands.is_empty()
             && open_orders().is_empty()
     }
@@ -148,7 +148,10 @@ impl Host {
         runners.retain_mut(|runner| runner.step(context, &self.machine));
         self.runners = runners;
 
-        self.machine.borrow_mut().site.poll_steps(context, self.agent.is_some());
+        self.machine
+            .borrow_mut()
+            .update_site
+            .poll_steps(context, self.agent.is_some());
     }
 
     /// Starts and connects the agent if that is due, and then exchanges messages with the server.
@@ -191,7 +194,7 @@ impl Host {
             match network.receive_down(link) {
                 Some(DownMessage::Message(message)) => {
                     let writes_to_disk = matches!(message, ToHost::Order(_) | ToHost::Forget(_));
-                    if writes_to_disk && context.draw_fault(20) {
+                    if writes_to_disk && context.fault_per_mille(20) {
                         let disk_operations = context.draw.between(1, 14);
                         agent.process.die_after(disk_operations);
                         self.loses_power_on_death = context.draw.chance(50);
@@ -313,7 +316,7 @@ impl Host {
         let mut machine = self.machine.borrow_mut();
         machine.new_runners.clear();
         machine.commands.clear();
-        machine.site.lose_power(&mut context.draw);
+        machine.update_site.lose_power(&mut context.draw);
     }
 
     /// Tells the log checker that output of the open orders may be lost. Output is not durable until the server has it.
@@ -335,7 +338,7 @@ impl Host {
     /// Gives the machine an empty disk, and with it a new identity.
     pub(super) fn reinstall(&mut self, context: &mut SimContext, network: &mut Network) {
         self.restore_disk(context, network, Disk::new());
-        self.machine.borrow().site.lose_records();
+        self.machine.borrow().update_site.lose_records();
         self.renew_key(context, network);
         self.machine_id = format!("machine {}", self.key);
     }

@@ -21,7 +21,7 @@ use super::updates::UpdateSite;
 #[derive(Debug)]
 pub(super) struct Machine {
     /// The installed software, and the steps of updates that are changing it.
-    pub(super) site: UpdateSite,
+    pub(super) update_site: UpdateSite,
     pub(super) disk: Disk,
     /// The running commands, by the folder of their order.
     pub(super) commands: BTreeMap<PathBuf, Command>,
@@ -32,7 +32,7 @@ pub(super) struct Machine {
 impl Machine {
     pub(super) fn new() -> Self {
         Self {
-            site: UpdateSite::default(),
+            update_site: UpdateSite::default(),
             disk: Disk::new(),
             commands: BTreeMap::new(),
             new_runners: Vec::new(),
@@ -217,7 +217,7 @@ impl System for Process {
         self.with_disk(|_| Ok(()))?;
         let mut machine = self.machine.borrow_mut();
         let killed_command = machine.commands.remove(folder).is_some();
-        let killed_step = machine.site.kill(&folder.to_string_lossy());
+        let killed_step = machine.update_site.kill(&folder.to_string_lossy());
         Ok(killed_command || killed_step)
     }
 
@@ -232,7 +232,7 @@ impl System for Process {
     }
 
     fn facts(&self, _: &Path) -> String {
-        let mut facts = serde_json::json!(self.machine.borrow().site.facts());
+        let mut facts = serde_json::json!(self.machine.borrow().update_site.facts());
         // `LEVEL` tells the server which options of a task this host supports.
         facts["options"] = LEVEL.into();
         facts.to_string()

@@ -151,10 +151,10 @@ impl Runner {
         let step_key = self.folder.to_string_lossy();
         let number = self.order.number;
         if is_cancelled {
-            machine.site.cancel(&step_key);
+            machine.update_site.cancel(&step_key);
         }
 
-        let result = match machine.site.take_result(&step_key) {
+        let result = match machine.update_site.take_result(&step_key) {
             Some(Ok(())) => without_code(number, Outcome::Successful, "", 0),
             Some(Err(Failure::Failed(reason))) => without_code(number, Outcome::Failed, &reason, 0),
             // The exit code `LATER` asks the server to try the step again later.
@@ -163,7 +163,7 @@ impl Runner {
                 ..without_code(number, Outcome::Failed, "", 0)
             },
             None if is_late || (is_cancelled && is_interruptible) => {
-                machine.site.kill(&step_key);
+                machine.update_site.kill(&step_key);
                 let outcome = if is_late { Outcome::Failed } else { Outcome::Canceled };
                 without_code(number, outcome, "ended by the runner", 0)
             }
@@ -205,11 +205,11 @@ impl Runner {
             .and_then(|work| work.action.view().into_step())
         {
             self.state = RunnerState::RunningStep(now, !step.is_uninterruptible());
-            return machine.site.start_step(&self.folder.to_string_lossy(), step);
+            return machine.update_site.start_step(&self.folder.to_string_lossy(), step);
         }
 
         let duration = Duration::from_secs(context.draw.below(u64::from(self.order.timeout_seconds) + 1));
-        let is_stuck = context.draw_fault(50);
+        let is_stuck = context.fault_per_mille(50);
         self.state = RunnerState::RunningCommand(now, if is_stuck { Duration::MAX } else { now + duration });
     }
 
@@ -228,7 +228,7 @@ impl Runner {
 
     /// Writes the result, during which the runner may die. Always returns false, because the runner then exits.
     fn finish(&mut self, context: &mut SimContext, result: &TaskResult) -> bool {
-        if context.draw_fault(30) {
+        if context.fault_per_mille(30) {
             context.count_event("runners die while they write the result", self.task());
             let disk_operations = context.draw.between(1, 4);
             self.process.die_after(disk_operations);

@@ -270,7 +270,7 @@ impl Server {
             }
         };
 
-        if context.draw_fault(3) {
+        if context.fault_per_mille(3) {
             context.count_event("the server's database cannot write", "");
             return self.crash(context, network, Duration::from_secs(1));
         }
@@ -287,7 +287,7 @@ impl Server {
         }
         self.commit(context, changes, fleet_changes);
 
-        let will_die = context.draw_fault(4);
+        let will_die = context.fault_per_mille(4);
         let effect_count = if will_die {
             context.draw.below(effects.len() as u64 + 1) as usize
         } else {

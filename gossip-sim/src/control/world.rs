@@ -40,7 +40,7 @@ pub(super) enum Workload {
 
 /// The whole state of one simulation.
 pub(super) struct World {
-    pub(super) base: SimContext,
+    pub(super) context: SimContext,
     pub(super) network: Network,
     pub(super) server: Server,
     pub(super) hosts: Vec<Host>,
@@ -67,7 +67,7 @@ impl World {
 
         let alive = vec![true; hosts.len()];
         Self {
-            base: context,
+            context,
             network: Network::default(),
             server: Server::default(),
             hosts,
@@ -91,7 +91,7 @@ impl World {
                 Workload::Updates => self.make_update_request(),
                 // Submit fewer jobs alongside batches, because exclusive jobs would otherwise leave the items no free
                 // slots.
-                Workload::Batches if self.make_batch_request() || self.base.draw.chance(75) => {}
+                Workload::Batches if self.make_batch_request() || self.context.draw.chance(75) => {}
                 Workload::Jobs | Workload::Batches => self.make_job_request(),
             }
         }
@@ -99,7 +99,7 @@ impl World {
         self.recover();
         self.count_outcomes();
 
-        let Self { base: mut context, network, .. } = self;
+        let Self { mut context, network, .. } = self;
         context.tally.messages = network.messages;
         context.tally.virtual_time = context.now.steady;
         Outcome {
@@ -109,13 +109,13 @@ impl World {
     }
 
     fn has_violation(&self) -> bool {
-        self.base.checkers.violation.is_some()
+        self.context.checkers.violation.is_some()
     }
 
     /// Advances the clock by a random time, lets the server and all hosts work, and runs the checkers.
     fn step(&mut self) {
         let Self {
-            base: context,
+            context,
             network,
             server,
             hosts,
@@ -185,29 +185,29 @@ impl World {
     fn make_job_request(&mut self) {
         let who = "olga".to_owned();
         let last_job = self.server.store.jobs.last_key_value().map_or(0, |(&id, _)| id);
-        let job = (last_job + 1).saturating_sub(self.base.draw.below(5));
+        let job = (last_job + 1).saturating_sub(self.context.draw.below(5));
 
-        match self.base.draw.below(100) {
+        match self.context.draw.below(100) {
             0..5 => {
                 let submission = self.draw_submission();
-                self.server.request(&self.base, Request::Submit(submission));
+                self.server.request(&self.context, Request::Submit(submission));
             }
             5..10 => {
                 let mut submission = self.draw_submission();
                 let options = self.add_options(&mut submission.job);
-                self.base.count_event("jobs with options", &submission.job.name);
+                self.context.count_event("jobs with options", &submission.job.name);
                 self.server
-                    .request_with_options(&self.base, Call::Submit(submission, options));
+                    .request_with_options(&self.context, Call::Submit(submission, options));
             }
-            10..13 => self.server.request(&self.base, Request::Cancel { who, job }),
+            10..13 => self.server.request(&self.context, Request::Cancel { who, job }),
             13..15 if self.server.store.jobs.contains_key(&job) => {
                 let options = self.server.store.options.get(&job).cloned();
                 let job = self.server.store.job(job);
                 match options {
                     Some(options) => self
                         .server
-                        .request_with_options(&self.base, Call::Retry { who, job, options }),
-                    None => self.server.request(&self.base, Request::Retry { who, job }),
+                        .request_with_options(&self.context, Call::Retry { who, job, options }),
+                    None => self.server.request(&self.context, Request::Retry { who, job }),
                 }
             }
             _ => {}
@@ -216,7 +216,7 @@ impl World {
 
     /// Draws options for a job, and marks the job so that the checkers know them.
     fn add_options(&mut self, job: &mut NewJob) -> JobOptions {
-        let draw = &mut self.base.draw;
+        let draw = &mut self.context.draw;
         let mut options = JobOptions::default();
         if draw.chance(70) {
             options.keep_going = true;
@@ -237,7 +237,7 @@ impl World {
 
     /// Draws a random job of one to three stages.
     fn draw_submission(&mut self) -> Submission {
-        let draw = &mut self.base.draw;
+        let draw = &mut self.context.draw;
         let stages = (0..draw.between(1, 3)).map(|_| {
             let mut stage = new_stage(draw.pick(&["all", "h1", "h2", "h1,h2"]));
             stage.parallel = draw.below(3) as u32;
@@ -257,12 +257,12 @@ impl World {
     /// Ends the faults, and checks the recovery. First, all jobs must end although one host stays away. Then that host
     /// returns, and all hosts must run a new job.
     fn recover(&mut self) {
-        self.base.log(|| "no more faults".to_owned());
-        self.base.has_faults = false;
+        self.context.log(|| "no more faults".to_owned());
+        self.context.has_faults = false;
         self.hosts.iter_mut().for_each(Host::end_faults);
 
         // The strings that `run_until` gets are the names of the checked properties.
-        let away = self.base.draw.below(self.hosts.len() as u64) as usize;
+        let away = self.context.draw.below(self.hosts.len() as u64) as usize;
         self.hosts[away].stalled_until = Duration::MAX;
         self.run_until("items", |world, _| {
             batches::check_all_ended(&world.server.store, Some(&world.hosts[away].name))
@@ -287,7 +287,7 @@ impl World {
             exclusive: Some(true),
             stage: vec![new_stage("all")],
         };
-        self.server.request(&self.base, Request::Submit(new_submission(job)));
+        self.server.request(&self.context, Request::Submit(new_submission(job)));
         self.step();
         self.run_until("jobs", |world, waited| check_jobs_ended(&world.server.store, waited));
         let last_job = self.server.store.jobs.last_key_value().map(|(&id, _)| id);
@@ -296,7 +296,7 @@ impl World {
         });
 
         if let Some(checker) = &self.update_checker {
-            self.base
+            self.context
                 .checkers
                 .record("all_or_none", checker.check_versions_kept(&self.hosts));
         }
@@ -305,15 +305,15 @@ impl World {
     /// Runs steps until `check` passes. If it still fails after `RECOVERY_TIMEOUT`, this records a violation under the
     /// name `checker`.
     fn run_until(&mut self, checker: &str, check: impl Fn(&Self, Duration) -> Result<(), String>) {
-        let begin = self.base.now.steady;
+        let begin = self.context.now.steady;
         while !self.has_violation() {
-            let waited = self.base.now.steady - begin;
+            let waited = self.context.now.steady - begin;
             let verdict = check(self, waited);
             if verdict.is_ok() {
                 return;
             }
             if waited > RECOVERY_TIMEOUT {
-                return self.base.checkers.record(checker, verdict);
+                return self.context.checkers.record(checker, verdict);
             }
             self.step();
         }
@@ -322,8 +322,8 @@ impl World {
     /// Adds the outcomes of all tasks, updates and batches to the statistics.
     fn count_outcomes(&mut self) {
         for task in self.server.store.tasks.values() {
-            self.base.tally.tasks += 1;
-            *self.base.tally.counts.entry(task.state.name()).or_default() += 1;
+            self.context.tally.tasks += 1;
+            *self.context.tally.counts.entry(task.state.name()).or_default() += 1;
         }
         for kind in self
             .server
@@ -332,7 +332,7 @@ impl World {
             .outcome_labels()
             .chain(self.server.store.batches.outcome_labels())
         {
-            *self.base.tally.counts.entry(kind).or_default() += 1;
+            *self.context.tally.counts.entry(kind).or_default() += 1;
         }
     }
 }

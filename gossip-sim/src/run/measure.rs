@@ -7,7 +7,7 @@ use std::time::Duration;
 use event_log::plan::{ExtendedPlan, Run};
 use thiserror::Error;
 
-use super::conductor::{Conductor, Prelude};
+use super::conductor::{Conductor, WarmUp};
 use super::recorder::Recorder;
 use super::{Gauge, RunError, Show, pool};
 
@@ -66,7 +66,7 @@ pub fn measure<R: Send>(
     show: Show,
     reduce: impl Fn(Measured) -> R + Sync,
 ) -> Result<Vec<(Run, R)>, MeasureError> {
-    let warm_up = Prelude::Idle(plan.extensions.idle.get());
+    let warm_up = WarmUp::Idle(plan.extensions.idle.get());
     let work = |run: &Run, progress: &Gauge| {
         Conductor::new(plan, run, warm_up, Recorder::measuring(), progress)?
             .measure()

@@ -30,7 +30,7 @@ struct ObservedNode {
     /// The sequence number of the node's next record.
     next_number: u64,
     /// The node's cumulative traffic.
-    wire: WireTraffic,
+    traffic: WireTraffic,
     /// Numbers of the active faults.
     active_faults: Vec<u32>,
     joined: bool,
@@ -180,11 +180,11 @@ impl Recorder {
         let addr = SocketAddr::of(id);
         // The traffic in records counts from the node's latest start, whereas measurements continue across restarts.
         let wire = if self.out.is_none() {
-            self.node_mut(id).wire
+            self.node_mut(id).traffic
         } else {
             WireTraffic::default()
         };
-        *self.node_mut(id) = ObservedNode { wire, ..ObservedNode::default() };
+        *self.node_mut(id) = ObservedNode { traffic: wire, ..ObservedNode::default() };
         self.declared_dead
             .retain(|(member, observer)| *member != id && *observer != id);
 
@@ -218,13 +218,13 @@ impl Recorder {
     pub(super) fn traffic_reading(&self, at: Duration) -> TrafficReading {
         TrafficReading {
             at,
-            nodes: self.nodes.iter().map(|node| node.wire).collect(),
+            nodes: self.nodes.iter().map(|node| node.traffic).collect(),
         }
     }
 
     /// Records the cumulative traffic of a node.
     pub(super) fn record_traffic(&mut self, now: Duration, id: NodeId) {
-        let wire = self.node_mut(id).wire;
+        let wire = self.node_mut(id).traffic;
         let traffic = RecordBody::Traffic {
             datagrams_sent: wire.datagrams_sent,
             bytes_sent: wire.bytes_sent,
@@ -418,7 +418,7 @@ impl Observer<SocketAddr> for Recorder {
             return;
         }
 
-        let wire = &mut self.node_mut(from).wire;
+        let wire = &mut self.node_mut(from).traffic;
         wire.datagrams_sent += 1;
         wire.bytes_sent += bytes.len() as u64;
     }
@@ -432,7 +432,7 @@ impl Observer<SocketAddr> for Recorder {
         if is_local_fault(cause) {
             self.count_received(to, bytes);
         } else if cause == Cause::InboxFull {
-            self.node_mut(to).wire.overflows += 1;
+            self.node_mut(to).traffic.overflows += 1;
         }
     }
 
@@ -461,7 +461,7 @@ impl Observer<SocketAddr> for Recorder {
 impl Recorder {
     /// Counts a datagram in the traffic that a node has received.
     fn count_received(&mut self, to: NodeId, bytes: &[u8]) {
-        let wire = &mut self.node_mut(to).wire;
+        let wire = &mut self.node_mut(to).traffic;
         wire.datagrams_received += 1;
         wire.bytes_received += bytes.len() as u64;
     }

@@ -19,7 +19,7 @@ use event_log::sweep::{create_folder, differences};
 use event_log::{SCHEMA, Version};
 use thiserror::Error;
 
-use super::conductor::{Conductor, Prelude};
+use super::conductor::{Conductor, WarmUp};
 use super::recorder::Recorder;
 use super::store::{self, SweepStore};
 use super::{Finished, Gauge, RunDone, RunError, Show, SimError, pool};
@@ -240,11 +240,11 @@ impl<'a> Sweep<'a> {
         Ok((records, outcome))
     }
 
-    fn prelude(&self) -> Prelude {
+    fn prelude(&self) -> WarmUp {
         if self.schema.minor < PRELUDE_SCHEMA_MINOR {
-            Prelude::None
+            WarmUp::None
         } else {
-            Prelude::Idle(self.plan.extensions.idle.get())
+            WarmUp::Idle(self.plan.extensions.idle.get())
         }
     }
 
@@ -287,7 +287,7 @@ impl<'a> Sweep<'a> {
         // After the last fault, a run may wait for nodes to catch up, and then for crashes to be detected.
         let ending = faults_end + limit + limit.max(Duration::from_secs(60));
         let convergence = plan.cluster.convergence_limit.get();
-        let prelude = if let Prelude::Idle(idle) = self.prelude() {
+        let prelude = if let WarmUp::Idle(idle) = self.prelude() {
             convergence + idle
         } else {
             Duration::ZERO

@@ -65,11 +65,11 @@ pub(super) fn run_step(step: Step, exec: &Exec, options: &HostOptions, task: &mu
 /// if the task fails.
 pub(super) fn run(exec: &Exec, options: &HostOptions, task: &mut Task<'_>) -> Result<i32, TaskStop> {
     if options.stdout_only {
-        task.hold_errors();
+        task.hold_stderr();
     }
 
     let mut result = run_with_options(exec, None, options, task);
-    if options.stdout_only && matches!(result, Ok(0)) && task.has_masked() {
+    if options.stdout_only && matches!(result, Ok(0)) && task.has_masked_secret() {
         result = Err(
             "the command succeeded, but masking a secret has changed its output: use --env for that"
                 .to_owned()
@@ -78,7 +78,7 @@ pub(super) fn run(exec: &Exec, options: &HostOptions, task: &mut Task<'_>) -> Re
     }
 
     if !matches!(result, Ok(0)) {
-        task.release_errors();
+        task.release_stderr();
     }
     result
 }

@@ -100,7 +100,7 @@ impl<'a> Task<'a> {
     }
 
     /// Returns whether a secret has been masked, so that the log differs from the real output.
-    pub(super) fn has_masked(&mut self) -> bool {
+    pub(super) fn has_masked_secret(&mut self) -> bool {
         self.flush();
         self.masks.as_ref().is_some_and(|[mask, _]| mask.has_replaced)
     }
@@ -144,8 +144,8 @@ impl<'a> Task<'a> {
         }
     }
 
-    /// Holds standard error and warnings back from the log, until `release_errors` is called.
-    pub(super) fn hold_errors(&mut self) {
+    /// Holds standard error and warnings back from the log, until `release_stderr` is called.
+    pub(super) fn hold_stderr(&mut self) {
         self.held_errors = Some(Vec::new());
     }
 
@@ -169,7 +169,7 @@ impl<'a> Task<'a> {
     }
 
     /// Appends the held-back standard error and warnings to the log, and stops holding them back.
-    pub(super) fn release_errors(&mut self) {
+    pub(super) fn release_stderr(&mut self) {
         let Some(mut errors) = self.held_errors.take() else {
             return;
         };

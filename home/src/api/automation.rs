@@ -20,7 +20,7 @@ use serde::Deserialize;
 use serde_json::Value;
 use server_base::secret;
 
-use super::web::{Deferred, RestResult, delete_response, json_response, put_response};
+use super::web::{DeferredExtraction, RestResult, json_response, no_content_response, put_response};
 use crate::clock;
 use crate::problem::Problem;
 
@@ -67,7 +67,7 @@ pub(crate) fn settings_routes<A: HomeAccess + FromRequestParts<S>, S: Clone + Se
             caller
                 .edit_settings(is_extended, move |settings, _| remove(settings, &name))
                 .await
-                .map(delete_response)
+                .map(no_content_response)
         }
     };
     let scenes = async |caller: A| {
@@ -132,12 +132,16 @@ pub(crate) fn operation_routes<A: HomeAccess + FromRequestParts<S>, S: Clone + S
 }
 
 /// Checks that the caller is an owner, and only then returns the request's body or the error from parsing it.
-fn require_owner_body<T>(caller: &impl HomeAccess, body: Deferred<Body<T>>) -> Result<T, Problem> {
+fn require_owner_body<T>(caller: &impl HomeAccess, body: DeferredExtraction<Body<T>>) -> Result<T, Problem> {
     caller.read_settings(Role::Owner, |_| ())?;
     Ok(body?.0)
 }
 
-async fn put_rule<A: HomeAccess>(caller: A, Segment(name): Segment, body: Deferred<Body<Rule>>) -> RestResult {
+async fn put_rule<A: HomeAccess>(
+    caller: A,
+    Segment(name): Segment,
+    body: DeferredExtraction<Body<Rule>>,
+) -> RestResult {
     let rule = require_owner_body(&caller, body)?;
     let saved = Named { name: name.clone(), entry: rule.clone() };
     let is_new = caller
@@ -148,7 +152,11 @@ async fn put_rule<A: HomeAccess>(caller: A, Segment(name): Segment, body: Deferr
     Ok(put_response((saved, is_new)))
 }
 
-async fn put_scene<A: HomeAccess>(caller: A, Segment(name): Segment, body: Deferred<Body<Scene>>) -> RestResult {
+async fn put_scene<A: HomeAccess>(
+    caller: A,
+    Segment(name): Segment,
+    body: DeferredExtraction<Body<Scene>>,
+) -> RestResult {
     let scene = require_owner_body(&caller, body)?;
     let saved = Named { name: name.clone(), entry: scene.clone() };
     let is_extended = true;
@@ -160,7 +168,11 @@ async fn put_scene<A: HomeAccess>(caller: A, Segment(name): Segment, body: Defer
     Ok(put_response((saved, is_new)))
 }
 
-async fn put_channel<A: HomeAccess>(caller: A, Segment(name): Segment, body: Deferred<Body<Channel>>) -> RestResult {
+async fn put_channel<A: HomeAccess>(
+    caller: A,
+    Segment(name): Segment,
+    body: DeferredExtraction<Body<Channel>>,
+) -> RestResult {
     let channel = require_owner_body(&caller, body)?;
     let saved = Named { name: name.clone(), entry: channel.clone() };
     let is_extended = true;
@@ -172,7 +184,7 @@ async fn put_channel<A: HomeAccess>(caller: A, Segment(name): Segment, body: Def
     Ok(put_response((saved, is_new)))
 }
 
-async fn put_place<A: HomeAccess>(caller: A, body: Deferred<Body<Place>>) -> RestResult {
+async fn put_place<A: HomeAccess>(caller: A, body: DeferredExtraction<Body<Place>>) -> RestResult {
     let place = require_owner_body(&caller, body)?;
     let is_extended = true;
     let saved = caller
@@ -190,7 +202,11 @@ type SceneRunPath = Result<axum::extract::Path<(String, String)>, axum::extract:
 ///
 /// The ids of the commands derive from the run's id and the scene's content, so repeating a request switches nothing
 /// twice.
-async fn run_scene<A: HomeAccess>(caller: A, path: SceneRunPath, body: Deferred<Body<SceneRunRequest>>) -> RestResult {
+async fn run_scene<A: HomeAccess>(
+    caller: A,
+    path: SceneRunPath,
+    body: DeferredExtraction<Body<SceneRunRequest>>,
+) -> RestResult {
     let (name, id) = path.map_err(|error| invalid("name", error))?.0;
     let scene = caller.read_settings(Role::Member, |settings| settings.extended.scene(&name).cloned())??;
     check_id("id", &id)?;

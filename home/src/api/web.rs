@@ -25,7 +25,7 @@ use crate::problem::Problem;
 pub(crate) type RestResult = Result<Response, Problem>;
 
 /// An extracted argument whose error the handler reports only after it has checked the caller's rights.
-pub(crate) type Deferred<T> = Result<T, gossip_node::http::Problem>;
+pub(crate) type DeferredExtraction<T> = Result<T, gossip_node::http::Problem>;
 
 /// Returns the routes of the web UI and of the API's descriptions.
 pub(crate) fn static_routes() -> Router {
@@ -87,7 +87,7 @@ async fn add_headers(State(limits): State<LimitCounters>, request: Request, next
     if status == StatusCode::UNAUTHORIZED {
         headers.insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
     } else if status == StatusCode::PAYLOAD_TOO_LARGE {
-        limits.count_excess(
+        limits.count_exceeded_limit(
             "body_size",
             "refused a request: a body may have 1 MiB, and the settings 256 KiB",
         );
@@ -110,7 +110,7 @@ pub(crate) fn put_response((value, is_new): (impl Serialize, bool)) -> Response 
     (status, Json(value)).into_response()
 }
 
-pub(crate) fn delete_response((): ()) -> Response {
+pub(crate) fn no_content_response((): ()) -> Response {
     StatusCode::NO_CONTENT.into_response()
 }
 

@@ -12,7 +12,7 @@ use crate::client::rest::RestClient;
 use crate::error::Error;
 use crate::flags::DEFAULT_DATA_DIR;
 use crate::folder::{CERTIFICATE_FILE, URL_FILE, read_text};
-use crate::provider::OPERATOR_KEY;
+use crate::provider::OPERATOR_KEY_NAME;
 
 /// Options of `hearsay-home homes`.
 #[derive(clap::Args)]
@@ -155,7 +155,7 @@ impl HomesOptions {
 
         let key = match &self.key {
             Some(key) => key.clone(),
-            None => read(OPERATOR_KEY, "--url and --key")?,
+            None => read(OPERATOR_KEY_NAME, "--url and --key")?,
         };
         let url = match &self.url {
             Some(url) => url.clone(),

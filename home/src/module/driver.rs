@@ -107,7 +107,7 @@ pub(crate) struct Driver {
     /// The number of readings committed.
     pub(crate) readings_committed: u64,
     /// The state of the exchange with the provider, if the module has one.
-    pub(super) joined: Option<ProviderSession>,
+    pub(super) provider_session: Option<ProviderSession>,
     pub(super) limits: LimitCounters,
     pub(super) notifier: Notifier,
     retention: Retention,
@@ -145,7 +145,7 @@ impl Driver {
             store,
             messages_received: 0,
             readings_committed: 0,
-            joined: None,
+            provider_session: None,
             retention,
             limits,
             notifier,
@@ -164,7 +164,7 @@ impl Driver {
     /// Sets up the state with which the module reports to a provider.
     pub(super) fn join_provider(&mut self) -> Result<(), Problem> {
         let session = ProviderSession::new(&self.house, &self.store);
-        self.joined = Some(self.check_write(session)?);
+        self.provider_session = Some(self.check_write(session)?);
         Ok(())
     }
 
@@ -247,7 +247,7 @@ impl Driver {
             && self.write_error.is_some()
             && self.house.unsaved_mut().estimated_bytes() > BACKLOG_BYTES_MAX
         {
-            return self.limits.count_excess(
+            return self.limits.count_exceeded_limit(
                 "backlog",
                 "dropped a message with QoS 0, because the database cannot write",
             );
@@ -364,7 +364,7 @@ impl Driver {
             let is_disk_low = self.check_write(saved).inspect_err(|_| self.house.on_save_failed())?;
             if is_disk_low {
                 self.limits
-                    .count_excess("disk", "the disk has under 100 MB free: deleting the oldest readings");
+                    .count_exceeded_limit("disk", "the disk has under 100 MB free: deleting the oldest readings");
             }
 
             self.publish_changes();
@@ -392,7 +392,7 @@ impl Driver {
         let first_new = std::mem::replace(&mut self.commands_announced, commands.len());
         for command in &commands[first_new..] {
             let _ = self.signals.commands.send(command.clone());
-            if let Some(session) = &mut self.joined {
+            if let Some(session) = &mut self.provider_session {
                 session.report_command(command.clone());
             }
         }
@@ -409,7 +409,7 @@ impl Driver {
             let failure = self
                 .write_error
                 .insert(format!("the database cannot write: {error}. Check the module's disk"));
-            self.limits.count_excess("database", &failure);
+            self.limits.count_exceeded_limit("database", &failure);
             Problem::new(503, "database failure", failure)
         })
     }
@@ -441,7 +441,7 @@ impl Driver {
             .submit_order(id, order, key, stored.as_ref(), clock::now())
             .inspect_err(|error| {
                 if *error == model::Error::TooManyCommands {
-                    self.limits.count_excess("open_commands", error);
+                    self.limits.count_exceeded_limit("open_commands", error);
                 }
             })?;
 
@@ -463,7 +463,7 @@ impl Driver {
         &mut self,
         change: impl FnOnce(&mut Settings, &dyn PointDescriptions) -> Result<T, model::Error>,
     ) -> Result<T, Problem> {
-        if let Some(session) = &self.joined {
+        if let Some(session) = &self.provider_session {
             let detail = "this home has a provider: change names, rooms, rules and keys there, with the same key";
             let upgrade_hint = session
                 .outdated_side()
@@ -500,7 +500,7 @@ impl Driver {
     pub(super) fn install_settings(&mut self, settings: Settings) -> Result<(), Problem> {
         let json = settings
             .to_json()
-            .inspect_err(|error| self.limits.count_excess("settings_size", error))?;
+            .inspect_err(|error| self.limits.count_exceeded_limit("settings_size", error))?;
         let saved = self.store.save_settings(&json);
         self.check_write(saved)?;
 

@@ -132,7 +132,7 @@ impl Driver {
             answers,
             provider_level: level,
             ..
-        }) = &mut self.joined
+        }) = &mut self.provider_session
         else {
             return i64::MAX;
         };
@@ -161,7 +161,7 @@ impl Driver {
 
         for up in sender.poll(&mut home, now.ticks) {
             if matches!(up, UpMessage::Readings(_)) && sender.is_stuck() {
-                self.limits.count_excess(
+                self.limits.count_exceeded_limit(
                     "uplink",
                     "the provider does not store readings. They wait here: tell its operator",
                 );
@@ -170,7 +170,7 @@ impl Driver {
         }
 
         if let Some(error) = home.read_error {
-            self.limits.count_excess(
+            self.limits.count_exceeded_limit(
                 "database",
                 format_args!("the database cannot be read for the provider: {error}"),
             );
@@ -179,7 +179,9 @@ impl Driver {
     }
 
     pub(super) fn handle_uplink(&mut self, event: UplinkEvent) {
-        let Some(session) = &mut self.joined else { return };
+        let Some(session) = &mut self.provider_session else {
+            return;
+        };
         match event {
             UplinkEvent::Connected(url, link) => {
                 session.link = Some((url, link));
@@ -194,7 +196,7 @@ impl Driver {
                     warn!("lost the provider at {reason}");
                 } else {
                     let remedy = format!("The home works without it, and keeps trying. {remedy}");
-                    self.limits.count_excess(
+                    self.limits.count_exceeded_limit(
                         "uplink",
                         format_args!("no connection to the provider at {reason}. {remedy}"),
                     );
@@ -232,14 +234,14 @@ impl Driver {
     fn on_provider_message(&mut self, DownMessage { settings, seen, command, question, error, .. }: DownMessage) {
         if let Some(error) = error {
             self.limits
-                .count_excess("provider", format_args!("the provider reports: {}", printable(&error)));
+                .count_exceeded_limit("provider", format_args!("the provider reports: {}", printable(&error)));
         }
 
         // If the settings cannot be adopted, the provider sends them again with its next response.
         let adopted_version = settings
             .filter(|settings| self.adopt_settings(settings).is_ok())
             .map(|settings| settings.version);
-        if let Some(ProviderSession { agreement, .. }) = &mut self.joined
+        if let Some(ProviderSession { agreement, .. }) = &mut self.provider_session
             && let Some(their_version) = adopted_version.or(seen.map(|seen| seen.version))
             && (adopted_version.is_some() || their_version == 0 || *agreement == SettingsAgreement::Compared)
         {
@@ -256,7 +258,7 @@ impl Driver {
         }
 
         let session = self
-            .joined
+            .provider_session
             .as_mut()
             .filter(|session| session.answers.len() < ANSWERS_MAX);
         if let Some((session, Question { id, inquiry })) = session.zip(question) {
@@ -270,7 +272,7 @@ impl Driver {
     fn adopt_settings(&mut self, theirs: &Settings) -> Result<(), Problem> {
         let ours = self.house.settings();
         let level = self
-            .joined
+            .provider_session
             .as_ref()
             .and_then(|session| session.provider_level)
             .unwrap_or(SETTINGS_LEVEL);
@@ -280,7 +282,7 @@ impl Driver {
         }
 
         let is_provider_edit = self
-            .joined
+            .provider_session
             .as_ref()
             .is_some_and(|session| session.agreement == SettingsAgreement::Reached)
             && ours.owner_hash() == theirs.owner_hash();
@@ -288,7 +290,7 @@ impl Driver {
             let file = self
                 .store
                 .save_replaced(&lost)
-                .inspect_err(|error| self.limits.count_excess("database", error))?;
+                .inspect_err(|error| self.limits.count_exceeded_limit("database", error))?;
             warn!(
                 "the provider's later settings replace some of this module's ({lost}). \
                 To recover them, POST {} to the provider's /api/settings/replaced",
@@ -306,7 +308,7 @@ impl Driver {
             return;
         };
         let known = self.house.submit_remote_order(remote, stored.as_ref(), clock::now());
-        if let Some((session, known)) = self.joined.as_mut().zip(known) {
+        if let Some((session, known)) = self.provider_session.as_mut().zip(known) {
             session.report_command(known);
         }
     }

@@ -196,7 +196,7 @@ fn open_data_folder(
         prefixes: options.discovery_prefix.clone(),
         ..store.load(embedded)?
     };
-    let retained = store.with_properties(&saved.retained)?;
+    let retained = store.attach_stored_properties(&saved.retained)?;
 
     let boot_id = u128::from_le_bytes(secret::generate()?) as u64;
     let mut house = House::new(saved, boot_id, clock::now());

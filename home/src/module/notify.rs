@@ -47,9 +47,10 @@ impl Driver {
                 let result = attempt_delivery(&delivery, time).await;
                 let report = move |driver: &mut Self| {
                     if let Some(error) = driver.house.channels.on_result(&delivery, result, clock::now()) {
-                        driver
-                            .limits
-                            .count_excess("notification", format_args!("the channel {}: {error}", delivery.name));
+                        driver.limits.count_exceeded_limit(
+                            "notification",
+                            format_args!("the channel {}: {error}", delivery.name),
+                        );
                     }
                 };
                 driver?.send(QueuedInput::Request(Box::new(report))).await.ok()

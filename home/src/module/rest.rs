@@ -1,7 +1,7 @@
 //! The REST API of a module, the process that runs one household. `api/openapi.json` describes the routes.
 //!
-//! A `Deferred` is the `Result` of an extractor, so that a handler can check the caller's rights before it reports a
-//! malformed request. `Body` and `Parameters` wrap the parsed JSON body and query string.
+//! A `DeferredExtraction` is the `Result` of an extractor, so that a handler can check the caller's rights before it
+//! reports a malformed request. `Body` and `Parameters` wrap the parsed JSON body and query string.
 
 use axum::Router;
 use axum::extract::{FromRequestParts, State};
@@ -16,7 +16,7 @@ use home_core::model::summary::consumption;
 
 use super::service::{Caller, HomeHandle};
 use crate::api::automation;
-use crate::api::web::{self, Deferred, RestResult, delete_response, json_response, put_response};
+use crate::api::web::{self, DeferredExtraction, RestResult, json_response, no_content_response, put_response};
 use crate::problem::Problem;
 
 pub(super) fn router(home: HomeHandle) -> Router {
@@ -72,7 +72,11 @@ async fn get_device(caller: Caller, Segment(id): Segment) -> RestResult {
 }
 
 /// Changes the owner's settings for a device, such as its name and room.
-async fn relabel_device(caller: Caller, Segment(id): Segment, change: Deferred<Body<DevicePatch>>) -> RestResult {
+async fn relabel_device(
+    caller: Caller,
+    Segment(id): Segment,
+    change: DeferredExtraction<Body<DevicePatch>>,
+) -> RestResult {
     caller.key.require_owner_of(&id)?;
     json_response(caller.relabel_device(id, change?.0).await)
 }
@@ -80,7 +84,7 @@ async fn relabel_device(caller: Caller, Segment(id): Segment, change: Deferred<B
 /// Removes a device from the home.
 async fn delete_device(caller: Caller, Segment(id): Segment) -> RestResult {
     caller.key.require_owner_of(&id)?;
-    caller.delete_device(id).await.map(delete_response)
+    caller.delete_device(id).await.map(no_content_response)
 }
 
 async fn get_command(caller: Caller, Segment(id): Segment) -> RestResult {
@@ -92,12 +96,15 @@ async fn submit_order(caller: Caller, Segment(id): Segment, Body(order): Body<Or
     caller.submit_order(id, order).await.map(put_response)
 }
 
-async fn history(caller: Caller, query: Deferred<Parameters<HistoryQuery>>) -> RestResult {
+async fn history(caller: Caller, query: DeferredExtraction<Parameters<HistoryQuery>>) -> RestResult {
     caller.key.require(Role::Member)?;
     json_response(caller.history(query?.0).await)
 }
 
-async fn consumption(caller: Caller, query: Deferred<Parameters<consumption::ConsumptionQuery>>) -> RestResult {
+async fn consumption(
+    caller: Caller,
+    query: DeferredExtraction<Parameters<consumption::ConsumptionQuery>>,
+) -> RestResult {
     caller.key.require(Role::Member)?;
     json_response(caller.consumption(query?.0).await)
 }
@@ -106,20 +113,20 @@ async fn stream_updates(caller: Caller) -> RestResult {
     caller.watch().map(web::event_stream_response)
 }
 
-async fn add_key(caller: Caller, key: Deferred<Body<Key>>) -> RestResult {
+async fn add_key(caller: Caller, key: DeferredExtraction<Body<Key>>) -> RestResult {
     caller.key.require(Role::Owner)?;
     let is_new = true;
     caller.add_key(key?.0).await.map(|key| put_response((key, is_new)))
 }
 
 async fn delete_key(caller: Caller, Segment(name): Segment) -> RestResult {
-    caller.delete_key(name).await.map(delete_response)
+    caller.delete_key(name).await.map(no_content_response)
 }
 
 /// Puts back settings that were replaced when the copies of module and provider differed.
-async fn recover_settings(caller: Caller, replaced: Deferred<Body<ReplacedSettings>>) -> RestResult {
+async fn recover_settings(caller: Caller, replaced: DeferredExtraction<Body<ReplacedSettings>>) -> RestResult {
     caller.key.require(Role::Owner)?;
-    caller.recover_settings(replaced?.0).await.map(delete_response)
+    caller.recover_settings(replaced?.0).await.map(no_content_response)
 }
 
 /// Reports whether the MQTT broker is connected. Fails while the database cannot write.

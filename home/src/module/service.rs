@@ -40,7 +40,7 @@ const READERS_MAX: usize = 2;
 #[derive(Clone)]
 pub(crate) struct HomeHandle {
     driver: mpsc::Sender<QueuedInput>,
-    pub(super) notices: DriverSignals,
+    pub(super) driver_signals: DriverSignals,
     pub(crate) limits: LimitCounters,
     /// One permit for each event stream that may be open.
     pub(super) stream_permits: Arc<Semaphore>,
@@ -61,7 +61,7 @@ impl HomeHandle {
     pub(super) fn new(driver: mpsc::Sender<QueuedInput>, signals: DriverSignals, limits: LimitCounters) -> Self {
         Self {
             driver,
-            notices: signals,
+            driver_signals: signals,
             limits,
             stream_permits: Arc::new(Semaphore::new(STREAMS_MAX)),
             reader_permits: Arc::new(Semaphore::new(READERS_MAX)),
@@ -79,7 +79,7 @@ impl HomeHandle {
             .driver
             .send(QueuedInput::Request(Box::new(|driver| drop(sender.send(work(driver))))))
             .await;
-        self.notices.request_queued.notify_one();
+        self.driver_signals.request_queued.notify_one();
         response
             .await
             .map_err(|_| Problem::new(503, "stopping", "the module is stopping: try again later"))?
@@ -89,7 +89,7 @@ impl HomeHandle {
     pub(crate) fn authenticate(&self, authorization: Option<&str>) -> Result<Caller, Problem> {
         let hash = key_hash(authorization);
         let key = self
-            .notices
+            .driver_signals
             .settings
             .borrow()
             .authenticate(&hash, clock::now().wall)?
@@ -123,7 +123,7 @@ impl HomeHandle {
             );
             gauge(&mut text, "home_streams", "Open streams.", [("", streams)]);
 
-            if let Some(session) = &driver.joined {
+            if let Some(session) = &driver.provider_session {
                 let backlog = driver
                     .store
                     .count_readings_after(session.position())
@@ -156,7 +156,7 @@ impl HomeHandle {
 impl Caller {
     /// Fails if the key has been revoked or has expired.
     pub(super) fn recheck_key(&self) -> Result<(), Problem> {
-        let settings = self.home.notices.settings.borrow();
+        let settings = self.home.driver_signals.settings.borrow();
         settings.authenticate(&self.key_hash, clock::now().wall)?;
         Ok(())
     }
@@ -186,8 +186,11 @@ impl Caller {
                 connected,
                 writable,
                 server: "module",
-                uplink: driver.joined.as_ref().map(ProviderSession::has_responded),
-                outdated: driver.joined.as_ref().and_then(ProviderSession::outdated_side),
+                uplink: driver.provider_session.as_ref().map(ProviderSession::has_responded),
+                outdated: driver
+                    .provider_session
+                    .as_ref()
+                    .and_then(ProviderSession::outdated_side),
             })
         })
         .await
@@ -226,7 +229,7 @@ impl Caller {
             driver.commit()?;
 
             // A module with a provider cannot edit its settings, so the device's name and room stay.
-            if driver.joined.is_some() {
+            if driver.provider_session.is_some() {
                 return Ok(());
             }
             driver.edit_settings(|settings, _| {
@@ -352,7 +355,7 @@ impl Caller {
 impl HomeAccess for Caller {
     fn read_settings<T>(&self, role: Role, read: impl FnOnce(&Settings) -> T) -> Result<T, Problem> {
         self.key.require(role)?;
-        Ok(read(&self.home.notices.settings.borrow()))
+        Ok(read(&self.home.driver_signals.settings.borrow()))
     }
 
     async fn edit_settings<T: Send + 'static>(

@@ -47,10 +47,10 @@ impl Caller {
         let permit = Arc::clone(&self.home.stream_permits)
             .try_acquire_owned()
             .map_err(|_| model::Error::TooManyStreams);
-        let permit = permit.inspect_err(|error| self.home.limits.count_excess("streams", error))?;
+        let permit = permit.inspect_err(|error| self.home.limits.count_exceeded_limit("streams", error))?;
 
-        let mut revision = self.home.notices.revision.subscribe();
-        let commands = self.home.notices.commands.subscribe();
+        let mut revision = self.home.driver_signals.revision.subscribe();
+        let commands = self.home.driver_signals.commands.subscribe();
         // This makes the stream start with a fetch of all devices.
         revision.mark_changed();
         let watcher = UpdateStream {
@@ -75,7 +75,7 @@ impl Caller {
         order: Order,
     ) -> Result<impl Stream<Item = Result<Command, Problem>>, Problem> {
         // Subscribe first, so that no change of the command is missed.
-        let changes = self.home.notices.commands.subscribe();
+        let changes = self.home.driver_signals.commands.subscribe();
         let (command, _) = self.submit_order(id.clone(), order).await?;
 
         let outcome = (command.state == CommandState::Sent).then_some(self.await_outcome(id, changes));

@@ -201,7 +201,7 @@ impl<I: DriverInput> BrokerState<I> {
                 .map(|address| address.ip().to_string())
                 .unwrap_or_default();
             let remedy = "it needs the user `devices` and the password in the file mqtt-password";
-            self.limits.count_excess(
+            self.limits.count_exceeded_limit(
                 "mqtt_login",
                 format_args!("refused the MQTT client at {client_ip}: {remedy}"),
             );
@@ -210,7 +210,7 @@ impl<I: DriverInput> BrokerState<I> {
 
         let clients = lock(&self.clients);
         if clients.len() >= CONNECTIONS_MAX && !clients.contains_key(&**client.client_id()) {
-            self.limits.count_excess(
+            self.limits.count_exceeded_limit(
                 "connections",
                 format_args!("refused an MQTT client: {CONNECTIONS_MAX} are connected"),
             );
@@ -225,7 +225,7 @@ impl<I: DriverInput> BrokerState<I> {
             && old != new
         {
             let remedy = "if they are two devices, give each its own id";
-            self.limits.count_excess(
+            self.limits.count_exceeded_limit(
                 "client_id",
                 format_args!("{new} took the MQTT client id {id:?} from {old}: {remedy}"),
             );
@@ -271,7 +271,7 @@ impl<I: DriverInput> BrokerState<I> {
         let reason_text = reason.to_string().replace(' ', "").to_lowercase();
         if reason_text.contains("maxsizeexceeded") {
             let client = &*id.client_id;
-            self.limits.count_excess(
+            self.limits.count_exceeded_limit(
                 "packet_size",
                 format_args!("disconnected {client:?}: it sent a packet over 4 MiB"),
             );
@@ -343,7 +343,7 @@ impl<I: DriverInput> BrokerState<I> {
         if self.lock_retained(clock::now().wall).set(&publish.topic, kept.clone()) {
             return kept;
         }
-        self.limits.count_excess(
+        self.limits.count_exceeded_limit(
             "retained",
             "a retained message was not kept: the limits are 20,000 messages and 64 MiB",
         );
@@ -361,7 +361,7 @@ impl<I: DriverInput> BrokerState<I> {
     /// it. If the limit is reached, returns a discarded message instead.
     fn reserve_queue_space(&self, publish: &Publish, size: usize) -> Publish {
         let Ok(permit) = Arc::clone(&self.queue_permits).try_acquire_many_owned(size as u32) else {
-            self.limits.count_excess(
+            self.limits.count_exceeded_limit(
                 "subscriber_queue",
                 "a message was not forwarded: 64 MiB wait for subscribers",
             );
@@ -427,7 +427,7 @@ impl<I: DriverInput> Handler for BrokerHooks<I> {
             Parameter::ClientDisconnected(session, reason) => self.0.on_disconnected(session, reason).await,
             Parameter::MessageDropped(Some(to), _, _, Reason::MessageQueueFull) => {
                 let client = &*to.client_id;
-                self.0.limits.count_excess(
+                self.0.limits.count_exceeded_limit(
                     "subscriber_queue",
                     format_args!("dropped a message: {client:?} reads too slowly"),
                 );

@@ -107,7 +107,7 @@ impl<'a, I: DriverInput> BrokerLink<'a, I> {
                     ConnectionEvent::Message(publish) => self.on_message(publish).await?,
                     ConnectionEvent::PingDue => self.ping().await?,
                     ConnectionEvent::Oversized(size) => {
-                        self.limits.count_excess(
+                        self.limits.count_exceeded_limit(
                             "packet_size",
                             format_args!("dropped a message over 4 MiB: {size} bytes"),
                         );

@@ -232,7 +232,7 @@ impl Bus {
         let accept = move |message: async_nats::Message| {
             if let Some(other) = sending_provider(&message).filter(|other| *other != id) {
                 let remedy = "give each provider a NATS account of its own, or check --database";
-                limits.count_excess(
+                limits.count_exceeded_limit(
                     "other_provider",
                     format_args!("ignored a message of another provider ({other:.32}) on NATS: {remedy}"),
                 );
@@ -365,7 +365,8 @@ impl Bus {
             })
             .map_err(|error| match error.kind() {
                 RequestErrorKind::NoResponders => {
-                    limits.count_excess("replicas", format_args!("{role} is not running, or has another --nats"));
+                    limits
+                        .count_exceeded_limit("replicas", format_args!("{role} is not running, or has another --nats"));
                     role_problem("is not running")
                 }
                 _ => self.report_failure(error),

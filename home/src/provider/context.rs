@@ -26,7 +26,7 @@ use super::drain::Drain;
 use super::health::HealthState;
 use super::place::DataPlace;
 use super::registry::edit_settings;
-use super::secrets::OPERATOR_KEY;
+use super::secrets::OPERATOR_KEY_NAME;
 use super::series::{HistoryStore, Shard};
 use super::shares::{ActiveHomes, DiskReserve, StreamLimiter};
 use crate::api::automation::HomeAccess;
@@ -121,7 +121,7 @@ impl ProviderContext {
     }
 
     async fn is_operator(&self, hash: &str) -> Result<bool, Problem> {
-        let operator_key = self.database.secret(OPERATOR_KEY).await?;
+        let operator_key = self.database.secret(OPERATOR_KEY_NAME).await?;
         Ok(operator_key.is_some_and(|key| secret::hash(&key) == hash))
     }
 

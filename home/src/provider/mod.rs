@@ -74,7 +74,7 @@ use gateway::Gateway;
 use operator::Operator;
 pub(crate) use options::ProviderOptions;
 pub(crate) use restore::restore;
-pub(crate) use secrets::OPERATOR_KEY;
+pub(crate) use secrets::OPERATOR_KEY_NAME;
 
 /// The region whose history is in the database, unless `--series` names another store.
 const DEFAULT_REGION: &str = "default";
@@ -117,7 +117,7 @@ impl Role {
 /// Counts and logs the failure of a part of the provider under `counter`, and returns a 503 error that names the part.
 fn report_unavailable(limits: &LimitCounters, counter: &'static str, part: &str, reason: impl Display) -> Problem {
     let detail = format!("{part} is not available: {reason}");
-    limits.count_excess(counter, &detail);
+    limits.count_exceeded_limit(counter, &detail);
     Problem::new(503, "part unavailable", detail)
 }
 
@@ -317,7 +317,7 @@ impl ProviderProcess {
         }
         info!(
             "the operator's key is in {}",
-            self.options.data.join(OPERATOR_KEY).display()
+            self.options.data.join(OPERATOR_KEY_NAME).display()
         );
 
         let endpoints = [

@@ -47,7 +47,7 @@ pub(super) async fn connect(url: &str, limits: &LimitCounters) -> Result<(Client
             if !matches!(event, Event::Connected | Event::Draining | Event::Closed) {
                 let reason = describe_event(&event, is_tls);
                 // Trouble with the bus is counted and logged in the same way as an exceeded limit.
-                counters.count_excess(
+                counters.count_exceeded_limit(
                     "bus",
                     format_args!("the message bus (NATS): {reason}. Check it and --nats"),
                 );

@@ -24,7 +24,7 @@ use super::catalog::{LiveMarker, MessagePosition};
 use super::context::{Caller, ProviderContext};
 use super::sql::SqlError;
 use crate::api::automation;
-use crate::api::web::{Deferred, RestResult, delete_response, json_response, put_response};
+use crate::api::web::{DeferredExtraction, RestResult, json_response, no_content_response, put_response};
 use crate::clock;
 use crate::folder::random_hex;
 use crate::problem::Problem;
@@ -107,7 +107,11 @@ pub(super) async fn edit_settings<T>(
 
 /// Changes the settings of one device, such as its name and room, and returns the device. The body is checked only
 /// after the caller's rights.
-async fn relabel_device(mut caller: Caller, Segment(id): Segment, change: Deferred<Body<DevicePatch>>) -> RestResult {
+async fn relabel_device(
+    mut caller: Caller,
+    Segment(id): Segment,
+    change: DeferredExtraction<Body<DevicePatch>>,
+) -> RestResult {
     caller.key.require_owner_of(&id)?;
     let change = change?.0;
     let context = Arc::clone(&caller.context);
@@ -139,7 +143,7 @@ async fn refuse_device_deletion(caller: Caller, Segment(id): Segment) -> RestRes
     ))
 }
 
-async fn add_key(mut caller: Caller, rights: Deferred<Body<Key>>) -> RestResult {
+async fn add_key(mut caller: Caller, rights: DeferredExtraction<Body<Key>>) -> RestResult {
     caller.key.require(Role::Owner)?;
     let key = random_hex()?;
     let rights = rights?.0;
@@ -154,7 +158,7 @@ async fn add_key(mut caller: Caller, rights: Deferred<Body<Key>>) -> RestResult 
 async fn delete_key(mut caller: Caller, Segment(name): Segment) -> RestResult {
     edit_settings(&mut caller, |settings| settings.remove_key(&name))
         .await
-        .map(delete_response)
+        .map(no_content_response)
 }
 
 /// Lists the entries of the settings that were lost when the module's later copy replaced the provider's.
@@ -164,14 +168,14 @@ async fn list_replaced(caller: Caller) -> RestResult {
 }
 
 /// Puts lost entries back into the settings.
-async fn recover_settings(mut caller: Caller, replaced: Deferred<Body<ReplacedSettings>>) -> RestResult {
+async fn recover_settings(mut caller: Caller, replaced: DeferredExtraction<Body<ReplacedSettings>>) -> RestResult {
     caller.key.require(Role::Owner)?;
     let replaced = replaced?.0;
     edit_settings(&mut caller, |settings| {
         settings.recover(replaced.clone(), clock::now().wall)
     })
     .await
-    .map(delete_response)
+    .map(no_content_response)
 }
 
 /// Saves the settings and the descriptions in a module's live message. Returns `Some` with the reason if the registry
@@ -203,7 +207,7 @@ pub(super) async fn on_live(
     catalog.apply(live);
     let mut json = serde_json::json!(catalog).to_string();
     if json.len() > CATALOG_BYTES_MAX {
-        context.limits.count_excess(
+        context.limits.count_exceeded_limit(
             "catalog_size",
             format_args!("the points of the home {home} have over 16 MiB"),
         );
@@ -272,7 +276,7 @@ async fn reconcile_settings(
             let other = holder.map(|(home, _)| home.name).filter(|other| other != name);
             let other = other.map_or_else(|| "another home".to_owned(), |other| format!("the home {other}"));
             let detail = format!("refused the keys of the home {name}: {other} has one. Delete it if its module moved");
-            context.limits.count_excess("key_taken", detail);
+            context.limits.count_exceeded_limit("key_taken", detail);
             let remedy = "Ask the operator to delete it. They are offered again every minute";
             Ok(Some(format!("another home has one of their keys. {remedy}")))
         }

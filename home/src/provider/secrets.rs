@@ -20,7 +20,7 @@ use crate::problem::Problem;
 use crate::store::PROVIDER_FILE;
 
 /// The name of the operator's key, both as a file in the data folder and as a secret in the database.
-pub(crate) const OPERATOR_KEY: &str = "operator-key";
+pub(crate) const OPERATOR_KEY_NAME: &str = "operator-key";
 /// The name of the secret that holds the private key and the certificate.
 const IDENTITY_SECRET: &str = "identity";
 
@@ -34,7 +34,7 @@ const REPLACED_SQLITE_FILE: &str = "provider.db.replaced";
 /// a new folder or if the database is not shared, because otherwise the file may be outdated.
 pub(super) async fn open(data: &Path, database: &Database, is_shared: bool) -> Result<Identity, Error> {
     let certificate = data.join(CERTIFICATE_FILE);
-    let key_file = data.join(OPERATOR_KEY);
+    let key_file = data.join(OPERATOR_KEY_NAME);
     let is_new = is_missing(&certificate);
     let has_sqlite = !is_missing(&data.join(PROVIDER_FILE));
     let folder = data.display();
@@ -94,7 +94,7 @@ pub(super) async fn open(data: &Path, database: &Database, is_shared: bool) -> R
     } else {
         random_hex()?
     };
-    let key_in_force = database.save_secret(OPERATOR_KEY, &key, overwrites_stored).await?;
+    let key_in_force = database.save_secret(OPERATOR_KEY_NAME, &key, overwrites_stored).await?;
     if has_key_file && key_in_force != key {
         warn!(
             "the database has another operator's key, which replaces the one in {}",

@@ -1,7 +1,8 @@
 //! The REST routes of the provider's telemetry role, which answer users' queries about the history of a point (one
 //! value of a device): its readings, charts and consumption.
 //!
-//! A `Deferred` argument holds any error from parsing the request, so that the caller's rights are checked first.
+//! A `DeferredExtraction` argument holds any error from parsing the request, so that the caller's rights are checked
+//! first.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,7 +18,7 @@ use home_core::model::summary::consumption::{self, Consumption};
 use super::context::{Caller, ProviderContext};
 use super::series::SeriesReader;
 use super::shares::QueryScheduler;
-use crate::api::web::{Deferred, json_response};
+use crate::api::web::{DeferredExtraction, json_response};
 use crate::clock;
 use crate::problem::Problem;
 
@@ -31,26 +32,28 @@ pub(super) fn router(context: Arc<ProviderContext>) -> Router {
         .map(|region| (region.clone(), QueryScheduler::default()))
         .collect();
 
-    let history = async |caller: Caller, regions: RegionSchedulers, query: Deferred<Parameters<HistoryQuery>>| {
-        let scheduler = authorized_scheduler(&regions, &caller)?;
-        let work = query_history(&caller, query?.0);
-        json_response(
-            scheduler
-                .run_query(&caller.home.name, &caller.context.active_homes, work)
-                .await,
-        )
-    };
-    let consumption = async |caller: Caller,
-                             regions: RegionSchedulers,
-                             query: Deferred<Parameters<consumption::ConsumptionQuery>>| {
-        let scheduler = authorized_scheduler(&regions, &caller)?;
-        let work = query_consumption(&caller, query?.0);
-        json_response(
-            scheduler
-                .run_query(&caller.home.name, &caller.context.active_homes, work)
-                .await,
-        )
-    };
+    let history =
+        async |caller: Caller, regions: RegionSchedulers, query: DeferredExtraction<Parameters<HistoryQuery>>| {
+            let scheduler = authorized_scheduler(&regions, &caller)?;
+            let work = query_history(&caller, query?.0);
+            json_response(
+                scheduler
+                    .run_query(&caller.home.name, &caller.context.active_homes, work)
+                    .await,
+            )
+        };
+    let consumption =
+        async |caller: Caller,
+               regions: RegionSchedulers,
+               query: DeferredExtraction<Parameters<consumption::ConsumptionQuery>>| {
+            let scheduler = authorized_scheduler(&regions, &caller)?;
+            let work = query_consumption(&caller, query?.0);
+            json_response(
+                scheduler
+                    .run_query(&caller.home.name, &caller.context.active_homes, work)
+                    .await,
+            )
+        };
 
     let routes = Router::new()
         .route("/api/history", get(history))

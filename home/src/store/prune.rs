@@ -89,7 +89,7 @@ impl Store {
     /// Deletes one batch of old rows of each kind. Returns whether more are due.
     fn delete_old(&mut self, retention: &mut Retention, now: Now) -> Result<bool> {
         let transaction = self.connection.transaction()?;
-        summaries::repair(&transaction)?;
+        summaries::repair_damaged_progress(&transaction)?;
 
         if retention.ceilings_set_at.is_none_or(|since| now.ticks - since >= HOUR) {
             let ceiling = |sql| {

@@ -25,7 +25,7 @@ impl Store {
     }
 
     /// Pairs each of the given messages (topic and payload) with its stored properties, if it has any.
-    pub(crate) fn with_properties(
+    pub(crate) fn attach_stored_properties(
         &self,
         messages: &[(String, Bytes)],
     ) -> Result<Vec<(String, RetainedMessage)>, Error> {

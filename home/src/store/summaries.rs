@@ -133,7 +133,7 @@ pub(super) fn discard(connection: &Connection, range: &Range<i64>, mut days_max:
 }
 
 /// Replaces each progress whose JSON is so damaged that SQL statements cannot read it.
-pub(super) fn repair(connection: &Connection) -> Result<()> {
+pub(super) fn repair_damaged_progress(connection: &Connection) -> Result<()> {
     let mut select = connection.prepare_cached(
         "SELECT point FROM progress WHERE CASE WHEN json_valid(json)
             THEN typeof(json ->> 'until') <> 'integer' OR typeof(json ->> 'oldest') NOT IN ('integer', 'null')

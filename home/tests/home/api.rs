@@ -9,10 +9,10 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 use test_support::until_seen;
 
-use crate::support::house::{LEVEL, POWER, start_house, switch_command, switch_on};
+use crate::support::house::{LEVEL_POINT, POWER_POINT, start_house, switch_command, switch_on};
 use crate::support::http::ApiClient;
 use crate::support::module::Module;
-use crate::support::{assert_fits, await_match, column, items};
+use crate::support::{assert_json_matches, await_match, column, items};
 
 /// Returns a copy of an object with one field replaced.
 fn with_field(object: &Value, field: &str, value: Value) -> Value {
@@ -43,13 +43,13 @@ fn bad_commands_name_their_field() {
         ("value", with_field(&on, "value", json!(1))),
         ("value", with_field(&on, "value", Value::Null)),
         ("value", with_field(&on, "value", json!([true]))),
-        ("value", json!({ "device": "lamp", "point": POWER })),
+        ("value", json!({ "device": "lamp", "point": POWER_POINT })),
         ("value", oven("number.heat", json!(49.5))),
         ("value", oven("number.heat", json!(251))),
         ("value", oven("number.heat", json!("100"))),
         ("value", oven("select.mode", json!("steam"))),
         ("device", with_field(&on, "device", json!(7))),
-        ("point", json!({ "device": "meter", "point": LEVEL, "value": 1 })),
+        ("point", json!({ "device": "meter", "point": LEVEL_POINT, "value": 1 })),
         ("expires_at", with_field(&on, "expires_at", json!(api.now() + 600_000))),
         ("expires_at", with_field(&on, "expires_at", json!(i64::MAX))),
         ("expires_at", with_field(&on, "expires_at", json!("soon"))),
@@ -129,7 +129,7 @@ fn bad_settings_name_their_field() {
         api.assert_refuses(field, "POST", "/api/keys", &key);
     }
 
-    let point = json!({ "device": "meter", "point": LEVEL });
+    let point = json!({ "device": "meter", "point": LEVEL_POINT });
     let then = switch_command("lamp", true);
     let when = with_field(&point, "above", json!(5));
     let rule = |when: &Value, then: &Value| json!({ "when": when, "then": then });
@@ -139,7 +139,7 @@ fn bad_settings_name_their_field() {
         ("when.above", rule(&with_field(&point, "above", json!("5")), &then)),
         (
             "when.above",
-            rule(&json!({ "device": "lamp", "point": POWER, "above": 0 }), &then),
+            rule(&json!({ "device": "lamp", "point": POWER_POINT, "above": 0 }), &then),
         ),
         ("when.is", rule(&with_field(&point, "is", json!(true)), &then)),
         ("then", json!({ "when": when })),
@@ -201,7 +201,7 @@ fn at_most_100_commands_are_open() {
     assert_eq!(devices.await_commands(100), ["lamp/power/set ON"; 100]);
 
     devices.0.publish("lamp/power", "ON");
-    api.await_state("c99", "confirmed");
+    api.await_command_state("c99", "confirmed");
     api.expect(201, "PUT", "/api/commands/more", &switch_command("lamp", false));
 
     let listed = column(&api.get("/api/commands"), "id");
@@ -386,5 +386,5 @@ fn health_metrics_and_the_page_need_no_key_and_name_no_device() {
     );
 
     let session = json!({ "name": "owner", "role": "owner", "connected": true, "writable": true });
-    assert_fits(&module.api.get("/api/session"), &session);
+    assert_json_matches(&module.api.get("/api/session"), &session);
 }

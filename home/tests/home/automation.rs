@@ -10,12 +10,12 @@ use std::net::TcpListener;
 use serde_json::{Value, json};
 use test_support::until_seen;
 
-use crate::support::house::{FakeDevices, LEVEL, POWER, PRESS, start_house, switch_command};
+use crate::support::house::{FakeDevices, LEVEL_POINT, POWER_POINT, PRESS_POINT, start_house, switch_command};
 use crate::support::http::ApiClient;
 use crate::support::module::Module;
 use crate::support::process::{program, run};
 use crate::support::provider::Provider;
-use crate::support::{assert_fits, await_match, column};
+use crate::support::{assert_json_matches, await_match, column};
 
 /// An HTTP server for notifications, which responds only when the test calls `answer_next`.
 struct NotificationServer(TcpListener);
@@ -57,7 +57,7 @@ impl NotificationServer {
 
 /// Returns the rule condition that the meter is above 5.
 fn meter_above_5() -> Value {
-    json!({ "device": "meter", "point": LEVEL, "above": 5 })
+    json!({ "device": "meter", "point": LEVEL_POINT, "above": 5 })
 }
 
 /// Uses each kind of setting (place, channel, scene and rule) through `api`, checks who may access it, and then removes
@@ -96,7 +96,7 @@ fn exercise_automation(api: &ApiClient, module: &Module, devices: &mut FakeDevic
         head.starts_with("POST /hook?a=1 ") && head.contains("authorization: Bearer t0"),
         "{head}"
     );
-    assert_fits(
+    assert_json_matches(
         &body,
         &json!({ "kind": "message", "rule": "full", "title": "The meter", "text": text, "value": 9 }),
     );
@@ -115,7 +115,7 @@ fn exercise_automation(api: &ApiClient, module: &Module, devices: &mut FakeDevic
     // The second request repeats the run's id, and so switches nothing.
     for status in [201, 200] {
         let run = member.expect(status, "PUT", "/api/scenes/bright/runs/r", &json!({}));
-        assert_fits(&run, &json!({ "commands": [{ "by": "member" }], "failed": [] }));
+        assert_json_matches(&run, &json!({ "commands": [{ "by": "member" }], "failed": [] }));
     }
     assert_eq!(devices.await_commands(2), ["lamp/power/set ON"; 2]);
 
@@ -175,8 +175,8 @@ fn an_automation_works_at_a_module() {
 #[test]
 fn an_automation_works_through_a_provider_and_stays_in_its_home() {
     let provider = Provider::start();
-    let mut home = provider.join("a");
-    let neighbour = provider.join("b");
+    let mut home = provider.add_household("a");
+    let neighbour = provider.add_household("b");
     let api = provider.api(&home.module);
     let other = provider.api(&neighbour.module);
     other.expect(
@@ -188,7 +188,7 @@ fn an_automation_works_through_a_provider_and_stays_in_its_home() {
 
     home.devices.add_lamp("lamp");
     home.devices.add_meter("meter");
-    api.await_point("meter", LEVEL, &json!({ "available": true }));
+    api.await_point("meter", LEVEL_POINT, &json!({ "available": true }));
 
     exercise_automation(&api, &home.module, &mut home.devices);
     assert_eq!(
@@ -209,7 +209,7 @@ fn a_notification_and_a_timer_survive_a_kill() {
     module
         .api
         .expect(201, "PUT", "/api/channels/phone", &json!({ "ntfy": url }));
-    let when = json!({ "device": "meter", "point": LEVEL, "above": 5, "for": 3_600_000 });
+    let when = json!({ "device": "meter", "point": LEVEL_POINT, "above": 5, "for": 3_600_000 });
     module.api.expect(
         201,
         "PUT",
@@ -231,7 +231,7 @@ fn a_notification_and_a_timer_survive_a_kill() {
     let next = |module: &Module| module.api.get("/api/status/rules/r")["next"].as_i64().unwrap();
     let before = next(&module);
     module.kill();
-    module.resume();
+    module.start_again();
     assert!((next(&module) - before).abs() < 500);
 
     assert_eq!(receiver.answer_next(200), first);
@@ -241,7 +241,7 @@ fn a_notification_and_a_timer_survive_a_kill() {
         "{}",
         first.0
     );
-    assert_fits(
+    assert_json_matches(
         &first.1,
         &json!({ "topic": "secret-topic", "message": "Leak: The sink", "priority": 5 }),
     );
@@ -258,7 +258,7 @@ fn the_client_waits_for_a_slow_device() {
         .api
         .expect(200, "PATCH", "/api/devices/lamp", &json!({ "confirm_within": 120_000 }));
 
-    let mut set = module.client_command(&["set", "lamp", POWER, "on", "--id", "slow", "--expires-in", "3s"]);
+    let mut set = module.client_command(&["set", "lamp", POWER_POINT, "on", "--id", "slow", "--expires-in", "3s"]);
     let client = std::thread::spawn(move || run(&mut set).assert_success());
     devices.await_commands(1);
 
@@ -284,8 +284,8 @@ fn a_wrong_setting_is_refused_with_its_field() {
     devices.add_button("bell");
     devices.describe("bell", "button.ring", json!({ "cmd_t": "bell/ring/set" }));
 
-    let press = json!({ "device": "bell", "point": PRESS, "is": true });
-    let toggle = json!({ "device": "lamp", "point": POWER, "toggle": true });
+    let press = json!({ "device": "bell", "point": PRESS_POINT, "is": true });
+    let toggle = json!({ "device": "lamp", "point": POWER_POINT, "toggle": true });
     let ring = json!({ "device": "bell", "point": "button.ring", "value": "press" });
 
     for (path, field, body) in [
@@ -310,7 +310,7 @@ fn a_wrong_setting_is_refused_with_its_field() {
         (
             "rules/r",
             "when.for",
-            json!({ "when": { "device": "meter", "point": LEVEL, "is": 1, "for": 300 }, "then": on }),
+            json!({ "when": { "device": "meter", "point": LEVEL_POINT, "is": 1, "for": 300 }, "then": on }),
         ),
         (
             "rules/r",
@@ -346,7 +346,7 @@ fn a_wrong_setting_is_refused_with_its_field() {
         ("points", json!({ "points": { "other": { "name": "Other" } } })),
         (
             "points.switch.power.type",
-            json!({ "points": { POWER: { "type": "number" } } }),
+            json!({ "points": { POWER_POINT: { "type": "number" } } }),
         ),
     ] {
         api.assert_refuses(field, "PATCH", "/api/devices/lamp", &change);
@@ -358,20 +358,20 @@ fn a_wrong_setting_is_refused_with_its_field() {
 #[test]
 fn the_owner_gives_a_point_another_name_type_and_unit_and_takes_them_back() {
     let provider = Provider::start();
-    let mut home = provider.join("a");
+    let mut home = provider.add_household("a");
     let api = provider.api(&home.module);
-    home.devices.describe("meter", LEVEL, json!({ "name": "Level" }));
+    home.devices.describe("meter", LEVEL_POINT, json!({ "name": "Level" }));
     home.devices.report_levels("meter", [142]);
-    let original = api.await_point("meter", LEVEL, &json!({ "type": "text", "value": "142" }));
+    let original = api.await_point("meter", LEVEL_POINT, &json!({ "type": "text", "value": "142" }));
 
     let custom = json!({ "name": "Tank", "type": "number", "unit": "L" });
     api.expect(
         200,
         "PATCH",
         "/api/devices/meter",
-        &json!({ "points": { LEVEL: custom } }),
+        &json!({ "points": { LEVEL_POINT: custom } }),
     );
-    assert_eq!(api.await_point("meter", LEVEL, &custom)["custom"], custom);
+    assert_eq!(api.await_point("meter", LEVEL_POINT, &custom)["custom"], custom);
 
     api.expect(
         201,
@@ -380,11 +380,11 @@ fn the_owner_gives_a_point_another_name_type_and_unit_and_takes_them_back() {
         &json!({ "when": meter_above_5(), "then": switch_command("a-lamp", true) }),
     );
     home.module.restart();
-    assert_eq!(home.module.api.await_point("meter", LEVEL, &custom)["value"], 142);
+    assert_eq!(home.module.api.await_point("meter", LEVEL_POINT, &custom)["value"], 142);
 
-    let cleared = json!({ "points": { LEVEL: { "name": null, "type": null, "unit": null } } });
+    let cleared = json!({ "points": { LEVEL_POINT: { "name": null, "type": null, "unit": null } } });
     api.expect(200, "PATCH", "/api/devices/meter", &cleared);
-    assert_eq!(api.await_point("meter", LEVEL, &original), original);
+    assert_eq!(api.await_point("meter", LEVEL_POINT, &original), original);
     assert_eq!(api.get("/api/status/rules/r")["state"], "failing");
 }
 
@@ -407,7 +407,7 @@ fn another_discovery_prefix_is_listed_until_it_is_named() {
     FakeDevices::connect(&module).report_levels("box", [3]);
     assert_eq!(
         [
-            &module.api.point("box", LEVEL)["value"],
+            &module.api.point("box", LEVEL_POINT)["value"],
             &module.api.get("/api/skipped")
         ],
         [&json!(3), &json!([])]
@@ -436,7 +436,7 @@ fn stored_settings_goals_timers_and_queues_open_whole() {
     );
 
     assert_eq!(
-        [LEVEL, "sensor.level@ch2"].map(|id| module.api.point("board", id)["value"].take()),
+        [LEVEL_POINT, "sensor.level@ch2"].map(|id| module.api.point("board", id)["value"].take()),
         ["1", "2"]
     );
     let alarm = receiver.answer_next(200).1;
@@ -450,7 +450,7 @@ fn stored_settings_goals_timers_and_queues_open_whole() {
     devices.0.publish("heater/online", "online");
     assert_eq!(devices.await_commands(1), ["heater/power/set ON"]);
     devices.0.publish("heater/power", "ON");
-    assert_fits(
+    assert_json_matches(
         &module.api.get("/api/status/rules/kept"),
         &json!({ "state": "done", "runs": [{ "result": "done" }] }),
     );
@@ -471,7 +471,7 @@ fn a_restored_rule_reaches_its_goal_again() {
     devices.await_commands(1);
     devices.0.publish("lamp/power", "OFF");
 
-    for (verb, data) in [("backup", module.data()), ("restore", folder.path())] {
+    for (verb, data) in [("backup", module.data_folder()), ("restore", folder.path())] {
         run(program().arg(verb).arg(module.file("copy")).arg("--data").arg(data)).assert_success();
     }
 

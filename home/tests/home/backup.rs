@@ -1,8 +1,8 @@
 //! Tests the commands `hearsay-home backup` and `restore` on the data folder of a module, the smart home's process in
 //! one household.
 //!
-//! A *point* is one value of a device, such as the meter's `LEVEL`. `FakeDevices` wraps an MQTT client that plays the
-//! devices. `await_more(n)` waits until `n` further levels are acknowledged, and returns the last of them.
+//! A *point* is one value of a device, such as the meter's `LEVEL_POINT`. `FakeDevices` wraps an MQTT client that plays
+//! the devices. `await_more(n)` waits until `n` further levels are acknowledged, and returns the last of them.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -12,7 +12,7 @@ use rumqttc::QoS;
 use rusqlite::Connection;
 use serde_json::{Value, json};
 
-use crate::support::house::{FakeDevices, LEVEL, start_house, switch_command, switch_on};
+use crate::support::house::{FakeDevices, LEVEL_POINT, start_house, switch_command, switch_on};
 use crate::support::items;
 use crate::support::load::CountingMeter;
 use crate::support::module::{Module, module_command};
@@ -45,8 +45,7 @@ fn a_backup_under_load_restores_the_home() {
         "/api/devices/lamp",
         &json!({ "name": "Top", "room": "Hall" }),
     );
-    let rule =
-        json!({ "when": { "device": "meter", "point": LEVEL, "below": 0 }, "then": switch_command("lamp", false) });
+    let rule = json!({ "when": { "device": "meter", "point": LEVEL_POINT, "below": 0 }, "then": switch_command("lamp", false) });
     api.expect(201, "PUT", "/api/rules/empty", &rule);
     let member = api.create_key(&json!({ "name": "mia", "role": "member" }));
 
@@ -57,7 +56,7 @@ fn a_backup_under_load_restores_the_home() {
     let first_level = 1;
     let counter = CountingMeter::start(&module, "meter", QoS::AtLeastOnce, first_level);
     let before = counter.await_more(20);
-    backup(&file, module.data()).assert_success();
+    backup(&file, module.data_folder()).assert_success();
     counter.await_more(5);
     counter.finish();
 
@@ -81,12 +80,15 @@ fn a_backup_under_load_restores_the_home() {
         fs::read(module.file("certificate.pem")).ok()
     );
 
-    let copied = restored.api.with_key(member.key.as_deref()).readings("meter", LEVEL);
+    let copied = restored
+        .api
+        .with_key(member.key.as_deref())
+        .readings("meter", LEVEL_POINT);
     assert!(
         items(&copied).len() >= before.try_into().unwrap(),
         "{before} were acknowledged, but it has {copied}"
     );
-    assert!(items(&api.readings("meter", LEVEL)).starts_with(items(&copied)));
+    assert!(items(&api.readings("meter", LEVEL_POINT)).starts_with(items(&copied)));
 
     let [copy, original] = [&restored.api, api].map(|api| {
         let mut everything = api.snapshot();
@@ -109,28 +111,28 @@ fn backup_and_restore_overwrite_nothing() {
     let taken = backups.path().join("taken");
 
     fs::write(&taken, "mine").unwrap();
-    backup(&taken, module.data()).assert_failure(1, "taken");
+    backup(&taken, module.data_folder()).assert_failure(1, "taken");
     assert_eq!(fs::read_to_string(&taken).unwrap(), "mine");
 
     backup(&file, &backups.path().join("absent")).assert_failure(1, "absent");
     assert_eq!(file_names(backups.path()), ["taken"]);
 
-    backup(&file, module.data()).assert_success();
+    backup(&file, module.data_folder()).assert_success();
     devices.report_levels("meter", [1]);
-    let folder = module.data().to_str().unwrap().to_owned();
-    restore(&file, module.data()).assert_failure(1, &folder);
+    let folder = module.data_folder().to_str().unwrap().to_owned();
+    restore(&file, module.data_folder()).assert_failure(1, &folder);
     module.kill();
-    restore(&file, module.data()).assert_failure(1, &folder);
+    restore(&file, module.data_folder()).assert_failure(1, &folder);
 
     // After a kill, the newest readings are only in the write-ahead log.
     let later = backups.path().join("later");
     let target = tempfile::tempdir().unwrap();
-    backup(&later, module.data()).assert_success();
+    backup(&later, module.data_folder()).assert_success();
     restore(&later, target.path()).assert_success();
-    assert_eq!(Module::open(target, &[]).api.history("meter", LEVEL), json!([1]));
+    assert_eq!(Module::open(target, &[]).api.history("meter", LEVEL_POINT), json!([1]));
 
-    module.resume();
-    assert_eq!(module.api.history("meter", LEVEL), json!([1]));
+    module.start_again();
+    assert_eq!(module.api.history("meter", LEVEL_POINT), json!([1]));
 }
 
 #[test]
@@ -140,7 +142,7 @@ fn restore_keeps_the_secrets_that_it_replaces() {
     let target = tempfile::tempdir().unwrap();
     let file = backups.path().join("backup");
     let path = |name: &str| target.path().join(name);
-    backup(&file, module.data()).assert_success();
+    backup(&file, module.data_folder()).assert_success();
 
     for password in ["newer", "newest"] {
         fs::write(path("mqtt-password"), password).unwrap();
@@ -166,7 +168,7 @@ fn restore_refuses_a_file_that_is_no_backup() {
     let (module, _devices) = start_house();
     let backups = tempfile::tempdir().unwrap();
     let path = |name: &str| backups.path().join(name);
-    backup(&path("good"), module.data()).assert_success();
+    backup(&path("good"), module.data_folder()).assert_success();
     let good = fs::read(path("good")).unwrap();
 
     fs::write(path("empty"), "").unwrap();
@@ -197,7 +199,7 @@ fn a_database_of_a_newer_version_is_refused_and_left_alone() {
     let backups = tempfile::tempdir().unwrap();
     let target = tempfile::tempdir().unwrap();
     let file = backups.path().join("backup");
-    backup(&file, module.data()).assert_success();
+    backup(&file, module.data_folder()).assert_success();
     module.stop();
 
     // Sets the schema version of a database, and returns the former one.
@@ -215,9 +217,9 @@ fn a_database_of_a_newer_version_is_refused_and_left_alone() {
     assert!(!target.path().join("home.db").exists());
 
     let version = set_version(&module.file("home.db"), 1000);
-    run(&mut module_command(module.data(), &[])).assert_failure(1, "newer");
+    run(&mut module_command(module.data_folder(), &[])).assert_failure(1, "newer");
     assert_eq!(set_version(&module.file("home.db"), version), 1000);
 
-    module.resume();
+    module.start_again();
     assert_eq!(items(&module.api.devices()).len(), 2);
 }

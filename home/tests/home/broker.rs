@@ -12,11 +12,11 @@ use serde_json::json;
 use socket2::{Domain, Socket, Type};
 use test_support::until_seen;
 
-use crate::support::house::{FakeDevices, LEVEL, POWER, start_house, switch_command, switch_on};
+use crate::support::house::{FakeDevices, LEVEL_POINT, POWER_POINT, start_house, switch_command, switch_on};
 use crate::support::module::Module;
 use crate::support::mqtt::MqttClient;
 use crate::support::relay::{Relay, Route};
-use crate::support::{assert_fits, await_match};
+use crate::support::{assert_json_matches, await_match};
 
 /// Waits until the module reports that it is, or is not, connected to its broker.
 fn await_connected(module: &Module, connected: bool) {
@@ -41,16 +41,18 @@ fn a_module_works_through_an_existing_broker() {
     // A retained message sets the value, but no time of report.
     module
         .api
-        .await_point("meter", LEVEL, &json!({ "value": 3, "at": null }));
+        .await_point("meter", LEVEL_POINT, &json!({ "value": 3, "at": null }));
 
     devices.0.retain("meter/level", "4");
-    await_match(&json!([4]), || module.api.history("meter", LEVEL));
+    await_match(&json!([4]), || module.api.history("meter", LEVEL_POINT));
 
-    module.api.await_point("lamp", POWER, &json!({ "available": true }));
+    module
+        .api
+        .await_point("lamp", POWER_POINT, &json!({ "available": true }));
     switch_on(&module.api, "c1", "lamp");
     assert_eq!(devices.await_commands(1), ["lamp/power/set ON"]);
     devices.0.publish("lamp/power", "ON");
-    module.api.await_state("c1", "confirmed");
+    module.api.await_command_state("c1", "confirmed");
 
     assert_eq!(
         FakeDevices::connect(&broker).await_commands(0),
@@ -67,10 +69,12 @@ fn commands_are_refused_while_the_broker_is_lost() {
     let relay = Relay::start(route.clone());
     let module = Module::with_flags(&["--broker", &broker.broker_url(&relay.address)]);
 
-    module.api.await_point("meter", LEVEL, &json!({}));
-    module.api.await_point("lamp", POWER, &json!({ "available": true }));
+    module.api.await_point("meter", LEVEL_POINT, &json!({}));
+    module
+        .api
+        .await_point("lamp", POWER_POINT, &json!({ "available": true }));
     devices.report_levels("meter", [1]);
-    await_match(&json!([1]), || module.api.history("meter", LEVEL));
+    await_match(&json!([1]), || module.api.history("meter", LEVEL_POINT));
 
     relay.set_route(Route::Close);
     await_connected(&module, false);
@@ -84,8 +88,8 @@ fn commands_are_refused_while_the_broker_is_lost() {
 
     relay.set_route(route);
     await_connected(&module, true);
-    module.api.await_point("meter", LEVEL, &json!({ "value": 2 }));
-    module.api.await_point("new", POWER, &json!({}));
+    module.api.await_point("meter", LEVEL_POINT, &json!({ "value": 2 }));
+    module.api.await_point("new", POWER_POINT, &json!({}));
     assert_eq!(
         module
             .api
@@ -98,7 +102,7 @@ fn commands_are_refused_while_the_broker_is_lost() {
     assert_eq!(devices.await_commands(1), ["lamp/power/set OFF"]);
     devices.report_levels("meter", [3]);
     // The level 2 arrived as a retained message, which makes no reading.
-    await_match(&json!([1, 3]), || module.api.history("meter", LEVEL));
+    await_match(&json!([1, 3]), || module.api.history("meter", LEVEL_POINT));
 }
 
 #[test]
@@ -111,11 +115,15 @@ fn a_device_that_vanishes_while_the_broker_restarts_becomes_unavailable() {
     let relay = Relay::start(Route::To(before.address("mqtt").to_owned()));
     let module = Module::with_flags(&["--broker", &before.broker_url(&relay.address)]);
 
-    let await_meter = |id, available: bool| module.api.await_point(id, LEVEL, &json!({ "available": available }));
+    let await_meter = |id, available: bool| {
+        module
+            .api
+            .await_point(id, LEVEL_POINT, &json!({ "available": available }))
+    };
     let mut devices = FakeDevices::connect(&before);
     devices.add_meter("plain");
     for id in ["early", "late", "quiet"] {
-        devices.describe(id, LEVEL, json!({ "avty_t": format!("{id}/status") }));
+        devices.describe(id, LEVEL_POINT, json!({ "avty_t": format!("{id}/status") }));
         devices.0.retain(&format!("{id}/status"), "online");
         await_meter(id, true);
     }
@@ -141,14 +149,14 @@ fn a_wrong_password_for_the_broker_is_reported() {
         "--broker",
         &format!("mqtt://devices:not-this-one@{}", broker.address("mqtt")),
     ]);
-    assert_fits(&module.api.get("/api/session"), &json!({ "connected": false }));
+    assert_json_matches(&module.api.get("/api/session"), &json!({ "connected": false }));
     let log = until_seen(
         "a word about the password",
         || module.log(),
         |log| log.contains("password"),
     );
     assert!(
-        !log.contains("not-this-one") && !module.ready.to_string().contains("not-this-one"),
+        !log.contains("not-this-one") && !module.ready_line.to_string().contains("not-this-one"),
         "{log}"
     );
     module.stop();

@@ -1,7 +1,8 @@
 //! Runs the JSON files in `tests/cases`. Each file plays the MQTT messages of a device to a new module (the smart
 //! home's process in one household), and states the expected results. The README in that folder describes the steps.
 //!
-//! A *point* is one value of a device. A JSON value `fits` an expected one even if its objects have further fields.
+//! A *point* is one value of a device. A JSON value `json_matches` an expected one even if its objects have further
+//! fields.
 
 use std::collections::{BTreeSet, HashSet};
 use std::fs;
@@ -15,7 +16,7 @@ use test_support::{TIMEOUT, until_seen, within};
 use crate::support::module::Module;
 use crate::support::mosquitto::Mosquitto;
 use crate::support::mqtt::{MqttClient, MqttMessage};
-use crate::support::{column, fits, items};
+use crate::support::{column, items, json_matches};
 
 const CASES_FOLDER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cases");
 
@@ -419,7 +420,7 @@ fn message_matches(message: &MqttMessage, topic: &Value, payload: &Value) -> boo
     *topic == message.topic
         && match payload {
             Value::String(text) => message.payload == *text,
-            _ => serde_json::from_str(&message.payload).is_ok_and(|sent| fits(&sent, payload)),
+            _ => serde_json::from_str(&message.payload).is_ok_and(|sent| json_matches(&sent, payload)),
         }
 }
 
@@ -435,7 +436,7 @@ fn messages_match(messages: &[MqttMessage], expected: &[Value]) -> bool {
 /// Polls `observe` until its result matches `expected`. With `at_once`, the first result must match.
 fn await_expected(step: &Value, expected: &Value, observe: impl FnMut() -> Value) {
     within(step_timeout(step), &expected.to_string(), observe, |seen| {
-        fits(seen, expected)
+        json_matches(seen, expected)
     });
 }
 

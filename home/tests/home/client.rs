@@ -14,14 +14,14 @@ use test_support::http::connect;
 use test_support::until_seen;
 use tokio::net::TcpSocket;
 
-use crate::support::house::{FakeDevices, LEVEL, POWER, start_house};
+use crate::support::house::{FakeDevices, LEVEL_POINT, POWER_POINT, start_house};
 use crate::support::module::{Module, client_command};
 use crate::support::process::{Process, ProcessOutput, program, run};
 use crate::support::relay::{Relay, Route};
-use crate::support::{assert_fits, await_match, column, items};
+use crate::support::{assert_json_matches, await_match, column, items};
 
 /// The arguments that switch the lamp on, with a deadline that suffices on a slow machine.
-const SET_LAMP_ON: [&str; 6] = ["set", "lamp", POWER, "true", "--expires-in", "50s"];
+const SET_LAMP_ON: [&str; 6] = ["set", "lamp", POWER_POINT, "true", "--expires-in", "50s"];
 
 #[track_caller]
 fn json_output(outcome: ProcessOutput) -> Value {
@@ -44,7 +44,7 @@ fn devices_and_history_are_printed_as_text_or_json() {
         .api
         .expect(200, "PATCH", "/api/devices/meter", &json!({ "room": "Cellar" }));
     devices.report_levels("meter", [4711, 4713]);
-    let readings = module.api.readings("meter", LEVEL);
+    let readings = module.api.readings("meter", LEVEL_POINT);
     // A query of history ends at the present, and must include the second reading.
     until_seen(
         "a later time",
@@ -54,25 +54,25 @@ fn devices_and_history_are_printed_as_text_or_json() {
     let run_client = |arguments: &[&str]| run(&mut module.client_command(arguments));
 
     let text = run_client(&["devices"]).assert_success();
-    for word in ["lamp", POWER, "The meter", "Cellar", LEVEL, "4713"] {
+    for word in ["lamp", POWER_POINT, "The meter", "Cellar", LEVEL_POINT, "4713"] {
         assert!(text.contains(word), "no {word} in {text}");
     }
-    assert_fits(
+    assert_json_matches(
         &json_output(run_client(&["devices", "--json"])),
         &json!({ "connected": true, "devices": module.api.devices() }),
     );
 
-    let text = run_client(&["history", "meter", LEVEL]).assert_success();
+    let text = run_client(&["history", "meter", LEVEL_POINT]).assert_success();
     assert!(text.contains("4711") && text.contains("4713"), "{text}");
     assert_eq!(
-        json_output(run_client(&["history", "meter", LEVEL, "--json"]))["readings"],
+        json_output(run_client(&["history", "meter", LEVEL_POINT, "--json"]))["readings"],
         readings
     );
 
     let buckets = json_output(run_client(&[
         "history",
         "meter",
-        LEVEL,
+        LEVEL_POINT,
         "--since",
         "1h",
         "--step",
@@ -81,7 +81,7 @@ fn devices_and_history_are_printed_as_text_or_json() {
     ]))["buckets"]
         .take();
     // Columns 1 to 3 of a bucket are its minimum, mean and maximum.
-    assert_fits(
+    assert_json_matches(
         &json!([1, 2, 3].map(|index| column(&buckets, index))),
         &json!([[4711], [4712], [4713]]),
     );
@@ -102,7 +102,7 @@ fn set_succeeds_only_if_the_device_confirms() {
         &mut devices,
         1,
     ));
-    assert_fits(
+    assert_json_matches(
         &confirmed,
         &json!({ "id": "once", "device": "lamp", "value": true, "state": "confirmed" }),
     );
@@ -111,10 +111,11 @@ fn set_succeeds_only_if_the_device_confirms() {
             .assert_success()
             .contains("confirmed")
     );
-    run(&mut module.client_command(&["set", "lamp", POWER, "false", "--id", "once"])).assert_failure(1, "once");
+    run(&mut module.client_command(&["set", "lamp", POWER_POINT, "false", "--id", "once"])).assert_failure(1, "once");
     assert_eq!(devices.await_commands(1), ["lamp/power/set ON"]);
 
-    let ignored = run(&mut module.client_command(&["set", "lamp", POWER, "false", "--expires-in", "300ms", "--json"]));
+    let ignored =
+        run(&mut module.client_command(&["set", "lamp", POWER_POINT, "false", "--expires-in", "300ms", "--json"]));
     let command: Value = serde_json::from_str(&ignored.stdout).unwrap();
     assert_eq!(ignored.code, Some(1));
     // A slow machine may let the command expire on its way.
@@ -123,8 +124,8 @@ fn set_succeeds_only_if_the_device_confirms() {
         "{command}"
     );
 
-    run(&mut module.client_command(&["set", "absent", POWER, "true"])).assert_failure(1, "absent");
-    run(&mut module.client_command(&["set", "meter", LEVEL, "1"])).assert_failure(1, LEVEL);
+    run(&mut module.client_command(&["set", "absent", POWER_POINT, "true"])).assert_failure(1, "absent");
+    run(&mut module.client_command(&["set", "meter", LEVEL_POINT, "1"])).assert_failure(1, LEVEL_POINT);
     assert_eq!(items(&module.api.get("/api/commands")).len(), 2);
 }
 
@@ -162,10 +163,10 @@ fn set_reads_a_value_by_the_type_of_its_point() {
 #[test]
 fn wrong_usage_exits_with_2() {
     let (module, _devices) = start_house();
-    run(&mut module.client_command(&["set", "lamp", POWER])).assert_failure(2, "VALUE");
-    run(&mut module.client_command(&["set", "lamp", POWER, "true", "--expires-in", "soon"]))
+    run(&mut module.client_command(&["set", "lamp", POWER_POINT])).assert_failure(2, "VALUE");
+    run(&mut module.client_command(&["set", "lamp", POWER_POINT, "true", "--expires-in", "soon"]))
         .assert_failure(2, "--expires-in");
-    run(&mut module.client_command(&["history", "lamp", POWER, "--step", "often"])).assert_failure(2, "--step");
+    run(&mut module.client_command(&["history", "lamp", POWER_POINT, "--step", "often"])).assert_failure(2, "--step");
     run(program().args(["devices", "--direct", module.url("grpc")])).assert_failure(2, "--key");
     assert_eq!(module.api.get("/api/commands"), json!([]));
 }
@@ -284,7 +285,11 @@ fn tls_needs_a_trusted_certificate() {
 fn a_closed_pipe_ends_the_output_quietly() {
     let (module, mut devices) = start_house();
     devices.report_levels("meter", [1, 2]);
-    for arguments in [&["devices"][..], &["devices", "--json"], &["history", "meter", LEVEL]] {
+    for arguments in [
+        &["devices"][..],
+        &["devices", "--json"],
+        &["history", "meter", LEVEL_POINT],
+    ] {
         let outcome = Process::start_unread(&mut module.client_command(arguments)).finish();
         assert_eq!((outcome.code, outcome.stderr.as_str()), (Some(0), ""), "{arguments:?}");
     }
@@ -304,7 +309,7 @@ fn control_characters_from_devices_do_not_reach_the_terminal() {
     );
     devices.describe(
         "odd",
-        LEVEL,
+        LEVEL_POINT,
         json!({ "unit_of_meas": with_escapes("unit"), "dev": device }),
     );
     devices.describe(

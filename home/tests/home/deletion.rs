@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use test_support::until_seen;
 
 use crate::support::await_match;
-use crate::support::house::{LEVEL, switch_on};
+use crate::support::house::{LEVEL_POINT, switch_on};
 use crate::support::provider::Provider;
 use crate::support::relay::{Relay, Route};
 
@@ -19,11 +19,11 @@ const HOME_PATH: &str = "/api/homes/smithers";
 /// process in the household) is stopped.
 fn provider_with_home() -> Provider {
     let provider = Provider::start();
-    let mut home = provider.join("smithers");
+    let mut home = provider.add_household("smithers");
     home.devices.report_levels("smithers-meter", [1, 2]);
     let api = provider.api(&home.module);
     switch_on(&api, "c1", "smithers-lamp");
-    await_match(&json!([1, 2]), || api.history("smithers-meter", LEVEL));
+    await_match(&json!([1, 2]), || api.history("smithers-meter", LEVEL_POINT));
     provider
 }
 

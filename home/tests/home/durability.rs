@@ -13,12 +13,12 @@ use rumqttc::{Connect, LastWill, QoS};
 use serde_json::{Value, json};
 use test_support::until_seen;
 
-use crate::support::house::{FakeDevices, LEVEL, POWER, start_house, switch_command, switch_on};
+use crate::support::house::{FakeDevices, LEVEL_POINT, POWER_POINT, start_house, switch_command, switch_on};
 use crate::support::load::CountingMeter;
 use crate::support::module::{Module, module_command};
 use crate::support::mqtt::MqttClient;
 use crate::support::process::run;
-use crate::support::{assert_fits, column, items};
+use crate::support::{assert_json_matches, column, items};
 
 /// `HOME_TEST_KILLS` sets the number of rounds.
 #[test]
@@ -50,10 +50,10 @@ fn kills_under_load_lose_no_acknowledged_reading() {
         sleep(Duration::from_micros(random.random_range(0..150_000)));
         module.kill();
         let acknowledged: Vec<i64> = counters.into_iter().map(CountingMeter::finish).collect();
-        module.resume();
+        module.start_again();
 
         for (((meter, _), acknowledged), stored) in meters.into_iter().zip(acknowledged).zip(&mut stored) {
-            let history = module.api.history(meter, LEVEL);
+            let history = module.api.history(meter, LEVEL_POINT);
             *stored = items(&history).len().try_into().unwrap();
             assert_eq!(
                 history,
@@ -67,7 +67,7 @@ fn kills_under_load_lose_no_acknowledged_reading() {
                 "round {round}, meter {meter}: {stored} stored, not {expected:?}"
             );
             assert_eq!(
-                module.api.point(meter, LEVEL)["value"],
+                module.api.point(meter, LEVEL_POINT)["value"],
                 *stored,
                 "round {round}, meter {meter}"
             );
@@ -87,14 +87,14 @@ fn readings_with_qos_0_are_saved_unasked_and_at_a_stop() {
         |&readings| readings == 1.0,
     );
     module.kill();
-    module.resume();
+    module.start_again();
 
     let mut client = module.connect();
     assert!(client.try_publish("meter/level", "2", QoS::AtMostOnce, retain));
-    module.api.await_point("meter", LEVEL, &json!({ "value": 2 }));
+    module.api.await_point("meter", LEVEL_POINT, &json!({ "value": 2 }));
     module.restart();
 
-    assert_eq!(module.api.history("meter", LEVEL), json!([1, 2]));
+    assert_eq!(module.api.history("meter", LEVEL_POINT), json!([1, 2]));
 }
 
 #[test]
@@ -102,15 +102,17 @@ fn a_command_that_is_open_at_a_kill_is_never_published_again() {
     // The device stays connected to the broker of a second module, where it would see a repeat at any time.
     let (broker, mut devices) = start_house();
     let mut module = Module::with_flags(&["--broker", &broker.broker_url(broker.address("mqtt"))]);
-    module.api.await_point("lamp", POWER, &json!({ "available": true }));
+    module
+        .api
+        .await_point("lamp", POWER_POINT, &json!({ "available": true }));
 
     let command = switch_on(&module.api, "open", "lamp");
     assert_eq!(command["state"], "sent");
     devices.await_commands(1);
 
     module.kill();
-    module.resume();
-    assert_fits(
+    module.start_again();
+    assert_json_matches(
         &module.api.command("open"),
         &json!({ "state": "unconfirmed", "at": command["at"], "by": "owner" }),
     );
@@ -126,9 +128,11 @@ fn a_command_that_is_open_at_a_kill_is_never_published_again() {
         .api
         .expect(409, "PUT", "/api/commands/open", &switch_command("lamp", false));
 
-    module.api.await_point("lamp", POWER, &json!({ "available": true }));
+    module
+        .api
+        .await_point("lamp", POWER_POINT, &json!({ "available": true }));
     devices.0.publish("lamp/power", "ON");
-    module.api.await_point("lamp", POWER, &json!({ "value": true }));
+    module.api.await_point("lamp", POWER_POINT, &json!({ "value": true }));
     assert_eq!(module.api.command("open")["state"], "unconfirmed");
     module
         .api
@@ -146,7 +150,7 @@ fn settings_values_and_commands_survive_a_kill() {
     devices.0.retain("notes/cleared", "");
     switch_on(&api, "done", "lamp");
     devices.0.publish("lamp/power", "ON");
-    api.await_state("done", "confirmed");
+    api.await_command_state("done", "confirmed");
 
     api.expect(
         200,
@@ -154,8 +158,7 @@ fn settings_values_and_commands_survive_a_kill() {
         "/api/devices/lamp",
         &json!({ "name": "Läslampa", "room": "Study" }),
     );
-    let rule =
-        json!({ "when": { "device": "meter", "point": LEVEL, "above": 5 }, "then": switch_command("lamp", false) });
+    let rule = json!({ "when": { "device": "meter", "point": LEVEL_POINT, "above": 5 }, "then": switch_command("lamp", false) });
     api.expect(201, "PUT", "/api/rules/full", &rule);
     api.expect(201, "PUT", "/api/rules/gone", &rule);
     api.expect(204, "DELETE", "/api/rules/gone", &Value::Null);
@@ -167,10 +170,10 @@ fn settings_values_and_commands_survive_a_kill() {
     switch_on(&api, "open", "lamp");
 
     module.kill();
-    module.resume();
+    module.start_again();
 
     let mut after = module.api.snapshot();
-    assert_fits(
+    assert_json_matches(
         &after["commands"].as_array_mut().unwrap().remove(0),
         &json!({ "id": "open", "state": "unconfirmed" }),
     );
@@ -208,7 +211,7 @@ fn a_will_makes_its_device_unavailable() {
     let (mut module, mut devices) = start_house();
     devices.describe(
         "pump",
-        POWER,
+        POWER_POINT,
         json!({ "cmd_t": "pump/power/set", "avty_t": "pump/status" }),
     );
     // Connects the pump with an MQTT will, which the broker publishes when the connection is dropped.
@@ -219,14 +222,14 @@ fn a_will_makes_its_device_unavailable() {
         pump.publish("pump/power", "ON");
         module
             .api
-            .await_point("pump", POWER, &json!({ "available": true, "value": true }));
+            .await_point("pump", POWER_POINT, &json!({ "available": true, "value": true }));
         pump
     };
 
     drop(connect_pump(&module));
     module
         .api
-        .await_point("pump", POWER, &json!({ "available": false, "value": true }));
+        .await_point("pump", POWER_POINT, &json!({ "available": false, "value": true }));
 
     let command = switch_on(&module.api, "c1", "pump");
     assert!(
@@ -236,8 +239,8 @@ fn a_will_makes_its_device_unavailable() {
     assert_eq!(devices.await_commands(0), [""; 0]);
 
     module.restart();
-    assert_fits(
-        &module.api.point("pump", POWER),
+    assert_json_matches(
+        &module.api.point("pump", POWER_POINT),
         &json!({ "available": false, "value": true }),
     );
     let _pump = connect_pump(&module);
@@ -249,11 +252,11 @@ fn a_second_module_on_the_same_folder_is_refused() {
     let (module, mut devices) = start_house();
     switch_on(&module.api, "open", "lamp");
 
-    let second = run(&mut module_command(module.data(), &[]));
-    second.assert_failure(1, module.data().to_str().unwrap());
+    let second = run(&mut module_command(module.data_folder(), &[]));
+    second.assert_failure(1, module.data_folder().to_str().unwrap());
     assert_eq!(second.stdout, "");
 
     assert_eq!(module.api.command("open")["state"], "sent");
     devices.report_levels("meter", [1]);
-    assert_eq!(module.api.history("meter", LEVEL), json!([1]));
+    assert_eq!(module.api.history("meter", LEVEL_POINT), json!([1]));
 }

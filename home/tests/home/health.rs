@@ -1,7 +1,7 @@
 //! Tests the health and readiness routes of a provider, and its *draining*, the orderly stop after SIGTERM.
 //!
-//! The provider is the service for many homes. `Provider::join` creates a home and starts its *module*, the process in
-//! the household.
+//! The provider is the service for many homes. `Provider::add_household` creates a home and starts its *module*, the
+//! process in the household.
 //!
 //! These tests use SQLite. `checks/provider/health.py` covers the external databases, cache and message bus.
 //! A `Relay` is a TCP proxy. With `Route::Close`, it plays an unreachable server or cuts a home off from the provider.
@@ -67,7 +67,7 @@ fn metrics_move_to_their_own_port_and_a_lost_cache_leaves_it_ready() {
 #[test]
 fn it_serves_during_the_drain_delay_until_a_second_signal() {
     let mut provider = Provider::with_flags(&["--drain-delay=1h"]);
-    let mut home = provider.join("a");
+    let mut home = provider.add_household("a");
     let api = provider.api(&home.module);
 
     provider.process.signal(Signal::TERM);
@@ -81,7 +81,7 @@ fn it_serves_during_the_drain_delay_until_a_second_signal() {
 #[test]
 fn it_ends_streams_and_finishes_requests_before_it_exits() {
     let mut provider = Provider::start();
-    let mut home = provider.join("a");
+    let mut home = provider.add_household("a");
     let api = provider.api(&home.module);
 
     // Holding back the last byte keeps this request open while the provider drains.
@@ -115,7 +115,7 @@ fn it_ends_streams_and_finishes_requests_before_it_exits() {
 #[test]
 fn commands_between_two_connections_arrive_once_and_in_order() {
     let provider = Provider::start();
-    let mut home = provider.join("a");
+    let mut home = provider.add_household("a");
     let api = provider.api(&home.module);
 
     provider.relay.set_route(Route::Close);
@@ -128,6 +128,6 @@ fn commands_between_two_connections_arrive_once_and_in_order() {
 
     provider.reconnect();
     switch_on(&api, "c3", "a-lamp");
-    api.await_state("c3", "sent");
+    api.await_command_state("c3", "sent");
     assert_eq!(home.devices.await_commands(3).len(), 3);
 }

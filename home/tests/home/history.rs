@@ -2,17 +2,17 @@
 //! them in pages and in *buckets* (`[start, minimum, mean, maximum]`), and when it deletes them.
 //!
 //! A *point* is one value of a device, and a reading is `[time, value]`. `devices.0` is the MQTT client of the fake
-//! devices. `assert_fits` compares numbers by value, so that 3 equals 3.0.
+//! devices. `assert_json_matches` compares numbers by value, so that 3 equals 3.0.
 
 use rumqttc::QoS;
 use rusqlite::Connection;
 use serde_json::{Value, json};
 
-use crate::support::house::{FakeDevices, LEVEL, POWER, start_house};
+use crate::support::house::{FakeDevices, LEVEL_POINT, POWER_POINT, start_house};
 use crate::support::http::history_path;
 use crate::support::module::Module;
 use crate::support::process::run;
-use crate::support::{assert_fits, await_match, column, items};
+use crate::support::{assert_json_matches, await_match, column, items};
 
 const MINUTE: i64 = 60_000;
 const HOUR: i64 = 60 * MINUTE;
@@ -38,7 +38,7 @@ fn backdate(module: &mut Module, times: &[i64]) {
 
     drop(select);
     database.close().unwrap();
-    module.resume();
+    module.start_again();
 }
 
 #[test]
@@ -54,8 +54,8 @@ fn only_changes_are_stored() {
         devices.0.publish("meter/mode", mode);
     }
 
-    assert_eq!(module.api.history("meter", LEVEL), json!([1, 2, -1, 0.25]));
-    assert_eq!(module.api.history("lamp", POWER), json!([true, false]));
+    assert_eq!(module.api.history("meter", LEVEL_POINT), json!([1, 2, -1, 0.25]));
+    assert_eq!(module.api.history("lamp", POWER_POINT), json!([true, false]));
     assert_eq!(
         module.api.history("meter", "sensor.mode"),
         json!(["idle", "1", "Spülen"])
@@ -80,7 +80,7 @@ fn more_than_5000_readings_come_in_pages() {
     // This report uses QoS 1, so its acknowledgement shows that the earlier ones have been handled.
     devices.report_levels("meter", [5004]);
 
-    let readings = module.api.readings("meter", LEVEL);
+    let readings = module.api.readings("meter", LEVEL_POINT);
     assert_eq!(column(&readings, 1), (1..=5004).collect::<Value>());
     let times: Vec<i64> = items(&readings)
         .iter()
@@ -94,7 +94,7 @@ fn more_than_5000_readings_come_in_pages() {
     let page = |from: i64| {
         module.api.get(&history_path(
             "meter",
-            LEVEL,
+            LEVEL_POINT,
             &format!("&from={from}&to={}", times[5003] + 1),
         ))
     };
@@ -110,7 +110,7 @@ fn more_than_5000_readings_come_in_pages() {
     assert_eq!((items(&full["readings"]).len(), &full["next"]), (5000, &Value::Null));
 
     // The client follows the pages.
-    let printed = run(&mut module.client_command(&["history", "meter", LEVEL, "--json"])).assert_success();
+    let printed = run(&mut module.client_command(&["history", "meter", LEVEL_POINT, "--json"])).assert_success();
     assert_eq!(serde_json::from_str::<Value>(&printed).unwrap()["readings"], readings);
 }
 
@@ -128,7 +128,7 @@ fn ranges_and_buckets_include_their_start_and_exclude_their_end() {
     backdate(&mut module, &offsets.map(|offset| start + offset));
 
     let get = |device, point, parameters: &str| module.api.get(&history_path(device, point, parameters));
-    let levels = |parameters: &str| column(&get("meter", LEVEL, parameters)["readings"], 1);
+    let levels = |parameters: &str| column(&get("meter", LEVEL_POINT, parameters)["readings"], 1);
 
     assert_eq!(levels(""), json!([1, 2, 6, 10, -4]), "the default is the last day");
     assert_eq!(levels("&from=0"), json!([99, 1, 2, 6, 10, -4]));
@@ -144,13 +144,16 @@ fn ranges_and_buckets_include_their_start_and_exclude_their_end() {
         [start + HOUR, 10, 10, 10],
         [start + 3 * HOUR, -4, -4, -4]
     ]);
-    assert_fits(&get("meter", LEVEL, &hourly)["buckets"], &buckets);
-    assert_fits(
-        &get("lamp", POWER, &hourly)["buckets"],
+    assert_json_matches(&get("meter", LEVEL_POINT, &hourly)["buckets"], &buckets);
+    assert_json_matches(
+        &get("lamp", POWER_POINT, &hourly)["buckets"],
         &json!([[start, 0, 0.5, 1], [start + 2 * HOUR, 1, 1, 1]]),
     );
     let cut = format!("&from={}&to={}&step={}", start + 1, start + HOUR, 2 * HOUR);
-    assert_fits(&get("meter", LEVEL, &cut)["buckets"], &json!([[start + 1, 2, 4, 6]]));
+    assert_json_matches(
+        &get("meter", LEVEL_POINT, &cut)["buckets"],
+        &json!([[start + 1, 2, 4, 6]]),
+    );
 }
 
 #[test]
@@ -170,17 +173,22 @@ fn bad_ranges_name_their_parameter() {
         ("step", "&from=0&to=5001&step=1"),
     ];
     for (field, parameters) in wrong {
-        api.assert_refuses(field, "GET", &history_path("meter", LEVEL, parameters), &Value::Null);
+        api.assert_refuses(
+            field,
+            "GET",
+            &history_path("meter", LEVEL_POINT, parameters),
+            &Value::Null,
+        );
     }
 
     api.assert_refuses("point", "GET", "/api/history?device=meter", &Value::Null);
     api.assert_refuses("device", "GET", "/api/history?point=p", &Value::Null);
     assert_eq!(
-        api.get(&history_path("meter", LEVEL, "&from=0&to=5000&step=1"))["buckets"],
+        api.get(&history_path("meter", LEVEL_POINT, "&from=0&to=5000&step=1"))["buckets"],
         json!([])
     );
     assert_eq!(api.status("GET", &history_path("meter", "sensor.absent", "")), 404);
-    assert_eq!(api.status("GET", &history_path("absent", LEVEL, "")), 404);
+    assert_eq!(api.status("GET", &history_path("absent", LEVEL_POINT, "")), 404);
 
     let min = i64::MIN;
     let max = i64::MAX;
@@ -194,10 +202,10 @@ fn bad_ranges_name_their_parameter() {
     ];
 
     for parameters in extremes {
-        let status = api.status("GET", &history_path("meter", LEVEL, &parameters));
+        let status = api.status("GET", &history_path("meter", LEVEL_POINT, &parameters));
         assert!(status == 200 || status == 400, "{parameters}: {status}");
     }
-    assert_eq!(api.history("meter", LEVEL), json!([1]));
+    assert_eq!(api.history("meter", LEVEL_POINT), json!([1]));
 }
 
 #[test]
@@ -206,14 +214,14 @@ fn readings_older_than_keep_are_deleted() {
     devices.report_levels("meter", [1, 2, 3]);
     let now = module.api.now();
     backdate(&mut module, &[now - 50 * HOUR, now - 49 * HOUR, now - 47 * HOUR]);
-    assert_eq!(module.api.history("meter", LEVEL), json!([1, 2, 3]));
+    assert_eq!(module.api.history("meter", LEVEL_POINT), json!([1, 2, 3]));
 
     module.flags = vec!["--keep".into(), "2d".into()];
     module.restart();
-    await_match(&json!([3]), || module.api.history("meter", LEVEL));
+    await_match(&json!([3]), || module.api.history("meter", LEVEL_POINT));
 
     FakeDevices::connect(&module).report_levels("meter", [4]);
-    assert_eq!(module.api.history("meter", LEVEL), json!([3, 4]));
+    assert_eq!(module.api.history("meter", LEVEL_POINT), json!([3, 4]));
 }
 
 #[test]
@@ -227,8 +235,8 @@ fn a_clock_that_jumps_ahead_costs_a_day_of_readings_at_first() {
         &mut module,
         &[oldest, oldest + 23 * HOUR, oldest + 26 * HOUR, oldest + 100 * HOUR],
     );
-    await_match(&json!([3, 4]), || module.api.history("meter", LEVEL));
+    await_match(&json!([3, 4]), || module.api.history("meter", LEVEL_POINT));
 
     FakeDevices::connect(&module).report_levels("meter", [5]);
-    assert_eq!(module.api.history("meter", LEVEL), json!([3, 4, 5]));
+    assert_eq!(module.api.history("meter", LEVEL_POINT), json!([3, 4, 5]));
 }

@@ -11,11 +11,11 @@ use std::net::TcpListener;
 use rusqlite::Connection;
 use serde_json::{Value, json};
 
-use crate::support::house::{LEVEL, POWER, switch_on};
+use crate::support::house::{LEVEL_POINT, POWER_POINT, switch_on};
 use crate::support::process::{Process, ProcessOutput, program, run};
 use crate::support::provider::{Household, Provider};
 use crate::support::relay::{Relay, Route};
-use crate::support::{assert_fits, await_match, column, items};
+use crate::support::{assert_json_matches, await_match, column, items};
 
 /// Runs `hearsay-home homes` on the provider's data folder. `arguments` are split at white space.
 fn run_homes(provider: &Provider, arguments: &str) -> ProcessOutput {
@@ -45,10 +45,10 @@ fn execute_sql(provider: &Provider, sql: &str) {
 /// Returns a provider with the home `b`, which has three readings.
 fn provider_with_home() -> (Provider, Household) {
     let provider = Provider::start();
-    let mut home = provider.join("b");
+    let mut home = provider.add_household("b");
     home.devices.report_levels("b-meter", [1, 2, 4]);
     await_match(&json!([1, 2, 4]), || {
-        provider.api(&home.module).history("b-meter", LEVEL)
+        provider.api(&home.module).history("b-meter", LEVEL_POINT)
     });
     (provider, home)
 }
@@ -116,12 +116,12 @@ fn an_export_has_everything_but_secrets() {
     let expected = json!([
         { "type": "home", "version": 1, "name": "b" },
         { "type": "settings", "keys": [{ "name": "owner" }], "channels": { "phone": { "kind": "ntfy" } } },
-        { "type": "descriptions", "devices": { "b-lamp": { POWER: {} } } },
+        { "type": "descriptions", "devices": { "b-lamp": { POWER_POINT: {} } } },
         { "type": "commands", "commands": [{ "id": "c1" }] },
-        { "type": "readings", "device": "b-meter", "readings": api.readings("b-meter", LEVEL) },
+        { "type": "readings", "device": "b-meter", "readings": api.readings("b-meter", LEVEL_POINT) },
         { "type": "end", "readings": 3, "commands": 1 },
     ]);
-    assert_fits(
+    assert_json_matches(
         &text.lines().map(|line| line.parse::<Value>().unwrap()).collect(),
         &expected,
     );
@@ -159,14 +159,14 @@ fn a_resync_brings_back_what_was_deleted_and_counts_it_once() {
     let api = provider.api(&home.module);
     home.devices.add_meter("other");
     home.devices.report_levels("other", [7]);
-    api.await_point("other", LEVEL, &json!({ "value": 7 }));
-    await_match(&json!([7]), || api.history("other", LEVEL));
+    api.await_point("other", LEVEL_POINT, &json!({ "value": 7 }));
+    await_match(&json!([7]), || api.history("other", LEVEL_POINT));
 
     run_homes(&provider, "delete b --device b-meter --yes").assert_success();
     run_homes(&provider, "delete b --device b-meter --yes").assert_failure(1, "status 404");
     home.devices.report_levels("b-meter", [8, 16]);
-    await_match(&json!([8, 16]), || api.history("b-meter", LEVEL));
-    assert_fits(&api.history("other", LEVEL), &json!([7]));
+    await_match(&json!([8, 16]), || api.history("b-meter", LEVEL_POINT));
+    assert_json_matches(&api.history("other", LEVEL_POINT), &json!([7]));
 
     for loss in [
         "UPDATE home_homes SET catalog = '{}'",
@@ -174,13 +174,13 @@ fn a_resync_brings_back_what_was_deleted_and_counts_it_once() {
     ] {
         execute_sql(&provider, loss);
         run_homes(&provider, "resync b").assert_success();
-        await_match(&json!([1, 2, 4, 8, 16]), || api.history("b-meter", LEVEL));
-        api.await_point("b-meter", LEVEL, &json!({ "value": 16 }));
+        await_match(&json!([1, 2, 4, 8, 16]), || api.history("b-meter", LEVEL_POINT));
+        api.await_point("b-meter", LEVEL_POINT, &json!({ "value": 16 }));
     }
 
     home.devices.report_levels("b-meter", [32]);
-    await_match(&json!([1, 2, 4, 8, 16, 32]), || api.history("b-meter", LEVEL));
-    let periods = &api.get(&format!("/api/consumption?device=b-meter&point={LEVEL}"))["periods"];
+    await_match(&json!([1, 2, 4, 8, 16, 32]), || api.history("b-meter", LEVEL_POINT));
+    let periods = &api.get(&format!("/api/consumption?device=b-meter&point={LEVEL_POINT}"))["periods"];
     // The meter has advanced from 1 to 32.
     assert_eq!(
         items(periods)
@@ -199,7 +199,7 @@ fn a_home_leaves_a_retired_region_only_on_request() {
 
     run_homes(&provider, "move b eu").assert_failure(1, "InfluxDB");
     run_homes(&provider, "move b moon").assert_failure(1, "use one of");
-    assert_fits(
+    assert_json_matches(
         &homes_json(&provider, ""),
         &json!([{ "region": "default", "moving_to": null }]),
     );
@@ -229,7 +229,13 @@ fn restore_takes_postgres_only_from_its_flag() {
     };
 
     call(&["backup", "provider", "--data", provider.folder.path().to_str().unwrap()]).assert_success();
-    call(&["backup", "module", "--data", home.module.data().to_str().unwrap()]).assert_success();
+    call(&[
+        "backup",
+        "module",
+        "--data",
+        home.module.data_folder().to_str().unwrap(),
+    ])
+    .assert_success();
 
     call(&["restore", "module", "--database", &url]).assert_failure(1, "a module's backup");
     call(&["restore", "provider", "--database="]).assert_failure(2, "invalid --database");

@@ -2,8 +2,8 @@
 //! not supported.
 //!
 //! A `Module` is the smart home's process for one household, which contains the broker. `start_house` starts one with a
-//! lamp and a meter, and also returns these devices, whose field `.0` is the MQTT client that plays them. `LEVEL` names
-//! the value that the meter reports on `meter/level`.
+//! lamp and a meter, and also returns these devices, whose field `.0` is the MQTT client that plays them. `LEVEL_POINT`
+//! names the value that the meter reports on `meter/level`.
 
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::{Shutdown, TcpStream};
@@ -18,7 +18,7 @@ use serde_json::json;
 use test_support::{TIMEOUT, until_seen};
 
 use crate::support::await_match;
-use crate::support::house::{LEVEL, start_house};
+use crate::support::house::{LEVEL_POINT, start_house};
 use crate::support::module::Module;
 use crate::support::mqtt::MqttClient;
 
@@ -138,7 +138,7 @@ fn a_retained_message_keeps_its_properties_until_it_is_replaced() {
             }
             assert_eq!(received, sent);
             module.kill();
-            module.resume();
+            module.start_again();
         }
     }
 }
@@ -191,7 +191,7 @@ fn shared_subscriptions_and_topic_aliases_are_refused() {
             None
         );
     }
-    assert_eq!(module.api.history("meter", LEVEL), json!([]));
+    assert_eq!(module.api.history("meter", LEVEL_POINT), json!([]));
 }
 
 #[test]
@@ -226,7 +226,7 @@ fn only_a_normal_disconnection_discards_a_will_and_its_delay_ends_with_the_sessi
         client.socket.write_all(disconnect).unwrap();
         client.socket.shutdown(Shutdown::Write).unwrap();
         assert_eq!(client.read(), None);
-        await_match(&expected, || module.api.history("meter", LEVEL));
+        await_match(&expected, || module.api.history("meter", LEVEL_POINT));
     }
 
     await_match(&json!(["2", "3"]), || {

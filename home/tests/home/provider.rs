@@ -11,43 +11,47 @@ use rumqttc::{Connect, ConnectReturnCode, QoS};
 use serde_json::{Value, json};
 use test_support::until_seen;
 
-use crate::support::house::{FakeDevices, LEVEL, POWER, switch_command, switch_on};
+use crate::support::house::{FakeDevices, LEVEL_POINT, POWER_POINT, switch_command, switch_on};
 use crate::support::http::{ApiClient, history_path};
 use crate::support::module::{Module, client_command, loopback_address, start_server};
 use crate::support::mqtt::MqttClient;
 use crate::support::process::{Process, program, run};
 use crate::support::provider::{Household, Provider};
 use crate::support::relay::{Relay, Route};
-use crate::support::{assert_fits, await_match, column};
+use crate::support::{assert_json_matches, await_match, column};
 
 /// Asserts that the module has `count` readings of `a-meter`, and waits until the provider has the same readings and
 /// the same buckets, which summarise the readings of each minute.
 #[track_caller]
 fn await_history(provider: &Provider, home: &Household, count: usize) {
     let api = provider.api(&home.module);
-    let expected = home.module.api.readings("a-meter", LEVEL);
+    let expected = home.module.api.readings("a-meter", LEVEL_POINT);
     assert_eq!(expected.as_array().unwrap().len(), count);
-    await_match(&expected, || api.readings("a-meter", LEVEL));
-    let buckets = history_path("a-meter", LEVEL, &format!("&from={}&step=60000", api.now() - 3_600_000));
+    await_match(&expected, || api.readings("a-meter", LEVEL_POINT));
+    let buckets = history_path(
+        "a-meter",
+        LEVEL_POINT,
+        &format!("&from={}&step=60000", api.now() - 3_600_000),
+    );
     assert_eq!(api.get(&buckets), home.module.api.get(&buckets));
 }
 
 #[test]
 fn two_homes_neither_see_nor_command_each_other() {
     let provider = Provider::start();
-    let mut a = provider.join("a");
-    let mut b = provider.join("b");
+    let mut a = provider.add_household("a");
+    let mut b = provider.add_household("b");
     let api = provider.api(&a.module);
     let other = provider.api(&b.module);
     b.devices.report_levels("b-meter", [7]);
     switch_on(&other, "theirs", "b-lamp");
-    await_match(&json!([7]), || other.history("b-meter", LEVEL));
+    await_match(&json!([7]), || other.history("b-meter", LEVEL_POINT));
 
     assert_eq!(api.devices(), a.module.api.devices());
     for path in [
         "/api/devices/b-lamp",
         "/api/commands/theirs",
-        &history_path("b-meter", LEVEL, ""),
+        &history_path("b-meter", LEVEL_POINT, ""),
     ] {
         assert_eq!(api.status("GET", path), 404, "{path}");
     }
@@ -68,8 +72,8 @@ fn two_homes_neither_see_nor_command_each_other() {
     let grpc = |arguments: &[&str]| run(&mut client_command(&api, provider.url("grpc"), arguments));
     let listed = grpc(&["devices"]).assert_success();
     assert!(listed.contains("a-lamp") && !listed.contains("b-lamp"), "{listed}");
-    grpc(&["set", "b-lamp", POWER, "off"]).assert_failure(1, "no device");
-    grpc(&["history", "b-meter", LEVEL]).assert_failure(1, "no device");
+    grpc(&["set", "b-lamp", POWER_POINT, "off"]).assert_failure(1, "no device");
+    grpc(&["history", "b-meter", LEVEL_POINT]).assert_failure(1, "no device");
 
     // The test now logs in to the provider's broker with the password of the home `a`.
     a.module.stop();
@@ -121,15 +125,14 @@ fn two_homes_neither_see_nor_command_each_other() {
 #[test]
 fn settings_change_at_the_provider_and_a_revoked_key_ends_its_streams() {
     let provider = Provider::start();
-    let mut home = provider.join("a");
+    let mut home = provider.add_household("a");
     let api = provider.api(&home.module);
     let direct = home.module.api.clone();
     direct.expect(409, "PATCH", "/api/devices/a-lamp", &json!({ "room": "Hall" }));
     api.expect(409, "DELETE", "/api/devices/a-lamp", &Value::Null);
 
     api.expect(200, "PATCH", "/api/devices/a-lamp", &json!({ "room": "Hall" }));
-    let rule =
-        json!({ "when": { "device": "a-meter", "point": LEVEL, "above": 5 }, "then": switch_command("a-lamp", true) });
+    let rule = json!({ "when": { "device": "a-meter", "point": LEVEL_POINT, "above": 5 }, "then": switch_command("a-lamp", true) });
     api.expect(201, "PUT", "/api/rules/full", &rule);
 
     let guest = api.create_key(&json!({ "name": "visitor", "role": "guest", "devices": ["a-lamp"] }));
@@ -139,7 +142,7 @@ fn settings_change_at_the_provider_and_a_revoked_key_ends_its_streams() {
         || at_home.status("GET", "/api/devices"),
         |&status| status == 200,
     );
-    assert_fits(&at_home.devices(), &json!([{ "id": "a-lamp", "room": "Hall" }]));
+    assert_json_matches(&at_home.devices(), &json!([{ "id": "a-lamp", "room": "Hall" }]));
     assert_eq!(column(&guest.devices(), "id"), json!(["a-lamp"]));
 
     let streams = [&guest, &at_home].map(|holder| holder.open_stream().unwrap());
@@ -160,7 +163,7 @@ fn settings_change_at_the_provider_and_a_revoked_key_ends_its_streams() {
 #[test]
 fn a_revoked_key_stays_revoked_when_the_settings_of_the_other_side_win() {
     let provider = Provider::start();
-    let mut home = provider.join("a");
+    let mut home = provider.add_household("a");
     let api = provider.api(&home.module);
     for is_revoked_at_home in [true, false] {
         let key = api.create_key(&json!({ "name": "tenant", "role": "member" })).key;
@@ -199,7 +202,7 @@ fn a_revoked_key_stays_revoked_when_the_settings_of_the_other_side_win() {
 #[test]
 fn histories_are_equal_after_a_cut_uplink_and_after_a_restore() {
     let mut provider = Provider::start();
-    let mut home = provider.join("a");
+    let mut home = provider.add_household("a");
     home.devices.report_levels("a-meter", 0..5);
     await_history(&provider, &home, 5);
 
@@ -216,7 +219,7 @@ fn histories_are_equal_after_a_cut_uplink_and_after_a_restore() {
     provider.relay.set_route(Route::Close);
     home.devices.report_levels("a-meter", 5..100);
     home.module.kill();
-    home.module.resume();
+    home.module.start_again();
     home.devices = FakeDevices::connect(&home.module);
     home.devices.report_levels("a-meter", 100..200);
     provider.reconnect();
@@ -240,14 +243,19 @@ fn histories_are_equal_after_a_cut_uplink_and_after_a_restore() {
 #[test]
 fn a_restored_module_adds_to_its_history_and_gets_the_later_settings() {
     let provider = Provider::start();
-    let mut home = provider.join("a");
+    let mut home = provider.add_household("a");
     let api = provider.api(&home.module);
     let backups = tempfile::tempdir().unwrap();
     let restored = tempfile::tempdir().unwrap();
 
     home.devices.report_levels("a-meter", [1, 2]);
     let file = backups.path().join("backup");
-    run(program().arg("backup").arg(&file).arg("--data").arg(home.module.data())).assert_success();
+    run(program()
+        .arg("backup")
+        .arg(&file)
+        .arg("--data")
+        .arg(home.module.data_folder()))
+    .assert_success();
     home.devices.report_levels("a-meter", [3, 4, 5]);
     await_history(&provider, &home, 5);
 
@@ -258,22 +266,24 @@ fn a_restored_module_adds_to_its_history_and_gets_the_later_settings() {
     let module = Module::open(restored, &Vec::from_iter(home.module.flags.iter().map(String::as_str)));
     FakeDevices::connect(&module).report_levels("a-meter", [6]);
 
-    await_match(&json!([1, 2, 3, 4, 5, 6]), || api.history("a-meter", LEVEL));
+    await_match(&json!([1, 2, 3, 4, 5, 6]), || api.history("a-meter", LEVEL_POINT));
     await_match(&json!({ "name": "Late" }), || module.api.get("/api/devices/a-lamp"));
 }
 
 #[test]
 fn readings_older_than_keep_are_deleted_at_the_provider_only() {
     let provider = Provider::open_with_flags(tempfile::tempdir().unwrap(), &["--keep=1s"]);
-    let mut home = provider.join("a");
+    let mut home = provider.add_household("a");
     home.devices.report_levels("a-meter", [1, 2]);
     until_seen(
         "the readings",
         || provider.operator.metric("hearsay_home_readings_total"),
         |&count| count >= 2.0,
     );
-    await_match(&json!([]), || provider.api(&home.module).history("a-meter", LEVEL));
-    assert_eq!(home.module.api.history("a-meter", LEVEL), json!([1, 2]));
+    await_match(&json!([]), || {
+        provider.api(&home.module).history("a-meter", LEVEL_POINT)
+    });
+    assert_eq!(home.module.api.history("a-meter", LEVEL_POINT), json!([1, 2]));
 }
 
 #[test]
@@ -293,7 +303,7 @@ fn an_engine_that_closes_its_connections_is_named() {
         let (status, body) = provider.operator.send_text(method, path, "");
         assert!(status == 503 && body.contains(part), "{path}: {status}: {body}");
     }
-    assert_fits(
+    assert_json_matches(
         &provider.operator.get("/api/homes"),
         &json!([{ "name": "a", "region": "eu", "connected": null }]),
     );
@@ -302,7 +312,7 @@ fn an_engine_that_closes_its_connections_is_named() {
 #[test]
 fn a_command_on_both_paths_switches_once() {
     let provider = Provider::start();
-    let mut home = provider.join("a");
+    let mut home = provider.add_household("a");
     let api = provider.api(&home.module);
     api.expect(
         200,
@@ -330,17 +340,17 @@ fn a_command_on_both_paths_switches_once() {
         switch_on(&home.module.api, "clash", "a-lamp");
     });
 
-    api.await_state("clash", "refused");
+    api.await_command_state("clash", "refused");
     assert_eq!(home.devices.await_commands(2), ["a-lamp/power/set ON"; 2]);
     home.devices.0.publish("a-lamp/power", "ON");
-    api.await_state("both", "confirmed");
+    api.await_command_state("both", "confirmed");
 
     // The direct path is closed, so the client falls back on its reserve address, which is the provider's.
     let closed = Relay::start(Route::Close);
     let arguments = [
         "set",
         "a-lamp",
-        POWER,
+        POWER_POINT,
         "off",
         "--expires-in=60s",
         "--reserve",
@@ -359,17 +369,17 @@ fn a_command_on_both_paths_switches_once() {
 #[test]
 fn a_command_that_is_held_past_its_expiry_never_switches() {
     let provider = Provider::start();
-    let mut home = provider.join("a");
+    let mut home = provider.add_household("a");
     let api = provider.api(&home.module);
 
     provider.relay.hold(|| {
         let mut command = switch_command("a-lamp", false);
         command["expires_at"] = json!(api.now() + 500);
         api.expect(201, "PUT", "/api/commands/late", &command);
-        api.await_state("late", "unknown");
+        api.await_command_state("late", "unknown");
     });
 
-    api.await_state("late", "expired");
+    api.await_command_state("late", "expired");
     switch_on(&api, "next", "a-lamp");
     assert_eq!(home.devices.await_commands(1), ["a-lamp/power/set ON"]);
 }
@@ -377,7 +387,7 @@ fn a_command_that_is_held_past_its_expiry_never_switches() {
 #[test]
 fn a_deleted_home_leaves_nothing_to_the_next_one_with_its_name() {
     let provider = Provider::start();
-    let mut old = provider.join("a");
+    let mut old = provider.add_household("a");
     old.devices.report_levels("a-meter", [1]);
     await_history(&provider, &old, 1);
 
@@ -407,14 +417,14 @@ fn a_deleted_home_leaves_nothing_to_the_next_one_with_its_name() {
         0
     );
 
-    let new = provider.join("a");
-    assert_eq!(provider.api(&new.module).history("a-meter", LEVEL), json!([]));
+    let new = provider.add_household("a");
+    assert_eq!(provider.api(&new.module).history("a-meter", LEVEL_POINT), json!([]));
 }
 
 #[test]
 fn a_new_token_voids_the_old_one_and_keeps_the_history() {
     let provider = Provider::start();
-    let mut home = provider.join("a");
+    let mut home = provider.add_household("a");
     home.devices.report_levels("a-meter", [1]);
     await_history(&provider, &home, 1);
 
@@ -427,7 +437,7 @@ fn a_new_token_voids_the_old_one_and_keeps_the_history() {
         |log| log.contains("token may have been replaced"),
     );
     home.devices.report_levels("a-meter", [2]);
-    assert_eq!(provider.api(&home.module).history("a-meter", LEVEL), json!([1]));
+    assert_eq!(provider.api(&home.module).history("a-meter", LEVEL_POINT), json!([1]));
 
     // The token is the value of `--provider`, the module's first flag.
     home.module.flags[1] = renewed["token"].as_str().unwrap().to_owned();
@@ -438,7 +448,7 @@ fn a_new_token_voids_the_old_one_and_keeps_the_history() {
 #[test]
 fn a_token_serves_one_module_and_a_new_token_its_successor() {
     let provider = Provider::start();
-    let mut home = provider.join("a");
+    let mut home = provider.add_household("a");
     let api = provider.api(&home.module);
     api.create_key(&json!({ "name": "ours", "role": "member" }));
     let keys = await_match(&api.get("/api/keys"), || home.module.api.get("/api/keys"));
@@ -559,7 +569,7 @@ fn load_finds_its_readings_and_deletes_its_homes() {
         report["readings"].as_i64() >= Some(60) && report["commands"].as_i64() > Some(0),
         "{report}"
     );
-    assert_fits(
+    assert_json_matches(
         &report,
         &json!({ "verified": report["readings"], "missing": 0, "commands_lost": 0 }),
     );

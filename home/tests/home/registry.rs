@@ -6,9 +6,9 @@
 
 use serde_json::{Value, json};
 
-use crate::support::house::{FakeDevices, LEVEL, POWER, start_house, switch_command, switch_on};
+use crate::support::house::{FakeDevices, LEVEL_POINT, POWER_POINT, start_house, switch_command, switch_on};
 use crate::support::http::percent_encode;
-use crate::support::{assert_fits, column};
+use crate::support::{assert_json_matches, column};
 
 #[test]
 fn a_name_and_a_room_are_set_and_cleared_separately() {
@@ -16,7 +16,7 @@ fn a_name_and_a_room_are_set_and_cleared_separately() {
     // Applies a change, and checks the name and the room that result.
     let patch = |change: Value, name: &str, room: Option<&str>| {
         let device = module.api.expect(200, "PATCH", "/api/devices/lamp", &change);
-        assert_fits(&device, &json!({ "id": "lamp", "name": name, "room": room }));
+        assert_json_matches(&device, &json!({ "id": "lamp", "name": name, "room": room }));
         assert_eq!(module.api.get("/api/devices/lamp"), device);
     };
 
@@ -50,10 +50,10 @@ fn a_chosen_name_outlives_the_description() {
     // An empty retained message withdraws the description.
     devices.0.retain("homeassistant/sensor/meter/level/config", "");
     assert_eq!(module.api.status("GET", "/api/devices/meter"), 404);
-    assert_eq!(module.api.history("meter", LEVEL), json!([4]));
+    assert_eq!(module.api.history("meter", LEVEL_POINT), json!([4]));
 
     devices.add_meter("meter");
-    assert_fits(
+    assert_json_matches(
         &module.api.get("/api/devices/meter"),
         &json!({ "name": "Cistern", "room": "Yard" }),
     );
@@ -73,7 +73,7 @@ fn a_deleted_device_stays_away_until_it_describes_itself_again() {
 
     module.restart();
     assert_eq!(column(&module.api.devices(), "id"), json!(["meter"]));
-    assert_eq!(module.api.history("lamp", POWER), json!([true]));
+    assert_eq!(module.api.history("lamp", POWER_POINT), json!([true]));
 
     FakeDevices::connect(&module).add_lamp("lamp");
     assert_eq!(column(&module.api.devices(), "id"), json!(["lamp", "meter"]));
@@ -83,7 +83,11 @@ fn a_deleted_device_stays_away_until_it_describes_itself_again() {
 fn ids_from_devices_may_be_any_text() {
     let (module, mut devices) = start_house();
     let id = "a/b c?d#e%2F&f+ü'\"";
-    devices.describe("odd", POWER, json!({ "cmd_t": "odd/power/set", "dev": { "ids": id } }));
+    devices.describe(
+        "odd",
+        POWER_POINT,
+        json!({ "cmd_t": "odd/power/set", "dev": { "ids": id } }),
+    );
 
     let path = format!("/api/devices/{}", percent_encode(id));
     assert_eq!(
@@ -94,7 +98,7 @@ fn ids_from_devices_may_be_any_text() {
     switch_on(&module.api, "c1", id);
     assert_eq!(devices.await_commands(1), ["odd/power/set ON"]);
     devices.0.publish("odd/power", "ON");
-    assert_eq!(module.api.history(id, POWER), json!([true]));
+    assert_eq!(module.api.history(id, POWER_POINT), json!([true]));
 
     module.api.expect(204, "DELETE", &path, &Value::Null);
 }
@@ -105,16 +109,18 @@ fn a_point_has_the_time_of_its_last_report_and_expires() {
     let api = &module.api;
     let fields =
         json!({ "name": "Level", "type": "number", "unit": "L", "writable": false, "value": null, "at": null });
-    assert_fits(&api.point("meter", LEVEL), &fields);
+    assert_json_matches(&api.point("meter", LEVEL_POINT), &fields);
 
-    devices.describe("gauge", LEVEL, json!({ "unit_of_meas": "L", "exp_aft": 1 }));
+    devices.describe("gauge", LEVEL_POINT, json!({ "unit_of_meas": "L", "exp_aft": 1 }));
     let mut stream = api.open_stream().unwrap();
     let before = api.now();
     devices.report_levels("gauge", [8]);
-    let at = api.point("gauge", LEVEL)["at"].as_i64().unwrap();
+    let at = api.point("gauge", LEVEL_POINT)["at"].as_i64().unwrap();
     assert!((before..=api.now()).contains(&at), "{at} is not the time of the report");
 
-    stream.read_until(&json!({ "device": { "id": "gauge", "points": { LEVEL: { "value": 8, "available": false } } } }));
+    stream.read_until(
+        &json!({ "device": { "id": "gauge", "points": { LEVEL_POINT: { "value": 8, "available": false } } } }),
+    );
     assert!(api.now() >= at + 1000, "the point expired early");
 }
 
@@ -130,7 +136,7 @@ fn the_stream_has_all_devices_and_then_each_change() {
     api.expect(200, "PATCH", "/api/devices/lamp", &json!({ "room": "Hall" }));
     stream.read_until(&json!({ "device": { "id": "lamp", "room": "Hall" } }));
     devices.report_levels("meter", 1..=20);
-    stream.read_until(&json!({ "device": { "id": "meter", "points": { LEVEL: { "value": 20 } } } }));
+    stream.read_until(&json!({ "device": { "id": "meter", "points": { LEVEL_POINT: { "value": 20 } } } }));
 
     switch_on(api, "c1", "lamp");
     stream.read_until(&json!({ "command": { "id": "c1", "state": "sent", "by": "owner" } }));

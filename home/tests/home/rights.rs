@@ -2,7 +2,7 @@
 //! and guest), and the password of the embedded MQTT broker.
 //!
 //! `start_house` returns a module with the devices `lamp` and `meter`, and a wrapper of the MQTT client that plays
-//! them. A *point* is one value of a device, such as `POWER` or `LEVEL`.
+//! them. A *point* is one value of a device, such as `POWER_POINT` or `LEVEL_POINT`.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -10,12 +10,12 @@ use std::os::unix::fs::PermissionsExt as _;
 use rumqttc::ConnectReturnCode;
 use serde_json::{Value, json};
 
-use crate::support::house::{LEVEL, POWER, start_house, switch_command, switch_on};
+use crate::support::house::{LEVEL_POINT, POWER_POINT, start_house, switch_command, switch_on};
 use crate::support::http::{ApiClient, history_path};
 use crate::support::module::{Module, client_command};
 use crate::support::mqtt::MqttClient;
 use crate::support::process::run;
-use crate::support::{assert_fits, await_match, column};
+use crate::support::{assert_json_matches, await_match, column};
 
 /// Creates the member's key `mia`, and returns a client that holds it.
 fn create_member(owner: &ApiClient) -> ApiClient {
@@ -32,13 +32,12 @@ fn each_route_admits_its_roles() {
     let (module, mut devices) = start_house();
     let owner = &module.api;
     devices.add_lamp("safe");
-    owner.await_point("safe", POWER, &json!({}));
+    owner.await_point("safe", POWER_POINT, &json!({}));
     let guest = create_guest(owner);
     let member = create_member(owner);
 
-    let rule =
-        json!({ "when": { "device": "meter", "point": LEVEL, "above": 5 }, "then": switch_command("lamp", true) });
-    let history = history_path("lamp", POWER, "");
+    let rule = json!({ "when": { "device": "meter", "point": LEVEL_POINT, "above": 5 }, "then": switch_command("lamp", true) });
+    let history = history_path("lamp", POWER_POINT, "");
     let no_body = Value::Null;
     // The statuses for a guest, a member and the owner, who ask in this order.
     let routes = [
@@ -117,7 +116,7 @@ fn each_route_admits_its_roles() {
     );
     assert_eq!(devices.await_commands(2), ["lamp/power/set ON", "safe/power/set ON"]);
     assert_eq!(column(&owner.get("/api/commands"), "by"), json!(["mia", "gus"]));
-    assert_fits(&guest.get("/api/session"), &json!({ "name": "gus", "role": "guest" }));
+    assert_json_matches(&guest.get("/api/session"), &json!({ "name": "gus", "role": "guest" }));
 }
 
 #[test]
@@ -133,9 +132,9 @@ fn a_guest_learns_nothing_of_other_devices() {
     await_match(&json!([{}]), || owner.get("/api/devices")["skipped"].take());
     switch_on(owner, "hidden", "safe");
     devices.0.publish("safe/power", "ON");
-    owner.await_state("hidden", "confirmed");
+    owner.await_command_state("hidden", "confirmed");
 
-    assert_fits(
+    assert_json_matches(
         &guest.get("/api/devices"),
         &json!({ "devices": [{ "id": "lamp" }], "skipped": [] }),
     );
@@ -161,7 +160,7 @@ fn a_guest_learns_nothing_of_other_devices() {
     switch_on(owner, "shown", "lamp");
     let mut events = stream.read_until(&json!({ "command": { "id": "shown" } }));
     devices.0.publish("lamp/power", "ON");
-    events.extend(stream.read_until(&json!({ "device": { "points": { POWER: { "value": true } } } })));
+    events.extend(stream.read_until(&json!({ "device": { "points": { POWER_POINT: { "value": true } } } })));
     owner.expect(204, "DELETE", "/api/keys/gus", &Value::Null);
     events.extend(stream.read_to_end());
 
@@ -208,7 +207,7 @@ fn revoked_and_expired_keys_end_their_streams() {
         "a new key of the same name revives the old one"
     );
     devices.report_levels("meter", [7]);
-    kept.read_until(&json!({ "device": { "points": { LEVEL: { "value": 7 } } } }));
+    kept.read_until(&json!({ "device": { "points": { LEVEL_POINT: { "value": 7 } } } }));
 }
 
 #[test]
@@ -232,7 +231,7 @@ fn keys_are_listed_and_stored_without_their_secrets() {
     owner.expect(409, "POST", "/api/keys", &json!({ "name": "owner", "role": "member" }));
     owner.expect(409, "DELETE", "/api/keys/owner", &Value::Null);
 
-    for entry in fs::read_dir(module.data()).unwrap().map(Result::unwrap) {
+    for entry in fs::read_dir(module.data_folder()).unwrap().map(Result::unwrap) {
         let content = fs::read(entry.path()).unwrap();
         assert!(
             !String::from_utf8_lossy(&content).contains(&secret),
@@ -255,7 +254,7 @@ fn grpc_checks_the_same_rights() {
     let (module, mut devices) = start_house();
     let owner = &module.api;
     devices.add_lamp("safe");
-    owner.await_point("safe", POWER, &json!({}));
+    owner.await_point("safe", POWER_POINT, &json!({}));
     let guest = create_guest(owner);
     let member = create_member(owner);
     let stranger = owner.with_key(Some("wrong"));
@@ -264,8 +263,8 @@ fn grpc_checks_the_same_rights() {
 
     for arguments in [
         &["devices"][..],
-        &["set", "lamp", POWER, "true"],
-        &["history", "lamp", POWER],
+        &["set", "lamp", POWER_POINT, "true"],
+        &["history", "lamp", POWER_POINT],
     ] {
         run_client(&stranger, arguments).assert_failure(1, "key");
     }
@@ -276,19 +275,19 @@ fn grpc_checks_the_same_rights() {
         "{listed}"
     );
     assert!(run_client(&member, &["devices"]).assert_success().contains("safe"));
-    run_client(&guest, &["history", "lamp", POWER]).assert_failure(1, "member");
-    run_client(&member, &["history", "lamp", POWER]).assert_success();
+    run_client(&guest, &["history", "lamp", POWER_POINT]).assert_failure(1, "member");
+    run_client(&member, &["history", "lamp", POWER_POINT]).assert_success();
 
     let [hidden, absent] = ["safe", "absent"].map(|id| {
-        let outcome = run_client(&guest, &["set", id, POWER, "true"]);
+        let outcome = run_client(&guest, &["set", id, POWER_POINT, "true"]);
         (outcome.code, outcome.stderr.replace(id, "ID"))
     });
     assert_eq!((hidden.0, &hidden.1), (Some(1), &absent.1));
     assert_eq!(owner.get("/api/commands"), json!([]));
 
     // The lamp never confirms, so the client's exit code does not matter.
-    run_client(&guest, &["set", "lamp", POWER, "true", "--expires-in", "500ms"]);
-    assert_fits(&owner.get("/api/commands"), &json!([{ "device": "lamp", "by": "gus" }]));
+    run_client(&guest, &["set", "lamp", POWER_POINT, "true", "--expires-in", "500ms"]);
+    assert_json_matches(&owner.get("/api/commands"), &json!([{ "device": "lamp", "by": "gus" }]));
 
     owner.expect(204, "DELETE", "/api/keys/mia", &Value::Null);
     run_client(&member, &["devices"]).assert_failure(1, "key");

@@ -11,9 +11,9 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use test_support::until_seen;
 
-use crate::support::house::{FakeDevices, LEVEL, POWER, PRESS, start_house, switch_command};
+use crate::support::house::{FakeDevices, LEVEL_POINT, POWER_POINT, PRESS_POINT, start_house, switch_command};
 use crate::support::http::ApiClient;
-use crate::support::{assert_fits, items};
+use crate::support::{assert_json_matches, items};
 
 /// A little more than the minimum time of one second between two runs of a rule.
 const RULE_COOLDOWN: Duration = Duration::from_millis(1050);
@@ -45,19 +45,19 @@ fn a_rule_runs_when_its_condition_becomes_true() {
     create_rule(
         api,
         "high",
-        &json!({ "device": "meter", "point": LEVEL, "above": 20 }),
+        &json!({ "device": "meter", "point": LEVEL_POINT, "above": 20 }),
         &switch_command("lamp", true),
     );
     create_rule(
         api,
         "low",
-        &json!({ "device": "meter", "point": LEVEL, "below": 10 }),
+        &json!({ "device": "meter", "point": LEVEL_POINT, "below": 10 }),
         &switch_command("lamp", false),
     );
     create_rule(
         api,
         "exact",
-        &json!({ "device": "meter", "point": LEVEL, "is": 12 }),
+        &json!({ "device": "meter", "point": LEVEL_POINT, "is": 12 }),
         &switch_command("lamp", false),
     );
 
@@ -93,13 +93,13 @@ fn a_rule_runs_at_most_once_a_second() {
     create_rule(
         api,
         "ring",
-        &json!({ "device": "bell", "point": PRESS, "is": true }),
+        &json!({ "device": "bell", "point": PRESS_POINT, "is": true }),
         &switch_command("lamp", true),
     );
     create_rule(
         api,
         "flap",
-        &json!({ "device": "meter", "point": LEVEL, "above": 0 }),
+        &json!({ "device": "meter", "point": LEVEL_POINT, "above": 0 }),
         &switch_command("lamp", false),
     );
 
@@ -123,7 +123,7 @@ fn a_rule_runs_at_most_once_a_second() {
     }
 
     assert_eq!(
-        items(&api.history("bell", PRESS)).len(),
+        items(&api.history("bell", PRESS_POINT)).len(),
         presses,
         "each press is a reading all the same"
     );
@@ -141,7 +141,7 @@ fn a_replay_runs_no_rule_and_makes_no_reading() {
     create_rule(
         &module.api,
         "high",
-        &json!({ "device": "meter", "point": LEVEL, "above": 5 }),
+        &json!({ "device": "meter", "point": LEVEL_POINT, "above": 5 }),
         &switch_command("lamp", true),
     );
 
@@ -149,11 +149,11 @@ fn a_replay_runs_no_rule_and_makes_no_reading() {
     devices.0.retain("homeassistant/sensor/meter/level/config", "");
     devices.0.retain("meter/level", "9");
     devices.add_meter("meter");
-    assert_eq!(module.api.point("meter", LEVEL)["value"], 9);
+    assert_eq!(module.api.point("meter", LEVEL_POINT)["value"], 9);
 
     module.restart();
-    assert_eq!(module.api.point("meter", LEVEL)["value"], 9);
-    assert_eq!(module.api.history("meter", LEVEL), json!([0]));
+    assert_eq!(module.api.point("meter", LEVEL_POINT)["value"], 9);
+    assert_eq!(module.api.history("meter", LEVEL_POINT), json!([0]));
 
     let mut devices = FakeDevices::connect(&module);
     devices.report_levels("meter", [10]);
@@ -169,7 +169,7 @@ fn rules_are_listed_replaced_and_deleted() {
     devices.add_lamp("hall");
     devices.0.publish("hall/power", "OFF");
 
-    let when = json!({ "device": "hall", "point": POWER, "is": true });
+    let when = json!({ "device": "hall", "point": POWER_POINT, "is": true });
     create_rule(api, "follow", &when, &switch_command("lamp", false));
     create_rule(api, "gone", &when, &switch_command("lamp", false));
 
@@ -188,7 +188,7 @@ fn rules_are_listed_replaced_and_deleted() {
 
     devices.0.publish("hall/power", "ON");
     assert_eq!(devices.await_commands(1), ["lamp/power/set ON"]);
-    assert_fits(
+    assert_json_matches(
         &api.get("/api/commands"),
         &json!([{ "by": "rule:follow", "device": "lamp", "value": true }]),
     );

@@ -3,7 +3,8 @@
 //! and flags of earlier releases.
 //!
 //! The samples in `tests/samples/` describe the same home. `a4a1164` in the names of tests is the commit of release
-//! 0.1.2. A sample opens *whole* if none of its content is lost. A *point* is one value of a device, and `LEVEL` is the
+//! 0.1.2. A sample opens *whole* if none of its content is lost. A *point* is one value of a device, and `LEVEL_POINT`
+//!   is the
 //! id of a meter's point.
 
 #[path = "../../../released/answers.rs"]
@@ -24,12 +25,12 @@ use tempfile::TempDir;
 
 use self::answers::RELEASE_0_1_2;
 use self::times::Shift;
-use crate::support::house::{FakeDevices, LEVEL};
+use crate::support::house::{FakeDevices, LEVEL_POINT};
 use crate::support::http::{ApiClient, history_path};
 use crate::support::module::Module;
 use crate::support::process::{program, run};
 use crate::support::provider::Provider;
-use crate::support::{assert_fits, column, items};
+use crate::support::{assert_json_matches, column, items};
 
 /// Creates the database `file` from the SQL dump of a sample. Returns what the sample's module showed in its API. The
 /// times in both are shifted to the present.
@@ -75,13 +76,13 @@ fn assert_whole(module: &Module, shown: &Value) {
         json!([api.key, module.mqtt_password()]),
         json!([shown["owner-key"], shown["mqtt-password"]])
     );
-    assert_fits(&api.snapshot(), &shown["everything"]);
+    assert_json_matches(&api.snapshot(), &shown["everything"]);
     assert_history_and_guest(api, shown);
 
     let mut devices = FakeDevices::connect(module);
     devices.report_levels("meter", [-1]);
     assert_eq!(devices.await_commands(1), ["lamp/power/set OFF"], "the rule runs");
-    assert_eq!(api.history("meter", LEVEL), json!([3, 2.5, -1]));
+    assert_eq!(api.history("meter", LEVEL_POINT), json!([3, 2.5, -1]));
 
     let mut client = module.connect();
     client.subscribe("notes/#", QoS::AtMostOnce);
@@ -106,7 +107,7 @@ fn a_backup_of_a_provider_of_version_1_restores_whole() {
     let (folder, shown) = restore_sample("provider-1");
     let provider = Provider::open(folder);
 
-    assert_fits(
+    assert_json_matches(
         &provider.operator.get("/api/homes"),
         &json!([{ "name": "sample", "region": "default", "connected": false }]),
     );
@@ -129,7 +130,7 @@ fn a_suspended_home_in_an_unfinished_move_opens_whole() {
     let provider = Provider::open_with_flags(folder, &["--keep=100y"]);
 
     let home = json!({ "suspended": true, "version": "0.1.0", "moving_to": "eu", "size": { "readings": 4 } });
-    assert_fits(&provider.operator.get("/api/homes"), &json!([home]));
+    assert_json_matches(&provider.operator.get("/api/homes"), &json!([home]));
 
     // A move to the present region cancels the unfinished move.
     run(program()
@@ -137,7 +138,7 @@ fn a_suspended_home_in_an_unfinished_move_opens_whole() {
         .arg(provider.folder.path()))
     .assert_success();
     let (_, export) = provider.operator.send_text("GET", "/api/homes/sample/export", "");
-    assert_fits(
+    assert_json_matches(
         &export.lines().last().unwrap().parse().unwrap(),
         &json!({ "readings": 4, "hours": 2, "commands": 1 }),
     );
@@ -156,12 +157,14 @@ fn stored_summaries_and_properties_restore_whole() {
     let start = 1_735_686_000_000_i64;
     let range = "&from=1735686000000&to=1735693200000";
     for api in [&module.api, &provider.api(&module)] {
-        let chart = api.get(&history_path("former", LEVEL, &format!("{range}&step=3600000")));
-        assert_fits(
+        let chart = api.get(&history_path("former", LEVEL_POINT, &format!("{range}&step=3600000")));
+        assert_json_matches(
             &chart["buckets"],
             &json!([[start, 100, 303.5 / 3.0, 102], [start + 3_600_000, 2, 37, 104]]),
         );
-        let consumption = api.get(&format!("/api/consumption?device=former&point={LEVEL}&zone=UTC{range}"));
+        let consumption = api.get(&format!(
+            "/api/consumption?device=former&point={LEVEL_POINT}&zone=UTC{range}"
+        ));
         assert_eq!(column(&consumption["periods"], "amount"), json!([1.5, 7.5]));
     }
 
@@ -250,5 +253,5 @@ fn stored_replaced_settings_are_listed_whole() {
     let sample = include_str!("../samples/settings.replaced-1");
     fs::write(folder.path().join("settings.replaced-1"), sample).unwrap();
     let listed = Module::open(folder, &[]).api.get("/api/settings/replaced");
-    assert_fits(&listed[0], &serde_json::from_str(sample).unwrap());
+    assert_json_matches(&listed[0], &serde_json::from_str(sample).unwrap());
 }

@@ -6,7 +6,7 @@ use std::{fs, mem};
 use serde_json::{Value, json};
 use test_support::until_seen;
 
-use crate::support::house::{LEVEL, switch_command};
+use crate::support::house::{LEVEL_POINT, switch_command};
 use crate::support::http::ApiClient;
 use crate::support::module::Module;
 use crate::support::provider::Provider;
@@ -17,8 +17,7 @@ const REPLACED_PATH: &str = "/api/settings/replaced";
 /// Sets a room, a rule and a member's key. Returns the secret of that key.
 fn add_settings(api: &ApiClient) -> Option<String> {
     api.expect(200, "PATCH", "/api/devices/a-lamp", &json!({ "room": "Hall" }));
-    let rule =
-        json!({ "when": { "device": "a-meter", "point": LEVEL, "above": 5 }, "then": switch_command("a-lamp", true) });
+    let rule = json!({ "when": { "device": "a-meter", "point": LEVEL_POINT, "above": 5 }, "then": switch_command("a-lamp", true) });
     api.expect(201, "PUT", "/api/rules/full", &rule);
     api.create_key(&json!({ "name": "mia", "role": "member" })).key
 }
@@ -44,13 +43,13 @@ fn start_as_successor(provider: &Provider, module: &mut Module) {
         .operator
         .expect(201, "POST", "/api/homes/a/token", &Value::Null);
     module.flags = vec!["--provider".to_owned(), renewed["token"].as_str().unwrap().to_owned()];
-    module.resume();
+    module.start_again();
 }
 
 #[test]
 fn a_replacement_that_has_run_alone_gets_the_settings_of_its_home() {
     let provider = Provider::start();
-    let home = provider.join("a");
+    let home = provider.add_household("a");
     add_settings(&provider.api(&home.module));
 
     for is_dated in [false, true] {
@@ -77,7 +76,7 @@ fn a_replacement_that_has_run_alone_gets_the_settings_of_its_home() {
 #[test]
 fn a_new_owner_key_reaches_the_provider_and_is_no_edit() {
     let provider = Provider::start();
-    let mut module = provider.join("a").module;
+    let mut module = provider.add_household("a").module;
 
     for (rules, keys) in [(&[][..], &["owner"][..]), (&["full"], &["mia", "owner"])] {
         let former = provider.api(&module);
@@ -88,7 +87,7 @@ fn a_new_owner_key_reaches_the_provider_and_is_no_edit() {
         }
 
         fs::remove_file(module.file("owner-key")).unwrap();
-        module.resume();
+        module.start_again();
         module.flags = flags;
         module.restart();
 
@@ -100,7 +99,7 @@ fn a_new_owner_key_reaches_the_provider_and_is_no_edit() {
 #[test]
 fn the_provider_logs_and_recovers_what_an_edited_replacement_displaces() {
     let mut provider = Provider::start();
-    let home = provider.join("a");
+    let home = provider.add_household("a");
     let member = add_settings(&provider.api(&home.module));
 
     let mut module = Module::start();
@@ -136,7 +135,7 @@ fn the_provider_logs_and_recovers_what_an_edited_replacement_displaces() {
 #[test]
 fn a_module_logs_and_keeps_the_edits_that_the_provider_displaces() {
     let provider = Provider::start();
-    let mut module = provider.join("a").module;
+    let mut module = provider.add_household("a").module;
     // Without its flags, the module runs without the provider and accepts edits of its own.
     let api = provider.api(&module);
     let flags = mem::take(&mut module.flags);

@@ -6,9 +6,9 @@
 use serde_json::{Value, json};
 use test_support::until_seen;
 
-use crate::support::house::{LEVEL, switch_on};
+use crate::support::house::{LEVEL_POINT, switch_on};
 use crate::support::provider::Provider;
-use crate::support::{assert_fits, await_match, items};
+use crate::support::{assert_json_matches, await_match, items};
 
 /// Waits until the list of homes explains with `words` why the first home's readings are held back. Returns that entry.
 #[track_caller]
@@ -23,14 +23,16 @@ fn await_held_back(provider: &Provider, words: &str) -> Value {
 #[test]
 fn a_rate_slows_only_its_home() {
     let mut provider = Provider::with_flags(&["--quota-rate=1"]);
-    let [mut noisy, mut quiet] = ["a", "b"].map(|name| provider.join(name));
+    let [mut noisy, mut quiet] = ["a", "b"].map(|name| provider.add_household(name));
 
     noisy.devices.report_levels("a-meter", 1..=300);
     quiet.devices.report_levels("b-meter", [7]);
-    await_match(&json!([7]), || provider.api(&quiet.module).history("b-meter", LEVEL));
+    await_match(&json!([7]), || {
+        provider.api(&quiet.module).history("b-meter", LEVEL_POINT)
+    });
 
     let home = await_held_back(&provider, "--quota-rate");
-    assert_fits(
+    assert_json_matches(
         &home,
         &json!({ "connected": true, "suspended": false, "version": env!("CARGO_PKG_VERSION") }),
     );
@@ -40,36 +42,40 @@ fn a_rate_slows_only_its_home() {
         homes[1]["held"].is_null() && homes[1]["last_contact"].is_i64(),
         "{homes}"
     );
-    assert!((1..200).contains(&items(&provider.api(&noisy.module).history("a-meter", LEVEL)).len()));
+    assert!((1..200).contains(&items(&provider.api(&noisy.module).history("a-meter", LEVEL_POINT)).len()));
     assert!(noisy.module.log().contains("--quota-rate"));
 
     provider.restart(&["--quota-rate=50"]);
     await_match(&(1..=300).collect(), || {
-        provider.api(&noisy.module).history("a-meter", LEVEL)
+        provider.api(&noisy.module).history("a-meter", LEVEL_POINT)
     });
 }
 
 #[test]
 fn points_beyond_the_quota_wait() {
     let mut provider = Provider::with_flags(&["--quota-points=1"]);
-    let mut home = provider.join("a");
+    let mut home = provider.add_household("a");
     home.devices.report_levels("a-meter", [1]);
-    await_match(&json!([1]), || provider.api(&home.module).history("a-meter", LEVEL));
+    await_match(&json!([1]), || {
+        provider.api(&home.module).history("a-meter", LEVEL_POINT)
+    });
 
     home.devices.add_meter("second");
     home.devices.report_levels("second", [2]);
     await_held_back(&provider, "--quota-points");
-    assert_eq!(provider.api(&home.module).history("second", LEVEL), json!([]));
+    assert_eq!(provider.api(&home.module).history("second", LEVEL_POINT), json!([]));
 
     provider.restart(&["--quota-points=2"]);
-    await_match(&json!([2]), || provider.api(&home.module).history("second", LEVEL));
+    await_match(&json!([2]), || {
+        provider.api(&home.module).history("second", LEVEL_POINT)
+    });
 }
 
 #[test]
 fn the_reserve_stops_readings_but_neither_commands_nor_revocations() {
     // The reserve is in MB, so this is more than any disk has.
     let mut provider = Provider::with_flags(&["--disk-reserve=4000000000"]);
-    let mut home = provider.join("a");
+    let mut home = provider.add_household("a");
     let api = provider.api(&home.module);
 
     home.devices.report_levels("a-meter", [1, 2]);
@@ -85,18 +91,20 @@ fn the_reserve_stops_readings_but_neither_commands_nor_revocations() {
         [204, 401]
     );
     assert_eq!(
-        (api.history("a-meter", LEVEL), api.status("GET", "/health")),
+        (api.history("a-meter", LEVEL_POINT), api.status("GET", "/health")),
         (json!([]), 200)
     );
 
     provider.restart(&[]);
-    await_match(&json!([1, 2]), || provider.api(&home.module).history("a-meter", LEVEL));
+    await_match(&json!([1, 2]), || {
+        provider.api(&home.module).history("a-meter", LEVEL_POINT)
+    });
 }
 
 #[test]
 fn excess_streams_are_refused_until_one_ends() {
     let provider = Provider::with_flags(&["--max-streams=1"]);
-    let homes = ["a", "b"].map(|name| provider.join(name));
+    let homes = ["a", "b"].map(|name| provider.add_household(name));
     let [first, second] = homes.each_ref().map(|home| provider.api(&home.module));
 
     let stream = first.open_stream().unwrap();
@@ -113,7 +121,7 @@ fn excess_streams_are_refused_until_one_ends() {
 #[test]
 fn a_suspension_can_be_repeated_and_undone_and_ends_with_its_home() {
     let provider = Provider::start();
-    let mut home = provider.join("smithers");
+    let mut home = provider.add_household("smithers");
     let api = provider.api(&home.module);
     // Only a provider serves the operator's page.
     assert_eq!(
@@ -138,7 +146,7 @@ fn a_suspension_can_be_repeated_and_undone_and_ends_with_its_home() {
     switch_on(&home.module.api, "c1", "smithers-lamp");
 
     assert_eq!(post_twice("resume"), [204; 2]);
-    await_match(&json!([1, 2]), || api.history("smithers-meter", LEVEL));
+    await_match(&json!([1, 2]), || api.history("smithers-meter", LEVEL_POINT));
 
     post_twice("suspend");
     assert_eq!(provider.operator.status("DELETE", "/api/homes/smithers"), 204);

@@ -14,12 +14,12 @@ use rusqlite::Connection;
 use serde_json::{Value, json};
 use test_support::until_seen;
 
-use crate::support::house::{FakeDevices, LEVEL, POWER, start_house};
+use crate::support::house::{FakeDevices, LEVEL_POINT, POWER_POINT, start_house};
 use crate::support::http::{ApiClient, history_path};
 use crate::support::module::{Module, module_command};
 use crate::support::process::run;
 use crate::support::provider::Provider;
-use crate::support::{assert_fits, await_match, column, items};
+use crate::support::{assert_json_matches, await_match, column, items};
 
 const MINUTE: i64 = 60_000;
 const HOUR: i64 = 60 * MINUTE;
@@ -72,7 +72,7 @@ fn edit_database(module: &mut Module, change: impl FnOnce(&Connection)) {
     change(&database);
     database.execute_batch("COMMIT").unwrap();
     database.close().unwrap();
-    module.resume();
+    module.start_again();
 }
 
 /// Restarts a module with further readings of a meter, which are in no summary yet.
@@ -82,7 +82,7 @@ fn insert_readings(module: &mut Module, meter: &str, readings: &[(i64, f64)]) {
         database
             .execute(
                 "INSERT OR IGNORE INTO points (id, device, point) VALUES (9, ?, ?)",
-                [meter, LEVEL],
+                [meter, LEVEL_POINT],
             )
             .unwrap();
         let mut insert = database
@@ -109,7 +109,7 @@ fn count_rows(database: &Path, table: &str) -> i64 {
 
 /// Returns the path of a meter's consumption, with further parameters such as `&by=month`.
 fn consumption_path(meter: &str, parameters: &str) -> String {
-    format!("/api/consumption?device={meter}&point={LEVEL}{parameters}")
+    format!("/api/consumption?device={meter}&point={LEVEL_POINT}{parameters}")
 }
 
 /// Returns a meter's consumption over the default range, the last 31 days.
@@ -123,7 +123,7 @@ fn total_consumption(api: &ApiClient, meter: &str) -> f64 {
 fn query_buckets(api: &ApiClient, meter: &str, (from, to, step): (i64, i64, i64)) -> Value {
     api.get(&history_path(
         meter,
-        LEVEL,
+        LEVEL_POINT,
         &format!("&from={from}&to={to}&step={step}"),
     ))["buckets"]
         .take()
@@ -238,14 +238,14 @@ fn summaries_agree_with_seeded_readings_and_outlive_them() {
 
         // Each start deletes the oldest day of these readings.
         set_keep_flags(&mut module, &["--keep=90d", "--keep-summaries=100y"]);
-        while let Some(oldest) = module.api.readings("meter", LEVEL)[0][0].as_i64() {
+        while let Some(oldest) = module.api.readings("meter", LEVEL_POINT)[0][0].as_i64() {
             assert_summaries(&module.api, "meter", &readings);
             if oldest < END - 3 * HOUR {
                 assert_buckets(&module.api, "meter", &readings, oldest);
             }
 
             module.restart();
-            let day = history_path("meter", LEVEL, &format!("&from=0&to={}", oldest + DAY));
+            let day = history_path("meter", LEVEL_POINT, &format!("&from=0&to={}", oldest + DAY));
             await_match(&json!({ "readings": [] }), || module.api.get(&day));
         }
 
@@ -257,7 +257,7 @@ fn summaries_agree_with_seeded_readings_and_outlive_them() {
 fn a_provider_has_the_same_summaries_after_repeats_and_erases_them_with_their_home() {
     let mut provider = Provider::open_with_flags(tempfile::tempdir().unwrap(), &KEEP_ALL);
     let readings = random_counter(3);
-    let mut module = provider.join("a").module;
+    let mut module = provider.add_household("a").module;
     let database = provider.folder.path().join("provider.db");
     let await_upload = |module: &Module| {
         until_seen(
@@ -324,7 +324,7 @@ fn many_old_readings_are_summarised_before_they_are_deleted() {
 #[test]
 fn an_explicit_keep_deletes_summaries_too() {
     let mut provider = Provider::open_with_flags(tempfile::tempdir().unwrap(), &KEEP_SUMMARIES);
-    let mut home = provider.join("a");
+    let mut home = provider.add_household("a");
     let database = provider.folder.path().join("provider.db");
 
     home.devices.report_levels("a-meter", [10, 12, 3]);
@@ -338,7 +338,7 @@ fn an_explicit_keep_deletes_summaries_too() {
     set_keep_flags(&mut home.module, &KEEP_SUMMARIES);
     home.module.restart();
     for api in [&home.module.api, &provider.api(&home.module)] {
-        await_match(&json!([]), || api.history("a-meter", LEVEL));
+        await_match(&json!([]), || api.history("a-meter", LEVEL_POINT));
         assert_eq!(total_consumption(api, "a-meter"), 5.0);
     }
 
@@ -365,7 +365,7 @@ fn with_an_explicit_keep_buckets_have_exactly_the_remaining_readings() {
     set_keep_flags(&mut module, &["--keep=5h"]);
     insert_readings(&mut module, "meter", &inserted);
 
-    let remaining: Readings = serde_json::from_value(module.api.readings("meter", LEVEL)).unwrap();
+    let remaining: Readings = serde_json::from_value(module.api.readings("meter", LEVEL_POINT)).unwrap();
     assert!((200..=300).contains(&remaining.len()));
 
     let query = (now / HOUR * HOUR - DAY, now, HOUR);
@@ -387,10 +387,12 @@ fn the_kind_of_counter_decides_what_a_fall_means() {
 
     devices.describe(
         "meter",
-        LEVEL,
+        LEVEL_POINT,
         json!({ "unit_of_meas": "kWh", "dev_cla": "energy", "stat_cla": "total" }),
     );
-    module.api.await_point("meter", LEVEL, &json!({ "counter": "net" }));
+    module
+        .api
+        .await_point("meter", LEVEL_POINT, &json!({ "counter": "net" }));
     // A net counter has no resets, so it has gone from 100 to 45.
     assert_eq!(total_consumption(&module.api, "meter"), -55.0);
 }
@@ -398,14 +400,14 @@ fn the_kind_of_counter_decides_what_a_fall_means() {
 #[test]
 fn periods_are_whole_and_bad_queries_name_their_parameter() {
     let provider = Provider::start();
-    let home = provider.join("a");
+    let home = provider.add_household("a");
     let remote = provider.api(&home.module);
     let guest = remote.create_key(&json!({ "name": "guest", "role": "guest", "devices": ["a-meter"] }));
 
     for api in [&home.module.api, &remote] {
         let get = |parameters: &str| api.get(&consumption_path("a-meter", parameters));
         assert_eq!(column(&get("")["periods"], "amount"), json!(vec![Value::Null; 31]));
-        assert_fits(
+        assert_json_matches(
             &get("&by=month"),
             &json!({ "zone": "UTC", "periods": vec![json!({}); 12] }),
         );
@@ -415,7 +417,7 @@ fn periods_are_whole_and_bad_queries_name_their_parameter() {
         let midnight = START + 52 * HOUR;
         let long = json!({ "date": "2025-11-02", "from": midnight, "to": midnight + 25 * HOUR });
         let shown = get(&format!("&zone=america/havana&from={noon}&to={}", noon + 1));
-        assert_fits(&shown, &json!({ "zone": "America/Havana", "periods": [long] }));
+        assert_json_matches(&shown, &json!({ "zone": "America/Havana", "periods": [long] }));
         // The two edges are the start of 1970 and the start of the year 9999.
         for edge in ["&to=0", "&to=253370764800000&zone=Pacific/Kiritimati"] {
             assert_eq!(items(&get(edge)["periods"]).len(), 31);
@@ -434,7 +436,7 @@ fn periods_are_whole_and_bad_queries_name_their_parameter() {
         api.assert_refuses(
             "point",
             "GET",
-            &format!("/api/consumption?device=a-lamp&point={POWER}"),
+            &format!("/api/consumption?device=a-lamp&point={POWER_POINT}"),
             &Value::Null,
         );
         assert_eq!(api.status("GET", &consumption_path("absent", "")), 404);
@@ -452,8 +454,8 @@ fn by_default_summaries_stay_for_years() {
     let (mut module, _) = start_house();
     let then = module.api.now() - 3000 * DAY;
     insert_readings(&mut module, "meter", &[(then, 1.0), (then + 1, 3.0)]);
-    await_match(&json!([]), || module.api.history("meter", LEVEL));
-    assert_fits(
+    await_match(&json!([]), || module.api.history("meter", LEVEL_POINT));
+    assert_json_matches(
         &query_buckets(&module.api, "meter", (then, then + DAY, DAY)),
         &json!([[then, 1, 2, 3]]),
     );
@@ -462,25 +464,25 @@ fn by_default_summaries_stay_for_years() {
 #[test]
 fn a_retyped_meter_counts_in_the_zone_of_its_home() {
     let provider = Provider::start();
-    let mut home = provider.join("a");
+    let mut home = provider.add_household("a");
     let local = &home.module.api;
     let remote = &provider.api(&home.module);
 
-    home.devices.describe("gas", LEVEL, json!({}));
-    remote.await_point("gas", LEVEL, &json!({ "type": "text" }));
+    home.devices.describe("gas", LEVEL_POINT, json!({}));
+    remote.await_point("gas", LEVEL_POINT, &json!({ "type": "text" }));
 
     remote.expect(200, "PUT", "/api/place", &json!({ "zone": "Asia/Kolkata" }));
     remote.expect(
         200,
         "PATCH",
         "/api/devices/gas",
-        &json!({ "points": { LEVEL: { "type": "number" } } }),
+        &json!({ "points": { LEVEL_POINT: { "type": "number" } } }),
     );
-    local.await_point("gas", LEVEL, &json!({ "type": "number" }));
+    local.await_point("gas", LEVEL_POINT, &json!({ "type": "number" }));
 
     home.devices.report_levels("gas", [140, 142, 1]);
     for api in [local, remote] {
-        api.await_point("gas", LEVEL, &json!({ "value": 1 }));
+        api.await_point("gas", LEVEL_POINT, &json!({ "value": 1 }));
         // From 140 to 142, and then 1 after a reset.
         until_seen(
             "the consumption",
@@ -507,7 +509,7 @@ fn await_rows(module: &Module, provider: &Provider, rows: [i64; 2]) {
 /// Returns a provider and a module that both have these readings of `meter`.
 fn start_with_readings(readings: &[(i64, f64)]) -> (Provider, Module) {
     let provider = Provider::open_with_flags(tempfile::tempdir().unwrap(), &KEEP_ALL);
-    let mut module = provider.join("a").module;
+    let mut module = provider.add_household("a").module;
     set_keep_flags(&mut module, &KEEP_ALL);
     insert_readings(&mut module, "meter", readings);
     await_match(&json!(readings.len()), || {
@@ -565,7 +567,7 @@ fn damaged_summaries_are_set_aside_and_stop_no_deletion() {
         );
         assert!(module.file("summary.replaced-1").exists());
         for api in [&module.api, &provider.api(&module)] {
-            assert_fits(
+            assert_json_matches(
                 &query_buckets(api, "meter", (START, END, HOUR)),
                 &plain_buckets(&readings, (START, END, HOUR)),
             );

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use test_support::until_seen;
 
 use crate::support::await_match;
-use crate::support::house::LEVEL;
+use crate::support::house::LEVEL_POINT;
 use crate::support::http::history_path;
 use crate::support::module::loopback_address;
 use crate::support::mqtt::MqttClient;
@@ -107,7 +107,7 @@ fn exchange(mqtt: &mut MqttClient, topic: &str, payload: Vec<u8>) -> bool {
 fn damaged_messages_get_a_response_and_break_no_route() {
     let seeds = std::env::var("HOME_TEST_SEEDS").map_or(10, |count| count.parse().unwrap());
     let provider = Provider::start();
-    let mut neighbour = provider.join("a");
+    let mut neighbour = provider.add_household("a");
     let mut accepted = 0;
 
     let history = |query| history_path("d", "p", query);
@@ -175,6 +175,6 @@ fn damaged_messages_get_a_response_and_break_no_route() {
     );
     neighbour.devices.report_levels("a-meter", [7]);
     await_match(&json!([7]), || {
-        provider.api(&neighbour.module).history("a-meter", LEVEL)
+        provider.api(&neighbour.module).history("a-meter", LEVEL_POINT)
     });
 }

@@ -104,7 +104,7 @@ fn a_module_opens_such_secrets() {
         .collect();
     fs::write(module.file("mqtt-password"), password).unwrap();
 
-    module.resume();
+    module.start_again();
     assert_eq!(fs::read(module.file("certificate.pem")).unwrap(), certificate);
     assert!(MqttClient::connect(module.address("mqtt"), login).is_ok());
 }

@@ -64,7 +64,7 @@ pub fn decode_keeping_line_ends(bytes: &[u8]) -> Result<String, DecodeError> {
     };
     match text.split_once('\0') {
         Some((before, _)) => Err(error_after(before, HAS_NUL)),
-        None if is_whole => Ok(strip_mark(&text).to_owned()),
+        None if is_whole => Ok(strip_bom(&text).to_owned()),
         None => Err(error_after(&text, NOT_UTF_8)),
     }
 }
@@ -76,11 +76,11 @@ pub fn decode_lossy(bytes: &[u8]) -> String {
         Some(units) => String::from_utf16_lossy(&units),
         None => String::from_utf8(bytes.to_vec()).unwrap_or_else(|_| bytes.iter().copied().map(char::from).collect()),
     };
-    unify_line_ends(strip_mark(&text))
+    unify_line_ends(strip_bom(&text))
 }
 
 /// Removes the byte order mark from a text that is already decoded, such as the value of a flag.
-pub fn strip_mark(text: &str) -> &str {
+pub fn strip_bom(text: &str) -> &str {
     text.trim_start_matches(BYTE_ORDER_MARK)
 }
 

@@ -297,7 +297,7 @@ impl<B: Backend> Conductor<B> {
         loop {
             let round_start = Instant::now();
             // This asks the nodes how many members they see, and leaves their responses in `member_counts`.
-            self.barrier(&to_ask).await?;
+            self.await_orders_done(&to_ask).await?;
             let names = everybody.iter().map(String::as_str);
             let behind = owned_names(&convergence::behind(count, names, &self.member_counts));
             self.display.progress((size - behind.len()) as u64);

@@ -412,7 +412,7 @@ impl<B: Backend> Conductor<B> {
     /// Waits, for at most two seconds, until the nodes in `names` have carried out all earlier orders. A node handles
     /// its orders in sequence, so its response to a `View` order proves that. The responses are left in
     /// `member_counts`.
-    pub(super) async fn barrier(&mut self, names: &[String]) -> Result<(), ExperimentError> {
+    pub(super) async fn await_orders_done(&mut self, names: &[String]) -> Result<(), ExperimentError> {
         for name in names {
             self.member_counts.remove(name);
             self.send_order(name, NodeOrder::View { list: false });

@@ -109,7 +109,7 @@ impl<B: Backend> Conductor<B> {
 
         // The barrier waits until the nodes have carried out all earlier orders of the master.
         let living = owned_names(&self.fleet.living());
-        self.barrier(&living).await
+        self.await_orders_done(&living).await
     }
 
     /// Ends all faults, collects the last records, and records that the run is complete.

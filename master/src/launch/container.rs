@@ -31,7 +31,7 @@ pub(super) async fn run_host(
     let system_error = |what| move |error| LaunchError::System(what, error);
 
     let resume = job
-        .extras
+        .extra_options
         .resume
         .as_deref()
         .map(Path::canonicalize)

@@ -47,7 +47,7 @@ impl ResultFolder {
         let fail = |source| StoreError { path: request.plan.clone(), source };
         let plan_folder = std::path::absolute(&request.plan).map_err(fail)?.with_file_name("");
 
-        let (path, lock, store, finished_runs) = if let Some(path) = &job.extras.resume {
+        let (path, lock, store, finished_runs) = if let Some(path) = &job.extra_options.resume {
             let lock = lock_result(path)?;
             let (store, finished_runs) = Store::resume(path)?;
             print_note(&format!(
@@ -87,7 +87,8 @@ impl ResultFolder {
         let mut runs = job.plan.runs();
         runs.retain(|run| job.part.is_none_or(|part| part.takes(run.index)) && !finished_runs.contains(&run.index));
         let mut sweep = Sweep::new(job.plan.clone(), runs);
-        sweep.retries_failed_runs = job.plan.extensions.repeat > 1 || job.part.is_some() || job.extras.resume.is_some();
+        sweep.retries_failed_runs =
+            job.plan.extensions.repeat > 1 || job.part.is_some() || job.extra_options.resume.is_some();
 
         Ok(Self {
             path,
@@ -114,7 +115,7 @@ pub(super) fn prepare_resume(job: &mut LaunchJob<'_>, result: &Path) -> Result<C
     if stored.plan.record.inputs {
         job.plan.enable_recording_of_inputs();
     }
-    job.plan.extensions.place = job.extras.place.unwrap_or(header.extensions.place);
+    job.plan.extensions.place = job.extra_options.place.unwrap_or(header.extensions.place);
     job.part = job.part.or(header.part);
 
     let build = find_build(request);
@@ -125,7 +126,7 @@ pub(super) fn prepare_resume(job: &mut LaunchJob<'_>, result: &Path) -> Result<C
         .awaited
         .as_ref()
         .map_or_else(|| format!("--backend {}", stored.backend), |_| "--await-nodes".into());
-    let is_same_backend = job.extras.await_nodes.is_some() == header.awaited.is_some()
+    let is_same_backend = job.extra_options.await_nodes.is_some() == header.awaited.is_some()
         && stored.backend != BackendKind::Sim
         && [Choice::Auto, Choice::Fixed(stored.backend)].contains(&request.backend);
 

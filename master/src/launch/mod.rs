@@ -106,7 +106,7 @@ const DEFAULT_AWAIT_TIMEOUT: Span = Span::from_millis(600_000);
 /// A request together with its loaded plan.
 struct LaunchJob<'a> {
     request: &'a Request,
-    extras: &'a Extras,
+    extra_options: &'a Extras,
     plan: ExtendedPlan,
     /// The share of the plan's runs to conduct, or `None` for all runs.
     part: Option<Part>,
@@ -165,7 +165,7 @@ pub async fn run_with(request: &Request, extras: &Extras) -> Result<(), LaunchEr
     };
     let mut job = LaunchJob {
         request,
-        extras,
+        extra_options: extras,
         plan,
         part: extras.part,
         node_program,
@@ -325,8 +325,8 @@ async fn run_on_standbys(job: &LaunchJob<'_>, listen: SocketAddr, signals: &mut 
     }
     job.plan.check_backend(&job.request.plan, BackendKind::Local)?;
 
-    let token = standby::read_shared_token(job.extras.token_file.as_deref())?;
-    let limit = job.extras.await_timeout.unwrap_or(DEFAULT_AWAIT_TIMEOUT).get();
+    let token = standby::read_shared_token(job.extra_options.token_file.as_deref())?;
+    let limit = job.extra_options.await_timeout.unwrap_or(DEFAULT_AWAIT_TIMEOUT).get();
     let mut display = Display::new();
     let gathered = tokio::select! {
         backend = StandbyBackend::await_standbys(listen, token.clone(), job.size_max(), limit, &mut display) => {

@@ -169,7 +169,7 @@ impl ReflectorDriver {
     fn run(&mut self, calls: &mpsc::Receiver<PendingCall>, wake: &OwnedFd) -> io::Result<()> {
         let mut buffer = vec![0; FRAME_BUFFER_BYTES];
         loop {
-            let due = [self.delayed.next_due(), self.switch.next_end()]
+            let due = [self.delayed.next_due(), self.switch.next_advance_at()]
                 .into_iter()
                 .flatten()
                 .min();

@@ -275,7 +275,7 @@ impl Switch {
     }
 
     /// Returns the time at which to call [`Self::advance`].
-    pub(super) fn next_end(&self) -> Option<Duration> {
+    pub(super) fn next_advance_at(&self) -> Option<Duration> {
         self.fault_ends.first().map(|(end, _)| *end)
     }
 

@@ -148,7 +148,7 @@ fn a_partition_cuts_both_directions_until_its_end() {
 
     let verdicts = [(1, 2), (2, 1), (1, 3)].map(|(from, to)| switch.judge(ms(59), &datagram(from, to)).0);
     assert_eq!(verdicts, [Verdict::Drop, Verdict::Drop, Verdict::Deliver(ms(0))]);
-    assert_eq!(switch.next_end(), Some(ms(60)));
+    assert_eq!(switch.next_advance_at(), Some(ms(60)));
 
     switch.advance(ms(60));
     let changes: Vec<_> = switch
@@ -157,7 +157,7 @@ fn a_partition_cuts_both_directions_until_its_end() {
         .map(|change| (change.active, change.at_ns))
         .collect();
     assert_eq!(
-        (changes, switch.next_end()),
+        (changes, switch.next_advance_at()),
         (vec![(true, 10_000_000), (false, 60_000_000)], None)
     );
     assert_eq!(switch.judge(ms(60), &datagram(1, 2)).0, Verdict::Deliver(ms(0)));

@@ -21,7 +21,7 @@ use crate::files::parts::{self, UploadProgress};
 use crate::files::{disk_problem, run_blocking};
 use crate::store::Store;
 use crate::store::artifacts::Artifact;
-use crate::store::readers::ReadLane;
+use crate::store::readers::ReadKind;
 
 /// The state of an upload. The artifact can be used once `received` equals `size`.
 #[derive(Serialize)]
@@ -143,7 +143,7 @@ pub(super) async fn list(
     };
 
     // Reads of lists have their own share of the database connections.
-    app.read_in(ReadLane::List, read).await.map(Json)
+    app.read_in(ReadKind::List, read).await.map(Json)
 }
 
 /// `GET /api/jobs/{id}/artifacts`

@@ -15,7 +15,7 @@ use serde::Deserialize;
 
 use super::access::Account;
 use super::{App, AppState};
-use crate::store::readers::ReadLane;
+use crate::store::readers::ReadKind;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -31,7 +31,7 @@ pub(super) async fn list(
     Parameters(ComponentListQuery { on, name }): Parameters<ComponentListQuery>,
 ) -> Result<Json<Vec<HostComponent>>, Problem> {
     let (hosts, mut rows) = app
-        .read_in(ReadLane::List, |store| Ok((store.hosts()?, store.components()?)))
+        .read_in(ReadKind::List, |store| Ok((store.hosts()?, store.components()?)))
         .await?;
     let chosen = choose_visible_hosts(&account, &hosts, on.as_ref())?;
     rows.retain(|row| chosen.contains(&row.host) && name.as_ref().is_none_or(|name| row.component.name == *name));

@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 use super::access::Account;
 use super::streams::{HEARTBEAT_INTERVAL, NDJSON, abort_error, streaming_response};
 use super::{App, AppState, LIST_LENGTH_MAX, list_limit};
-use crate::store::readers::ReadLane;
+use crate::store::readers::ReadKind;
 use crate::store::{EventFilter, Store};
 
 /// The shortest time between two reads of the database for one client, so that a burst of events is read in batches.
@@ -48,7 +48,7 @@ pub(super) async fn list(
     let query = filter.clone();
     let name = account.name.clone();
     let unsent = app
-        .read_in(ReadLane::List, move |store| store.events(&query, limit, &name))
+        .read_in(ReadKind::List, move |store| store.events(&query, limit, &name))
         .await?;
     if !filter.follow {
         return Ok(Json(unsent).into_response());
@@ -108,7 +108,7 @@ impl EventStream {
         let name = self.account.name.clone();
         let read = move |store: &Store| Ok((store.last_event()?, store.events(&query, LIST_LENGTH_MAX, &name)?));
         let newest;
-        (newest, self.unsent) = self.app.read_in(ReadLane::List, read).await?;
+        (newest, self.unsent) = self.app.read_in(ReadKind::List, read).await?;
         self.read_at = Instant::now();
 
         self.filter.after = self.filter.after.max(self.unsent.last().map(|event| event.id));

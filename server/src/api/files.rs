@@ -114,7 +114,7 @@ impl App {
     ) -> Result<(), Problem> {
         let path = self.artifacts.path(&sha256);
         let change = match account {
-            Some(account) => ArtifactChange::Release(sha256.clone(), account),
+            Some(account) => ArtifactChange::RemoveUploader(sha256.clone(), account),
             None => ArtifactChange::Remove(sha256.clone()),
         };
         self.change_artifact(change).await?;

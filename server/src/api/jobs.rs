@@ -19,7 +19,7 @@ use super::job_view::JobView;
 use super::{App, AppState, list_limit, refusal_to_problem};
 use crate::driver::DriverMessage;
 use crate::secret;
-use crate::store::readers::ReadLane;
+use crate::store::readers::ReadKind;
 use crate::store::{JobFilter, Store, unknown_job};
 
 /// A job in a list.
@@ -142,7 +142,7 @@ pub(super) async fn list(
     };
 
     // Reads of lists have their own share of the database connections.
-    app.read_in(ReadLane::List, read).await.map(Json)
+    app.read_in(ReadKind::List, read).await.map(Json)
 }
 
 /// Combines the states of a host's tasks into one state. It is successful only if all tasks are.

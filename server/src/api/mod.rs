@@ -49,7 +49,7 @@ use crate::driver::{DriverMessage, Reply, SharedState};
 use crate::files::ArtifactFolder;
 use crate::health::HealthRegistry;
 use crate::page;
-use crate::store::readers::{ReadLane, ReaderPool};
+use crate::store::readers::{ReadKind, ReaderPool};
 use crate::store::{self, Store};
 pub(crate) use streams::stream_permits;
 
@@ -173,14 +173,14 @@ impl App {
         self: &Arc<Self>,
         query: impl FnOnce(&Store) -> store::Result<T> + Send + 'static,
     ) -> Result<T, Problem> {
-        self.read_in(ReadLane::Lookup, query).await
+        self.read_in(ReadKind::Lookup, query).await
     }
 
     /// Runs a query on one of the connections of `lane`. Each lane (lookups, lists or reports) has its own connections,
     /// so that slow queries do not delay lookups. A row whose encryption key is missing causes status 409.
     pub(crate) async fn read_in<T: Send + 'static>(
         &self,
-        lane: ReadLane,
+        lane: ReadKind,
         query: impl FnOnce(&Store) -> store::Result<T> + Send + 'static,
     ) -> Result<T, Problem> {
         self.readers.read(lane, query).await.map_err(|error| {

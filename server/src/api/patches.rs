@@ -30,7 +30,7 @@ use super::jobs::{self, DryRunQuery};
 use super::updates::{RouteFamily, StartedUpdate, UpdateView};
 use super::{AppState, Routes};
 use crate::store::Store;
-use crate::store::readers::ReadLane;
+use crate::store::readers::ReadKind;
 use crate::store::updates::UpdateFilter;
 
 /// The largest number of hosts that search for upgrades at once. There is a limit because they all read the package
@@ -163,7 +163,7 @@ async fn list_pending(
     Extension(account): Extension<Account>,
     Parameters(PendingUpgradesQuery { on }): Parameters<PendingUpgradesQuery>,
 ) -> Result<Json<Value>, Problem> {
-    let rows = app.read_in(ReadLane::List, Store::hosts).await?;
+    let rows = app.read_in(ReadKind::List, Store::hosts).await?;
     let chosen = choose_visible_hosts(&account, &rows, on.as_ref())?;
     let connected = app
         .shared

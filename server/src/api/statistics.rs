@@ -20,7 +20,7 @@ use super::access::Account;
 use super::{App, AppState};
 use crate::clock::wall_time;
 use crate::store::Store;
-use crate::store::readers::ReadLane;
+use crate::store::readers::ReadKind;
 use crate::store::statistics::{GroupBy, TaskStatistics};
 
 /// The query parameters of `GET /api/statistics`.
@@ -44,7 +44,7 @@ pub(super) async fn statistics(
         let Time(now_ms) = wall_time();
         now_ms.saturating_sub(since.as_millis() as u64)
     });
-    app.read_in(ReadLane::Report, move |store| {
+    app.read_in(ReadKind::Report, move |store| {
         store.statistics(by, Time(since), &account.name)
     })
     .await
@@ -59,7 +59,7 @@ pub(super) async fn metrics(
     account.require_role(Role::Viewer, ALL)?;
 
     let read = |store: &Store| Ok((store.hosts()?, store.jobs_by_state()?, store.open_tasks_by_state()?));
-    let (hosts, jobs, tasks) = app.read_in(ReadLane::List, read).await?;
+    let (hosts, jobs, tasks) = app.read_in(ReadKind::List, read).await?;
     let connected = app
         .shared
         .connected
@@ -119,7 +119,7 @@ async fn add_update_metrics(app: &App, text: &mut String) -> Result<(), Problem>
         let count_by_state = |of_patches: bool| store.updates_by_state(of_patches);
         Ok((count_by_state(false)?, count_by_state(true)?, store.components()?))
     };
-    let (updates, patches, mut components) = app.read_in(ReadLane::List, read).await?;
+    let (updates, patches, mut components) = app.read_in(ReadKind::List, read).await?;
 
     let states = [Running, Successful, Failed, RollingBack, RolledBack, Inconsistent].map(update::State::name);
     gauge(

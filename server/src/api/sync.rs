@@ -26,7 +26,7 @@ use super::jobs::{DryRunQuery, idempotency_key};
 use super::updates::{StartedUpdate, UpdateView, generate_ticket};
 use super::{App, AppState, refusal_to_problem};
 use crate::secret;
-use crate::store::readers::ReadLane;
+use crate::store::readers::ReadKind;
 use crate::store::{self, Store};
 
 /// The request body of a sync.
@@ -165,7 +165,7 @@ impl App {
             let history = store.rollback_history(&component, &account_name)?;
             Ok((store.hosts()?, updates, history, store.components()?))
         };
-        let (hosts, updates, history, mut components) = self.read_in(ReadLane::List, read).await?;
+        let (hosts, updates, history, mut components) = self.read_in(ReadKind::List, read).await?;
         components.retain(|row| row.component.name == name);
 
         let hosts = Vec::from_iter(choose_visible_hosts(&account, &hosts, Some(&request.on))?);

@@ -28,7 +28,7 @@ use super::sync::SyncedCopy;
 use super::{App, AppState, check_error_to_problem, internal_error, list_limit, refusal_to_problem};
 use crate::driver::{DriverMessage, no_such_update};
 use crate::secret;
-use crate::store::readers::ReadLane;
+use crate::store::readers::ReadKind;
 use crate::store::updates::UpdateFilter;
 
 /// The maximum number of updates in one response. It is low because each update lists all its hosts.
@@ -152,7 +152,7 @@ impl App {
     ) -> Result<Vec<UpdateView>, Problem> {
         let limit = list_limit(filter.limit).min(LISTED_UPDATES_MAX);
         let updates = self
-            .read_in(ReadLane::List, move |store| {
+            .read_in(ReadKind::List, move |store| {
                 store.updates(&filter, limit, &account.name)
             })
             .await?;

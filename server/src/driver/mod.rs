@@ -101,7 +101,7 @@ pub(crate) struct Driver {
     /// The time of the last clean-up of old jobs. `None` means that a clean-up is due.
     cleaned_at: Option<Instant>,
     /// The last number that was given to a request or a session.
-    last_number: u64,
+    last_issued_number: u64,
     is_ending: bool,
 }
 
@@ -126,7 +126,7 @@ impl Driver {
             sessions: HashMap::new(),
             waiting: HashMap::new(),
             pending_writes: Vec::new(),
-            last_number: 0,
+            last_issued_number: 0,
             finished_logs,
             absences,
             failed_logins: FailedLogins::default(),
@@ -257,9 +257,9 @@ impl Driver {
 
     /// Passes a request to the fleet under a new number, which later matches the answer to the waiting caller.
     fn pass_request(&mut self, waiting: WaitingCaller, request: impl FnOnce(u64) -> fleet::Input) {
-        self.last_number += 1;
-        self.waiting.insert(self.last_number, waiting);
-        self.fleet.handle_input(self.now(), request(self.last_number));
+        self.last_issued_number += 1;
+        self.waiting.insert(self.last_issued_number, waiting);
+        self.fleet.handle_input(self.now(), request(self.last_issued_number));
     }
 
     /// Checks a change of accounts or tokens by the account `who`, and queues it for saving.

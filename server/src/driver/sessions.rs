@@ -73,7 +73,7 @@ impl Driver {
         let mut logs = Vec::new();
         // The engine refuses a host with more open orders than this, so further ones need not be read.
         for &order in hello.open_orders.iter().take(OPEN_TASKS_MAX).collect::<BTreeSet<_>>() {
-            let Some(row) = self.store.former_task(&host, order)? else {
+            let Some(row) = self.store.task_of_order(&host, order)? else {
                 continue;
             };
             let log = TaskLog::open(&self.data_folder, &row.task);
@@ -114,7 +114,7 @@ impl Driver {
                 let Some(saved_length) = self.append_log(host, result.order, 0, &[])? else {
                     return Ok(());
                 };
-                let former = self.store.former_task(host, result.order)?;
+                let former = self.store.task_of_order(host, result.order)?;
                 Input::Result {
                     host: host.to_owned(),
                     result,
@@ -136,8 +136,8 @@ impl Driver {
             return;
         }
 
-        self.last_number += 1;
-        let number = self.last_number;
+        self.last_issued_number += 1;
+        let number = self.last_issued_number;
         let name = host.to_string();
         let (outgoing, receiver) = mpsc::channel(OUTGOING_MESSAGES_MAX);
         let (end, ended) = oneshot::channel();

@@ -43,7 +43,7 @@ impl Driver {
         };
         let log = match session.logs.entry(order) {
             Entry::Occupied(log) => Ok(log.into_mut()),
-            Entry::Vacant(slot) => match self.store.former_task(host, order)? {
+            Entry::Vacant(slot) => match self.store.task_of_order(host, order)? {
                 // An order above the newest one that is known to have reached the agent has no log yet.
                 Some(row) if order > session.newest_order => {
                     session.newest_order = order;

@@ -18,7 +18,7 @@ use crate::api::App;
 use crate::driver::inbox::{REFUSED_EVENT, REPEATED_EVENT};
 use crate::store::JobEnding;
 use crate::store::inbox::{OutgoingEvent, SourcePosition};
-use crate::store::readers::ReadLane;
+use crate::store::readers::ReadKind;
 
 /// The maximum number of events that one query examines.
 const BATCH_EVENTS_MAX: u64 = 256;
@@ -133,7 +133,7 @@ impl Outbox {
         let account = self.account.clone();
         let after = self.last_event;
         // The read uses the share of the database connections that is reserved for reading lists.
-        let read = self.app.read_in(ReadLane::List, move |store| {
+        let read = self.app.read_in(ReadKind::List, move |store| {
             store.outgoing_events(source, account.as_deref(), after, BATCH_EVENTS_MAX)
         });
         let (events, last) = read.await?;

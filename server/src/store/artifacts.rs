@@ -32,7 +32,7 @@ pub(crate) enum ArtifactChange {
     /// Restarts an artifact's retention period.
     Renew(Digest, Time),
     /// Removes an account from an artifact's uploaders. The artifact stays as long as it has other uploaders.
-    Release(Digest, String),
+    RemoveUploader(Digest, String),
     Remove(Digest),
 }
 
@@ -81,7 +81,7 @@ pub(super) fn write(database: &Database, change: &ArtifactChange) -> Result<()> 
             let sql = "UPDATE artifact SET uploaded_at = ?2 WHERE sha256 = ?1";
             database.execute(sql, params![sha256.as_str(), sql_int(at.0)])
         }
-        ArtifactChange::Release(sha256, account) => {
+        ArtifactChange::RemoveUploader(sha256, account) => {
             let sql = "DELETE FROM artifact_uploader WHERE sha256 = ?1 AND account = ?2";
             database.execute(sql, params![sha256.as_str(), account])?;
 
@@ -138,7 +138,7 @@ impl Store {
 
     /// Refuses to remove an artifact that an open job, a service, a stack (a service's scripts) or a schedule uses.
     pub(crate) fn refuse_artifact_change(&self, change: &ArtifactChange) -> Result<Option<Refusal>> {
-        let (ArtifactChange::Release(sha256, _) | ArtifactChange::Remove(sha256)) = change else {
+        let (ArtifactChange::RemoveUploader(sha256, _) | ArtifactChange::Remove(sha256)) = change else {
             return Ok(None);
         };
         if let Some(holder) = self.artifact_holder(sha256)? {

@@ -163,7 +163,7 @@ impl Store {
     }
 
     /// Returns the task that was sent to `host` under the order number `order`, and whether its job was cancelled.
-    pub(crate) fn former_task(&self, host: &str, order: u64) -> Result<Option<Former>> {
+    pub(crate) fn task_of_order(&self, host: &str, order: u64) -> Result<Option<Former>> {
         let sql = format!("SELECT {TASK_COLUMNS} FROM task WHERE host = ?1 AND order_number = ?2");
         let Some(task) = self.query_one(&sql, params![host, sql_int(order)], rows::read_task)? else {
             return Ok(None);

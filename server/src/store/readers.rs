@@ -10,7 +10,7 @@ use super::{DatabaseLocation, Result, Store, StoreError};
 
 /// A kind of read, which has its own share of the connections.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum ReadLane {
+pub(crate) enum ReadKind {
     /// A read by key, such as checking a token or fetching one job.
     Lookup,
     /// A read of one page of a list, whose filter may scan many rows.
@@ -19,7 +19,7 @@ pub(crate) enum ReadLane {
     Report,
 }
 
-/// The maximum number of connections for each [`ReadLane`], in the order of the variants.
+/// The maximum number of connections for each [`ReadKind`], in the order of the variants.
 const LANE_CONNECTIONS_MAX: [usize; 3] = [2, 2, 1];
 
 pub(crate) struct ReaderPool {
@@ -44,7 +44,7 @@ impl ReaderPool {
     /// Waits for a free slot in `lane`, and runs `query` with a connection on a blocking thread.
     pub(crate) async fn read<T: Send + 'static>(
         &self,
-        lane: ReadLane,
+        lane: ReadKind,
         query: impl FnOnce(&Store) -> Result<T> + Send + 'static,
     ) -> Result<T> {
         let permit = Arc::clone(&self.lanes[lane as usize]).acquire_owned().await;
@@ -86,11 +86,11 @@ mod tests {
             let released = Arc::clone(&released);
             let started = started.clone();
             let hang = move |_: &Store| Ok((started.send(()), released.lock().unwrap().recv()));
-            reports.spawn(async move { readers.read(ReadLane::Report, hang).await });
+            reports.spawn(async move { readers.read(ReadKind::Report, hang).await });
         }
         has_started.recv().await;
 
-        for lane in [ReadLane::Lookup, ReadLane::List] {
+        for lane in [ReadKind::Lookup, ReadKind::List] {
             assert_eq!(readers.read(lane, Store::hosts).await.unwrap(), []);
         }
 

@@ -122,7 +122,7 @@ impl Fleet {
             "{host} failed {failures} items in a row, and gets none for {} s",
             HOST_PAUSE.as_secs()
         );
-        self.record_batch(now, "server", "batch.host_resting", id, Some(host), &detail);
+        self.record_batch_event(now, "server", "batch.host_resting", id, Some(host), &detail);
     }
 
     /// Sets an alarm for the time at which a host without a session has been absent for too long.
@@ -232,6 +232,6 @@ impl Fleet {
             .unwrap_or_default();
         let detail = format!("{}{reason}", progress.state.name());
         self.save_batch(Change::Progress(id, progress));
-        self.record_batch(now, "server", "batch.ended", id, None, &detail);
+        self.record_batch_event(now, "server", "batch.ended", id, None, &detail);
     }
 }

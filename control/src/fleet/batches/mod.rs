@@ -255,7 +255,7 @@ impl Fleet {
     }
 
     /// Records an event in the history, and links it to the batch.
-    fn record_batch(&mut self, now: Now, who: &str, what: &str, id: BatchId, host: Option<&str>, detail: &str) {
+    fn record_batch_event(&mut self, now: Now, who: &str, what: &str, id: BatchId, host: Option<&str>, detail: &str) {
         let separator = if detail.is_empty() { "" } else { ": " };
         self.record_event(now, who, what, None, host, format!("batch {id}{separator}{detail}"));
         self.save_batch(Change::Event(id, self.engine.last_event()));

@@ -22,7 +22,7 @@ impl Fleet {
             Request::Retry { who, batch } => self.retry_batch(now, &who, *batch),
             Request::Remove { who, batch } => self.check_batch_ended(batch).map(|()| {
                 self.save_batch(Change::Remove(batch));
-                self.record_batch(now, &who, "batch.removed", batch, None, "");
+                self.record_batch_event(now, &who, "batch.removed", batch, None, "");
                 batch
             }),
         };
@@ -70,7 +70,7 @@ impl Fleet {
         let timeout = new.timeout();
         let retries = new.retries;
         let detail = format!("{count} × {}", text::clean(&new.command.join(" "), TEXT_BYTES_MAX));
-        self.record_batch(now, &author, "batch.started", id, None, &detail);
+        self.record_batch_event(now, &author, "batch.started", id, None, &detail);
 
         let NewBatch {
             command,
@@ -136,7 +136,7 @@ impl Fleet {
 
         run.progress.cancelled_at = Some(now.wall);
         self.cancel_pending_items(id, reason);
-        self.record_batch(now, who, "batch.cancelled", id, None, "");
+        self.record_batch_event(now, who, "batch.cancelled", id, None, "");
 
         let running = self.batches.running.iter().filter(|(_, (batch, _))| *batch == id);
         let jobs: Vec<JobId> = running.map(|(&job, _)| job).collect();
@@ -182,7 +182,7 @@ impl Fleet {
         self.check_batch_limit()?;
 
         let detail = format!("{remaining} of {} items", row.count);
-        self.record_batch(now, who, "batch.retried", id, None, &detail);
+        self.record_batch_event(now, who, "batch.retried", id, None, &detail);
         self.batches
             .add(row, initial_progress(remaining, old.successful, old.fresh));
         self.batches.unsaved.insert(id);

@@ -132,7 +132,7 @@ impl Fleet {
                 if !is_stopped && row.kind != Kind::Add {
                     stages.extend(participants.rotate_stages());
                 }
-                if draft.has_moved {
+                if draft.has_changed_address {
                     stages.extend(participants.reload_stages());
                 }
                 stages.extend(participants.start_stages(&participants.members));

@@ -79,7 +79,7 @@ pub struct Draft {
     /// The members that the operation takes out of the service.
     pub(crate) leaving: Vec<Member>,
     /// True if a member has another address than before.
-    pub(crate) has_moved: bool,
+    pub(crate) has_changed_address: bool,
     /// The services that this service uses, by the name of their stack.
     pub uses: BTreeMap<String, Service>,
     /// The settings version, which may be the current one.
@@ -161,7 +161,7 @@ impl Draft {
             members,
             named_ids: Vec::new(),
             leaving: Vec::new(),
-            has_moved: false,
+            has_changed_address: false,
             uses,
             version: version_for_recipe(recipe, former, request),
             kept: None,
@@ -242,7 +242,7 @@ impl Draft {
             members,
             named_ids: named,
             leaving,
-            has_moved,
+            has_changed_address: has_moved,
             uses,
             version: version_for_recipe(recipe, Some(service), request),
             kept: keeps_deployment.then(|| service.deployment.clone()),

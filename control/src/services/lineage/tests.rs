@@ -7,7 +7,7 @@ use super::*;
 
 /// Returns an observation of a Redis member whose append-only file has `length` bytes. The member's server runs if it
 /// has a `position`, which is the id of a replication stream and an offset in it.
-fn look(is_primary: bool, length: u64, position: Option<Position>) -> Look {
+fn observation(is_primary: bool, length: u64, position: Option<Position>) -> Look {
     let files = Files {
         has_data: true,
         log: Some(Log { generation: 1, length }),
@@ -27,7 +27,7 @@ fn look(is_primary: bool, length: u64, position: Option<Position>) -> Look {
 fn extent(is_primary: bool, looks: &[(u64, Option<Position>)]) -> Extent {
     let mut looks: Vec<Look> = looks
         .iter()
-        .map(|&(length, position)| look(is_primary, length, position))
+        .map(|&(length, position)| observation(is_primary, length, position))
         .collect();
     let last = looks.pop().unwrap();
     looks
@@ -78,23 +78,23 @@ fn equal_last_writes_count_unless_they_repeat() {
 
 #[test]
 fn a_mark_outlasts_a_restore_and_a_crash() {
-    let mark = Mark::default().after(&look(true, 600, Some((7, 900))));
+    let mark = Mark::default().after(&observation(true, 600, Some((7, 900))));
     assert_eq!(
-        [100, 600, 700].map(|length| mark.is_rewound(&look(true, length, None))),
+        [100, 600, 700].map(|length| mark.is_rewound(&observation(true, length, None))),
         [true, false, false]
     );
 
     // This member has the role of a replica, but its Redis acts as a master, as after a promotion by hand.
     let mut promoted = Look {
         is_primary: false,
-        ..look(true, 600, Some((8, 900)))
+        ..observation(true, 600, Some((8, 900)))
     };
     promoted.files.writes = vec![1];
     assert!(Note::default().extent(&promoted, &Mark::default()).writes.is_empty());
     assert!(
         Mark::default()
             .after(&promoted)
-            .after(&look(false, 600, None))
+            .after(&observation(false, 600, None))
             .is_promoted
     );
 }

@@ -124,7 +124,7 @@ impl<S: Site> ActiveMember<'_, S> {
     /// no `reload.sh`, or if the change needs a restart.
     pub(super) fn reload(&mut self) -> Result<(), String> {
         let release = self.prepared_with_current_secrets()?;
-        if self.has_files(&release) || !release.has_script(Script::Reload) || !self.can_adopt(&release) {
+        if self.has_same_files(&release) || !release.has_script(Script::Reload) || !self.can_adopt(&release) {
             return Ok(());
         }
 
@@ -175,7 +175,7 @@ impl<S: Site> ActiveMember<'_, S> {
     pub(super) fn follow(&mut self) -> Result<(), String> {
         let release = self.prepared_with_current_secrets()?;
         let is_running = self.is_running();
-        if self.has_files(&release) && self.record.hold.is_none() && self.record.is_initialised {
+        if self.has_same_files(&release) && self.record.hold.is_none() && self.record.is_initialised {
             return Ok(());
         }
 
@@ -203,7 +203,9 @@ impl<S: Site> ActiveMember<'_, S> {
         let hold = self.record.hold.clone().filter(|hold| hold.ticket == self.step.ticket);
         let has_changed = match &hold {
             Some(hold) => hold.was_healthy && self.is_running() && self.assess_health() == MemberHealth::Unhealthy,
-            None => self.prepared_release().is_ok_and(|release| self.has_files(&release)),
+            None => self
+                .prepared_release()
+                .is_ok_and(|release| self.has_same_files(&release)),
         };
         if has_changed {
             return Err("its role has changed already: repeat the promotion".to_owned());

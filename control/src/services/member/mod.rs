@@ -144,7 +144,7 @@ impl<S: Site> ActiveMember<'_, S> {
     }
 
     /// Returns whether the member's current release has the same files and software as `release`, whatever its secrets.
-    fn has_files(&self, release: &Release) -> bool {
+    fn has_same_files(&self, release: &Release) -> bool {
         self.record
             .current
             .as_ref()
@@ -153,7 +153,7 @@ impl<S: Site> ActiveMember<'_, S> {
 
     /// Returns whether the member's current release has the same files, software and secrets as `release`.
     fn has_release(&self, release: &Release) -> bool {
-        self.has_files(release)
+        self.has_same_files(release)
             && self
                 .record
                 .current

@@ -30,7 +30,7 @@ pub(super) fn read(
     mut lines: &[(usize, &str)],
     options: &FileOptions,
 ) -> Result<ParsedLatencies, Diagnostic> {
-    options.check_list()?;
+    options.refuse_site_keys()?;
 
     let mut scale = options.scale;
     while let [(line_number, heading), rest @ ..] = lines
@@ -140,7 +140,7 @@ pub(super) fn read_column(
     column: &NameOrNumber,
     options: &FileOptions,
 ) -> Result<ParsedLatencies, Diagnostic> {
-    options.check_list()?;
+    options.refuse_site_keys()?;
 
     let sheet = Sheet::parse(text);
     // The data begin in the first row that has a number. A top row whose first cell is empty is a header even if it has

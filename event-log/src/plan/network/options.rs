@@ -93,7 +93,7 @@ impl FileOptions {
     }
 
     /// Refuses the keys that apply only to sites. It is called if the file is a plain list of times.
-    pub(super) fn check_list(&self) -> Result<(), Diagnostic> {
+    pub(super) fn refuse_site_keys(&self) -> Result<(), Diagnostic> {
         let keys = [
             ("within", self.within.is_some()),
             ("sites", self.sites.is_some()),

@@ -28,7 +28,7 @@ use super::log::{StateLog, StateLogEntries};
 use super::own::{OwnState, StateUpdates};
 use super::pins::PinnedStates;
 use super::queue::KeyedQueue;
-use super::store::{ReplicaStore, is_current};
+use super::store::{ReplicaStore, is_of_current_life};
 use super::wire::{Epoch, StateHead, StateMessage, StateRank};
 use crate::Error;
 use handover::StateHandover;
@@ -342,7 +342,7 @@ impl Replicator {
     fn on_own_head(&mut self, view: NodeView<'_>, head: StateHead) {
         let outranks_own = self.own.as_ref().is_none_or(|own| head.rank() > own.head.rank());
         // The rate is limited, because two agents at one address would outbid each other for ever.
-        if outranks_own && is_current(view.node, &head) && view.now >= self.next_outbid {
+        if outranks_own && is_of_current_life(view.node, &head) && view.now >= self.next_outbid {
             self.next_outbid = view.now + view.node.config().probe_interval;
             self.epoch = self.epoch.max(head.epoch);
             self.rewrite_own_state(view);

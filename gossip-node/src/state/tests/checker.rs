@@ -93,7 +93,7 @@ impl ConsistencyChecker {
     }
 
     /// Records the current life of a node, and whether it makes the order of the host's processes ambiguous.
-    pub(super) fn on_member(&mut self, node: &Node<SocketAddr>) {
+    pub(super) fn record_life(&mut self, node: &Node<SocketAddr>) {
         let owner = &mut self.owners[host_of(node.local())];
         owner.life = node.member(&node.local()).unwrap().life();
         owner.is_ambiguous |= node.live_members() > 1 && Some(owner.life) <= owner.former_life_max;

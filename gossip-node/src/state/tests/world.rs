@@ -20,7 +20,7 @@ pub(super) struct Process {
     pub(super) node: Node<SocketAddr>,
     pub(super) replicator: Replicator,
     /// The next deadline of the core or the replicator.
-    due: Instant,
+    next_deadline: Instant,
 }
 
 /// A machine, whose settings outlast its processes.
@@ -116,7 +116,7 @@ impl World {
             keeps_departed: false,
         };
         let replicator = Replicator::new(limits, wall + self.now.as_nanos(), self.rng.next_u64());
-        self.hosts[host].process = Some(Process { node, replicator, due: self.now });
+        self.hosts[host].process = Some(Process { node, replicator, next_deadline: self.now });
 
         self.checker.on_start(host);
         let seeds = seeds.iter().copied().map(address).collect();
@@ -194,7 +194,7 @@ impl World {
                 .hosts
                 .iter()
                 .zip(0..)
-                .filter_map(|(host, index)| Some((host.process.as_ref()?.due, Some(index))));
+                .filter_map(|(host, index)| Some((host.process.as_ref()?.next_deadline, Some(index))));
             let arrival = self.in_flight.first_key_value().map(|(&(at, _), _)| (at, None));
             let Some((at, host)) = timers.chain(arrival).min().filter(|&(at, _)| at <= end) else {
                 break;
@@ -222,7 +222,7 @@ impl World {
     fn drive_host(&mut self, host: usize) {
         let now = self.now;
         let memory = self.hosts[host].memory_max;
-        let Process { node, replicator, due } = self.hosts[host].process.as_mut().unwrap();
+        let Process { node, replicator, next_deadline: due } = self.hosts[host].process.as_mut().unwrap();
 
         while let Some(event) = node.poll_event() {
             replicator.on_event(NodeView { now, node }, &event);
@@ -230,7 +230,7 @@ impl World {
                 self.checker.on_forgotten(host, host_of(addr));
             }
         }
-        self.checker.on_member(node);
+        self.checker.record_life(node);
 
         if self.has_planted_bug {
             // Pins keep a transfer at one version of a state. Without them, it chases the newest state.

@@ -63,7 +63,7 @@ pub(super) fn compare(result: &Path, clusters: u32, seed: u64, threads: Option<u
 
     plan.set_root_seed(seed);
     // The plan now repeats each size and setting `clusters` times, with seeds of their own.
-    let plan = plans::band_plan(plan, clusters);
+    let plan = plans::comparison_plan(plan, clusters);
     let threads = plans::threads_for(&plan, &plan.runs(), threads)?;
     let show_progress = Show::Yes;
     let medians = measure(&plan, threads, show_progress, |measured| median(measured.all_know_ms()))

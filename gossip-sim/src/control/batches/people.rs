@@ -13,7 +13,7 @@ impl World {
     /// Lets a user make at most one random request that concerns batches. Returns whether a request was made.
     pub(in super::super) fn make_batch_request(&mut self) -> bool {
         let who = "olga".to_owned();
-        let draw = &mut self.base.draw;
+        let draw = &mut self.context.draw;
         let tables = &self.server.store.batches;
         let batch = tables.batches.keys().nth_back(draw.below(3) as usize).copied();
 
@@ -22,7 +22,7 @@ impl World {
             (15..19, Some(batch)) => Request::Cancel { who, batch },
             (19..40, Some(id)) => {
                 // Like the real server, save the pending decisions before reading the database.
-                self.server.flush(&mut self.base, &mut self.network);
+                self.server.flush(&mut self.context, &mut self.network);
                 Request::Retry {
                     who,
                     batch: Box::new(self.server.store.batches.batches[&id].clone()),
@@ -33,21 +33,21 @@ impl World {
                 let labels = [("slots".to_owned(), draw.between(1, 3).to_string())].into();
                 // Save the pending starts under the old label first, because the checker compares each start with the
                 // label that is saved with it.
-                self.server.flush(&mut self.base, &mut self.network);
+                self.server.flush(&mut self.context, &mut self.network);
                 self.server
-                    .request(&self.base, engine::Request::Label { who, host, labels });
+                    .request(&self.context, engine::Request::Label { who, host, labels });
                 return true;
             }
             _ => return false,
         };
 
-        self.server.request_batch(&self.base, request);
+        self.server.request_batch(&self.context, request);
         true
     }
 
     /// Draws a random batch, whose items are either numbers or the lines of a list.
     fn draw_batch(&mut self, who: String) -> Start {
-        let draw = &mut self.base.draw;
+        let draw = &mut self.context.draw;
         let on = draw
             .pick(&["all", "all", "h1,h2", "h2"])
             .to_owned()

@@ -63,7 +63,7 @@ fn with_site<T>(hosts: &[Host], name: &str, inspect: impl FnOnce(&UpdateSite) ->
         .iter()
         .find(|host| host.name == name)
         .expect("a host of this world");
-    inspect(&host.machine.borrow().site)
+    inspect(&host.machine.borrow().update_site)
 }
 
 impl UpdateChecker {
@@ -74,7 +74,7 @@ impl UpdateChecker {
     /// Checks what the machines did since the last call.
     pub(in super::super) fn check_events(&mut self, store: &Store, hosts: &[Host]) -> NamedVerdict {
         for host in hosts {
-            let events = std::mem::take(&mut host.machine.borrow().site.software_mut().events);
+            let events = std::mem::take(&mut host.machine.borrow().update_site.software_mut().events);
             for (ticket, event) in events {
                 self.on_machine_event(store, hosts, store.updates.update_by_ticket(&ticket), &host.name, event)?;
             }

@@ -1,8 +1,8 @@
 //! The simulated users of updates and patches (upgrades of installed packages). At random, they start them, extend them
 //! to more hosts, cancel them and roll them back.
 //!
-//! `draw` is the source of random numbers, and `draw.chance` takes a percentage. A machine's `site` holds its installed
-//! software.
+//! `draw` is the source of random numbers, and `draw.chance` takes a percentage. A machine's `update_site` holds its
+//! installed software.
 
 use std::time::Duration;
 
@@ -22,17 +22,17 @@ impl World {
         let who = "olga".to_owned();
         let tables = &self.server.store.updates;
         // The request concerns the newest update in two of three cases, and otherwise the one before it.
-        let age = self.base.draw.below(3).saturating_sub(1) as usize;
+        let age = self.context.draw.below(3).saturating_sub(1) as usize;
         let update = tables.updates.keys().nth_back(age).copied();
         let last_job = self.server.store.jobs.keys().next_back().copied();
 
-        let request = match (self.base.draw.below(1000), update, last_job) {
+        let request = match (self.context.draw.below(1000), update, last_job) {
             (0..40, ..) => Request::Start(Box::new(self.draw_update(who))),
             (40..44, Some(update), _) => Request::Cancel { who, update },
-            (44..46, _, Some(job)) => return self.server.request(&self.base, engine::Request::Cancel { who, job }),
+            (44..46, _, Some(job)) => return self.server.request(&self.context, engine::Request::Cancel { who, job }),
             (46..80, Some(id), _) => {
                 // Like the real server, save the pending decisions before reading the database.
-                self.server.flush(&mut self.base, &mut self.network);
+                self.server.flush(&mut self.context, &mut self.network);
                 let tables = &self.server.store.updates;
                 Request::RollBackHosts {
                     who,
@@ -43,27 +43,27 @@ impl World {
             _ => return,
         };
 
-        self.server.request_update(&self.base, request);
+        self.server.request_update(&self.context, request);
     }
 
     /// Draws a random update or patch. Some updates repeat the previous version, and some versions are broken on one
     /// host.
     fn draw_update(&mut self, who: String) -> Start {
-        let draw = &mut self.base.draw;
+        let draw = &mut self.context.draw;
         // A ticket is the unique random name of an update.
         let ticket = draw.below(u64::MAX);
         let last = self.server.store.updates.updates.values().next_back();
         let is_patch = draw.chance(25);
         let version = match last.filter(|last| !is_patch && !last.release.is_patch() && draw.chance(30)) {
             Some(last) => last.release.version.clone(),
-            None => self.base.now.steady.as_millis().to_string(),
+            None => self.context.now.steady.as_millis().to_string(),
         };
 
         if draw.chance(25) && last.is_none_or(|last| last.release.version != version) {
             let host = &self.hosts[draw.below(self.hosts.len() as u64) as usize];
             host.machine
                 .borrow()
-                .site
+                .update_site
                 .software_mut()
                 .broken_versions
                 .insert(version.clone());
@@ -74,7 +74,7 @@ impl World {
         for host in self.hosts.iter().filter(|_| is_patch && !draw.chance(10)) {
             host.machine
                 .borrow()
-                .site
+                .update_site
                 .software_mut()
                 .offered_version
                 .clone_from(&version);

@@ -123,7 +123,7 @@ impl UpdateSite {
             let mut software = self.software_mut();
             software.now = now;
             software.draw = RandomStream::new(base.draw.below(u64::MAX), "software");
-            software.failure_percent = u64::from(base.draw_fault(300));
+            software.failure_percent = u64::from(base.fault_per_mille(300));
             software.run_scripts();
 
             let is_due = |name: &&str| {

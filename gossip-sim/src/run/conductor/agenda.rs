@@ -64,13 +64,13 @@ impl Conductor<'_> {
         let weights = [
             join_cost * 0.7,
             join_cost * 0.3,
-            self.extended.extensions.idle.get().as_secs_f64(),
+            self.extended_plan.extensions.idle.get().as_secs_f64(),
             event_cost,
         ];
 
         let done = weights[..stage as usize].iter().sum::<f64>() + weights[stage as usize] * share;
         // The last 3 % are reserved for the end of the run.
-        self.gauge.share(0.97 * done / weights.iter().sum::<f64>());
+        self.progress_gauge.share(0.97 * done / weights.iter().sum::<f64>());
     }
 
     /// Runs the cluster up to the virtual time `until`, without carrying out tasks. Fails if a record could not be
@@ -79,7 +79,7 @@ impl Conductor<'_> {
         while self.now() < until {
             self.cluster.run_to(until.min(self.now() + PROGRESS_INTERVAL));
             // The gauge passes the virtual time and the number of steps on to the progress display.
-            self.gauge.at(self.now(), self.cluster.stats().steps);
+            self.progress_gauge.at(self.now(), self.cluster.stats().steps);
             self.remove_left_nodes();
         }
         Ok(self.cluster.observer_mut().take_write_error()?)

@@ -24,7 +24,7 @@ const DEATH_TIMEOUT_MIN: Duration = Duration::from_secs(60);
 impl Conductor<'_> {
     /// Carries out all tasks that are still scheduled, and then waits until the cluster has recovered from the faults.
     pub(super) fn await_recovery(&mut self) -> Result<(), RunError> {
-        self.gauge.phase("waiting for the end of all faults");
+        self.progress_gauge.phase("waiting for the end of all faults");
         while let Some((&(until, _), _)) = self.agenda.last_key_value() {
             self.wait_until(until)?;
         }

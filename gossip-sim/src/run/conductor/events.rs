@@ -47,7 +47,7 @@ impl Conductor<'_> {
         for index in 0..count {
             let start = begin + origins::start(self.run.seed, self.key, index, every);
             self.measure_until(start, &mut unmeasured)?;
-            self.gauge.phase(&format!("event {} of {count}", index + 1));
+            self.progress_gauge.phase(&format!("event {} of {count}", index + 1));
 
             let event = self.start_event(index)?;
             started.extend(event);
@@ -74,7 +74,10 @@ impl Conductor<'_> {
     /// returns `None`.
     fn start_event(&mut self, index: u32) -> Result<Option<(usize, Duration)>, RunError> {
         let Some(origin) = self.choose_origin(index)? else {
-            self.warn(origins::not_started(index, self.extended.origin(&self.key.setting)));
+            self.warn(origins::not_started(
+                index,
+                self.extended_plan.origin(&self.key.setting),
+            ));
             return Ok(None);
         };
 
@@ -151,7 +154,11 @@ impl Conductor<'_> {
     /// preferably one that no fault hits within the event's quiet time. If no node is awake, the run waits for one
     /// until the time limit.
     fn choose_origin(&mut self, index: u32) -> Result<Option<NodeId>, RunError> {
-        if let Some(chosen) = self.extended.origin(&self.key.setting).map(|name| self.node_id(name)) {
+        if let Some(chosen) = self
+            .extended_plan
+            .origin(&self.key.setting)
+            .map(|name| self.node_id(name))
+        {
             self.mark_joined_alive();
             let host = self.hosts[chosen as usize];
             return Ok((host.is_living() && host.state != HostState::Joining).then_some(chosen));

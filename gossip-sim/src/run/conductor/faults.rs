@@ -86,7 +86,7 @@ impl Conductor<'_> {
     fn impair(&mut self, strike: &Strike, victims: &[NodeId], outage: Option<(HostState, Duration)>) {
         // This is the fault's model for the network emulator. Its peers are node ids, which become endpoints below.
         let model = self
-            .extended
+            .extended_plan
             .model(self.run, strike, self.hosts.len() as NodeId)
             .expect("it affects datagrams");
         let model = model.map(|&peer| Endpoint(peer.into()));
@@ -109,7 +109,7 @@ impl Conductor<'_> {
 
         // Leaving takes several gossip rounds. With exclusive traffic, news travels only on the application's messages
         // and the rounds are slowed to one a day, so the node needs its original configuration back.
-        let traffic = self.extended.traffic(&self.key.setting);
+        let traffic = self.extended_plan.traffic(&self.key.setting);
         if traffic.is_some_and(|traffic| traffic.exclusive) {
             self.reconfigure(id, self.config.clone());
         }

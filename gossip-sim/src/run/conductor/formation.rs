@@ -29,7 +29,7 @@ impl Conductor<'_> {
     /// the other, or all at once through the first node.
     pub(super) fn form_cluster(&mut self) -> Result<(), RunError> {
         let size = self.key.size;
-        self.gauge.phase("joining");
+        self.progress_gauge.phase("joining");
 
         let burst = self.plan.cluster.start == Start::Burst;
         let interval = if burst {
@@ -47,7 +47,7 @@ impl Conductor<'_> {
 
         let started = self.now();
         let limit = self.plan.cluster.convergence_limit;
-        self.gauge.phase("converging");
+        self.progress_gauge.phase("converging");
 
         // Each check covers only the nodes that were behind at the previous check. `fewest_behind` is only for the
         // progress display.
@@ -98,7 +98,7 @@ impl Conductor<'_> {
 
     /// Waits until no node spreads updates about members, so that the joins do not count as the cost of events.
     pub(super) fn await_end_of_join_gossip(&mut self) -> Result<(), RunError> {
-        self.gauge.phase("waiting for the end of join news");
+        self.progress_gauge.phase("waiting for the end of join news");
         let started = self.now();
         let limit = self.plan.cluster.convergence_limit;
 
@@ -122,7 +122,7 @@ impl Conductor<'_> {
 
     /// Starts the application traffic, if the setting has any.
     pub(super) fn start_traffic(&mut self) {
-        let Some(traffic) = self.extended.traffic(&self.key.setting) else {
+        let Some(traffic) = self.extended_plan.traffic(&self.key.setting) else {
             return;
         };
         if let Some(config) = traffic.config(&self.config) {
@@ -148,7 +148,7 @@ impl Conductor<'_> {
             return Ok(());
         }
 
-        self.gauge.phase("idle");
+        self.progress_gauge.phase("idle");
         let started = self.now();
         let before = self.cluster.observer().traffic_reading(started);
         (0..self.key.size).for_each(|id| self.cluster.observer_mut().record_traffic(started, id));
@@ -171,7 +171,7 @@ impl Conductor<'_> {
 
     /// Starts all nodes with the complete member table, so that they need not join.
     pub(super) fn preload(&mut self) {
-        self.gauge.phase("preloading");
+        self.progress_gauge.phase("preloading");
         // Each member has its address, incarnation 0 and no metadata.
         let members = MemberTable::new((0..self.key.size).map(|id| (SocketAddr::of(id), 0, &[][..])));
         for id in 0..self.key.size {

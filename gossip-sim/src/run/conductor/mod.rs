@@ -95,7 +95,7 @@ impl Host {
 
 /// What a run does between the formation of its cluster and its first event.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Prelude {
+pub(super) enum WarmUp {
     /// Nothing. This reproduces logs from before schema 1.4.
     None,
     /// The run waits until the gossip about the joins has died down, and then leaves the cluster idle for this time.
@@ -105,10 +105,10 @@ pub(super) enum Prelude {
 /// The state of one run. The submodules add the methods for its stages.
 pub(super) struct Conductor<'a> {
     /// The plan together with its extensions, which are the keys that `Plan` has no field for.
-    extended: &'a ExtendedPlan,
+    extended_plan: &'a ExtendedPlan,
     plan: &'a Plan,
     run: &'a Run,
-    prelude: Prelude,
+    warm_up: WarmUp,
     /// The cluster size and the name of the setting, which identify the run.
     key: &'a RunKey,
     setting: &'a Setting,
@@ -133,7 +133,7 @@ pub(super) struct Conductor<'a> {
     /// The nodes that crashed and will not restart, each with the time of its crash.
     crashed: Vec<(NodeId, Duration)>,
     /// The progress of this run, for the display.
-    gauge: &'a Gauge,
+    progress_gauge: &'a Gauge,
     measured: Measured,
 }
 
@@ -142,7 +142,7 @@ impl<'a> Conductor<'a> {
     pub(super) fn new(
         extended: &'a ExtendedPlan,
         run: &'a Run,
-        prelude: Prelude,
+        prelude: WarmUp,
         recorder: Recorder,
         gauge: &'a Gauge,
     ) -> Result<Self, RunError> {
@@ -158,10 +158,10 @@ impl<'a> Conductor<'a> {
         cluster.set_time_per_byte(extended.time_per_byte(&key.setting));
 
         Ok(Self {
-            extended,
+            extended_plan: extended,
             plan,
             run,
-            prelude,
+            warm_up: prelude,
             key,
             setting,
             config: extended.protocol(&key.setting).config().map_err(RunError::Plan)?,
@@ -174,7 +174,7 @@ impl<'a> Conductor<'a> {
             next_task_number: 0,
             run_start: Duration::ZERO,
             crashed: Vec::new(),
-            gauge,
+            progress_gauge: gauge,
             measured: Measured::default(),
         })
     }
@@ -208,7 +208,7 @@ impl<'a> Conductor<'a> {
     /// Forms the cluster, goes through the warm-up, schedules the faults, and broadcasts all events.
     fn conduct(&mut self) -> Result<(), RunError> {
         self.strikes = self
-            .extended
+            .extended_plan
             .strikes(self.run, &self.names)
             .map_err(|error| RunError::Plan(error.to_string()))?;
 
@@ -218,7 +218,7 @@ impl<'a> Conductor<'a> {
         }
         self.cluster.observer_mut().on_formed();
 
-        if let Prelude::Idle(idle) = self.prelude {
+        if let WarmUp::Idle(idle) = self.warm_up {
             if let Some(warning) = self.plan.network_of(self.setting).warning() {
                 self.warn(warning);
             }
@@ -228,7 +228,7 @@ impl<'a> Conductor<'a> {
         }
 
         let before = self.cluster.observer().traffic_reading(self.now());
-        let mut faults = self.extended.describe_faults(&self.key.setting);
+        let mut faults = self.extended_plan.describe_faults(&self.key.setting);
         faults.extend(
             self.setting
                 .network
@@ -249,7 +249,7 @@ impl<'a> Conductor<'a> {
             self.run_stream(every.get())?;
         } else {
             for index in 0..count {
-                self.gauge.phase(&format!("event {} of {count}", index + 1));
+                self.progress_gauge.phase(&format!("event {} of {count}", index + 1));
                 if index > 0 {
                     self.wait_random_phase(index)?;
                 }

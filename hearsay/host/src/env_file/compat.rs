@@ -22,7 +22,7 @@ type Assignment = (usize, (String, String));
 pub(crate) fn parse(bytes: &[u8]) -> Result<EnvFile, Diagnostic> {
     // Valid UTF-8 bypasses `decode`, which would turn a carriage return within a literal value into a line break.
     let text = str::from_utf8(bytes).map_or_else(|_| decode(bytes), |text| Ok(text.to_owned()))?;
-    let text = base::text::strip_mark(&text);
+    let text = base::text::strip_bom(&text);
     let literal_file = |literal: Vec<Assignment>, warnings| EnvFile {
         variables: literal.into_iter().map(|(_, variable)| variable).collect(),
         warnings,

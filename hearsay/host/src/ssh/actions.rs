@@ -90,7 +90,7 @@ fn run_command(
     let mut files = vec![("stdin", options.stdin.as_deref().unwrap_or_default())];
     let mut file_name = "";
     if let Some((text, name)) = options.script.as_ref().zip(exec.command.first()) {
-        let text = base::text::strip_mark(text);
+        let text = base::text::strip_bom(text);
         let interpreter = script::interpreter(text).map_err(|problem| format!("{name}:1: {problem}"))?;
         let script_path = r#""$dir/run/$script""#.to_owned();
         argv.splice(..1, interpreter.into_iter().map(quote).chain([script_path]));
@@ -134,7 +134,7 @@ fn read_secrets(remote: &RemoteMachine, path: &str, task: &mut Task<'_>) -> Resu
         ScriptEnd::Exited(0) if bytes.len() <= CAPTURED_BYTES_MAX => Ok(exec::parse_secrets(path, &bytes, task)?),
         ScriptEnd::Exited(_) => {
             let rule = format!("it must be a file of at most {CAPTURED_BYTES_MAX} bytes");
-            Err(script.error_with_refusal(&format!("cannot read the secrets in {path}: {rule}")))
+            Err(script.error_with_sudo_refusal(&format!("cannot read the secrets in {path}: {rule}")))
         }
         ScriptEnd::ConnectionLost(reason) => Err(format!("cannot read the secrets in {path}: {reason}").into()),
     }
@@ -176,7 +176,7 @@ fn put_file(
     // The script's error message may begin in the middle of a line, if the output of the user's check lacks a final
     // newline.
     match task.last_line().split_once("hearsay: ").filter(|_| code == 1) {
-        Some((_, reason)) => Err(script.error_with_refusal(reason)),
+        Some((_, reason)) => Err(script.error_with_sudo_refusal(reason)),
         None => Ok(code),
     }
 }

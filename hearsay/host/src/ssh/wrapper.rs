@@ -140,7 +140,7 @@ impl RemoteScript<'_> {
     }
 
     /// Returns an error with this reason, to which sudo's reason is added if sudo has refused.
-    pub(super) fn error_with_refusal(&self, reason: &str) -> TaskStop {
+    pub(super) fn error_with_sudo_refusal(&self, reason: &str) -> TaskStop {
         self.sudo_refusal
             .as_ref()
             .map_or_else(|| reason.to_owned(), |refusal| format!("{reason}; {refusal}"))

@@ -74,7 +74,7 @@ impl ComponentFolder {
     }
 
     /// Returns the agent's data folder.
-    pub(super) fn data(&self) -> &Path {
+    pub(super) fn data_folder(&self) -> &Path {
         self.path.ancestors().nth(2).unwrap_or(&self.path)
     }
 
@@ -110,7 +110,7 @@ impl ComponentFolder {
     /// for them.
     pub(super) fn create(&self) -> Result<(), String> {
         for folder in [
-            self.data().join("components"),
+            self.data_folder().join("components"),
             self.path.clone(),
             self.root(),
             self.releases(),

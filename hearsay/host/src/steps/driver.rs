@@ -255,7 +255,7 @@ impl UpdateKind for Driver {
         // A new network driver may cut the host off from the server, so the host itself must decide to restore the old
         // one.
         if side == Side::New && record.phase == Phase::Installing {
-            check_server_reachable(context.component.data())
+            check_server_reachable(context.component.data_folder())
                 .map_err(|error| format!("the server is not reachable: {error}"))?;
         }
         Ok(())

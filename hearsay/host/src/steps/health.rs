@@ -55,7 +55,7 @@ pub(super) fn check(context: &mut StepContext, record: &Record, side: Side, is_r
     kind::for_release(release)?.check_health(context, record, side)?;
 
     for name in healthy {
-        check_other_component(context, ComponentFolder::new(context.component.data(), &name))
+        check_other_component(context, ComponentFolder::new(context.component.data_folder(), &name))
             .map_err(|reason| format!("{name}: {reason}"))?;
     }
 
@@ -99,7 +99,7 @@ fn check_other_component(context: &mut StepContext, other: ComponentFolder) -> R
 
 /// Returns the names of the other components that are healthy now, and warns about the rest.
 pub(super) fn healthy_components(context: &mut StepContext) -> Result<Vec<String>, String> {
-    let data = context.component.data().to_owned();
+    let data = context.component.data_folder().to_owned();
     let own_name = context.component.name();
 
     let mut healthy = Vec::new();

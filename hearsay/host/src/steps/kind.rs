@@ -149,7 +149,7 @@ impl StepContext {
             StepOutput::new(component.state_file("output.log"), has_task),
         )?;
         Ok(Self {
-            notes: ReportWriter::new(component.data(), ticket),
+            notes: ReportWriter::new(component.data_folder(), ticket),
             component,
             shell,
             package_lock: None,
@@ -177,7 +177,9 @@ impl StepContext {
 
         let file = folder.join(artifact.as_str());
         self.shell.log(&format!("downloading {}", &artifact.as_str()[..12]));
-        transfer::fetch(self.component.data(), artifact, &file, &mut |line| self.shell.log(line))?;
+        transfer::fetch(self.component.data_folder(), artifact, &file, &mut |line| {
+            self.shell.log(line)
+        })?;
         Ok(file)
     }
 }

@@ -70,7 +70,7 @@ const DRAIN_VERB: &str = "keep-output";
 ///
 /// The runner, the process that starts a step for a task, takes the reason for a failure from the last line of the
 /// output.
-pub fn from_agent() -> Option<Result<ExitCode, Error>> {
+pub fn run_if_requested() -> Option<Result<ExitCode, Error>> {
     let mut arguments = std::env::args_os().skip(1);
     arguments.next().filter(|command| command == "step")?;
 

@@ -10,7 +10,7 @@ use control::model::release::Kind;
 
 use super::kind::StepContext;
 use super::neighbours::Neighbours;
-use super::packages::has_other_root;
+use super::packages::uses_dpkg_root;
 use super::services::{self, Unit};
 use super::stale::StaleProcesses;
 
@@ -33,7 +33,7 @@ pub(super) fn restart_and_report(
     let is_identical = record.findings.is_identical;
     let has_changed_packages = !is_identical && matches!(release.kind, Kind::Apt | Kind::Dnf);
     // Packages below another root folder (`DPKG_ROOT`) do not concern the processes of this machine.
-    if has_other_root() || !(release.is_patch() || has_changed_packages) {
+    if uses_dpkg_root() || !(release.is_patch() || has_changed_packages) {
         return Ok(());
     }
 
@@ -110,7 +110,7 @@ fn units_to_restart(context: &mut StepContext, record: &Record, stale: &StalePro
     units.extend(
         further
             .into_iter()
-            .filter(|unit| unit.is_active() && !unit.is_job() && !unit.has_value("Type", "oneshot")),
+            .filter(|unit| unit.is_active() && !unit.is_occasional() && !unit.has_value("Type", "oneshot")),
     );
     Ok(units)
 }

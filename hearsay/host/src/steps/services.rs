@@ -95,7 +95,7 @@ impl Unit {
 
     /// Returns whether the unit runs for one occasion, such as a timer, a connection or a login. Starting such a unit
     /// again would repeat work or make no sense.
-    pub(super) fn is_job(&self) -> bool {
+    pub(super) fn is_occasional(&self) -> bool {
         let is_occasion = |trigger: &str| !trigger.ends_with(".socket") || self.name.contains('@');
         let is_session = self.name.starts_with("user@") || self.name.contains("getty");
         self.has_value("Transient", "yes") || self.property_values("TriggeredBy").any(is_occasion) || is_session

@@ -234,7 +234,7 @@ impl Surroundings for ComponentSite {
 
     async fn prepare(&mut self, ticket: &Ticket, new: &Release, current: Option<&Record>) -> Result<Findings, String> {
         let kind = kind::for_release(new)?;
-        let others = report::read_facts(self.context.component.data())
+        let others = report::read_facts(self.context.component.data_folder())
             .components
             .unwrap_or_default();
         if !new.is_patch() && others.iter().filter(|other| other.name != new.name).count() >= COMPONENTS_MAX {
@@ -344,7 +344,7 @@ impl Surroundings for ComponentSite {
 
     async fn commit(&mut self, record: &Record) -> Result<(), String> {
         if packages::changes_hearsay(record) {
-            own::await_connection(self.context.component.data(), record.release.ready)?;
+            own::await_connection(self.context.component.data_folder(), record.release.ready)?;
         }
 
         self.context.shell.set_time_limit(record.release.timeout);

@@ -109,7 +109,7 @@ fn extract_entry(entry: &mut Entry<'_, impl Read>, tree: &mut Tree<'_>) -> io::R
             let whole = FileLayout {
                 size,
                 parts: vec![(0, size)],
-                stored,
+                stored_bytes: stored,
                 mode,
                 modified,
             };
@@ -119,7 +119,7 @@ fn extract_entry(entry: &mut Entry<'_, impl Read>, tree: &mut Tree<'_>) -> io::R
                 Some(header) => {
                     let (size, name, parts) = header.into_layout(name, entry, stored)?;
                     let stored = parts.iter().map(|&(_, length)| length).sum();
-                    tree.add_file(&name, &FileLayout { size, stored, parts, ..whole }, entry)
+                    tree.add_file(&name, &FileLayout { size, stored_bytes: stored, parts, ..whole }, entry)
                 }
                 None => tree.add_file(&name, &whole, entry),
             }

@@ -68,7 +68,7 @@ pub(super) struct FileLayout {
     /// The offset and the length of each part of the file that the archive contains, in order. The gaps are holes.
     pub(super) parts: Vec<(u64, u64)>,
     /// The number of bytes that the archive stores. If it is less than `size`, blocks of zeros become holes.
-    pub(super) stored: u64,
+    pub(super) stored_bytes: u64,
     pub(super) mode: u32,
     /// The modification time, in seconds since 1970.
     pub(super) modified: Option<u64>,
@@ -110,13 +110,13 @@ impl<'a> Tree<'a> {
 
     /// Creates a regular file, and reads its parts from `source`.
     pub(super) fn add_file(&mut self, name: &Path, layout: &FileLayout, source: &mut impl Read) -> io::Result<()> {
-        self.budget.charge_entry(layout.size, layout.stored)?;
+        self.budget.charge_entry(layout.size, layout.stored_bytes)?;
         let path = self.prepare_path(name)?;
         let mut file = create_or_replace(&path, || {
             File::options().write(true).create_new(true).mode(0o600).open(&path)
         })?;
 
-        let is_sparse = layout.stored < layout.size;
+        let is_sparse = layout.stored_bytes < layout.size;
         let piece_max = if is_sparse {
             DISK_BLOCK_BYTES
         } else {

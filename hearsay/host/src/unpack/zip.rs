@@ -107,7 +107,7 @@ fn extract_entry(entry: &mut ZipFile<'_, impl Read>, tree: &mut Tree<'_>) -> io:
             let content = FileLayout {
                 size,
                 parts: vec![(0, size)],
-                stored: size,
+                stored_bytes: size,
                 mode,
                 modified: modification_time(entry),
             };

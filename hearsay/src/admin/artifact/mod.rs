@@ -19,7 +19,7 @@ use serde_json::value::RawValue;
 use crate::client::{Client, parse};
 use crate::error::Error;
 use crate::output;
-pub(super) use send::{Outage, send};
+pub(super) use send::{TransferOutage, send};
 use source::{OpenedInput, UploadSource};
 
 /// The largest number of artifacts that one request lists.

@@ -36,7 +36,7 @@ struct UploadStatus {
 
 /// Tracks the current interruption of a transfer. It holds the time of the first failure since the last progress.
 #[derive(Default)]
-pub(in crate::admin) struct Outage(Option<Instant>);
+pub(in crate::admin) struct TransferOutage(Option<Instant>);
 
 struct ResumableUpload<'a> {
     client: &'a Client,
@@ -50,7 +50,7 @@ struct ResumableUpload<'a> {
     /// True once the server has reported a checksum mismatch. The upload then starts again once, because the bytes that
     /// an earlier command uploaded may have been damaged.
     has_restarted: bool,
-    outage: Outage,
+    outage: TransferOutage,
     bar: ProgressBar,
 }
 
@@ -63,7 +63,7 @@ pub(in crate::admin) async fn send(client: &Client, source: &UploadSource) -> Re
         part_bytes: PART_BYTES_INITIAL,
         part_bytes_max: PART_BYTES_MAX,
         has_restarted: false,
-        outage: Outage::default(),
+        outage: TransferOutage::default(),
         bar: bar::new("uploading", Some(source.size)),
     };
 
@@ -154,7 +154,7 @@ impl ResumableUpload<'_> {
     }
 }
 
-impl Outage {
+impl TransferOutage {
     /// Records that the transfer has made progress, so that the next failure starts a new timeout.
     pub(in crate::admin) fn end(&mut self) {
         self.0 = None;

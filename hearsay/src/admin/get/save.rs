@@ -19,7 +19,7 @@ use rustix::io::Errno;
 use sha2::{Digest as _, Sha256};
 
 use super::unpack::{ArchiveTotals, unpack};
-use crate::admin::artifact::Outage;
+use crate::admin::artifact::TransferOutage;
 use crate::client::{Client, ResponseReader, encode};
 use crate::error::Error;
 
@@ -96,7 +96,7 @@ impl DownloadFolder {
         let cannot_write = |error: io::Error| Error::Failed(format!("cannot write {path}: {error}"));
 
         let mut partial = None::<PartialDownload>;
-        let mut outage = Outage::default();
+        let mut outage = TransferOutage::default();
         let partial = loop {
             let attempt = async {
                 let offset = partial.as_ref().map_or(0, |partial| partial.received);

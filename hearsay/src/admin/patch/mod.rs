@@ -107,7 +107,7 @@ pub(super) struct PackageUpgrades {
 
 impl PackageUpgrades {
     /// Formats the upgrades as a table, with the security updates first.
-    pub(super) fn table(&self) -> String {
+    pub(super) fn format_table(&self) -> String {
         let row = |UpgradeGroup { upgrade, hosts }: &UpgradeGroup| {
             let notes = [
                 upgrade.security.then_some("security"),

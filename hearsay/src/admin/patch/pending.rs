@@ -108,7 +108,7 @@ impl PatchListArguments {
     /// Prints the table of pending updates, the notes about hosts, and a summary.
     fn print(&self, found: &PackageUpgrades, hosts: &[HostSearch]) -> Result<(), Error> {
         if !found.packages.is_empty() {
-            output::print(found.table())?;
+            output::print(found.format_table())?;
         }
 
         let lines = hosts.iter().flat_map(|host| {

@@ -41,9 +41,9 @@ const LOG_TAIL_BYTES: u64 = 8 << 10;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum UpdateGoal {
     /// The version that the update installs.
-    New,
+    NewVersion,
     /// The version from before the update. This is the goal of `cancel` and `rollback`.
-    Old,
+    RolledBack,
 }
 
 /// Follows an update, given as the JSON `text` that the server has returned, and fails unless it reaches `goal`.
@@ -161,7 +161,7 @@ async fn poll_until_settled(client: &Client, mut text: String, is_quiet: bool) -
         if has_prepared && !has_listed_packages {
             has_listed_packages = true;
             if !is_quiet && !saved.update.packages.is_empty() {
-                print_line(parse::<PackageUpgrades>(&text)?.table());
+                print_line(parse::<PackageUpgrades>(&text)?.format_table());
             }
         }
 
@@ -269,8 +269,8 @@ async fn print_outcome(
         .iter()
         .all(|row| matches!(row.state, HostState::Untouched | HostState::Skipped));
     let is_reached = match goal {
-        UpdateGoal::New => state == State::Successful,
-        UpdateGoal::Old => state == State::RolledBack || (state == State::Failed && is_unchanged),
+        UpdateGoal::NewVersion => state == State::Successful,
+        UpdateGoal::RolledBack => state == State::RolledBack || (state == State::Failed && is_unchanged),
     };
 
     if json.is_none() {

@@ -128,7 +128,7 @@ pub(super) async fn follow_new(
     interrupts: Interrupts,
 ) -> Result<(), Error> {
     let text = client.get(&format!("{}/{id}", family.api_path())).await?;
-    follow::run(client, text, UpdateGoal::New, json, Some(interrupts)).await
+    follow::run(client, text, UpdateGoal::NewVersion, json, Some(interrupts)).await
 }
 
 impl UpdateOperation {
@@ -136,15 +136,15 @@ impl UpdateOperation {
         let path = format!("{}/{id}", family.api_path());
         let (text, goal) = match self {
             Self::Show { follow: false } => return show::print_details(&client.get(&path).await?, json),
-            Self::Show { follow: true } => (client.get(&path).await?, UpdateGoal::New),
+            Self::Show { follow: true } => (client.get(&path).await?, UpdateGoal::NewVersion),
             // Cancelling and rolling back succeed if the hosts end up with the version from before the update.
             Self::Cancel => (
                 client.send("POST", &format!("{path}/cancel"), "").await?,
-                UpdateGoal::Old,
+                UpdateGoal::RolledBack,
             ),
             Self::RollBack => (
                 client.send("POST", &format!("{path}/rollback"), "").await?,
-                UpdateGoal::Old,
+                UpdateGoal::RolledBack,
             ),
         };
 

@@ -141,7 +141,7 @@ impl RolloutFlags {
         match interrupts {
             None if json => output::print(text),
             None => output::print(format_args!("{noun} {id}")),
-            interrupts => follow::run(client, text, UpdateGoal::New, json, interrupts).await,
+            interrupts => follow::run(client, text, UpdateGoal::NewVersion, json, interrupts).await,
         }
     }
 }

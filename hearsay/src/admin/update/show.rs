@@ -144,7 +144,7 @@ pub(super) fn print_details(text: &str, json: bool) -> Result<(), Error> {
         update.created_at
     ))?;
     if !update.packages.is_empty() {
-        output::print(parse::<PackageUpgrades>(text)?.table())?;
+        output::print(parse::<PackageUpgrades>(text)?.format_table())?;
     }
 
     let cells = |row: &UpdateHost| {

@@ -71,7 +71,7 @@ impl SerfFiles {
 
     /// Removes a Boolean key, and returns the first place that sets it to true, if any. A later file cannot reset it to
     /// false.
-    pub(super) fn take_bool(&mut self, key: &str) -> Result<Option<KeyLocation>, Error> {
+    pub(super) fn take_if_true(&mut self, key: &str) -> Result<Option<KeyLocation>, Error> {
         Ok(self
             .take::<bool>(key, "true or false")?
             .into_iter()

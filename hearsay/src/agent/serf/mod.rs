@@ -200,7 +200,7 @@ impl SerfImport<'_> {
             warnings.push(place.differs_warning(format!("members that failed or left are all listed for {lifetime}")));
         }
 
-        if let Some(place) = self.files.take_bool("disable_coordinates")?
+        if let Some(place) = self.files.take_if_true("disable_coordinates")?
             && *config.protocol.coordinates_max.get_or_insert(0) != 0
         {
             warnings.push(overridden_warning(&place, "protocol"));
@@ -224,7 +224,7 @@ impl SerfImport<'_> {
         }
 
         let program = &mut self.settings.program;
-        let leaves = self.files.take_bool("leave_on_terminate")?;
+        let leaves = self.files.take_if_true("leave_on_terminate")?;
         if !self.settings.explicit_keys.contains("leave_on_terminate") {
             program.leave_on_terminate = leaves.is_some();
         }
@@ -236,8 +236,8 @@ impl SerfImport<'_> {
                 .push(overridden_warning(&place, "leave_on_terminate"));
         }
 
-        program.replay_on_join = self.files.take_bool("replay_on_join")?.is_some();
-        program.skip_leave_on_interrupt = self.files.take_bool("skip_leave_on_interrupt")?.is_some();
+        program.replay_on_join = self.files.take_if_true("replay_on_join")?.is_some();
+        program.skip_leave_on_interrupt = self.files.take_if_true("skip_leave_on_interrupt")?.is_some();
         for (place, text) in self.files.take_list("event_handlers")? {
             let handlers = Handler::parse(&text).map_err(|reason| place.error(reason))?;
             program.event_handlers.extend(handlers);

@@ -29,7 +29,7 @@ struct FileHost {
     folder: PathBuf,
     /// The number of the last order that was sent.
     last_order: u64,
-    pair: AgentFixture,
+    fixture: AgentFixture,
 }
 
 impl FileHost {
@@ -43,7 +43,7 @@ impl FileHost {
             session: fixture.server.accept_session(),
             folder,
             last_order: 0,
-            pair: fixture,
+            fixture,
         }
     }
 
@@ -81,15 +81,15 @@ impl FileHost {
 
         self.agent.process.0.kill().unwrap();
         self.agent.process.wait_for_exit();
-        let runner = format!("hearsay runner {}/orders/{number}", self.pair.data_folder());
+        let runner = format!("hearsay runner {}/orders/{number}", self.fixture.data_folder());
         kill_process(find_processes(&runner)[0], Signal::KILL).unwrap();
         until("the end of the runner", || find_processes(&runner).is_empty());
     }
 
     /// Starts the agent again, and returns the reason with which its last order has failed.
     fn restart_agent(&mut self) -> String {
-        self.agent = self.pair.start_agent();
-        self.session = self.pair.server.accept_session();
+        self.agent = self.fixture.start_agent();
+        self.session = self.fixture.server.accept_session();
         self.session.wait_for_report(self.last_order).result.reason
     }
 }

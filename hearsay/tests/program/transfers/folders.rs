@@ -145,7 +145,7 @@ fn the_old_files_come_back_if_the_runner_dies_during_the_check() {
 
 #[test]
 fn a_private_file_that_replaces_a_public_one_draws_a_warning() {
-    let demo = SharedDemo::join();
+    let demo = SharedDemo::add_host();
     let host = demo.host.as_str();
     write_file(&demo, "new/key", b"2", 0o600);
     write_file(&demo, "app/key", b"1", 0o644);

@@ -158,7 +158,7 @@ fn a_binary_file_is_put_with_a_dry_run_and_a_check() {
 
 #[test]
 fn a_job_file_copies_a_long_text_and_a_dry_run_compares_it() {
-    let demo = SharedDemo::join();
+    let demo = SharedDemo::add_host();
     let host = demo.host.as_str();
     let text: String = (0..40_000).map(|number| format!("{number}\n")).collect();
     let remote = demo.0.write("old", &text.replace("\n777\n", "\nseven\n"));

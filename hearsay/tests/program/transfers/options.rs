@@ -15,7 +15,7 @@ use crate::jobs::Demo;
 
 #[test]
 fn a_folder_with_an_absolute_link_goes_there_and_back() {
-    let demo = SharedDemo::join();
+    let demo = SharedDemo::add_host();
     let host = demo.host.as_str();
     let local = demo_path(&demo, "nginx");
     let remote = demo_path(&demo, "etc/nginx");
@@ -79,7 +79,7 @@ fn a_folder_with_an_absolute_link_goes_there_and_back() {
 
 #[test]
 fn a_file_keeps_its_name_in_a_folder_that_may_be_new() {
-    let demo = SharedDemo::join();
+    let demo = SharedDemo::add_host();
     let host = demo.host.as_str();
 
     for (name, content) in [("text", b"text".to_vec()), ("binary", binary_content(10))] {
@@ -189,7 +189,7 @@ fn deleting_spares_what_is_excluded_and_is_undone_by_a_failed_check() {
 
 #[test]
 fn a_pattern_selects_files_on_each_host() {
-    let demo = SharedDemo::join();
+    let demo = SharedDemo::add_host();
     let host = demo.host.as_str();
     for name in ["a.log", ".b.log", "c.txt", "d.log/in", "web/error.log", "db/error.log"] {
         write_file(&demo, &format!("log/{name}"), name.as_bytes(), 0o644);

@@ -33,7 +33,7 @@ struct RunningDemo {
 
 impl SharedDemo {
     /// Adds a host for the calling test to the shared demo, and starts that demo if it is not running.
-    pub(super) fn join() -> Self {
+    pub(super) fn add_host() -> Self {
         static RUNNING: Mutex<RunningDemo> = Mutex::new(RunningDemo { demo: Weak::new(), host_count: 0 });
         let mut running = RUNNING.lock().unwrap_or_else(PoisonError::into_inner);
 

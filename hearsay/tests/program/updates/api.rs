@@ -1,8 +1,9 @@
 //! Tests updates through the HTTP APIs of the server and of an agent. In the fixture `Fleet`, update 1 has installed
 //! version 1 of the component (a named piece of software) `web` on all hosts of a demo.
 //!
-//! A *demo* is a server and its hosts as local processes, and `demo.0` is its temporary folder. `Fleet::up` takes the
-//! number of hosts, and `Fleet::versions` lists the version on each. The *tracker* checks the health of components.
+//! A *demo* is a server and its hosts as local processes, and `demo.0` is its temporary folder. `Fleet::with_hosts`
+//! takes the number of hosts, and `Fleet::versions` lists the version on each. The *tracker* checks the health of
+//! components.
 
 use std::os::unix::net::UnixStream;
 
@@ -57,7 +58,7 @@ impl Fleet {
 
 #[test]
 fn bad_requests_and_other_accounts_start_nothing() {
-    let fleet = Fleet::up(1);
+    let fleet = Fleet::with_hosts(1);
     let admin = fleet.login_field("token");
     let on_all = json!({"on": "all"});
 
@@ -109,7 +110,7 @@ fn bad_requests_and_other_accounts_start_nothing() {
 
 #[test]
 fn a_service_that_dies_later_becomes_an_event_and_a_metric() {
-    let fleet = Fleet::up(1);
+    let fleet = Fleet::with_hosts(1);
     let get = |path: &str| {
         fleet
             .send_request(&fleet.login_field("token"), &format!("GET {path}"), &Value::Null)
@@ -134,7 +135,7 @@ fn a_service_that_dies_later_becomes_an_event_and_a_metric() {
 
 #[test]
 fn an_agent_relays_an_update_of_its_own_host() {
-    let fleet = Fleet::up(2);
+    let fleet = Fleet::with_hosts(2);
     let relay = |headers: &[&str], body: &Value| {
         let socket = UnixStream::connect(fleet.demo.0.path("demo/h2/agent.sock")).unwrap();
         Request::new("POST", "/agent/update")

@@ -10,7 +10,7 @@ use super::*;
 
 #[test]
 fn an_update_is_rolled_back_after_a_restore() {
-    let fleet = Fleet::up(2);
+    let fleet = Fleet::with_hosts(2);
     let demo = &fleet.demo;
     assert_eq!(demo.run(&fleet.update_arguments("web=2", &[])).code, Some(0));
     assert!(

@@ -56,7 +56,7 @@ struct Fleet {
 }
 
 impl Fleet {
-    fn up(hosts: usize) -> Self {
+    fn with_hosts(hosts: usize) -> Self {
         let demo = Demo::up(&hosts.to_string());
 
         let archive = demo.0.write("web.tar", "");
@@ -147,7 +147,7 @@ fn the_example_shows_a_rollback() {
 
 #[test]
 fn one_failure_brings_back_the_old_version_everywhere() {
-    let fleet = Fleet::up(3);
+    let fleet = Fleet::with_hosts(3);
     let plan = fleet.demo.run_ok(&fleet.update_arguments("web=2", &["--dry-run"]));
     assert!(
         plan.contains("h1    1        canary\n") && plan.ends_with("on 3 hosts, 1 at a time\n"),
@@ -211,7 +211,7 @@ fn one_failure_brings_back_the_old_version_everywhere() {
 
 #[test]
 fn a_failure_shows_the_last_output_of_a_daemon() {
-    let fleet = Fleet::up(1);
+    let fleet = Fleet::with_hosts(1);
     fleet.demo.0.write("h1.talks", "");
     fleet.demo.0.write("h1.fails-2", "");
 
@@ -233,7 +233,7 @@ fn a_failure_shows_the_last_output_of_a_daemon() {
 
 #[test]
 fn a_repeated_update_changes_nothing_and_keeps_the_way_back() {
-    let fleet = Fleet::up(1);
+    let fleet = Fleet::with_hosts(1);
     // Version 2 needs an archive with another digest, or the host would have no old archive that it could wrongly
     // delete.
     let other_archive = fleet.demo.0.write("other.tar", "");
@@ -276,7 +276,7 @@ fn a_repeated_update_changes_nothing_and_keeps_the_way_back() {
 
 #[test]
 fn ctrl_c_lets_the_installation_end_and_rolls_back() {
-    let fleet = Fleet::up(3);
+    let fleet = Fleet::with_hosts(3);
     fleet.demo.0.write("h2.waits-2", "");
     let update = spawn_hearsay(&fleet.demo, &fleet.update_arguments("web=2", &[]));
     until("the second installation", || fleet.versions() == "2 2 1");
@@ -306,7 +306,7 @@ fn ctrl_c_lets_the_installation_end_and_rolls_back() {
 
 #[test]
 fn a_host_that_was_away_restores_on_its_return_although_the_server_restarted() {
-    let fleet = Fleet::up(2);
+    let fleet = Fleet::with_hosts(2);
     fleet.demo.0.write("h2.waits-2", "");
     fleet.demo.0.write("h2.fails-2", "");
     fleet.demo.run_ok(&fleet.update_arguments("web=2", &["--detach"]));
@@ -338,7 +338,7 @@ fn a_host_that_was_away_restores_on_its_return_although_the_server_restarted() {
 
 #[test]
 fn a_host_that_cannot_restore_is_reported_and_blocks_the_next_update() {
-    let fleet = Fleet::up(1);
+    let fleet = Fleet::with_hosts(1);
     fleet.demo.0.write("h1.fails-2", "");
     fleet.demo.0.write("h1.stuck", "");
 

@@ -103,7 +103,7 @@ impl Fleet {
 
 #[test]
 fn a_widened_rollout_is_rolled_back_per_host() {
-    let fleet = Fleet::up(3);
+    let fleet = Fleet::with_hosts(3);
     fleet.update_on("h1", "web=2", &[]);
     assert!(
         fleet
@@ -141,7 +141,7 @@ fn a_widened_rollout_is_rolled_back_per_host() {
 
 #[test]
 fn sync_brings_lagging_and_new_hosts_to_the_latest_release_with_its_checks() {
-    let fleet = Fleet::up(3);
+    let fleet = Fleet::with_hosts(3);
     let check = format!("test ! -e {}$HEARSAY_HOST.sick", fleet.demo.0.path("").display());
     fleet.update_on("h3", "web=10", &[]);
     fleet.update_on("h1", "web=2", &["--check", &check]);

@@ -25,7 +25,7 @@ impl Fleet {
 
 #[test]
 fn sync_does_not_spread_what_was_rolled_back_until_somebody_asks_for_it() {
-    let fleet = Fleet::up(3);
+    let fleet = Fleet::with_hosts(3);
     fleet.install_on("web=2", "h1");
     assert_eq!(
         code_and_last_line(&fleet.sync("h1,h2")),
@@ -62,7 +62,7 @@ fn sync_does_not_spread_what_was_rolled_back_until_somebody_asks_for_it() {
 
 #[test]
 fn a_rolled_back_sync_is_not_repeated_and_a_rehearsal_elsewhere_blocks_nothing() {
-    let fleet = Fleet::up(3);
+    let fleet = Fleet::with_hosts(3);
     fleet.install_on("web=2", "h1");
     fleet.install_on("web=2", "h3");
     fleet.demo.run_ok(&["update", "rollback", "3"]);
@@ -81,7 +81,7 @@ fn a_rolled_back_sync_is_not_repeated_and_a_rehearsal_elsewhere_blocks_nothing()
 
 #[test]
 fn sync_names_a_host_that_has_the_release_but_is_unhealthy() {
-    let fleet = Fleet::up(1);
+    let fleet = Fleet::with_hosts(1);
     // This file in the demo's folder makes the health check of version 1 fail on h1.
     fleet.demo.0.write("h1.fails-1", "");
     until("the failed checks", || {
@@ -97,7 +97,7 @@ fn sync_names_a_host_that_has_the_release_but_is_unhealthy() {
 
 #[test]
 fn a_release_after_the_rollback_reaches_the_hosts_that_kept_the_bad_one() {
-    let fleet = Fleet::up(2);
+    let fleet = Fleet::with_hosts(2);
     fleet.install_on("web=bad", "h1");
     assert_eq!(fleet.sync("all").code, Some(0));
     fleet.demo.run_ok(&["update", "rollback", "2"]);
@@ -110,7 +110,7 @@ fn a_release_after_the_rollback_reaches_the_hosts_that_kept_the_bad_one() {
 
 #[test]
 fn a_rollback_says_that_a_removed_host_keeps_the_release() {
-    let fleet = Fleet::up(2);
+    let fleet = Fleet::with_hosts(2);
     fleet.install_on("web=2", "all");
     fleet.demo.run_ok(&["host", "rm", "h2"]);
 

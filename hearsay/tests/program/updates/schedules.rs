@@ -7,7 +7,7 @@ use super::Fleet;
 
 #[test]
 fn a_scheduled_sync_brings_the_release_to_a_new_host_once() {
-    let mut fleet = Fleet::up(1);
+    let mut fleet = Fleet::with_hosts(1);
     let add = ["schedule", "add", "keep", "--replace", "--sync", "web", "--on", "all"];
     fleet.demo.run_ok(&add);
     assert_eq!(fleet.demo.run_ok(&["schedule", "run", "keep"]), "no host is lagging\n");

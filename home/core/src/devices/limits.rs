@@ -86,7 +86,7 @@ pub(super) struct FuelMeter {
 }
 
 impl FuelMeter {
-    pub(super) fn count_excess(&mut self, limit: Limit) {
+    pub(super) fn count_exceeded_limit(&mut self, limit: Limit) {
         self.excess_counts[limit as usize] += 1;
     }
 
@@ -103,7 +103,7 @@ impl FuelMeter {
         let was_exhausted = self.is_exhausted();
         self.fuel_spent = self.fuel_spent.saturating_add(fuel as u64);
         if self.is_exhausted() && !was_exhausted {
-            self.count_excess(Limit::MessageFuel);
+            self.count_exceeded_limit(Limit::MessageFuel);
         }
     }
 

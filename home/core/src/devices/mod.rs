@@ -332,7 +332,7 @@ impl DeviceTranslator {
     fn on_description(&mut self, topic: &str, payload: &[u8], changes: &mut Vec<DeviceChange>) -> bool {
         self.rejected.remove(topic);
         if payload.len() > limits::DESCRIPTION_BYTES_MAX {
-            self.meter.count_excess(Limit::DescriptionSize);
+            self.meter.count_exceeded_limit(Limit::DescriptionSize);
             self.reject_description(topic, "The description is larger than 256 KiB.");
             return false;
         }
@@ -421,7 +421,7 @@ impl DeviceTranslator {
             former.map_or((&[][..], 0), |source| (&source.points, source.estimated_bytes));
         self.registry.enforce_limits(former_points, &mut parsed);
         if let Some(limit) = parsed.exceeded_limit {
-            self.meter.count_excess(limit);
+            self.meter.count_exceeded_limit(limit);
         }
         if parsed.specs.is_empty() && !parsed.keep_empty {
             self.remove_description(topic, changes);
@@ -431,7 +431,7 @@ impl DeviceTranslator {
         let estimated_bytes = limits::SOURCE_OVERHEAD_BYTES + topic.len() + payload.len() + parsed.estimated_bytes;
         let total_bytes = self.estimated_bytes - former_bytes + estimated_bytes;
         if total_bytes > limits::ALL_DESCRIPTIONS_BYTES_MAX {
-            self.meter.count_excess(Limit::DescriptionMemory);
+            self.meter.count_exceeded_limit(Limit::DescriptionMemory);
             return Err("All descriptions together would take more than 64 MiB.".to_owned());
         }
         self.estimated_bytes = total_bytes;

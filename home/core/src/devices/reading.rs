@@ -111,7 +111,7 @@ impl<'a> DeviceMessage<'a> {
         let read = || {
             let bytes = self.payload;
             if bytes.len() > limits::STATE_BYTES_MAX {
-                meter.count_excess(Limit::StateSize);
+                meter.count_exceeded_limit(Limit::StateSize);
                 return None;
             }
             meter.spend(bytes.len() / 64);

@@ -78,14 +78,14 @@ impl DeviceTranslator {
             self.rejected
                 .insert(topic.to_owned(), truncate(reason, limits::REASON_BYTES_MAX).to_owned());
         } else {
-            self.meter.count_excess(Limit::Skipped);
+            self.meter.count_exceeded_limit(Limit::Skipped);
         }
     }
 
     /// Adds the topic of a message other than a description to the list. Returns whether the topic is new there.
     pub(super) fn add_notice(&mut self, topic: &str, notice: SkipNotice) -> bool {
         if self.notices.len() >= limits::NOTICES_MAX && !self.notices.contains_key(topic) {
-            self.meter.count_excess(Limit::Skipped);
+            self.meter.count_exceeded_limit(Limit::Skipped);
             return false;
         }
         self.notices.insert(topic.to_owned(), notice).is_none()

@@ -64,7 +64,7 @@ impl MemoryUsage {
             self.bytes = bytes;
             topic.arrival = self.arrivals;
         } else if !payload.is_empty() {
-            meter.count_excess(Limit::Remembered);
+            meter.count_exceeded_limit(Limit::Remembered);
         }
 
         if topic.payload.capacity() > topic.payload.len() + 32 {

@@ -42,7 +42,7 @@ struct AwaitedValue {
 #[derive(Default)]
 pub(super) struct CauseTracker {
     /// True if the point has reported since it last became reachable.
-    pub(super) is_current: bool,
+    pub(super) reported_since_reachable: bool,
     /// The commands whose values the point has not reported yet, oldest first.
     awaited: Vec<AwaitedValue>,
     /// The time and the chain of the point's last change, if a command caused that change.
@@ -63,7 +63,7 @@ impl CauseTracker {
     /// Records a fresh report, one that is no replay of an earlier message. Returns the source of the change, or `None`
     /// if the value has not changed.
     pub(super) fn on_report(&mut self, previous: Option<&Value>, value: &Value, now: Now) -> Option<ChangeSource> {
-        let was_current = std::mem::replace(&mut self.is_current, true);
+        let was_current = std::mem::replace(&mut self.reported_since_reachable, true);
         let is_change = previous != Some(value);
 
         // Devices carry out commands in order, so a change also settles the commands that were sent before its own.
@@ -96,7 +96,7 @@ impl CauseTracker {
 impl House {
     /// Records the values that a new command should cause: that of its own point, and `true` for a lamp that it also
     /// turns on.
-    pub(super) fn await_command_effects(
+    pub(super) fn expect_command_effects(
         &mut self,
         command: &Command,
         encoded: &EncodedCommand,

@@ -243,7 +243,7 @@ impl House {
         let turns_on = encoded.turns_on.clone();
         let is_lamp_off = turns_on.as_ref().is_some_and(|lamp| self.is_off(&command.device, lamp));
         // The origin's `chain` names the rules that have led to this command.
-        self.await_command_effects(
+        self.expect_command_effects(
             &command,
             &encoded,
             origin.as_ref().map_or(&[], |origin| &origin.chain),

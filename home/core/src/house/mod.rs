@@ -256,7 +256,7 @@ impl House {
         self.translator.start_liveness_check();
         self.rules.wake_all();
         for point in self.points.iter_mut().flatten() {
-            point.causes.is_current = false;
+            point.causes.reported_since_reachable = false;
         }
 
         for message in self.translator.state_requests() {

@@ -31,8 +31,8 @@ pub(super) struct LivePoint {
     is_shown_silent: bool,
     /// The house's `revision` at the last change of this point.
     pub(super) changed_revision: u64,
-    /// Finds out what has caused a change of the value. Its `is_current` is true if the point has reported since it
-    /// last became reachable.
+    /// Finds out what has caused a change of the value. Its `reported_since_reachable` is true if the point has
+    /// reported since it last became reachable.
     pub(super) causes: CauseTracker,
     /// True if the point is an alarm or a battery.
     pub(super) can_alert: bool,
@@ -227,7 +227,7 @@ impl House {
             && let Some(point) = self.point_mut(handle)
         {
             point.is_online = online;
-            point.causes.is_current = false;
+            point.causes.reported_since_reachable = false;
             if online {
                 self.withdraw_extra_time(handle);
             }
@@ -254,7 +254,7 @@ impl House {
 
         let was_silent = point.is_silent(now);
         let was_stale = !point.has_fresh_report || point.series.at.is_some_and(|at| now.wall - at >= SILENCE_MAX);
-        point.causes.is_current &= !was_silent;
+        point.causes.reported_since_reachable &= !was_silent;
         point.is_shown_silent = false;
         point.has_fresh_report = true;
 

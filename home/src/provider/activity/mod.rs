@@ -184,7 +184,7 @@ pub(super) async fn check_bus(
         return Ok(());
     }
 
-    limits.count_excess("other_bus", OTHER_BUS_ERROR);
+    limits.count_exceeded_limit("other_bus", OTHER_BUS_ERROR);
     Err(Problem::new(503, "part unavailable", OTHER_BUS_ERROR))
 }
 

@@ -45,7 +45,7 @@ pub(super) struct ModulePresence {
 
 impl ModulePresence {
     /// Returns whether the message is recent enough for the module to count as connected.
-    pub(super) fn is_fresh(&self) -> bool {
+    pub(super) fn is_recent(&self) -> bool {
         self.silence_ms < SILENCE_MAX
     }
 

@@ -88,7 +88,7 @@ pub(in crate::provider) async fn run(
                 .get(&home)
                 .is_some_and(|outbox| outbox.try_send(ConnectionAction::Forward(payload)).is_err());
             if is_dropped {
-                limits.count_excess(
+                limits.count_exceeded_limit(
                     "subscriber_queue",
                     format_args!("dropped a message: the home {home} reads too slowly"),
                 );
@@ -104,7 +104,7 @@ pub(in crate::provider) async fn run(
                 continue;
             };
             let Ok(permit) = Arc::clone(&permits).try_acquire_owned() else {
-                limits.count_excess("connections", "refused a module: 10,000 are connected. Add a collector");
+                limits.count_exceeded_limit("connections", "refused a module: 10,000 are connected. Add a collector");
                 continue;
             };
             let server = Arc::clone(&server);
@@ -140,7 +140,7 @@ impl UplinkServer {
         let context = &self.collector.context;
         if let Some(earlier) = lock(&self.sessions).insert(home.clone(), outbox.clone()) {
             let remedy = "if this repeats, a copy of the module is running. Stop one";
-            context.limits.count_excess(
+            context.limits.count_exceeded_limit(
                 "client_id",
                 format_args!("the home {home} replaced its connection: {remedy}"),
             );
@@ -181,7 +181,7 @@ impl UplinkServer {
         let mut first_byte = [0];
         let limits = &self.collector.context.limits;
         let refuse = |reason: &str| {
-            limits.count_excess(
+            limits.count_exceeded_limit(
                 "mqtt_login",
                 format_args!("refused the MQTT client at {client_ip}: {reason}"),
             );
@@ -341,7 +341,10 @@ impl ModuleSession<'_> {
                 let topic = UplinkTopic::parse(&publish.topic).filter(|(home, _)| *home == self.home);
                 let Some((_, topic)) = topic.filter(|_| publish.qos != QoS::ExactlyOnce) else {
                     let detail = format!("disconnected the home {}: it used another topic, or QoS 2", self.home);
-                    self.collector.context.limits.count_excess("mqtt_rights", &detail);
+                    self.collector
+                        .context
+                        .limits
+                        .count_exceeded_limit("mqtt_rights", &detail);
                     return Err(io::Error::other(detail));
                 };
 

@@ -51,7 +51,7 @@ pub(in crate::provider) async fn run(
     {
         collector.context.totals.lacks_broker.store(true, Ordering::Relaxed);
         let detail = format!("no connection to the broker {url}: {error}. Check the broker and --broker");
-        collector.context.limits.count_excess("broker", detail);
+        collector.context.limits.count_exceeded_limit("broker", detail);
 
         // Discard the messages for modules while waiting to reconnect, because they would arrive late.
         let _ = timeout(RETRY_INTERVAL, down.by_ref().for_each(async |_| ())).await;
@@ -97,7 +97,7 @@ async fn serve_connection(
                         }
                     }
                     ConnectionEvent::PingDue => connection.ping().await?,
-                    _ => collector.context.limits.count_excess("malformed", "dropped a message of over 512 KiB"),
+                    _ => collector.context.limits.count_exceeded_limit("malformed", "dropped a message of over 512 KiB"),
                 }
                 continue;
             }

@@ -145,7 +145,7 @@ impl Collector {
     /// Counts and logs a message that is not valid, and returns the error for the module.
     fn report_malformed(&self, home: &Home, reason: &str) -> Problem {
         let reason = reason.escape_debug();
-        self.context.limits.count_excess(
+        self.context.limits.count_exceeded_limit(
             "malformed",
             format_args!("dropped a message of the home {}: {reason}", home.name),
         );

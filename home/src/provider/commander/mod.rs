@@ -77,7 +77,7 @@ impl Caller {
             sleep(REFILL_WAIT).await;
             presence = cache.presence(home).await?;
         }
-        Ok(presence.filter(ModulePresence::is_fresh))
+        Ok(presence.filter(ModulePresence::is_recent))
     }
 
     /// Returns the module's status, or an error that says why the module cannot be reached.
@@ -133,7 +133,7 @@ impl Caller {
         // A catalogue can be large, so it is not kept during the waits below.
         drop(catalog);
         if database.count_open_commands(home, clock::now().wall).await? >= OPEN_COMMANDS_MAX {
-            limits.count_excess(
+            limits.count_exceeded_limit(
                 "open_commands",
                 format_args!("the home {home} has {OPEN_COMMANDS_MAX} open commands"),
             );

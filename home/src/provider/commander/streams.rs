@@ -128,7 +128,7 @@ impl NoticeHub {
         let permit = stream_permits
             .try_acquire_owned()
             .map_err(|_| model::Error::TooManyStreams);
-        let permit = permit.inspect_err(|error| caller.context.limits.count_excess("streams", error))?;
+        let permit = permit.inspect_err(|error| caller.context.limits.count_exceeded_limit("streams", error))?;
         let ProviderContext { stream_limit: streams, limits, drain, .. } = &*caller.context;
         let permits = (permit, streams.admit(protocol, limits)?);
         let closing = drain.reached(DrainPhase::Closing);

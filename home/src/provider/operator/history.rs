@@ -20,7 +20,7 @@ use tokio::time::{Instant, sleep};
 use tracing::info;
 
 use super::{Operator, export};
-use crate::api::web::{RestResult, delete_response};
+use crate::api::web::{RestResult, no_content_response};
 use crate::problem::Problem;
 use crate::provider::bus::Subject;
 use crate::provider::database::Home;
@@ -101,7 +101,7 @@ async fn resync(operator: Operator, Segment(name): Segment) -> RestResult {
 
     context.bus.publish(Subject::Down, &name, &DownMessage::resend()).await;
     info!("asked the module of the home {name} for all that it has");
-    Ok(delete_response(()))
+    Ok(no_content_response(()))
 }
 
 /// Starts a move and waits for its end. If the move takes longer than `MOVE_WAIT_MAX`, the response is 202, or 503 if
@@ -140,7 +140,7 @@ async fn move_home(operator: Operator, Segment(name): Segment, Body(request): Bo
     if operator.undeleted_home(&name).await?.region != request.region {
         return Err(Problem::new(409, "cancelled", "another request has cancelled the move"));
     }
-    Ok(delete_response(()))
+    Ok(no_content_response(()))
 }
 
 /// Deletes the readings and summaries of one device from every store that may have history of the home.
@@ -205,5 +205,5 @@ async fn erase_device_history(
     }
 
     info!("deleted the history of the device {device:?} of the home {name}");
-    Ok(delete_response(()))
+    Ok(no_content_response(()))
 }

@@ -35,7 +35,7 @@ pub(super) async fn list_homes(Operator { context, .. }: Operator) -> RestResult
         json!({
             "name": home.name,
             "region": home.region,
-            "connected": presences.get(index).map(|presence| presence.as_ref().is_some_and(ModulePresence::is_fresh)),
+            "connected": presences.get(index).map(|presence| presence.as_ref().is_some_and(ModulePresence::is_recent)),
             "suspended": home.is_suspended,
             "deleting": home.password_hash.is_empty(),
             "last_contact": (last_contact > 0).then_some(last_contact),

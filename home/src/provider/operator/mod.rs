@@ -30,7 +30,7 @@ use super::context::ProviderContext;
 use super::database::Home;
 use super::sql::VacuumPolicy;
 use super::{DEFAULT_REGION, deletion};
-use crate::api::web::{self, RestResult, delete_response, put_response};
+use crate::api::web::{self, RestResult, no_content_response, put_response};
 use crate::folder::random_hex;
 use crate::problem::Problem;
 use crate::uplink::DownMessage;
@@ -144,7 +144,7 @@ async fn suspend_home(operator: Operator, Segment(name): Segment) -> RestResult 
     let home = operator.home(&name).await?;
     operator.context.database.set_suspended(&home, true).await?;
     info!("suspended the home {name}");
-    Ok(delete_response(()))
+    Ok(no_content_response(()))
 }
 
 async fn resume_home(operator: Operator, Segment(name): Segment) -> RestResult {
@@ -155,7 +155,7 @@ async fn resume_home(operator: Operator, Segment(name): Segment) -> RestResult {
     // Without this message, the module would wait until its next retry.
     context.bus.publish(Subject::Down, &name, &DownMessage::resend()).await;
     info!("resumed the home {name}");
-    Ok(delete_response(()))
+    Ok(no_content_response(()))
 }
 
 async fn create_home(operator: Operator, Body(NewHome { name, region }): Body<NewHome>) -> RestResult {
@@ -240,5 +240,5 @@ async fn delete_home(
     })?;
 
     info!("deleted the home {name}");
-    Ok(delete_response(()))
+    Ok(no_content_response(()))
 }

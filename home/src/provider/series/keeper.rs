@@ -35,7 +35,7 @@ const DAMAGED_ROWS_MAX: usize = 20;
 pub(in crate::provider) struct SummaryUpdate {
     pub(super) name: SeriesName,
     /// The stored progress from which the update was computed.
-    pub(super) base: SummaryProgress,
+    pub(super) previous_progress: SummaryProgress,
     /// The progress after the update.
     pub(super) progress: SummaryProgress,
     /// The start of each changed day, with its row in Base64. An empty row deletes the day.
@@ -56,7 +56,7 @@ impl SummaryUpdate {
         let days = summaries.rows().map(|(day, row)| (day, STANDARD.encode(row))).collect();
         Self {
             name: name.clone(),
-            base: previous_progress,
+            previous_progress,
             progress: summaries.progress,
             days,
             readings,
@@ -144,12 +144,13 @@ impl HistoryKeeper {
             let mut progress = self.store.progress(&home.id, None).await?;
             let mut is_stale = updates
                 .iter()
-                .any(|update| progress.remove(&update.name).unwrap_or_default() != update.base);
+                .any(|update| progress.remove(&update.name).unwrap_or_default() != update.previous_progress);
 
             // The progress cannot reveal that a device was deleted meanwhile if it was still empty. In that case, check
             // that the point still exists.
-            let is_first =
-                |update: &SummaryUpdate| update.base == SummaryProgress::default() && update.readings.is_empty();
+            let is_first = |update: &SummaryUpdate| {
+                update.previous_progress == SummaryProgress::default() && update.readings.is_empty()
+            };
             if updates.iter().any(is_first) {
                 let names = self.store.series_names(&home.id).await?;
                 is_stale |= updates

@@ -504,7 +504,7 @@ impl HistoryStore for SqlStore {
         // A copy from another store can bring a point that has summaries but no readings, and so has no series yet.
         let new = updates
             .iter()
-            .filter(|it| !it.readings.is_empty() || it.base == SummaryProgress::default());
+            .filter(|it| !it.readings.is_empty() || it.previous_progress == SummaryProgress::default());
         let new = new.map(|it| cells![home, &it.name.0, &it.name.1]);
         let create_and_select = vec![
             Statement::Many(

@@ -124,7 +124,7 @@ impl StreamLimiter {
         }
 
         Arc::clone(&self.permits).try_acquire_owned().map(Some).map_err(|_| {
-            limits.count_excess("all_streams", "refused a stream: raise --max-streams, or add a replica");
+            limits.count_exceeded_limit("all_streams", "refused a stream: raise --max-streams, or add a replica");
             Problem::new(
                 429,
                 "too many streams",
@@ -136,7 +136,7 @@ impl StreamLimiter {
 
 /// Reports to the operator that a batch of readings is held back, and returns the error that tells the module why.
 fn hold_back_readings(limits: &LimitCounters, counter: &'static str, subject: &str, reason: &str) -> Problem {
-    limits.count_excess(
+    limits.count_exceeded_limit(
         counter,
         format_args!("the readings of {subject} are held back: {reason}"),
     );

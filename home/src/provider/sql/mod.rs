@@ -382,7 +382,7 @@ impl Sql {
             "{} may or may not have saved a change: {reason}. Check before you repeat it",
             self.name
         );
-        self.limits.count_excess("database", &detail);
+        self.limits.count_exceeded_limit("database", &detail);
         Problem::new(502, "outcome unknown", detail)
     }
 

@@ -194,7 +194,7 @@ impl FakePostgres {
     }
 
     /// Waits until `count` entries of the log contain `text`.
-    async fn await_queries(&self, text: &str, count: usize) {
+    async fn wait_for_queries(&self, text: &str, count: usize) {
         let mut changes = self.log.subscribe();
         while self.count_queries(text) < count {
             tokio::time::timeout(10 * STATEMENT_TIMEOUT, changes.changed())
@@ -248,10 +248,10 @@ async fn abandoned_statements_are_cancelled_and_count_until_they_end() {
 
     // Short work on history has two connections, and these statements take both.
     let tasks = [(); 2].map(|()| tokio::spawn(write_status(sql.for_history(), "locked")));
-    server.await_queries("locked", 2).await;
+    server.wait_for_queries("locked", 2).await;
 
     tasks.iter().for_each(tokio::task::JoinHandle::abort);
-    server.await_queries("cancel", 2).await;
+    server.wait_for_queries("cancel", 2).await;
 
     assert_eq!(
         write_status(sql.for_history().with_timeout(Duration::from_millis(100)), "more").await,

@@ -18,7 +18,7 @@ use test_support::{TIMEOUT, until_seen};
 use super::answers::{RELEASE_0_1_3, assert_kept, create_database, move_times};
 use super::assert_responses;
 use super::times::Shift;
-use crate::support::assert_fits;
+use crate::support::assert_json_matches;
 use crate::support::house::FakeDevices;
 use crate::support::module::Module;
 use crate::support::process::{program, run};
@@ -87,7 +87,7 @@ fn assert_module_whole(sample: &ReleaseSample, folder: TempDir) -> Module {
         head.starts_with("POST /log ") && head.contains("Bearer sample-channel-token-1"),
         "{head}"
     );
-    assert_fits(
+    assert_json_matches(
         &alarm,
         &json!({ "id": "2c432562056c8b73-1", "kind": "alarm", "text": "Leak: Sink", "times": 1 }),
     );

@@ -10,15 +10,15 @@ use super::module::Module;
 use super::mqtt::MqttClient;
 
 /// The point of a lamp, which reports on `ID/power` and listens on `ID/power/set`.
-pub(crate) const POWER: &str = "switch.power";
+pub(crate) const POWER_POINT: &str = "switch.power";
 /// The point of a meter, which reports on `ID/level`.
-pub(crate) const LEVEL: &str = "sensor.level";
+pub(crate) const LEVEL_POINT: &str = "sensor.level";
 /// The point of a button, which reports `single` on `ID/press`.
-pub(crate) const PRESS: &str = "device_automation.press";
+pub(crate) const PRESS_POINT: &str = "device_automation.press";
 
 /// Returns a command for a lamp.
 pub(crate) fn switch_command(lamp: &str, on: bool) -> Value {
-    json!({ "device": lamp, "point": POWER, "value": on })
+    json!({ "device": lamp, "point": POWER_POINT, "value": on })
 }
 
 /// Sends a command that switches a lamp on, with a deadline that leaves time for its report even on a slow machine.
@@ -59,13 +59,13 @@ impl FakeDevices {
     pub(crate) fn add_lamp(&mut self, id: &str) {
         self.describe(
             id,
-            POWER,
+            POWER_POINT,
             json!({ "name": "Power", "cmd_t": format!("{id}/power/set") }),
         );
     }
 
     pub(crate) fn add_meter(&mut self, id: &str) {
-        self.describe(id, LEVEL, json!({ "name": "Level", "unit_of_meas": "L" }));
+        self.describe(id, LEVEL_POINT, json!({ "name": "Level", "unit_of_meas": "L" }));
     }
 
     pub(crate) fn add_button(&mut self, id: &str) {
@@ -112,6 +112,8 @@ pub(crate) fn start_house() -> (Module, FakeDevices) {
     let mut devices = FakeDevices::connect(&module);
     devices.add_lamp("lamp");
     devices.add_meter("meter");
-    module.api.await_point("meter", LEVEL, &json!({ "available": true }));
+    module
+        .api
+        .await_point("meter", LEVEL_POINT, &json!({ "available": true }));
     (module, devices)
 }

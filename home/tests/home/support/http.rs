@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use test_support::TIMEOUT;
 use test_support::http::{Request, connect};
 
-use super::{await_match, column, fits, items};
+use super::{await_match, column, items, json_matches};
 
 /// A client of one server, with one API key or none.
 #[derive(Clone)]
@@ -178,7 +178,7 @@ impl ApiClient {
     }
 
     #[track_caller]
-    pub(crate) fn await_state(&self, command: &str, state: &str) -> Value {
+    pub(crate) fn await_command_state(&self, command: &str, state: &str) -> Value {
         await_match(&json!({ "state": state }), || self.command(command))
     }
 
@@ -236,7 +236,7 @@ impl EventStream {
     pub(crate) fn read_until(&mut self, expected: &Value) -> Vec<Value> {
         let start = Instant::now();
         let mut events = Vec::new();
-        while !events.last().is_some_and(|event| fits(event, expected)) {
+        while !events.last().is_some_and(|event| json_matches(event, expected)) {
             let Some(event) = self.next_event(start) else {
                 panic!("the stream ended before {expected}: {events:?}")
             };

@@ -14,27 +14,31 @@ pub(crate) mod relay;
 use serde_json::Value;
 use test_support::until_seen;
 
-/// Polls `observe` until its result matches `expected` in the sense of `fits`, and returns that result. Panics on a
-/// timeout.
+/// Polls `observe` until its result matches `expected` in the sense of `json_matches`, and returns that result. Panics
+/// on a timeout.
 #[track_caller]
 pub(crate) fn await_match(expected: &Value, observe: impl FnMut() -> Value) -> Value {
-    until_seen(&expected.to_string(), observe, |seen| fits(seen, expected))
+    until_seen(&expected.to_string(), observe, |seen| json_matches(seen, expected))
 }
 
 #[track_caller]
-pub(crate) fn assert_fits(value: &Value, expected: &Value) {
-    assert!(fits(value, expected), "expected {expected}, got {value}");
+pub(crate) fn assert_json_matches(value: &Value, expected: &Value) {
+    assert!(json_matches(value, expected), "expected {expected}, got {value}");
 }
 
 /// Returns whether a value matches the expected one. Objects may have further fields, and numbers are compared by
 /// value, so 13 equals 13.0.
-pub(crate) fn fits(value: &Value, expected: &Value) -> bool {
+pub(crate) fn json_matches(value: &Value, expected: &Value) -> bool {
     match (value, expected) {
         (Value::Object(fields), Value::Object(expected)) => expected
             .iter()
-            .all(|(name, expected)| fields.get(name).is_some_and(|field| fits(field, expected))),
+            .all(|(name, expected)| fields.get(name).is_some_and(|field| json_matches(field, expected))),
         (Value::Array(items), Value::Array(expected)) => {
-            items.len() == expected.len() && items.iter().zip(expected).all(|(item, expected)| fits(item, expected))
+            items.len() == expected.len()
+                && items
+                    .iter()
+                    .zip(expected)
+                    .all(|(item, expected)| json_matches(item, expected))
         }
         (Value::Number(number), Value::Number(expected)) => number.as_f64() == expected.as_f64(),
         _ => value == expected,

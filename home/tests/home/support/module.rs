@@ -22,7 +22,7 @@ pub(crate) struct Module {
     /// The flags for the next start.
     pub(crate) flags: Vec<String>,
     /// The line of JSON that the module printed when it was ready, with the URLs of its listeners.
-    pub(crate) ready: Value,
+    pub(crate) ready_line: Value,
     /// A client with the owner's key.
     pub(crate) api: ApiClient,
 }
@@ -45,12 +45,12 @@ impl Module {
             folder,
             earlier_log: String::new(),
             flags,
-            ready,
+            ready_line: ready,
             api,
         }
     }
 
-    pub(crate) fn data(&self) -> &Path {
+    pub(crate) fn data_folder(&self) -> &Path {
         self.folder.path()
     }
 
@@ -64,7 +64,7 @@ impl Module {
 
     /// Returns the URL of `http`, `grpc` or `mqtt`.
     pub(crate) fn url(&self, protocol: &str) -> &str {
-        self.ready[protocol].as_str().unwrap()
+        self.ready_line[protocol].as_str().unwrap()
     }
 
     /// Returns the host and port of `http`, `grpc` or `mqtt`.
@@ -114,16 +114,16 @@ impl Module {
     }
 
     /// Starts the module again after its process has exited.
-    pub(crate) fn resume(&mut self) {
+    pub(crate) fn start_again(&mut self) {
         assert!(self.process.has_ended());
         self.earlier_log = self.log();
-        (self.process, self.ready, self.api) = launch(self.folder.path(), &self.flags);
+        (self.process, self.ready_line, self.api) = launch(self.folder.path(), &self.flags);
     }
 
     #[track_caller]
     pub(crate) fn restart(&mut self) {
         self.stop();
-        self.resume();
+        self.start_again();
     }
 }
 

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use test_support::until_seen;
 
-use super::house::{FakeDevices, LEVEL};
+use super::house::{FakeDevices, LEVEL_POINT};
 use super::http::ApiClient;
 use super::module::{Module, loopback_address, start_server};
 use super::process::{Process, program};
@@ -22,7 +22,7 @@ pub(crate) struct Provider {
     pub(crate) folder: TempDir,
     pub(crate) relay: Relay,
     /// The line of JSON that the provider printed when it was ready, with the URLs of its listeners.
-    pub(crate) ready: Value,
+    pub(crate) ready_line: Value,
     /// A client with the operator's key.
     pub(crate) operator: ApiClient,
 }
@@ -51,11 +51,17 @@ impl Provider {
     pub(crate) fn open_with_flags(folder: TempDir, flags: &[&str]) -> Self {
         let relay = Relay::start(Route::Close);
         let (process, ready, operator) = launch(folder.path(), &relay, flags);
-        Self { process, folder, relay, ready, operator }
+        Self {
+            process,
+            folder,
+            relay,
+            ready_line: ready,
+            operator,
+        }
     }
 
     pub(crate) fn url(&self, protocol: &str) -> &str {
-        self.ready[protocol].as_str().unwrap()
+        self.ready_line[protocol].as_str().unwrap()
     }
 
     /// Cuts the connections of all modules, and lets new ones through.
@@ -67,14 +73,14 @@ impl Provider {
     /// Kills the process, and starts another with this data folder.
     pub(crate) fn restart_in(&mut self, folder: TempDir) {
         self.process.stop_with(Signal::KILL);
-        (self.process, self.ready, self.operator) = launch(folder.path(), &self.relay, &[]);
+        (self.process, self.ready_line, self.operator) = launch(folder.path(), &self.relay, &[]);
         self.folder = folder;
     }
 
     /// Kills the process, and starts another with these flags.
     pub(crate) fn restart(&mut self, flags: &[&str]) {
         self.process.stop_with(Signal::KILL);
-        (self.process, self.ready, self.operator) = launch(self.folder.path(), &self.relay, flags);
+        (self.process, self.ready_line, self.operator) = launch(self.folder.path(), &self.relay, flags);
     }
 
     #[track_caller]
@@ -98,7 +104,7 @@ impl Provider {
     }
 
     /// Creates a home and starts its module. Returns once the provider knows the owner's key and the devices.
-    pub(crate) fn join(&self, name: &str) -> Household {
+    pub(crate) fn add_household(&self, name: &str) -> Household {
         let created = self
             .operator
             .expect(201, "POST", "/api/homes", &json!({ "name": name }));
@@ -115,8 +121,8 @@ impl Provider {
             || api.status("GET", "/api/session"),
             |&status| status == 200,
         );
-        // `LEVEL` is the id of the meter's *point*, the value that it reports.
-        api.await_point(&meter, LEVEL, &json!({ "available": true }));
+        // `LEVEL_POINT` is the id of the meter's *point*, the value that it reports.
+        api.await_point(&meter, LEVEL_POINT, &json!({ "available": true }));
         Household {
             module,
             devices,

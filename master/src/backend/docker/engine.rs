@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 
 use super::api::{ApiError, ContainerOutput, Engine, escape_query_value};
 use super::endpoint::{self, EngineEndpoint};
-use super::for_each_in_pairs;
+use super::run_two_at_once;
 use crate::backend::{BackendError, Instance, Subnet};
 use crate::clean::Leftovers;
 
@@ -372,7 +372,7 @@ pub async fn sweep(instance: &Instance, found: &mut Leftovers) -> Result<(), Bac
     let nodes = list_containers(&engine, &filter_query(instance, &[])).await?;
     found.add(masters.len(), "master container");
     found.add(nodes.len(), "node container");
-    for_each_in_pairs(&nodes, async |(id, _, _)| remove(&engine, id).await).await?;
+    run_two_at_once(&nodes, async |(id, _, _)| remove(&engine, id).await).await?;
 
     let fail = |why| BackendError::new("list networks", why);
     let path = format!("/networks?{}", filter_query(instance, &[]));

@@ -161,7 +161,7 @@ impl Backend for Containers {
 
     async fn start(&mut self, nodes: &[NodeSpec]) -> Result<(), BackendError> {
         for pair in nodes.chunks(PARALLEL_CONTAINERS) {
-            let started = for_each_in_pairs(pair, async |node| self.start_node(node).await).await;
+            let started = run_two_at_once(pair, async |node| self.start_node(node).await).await;
             // A container that failed to start may exist all the same.
             self.created.extend(pair.iter().map(|node| node.name.clone()));
             started?;
@@ -211,12 +211,12 @@ impl Backend for Containers {
             engine::remove(&self.engine, &container).await
         };
 
-        for_each_in_pairs(&created, save_and_remove).await
+        run_two_at_once(&created, save_and_remove).await
     }
 }
 
 /// Runs `act` on all items, two at a time. It goes on after an error, and returns the first error at the end.
-async fn for_each_in_pairs<T>(
+async fn run_two_at_once<T>(
     items: &[T],
     act: impl AsyncFn(&T) -> Result<(), BackendError>,
 ) -> Result<(), BackendError> {

@@ -26,7 +26,7 @@ use crate::api::access::{Account, Visibility};
 use crate::api::{App, internal_error, refusal_to_problem};
 use crate::clock::wall_time;
 use crate::logs::TaskLog;
-use crate::store::readers::ReadLane;
+use crate::store::readers::ReadKind;
 use crate::store::{EventFilter, EventKinds, Store, unknown_job};
 
 /// The number of recent events that the model gets.
@@ -62,7 +62,7 @@ pub(super) async fn gather(
         ))
     };
     // Reads of lists have their own share of the database connections.
-    let (mut hosts, mut components, mut services, events) = app.read_in(ReadLane::List, read).await?;
+    let (mut hosts, mut components, mut services, events) = app.read_in(ReadKind::List, read).await?;
 
     services.retain(|service| account.require_role(Role::Viewer, &service.cluster).is_ok());
     hosts.retain(|host| account.can_view(host));

@@ -29,7 +29,7 @@ use crate::driver::DriverMessage;
 use crate::driver::batches::{self, no_batch};
 use crate::secret;
 use crate::store::batches::ItemFilter;
-use crate::store::readers::ReadLane;
+use crate::store::readers::ReadKind;
 
 /// The largest number of batches in one response. It is low because each batch lists all its hosts.
 const LISTED_BATCHES_MAX: u64 = 100;
@@ -194,7 +194,7 @@ async fn list(
 ) -> Result<Json<Vec<BatchView>>, Problem> {
     let limit = list_limit(page.limit).min(LISTED_BATCHES_MAX);
     let batches = app
-        .read_in(ReadLane::List, move |store| {
+        .read_in(ReadKind::List, move |store| {
             store.batches(page.after, limit, &account.name)
         })
         .await?;
@@ -222,7 +222,7 @@ async fn list_items(
     let next = progress.next;
     let limit = list_limit(filter.limit);
     let mut items = app
-        .read_in(ReadLane::List, move |store| {
+        .read_in(ReadKind::List, move |store| {
             store.batch_items(batch.id, &filter, next, limit)
         })
         .await?;

@@ -19,7 +19,7 @@ use crate::api::AppState;
 use crate::api::access::Account;
 use crate::files::{disk_problem, run_blocking};
 use crate::logs::TaskLog;
-use crate::store::readers::ReadLane;
+use crate::store::readers::ReadKind;
 
 /// The largest number of items on a page.
 const PAGE_ITEMS_MAX: u32 = 256;
@@ -83,7 +83,7 @@ pub(super) async fn page(
     let progress = saved.progress.clone();
     let data = app.data_folder.clone();
     let items = app
-        .read_in(ReadLane::List, move |store| {
+        .read_in(ReadKind::List, move |store| {
             store.items_with_tasks(id, from.number, PAGE_ITEMS_MAX)
         })
         .await?;

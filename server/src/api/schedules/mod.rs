@@ -26,7 +26,7 @@ use crate::clock::wall_time;
 use crate::schedules::{Schedule, ScheduleNote};
 use crate::secret;
 use crate::store::Store;
-use crate::store::readers::ReadLane;
+use crate::store::readers::ReadKind;
 use crate::store::schedules::ScheduleChange;
 use runs::StartedRun;
 pub(crate) use runs::{Scheduler, run_due};
@@ -109,7 +109,7 @@ async fn list(
             .map(|schedule| ScheduleView::read(store, schedule, SUMMARY_DUE_TIMES))
             .collect()
     };
-    app.read_in(ReadLane::List, read).await.map(Json)
+    app.read_in(ReadKind::List, read).await.map(Json)
 }
 
 /// `GET /api/schedules/{name}`

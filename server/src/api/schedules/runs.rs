@@ -24,7 +24,7 @@ use crate::clock::wall_time;
 use crate::driver::DriverMessage;
 use crate::schedules::{Schedule, ScheduleNote, ScheduledWork, WorkKind};
 use crate::store::Store;
-use crate::store::readers::ReadLane;
+use crate::store::readers::ReadKind;
 use crate::store::schedules::ScheduleChange;
 
 /// The pause before the next poll after a failure of the database.
@@ -77,7 +77,7 @@ pub(crate) async fn run_due(app: Arc<App>) {
 /// Polls every schedule. Returns the time until the next poll, or `None` if no schedule has due times.
 async fn poll_all(app: &Arc<App>) -> Option<Duration> {
     // The lane selects the share of the database connections that is set aside for reading lists.
-    let schedules = match app.read_in(ReadLane::List, Store::schedules).await {
+    let schedules = match app.read_in(ReadKind::List, Store::schedules).await {
         Ok(schedules) => schedules,
         Err(problem) => {
             warn!("cannot read the schedules: {}", problem.detail);

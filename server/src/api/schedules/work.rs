@@ -14,7 +14,7 @@ use crate::api::components::choose_visible_hosts;
 use crate::api::{App, sync};
 use crate::schedules::{ScheduledWork, SyncOptions};
 use crate::store::Store;
-use crate::store::readers::ReadLane;
+use crate::store::readers::ReadKind;
 
 impl ScheduledWork {
     /// Returns the clusters of the hosts that this work would select if `account` submitted it now.
@@ -27,7 +27,7 @@ impl ScheduledWork {
         app.restrict_to_operable(account, choices.iter_mut().collect()).await?;
 
         // The lane selects the share of the database's connections that this kind of read may use.
-        let hosts = app.read_in(ReadLane::List, Store::hosts).await?;
+        let hosts = app.read_in(ReadKind::List, Store::hosts).await?;
         let mut chosen = BTreeSet::new();
         for on in &choices {
             let invalid = |problem: Problem| Problem::new(400, "not valid", problem.detail).at("on");

@@ -22,7 +22,7 @@ use gossip_node::http::Problem;
 
 use super::access::Account;
 use super::{App, Routes};
-use crate::store::readers::ReadLane;
+use crate::store::readers::ReadKind;
 pub(super) use view::add_metrics;
 
 pub(super) fn routes() -> Routes {
@@ -72,7 +72,7 @@ struct VisibleRows {
 impl VisibleRows {
     async fn read(app: &Arc<App>, account: &Account) -> Result<Self, Problem> {
         let (mut services, mut hosts) = app
-            .read_in(ReadLane::List, |store| Ok((store.services()?, store.hosts()?)))
+            .read_in(ReadKind::List, |store| Ok((store.services()?, store.hosts()?)))
             .await?;
         services.retain(|service| account.require_role(Role::Viewer, &service.cluster).is_ok());
         hosts.retain(|host| account.can_view(host));

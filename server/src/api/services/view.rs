@@ -22,7 +22,7 @@ use super::{ServicePath, VisibleRows};
 use crate::api::access::Account;
 use crate::api::{App, AppState, list_limit};
 use crate::store::Store;
-use crate::store::readers::ReadLane;
+use crate::store::readers::ReadKind;
 
 /// The status of a service.
 #[derive(Serialize)]
@@ -329,7 +329,7 @@ pub(super) async fn history(
 ) -> Result<Json<Vec<OperationView>>, Problem> {
     let service = VisibleRows::read(&app, &account).await?.find_service(&name)?.clone();
     let read = move |store: &Store| store.operations(&service, page.after, list_limit(page.limit));
-    let operations = app.read_in(ReadLane::List, read).await?;
+    let operations = app.read_in(ReadKind::List, read).await?;
     Ok(Json(operations.into_iter().map(OperationView::from).collect()))
 }
 

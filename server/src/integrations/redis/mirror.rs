@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use super::RedisConfig;
 use crate::integrations::inbox::Inbox;
 use crate::integrations::retry::{SourcePart, TransientError};
-use crate::store::readers::ReadLane;
+use crate::store::readers::ReadKind;
 
 /// The interval between two complete copies, which renew the expiry of all keys.
 const FULL_COPY_INTERVAL: Duration = Duration::from_secs(30);
@@ -75,7 +75,7 @@ impl MirrorSnapshot {
         let account = inbox.account().await?;
         let name = inbox.account.clone();
         let (hosts, open_jobs) = app
-            .read_in(ReadLane::List, move |store| {
+            .read_in(ReadKind::List, move |store| {
                 Ok((store.hosts()?, store.open_jobs(&name)?))
             })
             .await?;

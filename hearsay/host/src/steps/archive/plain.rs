@@ -332,7 +332,7 @@ fn refuse_shared_folder(context: &StepContext, new: &Release) -> Result<(), Stri
             .map(|path| Path::new(path).canonicalize().unwrap_or(path.into()))
     };
 
-    let components = ComponentFolder::all(context.component.data()).unwrap_or_default();
+    let components = ComponentFolder::all(context.component.data_folder()).unwrap_or_default();
     for other in components.iter().filter(|component| component.name() != new.name) {
         let records = other.records().unwrap_or_default();
         let theirs = current(&records).and_then(|record| folder(&record.release));

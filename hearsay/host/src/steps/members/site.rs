@@ -129,7 +129,7 @@ impl MemberSite {
 
     /// Adds the guard, a check that runs before each start, to a systemd unit that an earlier version of the agent has
     /// written without one.
-    pub(super) fn add_guard(&mut self) {
+    pub(super) fn add_start_guard(&mut self) {
         self.shell.set_time_limit(COMMAND_TIMEOUT);
         if let Err(error) = unit::add_guard(&mut self.shell, &self.folder) {
             self.say(&format!("warning: {error}"));

@@ -105,7 +105,8 @@ impl Neighbours {
 
         let is_plain_service = |name: &String| name.ends_with(".service") && !name.contains('@');
         let shipped = Vec::from_iter(seeds.shipped.into_iter().filter(is_plain_service));
-        let is_daemon = |unit: &Unit| !unit.is_job() && !unit.is_on_demand() && !unit.has_value("Type", "oneshot");
+        let is_daemon =
+            |unit: &Unit| !unit.is_occasional() && !unit.is_on_demand() && !unit.has_value("Type", "oneshot");
         let idle = services::show(&mut context.shell, &shipped)?
             .into_iter()
             .filter(|unit| !unit.is_active_or_starting() && is_daemon(unit) && !is_named(unit))
@@ -378,7 +379,7 @@ fn failed_parts(context: &mut StepContext, names: &[String]) -> Result<Vec<Strin
         .collect();
     let parts = services::show(&mut context.shell, &part_names)?.into_iter();
     Ok(parts
-        .filter(|part| part.has_crashed() && !part.is_job())
+        .filter(|part| part.has_crashed() && !part.is_occasional())
         .map(|part| part.name)
         .collect())
 }

@@ -69,7 +69,7 @@ impl SeedUnits {
         );
 
         let rule_for = |unit: &Unit| match (parts.contains(&*unit.name), bound.contains(&*unit.name)) {
-            _ if !unit.is_active() || unit.is_job() || named().any(|named| named.name == unit.name) => None,
+            _ if !unit.is_active() || unit.is_occasional() || named().any(|named| named.name == unit.name) => None,
             (true, _) if !unit.is_on_demand() => Some(NeighbourRule::Part),
             (_, true) if !unit.is_on_demand() => Some(NeighbourRule::Dependent),
             (_, is_bound) => (is_bound || self.users.contains(&unit.name)).then_some(NeighbourRule::Loose),

@@ -170,7 +170,7 @@ impl Package {
     }
 
     /// Returns whether both are the same package apart from the version, so that installing one replaces the other.
-    pub(super) fn is_same(&self, other: &Self) -> bool {
+    pub(super) fn is_same_package(&self, other: &Self) -> bool {
         let is_neutral = |package: &Self| matches!(&*package.architecture, "all" | "noarch");
         self.name == other.name && (self.architecture == other.architecture || is_neutral(self) || is_neutral(other))
     }
@@ -198,7 +198,7 @@ impl PackageChange {
             if self.is_beside {
                 entry.package == self.new
             } else {
-                entry.package.is_same(&self.new)
+                entry.package.is_same_package(&self.new)
             }
         };
         installed

@@ -28,7 +28,7 @@ use super::kind::{
 };
 use super::shell::is_on_path;
 use super::{module, own, usage};
-pub(super) use apt::has_other_root;
+pub(super) use apt::uses_dpkg_root;
 use manager::{InstalledPackage, Package, PackageChange, PackageManager, Transaction, WantedPackages};
 pub(super) use patch::{read_pending, scan};
 use store::PackageStore;
@@ -63,7 +63,7 @@ pub(super) fn for_manager(chosen: Option<ManagerName>) -> Result<&'static Packag
 pub(super) fn system_manager() -> Result<ManagerName, String> {
     let has_debs = apt::database_path().metadata().is_ok_and(|status| status.len() > 0);
     match [&APT, &DNF].map(|packages| packages.0.tools().into_iter().all(is_on_path)) {
-        [true, has_dnf] if has_debs || has_other_root() || !has_dnf => Ok(ManagerName::Apt),
+        [true, has_dnf] if has_debs || uses_dpkg_root() || !has_dnf => Ok(ManagerName::Apt),
         [_, true] => Ok(ManagerName::Dnf),
         _ => Err("this host has neither apt nor dnf: exclude it".to_owned()),
     }
@@ -243,7 +243,7 @@ impl UpdateKind for Packages {
         new: &Release,
         current: Option<&Record>,
     ) -> Result<Findings, String> {
-        if !has_other_root() {
+        if !uses_dpkg_root() {
             require_programs_and_root(new, &self.0.tools())?;
         }
 
@@ -287,7 +287,7 @@ impl UpdateKind for Packages {
             .0
             .installed_versions(context, &read_details::<PackageDetails>(record)?.changes)?;
         let packages: Vec<&Package> = installed.iter().map(|found| &found.package).collect();
-        let paths = if packages.is_empty() || has_other_root() {
+        let paths = if packages.is_empty() || uses_dpkg_root() {
             String::new()
         } else {
             self.0.owned_paths(context, &packages)?

@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use super::manager::{Package, PackageChange, WantedPackages};
 use super::store::PackageStore;
-use super::{PackageDetails, Packages, for_manager, has_other_root};
+use super::{PackageDetails, Packages, for_manager, uses_dpkg_root};
 use crate::steps::component::{ComponentFolder, create_folder};
 use crate::steps::kind::{StepContext, build_findings};
 use crate::steps::stale::StaleProcesses;
@@ -68,7 +68,7 @@ pub(in crate::steps) fn scan(data: &Path, scan: &Scan) -> Result<(), String> {
     pending.packages = manager.pending_upgrades(context)?;
 
     // Processes are not searched if the packages are those below `DPKG_ROOT` instead of this machine's.
-    if !has_other_root() {
+    if !uses_dpkg_root() {
         pending.staleness = StaleProcesses::find().staleness().cleaned();
     }
     pending.problem = refreshed

@@ -35,7 +35,7 @@ pub(super) fn update_recorded_versions(
             .into_iter()
             .zip(manager.version_spellings(&to.version));
 
-        let component = ComponentFolder::new(context.component.data(), &change.new.name);
+        let component = ComponentFolder::new(context.component.data_folder(), &change.new.name);
         // Unreadable records are skipped, because their component is reported as inconsistent already.
         for mut record in component.records().unwrap_or_default() {
             let is_package = record.stands() && matches!(record.release.kind, Kind::Apt | Kind::Dnf);

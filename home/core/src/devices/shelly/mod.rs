@@ -37,13 +37,13 @@ const SERVICE_KINDS: [&str; 3] = ["script", "bthomedevice", "group"];
 const DYNAMIC_NUMBER_MIN: u16 = 200;
 
 /// The id of the request for the status. The next three constants are the ids of the other fixed requests.
-/// Commands get the ids between `STATUS_ID` and `CONFIG_ID`, so that an error identifies its command.
-const STATUS_ID: u32 = 1;
-const CONFIG_ID: u32 = 1_000_000;
+/// Commands get the ids between `STATUS_REQUEST_ID` and `CONFIG_REQUEST_ID`, so that an error identifies its command.
+const STATUS_REQUEST_ID: u32 = 1;
+const CONFIG_REQUEST_ID: u32 = 1_000_000;
 const LIST_ID: u32 = 1_000_001;
 const LOOKUP_ID: u32 = 1_000_002;
 /// The lowest id of a command.
-const FIRST_COMMAND_ID: u32 = STATUS_ID + 1;
+const FIRST_COMMAND_ID: u32 = STATUS_REQUEST_ID + 1;
 
 /// A message from a Shelly that carries more than values.
 pub(super) struct ShellyNotice<'a> {
@@ -101,7 +101,7 @@ fn parse_answer(json: &Json) -> Option<ShellyEvent<'_>> {
     let Some(error) = json.get("error") else {
         let is_call = json["id"]
             .as_u64()
-            .is_some_and(|id| (u64::from(FIRST_COMMAND_ID)..u64::from(CONFIG_ID)).contains(&id));
+            .is_some_and(|id| (u64::from(FIRST_COMMAND_ID)..u64::from(CONFIG_REQUEST_ID)).contains(&id));
         // The answer to a lookup lists only one component, so it must not be taken for the whole list.
         let answer = RpcAnswer::parse(&json["result"], json).filter(|_| json["id"] != LOOKUP_ID);
         return answer
@@ -113,10 +113,13 @@ fn parse_answer(json: &Json) -> Option<ShellyEvent<'_>> {
     // lists them.
     let id = u32::try_from(json["id"].as_u64()?)
         .ok()
-        .filter(|id| (STATUS_ID..CONFIG_ID).contains(id))?;
+        .filter(|id| (STATUS_REQUEST_ID..CONFIG_REQUEST_ID).contains(id))?;
     let message = truncate(error["message"].as_str().unwrap_or("no message"), 160);
     let text = format!("{message} (code {})", error["code"].as_i64().unwrap_or(0));
-    Some(ShellyEvent::Error { call: (id != STATUS_ID).then_some(id), text })
+    Some(ShellyEvent::Error {
+        call: (id != STATUS_REQUEST_ID).then_some(id),
+        text,
+    })
 }
 
 /// Interprets a notification that a device has sent by itself.
@@ -149,7 +152,7 @@ pub(super) fn has_component(outline: &[u8], key: &str) -> bool {
 
 /// Inserts an id into the RPC call of an encoded command. The id derives from the number of earlier calls.
 pub(super) fn assign_call_id(encoded: &mut EncodedCommand, earlier_calls: u32) {
-    let id = FIRST_COMMAND_ID + earlier_calls % (CONFIG_ID - FIRST_COMMAND_ID);
+    let id = FIRST_COMMAND_ID + earlier_calls % (CONFIG_REQUEST_ID - FIRST_COMMAND_ID);
     if let Some(call) = encoded.messages.first_mut() {
         // The id becomes the first field, just after the opening brace.
         call.payload.insert_str(1, &format!(r#""id":{id},"#));
@@ -316,7 +319,7 @@ pub(super) fn describing_requests(prefix: &str) -> [Publish; 3] {
     [
         status_request(prefix),
         page_request(prefix, 0),
-        rpc_request(prefix, json!({ "id": CONFIG_ID, "method": "Shelly.GetConfig" })),
+        rpc_request(prefix, json!({ "id": CONFIG_REQUEST_ID, "method": "Shelly.GetConfig" })),
     ]
 }
 
@@ -339,7 +342,7 @@ fn lookup_request(prefix: &str, key: &str) -> Publish {
 }
 
 fn status_request(prefix: &str) -> Publish {
-    rpc_request(prefix, json!({ "id": STATUS_ID, "method": "Shelly.GetStatus" }))
+    rpc_request(prefix, json!({ "id": STATUS_REQUEST_ID, "method": "Shelly.GetStatus" }))
 }
 
 fn rpc_request(prefix: &str, mut call: Json) -> Publish {

@@ -57,7 +57,7 @@ impl<'a> RpcAnswer<'a> {
                 offset: count("offset", 0),
                 total: count("total", items.len() as u64),
             })
-        } else if result["sys"]["device"].is_object() || message["id"] == super::CONFIG_ID {
+        } else if result["sys"]["device"].is_object() || message["id"] == super::CONFIG_REQUEST_ID {
             Some(Self::Config(object))
         } else {
             object

@@ -142,7 +142,7 @@ impl Template {
                 meter.spend(limits::TEMPLATE_FUEL_MAX as usize);
                 if error.kind() == ErrorKind::OutOfFuel {
                     self.stopped.store(true, Ordering::Relaxed);
-                    meter.count_excess(Limit::TemplateFuel);
+                    meter.count_exceeded_limit(Limit::TemplateFuel);
                 }
 
                 Err(if error.kind() == ErrorKind::UndefinedError {
@@ -177,7 +177,7 @@ impl TemplateCache {
     /// Returns a new use of the template with the text `source`, and compiles the text unless it is in the cache.
     pub(super) fn compile(&mut self, source: &str, meter: &mut FuelMeter) -> Result<Arc<Template>, String> {
         if source.len() > limits::TEMPLATE_BYTES_MAX {
-            meter.count_excess(Limit::TemplateSize);
+            meter.count_exceeded_limit(Limit::TemplateSize);
             return Err("the template is longer than 8 KiB".to_owned());
         }
 
@@ -204,7 +204,7 @@ impl TemplateCache {
         }
 
         if self.estimated_bytes + new_bytes > limits::ALL_TEMPLATES_BYTES_MAX {
-            meter.count_excess(Limit::DescriptionMemory);
+            meter.count_exceeded_limit(Limit::DescriptionMemory);
             return Err("all templates together would take more than 32 MiB".to_owned());
         }
 

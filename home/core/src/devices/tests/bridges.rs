@@ -113,7 +113,7 @@ fn a_zigbee_blind_takes_its_position_in_an_object() {
     let config = json!({"position_topic": "z/shed", "position_template": "{{ value_json.position }}",
         "set_position_topic": "z/shed/set", "set_position_template": "{ \"position\": {{ position }} }"});
     let mut home = zigbee_home("cover", config);
-    assert_eq!(home.ids(), ["d/cover.x", "d/cover.x.position"]);
+    assert_eq!(home.point_ids(), ["d/cover.x", "d/cover.x.position"]);
     assert_eq!(
         home.value_after("z/shed", json!({"position": 35}), "cover.x.position"),
         35

@@ -111,7 +111,7 @@ fn a_basic_light_has_topics_for_its_colour() {
     assert_eq!(home.command_messages(COLOR_POINT, "#0000ff"), ["h 240,100", "c ON"]);
 
     home.add_entity("light", json!({"cmd_t": "c", "hs_cmd_t": "h", "hs_cmd_tpl": "{{"}));
-    assert_eq!(home.ids(), ["d/light.x"]);
+    assert_eq!(home.point_ids(), ["d/light.x"]);
     assert!(
         home.skip_reason(&discovery_topic("light"))
             .contains("hs_command_template")

@@ -25,7 +25,7 @@ fn the_device_is_its_first_identifier_or_else_node_or_object() {
     }
     home.send("homeassistant/sensor/e/config", json!({"stat_t": "s"}));
     assert_eq!(
-        home.ids(),
+        home.point_ids(),
         [
             "17/sensor.c",
             "e/sensor.e",
@@ -177,7 +177,7 @@ fn components_share_options_and_can_be_removed() {
     };
 
     let mut home = TestHome::with_entity("device", describe(json!({"p": "sensor", "stat_t": "own"})));
-    assert_eq!(home.ids(), ["box/sensor.b", "box/switch.a", "probe/sensor.t"]);
+    assert_eq!(home.point_ids(), ["box/sensor.b", "box/switch.a", "probe/sensor.t"]);
     assert_eq!(
         home.skip_reason(&discovery_topic("device")),
         "c: The kind \"vacuum\" is not supported."
@@ -189,7 +189,7 @@ fn components_share_options_and_can_be_removed() {
     assert!(home.point("sensor.b").available);
 
     home.add_entity("device", describe(json!({"p": "sensor"})));
-    assert_eq!(home.ids(), ["box/switch.a", "probe/sensor.t"]);
+    assert_eq!(home.point_ids(), ["box/switch.a", "probe/sensor.t"]);
     assert_eq!(home.command_messages("switch.a", true), ["c ON"]);
 }
 
@@ -202,7 +202,7 @@ fn a_migration_hands_the_point_to_another_topic() {
         json!({"dev": {"ids": "d"}, "cmps": {"x": {"p": "sensor", "stat_t": "s"}}}),
     );
     home.add_entity("sensor", json!(""));
-    assert_eq!(home.restart().ids(), ["d/sensor.x"]);
+    assert_eq!(home.restart().point_ids(), ["d/sensor.x"]);
     assert_eq!(home.devices.skipped(), []);
 }
 
@@ -218,7 +218,7 @@ fn a_forgotten_device_leaves_nothing_behind() {
         [discovery_topic("button")]
     );
     home.apply_changes(&changes);
-    assert_eq!(home.restart().ids(), ["other/sensor.other"]);
+    assert_eq!(home.restart().point_ids(), ["other/sensor.other"]);
     assert!(home.devices.encode(handle, &Value::Text("press".to_owned())).is_err());
 }
 

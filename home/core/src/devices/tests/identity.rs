@@ -28,7 +28,7 @@ fn entities_keep_their_ids_in_any_order() {
 
     home.send("homeassistant/switch/a/x/config", "");
     let mut home = home.restart();
-    assert_eq!(home.ids(), ["d/switch.x@b"]);
+    assert_eq!(home.point_ids(), ["d/switch.x@b"]);
 
     home.send("homeassistant/switch/b/x/config", "");
     ["c", "b", "a"].into_iter().for_each(|node| add_relay(&mut home, node));
@@ -41,7 +41,7 @@ fn entities_keep_their_ids_in_any_order() {
     home.call_translator(|devices, changes| devices.forget_device("d", changes));
     assert_eq!(home.saved, []);
     add_relay(&mut home, "b");
-    assert_eq!(home.ids(), ["d/switch.x"]);
+    assert_eq!(home.point_ids(), ["d/switch.x"]);
 }
 
 #[test]

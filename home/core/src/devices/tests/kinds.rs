@@ -213,7 +213,7 @@ fn a_thermostat_has_defaults_and_only_the_points_that_it_has_topics_for() {
         "val_tpl": "{{ value_json.t }}", "temp_unit": "F"});
     let mut home = TestHome::with_entity("climate", config);
 
-    assert_eq!(home.ids(), ["d/climate.x.current", "d/climate.x.target"]);
+    assert_eq!(home.point_ids(), ["d/climate.x.current", "d/climate.x.target"]);
     // The default range is 7 to 35 °C, here in °F.
     assert_eq!(range(&home, "climate.x.target"), [44.6, 95.0, 1.0]);
     assert_eq!(home.command_messages("climate.x.target", 68.5), ["c 685"]);

@@ -192,7 +192,7 @@ impl TestHome {
     }
 
     /// Returns the sorted ids of all points, as `DEVICE/POINT`.
-    fn ids(&self) -> Vec<String> {
+    fn point_ids(&self) -> Vec<String> {
         let descriptions = self.points.values().map(|seen| &seen.description);
         let mut ids: Vec<_> = descriptions
             .map(|point| format!("{}/{}", point.device, point.point))
@@ -205,7 +205,7 @@ impl TestHome {
     fn handle(&self, point: &str) -> PointHandle {
         let found = self.points.iter().find(|(_, seen)| seen.description.point == point);
         let (handle, _) =
-            found.unwrap_or_else(|| panic!("no {point} in {:?}; {:?}", self.ids(), self.devices.skipped()));
+            found.unwrap_or_else(|| panic!("no {point} in {:?}; {:?}", self.point_ids(), self.devices.skipped()));
         *handle
     }
 

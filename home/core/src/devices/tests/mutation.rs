@@ -188,7 +188,7 @@ fn mutated_messages_keep_the_invariants() {
         if round % 200 == 0 {
             // 500 bytes is `limits::REASON_BYTES_MAX`.
             assert!(home.devices.skipped().iter().all(|(_, reason)| reason.len() <= 500));
-            assert_eq!(home.restart().ids(), home.ids());
+            assert_eq!(home.restart().point_ids(), home.point_ids());
         }
     }
 

@@ -97,7 +97,7 @@ fn another_prefix_is_listed_or_used() {
     home.devices.set_prefixes(vec!["my/ha".to_owned()]);
     home.send(other, config.clone());
     home.add_entity("binary_sensor", config.clone());
-    assert_eq!(home.restart().ids(), ["d/binary_sensor.x", "d/sensor.x"]);
+    assert_eq!(home.restart().point_ids(), ["d/binary_sensor.x", "d/sensor.x"]);
     assert_eq!(home.devices.state_requests()[0].topic, "my/ha/status");
 
     // One topic more than the list accepts.

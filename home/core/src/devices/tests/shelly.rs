@@ -101,7 +101,10 @@ fn the_points_are_saved_once_and_without_values() {
     );
 
     let restarted = home.restart();
-    assert_eq!((restarted.ids(), &restarted.saved), (home.ids(), &home.saved));
+    assert_eq!(
+        (restarted.point_ids(), &restarted.saved),
+        (home.point_ids(), &home.saved)
+    );
     assert!(restarted.points.values().all(|seen| seen.value.is_none()));
     assert_eq!(restarted.devices.state_requests().len(), 3);
 }
@@ -150,7 +153,7 @@ fn other_components_are_skipped() {
         home.restart().skip_reason(ANSWER_TOPIC),
         "The component thermostat:0 is not supported."
     );
-    assert_eq!(home.ids(), ["s/input.0"]);
+    assert_eq!(home.point_ids(), ["s/input.0"]);
 }
 
 /// Returns a home with a device that has these components, and checks that a restart keeps its points.
@@ -160,8 +163,8 @@ pub(super) fn home_with_components(components: &Json) -> TestHome {
 
     let restarted = home.restart();
     assert_eq!(
-        (restarted.ids(), &restarted.saved, home.devices.skipped()),
-        (home.ids(), &home.saved, vec![])
+        (restarted.point_ids(), &restarted.saved, home.devices.skipped()),
+        (home.point_ids(), &home.saved, vec![])
     );
     home
 }
@@ -211,7 +214,7 @@ fn only_a_calibrated_cover_has_a_position() {
         &json!({"cover:0": {"state": "stopped"}, "cover:1": {"state": "open", "current_pos": 100}}),
     );
     assert_eq!(
-        home.ids(),
+        home.point_ids(),
         [
             "s/cover.0",
             "s/cover.0.state",

@@ -221,7 +221,7 @@ fn a_sensor_without_a_reading_in_the_sample_still_gets_its_point() {
         SENSORS_TOPIC,
         json!({"sn": {"DHT11": {"Temperature": null, "Note": null}, "TempUnit": "C"}}),
     );
-    assert_eq!(home.ids(), ["02BB00000001/sensor.DHT11.Temperature"]);
+    assert_eq!(home.point_ids(), ["02BB00000001/sensor.DHT11.Temperature"]);
     assert_eq!(
         home.value_after(
             "tele/strip/SENSOR",
@@ -278,7 +278,7 @@ fn lights_with_two_whites_have_a_colour_temperature() {
         (json!({"rl": [2, 2], "lt_st": 5, "lk": 0}), vec!["light.2.color_temp"]),
         (json!({"rl": [2, 2], "lt_st": 2, "so": {"68": 1}}), vec![]),
     ] {
-        let ids = discovered_home(&changes).ids();
+        let ids = discovered_home(&changes).point_ids();
         // The first 13 bytes of an id are the MAC address and a slash.
         let found: Vec<_> = ids
             .iter()

@@ -399,6 +399,6 @@ impl House {
     pub(super) fn certainly_has_value(&self, target: &PointTarget, now: Now) -> bool {
         let point = self.find_point(&target.device, &target.point);
         self.probably_has_value(target)
-            && point.is_ok_and(|(_, point)| point.causes.is_current && point.is_available(now))
+            && point.is_ok_and(|(_, point)| point.causes.reported_since_reachable && point.is_available(now))
     }
 }

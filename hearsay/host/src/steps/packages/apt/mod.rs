@@ -191,7 +191,7 @@ impl PackageManager for Apt {
             .filter_map(|(_, line)| PackageRelations::parse(line))
             .partition(|entry| {
                 let package = Package::new(entry.name, "", entry.architecture);
-                changes.iter().any(|change| change.new.is_same(&package))
+                changes.iter().any(|change| change.new.is_same_package(&package))
             });
 
         let old = old
@@ -218,7 +218,7 @@ impl PackageManager for Apt {
 }
 
 /// Returns whether the agent manages the packages below `DPKG_ROOT` instead of those of its machine.
-pub(in crate::steps) fn has_other_root() -> bool {
+pub(in crate::steps) fn uses_dpkg_root() -> bool {
     in_root("") != Path::new("/")
 }
 

@@ -55,7 +55,9 @@ pub(super) fn pending_upgrades(context: &mut StepContext) -> Result<Vec<Upgrade>
     let mut pending = Vec::new();
     for found in installed.iter().filter(|found| found.old_version.is_some()) {
         // Until this host's turn comes, an older upgrade of the same package may be released to it.
-        let released_upgrade = released.iter().find(|other| other.package.is_same(&found.package));
+        let released_upgrade = released
+            .iter()
+            .find(|other| other.package.is_same_package(&found.package));
         let found = released_upgrade.unwrap_or(found);
 
         let mut upgrade = found.package.upgrade_from(found.old_version.as_deref());

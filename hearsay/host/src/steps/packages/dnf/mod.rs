@@ -134,7 +134,7 @@ impl PackageManager for Dnf {
         packages.dedup();
 
         // An interrupted upgrade leaves both versions in the database.
-        let is_alone = |package: &Package| packages.iter().filter(|other| other.is_same(package)).count() == 1;
+        let is_alone = |package: &Package| packages.iter().filter(|other| other.is_same_package(package)).count() == 1;
         let installed = |package: &Package| InstalledPackage {
             package: package.clone(),
             is_complete: is_alone(package),
@@ -174,9 +174,9 @@ impl PackageManager for Dnf {
         };
 
         let upgrade = |new: &Package| {
-            let old = installed.iter().rfind(|found| found.package.is_same(new))?;
+            let old = installed.iter().rfind(|found| found.package.is_same_package(new))?;
             let mut upgrade = new.upgrade_from(Some(&old.package.version));
-            upgrade.security = security.iter().any(|fixed| fixed.is_same(new));
+            upgrade.security = security.iter().any(|fixed| fixed.is_same_package(new));
             Some(upgrade)
         };
         Ok(offered

@@ -61,7 +61,7 @@ fn verb_and_added_packages(
         let exceeds = |version| is_newer(Kind::Dnf, version, &new.version);
         installed
             .iter()
-            .any(|found| found.package.is_same(new) && exceeds(&found.package.version))
+            .any(|found| found.package.is_same_package(new) && exceeds(&found.package.version))
     };
 
     let verb = match Frontend::detect() {
