@@ -189,7 +189,7 @@ impl Server {
         let engine = Driver::new(store, saved, data, inputs, finished_log_sender, Arc::clone(&shared));
         let log_sync_sender = driver.clone();
         let thread = start_threads(engine, lock, move || {
-            driver::sync_finished_logs(finished_logs, &log_sync_sender)
+            driver::sync_finished_logs(finished_logs, &log_sync_sender);
         })?;
 
         let mut servers = start_background_tasks(&app);

@@ -178,7 +178,7 @@ impl StepContext {
         let file = folder.join(artifact.as_str());
         self.shell.log(&format!("downloading {}", &artifact.as_str()[..12]));
         transfer::fetch(self.component.data_folder(), artifact, &file, &mut |line| {
-            self.shell.log(line)
+            self.shell.log(line);
         })?;
         Ok(file)
     }
