@@ -24,7 +24,7 @@ pub(crate) struct MemberRecord {
     pub(crate) metadata_version: u32,
     /// The encoded name and tags.
     pub(crate) metadata: Arc<[u8]>,
-    /// The long tags, which the encoded metadata leave out.
+    /// The tags that do not fit into the encoded metadata.
     pub(crate) long_tags: Tags,
 }
 
@@ -82,6 +82,7 @@ impl Agent {
     #[must_use]
     pub fn watch_members(&self) -> MemberWatch {
         let mut watch = MemberWatch {
+            // With `None`, the reader begins at the present end of the history.
             events: self.events(None),
             seen: BTreeMap::new(),
             changes: VecDeque::new(),

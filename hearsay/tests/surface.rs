@@ -11,6 +11,7 @@ use std::path::Path;
 #[test]
 #[cfg(all(feature = "postgres", feature = "tasks"))]
 fn commands_and_flags_are_still_offered() {
+    // The empty list says that no command has been removed on purpose.
     released::assert_surface(env!("CARGO_BIN_EXE_hearsay"), &[]);
 }
 

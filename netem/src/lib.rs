@@ -219,6 +219,7 @@ impl Netem {
         }
 
         self.counts.on_loss_trial(probability);
+        // Each loss in bursts advances its Markov chain by one datagram. The result is true if any of them loses it.
         let in_burst = self.schedule.step_chains(direction, peer);
         let independent_losses = self
             .schedule

@@ -152,6 +152,7 @@ pub fn wrong_order(cells: &[&Cell]) -> Vec<String> {
         let is_in_tier = |cell: &&Cell| cell.size == size && cell.simulated == simulated;
         let tier_cells: Vec<&Cell> = cells.iter().copied().filter(is_in_tier).collect();
         for quantity in [Quantity::Half, Quantity::All] {
+            // In each pair, the model expects `quick` to be faster than `slow`, but the opposite was measured.
             wrong.extend(swapped(&tier_cells, quantity).into_iter().map(|(quick, slow)| {
                 format!(
                     "{} before {} at N = {size} ({})",

@@ -145,6 +145,7 @@ pub fn simulate(plan: &Plan) -> Script {
             script.record_node(run, index, now, started);
             nodes.push(SyntheticNode {
                 index,
+                // `unit` draws a uniform number between 0 and 1.
                 phase: unit(&mut rng),
                 datagrams: 0,
                 counts: FaultCounts::default(),
@@ -439,6 +440,7 @@ impl SyntheticRun<'_> {
                     let drawn = (delay + 5.0 * (12.0f64).sqrt() * (unit(self.rng) - 0.5)) * 1e6;
                     node.counts.delay_sum_ns += drawn;
                     node.counts.delay_square_sum_ns2 += drawn * drawn;
+                    // The timer releases each datagram 60 µs later than drawn.
                     node.counts.delay_late_sum_ns += 60_000.0;
                 }
             }

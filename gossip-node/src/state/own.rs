@@ -70,6 +70,7 @@ impl OwnState {
         self.head.version = self
             .log
             .put(key, StateLogEntry { version: self.head.version + 1, value });
+        // The size is the estimated memory in bytes, including that of deleted keys.
         self.head.size = self.log.size() as u32;
     }
 

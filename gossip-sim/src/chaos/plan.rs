@@ -43,8 +43,8 @@ pub struct Plan {
     /// more nodes than entries.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub drift_ppm: Vec<i32>,
-    /// The length of each node's initial metadata. The list repeats like `drift_ppm`. If `name_index` is configured and
-    /// the length is not 0, the node's name is put in front of these bytes.
+    /// The length of each node's initial metadata. The list repeats like `drift_ppm`. If `protocol` enables the index
+    /// of names (`name_index`) and the length is not 0, the node's name is put in front of these bytes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub metadata: Vec<u8>,
     /// True if every node is told to join again after the faults. Otherwise the nodes have to find each other.
@@ -270,7 +270,8 @@ pub enum AfterCrash {
     OldSnapshot,
 }
 
-/// The nodes that an act disturbs. While the act lasts, the checkers do not count these nodes as healthy.
+/// The nodes that an act disturbs. While the act lasts, the checks of the protocol's properties do not count these
+/// nodes as healthy.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Disturbed {
     /// No node is disturbed, so all properties must hold.
@@ -287,6 +288,7 @@ impl Plan {
     /// # Errors
     /// Returns the first problem and where it is.
     pub fn parse(text: &str) -> Result<Self, String> {
+        // A plan is refused if one of its settings asks for behaviour that has been removed.
         if let Some((line, setting)) = compat::plan::first_removed(text) {
             return Err(format!("line {line}: {}", setting.message()));
         }

@@ -242,6 +242,7 @@ fn nodes_must_agree_within_the_bound_and_from_then_on() {
     // Once the nodes have agreed, any later difference is a violation.
     let mut bench = CheckerBench::new(Convergence::default(), 2);
     bench.suite.world_mut(S(2)).set_calm(true);
+    // `difference` finds no node whose view differs from the true state, and `set_settled` reports that agreement.
     assert_eq!(difference(bench.suite.world(), &|id| bench.nodes.get(&id)), None);
     bench.suite.world_mut(S(2)).set_settled();
     bench.tick(S(3));
@@ -381,6 +382,7 @@ fn decreasing_incarnations_are_found() {
 #[test]
 fn too_long_and_too_many_datagrams_are_found() {
     let mut bench = CheckerBench::new(Limits::default(), 2);
+    // At second 2, node 0 sends 1200 bytes to node 1.
     bench.suite.on_sent(S(2), 0, 1, &[0; 1200], Fate::Sent { delay: MS });
     bench.assert_passes();
     bench.suite.on_sent(S(2), 0, 1, &[0; 1201], Fate::Sent { delay: MS });
@@ -407,6 +409,7 @@ fn too_long_and_too_many_datagrams_are_found() {
 fn an_idle_cluster_must_be_quiet() {
     for (datagrams, quiet) in [(140, true), (200, false)] {
         let mut bench = CheckerBench::new(Idle::default(), 2);
+        // A cluster is idle when it has no more news to spread.
         bench.suite.world_mut(S(10)).set_idle(true);
         for n in 0..datagrams {
             bench

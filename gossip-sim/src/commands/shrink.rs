@@ -56,7 +56,7 @@ pub(crate) fn run(args: &ShrinkArguments) -> Result<ExitCode, String> {
 }
 
 /// Writes a plan to `file`, and runs it in a child process. Returns `None` if the plan passes. Otherwise returns the
-/// name of the violated checker, or a description of a timeout or a broken invariant.
+/// name of the check that found a property of the protocol violated, or describes a timeout or a broken invariant.
 #[expect(clippy::disallowed_methods, reason = "a run that does not end is killed")]
 fn run_candidate(plan: &Plan, file: &Path) -> Result<Option<String>, String> {
     std::fs::write(file, plan.to_text()).map_err(|error| format!("{}: {error}", file.display()))?;

@@ -19,6 +19,7 @@ pub(super) struct SimContext {
     pub(super) now: Now,
     /// The stream of random numbers, derived from the run's seed.
     pub(super) draw: RandomStream,
+    /// The checks that watch the run for violations, and the first violation that they have found.
     pub(super) checkers: Checkers,
     pub(super) tally: Tally,
     /// True while faults are injected. It is false in the last phase of a run, in which the system recovers.

@@ -1,5 +1,7 @@
 //! Tests that a sweep, which is a plan with many runs, gives the same records when it is interrupted and resumed, or
 //! when it is run in parts that are then merged. The number after a command is its expected exit code.
+//!
+//! A `Workdir` is a temporary folder with the plan in `p.toml`. Its commands run with `HEARSAY_COMMIT=abc`.
 
 use std::io::{BufRead as _, BufReader};
 use std::path::PathBuf;
@@ -54,6 +56,7 @@ fn spawn_until_two_runs(workdir: &Workdir, arguments: &str) -> Child {
     let lines = BufReader::new(child.stderr.as_mut().unwrap())
         .lines()
         .map(Result::unwrap);
+    // The report of a run begins with the size of its cluster.
     assert_eq!(lines.filter(|line| line.starts_with("N = ")).take(2).count(), 2);
     child
 }

@@ -1,5 +1,6 @@
 //! Tests the command line's HTTP client against a listener on loopback that sends scripted responses, including
-//! truncated and malformed ones.
+//! truncated and malformed ones. `Error::Lost` means that the response did not arrive or was cut off, so the request
+//! may still have taken effect.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 

@@ -2,6 +2,7 @@
 //!
 //! This file opens the data folder and starts the parts: the *driver* (the thread that owns the home's state and
 //! database), the REST and gRPC servers, the link to the devices' MQTT broker, and the optional uplink to a provider.
+//! `joined` is the part of the driver that exchanges messages with the provider.
 
 mod driver;
 mod grpc;
@@ -119,8 +120,10 @@ pub(crate) async fn run(options: ModuleOptions) -> Result<(), Error> {
         .provider
         .as_deref()
         .map(|token| crate::flags::parse_secret_flag::<Token>("--provider", token));
+    // This exits if the retention flags contradict each other.
     options.keep.check();
 
+    // The returned future completes at SIGTERM or SIGINT.
     let signalled = server::prepare_process()?;
     let _lock = lock_folder(&options.data)?;
     folder::refuse_foreign_folder(&options.data, PROVIDER_FILE, "provider")?;
@@ -139,6 +142,7 @@ pub(crate) async fn run(options: ModuleOptions) -> Result<(), Error> {
     let serve = async {
         let certificate = &secrets.identity.certificate;
         let routes = rest::router(home.clone());
+        // Each server gets `pending()` as its signal to stop, so it runs until its task is dropped.
         let http = options
             .apis
             .serve_rest(certificate, routes, CONNECTIONS_MAX, pending(), &mut tasks)

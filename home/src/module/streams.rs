@@ -1,7 +1,8 @@
 //! The streams of the API of a module (the process in a household): the changes of devices and commands, and the
 //! progress of a single command.
 //!
-//! Each stream checks its caller's key again every second, so that it ends when the key is revoked or expires.
+//! Each stream checks its caller's key again every second, so that it ends when the key is revoked or expires. The
+//! streams get their data from the *driver*, the thread that owns the home's state.
 
 use std::collections::VecDeque;
 use std::mem;
@@ -76,6 +77,7 @@ impl Caller {
     ) -> Result<impl Stream<Item = Result<Command, Problem>>, Problem> {
         // Subscribe first, so that no change of the command is missed.
         let changes = self.home.driver_signals.commands.subscribe();
+        // The ignored result says whether this call created the command.
         let (command, _) = self.submit_order(id.clone(), order).await?;
 
         let outcome = (command.state == CommandState::Sent).then_some(self.await_outcome(id, changes));

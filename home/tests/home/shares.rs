@@ -36,6 +36,7 @@ fn a_rate_slows_only_its_home() {
         &home,
         &json!({ "connected": true, "suspended": false, "version": env!("CARGO_PKG_VERSION") }),
     );
+    // `backlog` counts the readings that wait at the module, and `rate` those that are stored per second.
     let is_busy = |homes: &Value| homes[0]["backlog"].as_i64() > Some(100) && homes[0]["rate"].as_f64() > Some(0.0);
     let homes = until_seen("a backlog", || provider.operator.get("/api/homes"), is_busy);
     assert!(

@@ -157,6 +157,7 @@ impl Backend for Netns {
         self.processes.kill(name).await
     }
 
+    /// Returns the name of each node whose process has exited, with the cause as far as it is known.
     async fn ended(&mut self) -> Vec<(String, String)> {
         self.processes.ended()
     }

@@ -178,8 +178,8 @@ fn verify_checksum(archive: Archive<BackupDecoder>) -> io::Result<()> {
     io::copy(&mut archive.into_inner(), &mut io::sink()).map(drop)
 }
 
-/// Migrates the unpacked database to the current version, and copies it into `target` if there is one. Open batches are
-/// cancelled, so that their items do not run twice.
+/// Migrates the unpacked database to the current version, and copies it into `target` if there is one. Open batches
+/// (commands that run for many items) are cancelled, so that their items do not run twice.
 fn restore_database(
     place: &DatabaseLocation,
     target: Option<&Store>,

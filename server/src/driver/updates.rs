@@ -17,7 +17,8 @@ pub(crate) fn no_such_update(id: JobId) -> Refusal {
 
 impl Driver {
     pub(super) fn request_update(&mut self, mut request: Request, reply: Reply<Answer>) -> store::Result<()> {
-        // Look up whether an earlier request with this idempotency key has started a job.
+        // Look up whether an earlier request with this idempotency key has started a job. The key is paired with the
+        // hash of the request's body.
         if let Request::Start(start) = &mut request
             && let Some((key, _)) = &start.key
         {
@@ -36,6 +37,7 @@ impl Driver {
             return Ok(());
         };
 
+        // These are the later patches, and the later updates of the same component, that share a host with this one.
         let later = self.store.later_updates(&update.update)?;
         self.request_update(Request::RollBackHosts { who, update: Box::new(update), later }, reply)
     }

@@ -153,6 +153,7 @@ impl Simulation {
         let mut progress: Progress = serde_json::from_str(&self.database.progress).unwrap();
         if let Some(claim) = progress.claim() {
             let job = self.database.jobs.iter().rposition(|(key, _)| *key == claim.key);
+            // A claim is still open after a crash. It is lost unless a job has its key. A job's number is its index.
             let outcome = job.map_or(Outcome::Lost, |index| Outcome::Accepted(Some(index as u64)));
             let skip = progress.settle(Time(self.wall), outcome);
             self.save(&progress, skip)?;
@@ -229,15 +230,18 @@ impl Simulation {
                 self.reported.extend(missed);
                 "missed"
             }
+            // The clock went back to a due time that was already handled.
             Cause::Repeated => {
                 assert!(self.taken.contains(&due), "it had no turn");
                 "repeated"
             }
+            // The job of an earlier run had not ended.
             Cause::Overlap(_) => {
                 assert!(self.taken.insert(due), "it had its turn");
                 "overlap"
             }
             Cause::Refused(_) => "refused",
+            // The server crashed between the claim and the submission of the job.
             Cause::Interrupted => {
                 assert!(!self.started.contains(&due), "it has started");
                 "interrupted"

@@ -49,6 +49,7 @@ async fn the_data_folder_and_the_backup_open_whole_and_deliver_their_pending_web
     assert_opens_whole(&original, shift, &mut deliveries).await;
 
     let restored = folder.path().join("restored");
+    // `None` stands for no database URL, so the backup is restored into SQLite.
     let backup = server::restore(&RELEASE_0_1_3.path("server/backup.tar.gz"), &restored, None).unwrap();
     assert_eq!((backup.hosts, backup.last_job, backup.files), (2, 14, 38));
 
@@ -127,7 +128,7 @@ fn read_pairs<T: rusqlite::types::FromSql>(database: &Connection, select: &str) 
     rows.map(Result::unwrap).collect()
 }
 
-/// Returns the route and the content of each file `logs/JOB/STAGE/HOST.0`.
+/// Returns the route and the content of each file `logs/JOB/STAGE/HOST.0`. The 0 is the file's offset in the log.
 fn read_logs(data: &Path) -> Vec<(String, String)> {
     let entries = |folder: &Path| -> Vec<PathBuf> {
         fs::read_dir(folder)

@@ -39,6 +39,7 @@ impl Fleet {
 
         let host_row = |member: &Member| self.host_in_cluster(&draft.cluster, &member.host);
         let is_present = |member: &Member| self.engine.absent_since(&member.host).is_none();
+        // The fact `compares` is true if the host's agent is able to compare the data of members.
         let can_compare =
             |member: &Member| is_present(member) && host_row(member).is_some_and(|host| Facts::of(host).compares);
         let primary = draft

@@ -23,7 +23,7 @@ fn observation(is_primary: bool, length: u64, position: Option<Position>) -> Loo
 }
 
 /// Returns how far a member's data goes after these observations, each given as the `length` and the `position` for
-/// `look`.
+/// `observation`.
 fn extent(is_primary: bool, looks: &[(u64, Option<Position>)]) -> Extent {
     let mut looks: Vec<Look> = looks
         .iter()
@@ -79,6 +79,7 @@ fn equal_last_writes_count_unless_they_repeat() {
 #[test]
 fn a_mark_outlasts_a_restore_and_a_crash() {
     let mark = Mark::default().after(&observation(true, 600, Some((7, 900))));
+    // The data counts as rewound if its append-only file is shorter than the mark remembers.
     assert_eq!(
         [100, 600, 700].map(|length| mark.is_rewound(&observation(true, length, None))),
         [true, false, false]

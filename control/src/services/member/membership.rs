@@ -65,6 +65,7 @@ impl<S: Site> ActiveMember<'_, S> {
         self.site.set_aside()?;
 
         self.run_optional_script(Script::Join, release)?;
+        // The ignored result says whether the storage is empty.
         let (has_init_script, _) = self.site.storage(release)?;
         if has_init_script {
             self.site.init(release, self.step.manner.timeout)?;
@@ -93,6 +94,7 @@ impl<S: Site> ActiveMember<'_, S> {
         let release = self.prepared_with_current_secrets()?;
         let deadline = self.site.now() + self.step.manner.ready;
         while let Err(reason) = self.run_optional_script(Script::Admit, &release) {
+            // If the member has exited, that is saved as the result of its health check.
             self.site
                 .process()
                 .inspect_err(|reason| self.save_verdict(&Err(reason.clone())))?;
@@ -109,12 +111,14 @@ impl<S: Site> ActiveMember<'_, S> {
         if self.step.manner.force || self.assess_health() == MemberHealth::Unhealthy {
             Ok(())
         } else {
+            // This waits until `safe.sh` passes. `None` says that the member is not about to get another release.
             self.await_safety(None)
         }
     }
 
     /// Runs `leave.sh` on this member, which stays, to take another member out of the service.
     pub(super) fn leave(&mut self) -> Result<(), String> {
+        // A sleep of no time only checks whether the step has been cancelled.
         self.cancellable_sleep(Duration::ZERO)?;
         self.run_optional_script(Script::Leave, &self.prepared_with_current_secrets()?)
             .map(drop)

@@ -1,7 +1,7 @@
 //! Gives the laboratory's crates direct access to those keys of a complete plan that are stored in its [`Plan`].
 //!
-//! The split into `plan` and `extensions` exists only for compatibility. These crates pass an [`ExtendedPlan`] around,
-//! and take the released `Plan` out of it only to call a released function.
+//! An [`ExtendedPlan`] has the keys of the released type `Plan` in `plan`, and all other keys in `extensions`. That
+//! split exists only for compatibility, so these crates take the `Plan` out only to call a released function.
 
 use super::ExtendedPlan;
 use crate::plan::{Cluster, Events, Network, Plan, Setting};

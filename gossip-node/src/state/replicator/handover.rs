@@ -38,6 +38,7 @@ impl Replicator {
     /// Starts the handover. It is skipped if this agent has no state, or if some member holds the state and there has
     /// been time for it to spread.
     pub(in crate::state) fn begin_handover(&mut self, view: NodeView<'_>) {
+        // `written_at` is the time of the last change of this agent's own state.
         let has_spread = view.now.since(self.written_at) > view.node.config().probe_interval * SPREAD_PERIODS;
         if self.handover.is_none() && self.own.is_some() && !(has_spread && self.is_handed_over()) {
             let turns: VecDeque<_> = self.random_peers(view).map(|member| (view.now, member)).collect();
@@ -57,7 +58,7 @@ impl Replicator {
             .is_none_or(|own| self.confirmed_head == Some(own.head))
     }
 
-    /// Returns the live members that the handover waits for.
+    /// Returns the live members that the handover waits for. Those that are known to ignore state are left out.
     pub(in crate::state) fn unconfirmed<'a>(&'a self, view: NodeView<'a>) -> impl Iterator<Item = SocketAddr> + 'a {
         let members = self.handover.iter().flat_map(|handover| &handover.unconfirmed).copied();
         members.filter(move |&member| view.replicates(member))

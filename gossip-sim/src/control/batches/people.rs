@@ -31,8 +31,8 @@ impl World {
             (40..70, _) => {
                 let host = self.hosts[draw.below(self.hosts.len() as u64) as usize].name.clone();
                 let labels = [("slots".to_owned(), draw.between(1, 3).to_string())].into();
-                // Save the pending starts under the old label first, because the checker compares each start with the
-                // label that is saved with it.
+                // Save the pending starts of items under the old label first, because the simulation checks each start
+                // against the `slots` label that is saved with it.
                 self.server.flush(&mut self.context, &mut self.network);
                 self.server
                     .request(&self.context, engine::Request::Label { who, host, labels });

@@ -126,6 +126,7 @@ impl Chain for RankChain {
             class.uninformed = still_uninformed as u64;
         }
 
+        // This chain does not count traffic.
         Traffic::default()
     }
 }
@@ -137,6 +138,7 @@ mod tests {
     #[test]
     fn the_classes_have_every_node_and_every_call() {
         for nodes in [2, 17, 100, 12_345, 1_000_000_000_000_000_000] {
+            // The cluster has no loss, and the seed 1.
             let chain = RankChain::new(&Skewed::new(nodes, 0.0, 1).unwrap());
             assert_eq!(chain.uninformed(), nodes);
             assert!((chain.call_probability(|class| class.nodes) - 1.0).abs() < 1e-12);

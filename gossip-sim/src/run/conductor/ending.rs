@@ -25,6 +25,7 @@ impl Conductor<'_> {
     /// Carries out all tasks that are still scheduled, and then waits until the cluster has recovered from the faults.
     pub(super) fn await_recovery(&mut self) -> Result<(), RunError> {
         self.progress_gauge.phase("waiting for the end of all faults");
+        // The agenda's keys begin with the time, so its last entry is the latest task.
         while let Some((&(until, _), _)) = self.agenda.last_key_value() {
             self.wait_until(until)?;
         }

@@ -200,6 +200,7 @@ pub(super) fn print_details(text: &str, json: bool) -> Result<(), Error> {
     }
 
     let row = |event: &Event| {
+        // The detail begins with a prefix that names the schedule, which the table leaves out.
         let detail = event
             .detail
             .split_once(": ")

@@ -3,6 +3,7 @@
 //! the results directly.
 //!
 //! A `Demo` is a control server with the hosts `h1`, `h2` and so on, and wraps the temporary folder with their files.
+//! A `SharedDemo` gives a test its own folder and host in a demo that other tests use at the same time.
 
 use std::fs;
 use std::os::unix::fs::symlink;

@@ -92,6 +92,7 @@ impl CacheRoute {
         let question = PrimaryQuery {
             service,
             dialler: ValkeyDialler { tls, login: sentinel_login, database: 0 },
+            // The primary's login is tried if a Sentinel demands a login and the URL gives none for Sentinels.
             fallback_login: address.login,
         };
         Ok(Self {

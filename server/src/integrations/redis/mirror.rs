@@ -35,6 +35,7 @@ struct MirrorSnapshot {
 /// Keeps the copy in Redis up to date. Returns only with an error. `inbox` provides the server's state and the account
 /// as which Redis acts, and `part` tracks the health of this writer.
 pub(super) async fn write(inbox: &Inbox, redis: &RedisConfig, part: &SourcePart) -> Result<(), TransientError> {
+    // The feed signals each database transaction that adds events, may change access rights, or writes a host.
     let feed = &inbox.app.shared.feed;
     let mut connection = redis.connect().await?;
     let mut events = feed.events.subscribe();
@@ -92,6 +93,7 @@ impl MirrorSnapshot {
             let facts = if host.facts.is_empty() {
                 "{}".to_owned()
             } else {
+                // These are the facts that the host's agent has reported, without the long lists.
                 crate::api::hosts::shown_facts(&host).to_string()
             };
             let liveness = alive

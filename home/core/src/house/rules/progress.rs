@@ -70,6 +70,7 @@ pub(super) struct RunRecord {
 impl RunRecord {
     /// Returns the run as the API shows it: as running while actions are open, unless one has failed.
     pub(super) fn view(&self) -> RuleRun {
+        // Outcomes are ordered by severity. Those from `Failed` on are all failures.
         let is_running = self.open > 0 && self.run.result < RunOutcome::Failed;
         RuleRun {
             result: if is_running {
@@ -129,7 +130,7 @@ impl RuleProgress {
             run.detail = detail;
         }
 
-        // A run that ends as done or overridden clears a reported failure.
+        // A run that ends as done, or whose value a later change has overridden, clears a reported failure.
         self.is_failing &= *open > 0 || !matches!(run.result, RunOutcome::Done | RunOutcome::Overridden);
     }
 

@@ -45,6 +45,7 @@ impl RuleEntry {
             return Ok(());
         }
 
+        // The rule takes over the chain of the point that has just made one of its conditions true.
         if let Some(handle) = self.causing_point.take() {
             let chain = house
                 .chain_of(handle, now)
@@ -78,6 +79,7 @@ impl RuleEntry {
         } else if is_triggered || (self.rule.keep && truth == Truth::True && saved_end.is_none()) {
             self.timer = Some(now.ticks + duration);
             self.progress.timer = Some(now.wall + duration);
+            // Unlike a restored timer, this one does not depend on the wall clock, which may still be corrected.
             self.is_timer_exact = true;
         } else if self.timer.is_none() {
             // The timer is restored after a restart. It is capped at the duration, because the clock may have been set
@@ -98,6 +100,7 @@ impl RuleEntry {
             return;
         }
 
+        // `is_scheduled` is true if the next time was computed with the present clock and location of the home.
         if has_passed || !self.is_scheduled {
             let next = if self.rule.keep {
                 self.rule
@@ -136,6 +139,7 @@ impl RuleEntry {
         self.progress.timer = None;
         self.is_scheduled = false;
         self.is_dirty = true;
+        // A run is missed if it is late by the default lifetime of a command or more.
         if now.wall - due >= DEFAULT_LIFETIME {
             self.record_missed_run(house, due, now);
             return self.run_if_due(house, now);
@@ -196,6 +200,7 @@ impl RuleEntry {
 
         let is_early = self.last_run_at.is_some_and(|last| now.ticks - last < RUN_INTERVAL_MIN);
         if is_early {
+            // The pair is the number of triggers that came too soon, and the name of the last such rule.
             house.suppressed_triggers = (house.suppressed_triggers.0 + 1, self.name.clone());
         }
         self.check_loop(house, if is_early { 1 } else { LOOP_ROUNDS_MAX }, now)?;
@@ -220,6 +225,7 @@ impl RuleEntry {
     fn update_episode(&mut self, house: &mut House, now: Now) -> EvaluationResult {
         // A motion light brightens its own room, so conditions on illuminance are ignored once it has acted. Otherwise,
         // a person who turns the light off would darken the room, and the rule would turn it on again.
+        // `goals` holds only the unconfirmed values. Confirmed ones are in `reached`.
         let has_lit = self
             .progress
             .episode
@@ -294,6 +300,7 @@ impl RuleEntry {
     /// Records the start of a new run, and returns its serial number.
     fn begin_run(&mut self, house: &mut House, now: Now) -> u64 {
         house.last_run_serial += 1;
+        // `loop_of` names the rules of the loop in which this rule was stopped, if it was.
         self.progress.loop_of.clear();
         self.progress
             .begin_run(house.last_run_serial, self.steps.len(), now.wall);

@@ -162,6 +162,7 @@ impl Consumption {
         for (start, change) in summaries.hours().flat_map(HourSummary::quarters) {
             let index = self.periods.partition_point(|period| period.to <= start);
             if let Some(period) = self.periods.get_mut(index).filter(|period| period.from <= start) {
+                // A `Net` counter can also count backwards. An `Increasing` one falls only when its meter is reset.
                 let amount = if self.counter == CounterKind::Net {
                     change.net
                 } else {
