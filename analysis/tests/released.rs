@@ -15,6 +15,7 @@ const PROGRAM: &str = env!("CARGO_BIN_EXE_gossip-analysis");
 
 #[test]
 fn commands_and_flags_are_still_offered() {
+    // The help must offer every released command, flag and variable. The list of removed commands is empty.
     released::assert_surface(PROGRAM, &[]);
 }
 

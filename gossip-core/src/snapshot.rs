@@ -200,6 +200,7 @@ impl<'a, A: Address> Snapshot<'a, A> {
             return Err(SnapshotError::Damaged);
         }
 
+        // The snapshots of release 0.1.0 state the same version, but have another layout, which is tried second.
         let current = read_body(cluster, header.clone());
         current
             .or_else(|| compat::read_first_layout(cluster, header))

@@ -93,6 +93,7 @@ pub(super) fn summary_sheet(supplement: &StudySupplement) -> Sheet {
         .add("clusters", "clusters", |row| Cell::integer(row.clusters.len()))
         .add("events", "events", |row| Cell::integer(row.events.curves.len()))
         .add("in time", "in_time_percent", |row| {
+            // Both numbers count deliveries of events: those that were made in time, and all that were due.
             Cell::percent(row.events.in_time, row.events.due)
         })
         .add("late", "late", |row| Cell::count(row.events.late))
@@ -116,6 +117,7 @@ pub(super) fn summary_sheet(supplement: &StudySupplement) -> Sheet {
             "program",
             |row| Cell::text(row.program.as_deref().unwrap_or("Hearsay")),
         )
+        // The next two columns have values only if the median event finished in some of the clusters, but not in all.
         .add_if_any("finished clusters", "finished_clusters", |row| {
             Cell::maybe(row.partly_finished(), |finished| Cell::integer(finished.count))
         })
@@ -125,8 +127,8 @@ pub(super) fn summary_sheet(supplement: &StudySupplement) -> Sheet {
         .sheet
 }
 
-/// Returns true if the table shows the datagrams and bytes that the nodes sent. A sweep that runs only Hearsay shows
-/// them in a table of its own instead.
+/// Returns true if the table shows the datagrams and bytes that the nodes sent. A plan that varies one key with
+/// `[sweep]`, and runs only Hearsay, shows them in a table of its own instead.
 fn shows_cost(supplement: &StudySupplement) -> bool {
     supplement.has_programs() || (supplement.compares_settings() && supplement.extras.plan.extensions.sweep.is_none())
 }

@@ -114,6 +114,7 @@ impl Engine {
         let jobs = self
             .blocking_jobs(hosts.iter().flatten().filter(|_| exclusive))
             .into_iter();
+        // A host without a session is not connected. Only the hosts of the first stage are considered.
         let absent = hosts[0]
             .iter()
             .filter_map(|host| self.hosts.get(host).filter(|host| host.session.is_none()));
@@ -192,7 +193,8 @@ impl Engine {
     /// Refuses an action or option that the agent of one of the hosts does not implement. A host that has not sent its
     /// facts passes this check, and refuses the order itself if it must.
     pub(crate) fn check_agents(&self, hosts: &[String], action: &Action, options: &HostOptions) -> Result<(), Refusal> {
-        // Putting a single file is the only step that also works on a host reached by SSH.
+        // Putting a single file is the only step that also works on a host reached by SSH. The option `parents` asks
+        // for missing parent folders to be created.
         let is_one_file = matches!(action.view(), ActionView::Step(Step::Put(put), _) if !put.folder && !put.parents);
 
         // An agent announces in its facts which level of each feature it implements.
@@ -289,6 +291,7 @@ impl Engine {
 
         let mut stages: Vec<StageHosts> = Vec::new();
         let mut options = JobOptions {
+            // With `keep_going`, a failure stops only its own host.
             keep_going: old_options.keep_going,
             stages: Vec::new(),
         };
@@ -372,6 +375,7 @@ impl Engine {
         self.save(Change::Job(row.clone()));
         self.record_event(now, &row.author, What::JobSubmitted, Some(id), None, row.name.clone());
         if !options.is_empty() {
+            // The options have their own queue, from which the caller of the engine takes them to save them.
             self.new_options.push_back((id, options.clone()));
         }
 

@@ -68,6 +68,7 @@ fn merged_header(sources: &[PartResult]) -> ExtendedManifest {
     manifest.simulation = None;
 
     for part in sources.iter().map(|source| &source.header.manifest) {
+        // A result is dirty if the checkout of its code differed from the commit.
         manifest.dirty |= part.dirty;
         manifest.clock_error_ns = manifest.clock_error_ns.max(part.clock_error_ns);
     }

@@ -28,6 +28,8 @@ const LATENCY: Duration = Duration::from_millis(1);
 pub fn run(data: &[u8]) {
     let mut script = Script::new(data);
     let size = u16::from(script.u8() % 3) + 2;
+    // `Growing` and `Logarithmic` derive the fan-out from the cluster's size. With `HeavyTail`, each node draws its own
+    // from a power law with the exponent β.
     let fanout = match script.u8() {
         fixed @ 0..240 => Fanout::Fixed(fixed % 2 + 1),
         240..242 => Fanout::Growing,
@@ -37,6 +39,7 @@ pub fn run(data: &[u8]) {
         },
     };
     let strategy = script.pick(&[Strategy::PushPull, Strategy::Push, Strategy::Eager, Strategy::Pull]);
+    // This is the number of members whose network coordinates a node remembers. 0 switches coordinates off.
     let coordinates_max = usize::from(script.u8() % 3);
     let event_lifetime = Duration::from_secs(86_400);
     let config = Config {
@@ -218,6 +221,7 @@ impl Cluster {
         let mut buffer = [0; 1400];
         while let Some(transmit) = node.poll_transmit(now, &mut buffer) {
             let bytes = &buffer[..transmit.len];
+            // The datagram must decode to values within their limits, which must encode to the same bytes again.
             decode::check::<u16>(bytes, config.cluster).expect("what a node sends can be read");
             if flights.len() == FLIGHTS_MAX {
                 flights.pop_front();

@@ -52,6 +52,8 @@ impl<A: Addresses> Checker<A> for Refusals {
             | DecodeError::Cluster(_)
             | DecodeError::Checksum
             | DecodeError::Forged => self.damaged,
+            // These concern encryption. `Sealed` and `Plain` mean that the node does not accept an encrypted or an
+            // unencrypted datagram. `SendersFull` means that it has no room to track a new sender against replays.
             DecodeError::Sealed
             | DecodeError::Plain
             | DecodeError::UnknownKey(_)
@@ -89,6 +91,7 @@ impl<A: Addresses> Checker<A> for WindowedRefusals {
     }
 
     fn on_delivered(&mut self, world: &World, from: A, to: NodeId, bytes: &[u8], result: &Handled<A>) -> Verdict {
+        // `bounds` gives access to the receiver's configuration, once that is known.
         if let Some(seal) = world
             .bounds(to)
             .and_then(|bounds| Seal::read(bytes, bounds.config.cluster).ok())

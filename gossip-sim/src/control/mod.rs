@@ -6,7 +6,8 @@
 //! ```
 //!
 //! `faults` injects failures into all of these parts. Each file in `checkers` verifies one property that users rely on.
-//! A run depends only on its seed.
+//! `world` is the main loop, and `base` holds the clock, the random numbers and the rest that all parts share. A run
+//! depends only on its seed.
 
 mod base;
 mod batches;
@@ -44,7 +45,8 @@ pub fn run_updates(seed: u64, trace: Option<Trace>) -> Outcome {
     world::World::new(seed, trace, Workload::Updates).run()
 }
 
-/// Runs the simulation of `seed`, in which simulated users start batches as well as jobs.
+/// Runs the simulation of `seed`, in which simulated users start batches as well as jobs. A batch runs one command for
+/// each of many items.
 pub fn run_batches(seed: u64, trace: Option<Trace>) -> Outcome {
     world::World::new(seed, trace, Workload::Batches).run()
 }

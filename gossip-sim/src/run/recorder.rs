@@ -312,9 +312,9 @@ impl Recorder {
         event.is_informed(id) && event.times.get(id as usize).is_some_and(|time| *time <= at)
     }
 
-    /// Returns the times that an event which began at `start` took to reach the `awaited` nodes, in the form of
-    /// [`Measured::events`](super::measure::Measured::events), and frees the stored times. Returns `None` outside
-    /// measuring mode.
+    /// Returns the sorted times, in milliseconds, that an event which began at `start` took to reach the `awaited`
+    /// nodes, and frees the stored times. The origin has the time 0, and a node that was not reached within `limit` has
+    /// an infinite time. Returns `None` outside measuring mode.
     pub(super) fn take_times(
         &mut self,
         place: usize,

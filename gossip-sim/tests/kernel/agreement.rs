@@ -5,7 +5,8 @@
 //!
 //! A `Stream` is a seeded generator of random numbers. `Detail` says whether a simulation skips the calls that can
 //! have no effect (`Fast`), draws them all (`EveryCall`), or also counts the datagrams at each node (`Loads`).
-//! `test_support::size` selects its first argument in a small test run, and its second in a full one.
+//! `test_support::size` selects its first argument in a small test run, and its second in a full one. `scaled_runs`
+//! divides a number of runs by 25 in a small test run.
 
 use gossip_sim::kernel::{Detail, HeavyTail, Options, Outcome, Spec, Strategy, Stream, simulate_chain, simulate_nodes};
 

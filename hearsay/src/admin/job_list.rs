@@ -36,6 +36,7 @@ impl JobListArguments {
             .as_ref()
             .map(|host| format!("host={}&", encode(host)))
             .unwrap_or_default();
+        // This query parameter asks for the next page: the jobs below a given number.
         let cursor_name = "after";
         let (jobs, has_more) =
             pages::fetch_newest(client, &format!("/api/jobs?{state}{host}"), cursor_name, self.limit).await?;

@@ -2,6 +2,9 @@
 //!
 //! The module reads the settings, starts a `gossip_node::Agent` with its API and event handlers, and handles signals
 //! and reloads. If the setting `server` has a join token, the agent also runs the control server's tasks on this host.
+//!
+//! `serf` imports the configuration of a Serf agent. `ssh` implements an agent that does not gossip, and runs the
+//! server's tasks on another machine over SSH.
 
 mod handlers;
 pub(crate) mod log;
@@ -173,6 +176,7 @@ async fn run_once(
     };
 
     let has_left = matches!(shutdown, Shutdown::Leave | Shutdown::AlreadyLeft);
+    // The event handlers may finish their work, but one that takes too long is killed.
     running.handlers.drain(has_left).await;
     api.end().await;
     if let Some(serf) = serf {
@@ -238,6 +242,8 @@ impl RunningAgent {
         let routes = Router::new()
             .route("/api/reload", post(handle_reload))
             .with_state(self.clone());
+        // The relay serves `POST /agent/update`, which asks the control server to update this host. It gets the data
+        // folder only if the agent has a server.
         #[cfg(feature = "tasks")]
         let routes = routes.merge(host::relay::routes(
             settings.server.as_ref().and(self.settings.borrow().config.data.clone()),
@@ -249,6 +255,7 @@ impl RunningAgent {
         let mut access = rpc::Access::default();
         access.token = settings.rpc_auth.or(settings.token);
         access.keys_without_token = settings.serf_keys;
+        // With `ignore_unknown`, `force-leave` succeeds for an unknown name. `log` is what `serf monitor` shows.
         access.ignore_unknown = settings.serf_ignore_unknown;
         access.log = settings.serf_rpc.map(|_| self.log.recent());
         let serf = match settings.serf_rpc {
@@ -260,6 +267,7 @@ impl RunningAgent {
             None => None,
         };
 
+        // At the start, the agent's whole history is new to the handlers.
         let is_agent_new = true;
         self.handlers.set(&settings.event_handlers, is_agent_new).await?;
         Ok((api, serf))
@@ -348,6 +356,7 @@ impl RunningAgent {
         self.log.set_filter(filter)?;
         let is_agent_new = false;
         self.handlers.set(&new.program.event_handlers, is_agent_new).await?;
+        // An agent that was given Serf's configuration files treats its tags as Serf does.
         let resets_tags = !new.program.serf_config.is_empty();
         if resets_tags && self.restore_tags(&new.config.tags).await.map_err(to_command_error)? {
             reloaded.changed.push("tags");

@@ -249,6 +249,7 @@ impl ProviderOptions {
             let (region, store, address) = valid_or_exit("--series", parse_series(text, &limits));
             let url = text.split_once('=').map(|(_, url)| url);
             let is_database = region == DEFAULT_REGION && url == self.database.as_deref().map(str::trim);
+            // Only a store other than the provider's own database counts as a separate place of data.
             let place = (!is_database).then(|| DataPlace::new(PlaceUsage::Series(&region), address));
 
             // The database may still hold earlier history of the default region, which must still be pruned and

@@ -158,6 +158,7 @@ async fn fill_database(
     }
 
     target.execute(Statement::Schema(CREATE_VERSIONS_TABLE)).await?;
+    // `home_versions` gets a row with each part's name and its version, which is 1.
     for (part, schema, _) in SCHEMA_PARTS {
         target.execute(Statement::Schema(schema)).await?;
         target

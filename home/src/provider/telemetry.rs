@@ -22,7 +22,8 @@ use crate::api::web::{DeferredExtraction, json_response};
 use crate::clock;
 use crate::problem::Problem;
 
-/// The scheduler of queries for each region (a named history store), by the region's name.
+/// The scheduler of queries for each region (a named history store), by the region's name. A scheduler lets the homes
+/// take turns.
 type RegionSchedulers = Extension<Arc<BTreeMap<String, QueryScheduler>>>;
 
 pub(super) fn router(context: Arc<ProviderContext>) -> Router {

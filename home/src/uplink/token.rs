@@ -81,6 +81,7 @@ impl FromStr for Token {
             .decode(text)
             .ok()
             .and_then(|bytes| decode::<Self>(&bytes).ok());
+        // The first argument of `check_id` only names a field in its error, which is not used here.
         let is_complete = |token: &Self| check_id("", &token.home).is_ok() && !token.urls().is_empty();
         token
             .filter(is_complete)

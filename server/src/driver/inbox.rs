@@ -44,8 +44,8 @@ impl Driver {
                 self.pass_call(Call::Submit(submission, options), reply);
 
                 let Some(position) = position else { return Ok(()) };
-                // The engine's answer is sent to `reply` after the same transaction, so this write gets a dummy
-                // channel.
+                // `PositionAfterJob` saves the position only if the job exists. The engine's answer is sent to `reply`
+                // after the same transaction, so this write gets a dummy channel.
                 let (dummy_reply, _) = oneshot::channel();
                 (
                     InboxChange::PositionAfterJob { position, author, key, hash },

@@ -28,6 +28,7 @@ impl Driver {
 
         // Save at once, so that no later message can read the job's rows and write them back.
         self.flush();
+        // This removes the remains of the deleted rows from the database's files, as far as it can without delay.
         self.store.purge_deleted();
         Ok(())
     }

@@ -83,7 +83,8 @@ impl Fleet {
         self.engine
             .check_task_limit(stages.iter().map(|(_, hosts)| hosts.len()).sum())?;
 
-        // All checks have passed, so a waiting rollback that this operation replaces can now be abandoned.
+        // All checks have passed, so a waiting rollback that this operation replaces can now be abandoned. Its
+        // operation ends as `Inconsistent`, because the state of some members stays uncertain.
         if let Some(id) = superseded {
             self.end_operation(now, id, update::State::Inconsistent);
         }
@@ -152,9 +153,11 @@ impl Fleet {
             uses: Default::default(),
             deployment: operation.target.clone(),
             last_version: 0,
+            // The revision is the last operation that changed what dependent services see of this one.
             revision: operation.id,
             first_operation: operation.id,
             operation: operation.id,
+            // A service is established once all its members have been healthy.
             established: false,
             last_member: None,
             departed: Vec::new(),

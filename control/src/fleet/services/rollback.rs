@@ -125,6 +125,8 @@ impl Fleet {
             .collect();
 
         let last_disconnection = owing.filter_map(|debt| self.engine.absent_since(&debt.host)).max();
+        // Connected hosts get a rollback job once the delay is over. If only absent hosts owe a restore, the rollback
+        // is deferred after a while. If nothing is left to try, the operation ends.
         let wake_at = match last_disconnection {
             _ if !connected.is_empty() && open.retry_at <= now.steady => {
                 let author = open.row.author.clone();
@@ -160,6 +162,7 @@ impl Fleet {
             }
 
             None if open.row.debts.is_empty() => return self.end_operation(now, id, State::RolledBack),
+            // The server has given up on the remaining members, so their state is uncertain.
             None => return self.end_operation(now, id, State::Inconsistent),
         };
 

@@ -73,6 +73,7 @@ impl Replicator {
             let from = if epoch == head.epoch { version } else { 0 };
             let has_room = len < CHANGE_DATAGRAMS_MAX * view.message_room();
             let segment = has_room.then(|| log.segment_after(head, from, view.message_room()));
+            // A segment is sent only if it holds the whole change. `is_news` asks the receiver to forward the change.
             let message = match segment.filter(|segment| segment.to == head.version) {
                 Some(segment) => StateMessage::Segment(Segment { is_news: true, ..segment }),
                 None => StateMessage::Have { head, is_news: true },
@@ -80,6 +81,7 @@ impl Replicator {
 
             let bytes = message.to_bytes();
             len += bytes.len();
+            // The owner and the source already know the change, so it is not sent to them.
             messages.push(([owner, source], bytes));
         }
 

@@ -1,5 +1,7 @@
 //! A simulator for the tests of state replication. It runs protocol cores and their replicators on a faulty network, in
 //! virtual time. A run depends only on its seed.
+//!
+//! A *state* is the keys and values that one member owns. A member's *replicator* exchanges states with the others.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -240,6 +242,7 @@ impl World {
         while let Some((to, payload)) = replicator.poll_transmit() {
             self.traffic.0 += 1;
             self.traffic.1 += payload.len();
+            // `PostService` sends a message that the receiver does not acknowledge. The rate limit may refuse it.
             let result = node.request(now, Request::PostService { to, payload: payload.into() });
             assert!(!matches!(result, Err(gossip_core::CommandError::PayloadTooLong { .. })));
         }

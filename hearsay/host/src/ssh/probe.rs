@@ -23,6 +23,8 @@ impl MachineProbe {
     /// Logs in and runs `probe.sh`. Fails if the machine does not answer, or lacks a tool.
     pub(super) fn run(remote: &RemoteMachine, mut task: Option<&mut Task<'_>>) -> Result<Self, TaskStop> {
         let mut connection = SshConnection::open(remote, task.as_deref_mut())?;
+        // `probe.sh` defines the shell function `probe`. The connection defines `report`, which prints a marked line
+        // that `read` returns apart from the output.
         connection.send_script(format!(
             "{}probe 2>/dev/null </dev/null; report done; exit\n",
             include_str!("probe.sh")

@@ -96,6 +96,7 @@ impl IdOwners {
             };
 
             // The same entity on another topic is no rival: it waits there until it is withdrawn from its first topic.
+            // A point is *newly supported* if the smart home's first release did not create it from its description.
             let is_same_entity = new_origin.identity == held_origin.identity
                 && (new_origin.identity.is_some() || spec.is_newly_supported == holder.spec.is_newly_supported);
             if is_same_entity || self.owners.len() >= limits::POINTS_MAX || self.owners.contains_key(&point_key(spec)) {

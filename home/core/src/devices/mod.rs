@@ -6,6 +6,10 @@
 //! holds the specs, and applies all other messages to them. A message is either *fresh* or a *replay*, such as a
 //! retained message that the broker delivers again.
 //!
+//! `topics` records which points listen to a topic, and `delivery` applies a message to them: `reading` extracts a
+//! point's text from the payload, and `decode` turns it into a value. `absence` detects sensors that have vanished from
+//! their device's reports, and `skipped` lists the topics whose messages are not used.
+//!
 //! The household's logic in `house` passes messages to `DeviceTranslator`, and acts on the resulting `DeviceChange`s.
 
 mod absence;
@@ -402,6 +406,7 @@ impl DeviceTranslator {
         mut parsed: ParsedDescription,
         changes: &mut Vec<DeviceChange>,
     ) -> Result<bool, String> {
+        // Several descriptions may want the same point id. One of them owns it, and the others get alternative ids.
         for loser in self.owners.settle_contests(topic, &parsed, &self.registry) {
             self.reparse_description(&loser, changes);
         }

@@ -6,6 +6,9 @@
 //!
 //! Messages go *down* to a module through a *collector*, the role to which modules connect. A module reports its
 //! changes in *live messages*. A home's *catalogue* holds the descriptions of its devices' values.
+//!
+//! `with_confirm_by` adds to an open command the time by which its device must confirm it, if the owner has allowed
+//! that device longer than the command's deadline.
 
 mod streams;
 
@@ -89,6 +92,7 @@ impl Caller {
         // Rule out faults of the provider before blaming the module.
         self.context.cache.check_writable().await?;
         self.context.bus.check_connected()?;
+        // This fails if a collector has recently heard from the module.
         activity::check_contact(&self.context, &self.home.name).await?;
         let detail = "the module has been silent for 30 s: check its power and its internet connection";
         Err(Problem::new(503, "module not connected", detail))
@@ -184,6 +188,7 @@ async fn get_session(caller: Caller) -> RestResult {
     let presence = caller.presence().await?;
     let uplink = Some(presence.is_some());
     let writable = presence.as_ref().is_none_or(|presence| presence.writable);
+    // `outdated` names the side, module or provider, whose release is too old for settings such as scenes.
     let outdated = caller.require_current_module().is_err().then_some("module");
     json_response(Ok(Session {
         name: caller.key.name,
@@ -266,6 +271,7 @@ pub(super) async fn on_live(
 
     let commands = database.save_command_states(&home, &live.commands, now).await?;
     if !commands.is_empty() || !live.values.is_empty() || !live.answers.is_empty() || live.changes_points() {
+        // `answers` are the module's answers to questions of the provider.
         let notice = ChangeNotice { commands, deleted: false, answers: live.answers };
         bus.publish(Subject::Changed, &home, &notice).await;
     }
@@ -285,8 +291,8 @@ pub(super) async fn on_live(
 
 /// Applies a live message to the cache. Returns false if the module must send everything again.
 async fn cache_values(context: &ProviderContext, home: &str, live: &LiveMessage) -> Result<bool, Problem> {
-    // Deletions must know of every cache that has had values. The cache is recorded only once it has responded, so that
-    // a mistyped address is never recorded.
+    // The database records each external cache that has had values, so that the deletion of a home can find them all.
+    // The cache is recorded only once it has responded, so that a mistyped address is never recorded.
     if let Some(place) = context.cache_place.as_ref().filter(|place| !place.is_recorded()) {
         context.cache.presence(home).await?;
         place.record(&context.database).await?;

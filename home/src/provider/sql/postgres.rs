@@ -25,6 +25,7 @@ pub(super) async fn execute(client: &Client, statement: &Statement) -> Result<Ve
         return Ok(Vec::new());
     }
 
+    // A `Required` statement is like `One`, but fails unless it returns a row.
     let is_required = matches!(statement, Statement::Required(..));
     let (sql, parameters): (_, Vec<TypedParameter>) = match statement {
         Statement::One(sql, cells) | Statement::Required(sql, cells) => {

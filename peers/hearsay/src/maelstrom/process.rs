@@ -49,6 +49,7 @@ pub(super) struct ProgramProcess {
 impl ProgramProcess {
     /// Starts the program, and the tasks that read its output. `node` is the node's name in the experiment's plan.
     pub(super) fn start(node: &str, program: &OsString, arguments: &[OsString]) -> io::Result<Self> {
+        // The guard is the helper process in `_guard`. The program runs in the guard's process group.
         let folder_to_remove = None;
         let guard = spawn_guard(folder_to_remove)?;
         let mut command = Command::new(program);

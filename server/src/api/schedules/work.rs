@@ -26,7 +26,7 @@ impl ScheduledWork {
         };
         app.restrict_to_operable(account, choices.iter_mut().collect()).await?;
 
-        // The lane selects the share of the database's connections that this kind of read may use.
+        // Each `ReadKind` has its own share of the database's connections.
         let hosts = app.read_in(ReadKind::List, Store::hosts).await?;
         let mut chosen = BTreeSet::new();
         for on in &choices {
