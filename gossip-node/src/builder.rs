@@ -40,7 +40,7 @@ impl From<Config> for Builder {
     fn from(config: Config) -> Self {
         Self {
             config,
-            // `()` is the hook that does nothing.
+            // `()` is the hook that does nothing. `Overrides` holds settings of the deprecated program `gossip-node`.
             inputs: StartInputs::new(Box::new(()), Overrides::default()),
             own_thread: false,
         }

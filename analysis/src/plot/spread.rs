@@ -38,6 +38,7 @@ impl RunSpread<'_> {
     /// # Errors
     /// Returns [`PlotError::Draw`] if the drawing library fails.
     pub fn figure(&self) -> Result<Figure, PlotError> {
+        // `end` is the right end of the time axis. `cut_off_awake` counts the events that reached an awake node later.
         let (end, cut_off_awake) = axis_end(self.curves);
         // `all_ms` has the times at which any node received the event.
         let cut_off = self
@@ -74,6 +75,7 @@ impl RunSpread<'_> {
     }
 
     fn paint(&self, area: &Area<'_>, end: f64) -> Drawn {
+        // This is the first colour of the palette for series without a natural order.
         let color = qualitative(0);
         let top = self
             .curves

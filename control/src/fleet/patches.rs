@@ -2,7 +2,8 @@
 //!
 //! For a patch (an upgrade of installed packages), a report includes the package versions that the host plans to
 //! install. Hosts with the same operating system must agree on them. A *rollout* is an open update, and a *restore*
-//! returns a host to its old version.
+//! returns a host to its old version. The `row` of an update or of one of its hosts is the part of its state that is
+//! saved in the database.
 
 use super::Fleet;
 use crate::model::job::JobId;

@@ -21,7 +21,8 @@ const RETRY_DELAY: Duration = Duration::from_secs(5);
 /// The upper limit of the doubled delay.
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(300);
 
-/// Number of failed restores after which a host is inconsistent.
+/// The number of failed restores after which a host is *inconsistent*: its version is uncertain, and it gets no further
+/// steps unless somebody asks.
 const FAILED_RESTORES_MAX: u32 = 3;
 
 /// After a host has had no session for this long, it is marked as deferred, which means that its restore cannot be

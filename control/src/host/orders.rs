@@ -9,7 +9,7 @@
 //!   cancel       exists once the order is cancelled
 //!   result.new   room for the result, so a disk that fills up later cannot lose it
 //!   result       how the order ended
-//!   log.0        output of the command: see `log`
+//!   log.0        output of the command
 //! ```
 //!
 //! The newest folder stays when its order is forgotten, because its name records the highest order number that this

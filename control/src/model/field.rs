@@ -1,7 +1,7 @@
 //! Finds the field of a request that an error message blames.
 //!
-//! The released checks of requests return only a text, and [`Refusal`](crate::engine::Refusal) has no place for a field
-//! either. So the backticks in these texts are a format, which only this module reads:
+//! The published functions that check requests return only a text, and [`Refusal`](crate::engine::Refusal) has no place
+//! for a field either. So the backticks in these texts are a format, which only this module reads:
 //!
 //! - In an error of the check of a release or a batch, the first name in backticks is the field that is wrong.
 //! - A refusal of a service's draft blames a field only if it begins with it, because it may also quote commands.

@@ -27,8 +27,8 @@ use crate::model::address::Address;
 use crate::model::member::{life_of, next_life};
 use crate::wire::Message;
 
-/// The time for which the same number is handed out. The number stays valid for one more period. That is longer than
-/// any round trip, but short enough that a recorded answer soon becomes worthless.
+/// The time for which the same number is handed out, about 4.3 s. The number stays valid for one more period. That is
+/// longer than any round trip, but short enough that a recorded answer soon becomes worthless.
 const PROOF_PERIOD: Duration = Duration::from_nanos(1 << 32);
 
 /// The bit that is set in every validation number. The sequence numbers of pings are lower.
@@ -136,8 +136,8 @@ impl<A: Address> Node<A> {
             Message::Leave => return,
 
             // This is the response to a `Join`, from a member that this node considers dead and that cannot refute that
-            // yet. Another `Join` would only bring another list. A node that emulates wire version 1 has no extensions,
-            // and joins again nevertheless.
+            // yet. Another `Join` would only bring another list. A node that emulates wire version 1 joins again
+            // nevertheless.
             Message::Members if self.members.peer_count() == 0 && self.speaks_wire_v2() => return,
             _ if self.members.peer_count() == 0 => {
                 self.send_join(now, from);

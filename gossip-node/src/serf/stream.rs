@@ -58,6 +58,8 @@ impl EventFilter {
 
 /// Converts an entry of the history into Serf's event. A gap becomes a log line about the missing events. Returns
 /// `None` for a direct message, because Serf has no such thing.
+///
+/// `time` is the event's Lamport time. `coalesce` allows handlers to skip the event for a later one of the same name.
 pub(super) fn to_stream_record(event: Event, Stamp { time, coalesce, .. }: Stamp) -> Option<StreamRecord> {
     let Event { id, who, what, .. } = event;
     Some(match what {
@@ -78,6 +80,7 @@ pub(super) fn to_stream_record(event: Event, Stamp { time, coalesce, .. }: Stamp
         EventKind::Query { name, payload, .. } => StreamRecord::Query { event: "query", id, time, name, payload },
         EventKind::Gap { missed } => {
             let count = missed.map_or_else(|| "some".to_owned(), |missed| missed.to_string());
+            // `who` names the member whose events the agent has missed. It is empty if the client has fallen behind.
             let log = match who.as_str() {
                 "" => format!("this client reads too slowly: {count} events are missing"),
                 origin => format!("this agent missed {count} events of {}", origin.escape_debug()),

@@ -68,6 +68,7 @@ fn find_regressions(arguments: &GateArguments) -> Result<Vec<String>, String> {
             _ => with_path(&error),
         })?;
         let stored = Table::read(&bytes).map_err(|error| with_path(&error))?;
+        // The table must have a row for each size and setting of the plan, and no other rows.
         check_rows(&stored.cells, &keys_of(&plan)).map_err(|error| with_path(&error))?;
         let missing_columns = stored.lacks();
         if !missing_columns.is_empty() {
@@ -81,6 +82,7 @@ fn find_regressions(arguments: &GateArguments) -> Result<Vec<String>, String> {
 
     let threads = plans::threads_for(&plan, &plan.runs(), arguments.threads)?;
     let show_progress = Show::Yes;
+    // The plan is run `SEEDS` times, with consecutive seeds.
     let measured = Measurement::of(&plan, SEEDS, threads, show_progress).map_err(|error| error.to_string())?;
     let table = measured.table.to_csv();
     let _ = write!(std::io::stdout(), "{table}");

@@ -27,6 +27,7 @@ pub(crate) struct RerunArguments {
 pub(crate) fn run(arguments: &RerunArguments) -> Result<ExitCode, String> {
     let scratch = tempfile::tempdir().map_err(|error| error.to_string())?;
     let out = arguments.out.as_deref().unwrap_or(scratch.path());
+    // This is the commit from which this program was built. The path only helps to find a checkout.
     let build = super::run::find_build(&arguments.result);
     let log = if arguments.result.is_dir() {
         arguments.result.join(RECORDS)
@@ -52,6 +53,7 @@ pub(crate) fn run(arguments: &RerunArguments) -> Result<ExitCode, String> {
         return Ok(ExitCode::SUCCESS);
     }
 
+    // `trace_hash` is the hash of the new records, and `expected` that of the old ones.
     let hash = outcome.finished.manifest.trace_hash.as_deref().unwrap_or_default();
     let _ = writeln!(stdout, "DIFFERENT: {hash}, it was {}", outcome.expected);
     if let Some((line, old, new)) = &outcome.difference {

@@ -164,6 +164,8 @@ fn encryption_is_introduced_without_losing_a_datagram() {
     let mut cluster = converged_cluster(3, &Config::lan(), SIZE);
     let mut events = Vec::new();
 
+    // `Plain` says what a node does with unsealed datagrams. First it still sends them, then it seals its own but
+    // accepts those of others, and finally it refuses them.
     for plain in [Plain::Sent, Plain::Accepted, Plain::Refused] {
         let keyring = keyring(&[1]).with_plain(plain);
         under_traffic(&mut cluster, SIZE, &mut events, |cluster, addr| {

@@ -175,6 +175,7 @@ async fn upload_stack(client: &Client, path: &Path) -> Result<control::model::di
     }
 
     let path = path.to_owned();
+    // This command has no flags for packing a folder, so error messages must not suggest any.
     let folder_options = None;
     let archive = UploadSource::prepare(move || folder::pack(&path, folder_options)).await?;
     artifact::send(client, &archive).await

@@ -4,6 +4,9 @@
 //! A module publishes its history as `ReadingsBatch`es, and the current state of its points (the values of its devices)
 //! as `LiveMessage`s. The provider sends `DownMessage`s. *Ticks* are the milliseconds since the module's machine
 //! booted, and a *boot* is one run of the module's process.
+//!
+//! `dial` keeps the module connected, with the login from `token`, and `sender` decides what it sends. A `question` is
+//! an API request that the provider passes on because only the module can answer it.
 
 pub(crate) mod dial;
 pub(crate) mod question;

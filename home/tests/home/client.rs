@@ -132,6 +132,7 @@ fn set_succeeds_only_if_the_device_confirms() {
 #[test]
 fn set_reads_a_value_by_the_type_of_its_point() {
     let (module, mut devices) = start_house();
+    // Descriptions use the abbreviations of Home Assistant's discovery: `cmd_t` is the topic for commands.
     devices.describe(
         "fridge",
         "number.cold",

@@ -127,7 +127,8 @@ const PEER_WARNINGS_MAX: u32 = 100;
 #[derive(Debug)]
 pub struct Conductor<B> {
     pub(super) backend: B,
-    /// The plan, and the runs that this master has to conduct.
+    /// The plan, the runs that this master has to conduct, and the token with which it and its nodes authenticate each
+    /// other.
     pub(super) sweep: Sweep,
     /// The seed of the current cluster.
     pub(super) seed: u64,
@@ -503,7 +504,8 @@ impl<B: Backend> Conductor<B> {
     }
 
     /// Handles a node that has connected: for the first time, again after losing its connection, or after a restart.
-    /// `life` identifies the node's process, and thus tells a reconnect from a restart.
+    /// `life` identifies the node's process, and thus tells a reconnect from a restart. `boot_id` identifies its
+    /// running kernel, and thus tells whether it reads the same clock as the master.
     fn on_hello(&mut self, name: &str, boot_id: String, life: u64, link: Link) -> Result<(), ExperimentError> {
         let Some(node) = self.fleet.get_mut(name) else {
             return Ok(());
@@ -528,7 +530,8 @@ impl<B: Backend> Conductor<B> {
             return Ok(());
         }
 
-        // This is a new process, so nothing that was known of an earlier one applies any more.
+        // This is a new process, so nothing that was known of an earlier one applies any more, and its records are
+        // numbered from 0 again.
         self.store.restart(name);
         self.knowledge.forget_node(name);
         self.knowledge.forget_member(addr);
@@ -554,14 +557,16 @@ impl<B: Backend> Conductor<B> {
     fn on_report(&mut self, name: String, at_ns: u64, report: NodeReport) -> Result<(), ExperimentError> {
         match report {
             NodeReport::Record { record } => {
-                // A record that was seen before is ignored. Repeating the receipt of an event would be harmless, but
-                // old member states would replace newer ones.
+                // `Store::next` is the number of the node's first missing record, so a lower one was seen before and is
+                // ignored. Repeating the receipt of an event would be harmless, but old member states would replace
+                // newer ones.
                 if record.number >= self.store.next(&name) {
                     self.knowledge.learn(&name, &record);
                     self.store.node_record(&name, record)?;
                 }
             }
 
+            // The node has sent all its records, and `next` is the number that its next record will have.
             NodeReport::Collected { next } => {
                 let stored = self.store.next(&name);
                 if next > stored {

@@ -222,8 +222,9 @@ impl ReflectorDriver {
         Ok(())
     }
 
-    /// Drops, sends or delays a frame, as the verdict says. A delay counts from `start`, and `cause` is the host whose
-    /// fault causes the delay.
+    /// Drops, sends or delays a frame, as the verdict says. `Pass` means that faults do not apply to the frame, and
+    /// `Deliver` that it has passed them all. A delay counts from `start`, and `cause` is the host whose fault causes
+    /// the delay.
     fn apply_verdict(
         &mut self,
         now: Duration,
@@ -277,6 +278,7 @@ impl ReflectorDriver {
     fn handle_instruction(&mut self, instruction: Instruction) -> ReflectorResponse {
         let now = now();
         match instruction {
+            // `judge` says whether faults apply only to UDP, or also to the other IP packets between `nodes`.
             Instruction::Reset { seed, judge, nodes } => {
                 self.switch.reset(seed, judge, nodes);
                 self.lateness = LatenessHistogram::default();

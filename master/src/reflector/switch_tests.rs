@@ -101,6 +101,8 @@ fn other_packets_between_nodes_are_counted_or_judged() {
     // unreachable".
     let frames = [packet(2, 6, 0), packet(9, 6, 0), packet(2, 1, 8), packet(2, 1, 3)];
 
+    // `Judge` selects the packets to which faults apply. `unjudged` counts the packets between nodes that pass because
+    // they are not UDP. The last argument of `reset` says which hosts are nodes.
     for (judge, verdict, unjudged) in [(Judge::Udp, Verdict::Pass, 2), (Judge::Ip, Verdict::Drop, 0)] {
         let mut switch = Switch::new(OWN_MAC, 1);
         switch.reset(1, judge, Some([addr(1).ip(), addr(2).ip()].into()));

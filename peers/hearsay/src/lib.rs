@@ -10,6 +10,9 @@
 //!   ([`link`]).
 //! - [`records`] keeps the records until the master asks for them.
 //! - `application` can start a user's program beside the agent, and `api` serves the agent's API to that program.
+//! - `traffic` generates the requests between nodes that a plan can ask for.
+//! - `obey` validates orders to sleep, leave or crash that arrive as datagrams.
+//! - `program` sets up the process, and `compat` implements the deprecated program `gossip-node`.
 //!
 //! Nodes that wrap other programs, such as `serf-node`, also use [`flags`], [`link`] and [`records`]. With
 //! `--maelstrom`, the node runs no agent, and is instead an adapter for a program that speaks Maelstrom's protocol.

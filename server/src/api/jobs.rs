@@ -97,6 +97,7 @@ impl App {
             self.check_artifacts(&account, &job).await?;
         }
 
+        // `Plan` asks the driver what the job would do, without starting it.
         let call = if dry_run {
             Call::Plan(job, options)
         } else {

@@ -3,6 +3,10 @@
 //!
 //! Handlers read the database directly, and send changes to the *driver*, the one thread that decides about jobs and
 //! writes to the database.
+//!
+//! Among the modules, `advice` is the route of `hearsay ask`, and `adviser` puts its questions to a language model.
+//! `fetched` serves the files that hosts have sent to the server, and `output` the output of jobs. `sync` installs the
+//! latest release of a component on the hosts that lack it.
 
 pub(crate) mod access;
 mod accounts;

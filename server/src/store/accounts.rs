@@ -263,6 +263,7 @@ impl AccessChange {
 pub(super) fn write(database: &Database, change: &AccessChange) -> Result<()> {
     match change {
         AccessChange::AddAccount { name, password, roles, at } => {
+            // The columns are `name`, `password` and `created_at`.
             database.execute(
                 "INSERT INTO account VALUES (?1, ?2, ?3)",
                 params![name, password, sql_int(at.0)],

@@ -79,6 +79,7 @@ impl Fleet {
             _ => super::plan::chosen_members(draft).any(|chosen_member| chosen_member.host == member.host),
         };
 
+        // A rolling operation restarts the members one at a time.
         let also_start = service.wanted == Wanted::Running && operation.kind.is_rolling();
         self.catch_up_stages(service, is_selected, also_start)
     }
@@ -120,6 +121,7 @@ impl Fleet {
             |member: &&Member| verb_stage(&operation, Verb::Dismiss, &member.role, [&member.host].into_iter());
         let mut stages: Vec<StageHosts> = departed.iter().map(dismiss).collect();
 
+        // No other member has to run a script to be informed of the catch-up.
         let participants = Participants {
             operation: &operation,
             members,

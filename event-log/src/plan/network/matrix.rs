@@ -159,8 +159,8 @@ fn index_by_name<'a>(
     Ok(indices)
 }
 
-/// Checks that each row has a column of the same name, unless the plan sets `gaps` or `sites`. A triangular matrix may
-/// lack its first column or its last row, because they would be empty.
+/// Checks that each row has a column of the same name, unless the plan says how to treat `gaps` or selects `sites`. A
+/// triangular matrix may lack its first column or its last row, because they would be empty.
 fn check_names(columns: &BTreeMap<String, usize>, rows: &[&Row], options: &FileOptions) -> Result<(), Diagnostic> {
     let unmatched_rows: Vec<&&Row> = rows
         .iter()

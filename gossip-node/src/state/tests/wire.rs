@@ -14,6 +14,7 @@ const CORPUS: &[u8] = include_bytes!("../../../tests/fuzz/corpus/state/all");
 
 #[test]
 fn messages_have_their_documented_bytes() {
+    // A head identifies one state of its owner, the member that writes it. A higher epoch replaces all keys.
     let head = StateHead {
         owner: address(0),
         epoch: Epoch { life: 1, number: 2 },
@@ -54,7 +55,8 @@ fn messages_have_their_documented_bytes() {
 fn damaged_messages_are_counted_and_the_owner_prevails() {
     let (hosts, late_hosts, keys_per_host) = (3, 0, 3);
     let mut world = super::settled_world(hosts, late_hosts, keys_per_host);
-    // Damaged messages can look valid, so members may see states that the owner has never had.
+    // Damaged messages can look valid, so members may see states that the owner has never had. The world's consistency
+    // checker would panic at those.
     world.checker.is_off = true;
 
     for _ in 0..5_000 {

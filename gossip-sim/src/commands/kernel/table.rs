@@ -116,7 +116,8 @@ impl TableArguments {
         })
     }
 
-    /// Simulates one run node by node.
+    /// Simulates one run node by node, without watching its rounds. `Detail::Fast` only counts the calls that can have
+    /// no effect, whereas `Detail::Loads` draws every call and counts the datagrams that arrive at each node.
     fn simulate_run(&self, spec: &Spec, run: u64, detail: Detail) -> Result<Outcome, KernelError> {
         simulate_nodes(spec, run, &Options { threads: self.threads, detail }, &mut |_, _| {})
     }

@@ -125,6 +125,7 @@ pub(super) fn reload(shell: &mut Shell, name: &str) -> Result<(), String> {
 pub(super) fn restore(shell: &mut Shell, name: &str, old: Option<&ModuleIdentity>) -> Result<(), String> {
     match old {
         None => unload(shell, name),
+        // The old build is still loaded. An empty identity cannot prove that, because it fits any unmarked build.
         Some(old) if *old != ModuleIdentity::default() && ModuleIdentity::from_loaded(name).as_ref() == Some(old) => {
             Ok(())
         }

@@ -70,6 +70,7 @@ impl JobProgress {
                 self.succeeded += usize::from(task.state == State::Successful);
             }
             JobFrame::Task(task) => {
+                // `start_by` is the time until which the task waits for its host.
                 if let Some(until) = task.start_by
                     && task.state == State::Pending
                     && !self.is_quiet

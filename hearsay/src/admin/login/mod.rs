@@ -50,6 +50,8 @@ impl LoginArguments {
 
         let path = file_path()?;
         let old = Login::read_if_present(&path)?.filter(|old| old.url.is_https && old.url.address() == url.address());
+        // `proof` is what the user's flags say about the server's certificate. The certificate is checked here, and
+        // `trust` is the rule by which later commands accept it.
         let trust = proof.establish_trust(&url, old.map(|old| old.trust)).await?;
 
         if !url.is_https && !url.is_loopback() {

@@ -200,6 +200,7 @@ impl SerfImport<'_> {
             warnings.push(place.differs_warning(format!("members that failed or left are all listed for {lifetime}")));
         }
 
+        // A `coordinates_max` of 0 switches network coordinates off.
         if let Some(place) = self.files.take_if_true("disable_coordinates")?
             && *config.protocol.coordinates_max.get_or_insert(0) != 0
         {

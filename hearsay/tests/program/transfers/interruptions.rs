@@ -104,7 +104,7 @@ fn upload_fetch_and_get_go_on_after_the_server_was_killed() {
     assert!(fs::read(&remote).unwrap() == content);
 
     let get = spawn_hearsay(&demo, &["get", &remote, &demo_path(&demo, "got"), "--on", "h1"]);
-    // The server stores the file from `h1` under the number of the job, and `get` is the second job.
+    // The server stores the file from a host in `fetched/JOB/STAGE-HOST`, and `get` is the second job.
     freeze_server(&demo, &demo_path(&demo, "demo/server/fetched/2/1-h1"));
     restart_server(&demo);
 
@@ -139,7 +139,8 @@ fn a_changing_file_is_noticed_and_a_cancelled_fetch_leaves_nothing() {
 
     let put = spawn_hearsay(&demo, &["put", &local, &remote, "--on", "h1"]);
     freeze_server(&demo, &demo_path(&demo, "there"));
-    // The server is paused, so the test cancels the task on the host, with the file that the agent would create.
+    // The server is paused, so the test cancels the task on the host. It creates the file `cancel` in the folder of the
+    // host's first task, as the agent would.
     fs::write(demo_path(&demo, "demo/h1/orders/1/cancel"), "").unwrap();
     until("the end of the fetch", || {
         sorted_names(demo_path(&demo, "there")) == ["large"]
@@ -220,6 +221,7 @@ fn forward_requests(mut client: &TcpStream, server: &str, body_bytes_max: u64) -
 fn parts_shrink_to_the_limit_of_a_proxy() {
     let demo = Demo::up("1");
     let login = fs::read_to_string(demo_path(&demo, "login.toml")).unwrap();
+    // The first number in this file is the port of the server's HTTP API.
     let ports = fs::read_to_string(demo_path(&demo, "demo/ports")).unwrap();
     let server = format!("127.0.0.1:{}", ports.split(' ').next().unwrap());
     let local = write_file(&demo, "large", &binary_content(3_000_000), 0o644);

@@ -83,7 +83,8 @@ impl Fleet {
     }
 
     /// Returns the arguments that update all hosts to `component` (`NAME=VERSION`) without waiting times, followed by
-    /// `flags`.
+    /// `flags`. `--ready` is the time within which a host must become healthy, and `--soak` the time for which it must
+    /// stay so.
     fn update_arguments<'a>(&'a self, component: &'a str, flags: &[&'a str]) -> Vec<&'a str> {
         let common_arguments = [
             "update",

@@ -119,6 +119,8 @@ impl Transaction {
             .await;
         match outcome {
             Ok(((), rows)) => self.commit_by(deadline).await.map(|()| rows),
+            // A required row is missing, or a unique constraint is violated. The connection is still sound, so it
+            // returns to the pool after the rollback.
             Err(expected @ (SqlError::Conflict | SqlError::Duplicate)) => {
                 if self.with_deadline(deadline, self.send("ROLLBACK")).await.is_ok() {
                     self.lease.release();

@@ -113,6 +113,7 @@ impl FolderSurvey<'_> {
             (EntryKind::File(content()?), new.mode() & 0o777)
         };
 
+        // An existing file must match in mode and owner too. The `true` tells `wanted` that the file exists.
         let is_equal = match (kind, &old) {
             (EntryKind::File(content), Some(old)) if old.is_file() && old.len() == new.len() => {
                 OldFile::open(&to)?.is_some_and(|old| old.matches(&self.wanted(&to, content, mode, true)))

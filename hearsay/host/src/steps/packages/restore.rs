@@ -4,7 +4,9 @@
 //! A *restore* is the step of a rollback that does this. A change `is_beside` if its package is installed beside its
 //! other versions. The module `reserved` keeps JSON files that can be replaced even on a full disk.
 //!
-//! `Packages` wraps a package manager, apt or dnf. A *ticket* is the random name that identifies an update.
+//! `Packages` wraps a package manager, apt or dnf, and a `Transaction` is one run of it. A `Record` is the saved state
+//! of an update on this host, and its *ticket* is the random name that identifies the update. A `Side` selects the old
+//! or the new version.
 
 use std::collections::BTreeSet;
 
@@ -26,6 +28,7 @@ impl Packages {
         let installed = self.0.installed_versions(context, &changes)?;
         ensure_not_held(&installed)?;
 
+        // With `false`, the transaction leaves out the packages that are at their old version already.
         let transaction = self.restore_transaction(context, record, &changes, false)?;
         // The simulation is skipped if another program has left packages half installed, because the restore repairs
         // those first.

@@ -1,5 +1,8 @@
 //! Stops an automation rule whose numbers have lost their meaning, because a device now describes a point (one of its
 //! values) in another unit.
+//!
+//! A rule's `progress` is the part of its state that is saved in the database. Its `is_failing` is true if a failure
+//! has been reported, and no run has succeeded since.
 
 use std::mem;
 
