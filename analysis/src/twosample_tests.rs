@@ -13,7 +13,7 @@ use crate::stats::{rng, unit};
 const NEVER: f64 = f64::INFINITY;
 
 /// Returns the spread curve of an event that had to reach `expected` nodes, and reached nodes at these times in
-/// milliseconds.
+/// milliseconds. No other node received it, so `all_ms`, the times of all nodes of the cluster, are the same.
 fn curve(expected: usize, reached: &[f64]) -> Curve {
     Curve {
         event: 0,
@@ -169,7 +169,7 @@ fn distances_of_curves_by_hand() {
 }
 
 /// There are two early and two late curves. Two of the six ways to divide them into pairs separate the early from the
-/// late curves, with an area of 1. The other four give 0.
+/// late curves, with an area of 1. The other four give 0. `by_chance_ms` is the 95th percentile of these areas.
 #[test]
 fn the_area_that_chance_makes_by_hand() {
     let early = curve(2, &[0.0, 4.0]);
@@ -294,7 +294,7 @@ fn the_interval_of_the_difference_holds_the_true_one_as_often_as_it_says() {
     let mut rng = rng(5, "coverage");
     // Of 300 intervals at 95 %, 285 should contain the true shift, and four standard errors are 15. For 100 trials
     // these numbers are 95 and 9. There is no upper bound, because the percentile interval of a median tends to be too
-    // wide.
+    // wide. `size` returns its first argument in a short test run, and its second in a full one.
     let (trials, covered_min) = test_support::size((100, 86), (300, 270));
     let shift = 3.0;
     let mut covered = 0;

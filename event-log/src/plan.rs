@@ -5,7 +5,8 @@
 //!
 //! This module has the types. `parse` reads a file and phrases its errors, and `check` has the rules that involve
 //! several values. [`schedule`] and [`origins`] draw from the seed which nodes suffer a fault and which nodes start
-//! events. [`ExtendedPlan`] adds the keys that [`Plan`] has no field for.
+//! events. [`ExtendedPlan`] adds the keys that [`Plan`] has no field for. `outages` tracks the periods in which faults
+//! make a node unreachable, and `topology` has the graph of neighbours for nodes that run a Maelstrom program.
 
 #[macro_use]
 mod check;

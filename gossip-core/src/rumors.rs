@@ -60,6 +60,7 @@ pub(crate) struct Rumors<A> {
     identity_slots: BTreeMap<(usize, u64), u32>,
     /// One pool for the identities of events, and one for the identities of queries. [`pool_of`] gives the index.
     pools: [IdentityPool; 2],
+    /// Hashes of the set of kept events, for anti-entropy. `toggle` adds an event, or removes it if it is in the set.
     digests: Digests,
     next_serial: u64,
     floors: SequenceFloors<A>,
@@ -350,6 +351,7 @@ impl<A: Address> Rumors<A> {
 
     /// Adds the identity of an event that is not known. Returns the number of identities that this displaces.
     pub(crate) fn note_identity(&mut self, now: Instant, id: EventId<A>, age: Duration, config: &Config) -> u64 {
+        // `true` marks the record as one that has only ever held the identity.
         self.remember(id, StartTime::new(now, age), now + identity_lifetime(config), true);
         self.forget_excess(config)
     }

@@ -160,6 +160,7 @@ impl Agent {
     }
 }
 
+// A `WeakHandle` refers to an agent. Its method `with` runs a closure in the driver's task.
 impl WeakHandle {
     pub(crate) async fn sync(&self, limit: Duration, scope: SyncScope) -> Result<(), Error> {
         let mut cause = "no member has responded yet".to_owned();
@@ -381,6 +382,7 @@ impl Driver {
         let Some(head) = item.head.filter(|_| scope == SyncScope::All) else {
             return Ok(None);
         };
+        // `obtain_state` starts to fetch a lacking state, and returns true once there is nothing left to wait for.
         let is_readable = self.obtain_state(head, item.source)? && !self.state_awaits_name(address);
         Ok((!is_readable).then_some("the state of"))
     }

@@ -50,15 +50,18 @@ pub enum NodeOrder {
     },
     Heal,
     Leave,
+    /// Asks for the node's new records. It may delete those with numbers below `acknowledged`.
     Collect {
         acknowledged: u64,
     },
+    /// Asks for the number of live members that the node sees, or for the list of them.
     View {
         list: bool,
     },
     ReadClock {
         sent_ns: u64,
     },
+    /// Stops the clock that the node's gossip protocol reads, as on a suspended machine.
     HoldClock {
         duration: Span,
     },
@@ -70,6 +73,7 @@ pub enum NodeOrder {
         loss: Loss,
         burst: Burst,
     },
+    /// Asks for the number of membership updates that the node still spreads.
     Backlog,
 
     // The remaining orders are of schema 1.5.
@@ -220,6 +224,7 @@ pub enum NodeReport {
     Backlog {
         updates: u64,
     },
+    /// The application beside the node asks the master to order an outage of that node.
     Request {
         outage: Outage,
     },

@@ -140,7 +140,7 @@ impl<A: Address> Node<A> {
     }
 
     /// Validates the settings, builds the node and starts its timers.
-    #[cfg_attr(debug_assertions, inline(never))] // See the module `precompiled`.
+    #[cfg_attr(debug_assertions, inline(never))] // Lets tests link to the copy in the module `precompiled`.
     pub(super) fn start(
         now: Instant,
         config: Arc<Config>,
@@ -157,6 +157,7 @@ impl<A: Address> Node<A> {
         members.changes_mut().set_max(config.changes_max);
         members.set_name_index(config.name_index);
 
+        // The fields are documented at the definition of `Node`.
         let mut node = Self {
             phase: NodePhase::Alone,
             awaits_first_contact: true,
@@ -221,6 +222,7 @@ impl<A: Address> Node<A> {
             self.timers.set(timer, now + Duration::from_nanos(phase));
         }
 
+        // With `synchronous_rounds`, the first round moves to a multiple of the gossip interval instead.
         self.align_gossip_timer(now);
     }
 }

@@ -23,19 +23,19 @@
 mod json;
 mod listener;
 #[cfg(feature = "long-messages")]
-mod long;
+mod long; // The routes for long messages, which travel to one member over TCP.
 mod metrics;
 mod page;
 mod problem;
 mod queries;
 mod ready;
 mod routes;
-mod state;
-mod stream;
+mod state; // The routes for the keys and values that each member publishes.
+mod stream; // The agent's history, as a list or as server-sent events.
 mod token;
 #[cfg(unix)]
 mod unix_socket;
-mod versions;
+mod versions; // Asks the members which release they run.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;

@@ -68,6 +68,7 @@ impl HandshakeKind {
 pub(crate) struct Handshake {
     pub(crate) kind: HandshakeKind,
     pub(crate) flags: u8,
+    /// The tag that tells the sender's cluster from others on the same network.
     pub(crate) cluster: ClusterTag,
     /// Advertised address of the sender.
     pub(crate) from: SocketAddr,
@@ -83,7 +84,7 @@ pub(crate) struct Handshake {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Packet<'a> {
-    /// A datagram of the core, with the advertised address of its sender.
+    /// A datagram of `gossip-core`, with the advertised address of its sender.
     Envelope {
         from: SocketAddr,
         ticket: u64,

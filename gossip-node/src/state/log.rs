@@ -109,7 +109,8 @@ impl StateLog {
             .filter_map(move |key| entries.remove_entry(&key))
     }
 
-    /// Returns the segment that begins after the version `from`, with as many records as fit into `room` bytes.
+    /// Returns the segment that begins after the version `from`, with as many records as fit into `room` bytes. It is
+    /// marked neither as news that its receiver should forward, nor as the last segment of a response.
     pub(super) fn segment_after(&self, head: StateHead, from: u64, room: usize) -> Segment {
         let mut segment = Segment {
             head,
@@ -156,6 +157,7 @@ fn entry_len(key: &str, entry: &StateLogEntry) -> usize {
     key.len() + entry.value.as_ref().map_or(0, Bytes::len)
 }
 
+/// Returns the version of an entry's last record. Each record holds up to `CHUNK_LEN` bytes of key and value.
 fn last_version(key: &str, entry: &StateLogEntry) -> u64 {
     entry.version + (entry_len(key, entry) - 1) as u64 / CHUNK_LEN as u64
 }

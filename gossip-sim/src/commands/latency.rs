@@ -81,7 +81,8 @@ const SUMMARY_QUANTILES: [(f64, &str); 8] = [
     (1.0, "greatest"),
 ];
 
-/// Formats the counts of datagrams, and the distributions of the one-way times and of the lateness of timers.
+/// Formats the counts of datagrams, and the distributions of the one-way times and of the lateness of timers (how long
+/// after its due time a node handled a timeout).
 fn format_summary(measured: &Measured, recordings: usize) -> String {
     let mut text = format!(
         "{recordings} recordings; {} datagrams between them, {} of them not received, {} of unknown senders\n",

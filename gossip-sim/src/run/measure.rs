@@ -66,6 +66,7 @@ pub fn measure<R: Send>(
     show: Show,
     reduce: impl Fn(Measured) -> R + Sync,
 ) -> Result<Vec<(Run, R)>, MeasureError> {
+    // Each run waits until the gossip about the joins has died down, and then leaves the cluster idle for this time.
     let warm_up = WarmUp::Idle(plan.extensions.idle.get());
     let work = |run: &Run, progress: &Gauge| {
         Conductor::new(plan, run, warm_up, Recorder::measuring(), progress)?

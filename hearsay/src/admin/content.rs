@@ -76,6 +76,7 @@ impl LocalFiles {
                 file.mode = Some(format!("{:o}", opened.metadata.mode() & 0o777));
             }
 
+            // `peek` returns the whole content if it is no longer than this limit, and otherwise `None`.
             let text = opened
                 .peek(Action::BYTES_MAX)?
                 .and_then(|bytes| str::from_utf8(bytes).ok());

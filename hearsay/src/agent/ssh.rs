@@ -13,6 +13,7 @@ pub(super) async fn run(settings: &Settings, destination: &str, signals: &mut Si
     let token = settings.program.server.as_ref();
     let token =
         token.ok_or_else(|| usage("it needs --server, with a token of `hearsay host add NAME --ssh USER@HOST`"))?;
+    // A key is explicit if the settings file, an environment variable or a flag has set it.
     if !settings.explicit_keys.contains("name") {
         return Err(usage("it needs --name, since the default is the name of this machine"));
     }

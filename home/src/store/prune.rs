@@ -3,7 +3,9 @@
 //!
 //! The *module* is the process in the household, and a *point* is one value of a device. The column `n` numbers the
 //! rows of a table. The table `summarised` has the number of the last reading that is in the summaries, and `progress`
-//! has the state of each point's summaries, as JSON.
+//! has the state of each point's summaries, as JSON. There, `oldest` is the time of the oldest summarised reading, and
+//! `until` is the end of the summarised time. The store's `backlog` stands for the readings that are not summarised
+//! yet.
 
 use std::path::Path;
 
@@ -142,6 +144,7 @@ fn expire_ahead(connection: &Connection, keep: RetentionOptions, now: i64) -> Re
             .query_row(sql, [], |row| row.get::<_, Option<i64>>(0))
             .map(Option::unwrap_or_default)
     };
+    // The table `states` has the columns `name` and `json`, and its row `ahead` holds the watches.
     let stored = connection
         .query_row("SELECT json FROM states WHERE name = 'ahead'", [], |row| row.get(0))
         .optional()?;

@@ -131,12 +131,15 @@ impl<B: Backend> Conductor<B> {
             self.record_for_reflector(name, now_ns, RecordBody::Faults(host_counts))?;
         }
 
+        // These are the counts of the queues of the hosts whose bandwidth was limited.
         for (host, counts) in bandwidth {
             let Some(name) = names.get(&host) else { continue };
             let counts = counts.named().map(|(name, count)| (name.to_owned(), count)).collect();
             self.record_for_reflector(name, now_ns, RecordBody::Counters { counts })?;
         }
 
+        // The reflector's own counters are stored under the name `NETWORK`. Lateness is the time by which it sent
+        // datagrams later than the fault models asked.
         let counters = [
             ("unjudged_packets", tally.unjudged),
             ("frames", tally.frames),

@@ -53,6 +53,7 @@ pub(crate) struct Timing {
 #[derive(Debug)]
 pub(crate) struct ScheduleNote {
     pub(crate) who: String,
+    /// The kind of the event, such as `schedule.skipped`.
     pub(crate) what: &'static str,
     pub(crate) job: Option<JobId>,
     pub(crate) detail: String,

@@ -55,6 +55,7 @@ pub(crate) struct ItemFilter {
 
 pub(super) fn write(database: &Database, change: &Change) -> Result<()> {
     match change {
+        // `key` has the request's idempotency key, and the hash of its body.
         Change::Add(saved, key) => {
             let SavedBatch { batch, progress, .. } = &**saved;
             let (key, hash) = key.clone().unzip();
@@ -69,6 +70,7 @@ pub(super) fn write(database: &Database, change: &Change) -> Result<()> {
                 content,
                 to_json(progress)
             ];
+            // The columns are id, author, request_key, request_hash, list, content, progress, ended_at and is_removed.
             database.execute("INSERT INTO batch VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, NULL, 0)", values)?;
 
             let sql = "INSERT INTO batch_cluster VALUES (?1, ?2)";

@@ -291,6 +291,7 @@ impl<'a> SimulatedCluster<'a> {
             self.nodes[node].forwards_left = self.model.forwards_max;
         }
 
+        // With `idle_calls`, a node that has no event to send calls too, in order to get events in the answers.
         let calls_when_idle = self.model.how == How::Pull || (self.model.idle_calls && self.model.how != How::Push);
         if calls_when_idle || self.has_news(node) {
             let call = DatagramKind::Call { wants_answer: self.model.how != How::Push };
@@ -384,6 +385,7 @@ impl<'a> SimulatedCluster<'a> {
     /// Opens an exchange with `peer`, unless the node's last exchange was too recent. The time between exchanges
     /// doubles after each one that brought no new event, and after each one that was not answered.
     fn open_exchange(&mut self, at: f64, node: usize, peer: usize, rng: &mut impl Rng) {
+        // This is the minimum time between the exchanges of a node that has news. Without it, there are no exchanges.
         let Some(sync_ms) = self.model.sync_ms else { return };
         let has_no_news = !self.has_news(node);
         let state = &mut self.nodes[node];

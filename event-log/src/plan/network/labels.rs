@@ -72,7 +72,8 @@ pub(super) fn complete_site_names(file_rows: &mut Vec<Row>) -> Result<(), Diagno
     let has_numbers_above = words_above <= usize::from(width > 3) && header.cells.iter().any(|cell| is_numeric(cell));
     let has_numbers_left = first_column().all(|cell| is_time(cell)) && first_column().any(|cell| is_numeric(cell));
 
-    // Before a branch below adds names, it checks that most of the diagonal looks like that of a latency matrix.
+    // Before a branch below adds names, it checks that most of the diagonal looks like that of a latency matrix. If
+    // not, the file may be a list of times, and `COLUMN_ADVICE` tells the user how to select their column.
     let check_diagonal = |rows: &[Row], first: usize| {
         if count_plausible_diagonal(rows, first) * 2 > rows.len() {
             return Ok(());

@@ -1,7 +1,8 @@
 //! Tests of `Command::Reconfigure`, which replaces the configuration of a running node.
 //!
 //! The node under test has the address 1, and `node_with_members(n)` makes it know the members 2 to n. A *rumor* is a
-//! stored or transmitted event, and a *claim* is a member's incarnation and state.
+//! stored or transmitted event, and a *claim* is a member's incarnation and state. `claims_datagram` takes the address
+//! of the member that its claims are about, and `receive` takes the address of the datagram's sender.
 
 use alloc::collections::BTreeSet;
 
@@ -222,6 +223,7 @@ fn a_lower_limit_of_coordinates_drops_the_oldest() {
     reconfigure(&mut node, now, |config| config.coordinates_max = 5).unwrap();
     let own = node.coordinate().unwrap();
     let coordinates = node.coordinates.as_mut().unwrap();
+    // `on_received` stores a member's coordinate, and returns true if it evicted another one.
     (2..=6).for_each(|addr| assert!(!coordinates.on_received(addr, own)));
 
     reconfigure(&mut node, now, |config| config.coordinates_max = 2).unwrap();

@@ -74,6 +74,7 @@ impl UpdateSite {
         self.running.contains_key(mark)
     }
 
+    /// Returns whether no step is running, and no maintainer script of a package, which can outlive a killed step.
     pub(in super::super) fn is_idle(&self) -> bool {
         self.running.is_empty() && self.software().scripts.is_empty()
     }
@@ -126,6 +127,8 @@ impl UpdateSite {
             software.failure_percent = u64::from(base.fault_per_mille(300));
             software.run_scripts();
 
+            // `recoveries` counts the restores that the agent began by itself. It begins none while a step holds the
+            // installer's lock.
             let is_due = |name: &&str| {
                 unfinished(&software.records_of(name)).is_some_and(|record| record.recoveries < RECOVERIES_MAX)
             };
@@ -221,6 +224,7 @@ impl UpdateSite {
             synced.clone_from(file);
         }
 
+        // A running service carries the mark of the step that started it, or `boot`.
         software.service = software.version().map(|_| "boot".to_owned());
     }
 
@@ -237,6 +241,7 @@ impl UpdateSite {
 
         for name in RECORD_NAMES {
             let records = software.records_of(name);
+            // If an update is unfinished and no step holds the installer's lock, the installed version is uncertain.
             let stuck = unfinished(&records).filter(|_| software.lock.is_none());
             let state = if stuck.is_some() {
                 Health::Inconsistent

@@ -34,6 +34,7 @@ pub(super) fn create_and_run(
             return Ok(());
         }
 
+        // The default `Owner` leaves the new folder's user and group unchanged.
         let made = create_folder(path, PARENT_MODE, Owner::default()).inspect(|()| created.push(path));
         match made.and_then(|()| base::atomic::sync_folder(path.parent().unwrap_or(path))) {
             // Another host that shares the file system may have just created the folder.

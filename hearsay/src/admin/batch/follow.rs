@@ -2,6 +2,9 @@
 //!
 //! A command that has started the batch cancels it on Ctrl-C or SIGTERM, and its exit code tells whether the batch
 //! succeeded. `hearsay batch output` and `hearsay batch cancel` are also here.
+//!
+//! `Error::Reported` fails a command that has already printed why. An `IdReuseGuard` fails if the batch's number comes
+//! to mean another batch, because the server was restored from a backup.
 
 use std::pin::pin;
 use std::time::{Duration, Instant};
@@ -87,6 +90,7 @@ impl BatchFollower {
         let mut printer = BatchPrinter::new(prints_json_parts);
         let work = async {
             if self.prints_output {
+                // With `true`, this also waits for the items that have not ended yet.
                 match print_items(client, id, true, &mut printer).await {
                     Err(Error::Closed) => {
                         printer.warn(&format!(
@@ -104,6 +108,7 @@ impl BatchFollower {
             () = cancel_on_signal(client, id, &mut interrupts) => Err(Error::Reported),
         };
 
+        // A gap is output that could not be printed, because the server does not have it.
         let has_gaps = printer.has_gaps;
         // Dropping the printer erases its progress bar before the summary is printed.
         drop(printer);

@@ -262,6 +262,7 @@ impl<'a, 'm> MessageDelivery<'a, 'm> {
             return;
         }
 
+        // A device that comes online may have to be asked for its state.
         if online && let Some(request) = &spec.availability.request {
             self.requests.insert(request.topic.clone(), request.payload.clone());
         }
@@ -293,6 +294,7 @@ impl<'a, 'm> MessageDelivery<'a, 'm> {
         let is_event = spec.description.kind == PointKind::Event;
         let part = match extract.apply(self.message, meter) {
             Ok(part) => part,
+            // The message is about something else.
             Err(ExtractError::Absent) => return,
             // An event's template picks it from messages that mostly lack it, so this is no failure.
             Err(ExtractError::Undefined) if is_event => return,
@@ -316,7 +318,7 @@ impl<'a, 'm> MessageDelivery<'a, 'm> {
         let Some(value) = spec.decode.apply(&part, meter) else {
             meter.spend(spec.ignored_payloads.len());
             // Triggers, and radio sensors that only report true, pick their own code from the codes of many senders.
-            // Other codes are therefore no problem.
+            // Other codes are therefore no problem. Such a sensor has an `off_delay`, after which it turns false.
             let picks_own_code = (is_event || spec.description.off_delay.is_some()) && spec.ignored_payloads.is_empty();
             let is_already_reported =
                 matches!(self.changes.last(), Some(DeviceChange::Report { point, .. }) if *point == handle);

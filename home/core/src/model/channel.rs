@@ -40,6 +40,7 @@ pub enum Alert {
     Alarm,
     /// A device's battery is low.
     Battery,
+    /// A device is unavailable, or has been silent for too long.
     Dead,
     /// A rule fails.
     Rule,
@@ -51,6 +52,7 @@ pub enum Alert {
 pub enum NotificationCause {
     /// A rule's `notify` action.
     Message,
+    /// A request to test the channel.
     Test,
     #[serde(untagged)]
     Alert(Alert),
@@ -133,6 +135,7 @@ impl Channel {
         Ok(url)
     }
 
+    /// Validates the channel. `name` comes from the request's path, and a name in the body must equal it.
     pub(crate) fn check(&self, name: &str) -> Result<(), Error> {
         check_name(name, self.name.as_ref())?;
         let has_login = self

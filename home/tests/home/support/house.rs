@@ -1,5 +1,6 @@
 //! Simulates lamps, meters and buttons for the smart home's tests. They announce their *points*, the values that can be
-//! read or set, by Home Assistant's MQTT discovery.
+//! read or set, by Home Assistant's MQTT discovery. Its keys `stat_t`, `cmd_t` and `dev` are short for `state_topic`,
+//! `command_topic` and `device`.
 
 use rumqttc::QoS;
 use serde_json::{Value, json};

@@ -174,6 +174,7 @@ impl App {
     /// number.
     async fn change_batch(&self, message: batches::BatchMessage) -> Result<BatchId, Problem> {
         match self.ask_driver(|reply| DriverMessage::Batch(message, reply)).await? {
+            // For a request about a batch, this answer carries the batch's number.
             Answer::Job(id) => Ok(id),
             _ => Err(internal_error("the batch has no number")),
         }
@@ -193,6 +194,7 @@ async fn list(
     Parameters(page): Parameters<BatchListQuery>,
 ) -> Result<Json<Vec<BatchView>>, Problem> {
     let limit = list_limit(page.limit).min(LISTED_BATCHES_MAX);
+    // Lists have their own database connections, so that they do not delay lookups.
     let batches = app
         .read_in(ReadKind::List, move |store| {
             store.batches(page.after, limit, &account.name)
@@ -244,6 +246,7 @@ async fn start(
     let hash = || secret::hash(&serde_json::to_string(&batch).unwrap_or_default());
     let key = idempotency_key(&headers)?.map(|key| (key.to_owned(), hash()));
 
+    // The choice of hosts is narrowed to the clusters that the account may operate.
     app.restrict_to_operable(&account, vec![&mut batch.on]).await?;
     batch.check().map_err(|error| check_error_to_problem(&error))?;
 

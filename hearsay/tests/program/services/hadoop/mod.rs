@@ -160,6 +160,7 @@ impl HadoopCluster {
 #[test]
 fn the_storage_is_converted_only_on_request_and_never_in_a_change_that_could_roll_back() {
     let hadoop = HadoopCluster::up();
+    // The namenode's page lists one live datanode, with the data port 9876 and no other field changed.
     hadoop.pages.set_live_nodes(&[(9876, serde_json::json!({}))]);
     let cluster = &hadoop.cluster;
     let new_package = hadoop.pack_release(-67);

@@ -71,6 +71,7 @@ pub(super) fn sensor_points(entity: &mut Entity<'_>) -> EntityPoints {
         .with_unit(unit.as_deref())
         .with_inputs(input, decode);
 
+    // A `Net` counter can also count backwards. An `Increasing` one falls only when the meter is reset.
     point.description.traits.counter = match config.text("state_class").as_deref() {
         Some("total") if config.non_empty_text("last_reset_value_template").is_none() => Some(CounterKind::Net),
         Some("total" | "total_increasing") => Some(CounterKind::Increasing),
@@ -158,6 +159,7 @@ pub(super) fn number_points(entity: &mut Entity<'_>) -> EntityPoints {
     let config = entity.config;
     let (min, max, step) = parse_range(entity, [("min", 0.0), ("max", 100.0), ("step", 1.0)])?;
     let unknown_payload = config.text_or("payload_reset", "None").into_owned();
+    // Reports outside the range are ignored.
     let decode = ValueDecoder::Setting(NumberScale::Within(min, max), unknown_payload);
     let point = entity
         .main_point(PointKind::Number)
@@ -329,6 +331,7 @@ pub(super) fn trigger_points(entity: &mut Entity<'_>) -> EntityPoints {
         });
     }
 
+    // Without the option `payload`, any payload triggers the event.
     let decode = ValueDecoder::Trigger(config.non_empty_text("payload").map(Into::into));
     Ok(vec![entity.main_point(PointKind::Event).with_inputs([input], decode)])
 }
@@ -347,7 +350,8 @@ pub(super) fn parse_range(entity: &Entity<'_>, keys: [(&str, f64); 3]) -> Result
     Ok((min, max, if step > 0.0 { step } else { default_step }))
 }
 
-/// Returns the items of a list of options as texts, without duplicates.
+/// Returns the items of a list of options as texts, without duplicates. Items count as equal if they are equal after
+/// `bounded_text` has cut them to the size limit for values.
 pub(super) fn parse_options(items: &[Json]) -> Result<Vec<String>, String> {
     if items.len() > limits::OPTIONS_MAX {
         return Err("There are more than 1,000 options.".to_owned());

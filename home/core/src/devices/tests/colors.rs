@@ -2,7 +2,8 @@
 //! space of each lamp. Keys such as `stat_t` are Home Assistant's abbreviations, here of `state_topic`.
 //!
 //! A *point* is one value of a device. `TestHome::with_entity` describes the entity `x` of the device `d`. The helpers
-//! for Tasmota and Shelly describe devices with the topics `strip` and `barn/door`.
+//! for Tasmota and Shelly describe devices with the topics `strip` and `barn/door`. `confirms` tells whether a point's
+//! present value would confirm a command that sets it to the given value.
 
 use serde_json::{Value as Json, json};
 

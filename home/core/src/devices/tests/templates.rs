@@ -18,6 +18,7 @@ fn run_template(template: &str) -> Option<Json> {
     let state =
         json!({"f": 21.456, "i": 5, "n": null, "t": true, "s": "Ab,c", "d": "12", "l": [1, 2], "o": {"k": "v"}});
     home.send("s", state);
+    // `with_entity` names its entity `x`. `fresh_values` has the values that the point has reported so far.
     home.point("sensor.x").fresh_values.first().map(|value| json!(value))
 }
 
