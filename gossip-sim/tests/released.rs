@@ -114,6 +114,7 @@ fn recordings_are_listed_and_counted() {
 
         let members = |time| run(PROGRAM, &copy, &format!("inputs node/plain.rec --members {time}"), 0);
         for address in addresses {
+            // `i0` stands for incarnation 0.
             let line = format!("alive {address} i0");
             assert_contains(&members("2s"), &line);
             assert!(!members("0s").contains(&line));
@@ -221,6 +222,7 @@ fn a_gate_table_of_0_1_3_is_judged_in_all_its_columns() {
     assert!(!screen.contains("not judged"), "{screen}");
 
     // The gate would also pass if it ignored the new columns, but not once one of them demands the impossible.
+    // The number that is replaced is in the column `crash_detection_ms`.
     let table = copy.path().join("gate/gate.csv");
     let stored = fs::read_to_string(&table).unwrap();
     fs::write(&table, stored.replace("4838.961", "100")).unwrap();

@@ -19,8 +19,8 @@ impl Engine {
         Self::load_with(now, saved, BTreeMap::new())
     }
 
-    /// Declares that all jobs submitted from now on are new, and not requests that an earlier server may already have
-    /// run.
+    /// Declares that all jobs submitted from now on are new. If the database turns out to be an old backup, an earlier
+    /// server can have run only the jobs before them.
     pub(crate) fn begin_new_jobs(&mut self) {
         self.last_loaded_job = Some(self.last_job);
     }

@@ -128,6 +128,8 @@ impl Progress {
         self.cursor = now.wall;
 
         if let Some(due) = due {
+            // A due time is skipped if the last run's job has not ended (`Overlap`), or if the clock went back and the
+            // time has had its turn (`Repeated`).
             let is_first_turn = self.taken.insert(due, calendar);
             let cause = if is_first_turn {
                 situation.open.map(Cause::Overlap)

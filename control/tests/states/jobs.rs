@@ -3,6 +3,9 @@
 //! An *order* is the message that tells a host to run a task, and each host's orders count from 1. `report_result`
 //! takes such a number. `open_session` takes the highest order that the agent has accepted, and those that it still
 //! has. The last argument of `submit_exec` holds further keys of the job's only stage.
+//!
+//! `World::new(n)` has n enrolled hosts, none of them connected. `TWO_STAGE_JOB` runs its first stage on h1 and then on
+//! h2, and its second stage on all hosts.
 
 use control::engine::{Answer, OPEN_TASKS_MAX, Plan, Problem, Request};
 use control::model::event::What;
@@ -178,6 +181,7 @@ fn a_retry_begins_with_the_stage_that_failed() {
     let new = world.server.store.saved_job(2);
 
     let action = |stage: &Stage| (stage.number, stage.action.to_json(), stage.parallel);
+    // A `parallel` of 0 means all hosts at once.
     let expected = [(1, "b", 0), (2, "c", 1)];
     let expected = expected
         .map(|(number, program, parallel)| (number, format!(r#"{{"exec":{{"command":["{program}"]}}}}"#), parallel));

@@ -129,7 +129,7 @@ impl<A: Address> Node<A> {
         let count = self.config.fanout.calls(&self.local(), self.members.live_count()) as usize;
         self.members
             .random_peers(count, except, &mut self.rng, &mut self.drawn_slots);
-        // A node has the extensions unless it emulates wire version 1.
+        // A node that emulates wire version 1 gives its successor no preference.
         let has_successor =
             self.config.fanout == Fanout::Logarithmic && self.speaks_wire_v2() && self.draw_successor(except);
 
@@ -298,6 +298,7 @@ impl<A: Address> Node<A> {
         self.extend_suspicions(now, self.detector.stall.silence(now));
         self.detector.stall.on_datagram(now);
 
+        // A *tombstone* is a member that is dead or has left, with the time at which it is to be forgotten.
         let overdue: Vec<Slot> = self
             .timers
             .tombstones()

@@ -146,6 +146,7 @@ impl<A: Address> Node<A> {
             ref mut items,
         } = *datagram;
         let proof = self.echoed_proof(now, &from, message);
+        // `Prove` asks for a proof, and `to` is this node's address as the sender sees it.
         if let Message::Prove { to, .. } = *message
             && to != self.local()
         {
@@ -237,6 +238,7 @@ impl<A: Address> Node<A> {
         let mut corrections = Vec::new();
         let mut has_new_events = false;
 
+        // A *stamp* is a number that the application attached to the rumor that follows, or 0 for none.
         while let (stamp, Some(item)) = (extensions.collect(items), items.next()) {
             match item {
                 Item::Update(update) if begins_life && update.addr == self.local() => {
@@ -375,6 +377,7 @@ impl<A: Address> Node<A> {
                     && now < self.former_members.inherits_until
                 {
                     // A node that has just asked to join adopts the list's dead and departed members as former members.
+                    // With `limits_calls`, it stops calling a former member that the list shows as having left.
                     let limits_calls = self.speaks_wire_v2();
                     self.former_members.inherit(addr, claim, limits_calls);
                 }
@@ -527,6 +530,8 @@ impl<A: Address> Node<A> {
                 self.events
                     .push_back(Event::Message { from, payload: Bytes::copy_from_slice(payload) });
             }
+            // `seq` is the number that this node has to repeat, and `echo` is the number from the message of this node
+            // that the `Prove` answers.
             Message::Prove { seq, echo, .. } => {
                 self.send(from, Message::Ack { seq });
                 self.on_ack(now, from, echo);

@@ -120,6 +120,7 @@ impl<A: Address> Node<A> {
         to: A,
         content: MessageContent<A>,
     ) -> Option<(A, MessageContent<A>)> {
+        // `Detour` is the copy that `enqueue_request` has queued for a helper. Other messages follow an existing route.
         let (helper, opens_route, content) = match content {
             MessageContent::Detour { helper, content } => (helper, true, *content),
             content => match self.helper_for(now, &to).filter(|_| content.can_be_relayed()) {

@@ -150,6 +150,7 @@ async fn try_change(agent: &Agent, ticket: u64, action: KeyAction, key: &Key) ->
     }
     report.fail_newcomers(&members, live_members(agent).await?);
 
+    // `plan` returns the edit for all members, or the index and the reason of each member that prevents the change.
     match plan(action, key, &inventories) {
         Ok(edit) if report.failures.is_empty() => return apply_edit(agent, &members, ticket, edit).await,
         Ok(_) => {}
@@ -227,6 +228,7 @@ async fn call_all<'a>(
     members: &'a [Member],
     request: &Request,
 ) -> Vec<(&'a Member, Result<Response, Error>)> {
+    // The error is a placeholder, which stays only for a call that does not finish.
     let mut responses: Vec<_> = members.iter().map(|member| (member, Err(Error::Ended))).collect();
     let mut waiting = members.iter().enumerate();
     let mut calls = JoinSet::new();

@@ -15,8 +15,8 @@ use super::messages::{
 /// The maximum size of a request, in bytes. An event, a query or the tags can hold much less than this.
 pub(super) const REQUEST_BYTES_MAX: usize = 16 << 10;
 
-/// The maximum size of a request from a client that has not sent the token yet. It is small because an incomplete
-/// request is parsed again from its start whenever more of it arrives.
+/// The maximum size of a request from a client that has not authenticated with `auth` yet. It is small because an
+/// incomplete request is parsed again from its start whenever more of it arrives.
 pub(super) const UNAUTHENTICATED_BYTES_MAX: usize = 1 << 10;
 
 /// The maximum nesting depth of values. Serf's requests need three levels.

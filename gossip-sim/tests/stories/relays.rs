@@ -41,6 +41,7 @@ fn start_query(cluster: &mut Cluster, from: NodeId, members: Option<&[u16]>) -> 
         cluster.set_answer(id, Some(b"here"));
     }
     if let Some(members) = members {
+        // `Address` makes the next query go directly to these members, instead of being gossiped.
         cluster
             .request(from, Request::Address { members: members.to_vec() })
             .unwrap();
@@ -68,6 +69,7 @@ fn datagrams_relayed(cluster: &Cluster) -> u64 {
 #[test]
 fn a_burst_crosses_a_broken_link() {
     let longest = event_payload_max::<u16>(&Config::lan());
+    // The largest cluster has 7 nodes in a small test run, and 12 in a full one.
     let largest = test_support::size(7, 12);
 
     // `cut` says how the link between nodes 2 and 3 is broken: 0 in both directions, 1 from 2 to 3, and 2 from 3 to 2.
@@ -125,6 +127,7 @@ fn a_helper_that_only_forwards_probes_is_not_the_only_one_asked() {
         cluster.block(&[2], &[3]);
         cluster.run_for(S(70));
 
+        // `RepeatService` sends a call as if it had got no response, so that a copy also goes through a helper.
         for _ in 0..30 {
             cluster
                 .request(2, Request::RepeatService { to: 3, payload: Bytes::from("call") })
@@ -170,6 +173,7 @@ fn queries_and_responses_cross_a_broken_link() {
 
         start_query(&mut cluster, 2, members);
         cluster.run_for(MS(1_100));
+        // A node's journal lists the `answers` to its own queries, and under `asked` the queries that it received.
         assert_eq!(cluster.journal(2).answers.len(), count);
 
         cluster.run_for(S(5));

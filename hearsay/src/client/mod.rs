@@ -51,6 +51,7 @@ const ADVICE_TIMEOUT: Duration = Duration::from_secs(135);
 // The routes that need a special timeout.
 pub(crate) const ADVICE_PATH: &str = "/api/advice";
 pub(crate) const LONG_MESSAGES_PATH: &str = "/api/long-messages";
+/// The route of `hearsay request`, which sends a query to one member and returns its response.
 pub(crate) const REQUESTS_PATH: &str = "/api/requests";
 pub(crate) const SYNC_PATH: &str = "/api/sync";
 pub(crate) const TAKE_MESSAGE_PATH: &str = "/api/long-messages/take";

@@ -89,6 +89,7 @@ impl OperatorClient {
                 &home.name,
                 "asked to send everything again",
             ),
+            // With `partial`, an export or move goes on although a former store of the region may have history too.
             HomesAction::Export { home, file, partial } => {
                 export::export_home(self, &home.name, partial, file.as_deref()).await
             }
@@ -160,6 +161,8 @@ impl OperatorClient {
         }
     }
 
+    /// Deletes a home, or only the history of `device`. `retire` names storage places that are gone for good and are
+    /// skipped. With `rewrite`, even a large SQLite file is rewritten, so that it keeps no fragment of the data.
     async fn delete(
         &self,
         DeleteArguments { home, device, yes, retire, rewrite }: DeleteArguments,

@@ -57,6 +57,7 @@ fn a_taken_time_neither_loses_nor_repeats_a_reading() {
 
         insert(&connection, &readings(0)).unwrap();
 
+        // The column `n` numbers the readings in the order of their arrival.
         let mut select = connection
             .prepare("SELECT point, at, value FROM readings ORDER BY n")
             .unwrap();

@@ -4,6 +4,9 @@
 //! Each point (one value of a device) has a row of summaries per day, and a *progress*: the JSON state from which its
 //! summaries continue. The column `n` numbers the readings in the order of their arrival, and the table `summarised`
 //! holds the number up to which they are in the summaries.
+//!
+//! The tables are `summaries (point, day, hours)` and `progress (point, json)`. In the JSON, `oldest` is the time of
+//! the oldest summarised reading, and `until` is the exclusive end of the summarised time.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -140,6 +143,7 @@ pub(super) fn repair_damaged_progress(connection: &Connection) -> Result<()> {
             ELSE 1 END",
     )?;
     let points: Vec<i64> = select.query_map([], |row| row.get(0))?.collect::<Result<_>>()?;
+    // Loading without any range of days is enough, because `load` restores a damaged progress.
     points
         .into_iter()
         .try_for_each(|point| save(connection, point, &load(connection, point, None, 0)?))

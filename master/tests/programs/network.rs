@@ -81,6 +81,7 @@ fn assert_network_applies_faults(fixture: &ExperimentFixture, backend: &str) {
             .iter()
             .any(|line| line.node == node && wanted(&line.record.what))
     };
+    // Fault 2 is the sleep, by its index in `PLAN`, and `active: false` records its end.
     assert!(
         has_record("n001", &|what| *what
             == RecordBody::FaultApplied { fault: 2, active: false }),
@@ -149,6 +150,7 @@ fn places_without_a_reflector_are_refused_by_name() {
     let fixture = ExperimentFixture::new("no", PLAN);
 
     assert_fails_with(fixture.master("local").args(["--place", "network"]), "backend local");
+    // `--parent` names an existing interface that is to carry the nodes' network.
     assert_fails_with(
         fixture
             .master("docker")
@@ -169,6 +171,7 @@ fn places_without_a_reflector_are_refused_by_name() {
         Command::new(MASTER_PROGRAM).args(["reflect", "--loss", "0.9", "--burst", "2"]),
         "raise burst to 9",
     );
+    // With `--obey network`, the reflector may order the node by datagram to sleep, leave or crash.
     let mut node = Command::new(node_program());
     assert_fails_with(
         node.args(["--bind", "127.0.0.1:1", "--obey", "network"])

@@ -82,6 +82,7 @@ impl App {
             app.change_artifact(ArtifactChange::Add {
                 sha256,
                 size,
+                // No account has the empty name, so the artifact gets no uploader.
                 account: String::new(),
                 at: wall_time(),
             })
@@ -119,6 +120,7 @@ impl App {
         };
         self.change_artifact(change).await?;
 
+        // With `None`, the artifact is found whoever has uploaded it.
         if self.read(move |store| store.artifact(&sha256, None)).await?.is_none() {
             run_blocking(move || remove_if_exists(&path))
                 .await

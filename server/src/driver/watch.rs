@@ -46,11 +46,13 @@ impl Driver {
             let who = account.unwrap_or(UNKNOWN_ACCOUNT);
             let detail = format!("from {}", from.to_canonical());
             warn!("failed login of {who} {detail}");
+            // The event belongs to no job.
             self.fleet.note(self.now(), who, LOGIN_FAILED_EVENT, None, detail);
         }
     }
 
-    /// Records one summary event for the failed logins that exceeded the rate limit, once their period is over.
+    /// Records one summary event for the failed logins that exceeded the rate limit, once their period is over or the
+    /// server is stopping (`is_ending`).
     pub(super) fn record_further_failed_logins(&mut self) {
         let count = self.failed_logins.take_suppressed(self.now().steady, self.is_ending);
         if count > 0 {

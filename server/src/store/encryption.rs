@@ -97,6 +97,7 @@ impl MaybeSecret for Action {
     fn has_secrets(&self) -> bool {
         match self.view() {
             ActionView::File(_) => true,
+            // The step that prepares an update carries the container's arguments, with its environment variables.
             ActionView::Step(Step::Prepare(_, release), _) => !release.arguments.is_empty(),
             ActionView::Command(_) | ActionView::Reboot | ActionView::Step(..) => false,
         }
@@ -308,6 +309,7 @@ impl Database {
         for key in self.key_ids()?.into_iter().filter(|id| !self.keys.has(id)) {
             for column @ EncryptedColumn { table, name, id_column: id, .. } in ENCRYPTED_COLUMNS {
                 let sql = format!("SELECT DISTINCT {id} FROM {table} WHERE {name} LIKE ?1 ORDER BY {id}");
+                // An encrypted value begins with the prefix, the ID of its key and a colon.
                 let pattern = format!("{ENCRYPTED_PREFIX}{key}:%");
                 let row_ids = self.query_all(&sql, params![pattern], |row| Ok(row.0[0].clone()))?;
                 found.extend(row_ids.into_iter().map(|row_id| (column, row_id, key.clone())));

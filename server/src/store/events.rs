@@ -34,6 +34,7 @@ pub(crate) struct EventFilter {
     #[serde(default, deserialize_with = "time_or_duration")]
     pub(crate) since: Option<Time>,
     pub(crate) limit: Option<u64>,
+    /// True if the response is a stream that goes on with new events.
     #[serde(default)]
     pub(crate) follow: bool,
     /// True if a stream sends empty lines while it is idle, to keep proxies from closing it.

@@ -60,6 +60,7 @@ fn services_that_never_respond_delay_no_job() {
     assert!(!fs::read_to_string(log).unwrap().contains("secret"));
 }
 
+/// With `--via`, a command follows a job through Kafka.
 #[test]
 fn via_needs_no_login_and_tells_what_is_wrong() {
     let broker = TcpListener::bind("127.0.0.1:0").unwrap();

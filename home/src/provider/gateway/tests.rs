@@ -43,11 +43,13 @@ impl Cluster {
     async fn start() -> Self {
         let folder = tempfile::tempdir().unwrap();
         let keyring = folder.path().join("keyring");
+        // A line of a keyring has the id of a key, and its 32 bytes in hexadecimal.
         fs::write(&keyring, format!("1 {}\n", "5a".repeat(32))).unwrap();
         fs::set_permissions(&keyring, fs::Permissions::from_mode(0o600)).unwrap();
 
         let address = SocketAddr::from(([127, 0, 0, 1], 0));
         let (peers, known) = watch::channel(Vec::new());
+        // The gateway is the first member, so it has no seeds.
         let (agent, events) = cluster::join(address, &[], &keyring, "default", &[Role::Gateway])
             .await
             .unwrap();

@@ -109,6 +109,7 @@ impl TlsSettings {
         let config = ClientConfig::builder_with_provider(crypto_provider()).with_protocol_versions(&versions);
         let config = config.map_err(|error| PostgresError(format!("cannot set up TLS: {error}")))?;
 
+        // Only `verify-full` also checks the server's name.
         let verifier = Arc::new(LibpqVerifier::new(
             self.load_authorities()?,
             self.mode == TlsMode::VerifyFull,

@@ -102,6 +102,7 @@ impl JobTracker {
             return None;
         }
 
+        // `last` marks the empty piece that ends the output of a task.
         *stored_offset = (!log.last).then_some(end);
         let missing = log.offset.saturating_sub(expected_offset);
         let repeated = expected_offset.saturating_sub(log.offset).min(log.data.len() as u64);

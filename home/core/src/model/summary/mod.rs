@@ -3,6 +3,9 @@
 //! Summaries are kept longer than readings, and supply long charts and consumption. The module (the process in a
 //! household) and the provider (the service for many homes) both use this code, and their stores keep one row for each
 //! point and UTC day. All times are Unix milliseconds.
+//!
+//! `meter` turns the readings of a counter into consumption, `replay` updates the summaries while a module sends all
+//! its readings again, and `ahead` tracks the age of history that is dated far in the future.
 
 pub mod ahead;
 mod chart;
@@ -124,6 +127,8 @@ impl Summaries {
     pub fn export(&self) -> Vec<serde_json::Value> {
         let hour_json = |hour: &HourSummary| {
             let Totals { count, min, max, sum } = hour.totals;
+            // Each quarter of an hour has its consumption twice: as the `increase` of a counter that only rises, and as
+            // the `net` change of one that counts in both directions.
             let quarters = Vec::from_iter(hour.quarters().map(|(at, change)| (at, change.increase, change.net)));
             serde_json::json!({
                 "at": hour.start(), "count": count, "min": min, "max": max, "sum": sum, "quarters": quarters,
