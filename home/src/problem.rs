@@ -81,6 +81,7 @@ fn status_and_title(error: &Error) -> (u16, &'static str) {
         Error::NoKey => (404, "no such key"),
         Error::CommandIdTaken(_) => (409, "id taken"),
         Error::KeyNameTaken => (409, "name taken"),
+        // The owner's key can only be replaced by deleting its file.
         Error::OwnerKeyStays => (409, "the owner's key stays"),
         Error::InUse { .. } => (409, "in use"),
         Error::OlderRelease { .. } => (409, "older release"),
@@ -92,6 +93,7 @@ fn status_and_title(error: &Error) -> (u16, &'static str) {
         Error::Internal(_) => (500, "internal error"),
         Error::StreamTooSlow => (503, "stream too slow"),
         Error::NoBroker => (503, "no broker"),
+        // This is an error in one field of a larger request.
         Error::Nested { error, .. } => status_and_title(error),
     }
 }

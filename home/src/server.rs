@@ -77,6 +77,7 @@ impl ApiOptions {
         let (socket, address) = bind(self.http, "--http").await?;
         let endpoint = Endpoint::web(address, certificate.as_ref());
         let certificate = certificate.map(|certificate| watch::channel(certificate).1);
+        // The second router serves plain HTTP on a TLS listener: it redirects `/` to HTTPS, and refuses the rest.
         tasks.spawn(listener::serve_until(
             socket,
             certificate,

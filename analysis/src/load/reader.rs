@@ -45,6 +45,7 @@ pub fn understand(log: Log) -> Experiment {
 pub(super) fn load(path: &Path) -> Result<(Experiment, LogExtras), ReadError> {
     let extended = extended_manifest_of(path)?;
     let extras = LogExtras {
+        // `awaited` describes nodes that the master did not start itself.
         external_nodes: extended.awaited.clone(),
         node_program: extended.node_program.clone(),
         ..LogExtras::new(extended.plan(), extended.part)
@@ -161,6 +162,7 @@ impl Loader {
 
         let experiment = Experiment {
             clock_error_ns: self.offsets.pair_error_ns().max(self.manifest.clock_error_ns),
+            // This is the number of nodes that have a clock of their own.
             foreign_clocks: self.offsets.foreign(),
             manifest: self.manifest,
             truncated,
@@ -247,6 +249,7 @@ impl Loader {
                 key,
                 fault_words: Vec::new(),
                 begun: false,
+                // `first` stays the time of the run's first record, whereas `from` becomes the time of its beginning.
                 first: at,
                 from: at,
                 to: at,
@@ -355,6 +358,7 @@ impl Loader {
                 reflected.nodes.insert(victim.to_owned(), counts.clone());
             }
             (RecordBody::Faults(counts), Some(victim)) => {
+                // The first and the last of the cumulative counts are kept.
                 let [_, last] = reflected.faults.entry(victim.to_owned()).or_insert([*counts; 2]);
                 *last = *counts;
             }

@@ -1,6 +1,10 @@
 //! Draws the figures of the reports. Each figure is drawn once as SVG, and its PNG is rendered from that SVG.
 //!
 //! A canvas is twice as large as the figure is shown, because the SVG backend rounds coordinates to whole pixels.
+//!
+//! `answer` draws the figures of `experiments/FINDINGS.md`, `departures` how the news of a leave or crash spreads, and
+//! `peers` a comparison of two gossip implementations. `sweep` draws an experiment that varies one key of its plan.
+//! `sizes` is a shared chart of several cluster sizes, and `small` has the parts of figures that must fit a phone.
 
 pub(crate) mod answer;
 pub(crate) mod departures;

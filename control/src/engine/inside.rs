@@ -85,6 +85,7 @@ impl Engine {
         };
 
         job.halt_reason = Some(reason.to_owned());
+        // A task gets its `start_by` when it becomes due, so this selects the due and the running tasks.
         for place in job.open_tasks(|task| task.start_by.is_some()) {
             self.cancel_task(now, place, "cancelled after a failure");
         }

@@ -240,7 +240,7 @@ impl SeedBook {
             }
 
             // A load balancer sends a whole flow to one member, which may be this agent or a dead one. Two new flows in
-            // a row reach different members, even if all agents take turns.
+            // a row reach different members, even if all agents take turns. Each new source port begins a flow.
             let new_flows = if target == address { 1 } else { 2 };
             for _ in 0..new_flows {
                 paths.greet(view, address, SendRoute::NewPort);
@@ -266,6 +266,7 @@ impl SeedBook {
         let warnings_of_seed = |seed: &Seed| {
             let is_late = view.now.since(seed.changed_at.max(self.joined_at)) >= SEED_TIMEOUT;
             let is_settled = view.now.since(seed.added_at) >= SEED_TIMEOUT;
+            // A cause that is not certain could be a mere delay or a lost datagram, so it is reported only late.
             let is_due = move |cause: &Trouble| match cause {
                 Trouble::OldMemberBehindNat { .. } => is_settled,
                 _ => is_late || cause.is_certain(),

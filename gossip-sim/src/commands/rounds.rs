@@ -1,6 +1,9 @@
 //! `gossip-sim rounds` determines for each gossip strategy whether the rounds until all N nodes know a rumor grow like
 //! log N or like log log N. It computes the rounds with Markov chains, and looks at how many rounds each squaring of N
 //! adds.
+//!
+//! `law` has the rule that tells the two kinds of growth apart. `played` implements `--node-by-node`, which simulates
+//! every single call. `rows` lists the rows of the tables, each a strategy with a probability of loss.
 
 mod law;
 mod played;

@@ -105,6 +105,7 @@ impl Host {
 
     /// Returns whether the host has a session with the server and nothing left to do.
     pub(super) fn is_idle(&self) -> bool {
+        // `orders` returns the number of the last order, and the orders that are still on the disk.
         let open_orders = || self.machine.borrow().orders().1;
         self.agent.as_ref().is_some_and(|agent| agent.has_session)
             && self.runners.is_empty()
@@ -205,6 +206,7 @@ impl Host {
                 }
                 Some(DownMessage::Refused(reason)) => {
                     agent.end_session(context, network);
+                    // The server may call the host's state outdated only if its disk was really restored.
                     if reason == RefusalReason::OldState {
                         context
                             .checkers
@@ -338,6 +340,7 @@ impl Host {
     /// Gives the machine an empty disk, and with it a new identity.
     pub(super) fn reinstall(&mut self, context: &mut SimContext, network: &mut Network) {
         self.restore_disk(context, network, Disk::new());
+        // The installer's records are lost with the disk, but the software stays installed.
         self.machine.borrow().update_site.lose_records();
         self.renew_key(context, network);
         self.machine_id = format!("machine {}", self.key);

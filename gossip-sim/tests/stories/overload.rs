@@ -302,6 +302,7 @@ fn after_a_flush_all_members_have_the_events_with_their_stamps() {
         cluster.start_event(1, &longest);
     }
 
+    // A flush asks all members to confirm the node's events, and resends the events that they lack.
     cluster.request(1, Request::Flush).unwrap();
     assert!(
         cluster

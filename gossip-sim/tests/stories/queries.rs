@@ -348,7 +348,7 @@ fn forged_answers_and_acknowledgements_change_nothing() {
     assert_eq!(cluster.node(1).counters().answers_duplicate, 99);
 
     // Forge acknowledgements of responses that were not sent yet, and an acknowledgement from a member that did not
-    // ask.
+    // ask. `answer` is true to acknowledge an answer, and false to acknowledge a receipt.
     for (from, answer) in [(1, true), (1, false), (3, true)] {
         let acknowledgement = forge_response(id.sequence, Part::Acknowledged { answer });
         _ = cluster.inject(4, from, &acknowledgement);
@@ -383,6 +383,7 @@ fn a_forged_query_causes_no_datagrams_to_non_members() {
     items.push(query(99, u64::MAX, None));
     // This query names the receiver itself as its origin.
     items.push(query(2, 1, Some(1_000)));
+    // The sender does not ask for the receiver's news in return.
     let bytes = forge(&Message::Gossip { answer: false }, &items);
 
     let sent = cluster.capture(|cluster| {

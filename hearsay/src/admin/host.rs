@@ -136,6 +136,7 @@ impl HostCommand {
                 client
                     .send("DELETE", &format!("/api/hosts/{}", encode(&name)), "")
                     .await?;
+                // This warns of each service that still has a member on the removed host.
                 super::service::warn_of_members(client, &name).await;
                 Ok(())
             }
@@ -162,6 +163,7 @@ async fn print_hosts(client: &Client, on: &str, json: bool) -> Result<(), Error>
     let filter = if on.is_empty() {
         String::new()
     } else {
+        // Each `@FILE` in the choice is replaced by that file's terms. Relative paths start at the current folder.
         format!("?on={}", encode(&target::expand_host_files(on, Path::new(""))?))
     };
     let text = client.get(&format!("/api/hosts{filter}")).await?;

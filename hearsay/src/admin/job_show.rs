@@ -69,6 +69,7 @@ pub(super) fn print_stage(stage: &Stage) -> Result<(), Error> {
         ActionView::Command(exec) | ActionView::Step(_, exec) => (exec.env_file.clone(), None),
         ActionView::File(_) | ActionView::Reboot => (None, None),
     };
+    // `check` is a shell command that runs once the file is in place. If it fails, the old file is restored.
     let (mode, check) = view
         .file()
         .map(|file| (file.mode.clone(), file.check.clone()))

@@ -41,7 +41,8 @@ impl LiveMarker {
         Self { boot_id: live.boot.clone(), sequence: live.n }
     }
 
-    /// Returns the position of `live`. `previous` is the number of the message that must have been applied before it.
+    /// Returns the position of `live`, whose number is `live.n`. `previous` is the number of the message that must have
+    /// been applied before it. A full message has the whole state, so it needs no predecessor.
     pub(super) fn position_of(&self, live: &LiveMessage, previous: i64) -> MessagePosition {
         let is_same_boot = self.boot_id == live.boot;
         if is_same_boot && self.sequence >= live.n {
@@ -89,6 +90,7 @@ impl Catalog {
             })
             .collect();
 
+        // In a sample, `at` is the time of the point's last fresh report.
         let device = |(id, points): (&String, &BTreeMap<String, Description>)| {
             let states = points.values().map(|it| match samples.get(&(&it.device, &it.point)) {
                 Some((.., value, at, available)) => (it, value.as_ref(), *at, *available),

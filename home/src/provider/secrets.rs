@@ -162,6 +162,7 @@ fn read_sqlite(file: &Path) -> rusqlite::Result<(Option<String>, HomeStates)> {
         [IDENTITY_SECRET],
         |row| row.get(0),
     );
+    // A home is suspended if `home_secrets` has a row with the name `suspended/` followed by the home's id.
     let mut select = connection.prepare(
         "SELECT name, password_hash, region, version, 'suspended/' || id IN (SELECT name FROM home_secrets)
         FROM home_homes",

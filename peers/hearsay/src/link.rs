@@ -61,7 +61,7 @@ pub(crate) enum LinkEvent {
 }
 
 impl LinkEvent {
-    /// Converts to the public [`Message`], or returns `None` for an order that a `Message` cannot express.
+    /// Converts to the public [`Message`], or returns `None` for an order that the released type `Order` lacks.
     fn into_message(self) -> Option<Message> {
         match self {
             Self::Connected(reports) => Some(Message::Connected(reports)),

@@ -67,6 +67,7 @@ impl Driver {
         let appended = log.and_then(|log| log.append(offset, data).map(|()| &*log));
         match appended {
             Ok(log) => {
+                // This tells the clients that follow the job how long the log is now.
                 self.shared.feed.publish_log(log);
                 Ok(Some(log.end()))
             }

@@ -69,6 +69,7 @@ fn uploaded_by(account: &str) -> String {
 pub(super) fn write(database: &Database, change: &ArtifactChange) -> Result<()> {
     match change {
         ArtifactChange::Add { sha256, size, account, at } => {
+            // The columns are `sha256`, `size` and `uploaded_at`.
             let sql = "INSERT INTO artifact VALUES (?1, ?2, ?3) ON CONFLICT (sha256) DO UPDATE SET uploaded_at = ?3";
             database.execute(sql, params![sha256.as_str(), sql_int(*size), sql_int(at.0)])?;
 
@@ -97,6 +98,7 @@ pub(super) fn write(database: &Database, change: &ArtifactChange) -> Result<()> 
 
 /// Records which artifacts a stage uses. The stage's row must already be written.
 pub(super) fn write_uses(database: &Database, stage: &Stage) -> Result<()> {
+    // The columns are `job_id`, `stage` and `sha256`. Only a step, which the agent's own program runs, uses artifacts.
     let sql = "INSERT INTO artifact_use VALUES (?1, ?2, ?3) ON CONFLICT (job_id, stage, sha256) DO NOTHING";
     let step = stage.action.view().into_step();
     let mut artifacts = step.iter().flat_map(Step::artifacts);

@@ -4,6 +4,8 @@
 //! An *order* is a task as a host gets it, and each host's orders are numbered from 1. A mock agent opens a session
 //! with the highest order number that it has seen and the orders that it still has. `send_log` takes an order and an
 //! offset, and `succeed` takes an order and the length of its log.
+//!
+//! `ApiClient::send` takes the method, the path, further headers and the body, and returns the status and the response.
 
 use std::time::Duration;
 

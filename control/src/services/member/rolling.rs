@@ -166,6 +166,7 @@ impl<S: Site> ActiveMember<'_, S> {
         Ok(match (self.step.verb, self.step.pass) {
             (_, Pass::Slow) => (self.record.slow == ticket).then_some(MemberHealth::Slow),
             (_, Pass::Followers) if self.is_leader(release) => None,
+            // `Repair` is the first pass, which changes only an unhealthy member.
             (Verb::Repair, _) => match self.assess_health() {
                 MemberHealth::Healthy => None,
                 // Remember that the member is slow, so that it changes in the pass for slow members.
@@ -197,6 +198,7 @@ impl<S: Site> ActiveMember<'_, S> {
         let Some(health) = self.health_if_due(&release)? else {
             return Ok(());
         };
+        // The member must not start on storage that is lost or half formatted.
         self.check_storage(&release)?;
         if health != MemberHealth::Unhealthy {
             self.await_safety(Some(&release))?;

@@ -148,6 +148,8 @@ fn a_viewer_changes_nothing_and_a_stranger_sees_nothing() {
 fn a_stored_record_of_format_2_opens() {
     let record: control::services::member::Record =
         serde_json::from_str(include_str!("../../samples/member-2.json")).unwrap();
+    // A release is a set of files, software and secrets for the member. It names a role only if the member's folder is
+    // named after another one, as after a promotion.
     let roles: Vec<_> = record.releases().map(|release| release.role.as_deref()).collect();
     assert!(
         roles.contains(&Some("primary")) && roles.last() == Some(&None),
@@ -185,6 +187,7 @@ fn a_stored_record_of_format_1_opens() {
     until("h1 reports its record", || {
         cluster.member_values("settings_version") == json!([7, 1, 1])
     });
+    // A service is stale if a restart would change the files of a member.
     assert_eq!(cluster.status()["stale"], true);
 
     cluster.run_operation(&["restart", "q"], 0, "restart q SUCCESSFUL");

@@ -52,6 +52,8 @@ impl MoveFixture {
             context.shards.insert(region.to_owned(), shard);
         }
 
+        // The columns are the name, id, region, password hash and settings version, the boot id and number of the last
+        // message that changed the catalogue, the settings and the catalogue.
         let insert_home = "INSERT INTO home_homes VALUES ('a', 'a.1', 'default', 'hash', 0, '', 0, '{}', '{}')";
         context
             .database
@@ -84,6 +86,7 @@ impl MoveFixture {
     async fn save(&self, home: Home, after: i64, last: i64) -> Result<i64, Problem> {
         let readings = (after..last).map(|n| ("d".to_owned(), "p".to_owned(), n * DAY / 10, Value::Number(n as f64)));
         let batch = ReadingsBatch {
+            // This is the id of the module's numbering of its readings.
             journal: "1".to_owned(),
             after,
             last,
@@ -92,12 +95,14 @@ impl MoveFixture {
         Ok(self.context.shards[&home.region].save(home, batch).await?.last)
     }
 
-    /// Requests a move to `region`, without running any of its steps.
+    /// Requests a move to `region`, without running any of its steps. With `without_history`, only the home's region
+    /// changes. With `overwrite`, the home's earlier history in the new region is deleted.
     async fn request_move(&self, region: &str, without_history: bool, overwrite: bool) -> Result<(), Problem> {
         let request = MoveRequest {
             region: region.to_owned(),
             without_history,
             overwrite,
+            // The move is refused if a former store of the present region may hold a part of the history.
             partial: false,
         };
         start(&self.context, &self.home().await, &request).await

@@ -201,6 +201,7 @@ async fn negotiate_tls(
 
     let (second_mode, with_or_without) = match mode {
         TlsMode::Allow if error.as_db_error().is_some() => (SslMode::Require, "with"),
+        // `was_used` is true if the server agreed to TLS. Otherwise the first attempt was already without it.
         TlsMode::Prefer if connector.was_used() => (SslMode::Disable, "without"),
         _ => return Err(error.into()),
     };

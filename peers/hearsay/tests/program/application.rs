@@ -16,6 +16,7 @@ use test_support::until;
 fn start_agent(number: u8, folder: &Path, script: &str) -> Agent {
     // The process id keeps simultaneous runs of these tests apart.
     let ip = Ipv4Addr::new(127, 84, (std::process::id() % 251) as u8, number);
+    // The agent has no seed to join, hence the `None`.
     Agent::start(SocketAddr::from((ip, 7400)), None, |command| {
         command
             .env("HEARSAY_LOG", "info")

@@ -94,6 +94,7 @@ fn device_points(component: &ShellyComponent<'_>, settings: &Json, sensors: &[&J
     let buttons: BTreeSet<_> = added.chain(built_in).filter(|&button| button < 8).collect();
     for button in buttons {
         let id = format!("bthomedevice.{}.{button}", component.number);
+        // A button has one point for each kind of press.
         points.extend(component.press_points(&id, &format!("{name} button {}", button + 1), button as u8));
     }
     points

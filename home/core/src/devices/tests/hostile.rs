@@ -4,6 +4,9 @@
 //! A *point* is one value of a device. Keys such as `stat_t` and `val_tpl` are Home Assistant's abbreviations, here of
 //! `state_topic` and `value_template`. `cmps` lists the components (entities) of a device, and `p` is a component's
 //! platform. A message is *fresh* unless it is a replay of an earlier one.
+//!
+//! The sensor that `with_entity` or `add_entity` describes has the point `sensor.x`. `send` returns the changes that a
+//! message causes, and `value_after(topic, payload, point)` returns the value that a point has after a message.
 
 use serde_json::{Map, Value as Json, json};
 
