@@ -53,6 +53,7 @@ fn every_event_and_every_crash_is_counted_and_one_agent_is_as_quick_as_itself() 
     let page = fs::read_to_string(folder.join("peers.md")).expect("it is written");
 
     let events = row_cells(&page, "| beside | 32 | no faults |");
+    // Cells 3 and 4 count the complete events of each agent.
     assert_eq!(events[3..5], ["40 of 40", "40 of 40"], "{page}");
     // The ratio's cell looks like "1.02 [0.95, 1.1]". The ratio is near 1, because both logs come from the same model.
     let ratio: f64 = events[9]
@@ -83,6 +84,7 @@ fn every_event_and_every_crash_is_counted_and_one_agent_is_as_quick_as_itself() 
         first > 0.0 && first <= last && !crashes[9].contains("never"),
         "{crashes:?}"
     );
+    // Cells 12 and 13 count the living nodes that each agent declared dead.
     assert_eq!(crashes[12..14], ["0", "0"], "{crashes:?}");
 }
 

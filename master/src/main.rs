@@ -201,6 +201,7 @@ fn check_plan(path: &std::path::Path) -> Result<(), LaunchError> {
     // These warn of retired keys, and of names of settings that get an apostrophe in the CSV files of a report.
     event_log::compat::plan::warn(path);
     plan.warn_of_formula_names(path);
+    // Summarise the files of latencies, and the files with the edges of a topology, that the plan uses.
     let network_files = event_log::plan::network::describe_files(path);
     for line in network_files.into_iter().chain(plan.describe_edge_files()) {
         let _ = writeln!(std::io::stderr(), "{line}");

@@ -1,6 +1,9 @@
 //! Holds the contents of a log that [`Experiment`] has no field for: the extensions of the experiment's plan, the
 //! traffic of idle clusters, and the records of the reflector. The reflector is the component that injects faults in
-//! the network, outside the nodes. A setting is a named variant of the plan.
+//! the network, outside the nodes.
+//!
+//! A plan's *extensions* are the keys of its file that `Plan` has no field for. A *setting* is a named variant of the
+//! plan.
 
 use std::collections::BTreeMap;
 

@@ -168,6 +168,7 @@ fn an_application_is_informed_at_its_first_note_between_an_event_and_the_next() 
     ]);
 
     let run = &experiment.runs[0];
+    // These are the milliseconds from the event's start until each node's application was informed.
     let informed = |event: &Event| crate::curves::Curve::of_notes(&experiment, run, event).all_ms;
     assert_eq!(
         run.events.iter().map(informed).collect::<Vec<_>>(),
@@ -283,6 +284,7 @@ fn stamps_are_moved_onto_the_masters_clock() {
     ]);
 
     assert_eq!(experiment.runs[0].events[0].learnt[&1].at, 30);
+    // `foreign_clocks` counts the nodes whose timestamps were corrected.
     assert_eq!((experiment.clock_error_ns, experiment.foreign_clocks), (4, 1));
 }
 

@@ -4,7 +4,8 @@
 //! separately.
 //!
 //! An update's *release* describes what it installs, and a *patch* is an update that upgrades installed packages. A
-//! *rollout* is an open update. A host is `Owed` while it has yet to restore its old version.
+//! *rollout* is an open update. A host is `Owed` while it has yet to restore its old version, and `Inconsistent` if its
+//! version is uncertain. An update or a host is `unchanged` if the release was installed already.
 
 use super::Fleet;
 use crate::engine::{Problem, Refusal, list_hosts, refuse};
@@ -118,6 +119,7 @@ impl SavedUpdate {
             _ => true,
         };
 
+        // Tells whether the later update is a patch that changes this update's package on the host.
         let has_package = |row: &UpdateHost| {
             let mut planned = row
                 .packages
@@ -191,8 +193,8 @@ fn has_changed(row: &UpdateHost) -> bool {
     }
 }
 
-/// Supplies host rows for a later update of which only the main row is known, as if it had treated all hosts of
-/// `earlier` alike.
+/// Supplies host rows for a later update that is known without its hosts, as if it had treated all hosts of `earlier`
+/// alike.
 pub(super) fn with_assumed_hosts(earlier: &SavedUpdate, update: Update) -> SavedUpdate {
     let row = |row: &UpdateHost| UpdateHost {
         state: HostState::Updated,

@@ -43,6 +43,7 @@ pub(super) async fn sync(
     State(app): State<AppState>,
     Parameters(parameters): Parameters<SyncParameters>,
 ) -> Result<StatusCode, Problem> {
+    // The timeout must stay below a minute, after which the server closes an idle connection.
     let timeout = parse_short_timeout(parameters.timeout.as_deref().unwrap_or("30s"))?;
     app.agent.wait_until_synced(timeout).await?;
     Ok(StatusCode::NO_CONTENT)

@@ -33,6 +33,7 @@ impl<A: Addresses> Checker<A> for Names {
             }
 
             for observer in world.ids() {
+                // `nodes` finds a node only while its host is up, and `A::of` returns a host's address.
                 let Some(member) = nodes(observer).and_then(|node| node.member(&A::of(*host))) else {
                     continue;
                 };

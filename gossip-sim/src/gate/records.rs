@@ -253,6 +253,7 @@ impl RunFacts {
     pub(super) fn awake_spreads(&self, limit: u64) -> impl Iterator<Item = (Spread, bool)> {
         self.events.values().map(move |EventReceipts { receipts, missing }| {
             let start = receipts[0].1;
+            // A node that was missing when the wait ended, or that ended without the event, counts as never reached.
             let in_time = receipts[1..]
                 .iter()
                 .filter(|(life, _)| missing.binary_search(life).is_err())
@@ -267,6 +268,7 @@ impl RunFacts {
                 self.lives[life].started_at <= start && self.lives[life].is_awake(start, at.min(start + limit))
             });
 
+            // The added 0 is the origin's own time.
             let mut times: Vec<u64> = awake.map(|(_, at)| at - start).chain([0]).collect();
             let is_finished = times.iter().all(|&time| time <= limit);
             times.iter_mut().for_each(|time| *time = limit.min(*time));

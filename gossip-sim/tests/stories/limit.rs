@@ -4,6 +4,9 @@
 //! `converged_cluster(seed, config, size)` returns nodes that know each other and are numbered from 1. A cluster is
 //! *complete* if every live node sees exactly the live nodes. `deaths` lists the reports of dead members, as (reporting
 //! node, dead member).
+//!
+//! The nodes of a `preloaded_cluster` know each other without having joined. The last argument of `start_newcomer`
+//! lists the nodes through which it joins.
 
 use std::time::Duration;
 

@@ -135,6 +135,7 @@ fn a_removed_member_counts_as_left_where_it_is_dead_and_a_live_one_cannot_be_rem
     // A node that considers a member alive treats its removal like a reported death. It suspects the member, which then
     // refutes the suspicion.
     let removal = Item::Removal { addr: 5, incarnation: 0 };
+    // `forge` encodes a datagram as if a member had sent it. The `Nack` only serves to carry the item.
     let bytes = forge(&Message::Nack { seq: 0 }, &[removal]);
     _ = cluster.inject(2, 3, &bytes);
     assert_eq!(state(&cluster, 2, 5), Some(MemberState::Suspect));
@@ -432,6 +433,7 @@ fn two_nodes_with_hundreds_of_different_members_reconcile_in_any_order() {
     const COMMON_MEMBERS: u16 = 6_000;
     /// The number of members that only one node knows, for each of the two nodes.
     const EXCLUSIVE_MEMBERS: u16 = 350;
+    // Each entry of a member table is an address, an incarnation and metadata.
     let setups = |range: std::ops::Range<u16>| range.map(|id| (id, 0, &[][..]));
 
     for seed in 1..=5 {

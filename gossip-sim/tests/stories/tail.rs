@@ -84,6 +84,7 @@ fn the_tail_of_1200_events_is_short_at_each_size() {
 fn a_slow_path_costs_one_repetition_once_it_is_measured() {
     let mut cluster = cluster_of_release(1, 50, false);
     cluster.set_latency(gossip_sim::Latency::Uniform { min: MS(60), max: MS(60) });
+    // Starts this many events, and counts the datagrams that repeat an event to a member that has not confirmed it yet.
     let mut repeated = |events| {
         let before: u64 = cluster.up().map(|(_, host)| host.node.counters().events_repeated).sum();
         for _ in 0..events {

@@ -135,6 +135,7 @@ impl UplinkSource for SimulatedHome {
         !self.unsent_results.is_empty()
     }
 
+    /// Returns the changes since the last call or, with `full`, the home's whole state.
     fn changes(&mut self, full: bool) -> Vec<LiveItem> {
         self.update_produced();
         let mut items = Vec::new();

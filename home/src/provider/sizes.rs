@@ -84,6 +84,7 @@ async fn count_outdated_homes(context: &ProviderContext, region: &str, lifetime:
     // All replicas must lock the rows in the same order, or they could deadlock.
     notes.sort_by_key(|&(id, _)| id);
     let statements = notes.into_iter().map(|(_, note)| note).collect();
+    // This handle never takes the database connections that keys and commands use.
     let history_sql = database.0.for_history();
     history_sql.write(statements).await?;
     Ok(spent)

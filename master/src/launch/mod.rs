@@ -187,7 +187,8 @@ pub async fn run_with(request: &Request, extras: &Extras) -> Result<(), LaunchEr
     }
 
     // The master in the container has returned above, so these warnings are printed only once.
-    // They are about retired keys, settings whose names look like spreadsheet formulas, and files of edges.
+    // They are about retired keys, settings whose names look like spreadsheet formulas, and the files with the edges of
+    // a topology.
     event_log::compat::plan::warn(&request.plan);
     job.plan.warn_of_formula_names(&request.plan);
     for line in job.plan.describe_edge_files() {
@@ -252,6 +253,7 @@ impl LaunchJob<'_> {
 /// Runs the experiment on processes of this machine.
 async fn run_local(job: &LaunchJob<'_>, state: StateFolder, signals: &mut Signals) -> Result<(), LaunchError> {
     let program = find_agent(&job.request.node_program)?;
+    // The last argument describes the nodes of standbys, which this backend does not have.
     let folder = ResultFolder::open(job, BackendKind::Local, None)?;
     let backend = Local::new(&job.request.instance, state, program, folder.path.join("nodes"));
     conduct_experiment(backend, folder, signals).await

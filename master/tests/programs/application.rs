@@ -18,6 +18,7 @@ esac
 /// Returns a test folder with `OUTAGE_SCRIPT` and a plan that runs it on five nodes. `image` is the plan's line that
 /// names a Docker image, or empty.
 fn new_fixture(tag: &str, image: &str) -> ExperimentFixture {
+    // `3, 5` are the cluster sizes in `PLAN`.
     let fixture = ExperimentFixture::new(
         tag,
         &format!(
@@ -31,6 +32,7 @@ fn new_fixture(tag: &str, image: &str) -> ExperimentFixture {
 
 /// Checks that the master has recorded the three outages, and has completed the run without a warning.
 fn assert_outages(log: &Log) {
+    // The faults that applications request are numbered from `APPLICATION_FAULTS`, above those of the plan.
     let ordered = support::master_records(log).into_iter().filter_map(|what| match what {
         RecordBody::FaultOrdered { fault, text, .. } if *fault >= APPLICATION_FAULTS => text.split(',').next(),
         _ => None,

@@ -12,6 +12,7 @@ const TOKEN: &str = "0123456789abcdef";
 /// Returns an address for the master whose port and the next port are free. Standbys connect to the first port, and
 /// nodes to the second.
 fn free_address(fixture: &ExperimentFixture) -> String {
+    // Each fixture has its own second octet, which keeps the addresses of the tests apart.
     let host = format!("127.{}.0.1", fixture.octet());
     let port = (17_402..).step_by(2).find(|port| {
         [0, 1]
@@ -56,6 +57,7 @@ fn master_command(fixture: &ExperimentFixture, address: &str) -> Command {
 fn standbys_start_crash_and_restart_their_nodes_whatever_their_clocks_show() {
     let settings = "[[setting]]\nname = \"crash\"\nfault = [{ crash = {}, nodes = { named = [\"n002\"] } }]\n\
                     [[setting]]\nname = \"after\"\n";
+    // `PLAN` has three events at each of the cluster sizes `3, 5`, which become the single size 4.
     let fixture = ExperimentFixture::new("sb", &(PLAN.replace("3, 5", "4") + settings));
     let address = free_address(&fixture);
 
@@ -116,6 +118,7 @@ fn standbys_start_crash_and_restart_their_nodes_whatever_their_clocks_show() {
 
     let header =
         event_log::read::extended_manifest_of(&fixture.folder.path().join("out/latest/records.jsonl")).unwrap();
+    // `awaited` describes the nodes that the master has waited for.
     assert!(header.awaited.unwrap().ends_with("on 1 machine"));
 }
 

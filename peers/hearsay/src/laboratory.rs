@@ -304,8 +304,8 @@ impl Inside {
         self.record_counts(counters, with_process);
     }
 
-    /// Does the same as [`Self::collect`], but omits the processor time and memory of this process. An adapter uses it,
-    /// because the program under study runs in another process.
+    /// Does the same as [`Self::collect`], but omits the processor time and memory of this process. It is for a node
+    /// that only adapts another program to the laboratory, because that program runs in another process.
     pub(crate) fn collect_without_process(&mut self, now: Instant, counters: &Counters) {
         self.now = now;
         let with_process = false;

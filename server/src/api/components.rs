@@ -59,7 +59,7 @@ pub(crate) fn choose_visible_hosts(
 
 impl App {
     /// Sets the health to unknown for each component whose host is not connected. A component that an update has left
-    /// inconsistent keeps that state.
+    /// inconsistent keeps that state, and its row names that update in `update`.
     pub(crate) fn mark_absent_components(&self, rows: &mut [HostComponent]) {
         let connected = self.shared.connected.lock().unwrap_or_else(PoisonError::into_inner);
         for row in rows

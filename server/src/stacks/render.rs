@@ -146,6 +146,7 @@ impl Templates {
                 files.insert(target.clone(), String::from_utf8_lossy(&output.0).into_owned());
             }
 
+            // The variable `uses` describes the other services that this one uses.
             bundle
                 .members
                 .push(Rendered::of(member, &draft.version, &variables["uses"], files, digest));

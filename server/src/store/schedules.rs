@@ -49,6 +49,7 @@ pub(super) fn write(database: &Database, schedule: &Schedule, change: &ScheduleC
     let name = &schedule.name;
     for &event in events {
         for cluster in &schedule.clusters {
+            // The columns are `event_id`, `cluster` and `schedule_id`.
             database.execute(
                 "INSERT INTO schedule_event VALUES (?1, ?2, ?3)",
                 params![sql_int(event), cluster, schedule.id],
@@ -233,6 +234,7 @@ mod tests {
 
     #[test]
     fn format_1_opens_whole_and_a_later_one_is_refused() {
+        // The file holds a stored schedule, followed by examples of stored work.
         let mut rows: Vec<Value> = serde_json::from_str(include_str!("schedule-1.json")).unwrap();
         assert_eq!(reopen::<Schedule>(&rows[0]).unwrap(), rows[0]);
         rows[1..]

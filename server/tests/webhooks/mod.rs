@@ -1,5 +1,7 @@
 //! Tests webhooks, which post the server's events to a URL, with a receiver on loopback. It also tests the audit events
 //! for failed logins and changed labels.
+//!
+//! `client.send` takes the method, the path, extra headers and the body, and returns the status and the response.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,5 +1,7 @@
 //! `hearsay artifact`, and the functions with which other commands upload files. An artifact is a file that is stored
 //! at the control server and named by its SHA-256.
+//!
+//! `source` opens and hashes the local input, `folder` packs a folder into an archive, and `bar` shows the progress.
 
 pub(super) mod bar;
 pub(super) mod folder;
@@ -48,6 +50,7 @@ struct Artifact {
     size: u64,
     uploaded_at: Time,
     used_at: Option<Time>,
+    /// The name and the version of the newest update that includes the artifact.
     release: Option<String>,
 }
 

@@ -60,6 +60,7 @@ impl PatchCommand {
             Self::Ls(arguments) => return arguments.run(client, json).await,
             Self::Apply(arguments) => return arguments.run(client, json).await,
             Self::History { limit } => {
+                // With `None`, the list is not filtered by name.
                 return update::show::print_list(client, UpdateFamily::Patches, None, limit, json).await;
             }
             Self::Show { id, follow } => (id, UpdateOperation::Show { follow }),
@@ -109,6 +110,8 @@ impl PackageUpgrades {
     /// Formats the upgrades as a table, with the security updates first.
     pub(super) fn format_table(&self) -> String {
         let row = |UpgradeGroup { upgrade, hosts }: &UpgradeGroup| {
+            // An upgrade is kept back if it needs a held package or would remove one, and phased if the distribution
+            // has not yet released it to the host.
             let notes = [
                 upgrade.security.then_some("security"),
                 upgrade.kept_back.then_some("kept back"),

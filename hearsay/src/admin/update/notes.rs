@@ -73,7 +73,8 @@ pub(super) fn synced_copy_warnings(json: &str) -> Vec<String> {
 
 /// Returns the lines about a host's processes that still use replaced files, and about its need for a reboot.
 pub(in crate::admin) fn staleness_lines(Staleness { stale, reboot, .. }: &Staleness) -> Vec<String> {
-    // The process IDs are dropped, because hosts could otherwise never share a line. `--json` still shows them.
+    // `stale` names the units and processes that use a deleted library or program. The process IDs are dropped, because
+    // hosts could otherwise never share a line. `--json` still shows them.
     let mut names = Vec::from_iter(stale.iter().map(|name| name.split(" (pid ").next().unwrap_or(name)));
     names.dedup();
 

@@ -99,6 +99,7 @@ impl House {
     /// Answers a request about the status of rules, notification channels or skipped messages. Two kinds of request
     /// also act: one resumes a rule, and the other queues a test notification.
     pub fn inquire(&mut self, inquiry: &Inquiry, now: Now) -> Result<serde_json::Value, Error> {
+        // Expire the commands and run the rules that are due, so that the status is current.
         self.advance(now);
 
         Ok(match inquiry {
@@ -118,6 +119,7 @@ impl House {
                 }
                 json!(status)
             }
+            // This release does not know the request, so the module is older than its sender.
             Inquiry::Unknown => return Err(Error::OlderRelease { side: "module" }),
         })
     }

@@ -35,6 +35,7 @@ fn a_killed_agent_comes_back_from_its_snapshot_and_a_damaged_one_is_no_obstacle(
     member.run_until("it joins and writes a snapshot", |node| {
         member_state(node, agent_addr) == Some((MemberState::Alive, 0)) && knows_the_member()
     });
+    // Dropping an agent kills its process.
     drop(first);
 
     let mut second = start(None);

@@ -182,6 +182,7 @@ async fn produce(partition: &Partition, batch: Vec<(String, Vec<u8>)>) -> Result
             .flat_map(|it| &it.partition_responses)
             .next()
             .ok_or_else(missing_partition)?;
+        // Every error code fails, and those that a change of leader can cause make the request try another broker.
         check_leader(result.error_code, result.error_message.as_ref())
             .map(|()| result.base_offset.saturating_add(last_offset_delta))
     };

@@ -64,7 +64,8 @@ struct TrackedMember {
 }
 
 impl TrackedMember {
-    /// Returns whether the member is waiting for its next check. Stopped and inconsistent members are not checked.
+    /// Returns whether the member is waiting for its next check. A stopped member is not checked, nor is an
+    /// inconsistent one, whose initialisation did not finish or whose record is unreadable.
     fn is_waiting(&self) -> bool {
         self.check.is_none() && !matches!(self.report.state, State::Stopped | State::Inconsistent)
     }

@@ -3,9 +3,11 @@
 //! the *snapshot* is `dump.rdb`.
 //!
 //! A *member* is the primary or a replica on this host, its *storage* is the folder with its data, and its *site* does
-//! its IO. A note's `since` says which writes may have happened since the note was saved. A step's `manner` has the
-//! time limits and flags of the operation. A member's *record* has the release that was prepared last (`prepared`), and
-//! the one that was started last (`current`). A primary is *rewound* if its files are older than what it has written.
+//! its IO. Its *record* has the release that was prepared last (`prepared`), and the one that was started last
+//! (`current`). A step's `manner` has the time limits and flags of the operation.
+//!
+//! A primary is *rewound* if its files are older than what it has written. Its snapshot is *foreign* if its log does
+//! not cover it. The method `after` of a note or a mark returns a copy that is updated with an observation.
 //!
 //! This code is in the agent and not in the stack's scripts, because a service keeps the version of the stack that it
 //! was added with.
@@ -68,6 +70,7 @@ impl RedisState {
         let storage = folder.storage();
         let is_primary = folder.present_role() == "primary";
         let note = files::read_note(&storage).map_err(cannot("read", &storage))?;
+        // `reserved` handles JSON files that can be replaced even on a full disk.
         let mark = reserved::read(&folder.state_file(MARK_FILE))
             .ok()
             .flatten()
@@ -113,6 +116,8 @@ impl RedisState {
         }
 
         let mut note = self.note.after(&self.observed);
+        // `since` says which writes may follow the note: none after a stop. `Unlogged` stays, because it says that the
+        // log was switched off and may lack writes.
         if has_stopped && note.since != Since::Unlogged {
             note.since = Since::Stopped;
         }
