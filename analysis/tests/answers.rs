@@ -56,7 +56,7 @@ fn event_key(index: u64) -> EventKey {
     EventKey::new(addr(0), index)
 }
 
-/// Returns a node's record that it has received the event `index`.
+/// Returns a node's record that it has received the event `index`. `via` is the kind of message that brought it.
 fn event_received(index: u64, hops: u8, via: Via) -> RecordBody {
     RecordBody::EventReceived { event: event_key(index), hops, from: addr(0), via }
 }
@@ -164,6 +164,7 @@ fn full_script() -> Script {
     order_fault(&mut script, 2, faults_at, 9);
     script.record_node(0, 8, faults_at, RecordBody::FaultApplied { fault: 1, active: true });
     script.record_master(0, faults_at, RecordBody::NodeKilled { name: node_name(9) });
+    // `from: None` says that the node has detected the change itself.
     let changed = |member: u32, state| RecordBody::MemberChanged {
         member: addr(member),
         state,
@@ -207,6 +208,7 @@ fn full_script() -> Script {
     for index in 0..9 {
         script.record_node(0, index, end, traffic(300));
         let sleep_dropped = if index == 8 { 30 } else { 0 };
+        // `judged_out` counts all outgoing datagrams that passed through the injection of faults.
         let counts = FaultCounts {
             judged_out: 1_000,
             loss_trials: 1_000,
@@ -361,6 +363,7 @@ fn faults_and_traffic_are_those_of_the_script() {
 
     let loss = metrics.faults.loss.expect("losses");
     assert_eq!((loss.trials, loss.dropped), (9_000, 9 * 120));
+    // `z` is the actual minus the expected number of losses, in standard deviations.
     let z = loss.z.expect("uncertain");
     assert!((z - 180.0 / (9_000.0f64 * 0.1 * 0.9).sqrt()).abs() < 1e-9, "{z}");
     assert!(

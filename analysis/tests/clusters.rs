@@ -7,6 +7,9 @@
 //! closure that adds further records. `analyse` returns the terminal's output and the Markdown report. `event_start`
 //! returns the start time of an event, and `BEGIN` and `END` are the times at which each run begins and ends. The
 //! methods of a `script` take the run's number first, and `record_node` then takes the node's index.
+//!
+//! `Sweep::from_medians` makes one cluster of four nodes for each given median, in milliseconds. `Part::new(i, n)` is
+//! part i of a plan whose runs are split into n parts.
 
 mod synthetic;
 
@@ -198,6 +201,7 @@ fn the_reflector_is_no_member_and_its_bursts_widen_the_check() {
                     ..FaultCounts::default()
                 })
             };
+            // The reflector writes its records as `network`, and those that concern one node as `network/NODE`.
             script.record(0, "network/n002", BEGIN, counts(500, 70));
             script.record(
                 0,
@@ -245,6 +249,7 @@ fn what_an_application_orders_counts_like_a_fault_of_the_plan() {
         |_, node| if node == 1 { 10 } else { 900 },
         |script| {
             let at = event_start(0) + 50 * MS;
+            // This is the lowest index of a fault that an application orders. The plan's faults have lower ones.
             let fault = APPLICATION_FAULTS;
             script.record_node(0, 2, at, RecordBody::FaultApplied { fault, active: true });
             script.record_node(0, 2, at + 800 * MS, RecordBody::FaultApplied { fault, active: false });

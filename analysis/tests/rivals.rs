@@ -132,6 +132,7 @@ fn programs_stand_beside_hearsay_with_their_cost() {
         let text = sweep.read_file(file);
         assert!(text.contains(",ours,") && !text.contains("flood"), "{text}");
     }
+    // The columns are run, size, setting, messages sent, received and per event, reads, and the time per read.
     assert_contains(&sweep.read_file("tables/messages.csv"), "\n1,4,flood,48,0,12,0,\n");
 }
 

@@ -47,6 +47,7 @@ pub type Counters = BTreeMap<&'static str, u64>;
 pub struct Driver {
     pub(crate) node: Node<SocketAddr>,
     pub(crate) network: Network,
+    /// Sits between the node and the socket, where a program can observe the agent, or drop and delay datagrams.
     pub(crate) hook: Box<dyn Hook>,
     /// The buffer into which each outgoing datagram is encoded.
     pub(crate) send_buffer: Vec<u8>,
@@ -57,11 +58,14 @@ pub struct Driver {
     pub(crate) keyring: Option<Keyring>,
     /// True if the keys come from the program, and not from a file.
     pub(crate) has_program_keys: bool,
+    /// Serialises all changes to the encryption keys.
     pub(crate) key_locks: std::sync::Arc<crate::keys::KeyLocks>,
     pub(crate) history: History,
     /// Changes that have not been reported in the history or the log yet.
     pub(crate) reporting: ReportingState,
+    /// The queries in progress, both this agent's own and those of other members.
     pub(crate) queries: Queries,
+    /// The internal remote procedure calls between agents that are in progress.
     pub(crate) calls: Calls,
     /// Tags that do not fit into a member's gossiped metadata, and are fetched separately.
     pub(crate) long_tags: LongTags,
@@ -155,7 +159,7 @@ impl Driver {
         driver
     }
 
-    /// Runs the agent until it has left or is stopped. Returns its last snapshot.
+    /// Runs the agent until it has left or is stopped. Returns the snapshot from which the node can be restored.
     pub(crate) async fn run(mut self, mut timer: Timer, mut calls: mpsc::Receiver<DriverCall>) -> Vec<u8> {
         let mut datagram = vec![0; DATAGRAM_MAX];
         let mut has_callers = true;
@@ -215,14 +219,17 @@ impl Driver {
     pub(crate) fn on_datagram(&mut self, at: Instant, from: SocketAddr, bytes: &[u8]) {
         match self.handle_input(at, Input::Datagram { from, bytes }) {
             Err(InputError::Datagram(error)) => self.on_refused(at, from, bytes, error),
+            // The seed book tracks the attempts to join through the seeds.
             _ => self.network.seed_book.on_datagram(at, from, &self.node),
         }
+        // This frees the core's slots for queries that are finished or not addressed to this agent.
         self.close_queries();
     }
 
     /// Does all work that is due, and returns the time until the next deadline.
     fn run_due_work(&mut self) -> Duration {
         let now = self.now();
+        // The hook releases the datagrams that it has delayed.
         while let Some((way, peer, bytes)) = self.hook.release(now) {
             match way {
                 Way::In => {
@@ -248,6 +255,7 @@ impl Driver {
         self.introduce_overdue(now);
         self.restart_sync_if_alone(now);
 
+        // This advances the replication of the key-value state.
         let state_due = self.serve_state(now);
         let deadlines = [
             state_due,

@@ -505,6 +505,7 @@ impl ConnectionHandler {
                 Ok(NodeReport::Hello { .. } | NodeReport::Proof { .. }) => {
                     return Some("it introduced itself twice over one connection".to_owned());
                 }
+                // A node may not send a kind of record that only the master makes, or a record of another address.
                 Ok(NodeReport::Record { record }) if !record.what.can_be_of(addr) => {
                     return Some(format!("it sent a record that it cannot have made: {}", excerpt(line)));
                 }

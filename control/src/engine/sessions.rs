@@ -2,7 +2,8 @@
 //!
 //! When a session opens, the engine reconciles its running tasks with the agent's orders. An order is the numbered
 //! message that tells a host to run a task. A `Former` is an order's task as the database has it, which is needed
-//! because the engine keeps only open jobs in memory.
+//! because the engine keeps only open jobs in memory. A *place* is the position of a task in memory: its job, its stage
+//! and its index in the stage.
 
 use std::collections::BTreeSet;
 
@@ -77,6 +78,7 @@ impl Engine {
             ));
         }
 
+        // This is the highest order that is known to have reached the host.
         let seen = host.row.seen_order;
         if last_order < seen {
             return Err(refuse(
@@ -109,6 +111,7 @@ impl Engine {
 
         self.save_host(name);
         self.record_event(now, name, What::HostConnected, None, Some(name), String::new());
+        // A host with a session does not count as dead, whatever gossip says, so this stops that timer.
         self.update_dead_timer(now, name);
 
         let open_orders = open_orders.into_iter().collect();

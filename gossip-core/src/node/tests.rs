@@ -45,6 +45,7 @@ pub(super) fn receive(node: &mut Node<u16>, now: Instant, from: u16, bytes: &[u8
 fn apply_own_claim(node: &mut Node<u16>, addr: u16, claim: Claim) {
     let slot = node.members.find(&addr).unwrap();
     if claim.supersedes(node.members.row(slot).claim()) {
+        // The claim comes without metadata, which is the argument `None`.
         node.apply_claim(
             NOW,
             slot,
@@ -382,5 +383,6 @@ fn a_late_confirmation_is_no_stall() {
     .unwrap();
     node.handle(late, Input::Timeout).unwrap();
 
+    // A stall is counted when a periodic timer is served more than `probe_timeout` too late.
     assert_eq!((node.counters().stalls, node.health_score()), (0, 0));
 }

@@ -18,8 +18,10 @@ pub(crate) fn with_header(body: &[u8], cluster: ClusterTag, version: u8) -> Vec<
     let sender = Sender { incarnation: 0, digest: 0 };
     let mut datagram = encoded::<u16>(cluster, sender, &Message::Leave, &[]);
     datagram.truncate(HEADER_LEN);
+    // The version follows the magic byte.
     datagram[1] = version;
     datagram.extend_from_slice(body);
+    // Resealing recomputes the checksum.
     wire::reseal(&mut datagram);
     datagram
 }
@@ -102,6 +104,7 @@ fn message<'a, A: ScriptAddress>(script: &mut Script<'a>) -> Message<'a, A> {
         8 => Message::Leave,
         9 => {
             let bits = (seq % 7) as u8;
+            // There are 2^bits buckets, each with a digest of four bytes.
             let len = 4 << bits;
             let digests = Some(script.bytes(len))
                 .filter(|bytes| bytes.len() == len)
@@ -133,6 +136,7 @@ fn message<'a, A: ScriptAddress>(script: &mut Script<'a>) -> Message<'a, A> {
             }
         }
         13 => {
+            // Each wanted item is named by a hash of four bytes.
             let identities = script.string();
             Message::SyncWant {
                 identities: &identities[..identities.len() / 4 * 4],

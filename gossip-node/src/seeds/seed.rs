@@ -142,7 +142,7 @@ fn candidate_addresses(own: &LocalAddresses, found: &ResolvedAddress) -> Option<
     } else {
         found.ip
     };
-    // A seed without a port is tried at the default port, and also at the agent's `seed_port`.
+    // A seed without a port is tried at the default port, and also at `seed_port`, a second port for such seeds.
     let mut ports = found.port.map_or_else(|| vec![PORT, own.seed_port], |port| vec![port]);
     ports.dedup();
 
@@ -166,6 +166,7 @@ fn host_failure_causes(view: AgentView<'_>, paths: &Paths, host: &[SocketAddr]) 
         return Vec::new();
     }
 
+    // `Misadvertised` says that the seed responds, but not at the address that it advertises.
     let known = targets().find_map(|(seed, member)| match paths.recent_failure(view.now, member) {
         None | Some(Trouble::SendFailed { .. }) if member != seed => Some(Trouble::Misadvertised { seed, member }),
         failure => failure.cloned(),

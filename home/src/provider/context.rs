@@ -39,7 +39,8 @@ pub(super) struct ProviderContext {
     pub(super) site: String,
     pub(super) database: Database,
     pub(super) bus: Bus,
-    /// Distributes notices of changes to event streams. It runs only in a process with the commander role.
+    /// Distributes notices of changes to event streams. It runs only in a process with the commander role, which sends
+    /// commands to modules.
     pub(super) hub: Arc<NoticeHub>,
     pub(super) cache: Cache,
     /// The identity under which the cache is recorded as a place that may hold data of homes, or `None` if the cache is
@@ -71,7 +72,7 @@ pub(super) struct ProcessTotals {
     pub(super) commands: AtomicU64,
     /// The number of modules that are connected to this process's own MQTT server.
     pub(super) modules: AtomicUsize,
-    /// True while the collector has no connection to `--broker`.
+    /// True while the collector, the role that receives the messages of modules, has no connection to `--broker`.
     pub(super) lacks_broker: AtomicBool,
 }
 
@@ -91,6 +92,7 @@ impl ProviderContext {
     pub(super) fn shard(&self, region: &str) -> Result<&Shard, Problem> {
         self.shards.get(region).ok_or_else(|| {
             let part = format!("the history of {region}");
+            // The failure is counted under the name `database`.
             super::report_unavailable(&self.limits, "database", &part, "--series does not name it")
         })
     }
@@ -139,8 +141,8 @@ impl ProviderContext {
 }
 
 impl Caller {
-    /// Fails if the home's module is too old for the extended settings and for inquiries (protocol level 1, release
-    /// 0.1.2).
+    /// Fails if the home's module has the feature level 1 of release 0.1.2. Such a module understands neither the
+    /// extended (newer) settings nor inquiries, which are requests such as for the status of a rule.
     pub(super) fn require_current_module(&self) -> Result<(), Problem> {
         if self.home.level >= SETTINGS_LEVEL {
             Ok(())
@@ -190,6 +192,7 @@ impl HomeAccess for Caller {
             self.require_current_module()?;
         }
 
+        // The catalog has the descriptions of the home's points, which are the values of its devices.
         let (_, catalog) = self.context.database.catalog(&self.home.name).await?;
         edit_settings(&mut self, |settings| change(settings, &catalog)).await
     }

@@ -38,6 +38,7 @@ impl UplinkSource for FakeModule {
 
     fn fill(&mut self, batch: &mut BatchBuilder) {
         while batch.last() < self.0 && !batch.is_full() {
+            // A reading consists of its device, its point, its time and its value.
             batch.push(
                 batch.last() + 1,
                 ("d".repeat(200), "p".to_owned(), batch.last() + 1, Value::Bool(true)),
@@ -48,6 +49,7 @@ impl UplinkSource for FakeModule {
 
 /// Returns a sender for the journal `1`, which assumes that the provider has the readings up to the number `position`.
 fn sender_at(position: i64) -> UplinkSender {
+    // This id differs at each start of a real module.
     let boot = "b".to_owned();
     let journal = "1".to_owned();
     UplinkSender::new(boot, journal, position)
@@ -147,6 +149,7 @@ fn a_batch_without_a_response_is_stuck_after_half_a_minute() {
 
 #[test]
 fn damaged_and_deep_messages_are_errors() {
+    // A value is given as its device, its point, the value itself, the time of its report, and its availability.
     let live = LiveMessage {
         boot: "b".into(),
         values: vec![("d".into(), "p".into(), None, None, true)],

@@ -77,6 +77,7 @@ fn synced_copies(store: &Store, original: &SavedUpdate, account: &str) -> store:
             }
 
             let component_rows = holders.iter().filter(|row| row.component.name == *name);
+            // A host is `unchanged` if it had this release before the sync.
             let changed = component_rows.filter(|row| saved.host(&row.host).is_some_and(|host| !host.unchanged));
             let hosts: Vec<String> = changed.map(|row| row.host.clone()).collect();
             if !hosts.is_empty() {
@@ -110,7 +111,8 @@ pub(super) async fn start(
 }
 
 impl App {
-    /// Returns an update or a patch. If it was rolled back on request, the view names the copies that remain.
+    /// Returns an update or a patch. If it is withdrawn (it succeeded, and somebody asked for its rollback), the view
+    /// names the copies that remain.
     pub(super) async fn update_with_copies(
         self: &Arc<Self>,
         account: Account,

@@ -65,6 +65,7 @@ impl Driver {
             _ => {}
         }
 
+        // This `id` numbers the request, so that the fleet's answer finds the waiting caller.
         self.pass_request(WaitingCaller::Reply(reply), |id| Input::Batch(id, request));
         Ok(())
     }

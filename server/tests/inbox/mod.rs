@@ -1,5 +1,6 @@
 //! Tests the server's integrations: the sources of jobs other than the API (a drop folder, Kafka and Redis), which
-//! together are called the inbox, and the adviser. This file has the fixture that they share.
+//! together are called the inbox, and the adviser, which passes questions to a language model. This file has the
+//! fixture that they share. The third argument of `send` and `send_for_text` is a list of extra headers.
 
 #[cfg(feature = "advice")]
 mod advice;
@@ -101,6 +102,7 @@ async fn until_found<T: Debug>(what: &str, mut find: impl FnMut() -> Option<T>) 
 async fn a_wrong_setting_is_named_without_its_password() {
     let data = tempfile::tempdir().unwrap();
     let mut options = Options::default();
+    // The second argument is the account whose rights the source's jobs have.
     options.kafka = Some(Source::new("kafka://ci:secret@b1:0".to_owned(), "ci".to_owned()));
     assert!(!format!("{options:?}").contains("secret"));
 

@@ -37,6 +37,7 @@ struct ProcessorFacts {
 impl Fleet {
     /// Fills free slots, always on the host that runs the fewest items.
     pub(super) fn dispatch_items(&mut self, now: Now) {
+        // Only the hosts on which a slot may have become free are checked, unless a change may concern any host.
         let mut hosts = std::mem::take(&mut self.batches.freed_hosts);
         if std::mem::take(&mut self.batches.must_check_all_hosts) {
             let waiting = self.batches.open.values().filter(|run| run.progress.pending > 0);
@@ -111,7 +112,8 @@ impl Fleet {
             .is_some_and(|row| run.row.hosts.get(host) == Some(&row.cluster))
     }
 
-    /// Returns whether a host would take an item of a batch if it had a free slot.
+    /// Returns whether a host would take an item of a batch if it had a free slot. After too many failures, a host is
+    /// paused for that batch.
     fn accepts_items(&self, now: Now, run: &BatchRun, host: &str) -> bool {
         self.is_batch_host(run, host)
             && self.engine.absent_since(host).is_none()
@@ -178,6 +180,7 @@ impl Fleet {
         let was_blocked = run.retry_queue.len() == RETRY_QUEUE_MAX;
 
         let (number, item, earlier_hosts) = run.take_item(choice);
+        // An item gets a slot number only if the batch's command has the placeholder `{%}`.
         let slot = run.row.template().has_slot().then(|| run.free_slot());
         let (action, options) = run.row.item_action(&item, number, slot.unwrap_or(0));
 
@@ -242,7 +245,8 @@ impl BatchRun {
             return (number, item, earlier_hosts);
         }
 
-        // In a batch without a list, the text of an item is its number.
+        // In a batch without a list, the text of an item is its number. `read_from` is the number of the first item
+        // after those in memory.
         let (number, item) = self
             .prefetched
             .pop_front()

@@ -31,6 +31,8 @@ pub(crate) struct SweepArguments {
 /// loss does to strategies whose time to finish is predicted without loss.
 fn lossy_rows() -> Vec<(Strategy, f64)> {
     let push_pull = Strategy::PushPull { fanout: 1 };
+    // `HeavyTail` draws each node's fan-out from a power law with this exponent. In `PushPullGrow`, the fan-out grows
+    // with the cluster.
     let tail = Strategy::HeavyTail(HeavyTail::new(2.5));
     vec![
         (push_pull, 0.01),
@@ -72,6 +74,7 @@ impl SweepArguments {
                 // The runs of one size simulate about 10⁷ nodes in all.
                 (10_000_000 / spec.nodes).max(5).min(self.runs)
             };
+            // `Detail::Fast` only counts the calls that can have no effect, which gives the same distribution.
             let options = Options { threads: self.threads, detail: Detail::Fast };
             let mut ignore_progress = |_round: u64, _informed: u64| {};
             (0..runs)

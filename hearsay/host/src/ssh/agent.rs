@@ -58,6 +58,8 @@ pub async fn run(token: &str, destination: &str, config_file: Option<&Path>, con
     let identity = HostIdentity::enrol(token, config, machine_id).await?;
     save(identity.data())?;
 
+    // The order thread handles the server's orders to run tasks. `proxy` is the state that it shares with this loop:
+    // the machine's facts (its description for the server), and whether an order waits or runs.
     let proxy = Arc::new(SshProxyState::default());
     let (identity, order_thread) = EnrolledHost::open(identity, config)?.spawn_order_thread(Some(Arc::clone(&proxy)));
 

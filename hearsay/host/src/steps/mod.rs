@@ -82,6 +82,8 @@ pub fn run_if_requested() -> Option<Result<ExitCode, Error>> {
     let outcome = match &*verb.to_string_lossy() {
         CHECK_VERB => tracker::check_health(&ComponentFolder::from_path(argument.into())),
         RECOVER_VERB => tracker::recover(&ComponentFolder::from_path(argument.into())),
+        // These three take the folder of a member, which is one role of a service on this host. systemd runs the guard
+        // before it starts a member, and the supervisor runs a member where there is no systemd.
         members::CHECK_VERB => members::check_health(Path::new(&argument)),
         members::GUARD_VERB => members::guard_start(Path::new(&argument)),
         members::SUPERVISE_VERB => members::supervise(Path::new(&argument)),
@@ -122,9 +124,10 @@ fn run(step: &Step, order: &Path) -> Result<(), Failure> {
     match step {
         Step::Prepare(ticket, release) => {
             let cgroups = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
+            // An update of Hearsay itself adds the agent's systemd unit to the release's services.
             let mut release = own::with_agent_unit(release, &cgroups);
-            // The package manager is chosen now and saved in the update's record, so that installing another one later
-            // changes nothing.
+            // A patch upgrades installed packages. Its package manager is chosen now and saved in the update's record,
+            // so that installing another one later changes nothing.
             if let Some(choice) = release.patch.as_mut().filter(|choice| choice.manager.is_none()) {
                 choice.manager = Some(packages::system_manager()?);
             }
@@ -142,6 +145,7 @@ fn run(step: &Step, order: &Path) -> Result<(), Failure> {
             &mut site(&target.name, &target.ticket)?,
             &target.ticket,
         )),
+        // A scan searches for upgrades of packages, and saves the result.
         Step::Scan(scan) => Ok(packages::scan(data, scan)?),
         Step::Service(step) => members::run(step, data, order),
         _ => Err(format!("this version cannot {step}").into()),

@@ -133,6 +133,7 @@ fn read_inventory(files: &[PathBuf]) -> Result<ResolvedInventory, Error> {
     }
 
     let resolved = inventory.resolve().map_err(|detail| Error::Usage(escape(&detail)))?;
+    // Lookalikes are an empty group and a group with hosts whose names differ only in letter case and punctuation.
     for (empty, other) in resolved.lookalikes().take(LISTED_MAX) {
         output::warn(escape(&format!(
             "warning: the group `{empty}` has no host, and is not the same as `{other}`"

@@ -5,7 +5,8 @@
 //!
 //! A *collector* is the provider's role that receives the messages of modules, and a *commander* the role that sends
 //! them commands. In the table, `program` is the module's release, and `held` is why its readings are held back. `lost`
-//! is the time of the last contact of a module that is logged as lost, and otherwise 0.
+//! is the time of the last contact of a module that is logged as lost, and otherwise 0. `at` is the time of the last
+//! contact, `backlog` the number of readings that wait at the module, and `rate` the readings stored per second.
 //!
 //! `Database` wraps the SQL connection, which is `database.0`.
 
@@ -120,6 +121,8 @@ pub(super) async fn create_table(database: &Database) -> Result<(), Problem> {
 /// Saves the due reports of this collector every second, and logs lost modules. It never returns, and leaves the
 /// logging of failures to the calls that fail.
 pub(super) async fn run_reporter(context: Arc<ProviderContext>) {
+    // An empty `password_hash` marks a home that is being deleted. A saved report is replaced unless it is newer by up
+    // to a minute.
     let save = "WITH heard (home, id, at, bus, program, backlog, rate, held) AS ({rows})
         INSERT INTO home_activity AS saved SELECT home, at, bus, program, backlog, rate, held, 0
         FROM heard, home_homes WHERE name = home AND home_homes.id = heard.id AND password_hash <> '' ORDER BY home

@@ -6,6 +6,10 @@
 //!
 //! A *module* is the process in a household. It numbers its readings, and a batch holds those above the number `after`
 //! and up to `last`. The `last` of a response is the number up to which the provider has the readings.
+//!
+//! `sql` and `influx` are the stores, and `reader` answers queries. `keeper` maintains the hourly summaries, `late`
+//! handles readings that are not the newest of their point, and `expiry` is the periodic pass that summarises and
+//! deletes by age. `copy` moves a home to another region's store. `locks` lets one task at a time change a history.
 
 mod copy;
 mod expiry;
@@ -168,8 +172,8 @@ struct QueuedBatch {
 /// The store of one region, with the task that saves the batches of many homes in one transaction.
 pub(super) struct Shard {
     pub(super) store: Arc<dyn HistoryStore>,
-    /// The store's address as deletions record it, or `None` if the store is the provider's own database. It is noted
-    /// in that database before the first write to the store.
+    /// The store's address, or `None` if the store is the provider's own database. It is noted in that database before
+    /// the first write to the store, so that the deletion of a home knows that it must reach this store.
     pub(super) place: Option<Arc<DataPlace>>,
     /// Limits the memory of the batches in progress. It has one permit for each byte.
     pub(super) byte_permits: Semaphore,

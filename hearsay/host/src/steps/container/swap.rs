@@ -145,6 +145,7 @@ pub(super) fn create_from_blueprint(
     name: &str,
     ticket: &Ticket,
 ) -> Result<String, String> {
+    // `create` is the body of the request that creates the container. Further networks are connected afterwards.
     let mut body = blueprint.create.clone();
     body["Labels"][TICKET_LABEL] = ticket.as_str().into();
     let created = post(context, &format!("/containers/create?name={name}"), &body)?;

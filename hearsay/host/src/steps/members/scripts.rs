@@ -73,6 +73,8 @@ pub(super) fn step_variables(step: &ServiceStep) -> Variables {
         ("OPERATION", step.operation.clone()),
         ("FORCE", flag(step.manner.force)),
     ];
+    // The subject is another member: the one that leaves, or the former primary in a promotion. Its `offset` is added
+    // to its ports, to tell apart members with the same address.
     if let Some(Subject { host, id, address, offset, is_present }) = &step.subject {
         pairs.extend([
             ("MEMBER_HOST", host.clone()),

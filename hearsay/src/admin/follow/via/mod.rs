@@ -1,5 +1,7 @@
 //! Implements `--via`, which submits and follows jobs through Kafka instead of the control server's HTTP API, without a
 //! login. The server takes jobs from Kafka topics, and publishes their status and their output in two other topics.
+//!
+//! `track` picks one job's messages from these topics, and `screen` prints its output and failures.
 
 mod screen;
 mod track;
@@ -86,8 +88,8 @@ impl ViaFlag {
 
         let client = self.connect(Start::Now).await?;
         let (cancel, is_interrupted) = watch::channel(false);
-        // A single command on all hosts at once (`parallel` is 0) may be endless, so it is cancelled when nobody reads
-        // its output.
+        // A single command of the user that runs on all hosts at once (`parallel` is 0, and no percentage replaces it)
+        // may be endless, so it is cancelled when nobody reads its output.
         let is_command =
             matches!(&spec.job.stage[..], [stage] if stage.parallel == 0 && is_plain_command(&stage.action));
         let needs_reader = is_command && spec.options.stage(0).parallel_percent.is_none();
@@ -357,8 +359,8 @@ impl KafkaFollower {
         Ok(!news.is_empty())
     }
 
-    /// Prints the unfinished lines and the failures that were held back, or returns the earlier error of standard
-    /// output.
+    /// Prints the unfinished lines, and the failures that were held back because their output has not arrived. If
+    /// writing to standard output has failed earlier, it returns that error instead.
     fn finish(&mut self) -> Result<(), Error> {
         if let Some(error) = self.print_error.take() {
             return Err(error);
@@ -387,6 +389,7 @@ impl KafkaFollower {
 
         // Tasks that never had their turn have no events, so the counts are complete only for a successful job.
         match (state, end_with_detail) {
+            // The topic no longer has the job's submission, so other status events may be missing too.
             (State::Successful, _) if !has_beginning => Ok(head),
             (State::Successful, _) => {
                 let unit = if *ended == self.tracker.hosts().count() {

@@ -1,5 +1,9 @@
 //! Builds the points of a thermostat from its `climate` entity in Home Assistant's MQTT discovery. A point is
 //! one value that is read or set, such as the mode or a target temperature.
+//!
+//! A point's *input* is a topic with a template, from which its value is read. `command_for(KEY, …)` builds the command
+//! that sets it, from the options `KEY_command_topic` and `KEY_command_template`. `secondary_point` takes the suffix of
+//! the point's id, its name and its kind.
 
 use super::entity::Entity;
 use super::kinds::{EntityPoints, choice_point, encode_options, parse_options, parse_range};
@@ -44,6 +48,7 @@ pub(super) fn climate_points(entity: &mut Entity<'_>) -> EntityPoints {
         let input = state_input(entity, key)?;
         let command = entity.command_for(key, ValueEncoder::Number(NumberScale::Identity))?;
         if input.is_some() || command.is_some() {
+            // Each pair is the key of an option and its default.
             let (min, max, step) = parse_range(entity, [("min_temp", min), ("max_temp", max), ("temp_step", 1.0)])?;
             let point = entity
                 .secondary_point(suffix, name, PointKind::Number)
