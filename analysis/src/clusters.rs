@@ -290,6 +290,7 @@ mod tests {
     #[test]
     fn the_tail_is_the_slowest_event_until_there_are_a_hundred() {
         let group = |events: u32| {
+            // Each event reaches its two expected nodes at once and after `ms`, so all know it after `ms`.
             let curve = |ms| Curve {
                 event: 0,
                 expected: 2,

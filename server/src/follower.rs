@@ -261,7 +261,7 @@ impl JobFollower {
 }
 
 /// Returns a key that orders the versions of a task's row by the task's progress. `start_by`, the time until which the
-/// task waits for its host, is set when the task becomes due.
+/// task waits for its host, is set when the task becomes due. `reported_at` is set when the host reports its end.
 fn progress_rank(task: &Task) -> (bool, bool, bool, bool) {
     (
         !task.state.is_open(),

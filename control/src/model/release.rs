@@ -147,8 +147,8 @@ pub struct Release {
     pub timeout: Duration,
     /// True if nothing is rolled back after a failure.
     pub no_rollback: bool,
-    /// True if the release may be installed over an inconsistent component, and is installed again on hosts that
-    /// already have it.
+    /// True if the release is installed again on hosts that already have it, and may be installed over an inconsistent
+    /// component, whose version is uncertain because an installation or a restore did not finish.
     pub force: bool,
 }
 

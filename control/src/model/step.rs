@@ -5,7 +5,7 @@
 //! encoding.
 //!
 //! A *release* describes the version of a component (a named piece of software) that an update installs. *Facts* are
-//! what an agent reports about its host.
+//! what an agent reports about its host. `patterns` has the patterns for the file names of transfers.
 
 #[doc(hidden)]
 pub mod patterns;
@@ -139,6 +139,7 @@ impl Step {
     #[must_use]
     pub fn artifacts(&self) -> Vec<&Digest> {
         match self {
+            // The previous files are the packages of the installed version, which a rollback may need.
             Self::Prepare(_, release) => release.artifact.iter().chain(release.previous_files()).collect(),
             Self::Install(_) | Self::Verify(_) | Self::Restore(_) | Self::Get(_) | Self::Scan(_) => Vec::new(),
             Self::Put(put) => vec![&put.artifact],
@@ -159,6 +160,7 @@ impl Step {
     /// of that key.
     pub(crate) fn required_level(&self) -> (&'static str, u64) {
         match self {
+            // The newer fields and options are those in use that an older agent does not know.
             Self::Prepare(_, release) if release.newer_fields().is_empty() => ("steps", LEVEL),
             Self::Prepare(..) | Self::Scan(_) => ("updates", release::LEVEL),
             Self::Put(put) if put.has_newer_options() => ("files", transfer::LEVEL),

@@ -21,7 +21,7 @@ pub(crate) struct MemoryStore {
     pub(crate) tasks: BTreeMap<(JobId, u32, String), Task>,
     pub(crate) events: Vec<Event>,
     pub(crate) options: BTreeMap<JobId, JobOptions>,
-    /// The key in `tasks` for each host and order number.
+    /// The key in `tasks` for each host and order number. An order is the message that tells a host to run one task.
     task_by_order: BTreeMap<(String, u64), (JobId, u32, String)>,
 }
 

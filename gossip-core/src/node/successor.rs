@@ -80,6 +80,7 @@ impl<A: Address> Node<A> {
             return self.end_repetitions(now);
         }
 
+        // `successor` is a slot in the member table.
         let to = self.members.row(successor).addr;
         let timeout_min = self.config.retransmission_min();
         let pause = self

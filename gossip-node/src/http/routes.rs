@@ -85,8 +85,10 @@ struct SelfResponse {
     network: String,
     tags: Tags,
     members: BTreeMap<&'static str, u32>,
+    /// Lifeguard's local health score. 0 is healthy.
     health_score: u8,
     key_ids: Vec<u8>,
+    /// The URL of the agent's web page, including the token.
     page: Option<String>,
 }
 

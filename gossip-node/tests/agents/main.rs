@@ -2,6 +2,9 @@
 //!
 //! Each agent keeps a history of member changes, events, queries and messages. An entry of that history is called a
 //! line, and a reader is an `Events` that goes through the lines.
+//!
+//! `news` tests what appears in the histories, and `delivery` that no event is lost silently. `ending` tests leaving
+//! and stopping, and `trouble` invalid configurations, unreachable seeds and similar problems.
 
 mod addresses;
 mod delivery;

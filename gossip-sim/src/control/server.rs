@@ -165,6 +165,8 @@ impl Server {
             return self.enrolled_hosts.push(host.to_owned());
         }
 
+        // `last_order` is the highest order number that the agent has accepted, and `used_order` the highest in the
+        // database. `replaces` says that the join token may replace a host of this name.
         let enrolment = Enrolment {
             host: host.to_owned(),
             cluster: "web".to_owned(),
@@ -302,8 +304,8 @@ impl Server {
         }
     }
 
-    /// Writes one transaction, and runs the checkers on it. `changes` concern hosts and jobs, and `fleet_changes`
-    /// concern updates and batches.
+    /// Writes one transaction, and checks that it violates none of the simulation's properties. `changes` concern hosts
+    /// and jobs, and `fleet_changes` concern updates and batches.
     fn commit(&mut self, context: &mut SimContext, changes: Vec<Change>, fleet_changes: Vec<fleet::Change>) {
         let mut changed_jobs = Vec::new();
         let mut new_jobs = Vec::new();
@@ -374,6 +376,7 @@ impl Server {
                 (Some(Requester::Session { host, link, logs }), Ok(_)) => {
                     context.log(|| format!("server: {host} has a session"));
                     self.sessions.insert(host, link);
+                    // The window is the number of log bytes that the agent may send without a confirmation.
                     let log_window = [1, 50, 1000][context.draw.below(3) as usize];
                     network.send_down(
                         link,
@@ -382,6 +385,7 @@ impl Server {
                 }
                 (Some(Requester::Session { link, .. }), Err(Refusal { problem, detail })) => {
                     context.log(|| format!("server: {detail}"));
+                    // `OldAgent` means that the agent's saved state is a copy or an old backup.
                     let reason = if problem == Problem::OldAgent {
                         RefusalReason::OldState
                     } else {

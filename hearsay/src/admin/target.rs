@@ -48,7 +48,7 @@ pub(crate) struct TargetFlags {
 }
 
 impl TargetFlags {
-    /// Returns a job with one stage, which performs `action` on the chosen hosts.
+    /// Returns a job with one stage, which performs `action` on the chosen hosts. `host` has that action's options.
     pub(super) fn into_job(self, name: &str, action: Action, host: HostOptions) -> Result<JobSpec, Error> {
         let Self { on, parallel, tolerate, keep_going, timeout, wait } = self;
         let current_folder = Path::new("");
@@ -73,6 +73,7 @@ impl TargetFlags {
         options.stages = vec![stage_options];
 
         let name = name.chars().take(JOB_NAME_CHARS_MAX).collect();
+        // With `exclusive: None`, the action decides whether the job waits for earlier exclusive jobs on its hosts.
         let job = NewJob { name, exclusive: None, stage: vec![stage] };
         Ok(JobSpec::new(job, options))
     }

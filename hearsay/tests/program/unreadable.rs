@@ -61,6 +61,7 @@ fn a_demo_keeps_its_unreadable_files() {
             assert_refused(&demo, name, b"garbage", || demo.run(&["demo", command]));
         }
     }
+    // This file holds the join token with which the host `h1` enrols.
     assert_refused(&demo, "demo/h1/server", b"garbage", || demo.run(&["demo", "up", "1"]));
 
     demo.run_ok(&["demo", "up", "1"]);

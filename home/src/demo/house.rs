@@ -403,6 +403,7 @@ mod tests {
         let mut changes = Vec::new();
         while let Some(DemoMessage { topic, payload, .. }) = queue.pop_front() {
             let earlier_count = changes.len();
+            // A message is fresh unless it is a replay.
             let is_fresh = true;
             devices.receive(&topic, payload.as_bytes(), is_fresh, &mut changes);
             for change in &changes[earlier_count..] {
@@ -433,6 +434,7 @@ mod tests {
             }
         }
 
+        // The decoder has used every topic in full.
         assert_eq!(devices.skipped(), []);
         assert_eq!(
             points
@@ -448,6 +450,7 @@ mod tests {
                 .all(|(handle, point)| reported.contains(handle) || point.kind == PointKind::Action)
         );
 
+        // A point is one value of a device. A command for it can be confirmed only if the device `reports` that value.
         for (&handle, point) in points.iter().filter(|(_, point)| point.writable && point.reports) {
             let color = (point.kind == PointKind::Text).then(|| "#ff0000".to_owned());
             let option = point.options.first().cloned().or(color).map(Value::Text);

@@ -107,7 +107,8 @@ fn hidden_readings_are_pruned_and_a_store_that_never_responded_does_not_count() 
 fn former_stores_and_caches_leave_it_unfinished_until_they_are_retired() {
     let mut provider = provider_with_home();
     // These rows record stores and caches that the provider has used before. The store of `eu` does not matter, because
-    // the home is not in that region.
+    // the home is not in that region. Each row has a name, `place/series:REGION:HASH` for a store or
+    // `place/cache:SITE:HASH` for a cache, and the address.
     let places = "INSERT INTO home_secrets VALUES ('place/series:default:01', 'db:5432/old'),
         ('place/series:eu:02', 'db:5432/eu'), ('place/cache:renamed:03', 'valkey:6379/0')";
     open_database(&provider).execute_batch(places).unwrap();
@@ -172,6 +173,8 @@ fn a_large_file_is_rewritten_on_request() {
 #[test]
 fn a_start_sweeps_what_earlier_deletions_left() {
     let mut provider = provider_with_home();
+    // These rows belong to no existing home. A series has the columns id, home, device and point. A cursor has the
+    // home, its journal (one numbering of its readings), and the number of the last stored reading.
     let orphans = "INSERT INTO home_series VALUES (70, 'gone.2', 'd', 'p');
         INSERT INTO home_cursors VALUES ('gone.1', '1', 2), ('gone.2', '1', 1);
         INSERT INTO home_readings (series, at, flag) VALUES (50, 1, 1), (60, 1, 1), (70, 1, 1)";

@@ -73,6 +73,7 @@ fn assert_timeline(log: &Log, prefix: &str) {
 
 #[test]
 fn nodes_carry_out_a_timeline_and_a_restarted_one_keeps_its_faults() {
+    // The first argument becomes part of the name that keeps this master apart from others on the machine.
     let fixture = ExperimentFixture::new("tl", &format!("{PLAN_HEAD}{FAULTS_SETTING}"));
     assert_succeeds(&mut fixture.master("local"));
     assert_timeline(&fixture.read_log(), "");
@@ -86,6 +87,7 @@ fn the_network_carries_out_a_timeline() {
         return;
     }
 
+    // With `judge = "ip"`, faults in the network affect all IP packets, not only UDP datagrams.
     let fixture = ExperimentFixture::new("tn", &format!("judge = \"ip\"\n{PLAN_HEAD}{FAULTS_SETTING}"));
     assert_fails_with(&mut fixture.master("netns"), "add place = \"network\"");
     assert_succeeds(fixture.master("netns").args(["--place", "network"]));

@@ -226,6 +226,7 @@ pub(super) async fn add_join_token(
     Extension(account): Extension<Account>,
     Body(new): Body<NewJoinToken>,
 ) -> Result<(StatusCode, Json<NewToken>), Problem> {
+    // A program's token may not create further tokens.
     account.require_login()?;
 
     let NewJoinToken { cluster, uses, valid, host } = new;

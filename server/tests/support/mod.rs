@@ -39,6 +39,7 @@ pub(crate) fn sqlite_config(data: &Path) -> Config {
         data: data.to_owned(),
         database: None,
         http: free_port,
+        // This is the address for agents.
         listen: free_port,
         certificate: None,
         join: Vec::new(),

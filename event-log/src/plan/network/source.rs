@@ -146,6 +146,7 @@ fn parse_by_layout(text: &str, options: &FileOptions) -> Result<ParsedLatencies,
     match (pairs::PairsLayout::detect(&text, options)?, &options.column) {
         (Some(layout), _) => layout.read(&text, options),
         (None, Some(column)) => list::read_column(&text, column, options),
+        // The values of a series are in its second column.
         (None, None) if is_series => list::read_column(&text, &NameOrNumber::Number(2), options),
         (None, None) => matrix::read(&text, options),
     }

@@ -12,7 +12,7 @@ use crate::commands::output;
 /// The cluster sizes, each with the number by which `--runs` is divided at that size.
 const SIZES: [(u64, u64); 3] = [(100, 1), (10_000, 1), (1_000_000, 10)];
 
-/// Runs the simulations, and returns the table as text or CSV.
+/// Runs the simulations as the jobs of `batch`, and returns the table as text or CSV.
 pub(super) fn node_by_node_table(arguments: &RoundsArguments, batch: Batch<'_>) -> Result<String, String> {
     let jobs: Vec<(StrategyRow, u64, u64)> = NON_UNIFORM_ROWS
         .iter()

@@ -27,7 +27,7 @@ impl OneAnswerProtocol {
 impl Protocol for OneAnswerProtocol {
     fn round(&mut self, world: &World) -> RoundResult {
         // In phase 1 all nodes call, and in phase 2 each handles the call that it took. A chunk of nodes is a range of
-        // words of 64 nodes.
+        // words of 64 nodes. The first argument of `map_chunks` gives each phase its own random streams.
         world.map_chunks(1, |words, mut stream| {
             for node in words.start * 64..(words.end * 64).min(world.nodes) {
                 let called = stream.below(world.nodes);

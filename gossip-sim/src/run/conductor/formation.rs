@@ -125,6 +125,7 @@ impl Conductor<'_> {
         let Some(traffic) = self.extended_plan.traffic(&self.key.setting) else {
             return;
         };
+        // If news is to travel on this traffic alone, the nodes get a configuration that all but stops their gossip.
         if let Some(config) = traffic.config(&self.config) {
             (0..self.key.size).for_each(|id| self.reconfigure(id, config.clone()));
         }
@@ -192,6 +193,7 @@ impl Conductor<'_> {
             below(&mut rng, 2 * drift_max as usize + 1) as i32 - drift_max as i32
         };
 
+        // `self.seed` is for choices that only the simulator makes, whereas real nodes share those of `self.run.seed`.
         let options = StartOptions {
             seed: Some(node_seed(self.seed, &name)),
             drift_ppm,

@@ -71,6 +71,8 @@ impl Valkey {
         let primary = self.primary().await?;
 
         let mut script = self.script_pipeline(script!(include_str!("apply.lua")), home);
+        // The status has the milliseconds since the module's machine booted, whether the module is connected to its
+        // broker, and whether its database can write. A `full` message replaces all values.
         let status = encode(&(live.ticks, live.connected, live.writable));
         script.arg((&live.boot, live.n, live.full));
         script

@@ -393,6 +393,7 @@ impl HistoryStore for InfluxStore {
             .collect())
     }
 
+    /// Returns for each point the time just after its newest reading that is not a text.
     async fn series_ends(&self, home: &str) -> Result<BTreeMap<SeriesName, i64>, Problem> {
         let query = format!(
             "SELECT last(number) FROM readings WHERE home = '{}' GROUP BY device, point",

@@ -49,6 +49,7 @@ impl Provider {
     }
 
     pub(crate) fn open_with_flags(folder: TempDir, flags: &[&str]) -> Self {
+        // The relay closes every connection until `launch` points it at the provider.
         let relay = Relay::start(Route::Close);
         let (process, ready, operator) = launch(folder.path(), &relay, flags);
         Self {

@@ -61,6 +61,7 @@ fn an_agent_with_a_token_obeys_only_a_master_that_knows_it() {
 
     let mut unproven_master = accept_agent(&listener);
     send_order(&mut unproven_master, &Order::Welcome);
+    // This order asks for the number of live members that the agent sees.
     send_order(&mut unproven_master, &Order::View { list: false });
     assert_eq!(
         read_report(&mut unproven_master),

@@ -1,5 +1,5 @@
-//! Builds the adviser's request to its language model from the instructions, the facts and the question. The facts are
-//! shortened so that the request fits its size limit. This module does no IO.
+//! Builds the request that `hearsay ask` has the server send to a language model. It consists of instructions, facts
+//! about the hosts, and the question. The facts are shortened to fit the size limit. This module does no IO.
 
 use control::model::text;
 use serde_json::{Value, json};

@@ -102,7 +102,7 @@ impl SurplusSearch<'_> {
     }
 }
 
-/// Returns whether a name is that of a lock, a plan or a temporary file of some Hearsay task.
+/// Returns whether a name is that of a working file of some Hearsay task, such as a lock or a temporary file.
 fn is_hearsay_file(name: &OsStr) -> bool {
     name.to_string_lossy()
         .strip_prefix('.')

@@ -1,7 +1,8 @@
 //! Keeps the secrets of a service's member, which come from an env file on the host.
 //!
 //! Each release (the files and settings that a member runs with) keeps a copy of the env file. Checks, restarts and
-//! rollbacks thus use the secrets with which the member started, whatever the file contains now.
+//! rollbacks thus use the secrets with which the member started, whatever the file contains now. The member's `Record`
+//! is its saved state on the host, which includes its releases.
 
 use std::fs;
 use std::io::Write as _;
