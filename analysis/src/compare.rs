@@ -309,7 +309,7 @@ impl RunComparison {
         })
     }
 
-    /// Returns the unit that the permutation test exchanged between the sides.
+    /// Returns the unit that the permutation test exchanged between the sides: single events or whole clusters.
     #[must_use]
     pub fn unit(&self) -> Unit {
         Unit::of(self.clusters)

@@ -2,7 +2,9 @@
 //! member.
 //!
 //! The measured node has `address(0)`. `update(index, incarnation)` says that a member is alive, and `datagram` returns
-//! the encoded bytes and the number of items that fit. A *sealed* datagram is an encrypted one.
+//! the encoded bytes and the number of items that fit. A `rumor` carries an event, and `answer` in a `Gossip` message
+//! asks for news in return. A *settled* node has finished gossiping about its members. A *sealed* datagram is an
+//! encrypted one.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
@@ -178,6 +180,7 @@ fn a_member_costs_at_most_64_bytes_of_heap() {
     let sender = Sender { incarnation: 0, digest: 0 };
 
     let before = LIVE_BYTES.get();
+    // Member 1 joins the node, and then sends it the list of all members.
     introduce(&mut node, start, address(1));
     let mut index = 1;
     while index < 10_000 {
@@ -211,6 +214,7 @@ fn nodes_that_share_a_table_cost_little_until_they_learn_something_else() {
     let nodes = 1_000;
     let members = 10_000;
     let start = Instant::from_millis(1);
+    // Each member has incarnation 0 and no metadata.
     let table = MemberTable::new((0..members).map(|index| (address(index), 0, &[][..])));
 
     let before = LIVE_BYTES.get();
@@ -231,7 +235,7 @@ fn nodes_that_share_a_table_cost_little_until_they_learn_something_else() {
 
 const KEY: Key = Key::new(1, [7; 32]);
 
-/// The number of the run in which each node seals its datagrams.
+/// The number of each node's life (the run of its process), from which the key for its datagrams is derived.
 const SESSION: u64 = 1;
 
 /// Takes all output of a node with a keyring, and answers its probes with encrypted datagrams. `counter` is the counter

@@ -51,7 +51,7 @@ fn line(node: &str, number: u64) -> Line {
     }
 }
 
-/// Returns the bytes of a log with these records.
+/// Returns the bytes of a log with the test's manifest and these records.
 fn log_bytes(lines: &[Line]) -> Vec<u8> {
     let mut bytes = Vec::new();
     let mut writer = Writer::new(&mut bytes, &manifest()).expect("memory can be written");

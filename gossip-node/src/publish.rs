@@ -209,6 +209,7 @@ impl Driver {
     /// # Errors
     /// The same as for [`Agent::event`], and [`CommandError::NoRoom`] where that method would wait.
     pub fn event(&mut self, name: String, payload: Bytes) -> Result<u64, Error> {
+        // With `coalesce` false, handlers may not skip the event for a later one of the same name.
         self.start_event(name, payload, EventOptions::default(), false)
     }
 
@@ -260,7 +261,8 @@ impl Driver {
     /// over.
     pub(crate) fn begin_handover(&mut self) -> watch::Receiver<Option<HandoverLoss>> {
         if self.node.events_unconfirmed() + self.node.events_not_handed_over() > 0 {
-            // The request fails only if the node is already leaving.
+            // `Flush` asks all members to confirm this agent's events, and resends those that they lack. It fails only
+            // if the node is already leaving.
             let _ = self.request(Request::Flush);
         }
 
@@ -323,7 +325,8 @@ impl Driver {
         }
     }
 
-    /// Returns the asker of each answer, short or long, whose arrival has not been confirmed.
+    /// Returns the asker of each answer whose arrival has not been confirmed. A long answer is a response that is sent
+    /// in several parts.
     fn answers_unconfirmed(&self) -> impl Iterator<Item = SocketAddr> {
         self.node
             .answers_unconfirmed()

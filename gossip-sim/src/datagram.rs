@@ -81,6 +81,8 @@ fn decrypt(
         .ok_or(DecodeError::UnknownKey(seal.key_id))?;
 
     plaintext.resize(bytes.len(), 0);
+    // The seal is the datagram's unencrypted header. Each sender derives its own key for each `session`, which is the
+    // number of its life.
     let len = SenderKey::new(key, &from, seal.session).open(bytes, &seal, &to, plaintext)?;
     plaintext.truncate(len);
     Ok(seal.version)

@@ -41,6 +41,9 @@ fn simulate(text: &str, out: &Path, threads: usize) -> (Finished, Log) {
 }
 
 /// A plan of four runs: two cluster sizes, each once without faults and once with several kinds of faults.
+///
+/// With `idle_calls`, a node gossips in every round, even without news. `quiet` is the time after an event's start in
+/// which the master collects no records.
 const FAULTS_PLAN: &str = r#"
 name = "faults"
 seed = 5
@@ -260,6 +263,7 @@ fn the_targets_of_faults_are_those_that_a_master_draws() {
     for (run, key) in (0..).zip(plan.runs()) {
         let names: Vec<String> = (0..key.size).map(node_name).collect();
         let setting = plan.setting(&key.setting).expect("its own");
+        // A strike is one occurrence of a fault, with the index of that fault and the nodes that it affects.
         let strikes = schedule::draw(plan.seed, &key, setting, &names).expect("drawn");
         let drawn = strikes
             .iter()
@@ -282,6 +286,7 @@ fn the_targets_of_faults_are_those_that_a_master_draws() {
     }
 }
 
+/// In a preloaded cluster, all nodes know each other from the start.
 #[test]
 fn a_preloaded_cluster_does_not_join_and_survives_churn() {
     let text = r#"
@@ -322,6 +327,7 @@ at = "1s"
 
     let plan = parse_plan(text);
     let churn = plan.settings[0].faults[0].churn.expect("it has one");
+    // These are the joins, leaves and crashes that are drawn for the churn, which is fault 0 of its setting.
     let arrivals = schedule::arrivals(plan.seed, &plan.runs()[0], 0, &churn);
     let count_turns = |turn| arrivals.iter().filter(|arrival| arrival.turn == turn).count();
     let joins = count_turns(schedule::Turn::Join);

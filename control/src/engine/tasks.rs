@@ -31,6 +31,7 @@ impl Engine {
             return;
         };
 
+        // By default, a task does not wait for a host that gossip membership considers dead.
         let default_wait = if host.is_dead { Duration::ZERO } else { NewStage::WAIT };
         let wait = stage.row.wait.unwrap_or(default_wait);
         task.start_by = Some(now.wall.after(wait));
@@ -107,6 +108,7 @@ impl Engine {
                 .chain(survey)
                 .collect(),
             timeout_seconds: u32::try_from(stage.row.timeout.as_secs()).unwrap_or(u32::MAX),
+            // An exclusive order waits at the host for other exclusive orders.
             exclusive: job.row.exclusive,
         };
         self.send(&host, ToHost::Order(order));
@@ -114,6 +116,8 @@ impl Engine {
 
     /// Fails a task whose deadline has passed: its host did not connect, or did not report the result.
     pub(super) fn on_deadline(&mut self, now: Now, place: TaskPlace) {
+        // The result of a batch's item is held back until the rest of its log arrives. At the deadline, such a result
+        // is processed without that rest.
         if self.release_overdue_result(now, place) {
             return;
         }

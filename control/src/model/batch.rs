@@ -193,7 +193,7 @@ pub struct Item {
     pub host: String,
     /// Hosts of its earlier attempts since the batch was started or retried, in order.
     pub earlier_hosts: Vec<String>,
-    /// The value that replaced `{%}` in the item's last attempt, if the command contains `{%}`.
+    /// The value that replaced `{%}`, GNU parallel's job slot, in the item's last attempt, if the command has `{%}`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub slot: Option<u32>,
 }
@@ -334,6 +334,7 @@ impl NewBatch {
         let template = self.template();
         let prefix = "env".len() + ITEM_VARIABLE.len() + 1;
         let uses = 1 + template.all_replacements().count();
+        // This is the length of the command for an empty item, with 0 as the item's number and as its slot.
         let length: usize = template.fill("", 0, 0).iter().map(String::len).sum();
 
         if prefix + length + uses * ITEM_BYTES_MAX > Action::BYTES_MAX {

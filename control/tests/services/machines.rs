@@ -125,6 +125,7 @@ impl member::Site for SimulatedSite<'_> {
         Ok(())
     }
 
+    /// Saves the verdict about the member's health.
     fn conclude(&mut self, verdict: &Verdict) {
         self.access_member().verdict = verdict.clone();
     }
@@ -151,6 +152,8 @@ impl member::Site for SimulatedSite<'_> {
     }
 
     fn stop(&mut self) -> Result<(), String> {
+        // `Change` restarts a member with a new release, and `Undo` reverts that. `Repair` and `UndoFailed` do the
+        // same, but only for an unhealthy member.
         let is_rolling = matches!(
             self.step.verb,
             Verb::Repair | Verb::Change | Verb::UndoFailed | Verb::Undo

@@ -34,6 +34,7 @@ fn call_engine(world: &mut World, call: Call) -> (Result<Answer, Refusal>, Vec<S
 /// Submits the job file `text`. Returns the actions of the orders that are sent at once, or the refusal.
 fn submit(world: &mut World, text: &str) -> Result<Vec<String>, Refusal> {
     let JobSpec { job, options, .. } = toml::from_str(text).unwrap();
+    // The request has no idempotency `key`, and so no `former` job that was submitted with the same key.
     let submission = Submission {
         author: "olga".to_owned(),
         job,
@@ -185,6 +186,7 @@ fn relabelling_keeps_the_other_labels() {
 #[test]
 fn a_host_by_ssh_gets_one_file_as_an_artifact_if_its_agent_can_send_it() {
     let mut world = World::connected(2);
+    // Both hosts are reached only by SSH. The fact `ssh_put` says that a single file can be sent that way.
     for (host, json) in [("h1", r#"{"ssh":"a@h1","ssh_put":1}"#), ("h2", r#"{"ssh":"a@h2"}"#)] {
         world.handle_input(Input::Facts { host: host.to_owned(), json: json.to_owned() });
     }

@@ -54,7 +54,7 @@ pub(super) fn fail<T>(path: Vec<PathStep>, message: impl Into<String>) -> Result
     Err(Violation { path, message: message.into() })
 }
 
-/// Checks the whole plan.
+/// Checks the whole plan. Its `extensions` hold the keys that were added later and that `Plan` has no fields for.
 pub(super) fn check_plan(extended: &ExtendedPlan) -> Result<(), Violation> {
     let ExtendedPlan { plan, extensions } = extended;
     if !is_valid_plan_name(&plan.name) {
@@ -235,6 +235,7 @@ fn check_events(plan: &Plan) -> Result<(), Violation> {
             "limit = 0s gives up before an event can spread",
         );
     }
+    // `quiet` is the time after an event's start in which no records are collected from the nodes.
     if events.quiet > events.limit {
         let message = format!("quiet = {} is longer than limit = {}", events.quiet, events.limit);
         return fail(path!["events", "quiet"], message);

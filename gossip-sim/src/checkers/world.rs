@@ -52,7 +52,8 @@ pub struct HostHistory {
     pub config: Option<Config>,
     /// True if the current process has ever known another live member.
     pub met: bool,
-    /// Highest health score since the node became healthy, or since the last departure of any node.
+    /// The highest of Lifeguard's health scores (0 is best) since the node became healthy, or since the last departure
+    /// of any node.
     pub health: u8,
     /// The total time for which its clock has stood still.
     suspended: Duration,
@@ -136,7 +137,8 @@ impl World {
         self.node(of)?.observed.get(about as usize)
     }
 
-    /// Returns the bounds that apply to a node, once its configuration is known.
+    /// Returns the time bounds within which a node must detect failures and spread news, once its configuration is
+    /// known.
     #[must_use]
     pub fn bounds(&self, id: NodeId) -> Option<Bounds<'_>> {
         let host = self.node(id)?;

@@ -68,6 +68,7 @@ fn files_are_merged_and_each_key_without_effect_gets_one_warning() {
     );
 
     n1.process.terminate();
+    // As with Serf, SIGTERM by default ends the agent without leaving the cluster.
     n1.wait_for_log("goodbye=false");
     let log = fs::read_to_string(&n1.log).unwrap();
     let warned_keys = log
@@ -141,6 +142,7 @@ fn tags_are_saved_before_they_change() {
         "nothing was lost so far"
     );
 
+    // If the file was edited and not reloaded, the agent keeps it as `tags.replaced-N` before it saves new tags.
     let edited = r#"{"kept":"3","by-hand":"1"}"#;
     sandbox.write("state/tags", edited);
     n1.run_ok(&["tags", "kept=4"]);

@@ -38,7 +38,7 @@ impl ZigbeeField {
 }
 
 impl ZigbeeDevice {
-    /// Returns a discovery message for each field.
+    /// Returns a Home Assistant discovery message for each field. In its topics, `~` stands for the device's topic.
     pub(super) fn descriptions(&self) -> impl Iterator<Item = DemoMessage> {
         self.fields.iter().map(|field| {
             let mut options = field.options.clone();

@@ -22,6 +22,7 @@ impl<B: Backend> Conductor<B> {
         self.await_empty_backlogs().await?;
         self.start_traffic(&owned_names(&self.fleet.living()))?;
 
+        // This is the plan's key `[events] idle`, the time for which the idle traffic is measured.
         let idle = self.extended_plan().extensions.idle;
         if idle.get().is_zero() {
             return Ok(());

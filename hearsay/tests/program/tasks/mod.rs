@@ -2,6 +2,9 @@
 //! task, and a *runner* is the process that the agent starts for it. The agent is real, and the server is a stand-in
 //! from the module `server`.
 //!
+//! Among the submodules, `released` starts an agent on the data folder of an earlier release, and `unreadable` on files
+//! that it cannot read.
+//!
 //! Commands such as `sleep 61.61` have odd durations, so that each test can find its own processes by their command
 //! line.
 
@@ -50,7 +53,7 @@ impl AgentFixture {
         self.sandbox.path("data").to_str().unwrap().to_owned()
     }
 
-    /// Starts the host's agent with the server's join token.
+    /// Starts the host's agent, `n1`, with the server's join token.
     fn start_agent(&self) -> Agent {
         self.sandbox
             .start_agent(1, &["--data", &self.data_folder(), "--server", &self.server.token])
@@ -401,7 +404,7 @@ fn a_machine_is_enrolled_once_and_its_folder_has_one_agent() {
     );
     assert!(request.key.len() == 64 && request.secret.len() == 22, "{request:?}");
 
-    // The agent has stored the gossip key from the server's reply, which consists of 0x0f bytes.
+    // The agent has stored the gossip key from the server's reply: its id 1, and its secret of 0x0f bytes in hex.
     let keyring = fs::read_to_string(fixture.sandbox.path("data/keyring")).unwrap();
     assert!(keyring.starts_with("1 0f0f"));
 

@@ -190,7 +190,7 @@ fn timeout_reason(limit: Duration) -> String {
 /// Selects when SQLite's file is rewritten (with `VACUUM`) after a deletion. All writes wait during a rewrite.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum VacuumPolicy {
-    /// Only if the bytes in use do not exceed `REWRITE_BYTES_MAX`.
+    /// Only if the bytes in use do not exceed `sqlite::REWRITE_BYTES_MAX` (32 MiB).
     IfSmall,
     Always,
 }
@@ -342,6 +342,7 @@ impl Sql {
             .await
             .map_err(|failure| self.report_failure(failure))?;
 
+        // The `lease` is the transaction's connection from the pool. The locks last only as long as that connection.
         let result = holder.lease.run_while_open(Box::pin(work)).await;
         // A failed commit can be ignored, because it closes the connection, which also releases the locks.
         let _ = holder.commit().await;

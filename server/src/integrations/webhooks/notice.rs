@@ -34,6 +34,7 @@ pub(super) fn kind_of(event: &Event) -> Option<WebhookEventKind> {
             Some(WebhookEventKind::BatchFailed)
         }
         (_, "rolling_back") => Some(WebhookEventKind::Rollback),
+        // "Inconsistent" means that the state on a host is uncertain, as after an installation that did not finish.
         ("component" | "service", "unhealthy" | "inconsistent") => Some(WebhookEventKind::Unhealthy),
         ("schedule", "skipped") => Some(WebhookEventKind::Skipped),
         _ => (event.what == HOST_LOST).then_some(WebhookEventKind::HostLost),
@@ -193,6 +194,7 @@ mod tests {
             (event.what, event.detail, event.who) = (what.to_owned(), detail.to_owned(), "olga".to_owned());
             (event.job, event.host) = (Some(7), Some("h1".to_owned()));
             let notice = build(&store, kind_of(&event)?, &event).unwrap()?;
+            // With `false`, the body has all fields, and not only the text.
             assert!(!notice.body(false).contains("secret"));
             Some(notice.text)
         };

@@ -124,6 +124,7 @@ impl UpdateKind for HookedArchive {
     fn check_health(&self, context: &mut StepContext, record: &Record, side: Side) -> Result<(), String> {
         let previous = record.old_release.as_ref().filter(|_| side == Side::New);
         let mut command = hook_command(context, hooks::CHECK, record.release_of(side), previous)?;
+        // Unlike `run`, `probe` does not log the command's output.
         context.shell.probe(hooks::CHECK, &mut command)
     }
 }
@@ -144,6 +145,7 @@ fn download_and_unpack(
 
     context.shell.log("unpacking");
     create_folder(partial, 0o755)?;
+    // With `InsideWithHint`, a link that leaves the archive is an error, which suggests `--outside-links`.
     let links = if release.outside_links {
         LinkPolicy::Anywhere
     } else {

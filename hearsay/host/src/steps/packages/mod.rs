@@ -7,6 +7,10 @@
 //! A *patch* installs pending upgrades, and a *restore* undoes an update. A *release* describes what an update
 //! installs, and a record's *findings* are what its prepare step has found out. A *ticket* identifies an update. The
 //! *pool* keeps the files of installed packages for later updates.
+//!
+//! The module `needs` chooses the changes that a restore can undo without breaking other packages, and `tracked`
+//! updates the recorded version of a package when another update changes it. The imported `module` handles kernel
+//! modules, and `own` the update of Hearsay's own package.
 
 mod apt;
 mod dnf;
@@ -182,6 +186,7 @@ impl Packages {
             file: given.map(|package| store.file(Side::New, &package)),
             offered: Vec::new(),
         };
+        // `fill_new` lets the manager choose the changes, and stores their new files. `fill_old` stores the old ones.
         let may_refresh = true;
         let mut changes = store.fill_new(context, &wanted, may_refresh)?;
         if !changes.iter().any(|change| is_wanted(&change.new)) {
@@ -243,6 +248,7 @@ impl UpdateKind for Packages {
         new: &Release,
         current: Option<&Record>,
     ) -> Result<Findings, String> {
+        // With the variable `DPKG_ROOT`, the agent manages the packages below that folder instead of the machine's.
         if !uses_dpkg_root() {
             require_programs_and_root(new, &self.0.tools())?;
         }
@@ -325,6 +331,7 @@ impl UpdateKind for Packages {
     }
 
     fn adopt_installed(&self, context: &mut StepContext, record: &Record) -> Result<(), String> {
+        // The wanted version was installed already, so the package is only marked as requested.
         self.mark_own_package(context, &record.release, false)
     }
 

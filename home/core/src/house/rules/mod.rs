@@ -5,7 +5,10 @@
 //!
 //! A point is one value of a device. A goal is a value that a rule with `keep` tries to set until the device confirms
 //! it, and ticks are milliseconds on the monotonic clock. A report is *fresh* if the device has just sent it, and
-//! *replayed* otherwise, like a retained MQTT message.
+//! *replayed* otherwise, like a retained MQTT message. A rule's `when` is the condition that triggers it.
+//!
+//! The module `reached` watches the goals that have been reached, and `units` stops a rule if a point that it uses
+//! changes its unit.
 
 mod actions;
 mod entry;
@@ -162,6 +165,7 @@ impl RuleEngine {
             if entry.rule.keep {
                 for target in entry.steps.iter().filter_map(Action::target) {
                     add_user(&target.device, &target.point, PointUse::Goal);
+                    // Setting a point of a lamp may also turn the lamp on, so the rule uses its on/off point too.
                     if let Some(lamp) = house.lamp_turned_on_by(target) {
                         add_user(&target.device, &lamp, PointUse::Goal);
                     }

@@ -164,6 +164,7 @@ mod tests {
         let old = [entry("base", "1", "")];
         let changes = new.map(|package| PackageChange::adding(Package::new(package.name, "2", "all")));
 
+        // This calls the closure repeatedly, each time without the changes whose packages it said must be kept.
         let (undone, _) = split_undoable("client", changes.iter().collect(), |undone| {
             let is_undone =
                 |package: &PackageRelations<'_>| undone.iter().any(|change| change.new.name == package.name);
