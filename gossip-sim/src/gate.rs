@@ -156,6 +156,7 @@ impl Measurement {
     pub fn of(plan: &ExtendedPlan, seeds: u64, threads: usize, show_progress: Show) -> Result<Self, GateError> {
         let keys = keys_of(plan);
         let mut plan = plan.clone();
+        // This skips the time before the first event, which only serves to measure the idle traffic.
         plan.extensions.idle = netem::spec::Span::default();
         let planned_events = plan.events().count;
         let limit_ns = plan.events().limit.get().as_nanos() as u64;
@@ -166,6 +167,8 @@ impl Measurement {
             meter.update(done as f64 / seeds as f64, &format!("{done} of {seeds} seeds"));
 
             let out = tempfile::tempdir()?;
+            // A `Sweep` simulates all runs of the plan. Its result is temporary, so it records neither the commit nor
+            // the text of the plan.
             let mut sweep = Sweep::new(&plan, Build { commit: String::new(), dirty: false });
             sweep.threads = threads;
 

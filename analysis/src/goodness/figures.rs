@@ -47,6 +47,7 @@ pub fn times(setting: &str, cells: &[&Cell]) -> Result<Figure, PlotError> {
 /// Returns the model's median time until all nodes know an event. Returns `None` if the model has no finite prediction
 /// for this run.
 fn predicted_median_ms(cell: &Cell) -> Option<f64> {
+    // Each test compares one measured quantity with the model's prediction.
     let test = cell
         .tests
         .as_ref()
@@ -130,6 +131,7 @@ fn paint_times(area: &crate::plot::style::Area<'_>, cells: &[&Cell]) -> Drawn {
             let model: Vec<(f64, f64)> = same_backend
                 .filter_map(|(cell, _)| Some((x(cell.size), y(predicted_median_ms(cell)?))))
                 .collect();
+            // The dashes are 12 pixels long, with gaps of 8.
             chart.draw_series(DashedLineSeries::new(model, 12, 8, stroke(color, 3)))?;
         }
 

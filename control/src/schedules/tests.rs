@@ -119,6 +119,8 @@ fn overlaps_refusals_and_interruptions_are_skips_unless_somebody_asked() {
 
     progress.poll(now(2), &Hourly, IDLE);
     assert_eq!(progress.poll(now(3), &Hourly, IDLE), [], "the claim comes first");
+    // The key has the schedule's id and the due time in seconds. `Lost` means that the attempt was interrupted, and
+    // that no job has this key.
     assert_eq!(progress.claim().unwrap().key, "schedule-a1-7200");
     assert_eq!(progress.settle(at(0), Outcome::Lost).unwrap().cause, Cause::Interrupted);
     progress.poll(now(3), &Hourly, IDLE);

@@ -60,6 +60,7 @@ impl World {
                     let text = match message {
                         ToHost::Order(order) => format!("order {}", order.number),
                         ToHost::Cancel(order) => format!("cancel {order}"),
+                        // The host may delete the order, because the server has saved its result and log.
                         ToHost::Forget(order) => format!("forget {order}"),
                         other => panic!("only the driver sends {other:?}"),
                     };

@@ -65,6 +65,7 @@ impl<A: Address> Node<A> {
         self.count_evicted(evicted);
 
         self.shrink_members(&old);
+        // This limits the log of membership changes that readers poll.
         self.members.changes_mut().set_max(config.changes_max);
         if config.name_index != old.name_index {
             self.members.set_name_index(config.name_index);

@@ -48,6 +48,7 @@ impl NameWaits {
             return !self.early_states.get(&owner.addr).is_some_and(has_waited);
         }
 
+        // The name is part of the metadata, whose version is 0 until the member has published any.
         owner.metadata_version == 0 && self.unnamed.contains_key(&owner.addr)
     }
 

@@ -216,6 +216,7 @@ impl<'a> ChaosRun<'a> {
             self.run_for(self.tick_interval);
         }
 
+        // This tells the checkers that all nodes agree from now on.
         let now = self.now();
         self.suite().world_mut(now).set_settled();
         Some(now - begin)

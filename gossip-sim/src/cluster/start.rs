@@ -87,6 +87,7 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
                 self.host(original).address == original,
                 "a twin of a host that has its own address"
             );
+            // The original and its twin take turns in receiving the datagrams for their address.
             let is_twins_turn = false;
             self.twins.insert(original, (id, is_twins_turn));
         }
@@ -105,7 +106,9 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
             is_up: false,
             has_left: false,
             address: options.twin_of.unwrap_or(id),
-            // The time `u64::MAX` means never. `last_sent` is a time and the datagram's number at that time.
+            // `timer_at` is the time of the host's timer event in the simulation's queue, and `timeout_at` that of the
+            // node's next timeout. `last_sent` is a time and the datagram's number at that time. `u64::MAX` means
+            // never.
             timer_at: u64::MAX,
             timeout_at: u64::MAX,
             last_sent: (u64::MAX, 0),

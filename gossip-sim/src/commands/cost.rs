@@ -54,6 +54,7 @@ pub(crate) fn run(arguments: &CostArguments) -> Result<ExitCode, String> {
                 path.display()
             ));
         }
+        // `idle` is the time before a run's first event, in which the idle traffic is measured.
         if plan.extensions.idle.get().is_zero() {
             return Err(format!(
                 "{}: idle traffic cannot be measured in no time: remove `idle`",
@@ -101,6 +102,7 @@ fn table_row(plan: &ExtendedPlan, key: &RunKey, clusters: &[&ClusterCost]) -> Ve
         Estimate::mean(&samples)
     };
     let time = mean(|cluster| median(cluster.all_know_ms.clone()));
+    // This is the 95 % interval of the mean, by Student's t-distribution.
     let (low, high) = if time.value.is_finite() {
         time.interval(t_95(clusters.len() - 1))
     } else {

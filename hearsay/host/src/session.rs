@@ -52,6 +52,7 @@ pub(super) async fn run(identity: &HostIdentity, address: String, order_thread: 
             status.message().clone_into(&mut last_error);
             warn!(server = identity.token().server, "no session: {last_error}");
         }
+        // `PermissionDenied` means that the server has removed this host.
         if status.code() == Code::PermissionDenied && order_thread.send(SessionEvent::Removed).await.is_err() {
             return;
         }
@@ -124,6 +125,7 @@ pub(super) async fn connect(token: &JoinToken) -> Result<ControlClient<Channel>,
 
 /// Like [`connect`], but returns a channel that can be used for any of the server's gRPC services.
 pub(super) async fn open_channel(token: &JoinToken) -> Result<Channel, Status> {
+    // The certificate of every server has the same name, whatever the server's address.
     let tls = ClientTlsConfig::new()
         .ca_certificate(Certificate::from_pem(token.certificate_pem()))
         .domain_name(SERVER_NAME);

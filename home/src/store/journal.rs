@@ -13,6 +13,7 @@ use crate::uplink::sender::BatchBuilder;
 impl Store {
     /// Returns the id of the journal and the position. Creates the journal if there is none.
     pub(crate) fn journal(&self) -> Result<(String, i64)> {
+        // The columns are the key of the table's only row, the journal's id and the position.
         self.connection.execute(
             "INSERT OR IGNORE INTO journal VALUES (1, lower(hex(randomblob(16))), 0)",
             [],

@@ -5,6 +5,8 @@
 //! standby connects to a master that runs with `--await-nodes`, and both prove that they know a shared token. The
 //! master then has each standby start, kill and restart its node, so a plan runs as it does on one machine. The token
 //! never crosses the network, but the connections are not encrypted.
+//!
+//! `awaited` is the master's side, and `host` is the standby's side.
 
 mod awaited;
 mod host;

@@ -132,6 +132,7 @@ impl App {
                 "there is no {noun} {id}: `hearsay {noun} {list}` lists them"
             )));
         }
+        // All patches are stored under the component name `patch::NAME`.
         let is_patch = name.as_deref() == Some(patch::NAME);
         if is_patch != (family == RouteFamily::Patches) {
             return Err(missing(format!(

@@ -56,6 +56,7 @@ fn restore_sample(data: &Path) -> Value {
         &fs::read_to_string(format!("{SAMPLE_FOLDER}/database.sql")).unwrap(),
     );
     for (job, host, _) in SAMPLE_LOGS.iter().filter(|(.., text)| !text.is_empty()) {
+        // The layout is `logs/JOB/STAGE/HOST.OFFSET`, with the offset of the file's first byte in the log.
         let log = format!("logs/{job}/1/{host}.0");
         fs::create_dir_all(data.join(&log).parent().unwrap()).unwrap();
         fs::copy(format!("{SAMPLE_FOLDER}/{log}"), data.join(&log)).unwrap();
@@ -107,6 +108,7 @@ async fn assert_responses(client: &ApiClient, stored: &Value) {
 async fn the_data_of_5318529_opens_whole() {
     let data = tempfile::tempdir().unwrap();
     let stored_events = restore_sample(data.path());
+    // The migration keeps the database of schema 1 under this name, so it has to set this file aside.
     fs::write(data.path().join("hearsay.db.1"), "an earlier copy").unwrap();
     let server = Server::start(sqlite_config(data.path())).await.unwrap();
     let client = log_in_as_sample(&server).await;

@@ -167,6 +167,8 @@ impl Roster {
                 let address = member_address(host)?;
                 self.last_id += 1;
                 chosen_ids.push(self.last_id);
+                // A new member's data folder is not initialised yet, and it has not missed a promotion (`behind`).
+                // Without a `folder` of its own, its folder is named after its role.
                 self.members.push(Member {
                     host: host.name.clone(),
                     role: role.clone(),

@@ -1,6 +1,6 @@
-//! Checks the keys of an experiment plan that are stored in [`Extensions`](super::Extensions). Each violation carries
-//! the path of the offending value in the plan file. A *setting* is one of the named variants, such as a set of faults,
-//! that the plan compares.
+//! Checks the keys of an experiment plan that `Plan` has no fields for, and that are therefore stored in
+//! [`Extensions`](super::Extensions). Each violation carries the path of the offending value in the plan file. A
+//! *setting* is one of the named variants, such as a set of faults, that the plan compares.
 
 use std::time::Duration;
 

@@ -101,7 +101,7 @@ pub(super) struct Replicator {
     response_interval_end: Instant,
     /// The number of datagrams sent as responses in that interval.
     responses_sent: usize,
-    /// The `Want` requests that wait for the next interval, by requester and owner.
+    /// The requests for a state's records (`Want`) that wait for the next interval, by requester and owner.
     deferred_wants: KeyedQueue<StateRank, (SocketAddr, SocketAddr)>,
     /// The copies of states that other members are fetching from this agent.
     pins: PinnedStates,
@@ -159,6 +159,7 @@ impl Replicator {
         if has_changed {
             self.written_at = view.now;
             self.store.changed.insert(before.owner);
+            // The last argument is the source of the change, which here is the owner itself.
             self.queue_news(before.owner, before.rank(), before.owner);
         }
         if needs_compaction {
@@ -175,7 +176,8 @@ impl Replicator {
             .map(drop)
     }
 
-    /// Handles the messages in a datagram from a live member.
+    /// Handles the messages in a datagram from a live member. `Have` announces that the sender holds a state, which
+    /// with `is_news` is to be fetched and forwarded. A `Segment` carries records of a state.
     fn receive(&mut self, view: NodeView<'_>, from: SocketAddr, bytes: &[u8]) {
         let mut reader = Reader::new(bytes);
         while !reader.rest().is_empty() {
@@ -206,6 +208,8 @@ impl Replicator {
             _ if self.is_unused() => return,
             Event::MemberChanged { addr, state, reported_by, .. } => {
                 self.successor = None;
+                // The digest is a hash of all heads that this agent holds. Without `reported_by`, this agent has
+                // noticed the member itself, and then always sends it.
                 if state == MemberState::Alive {
                     self.greet_with_digest(view, addr, reported_by.is_none());
                 }

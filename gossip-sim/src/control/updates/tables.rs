@@ -49,6 +49,7 @@ impl UpdateTables {
     /// Returns the later updates of the same name, and the later patches, that share a host with this one.
     pub(super) fn later_updates(&self, id: JobId) -> Vec<SavedUpdate> {
         let shares_host = |other: JobId| self.hosts(other).any(|row| self.hosts[&id].contains_key(&row.host));
+        // The simulation has only one component, so all updates that are not patches have the same name.
         let is_related = |other: &Update| other.release.is_patch() || !self.updates[&id].release.is_patch();
         let later = self.updates.range(id + 1..).map(|(_, other)| other);
         later

@@ -157,6 +157,7 @@ impl BatchPrinter {
             let tail = String::from_utf8_lossy(&self.withheld_tail);
             let last_lines: Vec<&str> = tail.lines().rev().take(TAIL_LINES_MAX).collect();
             for line in last_lines.into_iter().rev() {
+                // `prompt` writes to standard error without a prefix.
                 output::prompt(format_args!("  {}\n", escape(line)));
             }
         }

@@ -110,7 +110,8 @@ pub(super) fn recover(put: &Put, order_folder: &Path) -> Result<(), String> {
         return Ok(());
     }
 
-    // The recovery sets this if the undone change had created the destination.
+    // `journal` is the record of the change that the dead runner has left in its lock. The recovery sets `is_new` if
+    // the undone change had created the destination.
     let mut is_new = false;
     match TargetLock::clear_abandoned(&anchor, |journal| {
         plan::recover_abandoned(&anchor, journal, &mut is_new)
@@ -248,6 +249,7 @@ impl UnpackedArchive {
         let links = if put.outside_links {
             LinkPolicy::Anywhere
         } else {
+            // The hint in the error is that `--outside-links` allows links that lead out of the archive.
             LinkPolicy::InsideWithHint
         };
         unpack::unpack_with(&archive, &content, links)?;

@@ -66,6 +66,7 @@ fn both_formats_give_the_same_groups() {
 
     assert_eq!(read(YAML).unwrap(), resolved);
 
+    // A lookalike is an empty group whose name differs from that of a group with hosts only in case or punctuation.
     let mistyped = read(&YAML.replace("{web:", "{Web:")).unwrap();
     assert_eq!(
         Vec::from_iter(mistyped.lookalikes()),

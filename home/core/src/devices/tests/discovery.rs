@@ -170,6 +170,7 @@ fn a_second_claim_waits_and_then_takes_over() {
 
 #[test]
 fn components_share_options_and_can_be_removed() {
+    // `cmps` stands for `components`, `p` for `platform` (the kind of entity), and `cdevs` for `child_devices`.
     let describe = |b| {
         json!({"dev": {"ids": "box"}, "stat_t": "s", "cmd_t": "c", "avty_t": "up", "avty_tpl": "{{ value | lower }}",
             "cmps": {"a": {"p": "switch", "name": "A"}, "b": b, "c": {"p": "vacuum", "name": "C"}},
