@@ -80,8 +80,8 @@ fn simulated_event_count(size: u32) -> usize {
 }
 
 impl Study {
-    /// Measures all runs of `experiment`. An `Experiment` lacks the plan's extensions, such as a setting's own protocol
-    /// or program. Use [`Analysis`](crate::result::Analysis) to take them into account.
+    /// Measures all runs of `experiment`. An `Experiment` does not hold all parts of a plan: it lacks a setting's own
+    /// protocol or program, for example. Use [`Analysis`](crate::result::Analysis) to take them into account.
     #[must_use]
     pub fn of(experiment: Experiment) -> Self {
         let extras = LogExtras::without_extensions(&experiment.manifest);
@@ -246,6 +246,7 @@ fn simulate_events(model: &Model, calls: &[u32], seed: u64, name: &str) -> Vec<[
     (0..simulated_event_count(size as u32))
         .map(|_| {
             let reached_ms = model.spread(calls, &mut rng);
+            // Only `expected` and `reached_ms` matter for the times of the shares.
             let curve = crate::curves::Curve {
                 event: 0,
                 expected: size,

@@ -3,6 +3,10 @@
 //!
 //! Nothing in this crate does IO, reads a clock or draws random numbers. The server drives the [`engine`], stores the
 //! engine's rows in a database, and talks to the agents on the hosts with the messages of [`session`].
+//!
+//! `fleet` wraps the engine, and builds updates, services and batches from its jobs. `host` is the agent's side, which
+//! accepts tasks and reports on them, and `installer` has the steps of an update on one host. `services` installs and
+//! operates clustered software such as ZooKeeper.
 
 pub mod engine;
 pub mod fleet;

@@ -35,6 +35,8 @@ pub(crate) struct Network {
 impl Network {
     /// Sends a datagram of the core. A failure to send to a live member or a seed causes a warning.
     pub(crate) fn send(&mut self, now: Instant, node: &Node<SocketAddr>, to: SocketAddr, datagram: &[u8]) {
+        // The route is the source address to send from. The datagram gets an envelope if this agent holds a ticket from
+        // the receiver.
         let (route, bytes) = self.paths.wrap(node.local(), to, datagram);
         // Other failures are ignored: a full send buffer is ordinary loss, and a non-member's address may be spoofed.
         if let Err(error) = self.socket.send(route, to, bytes)

@@ -97,6 +97,8 @@ fn verdicts_sheet(verdicts: &[Verdict], unfinished: &[Unfinished]) -> Sheet {
     let verdict_of = |row: &Unfinished| verdicts.iter().find(|verdict| verdict.unfinished.key == row.key);
     let count = |row: &Unfinished, side: usize| Cell::part_of(row.counts[side].unfinished, row.counts[side].events);
 
+    // Each column has a heading, which is empty if the column is only in the CSV file, and the names of its CSV
+    // columns. `add_if_any` leaves a column off the page unless a cell has a value.
     SheetBuilder::new(unfinished.iter().collect())
         .add("", "size", |row| Cell::integer(row.key.size as usize))
         .add("run", "setting", |row| {
@@ -209,6 +211,7 @@ pub fn verdict(comparison: &Comparison, run: &RunComparison) -> String {
         ms(run.area.by_chance_ms)
     );
 
+    // `t50` and `t100` are the times until half and all of the nodes know an event.
     for time in run
         .times
         .iter()

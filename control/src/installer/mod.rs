@@ -7,7 +7,12 @@
 //! the simulator can interleave steps, and kill one by dropping it.
 //!
 //! A [`Record`] is written before anything changes, and again after the changes are durable. Installing happens at most
-//! once, and restoring may be repeated. A record *stands* if its version was installed and has not been undone.
+//! once, and restoring may be repeated. A record *stands* if its version was installed and has not been undone. It is
+//! `Dropped` if its update changed nothing or was replaced by a forced one, and its findings say `is_identical` if
+//! exactly its release was installed already.
+//!
+//! `succession` compares a new release with the one that the host has, and `tracker` follows the health of components
+//! between updates.
 
 mod health;
 mod record;
@@ -80,6 +85,7 @@ pub async fn prepare(host: &mut impl Surroundings, ticket: &Ticket, release: &Re
     let release = &succession::successor_release(host, current.map(|record| &record.release), release)?;
 
     let mut record = Record {
+        // An older agent would ignore the newer fields, so such a record gets a format that it refuses.
         format: if release.newer_fields().is_empty() {
             FORMAT
         } else {

@@ -180,10 +180,13 @@ enum LineContents<'a> {
         name: Option<&'a str>,
         #[serde(flatten)]
         payload: Payload<'a>,
+        /// The deadline for answering a query, in milliseconds since 1970.
         #[serde(skip_serializing_if = "Option::is_none")]
         ends_at: Option<u64>,
     },
+    /// Lines or events are missing here.
     Gap {
+        /// Their number, or `None` if the agent was restarted in the meantime.
         missed: Option<u64>,
     },
 }

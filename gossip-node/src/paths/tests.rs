@@ -3,6 +3,10 @@
 //!
 //! An envelope wraps a datagram with its sender's advertised address. A ticket, which a handshake issues, proves that
 //! address. Agents of wire version 1 know neither.
+//!
+//! A handshake begins with a `Hello`. It is answered by a `Welcome` with a ticket, which goes to the advertised
+//! address, and by a `Seen` without one, which goes to the source address. `Grant` gives the called agent its ticket,
+//! and `OtherKeys` refuses an agent whose encryption keys differ.
 
 use gossip_core::wire::{Encoder, Item, Message, Sender, Update};
 use gossip_core::{Claim, Command, Config, Input, InputError, Key, MemberTable, Setup};
@@ -136,6 +140,7 @@ fn handshake(kind: HandshakeKind, from: SocketAddr, called: SocketAddr) -> Vec<u
     let cluster = Config::lan().cluster;
     let message = Handshake {
         kind,
+        // Addresses are translated between the two agents, so they use envelopes.
         flags: FLAG_TRANSLATED,
         cluster,
         from,
@@ -191,6 +196,7 @@ fn spoofed_and_damaged_packets_draw_at_most_three_times_their_bytes_and_change_n
             let mut damaged = packet.clone();
             damaged[at] ^= 2;
             for bytes in [&packet[..=at], &damaged] {
+                // This asserts that reading accepts only bytes that writing produces.
                 wire::check(bytes);
                 assert!(
                     host.receive(NOW, address(9), bytes).concat().len() <= 3 * bytes.len(),

@@ -166,11 +166,13 @@ fn of_two_conflicting_changes_at_most_one_succeeds() {
 
 #[test]
 fn secrets_need_authentication_and_encryption() {
+    // The line `plain accepted` makes n2 accept unencrypted datagrams.
     let (_folder, paths) = create_key_files([
         KEY32_LINE,
         &format!("{KEY32_LINE}2 {}\nplain accepted\n", "5a".repeat(32)),
     ]);
     let cluster = start_cluster(&paths);
+    // The last argument of `serve` is the token that clients need.
     let tokenless_server = cluster
         .runtime
         .block_on(serve(&cluster.agents[0].0, ANY_LOCAL_PORT, None))

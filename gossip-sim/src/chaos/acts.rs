@@ -74,6 +74,7 @@ pub(super) fn sorted_steps(plan: &Plan) -> Vec<ActStep> {
 /// Returns the number of intermediate steps between the beginning and the end of an act.
 fn part_count(kind: &ActKind) -> u32 {
     match kind {
+        // A swizzle cuts its nodes off one by one, and then reconnects them one by one.
         ActKind::Swizzle { nodes } => 2 * nodes.len() as u32,
         ActKind::Rotate { .. } | ActKind::Crash { back: AfterCrash::OldSnapshot, .. } => 2,
         ActKind::Events { count, .. } | ActKind::Messages { count, .. } => *count,
@@ -257,7 +258,8 @@ impl ChaosRun<'_> {
         self.suite().world_mut(now).record_suspension(node, span);
 
         self.cluster.disconnect(node, span);
-        // With a drift of -999,999 ppm the clock practically stops. `end_act` restores the drift.
+        // With a drift of -999,999 ppm the clock practically stops, and the zero means that it does not jump. `end_act`
+        // restores the drift.
         self.cluster.set_clock(node, -999_999, Duration::ZERO);
     }
 
@@ -556,9 +558,11 @@ impl ChaosRun<'_> {
         for kind in acts {
             match kind {
                 ActKind::Starve { node: starved, most } if starved == node => {
+                    // After each time that it has run, the process pauses for between zero and `most`.
                     self.cluster.starve(node, Duration::ZERO, most.get());
                 }
                 ActKind::Slow { node: slow, service, waiting } if slow == node => {
+                    // Each datagram takes the time `service`, and at most `waiting` datagrams are queued.
                     self.cluster.slow_down(node, service.get(), waiting as usize);
                 }
                 _ => {}

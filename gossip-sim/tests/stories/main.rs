@@ -2,6 +2,10 @@
 //! and checks a guarantee of the protocol or a bug that was found. This file has the helpers that they share.
 //!
 //! Hosts are numbered from 1, so "node 3" is the third. The behaviour of a single node is tested in `gossip-core`.
+//!
+//! `found` has the bugs that random faults have revealed, `lab` compares synchronous rounds with the theory, and `tail`
+//! compares worst cases with release 0.1.2. `limit` tests the rate limit, `narrow` networks that drop long datagrams,
+//! and `trouble` clusters with a single disturbed node.
 
 mod coordinates;
 mod events;

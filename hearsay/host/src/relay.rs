@@ -50,6 +50,7 @@ async fn handle_update(
     let no_server = || Problem::new(503, "no server", "this agent has no server: start it with a join token");
     let data = data.ok_or_else(no_server)?;
 
+    // `at` names the field or header that is wrong.
     let no_token =
         || Problem::new(401, "no valid token", "send an operator's token in this header").at("Hearsay-Token");
     let token = header_text(&headers, "Hearsay-Token")?.ok_or_else(no_token)?;

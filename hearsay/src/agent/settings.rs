@@ -119,10 +119,12 @@ pub(crate) struct ProgramSettings {
     #[cfg(feature = "ssh")]
     pub(crate) ssh_config: Option<PathBuf>,
     // The following fields can be set only through Serf's configuration.
+    /// The secret that clients of Serf's RPC need, in place of `token`.
     #[serde(skip)]
     pub(crate) rpc_auth: Option<String>,
     #[serde(skip)]
     pub(crate) skip_leave_on_interrupt: bool,
+    /// True if the event handlers also get the events that were sent before the agent's first start.
     #[serde(skip)]
     pub(crate) replay_on_join: bool,
     #[serde(skip)]

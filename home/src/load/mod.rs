@@ -85,6 +85,7 @@ type SharedHomes = [Arc<Mutex<SimulatedHome>>];
 
 /// Runs a test, and deletes its homes even after a failure or a signal.
 pub(crate) async fn run(options: LoadOptions) -> Result<(), Error> {
+    // This installs the signal handlers. The future completes at SIGTERM or SIGINT.
     let signalled = server::prepare_process()?;
     let rest = RestClient::new(&options.url, &options.trust)?;
     let test = LoadTest {
@@ -172,6 +173,7 @@ impl LoadTest {
         info!("{count} homes have joined: running for {seconds} s");
         let start = Instant::now();
         let rate = (rate > 0).then(|| f64::from(rate) / f64::from(count));
+        // Setting `running` makes a home produce readings. Without a rate, it fills every batch completely.
         homes.iter().for_each(|home| lock(home).running = Some((start, rate)));
         let mut report = LoadReport {
             homes: homes.len(),

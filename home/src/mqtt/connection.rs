@@ -271,6 +271,7 @@ async fn open_stream(target: &BrokerTarget<'_>) -> io::Result<Box<dyn Stream>> {
             TrustStore::pinned(certificate),
             "The server must be the one that issued the token",
         ),
+        // Without additional certificates, only the system's authorities are trusted.
         None => (TrustStore::new(Vec::new()), "SSL_CERT_FILE can name a private CA"),
     };
     let encrypted = trust.into_connector()?.handshake(&url.host, stream).await;

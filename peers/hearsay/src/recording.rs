@@ -327,6 +327,7 @@ mod tests {
             "the birth does not wait"
         );
 
+        // `release` flushes the recording if that is due. It returns the next delayed datagram, and there is none.
         laboratory.observe(at(2), Step::Input(&LEAVE));
         assert_eq!(laboratory.release(at(250)), None);
         assert_eq!((laboratory.poll_timeout(), entries(&path).len()), (Some(at(251)), 0));

@@ -36,7 +36,8 @@ impl App {
         self.read(move |store| store.webhook(&name)).await?.ok_or(missing)
     }
 
-    /// Returns a webhook without its secret, and with only the origin of its URL.
+    /// Returns a webhook without its secret, and with only the origin of its URL. `text_only` says that the body of its
+    /// messages has only the field `text`.
     fn webhook_view(&self, webhook: &Webhook) -> Value {
         let Webhook { name, events, text_only, author, created_at, .. } = webhook;
         let health::HealthReport { state, problem, .. } = self.webhook_health.report(name);
@@ -164,6 +165,7 @@ pub(super) fn add_metrics(app: &App, text: &mut String) {
         text,
         "webhooks_failing",
         "Webhooks whose last attempt failed.",
+        // The gauge has one value, without labels.
         [(String::new(), failing)],
     );
 }

@@ -108,6 +108,7 @@ pub(crate) fn refusal_to_status(refusal: Refusal) -> Status {
         Problem::Invalid => Status::invalid_argument(detail),
         Problem::Missing => Status::not_found(detail),
         Problem::Conflict => Status::already_exists(detail),
+        // The agent's saved state is a copy or an old backup, so the agent has to cancel its orders.
         Problem::OldAgent => Status::permission_denied(detail),
         Problem::Full => Status::resource_exhausted(detail),
     }

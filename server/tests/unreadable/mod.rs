@@ -85,6 +85,7 @@ async fn a_damaged_database_stays() {
 #[tokio::test]
 async fn a_newer_or_foreign_database_stays() {
     let data = used_data_folder().await;
+    // The table `meta` holds the version of the schema.
     for (sql, problem) in [
         ("UPDATE meta SET value = '1000'", "a newer version"),
         ("UPDATE meta SET value = 'one'", "is not a number"),

@@ -9,8 +9,8 @@ use control::model::job::{JobId, State};
 
 use super::list_item;
 
-/// The rows of batches and items, and the checker's notes about them. The notes are kept here so that restoring a
-/// backup of the database also restores them.
+/// The rows of batches and items, and notes for the *checker*, which verifies the properties of batches during a run.
+/// The notes are kept here so that restoring a backup of the database also restores them.
 #[derive(Debug, Default, Clone)]
 pub(in super::super) struct BatchTables {
     pub(super) batches: BTreeMap<BatchId, SavedBatch>,
@@ -27,6 +27,7 @@ pub(in super::super) struct BatchTables {
 impl BatchTables {
     pub(in super::super) fn apply(&mut self, change: Change) {
         match change {
+            // The request's idempotency key is not stored.
             Change::Add(saved, _) => drop(self.batches.insert(saved.batch.id, *saved)),
             Change::Progress(id, progress) => {
                 let old = &mut self.batches.get_mut(&id).expect("a batch is added first").progress;

@@ -126,6 +126,7 @@ impl UpdateChecker {
                     .mark
                     .replace(mark.clone())
                     .filter(|other_mark| *other_mark != mark);
+                // `scripts` are the maintainer scripts of packages, which outlive a killed step.
                 let is_alone = with_site(hosts, host, |site| {
                     site.software()
                         .scripts
@@ -199,6 +200,7 @@ impl UpdateChecker {
                 let old_files = progress.old_files.clone();
                 let has_begun = progress.has_begun;
                 let is_kept = progress.is_kept;
+                // `unchanged` says that the host had exactly this release already.
                 let is_truthful = !(row.unchanged && has_begun);
                 require("all_or_none", is_truthful, || {
                     format!("update {id} has changed the unchanged {}", row.host)
@@ -253,6 +255,7 @@ impl UpdateChecker {
                 format!("{host} began to install update {id}, and owes nothing")
             })?;
 
+            // The host's row lists its package changes as indices into those of the whole patch.
             let planned = row
                 .packages
                 .iter()

@@ -1,5 +1,6 @@
 //! Recognises alarms, low batteries and dead devices from the descriptions and values of their points. A point is one
-//! value of a device. Only secondary points, such as diagnostic ones, have a `category`.
+//! value of a device, and its `class` is its function, such as `door` or `smoke`. Only secondary points, such as
+//! diagnostic ones, have a `category`.
 
 use super::channel::Alert;
 use super::point::{Description, PointKind, Value};

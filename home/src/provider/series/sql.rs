@@ -5,6 +5,15 @@
 //!
 //! The *module* is the home's process in the household, and a *collector* is the provider's role that talks to modules.
 //! A cursor consists of the id of the module's *journal* (one numbering of its readings) and a reading's number.
+//!
+//! In an insert, `{rows}` stands for any number of rows. Where no columns are named, they are these:
+//!
+//! ```text
+//! home_cursors    home, journal, last
+//! home_readings   series, at, flag, number, text
+//! home_summaries  series, day, hours
+//! home_progress   series, until (the end of the summarised time), progress (JSON)
+//! ```
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Range;
@@ -315,6 +324,7 @@ impl HistoryStore for SqlStore {
 
         // Readings that directly follow their cursor are new, unless the module has been restored from a backup. The
         // faster append is therefore tried first, and an insert that skips duplicates is the fallback.
+        // A batch has the readings with the numbers `after + 1..=last`.
         let all_follow_cursors = batches
             .iter()
             .all(|(_, cursor, batch)| cursor.as_ref().is_none_or(|(_, last)| *last == batch.after));
@@ -639,6 +649,7 @@ impl HistoryStore for SqlStore {
             "deleted the readings that were left of {} points of deleted homes",
             orphans.len()
         );
+        // Scrubbing removes the remains of the deleted rows from SQLite's files.
         sql.scrub(VacuumPolicy::IfSmall).await.map(drop)
     }
 

@@ -147,6 +147,7 @@ async fn prepare(
     feasible(launch.parent.as_deref()).await?;
     let engine = engine::connect().await?;
 
+    // This raises the limits of the machine's neighbour (ARP) table, if the largest cluster needs it.
     if let Some(note) = arp::make_room(launch.size_max).note() {
         notify(&note);
     }
@@ -160,6 +161,7 @@ async fn prepare(
             ));
         }
         None => {
+            // `PARENT` and `PARENT_PEER` name the two ends of a new veth pair.
             let parent = launch.instance.interface(PARENT);
             ip::make_pair(&parent, &launch.instance.interface(PARENT_PEER)).await?;
             parent
