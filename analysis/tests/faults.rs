@@ -135,10 +135,14 @@ fn each_crash_of_a_node_has_its_own_detection_and_curve() {
         "| 2 of 2 killed | yes | node | 2 of 10 events, 2 before all nodes knew of it |",
     );
     assert_contains(&report, "1 of 2 crashes were detected");
+    // The columns are the run, the size, the setting, the node, the survivors, those that declared it dead, and the
+    // milliseconds until the first suspicion, the first declaration and the last one.
     assert_contains(
         &sweep.read_file("tables/crashes.csv"),
         "\n0,4,s,n004,3,0,,,\n0,4,s,n004,3,3,,100,300\n",
     );
+    // The columns are the run, the size, the setting, the departure's index and kind, the node, the survivors, the
+    // seconds since the departure, and the survivors that know of it by then.
     assert_contains(
         &sweep.read_file("departures.csv"),
         "\n0,4,s,0,crash,n004,3,0.000000000,0\n0,4,s,1,crash,n004,3,0.000000000,0\n",

@@ -5,6 +5,8 @@
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
 use gossip_sim::kernel::{Detail, HeavyTail, Options, Spec, Strategy, simulate_chain, simulate_nodes};
 
+/// The measured strategies. The fan-out of `PushPullGrow` grows with the cluster, and the fan-outs of `HeavyTail`
+/// follow a power law with the given exponent.
 const STRATEGIES: [(&str, Strategy); 6] = [
     ("push", Strategy::Push { fanout: 1 }),
     ("push-pull", Strategy::PushPull { fanout: 1 }),
@@ -39,6 +41,7 @@ fn bench_nodes(criterion: &mut Criterion) {
     group.sample_size(10);
 
     for (name, strategy) in STRATEGIES {
+        // `Fast` only counts the calls that can have no effect, and `EveryCall` draws them too.
         for detail in [Detail::Fast, Detail::EveryCall] {
             let spec = Spec { strategy, nodes: 1_000_000, loss: 0.0, seed: 1 };
             let options = Options { threads: 1, detail };

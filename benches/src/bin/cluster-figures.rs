@@ -225,6 +225,7 @@ fn measure_strategies(sizes: &[u32]) {
             Config {
                 strategy: Strategy::PushPull,
                 fanout: Fanout::Fixed(1),
+                // Nodes call in every round, even with nothing to send, so that they get news in the answers.
                 idle_calls: true,
                 ..lan.clone()
             },

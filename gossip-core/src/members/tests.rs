@@ -1,6 +1,10 @@
 //! Tests of `Members`, a node's member table, and of the order in which it chooses members to probe. A slot is the
 //! index of a member's row in the table, a claim is a member's incarnation and state, and the digest is a hash of the
-//! live members. `Members::check` asserts the table's invariants, and `Members::me` is the slot of the node itself.
+//! live members.
+//!
+//! `Members::new` takes the node's address, incarnation and metadata, a hash seed, and an optional shared table. The
+//! last argument of `insert` and `set` is optional metadata. `check` asserts the table's invariants, and `me` is the
+//! slot of the node itself.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -63,7 +67,7 @@ fn the_digest_depends_on_the_members_not_on_the_order_of_changes() {
 
 #[test]
 fn a_shared_table_is_copied_by_the_first_node_that_learns_something_else() {
-    // Each member is given as address, incarnation and metadata. `Members::new` takes these three and a hash seed.
+    // Each member is given as address, incarnation and metadata.
     let shared = MemberTable::new([(5_u16, 0, &b""[..]), (6, 2, b"six"), (7, 0, b""), (6, 9, b"again")]);
     assert_eq!(shared.len(), 3);
 

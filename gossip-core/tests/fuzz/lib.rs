@@ -1,9 +1,12 @@
 //! The fuzz targets of gossip-core. Each is a function that takes bytes and panics when a property is violated.
-//! libFuzzer (`fuzz_targets/`) searches for such bytes, and the tests of gossip-core replay the corpus through the same
-//! functions.
+//! libFuzzer (`gossip-core/fuzz/fuzz_targets/`) searches for such bytes, and the tests of gossip-core replay the corpus
+//! through the same functions.
 //!
 //! A target reads its bytes as a script of choices. Every byte string is a valid script, so mutating a script always
 //! gives another script.
+//!
+//! `decode` tests one datagram, `node` one node that gets forged datagrams, `cluster` a few nodes on a hostile network,
+//! and `sealed` a node that gets encrypted datagrams. `forge` builds the forged datagrams.
 
 pub mod cluster;
 pub mod decode;

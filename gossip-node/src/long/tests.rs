@@ -34,6 +34,7 @@ fn exchange(from: &Identity, to: &Identity, payload: &[u8], damage: usize) -> Re
     };
 
     let (greeting, hello) = SenderHandshake::new(from, ([10, 0, 0, 2], 7400).into(), Bytes::copy_from_slice(payload))?;
+    // The argument of `reply` and of `receipt` is the receiver's verdict, and `Ok(())` accepts the message.
     let (reply, receiving) = match ReceiverHandshake::new(to, &carry(hello)) {
         Ok(greeted) => greeted.reply(Ok(())),
         Err(refusal) => (refusal.cleartext_reply(), None),

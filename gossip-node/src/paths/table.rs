@@ -1,5 +1,5 @@
-//! A bounded map from addresses to values, which records when each value was inserted. `Paths` keeps what it knows
-//! about other addresses in such tables.
+//! A bounded map from addresses to values, which records when each value was inserted. `Paths`, which hides network
+//! address translation from the protocol, keeps what it knows about other addresses in such tables.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

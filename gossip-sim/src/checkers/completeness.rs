@@ -39,6 +39,7 @@ fn check_detected(world: &World, observer: NodeId, gone: NodeId) -> Verdict {
     let (Some(healthy_since), Some(bounds)) = (world.healthy_since(observer), world.bounds(observer)) else {
         return Ok(());
     };
+    // `observed` is the state that the observer last reported for the node, with the time of its last change.
     let (Some(observed), Some(host)) = (world.observed(observer, gone), world.node(gone)) else {
         return Ok(());
     };

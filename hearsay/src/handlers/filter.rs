@@ -67,8 +67,8 @@ impl HandlerFilter {
             .any(|(kind, name)| *kind == event.what && name.is_some() && *name == event.name)
     }
 
-    /// Returns the filter in the syntax of the agent's API. It also selects all changes of membership, which the
-    /// `HandlerRunner` always has to follow.
+    /// Returns the filter in the syntax of the agent's API. It also selects all changes of membership, which the code
+    /// that reads the history and runs the handlers always has to follow.
     pub(crate) fn to_api_filter(&self) -> String {
         if self.0.is_empty() {
             return String::new();

@@ -47,6 +47,7 @@ impl Driver {
                 let result = attempt_delivery(&delivery, time).await;
                 let report = move |driver: &mut Self| {
                     if let Some(error) = driver.house.channels.on_result(&delivery, result, clock::now()) {
+                        // The failure is counted and logged like an exceeded limit.
                         driver.limits.count_exceeded_limit(
                             "notification",
                             format_args!("the channel {}: {error}", delivery.name),

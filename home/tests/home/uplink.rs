@@ -28,12 +28,15 @@ fn live_message(key: &str, n: i64) -> Value {
     let settings = json!({ "version": n + 1, "labels": { "d": { "name": "D", "room": "R" } },
         "rules": { "r": { "when": when, "then": { "device": "d", "point": "p", "value": 0 } } },
         "keys": { server_base::secret::hash(key): { "name": "owner", "role": "owner", "expires_at": 1_i64 << 50 } } });
+    // `boot` identifies the module's start, and `ticks` is its clock. With `full`, the message replaces all points and
+    // values. `catalog` is the number of the last earlier message that changed the descriptions of points. A value
+    // lists its device, point, value, time and availability.
     json!({ "boot": "b", "n": n, "ticks": 7, "version": n + 1, "connected": true, "writable": true, "full": true,
         "catalog": 0, "removed": [["d", "q"]], "points": [point], "values": [["d", "p", 1, 5, true]],
         "commands": [command], "settings": settings })
 }
 
-/// Returns a valid batch with two readings.
+/// Returns a valid batch with two readings. Each lists its device, point, time and value.
 fn readings_batch(n: i64) -> Value {
     json!({ "journal": "1", "after": 0, "last": n + 1, "readings": [["d", "p", 2 * n, 1.5], ["d", "p", 2 * n + 1, 2]] })
 }

@@ -138,6 +138,7 @@ pub(super) fn prepare_resume(job: &mut LaunchJob<'_>, result: &Path) -> Result<C
         ));
     }
 
+    // These are the hashes of the files that the command line of the plan's program names.
     let files = &header.extensions.program_files;
     let changed_file = files
         .iter()

@@ -39,6 +39,7 @@ pub fn back_up(data: &Path, database: Option<String>, file: &Path) -> Result<Bac
     let created_at = wall_time();
     let copy_error = |error| Error(format!("cannot copy the database {location}: {error}"));
     let source = Store::open_source(&location).map_err(copy_error)?;
+    // Rows are unreadable if the key that decrypts them is missing.
     if let Some(lost) = source.find_unreadable().map_err(copy_error)? {
         return Err(Error(format!(
             "a backup would be incomplete, so none is written: {}",
@@ -215,6 +216,8 @@ impl<W: Write> ArchiveWriter<'_, W> {
     /// Returns whether a path below the data folder belongs in a backup.
     fn should_include(&self, path: &Path) -> bool {
         let mut names = path.iter().map(|name| name.to_str().unwrap_or_default());
+        // `artifacts/parts` has unfinished uploads. `logs` and `fetched` have a folder for each job, with its output
+        // and with the files that it has fetched from hosts.
         match (names.next(), names.next()) {
             (Some("lock" | "lost+found" | LAST_DATABASE_FILE | MANIFEST_FILE), _)
             | (Some("artifacts"), Some("parts")) => false,

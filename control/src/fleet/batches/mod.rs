@@ -98,6 +98,7 @@ impl Batches {
             .open
             .values()
             .find(|run| run.needs_items() && !run.can_generate_items())?;
+        // `list` names the batch's list of items in the database. Only items that have never started are read from it.
         let list = run.row.list.clone().filter(|_| run.read_from >= run.progress.fresh);
         Some(Wanted { batch: run.row.id, from: run.read_from, list })
     }
@@ -257,6 +258,7 @@ impl Fleet {
     /// Records an event in the history, and links it to the batch.
     fn record_batch_event(&mut self, now: Now, who: &str, what: &str, id: BatchId, host: Option<&str>, detail: &str) {
         let separator = if detail.is_empty() { "" } else { ": " };
+        // The event belongs to no job.
         self.record_event(now, who, what, None, host, format!("batch {id}{separator}{detail}"));
         self.save_batch(Change::Event(id, self.engine.last_event()));
     }

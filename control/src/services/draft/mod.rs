@@ -116,6 +116,8 @@ impl Draft {
             .iter()
             .find(|service| service.cluster == cluster && service.name == name);
         if let Some(former) = former {
+            // A service is `established` once it was added completely. Until then, `add` may be repeated with the same
+            // stack and members.
             let hosts_and_roles = |members: &[Member]| {
                 members
                     .iter()
@@ -279,7 +281,8 @@ impl Draft {
             .collect()
     }
 
-    /// Returns the deployment with the rendered files in the artifact `config`.
+    /// Returns the deployment with the rendered files in the artifact `config`. `fingerprints` has a hash of the files
+    /// and the software of each member. The revision of a used service changes with what its dependents see of it.
     #[must_use]
     pub fn deployment(&self, config: Digest, fingerprints: BTreeMap<String, String>) -> Deployment {
         let revisions = self
@@ -360,6 +363,8 @@ fn edit_recipe(mut recipe: Recipe, request: &Request) -> Result<Recipe, Refusal>
         }
     }
 
+    // `chosen` has the settings that users have set. The templates pass those with the prefix `CONF` to the software
+    // unchanged.
     if recipe.chosen.keys().filter(|name| name.starts_with(CONF)).count() > SETTINGS_MAX {
         return Err(invalid_request(format!(
             "`settings`: a service may have {SETTINGS_MAX} of {CONF}NAME: unset some"

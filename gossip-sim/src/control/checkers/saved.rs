@@ -15,6 +15,7 @@ pub(in super::super) fn check_message_saved(store: &Store, host: &str, message: 
         ToHost::Order(order) if task(order.number).is_none() => {
             Err(format!("order {} of {host} was sent and not saved", order.number))
         }
+        // `reported_at` is set once the host has reported the task's end.
         ToHost::Forget(order) if task(*order).is_some_and(|task| task.reported_at.is_none()) => {
             Err(format!("{host} may forget order {order}, and its end was not saved"))
         }

@@ -108,6 +108,7 @@ impl UpdateKind for Driver {
     ) -> Result<Findings, String> {
         let kernel = running_kernel();
         let files = ModuleFiles::new(context, ticket, new, &kernel);
+        // This fails if the host cannot replace the module, and returns the identity of the loaded one, if any.
         let old = module::prepare(new, &files.name)?;
 
         let download = context.download(new.artifact.as_ref().ok_or("the release has no module")?)?;

@@ -95,6 +95,7 @@ impl GetArguments {
         spec.options.keep_going = true;
         let tolerated_failures = spec.job.stage[0].tolerate as usize;
 
+        // Fail early if the server is too old to stream a job's progress or to copy folders, or would refuse the job.
         submit::check_can_follow(client).await?;
         if step.is_archive() {
             submit::check_knows_folders(client).await?;
@@ -158,6 +159,7 @@ async fn warn_of_skipped(client: &Client, job: &Job) -> Result<(), Error> {
 
 /// Saves the files of a job that has ended, and prints a line for each host. Returns the number of failures.
 async fn save_all(client: &Client, job: &Job, destination: &Arc<DownloadFolder>, json: bool) -> Result<usize, Error> {
+    // The total number of bytes is unknown, so the bar is a plain counter.
     let bar = bar::new("saving", None);
     let width = job.tasks().map(|(_, task)| task.host.len()).max().unwrap_or(0);
 
@@ -199,6 +201,7 @@ async fn save_all(client: &Client, job: &Job, destination: &Arc<DownloadFolder>,
             Ok(SavedDownload::File { path, size, sha256 }) if json => {
                 json!({ "host": host, "path": path, "size": size, "sha256": sha256 }).to_string()
             }
+            // Two spaces separate the task's state from the reason, and become a colon in JSON.
             Err(error) if json => json!({ "host": host, "error": error.replacen("  ", ": ", 1) }).to_string(),
             Ok(SavedDownload::Archive { path, totals: ArchiveTotals { files, bytes } }) => {
                 let plural = if files == 1 { "" } else { "s" };

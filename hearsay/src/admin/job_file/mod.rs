@@ -83,6 +83,7 @@ pub(super) fn read(path: &Path, values: &[String]) -> Result<(JobSpec, LocalFile
             )));
         }
         let preserves_modes = false;
+        // The closure gets the mode of a private file, and returns the advice for the warning about that file.
         local_files.add(number, &from, file, preserves_modes, options, |mode| {
             format!("set mode = \"{mode:o}\"")
         })?;

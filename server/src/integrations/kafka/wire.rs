@@ -222,6 +222,7 @@ impl BrokerSocket {
         let proof = login
             .prove(&nonce, &challenge)
             .map_err(|reason| TransientError(reason.to_owned()))?;
+        // Only SCRAM has a proof, because PLAIN ends after the first message.
         if let Some(proof) = proof {
             let confirmation = self.authenticate(proof.message.clone()).await?;
             if !proof.is_confirmed_by(&confirmation) {

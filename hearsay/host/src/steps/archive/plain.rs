@@ -200,6 +200,7 @@ impl UpdateKind for PlainArchive {
         }
     }
 
+    /// Returns the paths that the update or its restore replaces.
     fn footprint(&self, _: &mut StepContext, record: &Record) -> Result<Footprint, String> {
         let ReleasePaths { link, releases, .. } = ReleasePaths::from_record(record);
         Ok(Footprint {

@@ -72,6 +72,7 @@ pub(super) fn start(folder: &MemberFolder, release: &Release) -> Result<(), Stri
 pub(in crate::steps) fn supervise(path: &Path) -> Result<(), Failure> {
     let folder = MemberFolder::from_path(path.to_owned());
     let _ = setsid();
+    // If another supervisor holds the lock, `Later` reports that this one has done nothing.
     let _running = lock::try_take(&folder.state_file("running"))?.ok_or(Failure::Later)?;
 
     let reason = run_script(&folder).map_or_else(|error| error, |end| end.to_string());

@@ -241,6 +241,7 @@ pub(super) fn find_exit(shell: &mut Shell, folder: &MemberFolder) -> Result<Opti
     }
 
     let status = field("ExecMainStatus=").parse().unwrap_or_default();
+    // If the guard has refused the start, `run.sh` has not run and so has no exit status.
     let end = if field("ExecStartPre=").contains("status=1") {
         None
     } else if field("ExecMainCode=") == CLD_EXITED {

@@ -87,6 +87,7 @@ impl KafkaPrinter {
             out += &format!("{prefix}[{missing} bytes are missing]\n");
         }
         lines.push(&log.data, &prefix, &mut out);
+        // `last` marks the empty piece that ends the output of a task.
         if log.last {
             lines.finish(&prefix, &mut out);
         }

@@ -217,6 +217,7 @@ fn add_entity(
     }
 
     let category = entity.category(specs.iter().any(|spec| spec.description.writable));
+    // The origin tells this entity apart from others that want the same point ids.
     let origin = Arc::new(entity.origin(address.qualifier));
     for mut spec in specs {
         spec.description.traits.category = category.or(spec.description.traits.category);

@@ -54,12 +54,13 @@ impl RuleEntry {
                         .filter(|record| record.serial == episode.serial)
                         .for_each(|record| record.open += 1);
                 }
-                // Lights are not marked as astray, because a lamp behind a wall switch returns with another value every
-                // day.
+                // The value changed while the device was away, or to that of a command that has already ended. Lights
+                // are not marked as astray, because a lamp behind a wall switch returns with another value every day.
                 ChangeSource::Unknown => {
                     let description = house.description(&target.device, &target.point);
                     *is_astray = description.is_ok_and(|point| point.traits.component.as_deref() != Some("light"));
                 }
+                // A person at the device, or another controller, has made the change, so the goal is dropped.
                 ChangeSource::Device => {}
             }
             *is_astray

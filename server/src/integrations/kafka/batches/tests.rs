@@ -73,6 +73,7 @@ fn message_lines(page: &RecordPage) -> Vec<String> {
     let texts = page.entries.iter().filter_map(|entry| match &entry.body {
         EntryBody::Value(value) => Some(format!("{} {}", entry.offset, String::from_utf8_lossy(value))),
         EntryBody::Unreadable(reason) => Some(format!("{} ({reason})", entry.offset)),
+        // This is a record of an aborted transaction, the marker that ends a transaction, or a tombstone.
         EntryBody::Hidden => None,
     });
     texts.collect()
