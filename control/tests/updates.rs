@@ -4,7 +4,8 @@
 //! An update first prepares on all hosts, then installs, by default on one host at a time, and finally verifies. After
 //! a failure, each host that was told to install *owes* a restore of its old version. The restore is *deferred* while
 //! it cannot be expected soon, and a host asks for it to be repeated later with the exit code `LATER`. A *component* is
-//! the software that an update has installed on a host, and a *patch* is an update of system packages.
+//! the software that an update has installed on a host, and a *patch* is an update of system packages. A host is
+//! *touched* once it was told to install, and *inconsistent* if its version is uncertain.
 //!
 //! An *order* is the numbered message that tells a host to run a task. An update is *settled* once it has ended, or
 //! only waits for deferred restores. In a host's facts, `steps` and `updates` are the versions of these features that
@@ -123,6 +124,7 @@ impl Server {
     }
 
     fn enrol(&mut self, host: &str, key: &str) {
+        // With `replaces`, the enrolment replaces any host that already has this name.
         let enrolment = Enrolment {
             host: host.to_owned(),
             cluster: "web".to_owned(),

@@ -81,6 +81,7 @@ impl Agent {
     /// Fails if the tags take more than 512 bytes, counting two extra bytes for each tag. It also fails if name and
     /// tags together take more than 256 bytes, and a live member runs a release that is too old for that.
     pub async fn set_tags(&self, tags: Tags) -> Result<(), Error> {
+        // With `true`, the tags are announced even if they are unchanged.
         self.update_tags(move |own| own.clone_from(&tags), true).await
     }
 
@@ -230,6 +231,7 @@ impl Driver {
     /// Warns once about a member that cannot see this agent's long tags, because it runs an older release. Such a
     /// member can join after the tags were set.
     pub(crate) fn warn_of_hidden_tags(&mut self, member: SocketAddr) {
+        // A member lacks extensions if it speaks wire version 1, and so drops the messages that fetch tags.
         if self.long_tags.known.contains_key(&self.node.local())
             && self.node.lacks_extensions(&member)
             && self.long_tags.warned.insert(member)

@@ -301,6 +301,7 @@ impl Run {
     /// crash that an application ordered. Returns `None` if the fault is unknown or has no `Action`.
     #[must_use]
     pub fn action(&self, fault: u32) -> Option<Action> {
+        // The faults that applications order are numbered from `APPLICATION_FAULTS` upwards.
         if fault < APPLICATION_FAULTS {
             return self.setting.as_ref()?.faults.get(fault as usize)?.action().ok();
         }

@@ -83,6 +83,7 @@ fn add_plan_rows(extras: &LogExtras, add_row: &mut dyn FnMut(&str, String)) {
     if let Some(network) = &plan.network {
         add_row("network", network.to_string());
     }
+    // An edge file gives the graph of neighbours for the nodes of a setting.
     for summary in extras.plan.describe_edge_files() {
         add_row("topology", summary);
     }

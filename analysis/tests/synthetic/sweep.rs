@@ -23,6 +23,7 @@ pub struct Sweep {
     pub backend: Backend,
     /// The foreign program that the manifest names as the nodes, if any.
     pub node_program: Option<NodeProgram>,
+    /// The lines of the log so far.
     pub script: Script,
     pub folder: TempDir,
 }
@@ -77,6 +78,7 @@ impl Sweep {
         let size = key.size;
 
         for node in 0..size {
+            // The node's records are numbered from 0 again.
             script.restart(node);
             script.record_master(
                 run,

@@ -69,6 +69,7 @@ impl RollbackHistory<'_> {
         };
 
         let concerns_these_hosts = |withdrawn: &&SavedUpdate| {
+            // A host is `Untouched` if it was never told to install.
             let was_changed = |host: &String| {
                 withdrawn
                     .host(host)

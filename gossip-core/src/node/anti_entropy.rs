@@ -379,6 +379,7 @@ impl<A: Address> Node<A> {
             return;
         }
 
+        // Subtracting this node's items leaves a sketch of the difference. `peel` decodes it, if it has enough symbols.
         let mut difference = exchange.symbols.clone();
         self.items_in(bits, buckets)
             .for_each(|item| sketch::subtract(&mut difference, 0, item));
@@ -420,6 +421,7 @@ impl<A: Address> Node<A> {
     fn repair_difference(&mut self, peer: A, difference: &SetDifference) {
         self.anti_entropy.answered = true;
 
+        // An item is requested by a hash of its identity: a member's address, or an event's origin and sequence number.
         let mut wanted: Vec<u32> = difference.added.iter().map(|&item| identity(item)).collect();
         wanted.sort_unstable();
         wanted.dedup();

@@ -18,13 +18,14 @@ impl<A: Address> Node<A> {
     /// # Panics
     /// Panics if an invariant does not hold.
     #[doc(hidden)]
-    #[cfg_attr(debug_assertions, inline(never))] // See the module `precompiled`.
+    #[cfg_attr(debug_assertions, inline(never))] // Lets tests link to the copy in the module `precompiled`.
     pub fn check_invariants(&self) {
         self.members.check();
         self.rumors.check_invariants(&self.config);
         self.check_bounds();
         self.check_failure_detection();
 
+        // `updates` has the slots of the members about which news is still to be gossiped.
         for (slot, _) in self.updates.iter() {
             assert!(
                 self.members.get(slot).is_some(),

@@ -116,6 +116,7 @@ async fn leave_fails_if_nobody_takes_the_events_unless_there_is_nobody() {
         .await
         .unwrap();
     send_burst(stranded.clone(), 3).await;
+    // The error has the number of events that no member has confirmed.
     assert!(matches!(stranded.leave().await, Err(Error::NotHandedOver(3))));
 
     let (single, _) = Agent::start(config("n1", &[])).await.unwrap();

@@ -42,6 +42,7 @@ pub(crate) struct RunArguments {
 }
 
 pub(crate) fn run(arguments: &RunArguments) -> Result<ExitCode, String> {
+    // The header is the manifest in the first line of the result's log.
     let resumed_header = arguments
         .resume
         .as_deref()

@@ -48,6 +48,7 @@ impl<O: Write> Watch for Trace<'_, O> {
         });
     }
 
+    /// Prints a `Request`, which is a command to the node that the type `Command` has no variant for.
     fn on_request(&mut self, number: u64, at: Instant, request: &Request<SocketAddr>) {
         self.write_line(at, || format!("> #{number} {request:?}"));
     }

@@ -50,6 +50,7 @@ pub(super) fn conduct_all<R: Send, E>(
                     let outcome = work(run, gauge);
                     let fraction_done = 1.0;
                     gauge.share(fraction_done);
+                    // The run has ended, so the description of its phase is cleared.
                     gauge.phase("");
                     if sender.send((run, outcome)).is_err() {
                         return;

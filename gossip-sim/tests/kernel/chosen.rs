@@ -57,6 +57,7 @@ fn the_recursion_has_the_rounds_of_the_tree() {
             loss: 0.0,
             seed: 1,
         };
+        // This simulates run number 0. The closure could watch the progress after each round.
         let outcome = simulate_nodes(&spec, 0, &Options::default(), &mut |_, _| {}).unwrap();
         assert_eq!(outcome.reached.all, Some(tree_rounds(nodes).into()), "{nodes} nodes");
     }

@@ -6,7 +6,8 @@
 //! has all that its node has reported.
 //!
 //! A *call* is the gossip message that a node sends to a peer in a round. With `idle_calls`, a node calls even if it
-//! has no news.
+//! has no news. The *fan-out* is the number of calls per round, and `Fanout::Growing` raises it with the size of the
+//! cluster. The counter `syncs_opened` counts the anti-entropy exchanges that a node has opened.
 
 use std::time::Duration;
 
@@ -509,6 +510,7 @@ fn the_traffic_of_applications_alone_spreads_events() {
                 let _ = cluster.command(
                     1 + addr,
                     Command::Send {
+                        // `of` turns the number of a host into its address.
                         to: u16::of(to),
                         payload: Bytes::from_static(b"data"),
                     },

@@ -411,6 +411,7 @@ fn a_datagram_with_the_address_of_a_member_of_another_cluster_does_not_merge_the
     for message in [
         Message::Ping { seq: 1 },
         Message::Join { seq: 1 },
+        // This message asks a node to show that it receives datagrams at its address.
         Message::Prove { seq: 1, echo: 1, to: 2 },
     ] {
         let mut cluster = converged_cluster(1, &Config::lan(), 5);

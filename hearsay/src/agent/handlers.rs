@@ -75,6 +75,7 @@ impl EventHandlers {
         self.handlers.send_replace(handlers.to_vec());
 
         if task.is_empty() && !handlers.is_empty() {
+            // The history is read unfiltered. `with_members` first gives the handlers a join for each live member.
             let options = RunnerOptions {
                 api_filter: String::new(),
                 with_members: true,

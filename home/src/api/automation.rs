@@ -2,6 +2,9 @@
 //!
 //! The routes are the same at a module, which runs one household, and at a provider, which gives many homes access from
 //! outside. The trait `HomeAccess` hides the difference.
+//!
+//! Release 0.1.2 knows only level 1 of the settings format, which has *basic* rules: one comparison, one command and no
+//! options. Other rules need level 2, and so do the scenes, the channels and the place in `settings.extended`.
 
 use axum::Router;
 use axum::extract::FromRequestParts;

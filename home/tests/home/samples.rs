@@ -4,8 +4,7 @@
 //!
 //! The samples in `tests/samples/` describe the same home. `a4a1164` in the names of tests is the commit of release
 //! 0.1.2. A sample opens *whole* if none of its content is lost. A *point* is one value of a device, and `LEVEL_POINT`
-//!   is the
-//! id of a meter's point.
+//! is the id of a meter's point.
 
 #[path = "../../../released/answers.rs"]
 mod answers;
@@ -244,6 +243,7 @@ fn the_provider_of_a4a1164_opens_whole() {
 
 #[test]
 fn commands_flags_and_variables_are_still_offered() {
+    // The list would name released commands that have been removed since.
     released::assert_surface(env!("CARGO_BIN_EXE_hearsay-home"), &[]);
 }
 

@@ -33,6 +33,7 @@ pub(crate) struct IncomingFile {
     _claim: PathClaim,
 }
 
+/// Returns the folder of a task, which is `fetched/JOB/STAGE-HOST` in the data folder.
 pub(crate) fn task_folder(data: &Path, task: &Task) -> PathBuf {
     data.join(FOLDER)
         .join(task.job.to_string())

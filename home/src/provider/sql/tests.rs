@@ -22,7 +22,8 @@ const HOUR: Duration = Duration::from_secs(3600);
 /// A query that runs until it is cancelled.
 const ENDLESS_QUERY: &str = "WITH RECURSIVE n (i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) SELECT count(*) FROM n";
 
-/// Opens a database with the empty table `notes`.
+/// Opens a database with the empty table `notes`. The database is named `it`, and the metrics count its failures under
+/// the limit `database`.
 async fn open_sqlite() -> (TempDir, Sql) {
     let folder = TempDir::new().unwrap();
     let sql = Sql::sqlite(&folder.path().join("test.db"), "it", LimitCounters::new(&["database"]));
@@ -205,7 +206,7 @@ impl FakePostgres {
     }
 }
 
-/// Runs `text` as a write, and returns 200 or the status of the error.
+/// Runs `text` as a write without parameters (`Statement::Schema`), and returns 200 or the status of the error.
 async fn write_status(sql: Sql, text: &'static str) -> u16 {
     sql.write(vec![Statement::Schema(text)])
         .await

@@ -3,7 +3,9 @@
 //!
 //! `expect(script, code, end)` runs one of the broker's scripts, and asserts its exit code and the end of its output.
 //! `expect_in` first names the operation that is under way, where `set` changes the service's settings. The code 124
-//! is that of a timeout. The brokers have the IDs 4 and 5.
+//! is that of a timeout. The script `safe` tells whether the broker may stop.
+//!
+//! The brokers have the IDs 4 and 5. `stub_tool(NAME, code)` replaces `kafka-NAME.sh` by shell code.
 
 use std::fs;
 
@@ -157,6 +159,7 @@ fn a_lower_minimum_applies_before_the_first_broker_stops_and_ends_if_it_never_do
     let pair = BrokerPair::new();
     mock_reported_minimum(&pair.second_node, 5, 3, &[3]);
     pair.broker.write("root/applied-minimum", "3\n");
+    // The topic `a` has the replicas 4, 5 and 6, all of which are in sync.
     pair.broker.stub_tool_output(
         "topics",
         &topic_description("a", "min.insync.replicas=2", "4,5,6", "4,5,6"),

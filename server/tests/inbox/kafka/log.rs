@@ -42,6 +42,7 @@ impl PartitionLog {
             self.open_transactions.entry(batch.producer).or_insert(offset);
         }
 
+        // `last_delta` is the batch's last offset, relative to its first.
         self.end += i64::from(batch.last_delta) + 1;
         self.batches.insert(offset, batch);
         offset

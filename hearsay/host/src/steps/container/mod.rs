@@ -103,6 +103,7 @@ impl UpdateKind for ContainerKind {
         };
         if let Some(old) = old.as_ref().filter(|_| !is_identical) {
             if new.inherit {
+                // A volume of the new container could hide data in a mount that it inherits.
                 hidden::check_nested_mounts(context, new, old, &trial)?;
             }
 
@@ -164,10 +165,12 @@ impl UpdateKind for ContainerKind {
         })
     }
 
+    /// Runs instead of `install` if the version is already installed.
     fn adopt_installed(&self, context: &mut StepContext, record: &Record) -> Result<(), String> {
         self.commit(context, record)
     }
 
+    /// Completes an installation whose health check has passed.
     fn commit(&self, context: &mut StepContext, record: &Record) -> Result<(), String> {
         if record.release.prune
             && let Err(error) = images::prune(context)
@@ -259,6 +262,7 @@ impl UpdateKind for ContainerKind {
             ));
         }
 
+        // This saves Docker's count of restarts under the name `/container`, and compares it with the last saved count.
         let has_restarted =
             RestartCounters::for_component(&context.component).observe_count("/container", found.restart_count);
         found.check_health()?;

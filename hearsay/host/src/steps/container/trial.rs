@@ -59,6 +59,7 @@ pub(super) fn compare(
     [old, trial]: [&Container; 2],
 ) -> Result<(ContainerBlueprint, Vec<InheritedItem>), String> {
     let name = trial_name(new, ticket);
+    // A bare container has no options, so it shows which settings come from its image or from Docker itself.
     let old_bare = &inspect_defaults(context, &name, &old.image)?;
     let new_bare = &inspect_defaults(context, &name, &trial.image)?;
 

@@ -60,6 +60,7 @@ pub(super) fn cover_points(entity: &mut Entity<'_>) -> EntityPoints {
         );
     }
 
+    // The point is added only if it has a topic, and an error in its options does not affect the other points.
     entity.add_optional_point(tilt_point);
     Ok(points)
 }
@@ -115,6 +116,7 @@ fn tilt_point(entity: &mut Entity<'_>) -> Result<PointSpec, String> {
     let input = entity
         .input("tilt_status_topic", &["tilt_status_template"])?
         .map(|input| with_travel(input, closed, open));
+    // This reads the options `tilt_command_topic` and `tilt_command_template`.
     let command = entity.command_for("tilt", ValueEncoder::Number(scale))?;
     Ok(percent_point(entity, "tilt", "Tilt")
         .with_inputs(input, ValueDecoder::Number(scale))

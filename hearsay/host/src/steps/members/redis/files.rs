@@ -92,6 +92,7 @@ pub(super) fn summarise(storage: &Path) -> io::Result<Files> {
         // sorts all numbered parts after it.
         let generation = number.map_or(header.made_at, |number| number.saturating_add(1 << 40));
         files.log = Some(Log { generation, length: metadata.len() });
+        // An incremental file holds what the log has gained since its last rewrite. For other parts that is unknown.
         files.appended = if number > Some(0) { metadata.len() } else { 0 };
         files.has_data |= has_data;
 
