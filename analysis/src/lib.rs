@@ -11,6 +11,10 @@
 //! comparison into checks that pass or fail. [`goodness`] compares any number of logs with a theoretical model, and
 //! [`peers`] compares the logs of Hearsay's agent with those of another agent, such as Serf. [`laws`] reads no logs,
 //! but the output of the simulator's kernel, which computes gossip in synchronous rounds.
+//!
+//! `study` computes the measurements of a whole log, and `clusters` the statistics over the repetitions of a run.
+//! `clock` converts the nodes' timestamps to the master's clock. `parts` joins the results of a split experiment, and
+//! `simulated` reads the times of simulated clusters, against which a report checks the real ones.
 
 #![forbid(unsafe_code)]
 

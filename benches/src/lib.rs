@@ -1,4 +1,6 @@
 //! Helpers for the benchmarks: they build `gossip-core` nodes that know many members, and datagrams for those nodes.
+//! The module `sim` serves the benchmarks of the simulator, and `watch` records deaths and deliveries in a simulated
+//! cluster.
 
 pub mod sim;
 pub mod watch;
@@ -125,6 +127,7 @@ pub fn settled_node(size: u32) -> Node<SocketAddr> {
     let mut index = 1;
     while index < size {
         let sender = Sender { incarnation: 0, digest: 0 };
+        // `Members` is the answer to a join, which lists the members of the cluster.
         let (bytes, count) = datagram(sender, &Message::Members, (index..size).map(|index| update(index, 0)));
         node.handle(start, Input::Datagram { from: address(1), bytes: &bytes })
             .expect("a valid datagram");

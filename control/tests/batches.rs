@@ -117,7 +117,7 @@ impl Server {
 
     fn enrol(&mut self, host: &str, cluster: &str) {
         // `last_order` is the highest order number that the agent has accepted, and `used_order` the highest that the
-        // database has for this name.
+        // database has for this name. With `replaces`, the host replaces an existing one of this name.
         let enrolment = Enrolment {
             host: host.to_owned(),
             cluster: cluster.to_owned(),
@@ -270,6 +270,7 @@ fn a_label_sets_the_slots_and_an_exclusive_job_takes_them() {
     server.request_engine(label("1"));
     let job = json!({"exclusive": true, "stage": [{"on": "h1", "exec": {"command": ["job"]}}]});
     let job = serde_json::from_value(job).unwrap();
+    // The request has no idempotency `key`, and so no `former` job that was submitted with the same key.
     server.request_engine(engine::Request::Submit(Submission {
         author: "ivan".into(),
         job,

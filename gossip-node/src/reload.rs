@@ -64,6 +64,7 @@ impl Agent {
             self.check_tags(config.name.clone(), tags).await?;
         }
 
+        // These locks keep out the key changes that this agent coordinates, and those that it applies as a member.
         let _no_key_change = (locks.coordinator.lock().await, locks.member.lock().await);
         let keyring = read_keyring(&Config { data: old.data, ..config.clone() }).await?;
 

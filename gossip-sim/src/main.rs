@@ -76,6 +76,7 @@ fn main() -> ExitCode {
         CliCommand::Seeds(arguments) => commands::seeds::run(&arguments),
         CliCommand::Replay(arguments) => commands::replay::run(&arguments),
         CliCommand::Shrink(arguments) => commands::shrink::run(&arguments),
+        // The string in each of these calls is the command that replays a seed. It is printed after a failure.
         #[cfg(feature = "control")]
         CliCommand::Control(task) => commands::control::run(&task, "control replay", gossip_sim::control::run),
         #[cfg(feature = "control")]

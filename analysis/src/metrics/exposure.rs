@@ -41,6 +41,7 @@ impl FaultExposure {
         timely: &TimelyDeliveries,
         departed: &[DepartedNode],
     ) -> Vec<Self> {
+        // `t0` is the time at which an event started, and `ms` the time until all nodes knew it.
         let spreads = run.events.iter().zip(timely.all_know_ms());
         let spreads: Vec<Period> = spreads
             .map(|(event, ms)| {
@@ -132,6 +133,7 @@ pub(crate) fn applied_periods(experiment: &Experiment, run: &Run, fault: u32) ->
         // A fault that is applied in the network outlasts a restart of its node. The node is therefore identified by
         // its name, because its index in `stays` changes with each restart.
         let name = &experiment.stays[applied.node].name;
+        // A record is `active` if the fault began, and otherwise marks its end.
         if applied.active {
             periods.extend(open_starts.insert(name, *applied).map(unended_period));
         } else {

@@ -32,6 +32,7 @@ fn paint(area: &Area<'_>, setting: &str, runs: &[(u32, &Paths)]) -> Drawn {
         "Hops from the origin to each node",
         &format!("setting: {setting} · first deliveries"),
     )?;
+    // Each legend entry shows a line of width 5. `sequential` picks its colour from a palette for ordered series.
     let entries: Vec<(String, RGBColor, Mark)> = runs
         .iter()
         .enumerate()
@@ -55,6 +56,7 @@ fn paint(area: &Area<'_>, setting: &str, runs: &[(u32, &Paths)]) -> Drawn {
         }
     };
     let percent_label = |share: &f64| format!("{:.0} %", share * 100.0);
+    // For each axis, `label` formats a tick, and `labels` is the approximate number of ticks.
     let mut chart = chart(
         &remaining,
         &Axis {

@@ -54,7 +54,7 @@ pub enum ReportError {
 pub(crate) struct ReportPage {
     /// The blocks so far.
     pub blocks: Vec<Block>,
-    /// The layout of the blocks.
+    /// The layout of the blocks, such as the figures that share a row and the CSV file of each table, by block index.
     pub layout: ReportLayout,
     /// The rows of each CSV file, by its path.
     csv_files: BTreeMap<String, Vec<Vec<CsvValue>>>,

@@ -53,6 +53,7 @@ pub(super) fn collect_warnings(study: &Study, supplement: &StudySupplement) -> V
         ));
     }
 
+    // The band is the range of the simulated clusters' times, against which the report checks the real ones.
     if let Err(NoBandReason::Unusable(reason)) = &supplement.simulated {
         warnings.push(reason.clone());
     }
@@ -90,6 +91,8 @@ fn seldom_met_warnings(study: &Study, supplement: &StudySupplement, group: &Clus
             .count()
             .saturating_sub(1);
 
+        // `met` counts the events that met this fault, and `met_alike` those that met any alike fault. `first_alike` is
+        // the index of the first of these faults.
         let (met, like): (usize, String) = match (sum(|it| it.met), sum(|it| it.met_alike)) {
             // Faults that count together share one warning, which is given for the first of them.
             (_, met_together) if 2 * met_together < events && exposure.first_alike != fault => continue,
@@ -197,7 +200,7 @@ fn run_warnings(study: &Study, run: &Run, metrics: &RunMetrics) -> Vec<String> {
 }
 
 /// Warns of a run's measurements that are complete but may mislead: late deliveries, a flood of suspicions, an unlikely
-/// number of losses, an overloaded machine, or problems of the reflector.
+/// number of losses, an overloaded machine, or problems of the reflector, which injects faults in the network.
 fn distortion_warnings(study: &Study, supplement: &StudySupplement, run_index: usize) -> Vec<String> {
     let run = &study.experiment.runs[run_index];
     let metrics = &study.metrics[run_index];

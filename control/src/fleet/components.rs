@@ -38,7 +38,7 @@ impl Fleet {
         };
 
         // By ticket, `previous` has the host's version before an update, and `unchanged` has the updates that found
-        // their release already installed.
+        // their release already installed. `report` is the host's report on the update whose step ran last.
         for id in self.open_updates_of(host) {
             let ticket = &self.rollouts[&id].row.ticket;
             if let Some(version) = previous.get(ticket) {

@@ -111,6 +111,7 @@ impl Fleet {
 
         let has_prepared = matches!(self.engine.step_of(task), Some(Step::Prepare(_, release)) if release.is_patch())
             && task.state == job::State::Successful;
+        // A host that has prepared a patch must have reported which packages it will change.
         if has_prepared && self.rollouts[&task.job].hosts[&task.host].row.packages.is_none() {
             let reason = format!("{} has not reported its packages: try again", task.host);
             self.fail_update(task.job, reason);
@@ -253,6 +254,7 @@ impl Fleet {
 
     fn end_update(&mut self, now: Now, id: JobId, state: State) {
         let mut hosts = self.rollouts[&id].hosts.values().map(|member| &member.row);
+        // A host is `unchanged` if it had the release installed already.
         let unchanged = hosts.all(|row| row.unchanged || row.state == HostState::Skipped);
         self.change_update(id, |row| {
             row.unchanged = unchanged && state == State::Successful;

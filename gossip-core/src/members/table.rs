@@ -175,6 +175,7 @@ impl<A: Address> SlotTable<A> {
         };
         let before = item(old, known);
         let after = item(claim, metadata.unwrap_or(known));
+        // Toggling removes an item that is in the digests, and adds one that is not.
         if let Some(old_item) = before {
             self.digests.toggle(old_item);
         }
@@ -183,6 +184,7 @@ impl<A: Address> SlotTable<A> {
         }
         self.live_count = self.live_count + u32::from(after.is_some()) - u32::from(before.is_some());
 
+        // Version 0 stands for a member that has published no metadata.
         match metadata {
             Some(Metadata { version: 0, .. }) => _ = self.metadata.remove(&slot),
             Some(Metadata { version, bytes }) => _ = self.metadata.insert(slot, (version, bytes.into())),

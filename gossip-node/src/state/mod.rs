@@ -3,6 +3,10 @@
 //! This file and `watch` connect applications and the driver (the agent's main task) to the `replicator`, a state
 //! machine that makes all decisions. A *head* identifies one version of an owner's state, and a *life* is one run of a
 //! member.
+//!
+//! `own` keeps this agent's state and `store` the replicas of the others, each as a `log` of keys and versions. `fetch`
+//! assembles a state that arrives, and `pins` keeps the copies that are being sent. `naming` hides a state until the
+//! name of its writer is known.
 
 mod fetch;
 mod lag;
@@ -142,6 +146,7 @@ impl Replication {
             ));
         }
 
+        // The replicator takes the Unix time in nanoseconds.
         let replicator = Replicator::new(limits, unix_ms.saturating_mul(1_000_000), seed);
         Ok(Self {
             replicator,
@@ -376,6 +381,7 @@ impl Driver {
     pub(crate) fn obtain_state(&mut self, head: StateHead, source: SocketAddr) -> Result<bool, Error> {
         if self.state.replicator.lacks(&self.node, &head) {
             let now = self.now();
+            // The state is not marked as news, so this agent does not forward it to other members.
             self.state.replicator.on_offer(
                 NodeView { now, node: &self.node },
                 StateOffer { head, source, is_news: false },
@@ -422,7 +428,8 @@ impl Driver {
     pub(crate) fn serve_state(&mut self, now: Instant) -> Option<Instant> {
         let due = self.state.replicator.advance(NodeView { now, node: &self.node });
         while let Some((to, payload)) = self.state.replicator.poll_transmit() {
-            // The error is ignored, because a refused datagram is no worse than a lost one.
+            // `PostService` sends a service message that is not acknowledged. The error is ignored, because a refused
+            // datagram is no worse than a lost one.
             let _ = self.request(Request::PostService { to, payload: payload.into() });
         }
 

@@ -157,6 +157,7 @@ fn a_monitor_gets_the_log_from_its_level_on() {
     let mut access = gossip_node::serf::Access::default();
     let log = gossip_node::serf::Log::default();
     access.log = Some(log.clone());
+    // This lets `force-leave` succeed for an unknown name, as under Serf.
     access.ignore_unknown = true;
     let server = cluster
         .runtime

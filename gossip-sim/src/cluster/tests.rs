@@ -93,6 +93,7 @@ fn run_with_faults(seed: u64) -> (HashingObserver, super::Stats) {
         ..Network::with_latency(latency)
     });
     cluster.set_traffic(Some(Traffic { every: MS(50), len: 64 }));
+    // The application of host 3 gives this answer to every query.
     cluster.set_answer(3, Some(b"yes"));
 
     let now = cluster.now();
@@ -132,6 +133,8 @@ fn a_run_depends_on_its_seed() {
     assert_eq!((hash, stats), run_with_faults(5));
     assert_ne!(hash, run_with_faults(6).0);
 
+    // `Lost` is the network's random loss, `Loss` is that of a host's fault, and `Nobody` means that no process runs at
+    // the destination.
     for cause in [Cause::Lost, Cause::Blocked, Cause::Loss, Cause::Nobody] {
         assert!(stats.dropped_by(cause) > 0, "{cause:?} did not happen: {stats:?}");
     }
@@ -164,6 +167,7 @@ fn all_nodes_notice_a_crash_and_a_restart() {
         cluster.run_for(S(2));
         cluster.crash(3);
 
+        // `deaths` has pairs of the reporting node and the member that it declared dead.
         let took = cluster.run_until(S(60), |cluster| {
             (0..8).filter(|&by| cluster.deaths().contains(&(by, 3))).count() == 7
         });
@@ -315,6 +319,7 @@ fn a_slow_process_needs_time_for_each_datagram_and_loses_too_many() {
     assert_eq!(counts, [1, 2, 3, 4, 4, 4]);
     assert!(cluster.stats().dropped_by(Cause::InboxFull) >= 4);
 
+    // This also ends the effect of `slow_down`.
     cluster.stop_starving(1);
     (0..3).for_each(|n| send(&mut cluster, 0, 1, &[n]));
     cluster.run_for(MS(12));
@@ -420,6 +425,7 @@ fn twins_get_the_datagrams_for_their_address_in_turn() {
 
 #[test]
 fn a_node_with_a_fast_clock_probes_more_often() {
+    // The cluster has the seed 3 and no observer. With `idle_calls`, a node gossips in every round, even without news.
     let mut cluster = Cluster::<u16>::new(3, ());
     let config = Config { idle_calls: true, ..Config::lan() };
     // The second node's clock runs 10 % fast.

@@ -1,5 +1,6 @@
 //! Checks the kernel's Markov chain and its samplers against the exact probability distributions ("laws") from
-//! `exact.rs`.
+//! `exact.rs`. The *kernel* is the simulator's model of gossip in synchronous rounds. `scaled_runs` reduces a number of
+//! runs when the tests run at their small size.
 //!
 //! An occupancy is the number of distinct bins that are hit when balls fall at random into bins. The kernel has three
 //! methods of drawing it, and chooses one by the numbers of balls and bins. `Thrown` throws the balls one by one,

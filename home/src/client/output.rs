@@ -201,6 +201,8 @@ fn device_json(
         .map(|(id, details)| (id, point_json(details)))
         .collect();
     let group = group.map(|group| json!({ "id": group.id, "name": group.name }));
+    // A device is `dead` if its main points are unavailable, or if it is a battery sensor that has long been silent.
+    // `confirm_within` is the milliseconds that its owner allows it to confirm a command.
     let optional = json!({ "group": group, "dead": dead.then_some(true), "confirm_within": confirm_within });
     with_optional(
         json!({ "id": id, "name": name, "room": room, "points": points }),

@@ -150,6 +150,7 @@ fn a_module_logs_and_keeps_the_edits_that_the_provider_displaces() {
     module.flags = flags;
     module.restart();
     await_settings(&provider, &module, &[], &["late", "owner"]);
+    // The log names the file in which the module keeps its displaced settings.
     assert!(module.log().contains("settings.replaced-1"));
 
     api.expect(204, "POST", REPLACED_PATH, &module.api.get(REPLACED_PATH)[0]);

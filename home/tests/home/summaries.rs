@@ -385,6 +385,7 @@ fn the_kind_of_counter_decides_what_a_fall_means() {
     // 8 up to 108, 2 because the return from 0 is no reset, 40 after a reset, and 5 more.
     assert_eq!(total_consumption(&module.api, "meter"), 55.0);
 
+    // These are Home Assistant's abbreviations of `unit_of_measurement`, `device_class` and `state_class`.
     devices.describe(
         "meter",
         LEVEL_POINT,

@@ -158,6 +158,7 @@ impl App {
 
         let found = part.sink.digest();
         if found != sha256 {
+            // A part that cannot be resumed is deleted when it is dropped.
             part.is_resumable = false;
             // Deleting a large file takes a while.
             let _ = spawn_blocking(move || drop(part)).await;

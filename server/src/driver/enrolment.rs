@@ -1,4 +1,5 @@
-//! The driver's handling of enrolment, in which a machine presents a join token to become a host.
+//! The driver's handling of enrolment, in which a machine presents a join token to become a host. The *driver* is the
+//! thread that runs the control plane's state machines and saves their decisions.
 
 use control::engine::{Answer, Enrolment, Problem, Refusal, Request};
 use control::session::grpc::proto;
@@ -12,6 +13,7 @@ impl Driver {
     /// Checks the machine's key and join token, and then asks the engine, the state machine for hosts and jobs, to add
     /// the host.
     pub(super) fn enrol(&mut self, request: proto::EnrolRequest, reply: Reply<Answer>) -> store::Result<()> {
+        // `secret` is that of the join token, `key` is the host's own secret, and `machine` is its machine id.
         let proto::EnrolRequest { secret, name, machine, key, last_order } = request;
         let token_hash = secret::hash(&secret);
         let key_hash = secret::hash(&key);

@@ -109,6 +109,7 @@ impl JobTail {
         }
     }
 
+    /// Returns the time at which there will be items even without a change, because the wait for a log times out.
     fn deadline(&self) -> Option<Instant> {
         self.follower.as_ref()?.deadline()
     }

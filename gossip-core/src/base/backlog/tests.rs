@@ -55,7 +55,7 @@ fn the_search_for_an_item_that_fits_the_last_bytes_ends() {
         }
     });
 
-    // An offer passes over at most `SKIPS_MAX` items that do not fit, and ends at the next one.
+    // An offer passes over at most `SKIPS_MAX` (8) items that do not fit, and ends at the next one.
     assert_eq!(offered, 2 + 9, "two are sent on the way to the ninth that does not fit");
 }
 
@@ -65,7 +65,8 @@ fn items_that_are_queued_again_and_again_do_not_grow_the_queues() {
     (0..10_000).for_each(|turn| backlog.insert(turn % 3));
 
     assert_eq!(backlog.len(), 3);
-    // `entry_count` includes the outdated queue entries that inserting an item again leaves behind.
+    // `entry_count` includes the outdated queue entries that inserting an item again leaves behind. They are dropped
+    // when they outnumber the items by more than `OUTDATED_MAX`.
     assert!(
         backlog.entry_count <= 2 * 3 + OUTDATED_MAX + 1,
         "{} entries",

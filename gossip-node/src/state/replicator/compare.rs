@@ -40,12 +40,14 @@ impl Replicator {
             self.next_digest = Some(next);
             self.store.sweep(view.now, view.node);
             // A pin is a copy of a state that is kept for a member that is fetching it.
+            // It lasts as long as the `FAILURES_MAX` requests without progress after which a transfer is abandoned.
             let pin_lifetime = view.node.config().gossip_interval * u32::from(FAILURES_MAX);
             self.pins.expire(view.now - pin_lifetime);
 
             if let Some(peer) = self.random_peers(view).next() {
                 self.send_digest(view, peer);
                 self.ask_for_departed(view, peer);
+                // The peer confirms this agent's own state now, so that a later leave need not wait for that.
                 self.seek_confirmation(view, peer);
             }
         }
@@ -64,6 +66,7 @@ impl Replicator {
     /// Asks a peer for newer states of some departed members, if this agent keeps such states. Digests omit them,
     /// because members that joined later do not know the departed ones.
     fn ask_for_departed(&mut self, view: NodeView<'_>, peer: SocketAddr) {
+        // A rank orders the states of one owner. `Want` asks for a state that is newer than the rank `after`.
         let departed = self.store.departed_ranks(view.node);
         if !departed.is_empty() {
             let first = self.rng.next_u32() as usize % departed.len();
@@ -127,6 +130,7 @@ impl Replicator {
             heads.rotate_left(first);
         }
 
+        // The heads are not marked as news, so the receiver does not forward these states to other members.
         for (_, head) in heads.into_iter().take(HEADS_MAX) {
             self.send(view, to, &StateMessage::Have { head, is_news: false });
         }

@@ -79,6 +79,7 @@ pub(super) fn check(context: &mut StepContext, record: &Record, side: Side, is_r
     }
 
     context.shell.set_time_limit(CHECK_TIMEOUT);
+    // A probe is a command that must succeed, and whose output is not logged.
     context.shell.probe("the check", &mut command)
 }
 
@@ -117,7 +118,8 @@ pub(super) fn healthy_components(context: &mut StepContext) -> Result<Vec<String
     Ok(healthy)
 }
 
-/// Waits for the neighbours of a restored component to run. Fails if they do not run within the release's `ready` time.
+/// Waits for the neighbours of a restored component to run. Fails if they do not run within the release's `ready` time,
+/// which it allows for becoming healthy.
 pub(super) fn await_neighbours(context: &mut StepContext, record: &Record) -> Result<(), String> {
     let neighbours = Neighbours::load(context, record);
     let deadline = Instant::now() + record.release.ready;

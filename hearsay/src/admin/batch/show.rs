@@ -44,6 +44,7 @@ pub(super) struct Batch {
     pub(super) options: BatchOptions,
     env_file: Option<String>,
     placeholder: Option<String>,
+    /// True if GNU parallel's other replacement strings, such as `{.}`, are replaced too.
     #[serde(default)]
     expand: bool,
     max_failures: Option<u32>,
@@ -58,6 +59,7 @@ pub(super) struct BatchOptions {
     env_names: Vec<String>,
     stdin_bytes: Option<u64>,
     script_bytes: Option<u64>,
+    /// True if the log of a successful command contains only its standard output.
     pub(super) stdout_only: bool,
 }
 

@@ -3,6 +3,9 @@
 //!
 //! An update or patch has the number of its job. Rollbacks and searches for pending packages are jobs too, so the
 //! numbers in these tests have gaps.
+//!
+//! After an installation, the health check must pass within the time `--ready`, and keep passing for `--soak`. Later,
+//! the agent repeats it at the interval `--every`.
 
 use std::fs;
 use std::process::Command;

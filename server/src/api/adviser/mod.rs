@@ -125,7 +125,8 @@ async fn refusal_reason(app: &Arc<App>, account: &Account, job: &Value) -> Resul
         Err(error) => return Ok(Some(format!("it is no valid job: {error}"))),
     };
 
-    // The driver is the thread that owns the server's state machine.
+    // `admit_job` restricts the job to the hosts that the account may operate, and `Call::Plan` is the dry run. The
+    // driver is the thread that owns the server's state machine.
     let plan = async {
         app.admit_job(account, &mut job).await?;
         app.ask_driver(|reply| DriverMessage::Call(Call::Plan(job, options), reply))

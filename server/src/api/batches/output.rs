@@ -82,6 +82,7 @@ pub(super) async fn page(
     let id = saved.batch.id;
     let progress = saved.progress.clone();
     let data = app.data_folder.clone();
+    // Each kind of read has its own share of the database connections.
     let items = app
         .read_in(ReadKind::List, move |store| {
             store.items_with_tasks(id, from.number, PAGE_ITEMS_MAX)

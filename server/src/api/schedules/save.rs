@@ -139,6 +139,7 @@ impl App {
         };
 
         let removed = || Problem::new(403, "not allowed", "the account was removed");
+        // The account's creation time tells the owner from a later account with the same name.
         let owner_since = self.account_created_at(&account.name).await?.ok_or_else(removed)?;
         let now = wall_time();
         let id = match &old {

@@ -102,6 +102,7 @@ impl Partition {
                 result => return Ok(result?),
             }
 
+            // The refreshed metadata list the partitions of each topic that exists.
             if !self.connection.refresh_layout().await?.contains_key(&self.topic) {
                 return Err(TransientError(format!(
                     "there is no topic {}",

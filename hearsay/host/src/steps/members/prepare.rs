@@ -43,6 +43,7 @@ pub(super) fn run(step: &ServiceStep, data: &Path, order: &Path) -> Result<(), S
     let lock = |folder: &MemberFolder| folder.create().and_then(|()| super::await_member_lock(folder, step));
     let _locks = folders.iter().map(lock).collect::<Result<Vec<_>, _>>()?;
 
+    // The last argument is true for the stack, whose files are made readable for the role's user.
     store_archive(&shared, &step.stack, "the stack", true)?;
     if let Some(package) = &step.package {
         store_archive(&shared, package, "the package", false)?;
@@ -85,6 +86,7 @@ pub(super) fn run(step: &ServiceStep, data: &Path, order: &Path) -> Result<(), S
             folder.role_in(&release),
             release.settings_version
         );
+        // The member's record notes that the release's files are stored, and that they came from this bundle.
         record.prepare(&step.config, release);
         site.write(&record)?;
         site.say(&message);

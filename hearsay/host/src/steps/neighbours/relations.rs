@@ -68,6 +68,8 @@ impl SeedUnits {
             &relations,
         );
 
+        // An occasional unit runs for one occasion, such as a timer or a login. A unit that is started on demand, as by
+        // a socket, may exit when it is idle.
         let rule_for = |unit: &Unit| match (parts.contains(&*unit.name), bound.contains(&*unit.name)) {
             _ if !unit.is_active() || unit.is_occasional() || named().any(|named| named.name == unit.name) => None,
             (true, _) if !unit.is_on_demand() => Some(NeighbourRule::Part),

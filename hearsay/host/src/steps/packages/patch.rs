@@ -166,6 +166,7 @@ impl Packages {
         pending: &[Upgrade],
     ) -> Result<WantedPackages, String> {
         let has_names = !choice.packages.is_empty() || !choice.exclude.is_empty();
+        // An empty list of names asks for all installed packages.
         let installed = if has_names {
             self.0.installed(context, &[])?
         } else {
@@ -191,6 +192,7 @@ impl Packages {
             ));
         }
 
+        // A phased upgrade is one that the distribution has not yet released to this host.
         let is_deferred = |upgrade: &&Upgrade| upgrade.phased && !upgrade.security && choice.packages.is_empty();
         let (deferred, chosen): (Vec<&Upgrade>, Vec<_>) = chosen.into_iter().partition(is_deferred);
         for Upgrade { name, new, .. } in deferred {

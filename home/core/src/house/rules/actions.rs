@@ -24,6 +24,7 @@ impl RuleEntry {
         let PointTarget { device, point, value } = match action {
             Action::Set(target) => target,
             Action::Toggle { device, point } => {
+                // The intended value is the one that the point will have once its open commands have had their effect.
                 let is_on = house.intended_value(&device, &point) == Some(&Value::Bool(true));
                 PointTarget { device, point, value: Value::Bool(!is_on) }
             }
@@ -92,6 +93,7 @@ impl RuleEntry {
 
         let title = house.point_title(&command.device, &command.point);
         let target = command.target();
+        // An unconfirmed command still counts as done if its point never reports, or already had the value.
         let detail = match (&command.reason, unconfirmed) {
             (None, _) => None,
             (_, Some(UnconfirmedReason::NeverReports)) => Some(format!("{title}: {NEVER_REPORTS}")),
