@@ -1,5 +1,8 @@
 //! Compares Hearsay's agent with another gossip agent, such as Serf, in experiments with the same plans. It writes the
 //! report of `gossip-analysis peers`, which has the times and costs of both agents, and the ratios of their times.
+//!
+//! A `Sheet` is a table for both the page and a CSV file. `add` takes a column's heading and its CSV names, and
+//! `Cell::new` the text for the page and the numbers for the file. A `Curve` describes the spread of one event.
 
 use std::path::{Path, PathBuf};
 
@@ -99,6 +102,7 @@ impl Peers {
         for (side_index, side) in sides.into_iter().enumerate() {
             for experiment in side {
                 let plan = &experiment.manifest.plan.name;
+                // A run has the size 0 if neither the log nor the plan says which run it is.
                 for run in experiment.runs.iter().filter(|run| run.key.size > 0) {
                     let row = find_or_add_row(&mut rows, plan, &run.key, side_index);
                     rows[row].sides[side_index] = Some(AgentResults::from_run(experiment, run));
@@ -479,6 +483,7 @@ fn seconds_cell(summary: &Summary) -> Cell {
         low: summary.interval.low / 1e3,
         high: summary.interval.high / 1e3,
     };
+    // `censored` counts the infinite times, which stand for something that never happened.
     let never = if summary.censored > 0 {
         format!(" ({} never)", summary.censored)
     } else {

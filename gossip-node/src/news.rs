@@ -1,7 +1,7 @@
 //! Reacts to the events of the core, which is the protocol's state machine.
 //!
 //! Most events become lines (entries) of the history that applications read. Others are passed to the open queries and
-//! calls, or cause warnings.
+//! calls, or cause warnings. `members` handles the events about members.
 
 mod members;
 
@@ -26,6 +26,7 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(5);
 /// The driver's record of what it still has to report in the history or the log.
 #[derive(Debug, Default)]
 pub(crate) struct ReportingState {
+    /// What is needed to report new and returning members.
     arrivals: Arrivals,
     /// The number of events and queries that were dropped because their payload was not in the format that agents
     /// write.
@@ -77,6 +78,7 @@ impl Driver {
             Event::ServiceMessage { from, payload, .. } if payload.first() != Some(&crate::state::STATE_SERVICE) => {
                 self.calls.receive(from, payload);
             }
+            // A member of an older release cannot see this agent's long tags, which do not fit into gossiped metadata.
             Event::Rtt { addr, .. } => self.warn_of_hidden_tags(addr),
             Event::Message { from, payload } => drop(self.append_line(from, EventKind::Message { payload })),
             Event::QueryAnswer { id: EventId { sequence, .. }, from, payload } => {
@@ -109,6 +111,7 @@ impl Driver {
         // If the line that announces this member was held back, it comes first.
         self.introduce_sender(from);
         self.reporting.lines_since_yield += 1;
+        // The origin is the sender's address with its generation, which rises with each noticed restart.
         let details = LineDetails { stamp, origin: Some(self.origin(from)) };
         self.history.push(self.member_name(from), what, details)
     }

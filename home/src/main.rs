@@ -2,6 +2,12 @@
 //!
 //! This file parses the command line and runs a subcommand. A module is the process that runs one household, and a
 //! provider serves many modules. The guides are in `docs/home/`.
+//!
+//! - `module`, `provider`, `homes`, `load` and `client` implement the subcommands, and `store` is a module's database.
+//! - `api` and `server` have the server code that module and provider share, and `uplink` the messages between them.
+//! - `page` is the web UI, `problem` has the APIs' error responses, and `limits` counts exceeded limits.
+//! - `keep` has the flags for how long history is kept, and `folder` the secrets in the data folder.
+//! - `http` is an HTTP client, and `trust` decides which certificates TLS clients accept.
 
 mod api;
 mod client;
@@ -163,6 +169,7 @@ fn the_command_line_is_consistent() {
 
     HomeSubcommand::command().debug_assert();
 
+    // The outline is the small part of the definition that an error shows, so both must report an error alike.
     let report = |mut command: clap::Command| {
         command
             .error(clap::error::ErrorKind::ValueValidation, "wrong")

@@ -1,6 +1,9 @@
 //! Draws the figures of a sweep, an experiment that varies one key of its plan over several values. Each figure shows a
 //! measured quantity against the swept value, with a line for each cluster size and series (a setting as the plan's
 //! file states it, before the sweep varies it).
+//!
+//! `small` has the parts of figures that stay readable on a phone. `qualitative` picks a colour from the palette for
+//! unordered series, and `plain` formats a number without trailing zeros.
 
 use plotters::element::{Circle, PathElement};
 use plotters::prelude::{DashedLineSeries, LineSeries};

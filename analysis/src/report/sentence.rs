@@ -31,6 +31,9 @@ pub(super) fn result_sentence(supplement: &StudySupplement) -> String {
     let mut others = largest_of_each_setting(groups).split_off(1);
     others.sort_by(|a, b| a.all_know_ms().total_cmp(&b.all_know_ms()));
 
+    // `program` is set if the nodes ran something other than Hearsay. `label` is the setting's name as the report shows
+    // it, in which a description of a faulty network replaces the default name. The sentence names the setting if it
+    // has such a description, or if it has a name of its own and there are other settings.
     let mut text = match &largest.program {
         _ if largest.label != DEFAULT_SETTING && (!others.is_empty() || largest.key.setting == DEFAULT_SETTING) => {
             format!("Under {} the median event", quoted_name(largest))
@@ -140,6 +143,7 @@ fn describe_outcome(group: &ClusterGroup) -> String {
         format!("all awake nodes of {size}")
     };
 
+    // In this case, the median event finished in some of the clusters but not in all.
     if let Some(finished) = group.partly_finished() {
         let clusters = group.clusters.len();
         let unfinished = clusters - finished.count;
@@ -151,6 +155,7 @@ fn describe_outcome(group: &ClusterGroup) -> String {
         return format!("{nodes} in time");
     }
 
+    // The 99th percentile is given only if there are enough events for it.
     let tail_label = if group.has_percentile() { "99 %" } else { "slowest" };
     let tail = if group.tail_ms().is_finite() {
         format!("{} ms", ms(group.tail_ms()))

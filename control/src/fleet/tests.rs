@@ -23,6 +23,7 @@ fn fleet_with_job() -> Fleet {
         // Neither the agent nor the database knows of an order (a numbered task) for this host.
         last_order: 0,
         used_order: 0,
+        // The join token does not replace an existing host of this name.
         replaces: false,
     };
     fleet.handle_input(
@@ -40,6 +41,7 @@ fn fleet_with_job() -> Fleet {
         // The database has no earlier job for this request.
         former: None,
     };
+    // 2 is the number of the request, which its answer repeats.
     fleet.handle_input(NOW, Input::Call(2, Call::Submit(submission, options)));
     fleet
 }
@@ -49,6 +51,7 @@ fn one_drain_takes_all_in_the_order_of_the_transaction() {
     let mut fleet = fleet_with_job();
     let event_id = fleet.note(NOW, "olga", "inbox.refused", None, String::new());
 
+    // The job is saved first, then its options (under the job's number 1), and last the event that `note` recorded.
     let Decisions { saves, effects } = fleet.drain().unwrap();
     let [
         Save::Engine(engine::Change::Job(_)),
@@ -80,6 +83,7 @@ fn a_drain_takes_nothing_until_the_fleet_has_its_items() {
     };
     fleet.handle_input(NOW, Input::Batch(3, batches::Request::Start(Box::new(start))));
 
+    // The error names the batch items that the fleet needs from the database. `Input::Items` supplies them by number.
     let wanted = fleet.drain().unwrap_err();
     assert_eq!(fleet.drain().unwrap_err(), wanted);
 

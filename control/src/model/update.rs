@@ -355,7 +355,8 @@ pub struct Preview {
     pub parallel: u32,
     /// The update's hosts. A host's `previous` version is known only if an update installed that version.
     pub hosts: Vec<UpdateHost>,
-    /// Descriptions of the exclusive jobs for which the update would wait.
+    /// Descriptions of the exclusive jobs for which the update would wait. Exclusive jobs that share a host run one
+    /// after the other.
     pub waits_for: Vec<String>,
 }
 

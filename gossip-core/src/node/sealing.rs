@@ -3,6 +3,9 @@
 //!
 //! A *life* is one run of a node. Its random number, the *session*, forms part of each nonce together with a counter.
 //! `life_of` returns the number of restarts that an incarnation shows. A *plain* datagram is not encrypted.
+//!
+//! The keyring's `Plain` setting says whether plain datagrams are `Sent` (and accepted), only `Accepted`, or `Refused`.
+//! The *replay windows* remember each sender's session and counters, so that a repeated datagram is refused.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -303,6 +306,7 @@ mod tests {
             counters(join_datagrams(&mut node, &[2, 3, 4, 5])),
             [COUNTER_MAX - 1, COUNTER_MAX]
         );
+        // `transmits_unsealed` counts the datagrams that were not sent because no counter was left.
         assert_eq!(
             (
                 node.counters().transmits_unsealed,

@@ -33,6 +33,8 @@
 //! The header and the encoded address of the *receiver* are authenticated together with the contents. The address of
 //! the sender is in the key or the nonce. So a sealed datagram is valid for one pair of addresses only, and cannot be
 //! opened if it is sent from or to another address.
+//!
+//! The submodule `authenticate` protects the messages that programs exchange outside the gossip protocol.
 
 mod authenticate;
 

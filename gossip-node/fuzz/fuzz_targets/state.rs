@@ -1,4 +1,4 @@
-//! Target `state`: messages about the state of members.
+//! Target `state`: the messages with which members replicate their keys and values.
 #![no_main]
 #![allow(dead_code, reason = "the agent uses the rest")]
 
@@ -6,5 +6,6 @@
 mod wire;
 
 libfuzzer_sys::fuzz_target!(|data: &[u8]| {
+    // This asserts that decoding accepts only bytes that encoding would produce.
     wire::check(data);
 });

@@ -1,7 +1,8 @@
 //! Long, reliable messages to one member (feature `long-messages`).
 //!
 //! Each message has its own TCP connection, which is encrypted with the Noise protocol. This file has the public
-//! methods and the sending side; `serve` has the receiving side.
+//! methods and the sending side; `serve` has the receiving side. `link` has the connections, `protocol` the state
+//! machines of a transfer, and `inbox` the received messages that wait for the application.
 
 mod inbox;
 mod link;
@@ -121,6 +122,7 @@ impl Agent {
             Err(reason) => return Err(Error::NotDelivered { member, reason }),
         };
 
+        // `on_receipt` returns the receiver's verdict, or `None` if the frame cannot be authenticated.
         let receipt = link.read(SHORT_FRAME_MAX, RECEIPT_TIMEOUT).await;
         match receipt.map(|frame| sending.on_receipt(&frame)) {
             Ok(Some(Ok(()))) => Ok(()),

@@ -106,23 +106,24 @@ impl RpcConnection {
                 UNAUTHENTICATED_BYTES_MAX
             };
             tokio::select! {
-                _ = stopped.changed() => {
-                    let last_records = self.subscriptions.final_batch();
-                    return self.write_response(&last_records).await;
-                }
-                () = sleep_until(handshake_deadline), if !(self.has_handshake && self.is_authenticated) => return Ok(()),
-                request = input.next_request(len_max), if self.pending.is_none() => match request {
-                    Ok(Some((seq, request))) => self.on_request(seq, request).await?,
-                    Ok(None) => return Ok(()),
-                    Err(MalformedRequest { seq, reason }) => return self.write_response(&encode_header(seq, &reason)).await,
-                },
-                outcome = await_pending(&mut self.pending) => self.on_outcome(outcome).await?,
-                Some(bytes) = record_receiver.recv() => self.write_records(&bytes).await?,
-                bytes = self.subscriptions.next_batch() => match bytes {
-                    Some(bytes) => self.write_records(&bytes).await?,
-                    None => return Ok(()),
-                },
-            }
+                            _ = stopped.changed() => {
+                                // These include the events that were held back to be coalesced.
+            let last_records = self.subscriptions.final_batch();
+                                return self.write_response(&last_records).await;
+                            }
+                            () = sleep_until(handshake_deadline), if !(self.has_handshake && self.is_authenticated) => return Ok(()),
+                            request = input.next_request(len_max), if self.pending.is_none() => match request {
+                                Ok(Some((seq, request))) => self.on_request(seq, request).await?,
+                                Ok(None) => return Ok(()),
+                                Err(MalformedRequest { seq, reason }) => return self.write_response(&encode_header(seq, &reason)).await,
+                            },
+                            outcome = await_pending(&mut self.pending) => self.on_outcome(outcome).await?,
+                            Some(bytes) = record_receiver.recv() => self.write_records(&bytes).await?,
+                            bytes = self.subscriptions.next_batch() => match bytes {
+                                Some(bytes) => self.write_records(&bytes).await?,
+                                None => return Ok(()),
+                            },
+                        }
         }
     }
 
@@ -238,6 +239,8 @@ async fn execute_request(agent: Agent, seq: u64, request: RpcRequest, access: Ar
             Err(error) => encode_header(seq, &error.to_string()),
         },
         RpcRequest::Event(event) => {
+            // With `coalesce`, a later event of the same name may replace this one. An offered event is refused after a
+            // timeout if the agent is overloaded.
             let payload = event.payload.unwrap_or_default();
             status_response(seq, agent.offer_event(&event.name, payload, event.coalesce).await)
         }
@@ -251,6 +254,7 @@ async fn execute_request(agent: Agent, seq: u64, request: RpcRequest, access: Ar
         RpcRequest::Stats => body_response(seq, commands::stats(&agent).await),
         RpcRequest::Coordinate(node) => body_response(seq, commands::coordinate(&agent, node).await),
         RpcRequest::ForceLeave(node) => {
+            // With `ignore_unknown`, this succeeds for a name that no member has, as under Serf.
             status_response(seq, commands::force_leave(&agent, node, access.ignore_unknown).await)
         }
         RpcRequest::ListKeys => keys::list(&agent, seq, may_manage_keys).await,

@@ -44,6 +44,7 @@ fn a_cluster_changes_its_preset_node_by_node_without_suspicions() {
 
 #[test]
 fn nodes_keep_their_phases_when_the_interval_changes() {
+    // With `idle_calls`, a node gossips in every round even without news, so the traffic shows when its rounds are.
     let idle = Config {
         idle_calls: true,
         strategy: Strategy::PushPull,

@@ -20,6 +20,7 @@ pub(super) fn router(gateway: Gateway) -> Router {
 async fn metrics(State(Gateway { context, roles, peers, .. }): State<Gateway>) -> Response {
     let totals = &context.totals;
     let mut text = String::new();
+    // `gauge` takes pairs of labels and a value. This gauge has one value without labels.
     gauge(
         &mut text,
         "home_modules",
@@ -43,6 +44,7 @@ async fn metrics(State(Gateway { context, roles, peers, .. }): State<Gateway>) -
         ("commands", "Commands forwarded to modules.", &totals.commands),
     ];
     let values = counters.map(|(name, help, counter)| (name, help, counter.load(Ordering::Relaxed)));
+    // This writes these totals together with the counters of exceeded limits.
     context.limits.write_metrics(&mut text, &values);
 
     web::metrics_response(text)

@@ -140,6 +140,7 @@ mod tests {
         Record { number: 0, at_ns: 0, what }
     }
 
+    /// Returns the key of an event, which consists of its origin's address and the origin's sequence number.
     fn event() -> EventKey {
         EventKey("10.77.0.1:7400#0".to_owned())
     }

@@ -2,7 +2,12 @@
 //!
 //! The fleet is the state machine that decides about hosts, jobs, updates, services and batches. It wraps the engine,
 //! which knows only hosts and jobs. The driver passes messages from other threads to the fleet, and saves its decisions
-//! in one transaction before it sends anything to agents or clients.
+//! in one transaction before it sends anything to agents or clients. A *session* is an agent's connection to the
+//! server.
+//!
+//! Most submodules handle one kind of message. `inbox` handles those from job sources such as Kafka, and `removal` the
+//! removal of jobs. `retention` is the periodic clean-up. `absences` decides when a host is lost, and `watch` records
+//! the events for lost hosts and failed logins.
 
 mod absences;
 pub(crate) mod batches;
@@ -114,6 +119,7 @@ impl Driver {
         finished_logs: Sender<(SessionId, u64, TaskLog)>,
         shared: Arc<SharedState>,
     ) -> Self {
+        // The expected hosts are those that have not been reported as lost since their last session.
         let absences = Absences::new(Duration::ZERO, std::mem::take(&mut saved.expected_hosts));
         let fleet = saved.into_fleet(Now { wall: wall_time(), steady: Duration::ZERO });
         Self {
@@ -170,6 +176,7 @@ impl Driver {
                 }
             }
 
+            // Failed logins beyond the rate limit get one summary event, once their period is over.
             self.record_further_failed_logins();
             self.fleet.handle_input(self.now(), Input::Timeout);
             self.flush();
@@ -195,6 +202,7 @@ impl Driver {
             DriverMessage::Update(request, reply) => self.request_update(request, reply)?,
             DriverMessage::Service(request, reply) => self.request_service(request, reply)?,
             DriverMessage::RollBack(who, id, reply) => self.request_rollback(who, id, reply)?,
+            // A preview says what an update would do.
             DriverMessage::Preview(update, reply) => drop(reply.send(self.fleet.preview(&update))),
             DriverMessage::Batch(message, reply) => self.handle_batch_message(message, reply)?,
             DriverMessage::Access(who, change, reply) => self.change_access(who, change, reply)?,
@@ -277,6 +285,7 @@ impl Driver {
         }
 
         if let Some((what, detail)) = change.event() {
+            // A note records an event in the server's history.
             self.fleet.handle_input(self.now(), Input::Note { who, what, detail });
         }
         self.pending_writes.push((StoreWrite::Access(change), reply));

@@ -5,6 +5,12 @@
 //! change owes a restore (a *debt*), and takes part in rollback jobs until one succeeds on that member. A change of
 //! membership is not rolled back: it takes effect at one stage (its *switch*), and can be repeated until then. The test
 //! cases are in `tests/services/`.
+//!
+//! `requests` begins an operation, `plan` and `stages` build its job, `members` updates the list of members, and
+//! `rollback` undoes a failure. `comparison` lets Redis members compare their data, and `voters` protects the data of a
+//! quorum. `catch_up` applies what a host has missed while it was absent.
+//!
+//! An exclusive job waits for earlier exclusive jobs on its hosts. A host's *facts* are what its agent reports.
 
 mod catch_up;
 mod comparison;
@@ -169,6 +175,9 @@ impl Services {
 
         let has_no_debt = |row: &Operation| !row.debts.iter().any(|debt| debt.host == *host && debt.role == role);
         let row = &self.open_operations[&id].row;
+        // `Repair` and `Change` restart a member with new files, and `Rotate` makes it accept new secrets. A rolling
+        // operation restarts members one at a time, and is rolled back after a failure. In a promotion, `Hold` keeps
+        // the primary from restarting while `Promote` makes another member take over.
         let needs_undo = match verb {
             Verb::Repair | Verb::Change | Verb::Rotate => row.kind.is_rolling(),
             _ => matches!(verb, Verb::Hold | Verb::Promote) && row.switch.is_some(),
@@ -347,7 +356,10 @@ impl Fleet {
         }
 
         self.services.change_service(&key, |service| {
+            // This drops the new members on which nothing was started, and returns true if a `grow` has left any.
             let has_grown = members::drop_unused_members(service, &row);
+            // A deployment is the files and software that the members should run. The revision is the last operation
+            // that changed what dependent services see of this one.
             if (is_done || has_grown) && service.deployment != row.target {
                 service.deployment = row.target;
                 service.revision = id;

@@ -2,6 +2,9 @@
 //! under their SHA-256).
 //!
 //! Transfers use a connection of their own, so that a large file never delays the agent's session with the server.
+//!
+//! `upload::get` is the host's side of `hearsay get`, which sends files to the server. `pack` puts a folder, or the
+//! files that match a pattern, into an archive for it.
 
 mod download;
 mod pack;
@@ -53,6 +56,7 @@ impl Interceptor for HostKeyInterceptor {
 
 /// Connects to the server with the credentials in the agent's data folder.
 pub(super) async fn connect(data: &Path) -> Result<Client, Status> {
+    // The host's join token names the server, and the key identifies the host.
     let (token, key) = identity::credentials(data).map_err(Status::failed_precondition)?;
     let key = key
         .parse()

@@ -1,7 +1,8 @@
 //! Tests services with real processes on the hosts of a demo. A *stack* is a folder of scripts and templates that
 //! describes how to run some software. A *service* is a running stack, and a *member* is one of its roles on one host.
 //!
-//! Most tests use the small stack `quorum` from this file, and name their service `q`.
+//! Most tests use the small stack `quorum` from this file, and name their service `q`. A member's folder is
+//! `demo/HOST/services/SERVICE/ROLE`. Its data is in `storage` there, and saved copies are in `set-aside-N`.
 
 mod api;
 mod hadoop;
@@ -53,7 +54,7 @@ const QUORUM_SCRIPTS: [(&str, &str); 5] = [
     ),
 ];
 
-/// The flags that keep operations short: a member needs no soak time, and has 30 s to become healthy.
+/// The flags that keep operations short: a member has 30 s to become healthy, and need not stay so for any (soak) time.
 const QUICK_FLAGS: [&str; 4] = ["--soak", "0s", "--ready", "30s"];
 
 /// A demo (a server and its hosts as local processes) on which a test runs services. `cluster.0` is the demo, which
@@ -333,7 +334,8 @@ fn a_member_that_passes_a_check_and_exits_fails_its_start() {
 #[test]
 fn voters_keep_a_copy_before_empty_ones_start() {
     let cluster = ServiceCluster::up();
-    // The test stack takes the name of the built-in ZooKeeper stack and its role, so that its members count as voters.
+    // The test stack takes the name of the built-in ZooKeeper stack and its role, so that its members count as voters:
+    // members of a quorum, whose data the server protects.
     let manifest = QUORUM_MANIFEST
         .replace("quorum", "zookeeper")
         .replace("'1'", "'test'")

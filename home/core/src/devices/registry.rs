@@ -6,7 +6,8 @@
 //! A message that is no replay is *fresh*.
 //!
 //! A point listens to *inputs*, which carry its values, and to *signals*, which say whether it is available. A *slot*
-//! is an index into its inputs followed by its signals. The `FuelMeter` limits the work that one message may cause.
+//! is an index into its inputs followed by its signals. A `Listener` is a point's handle with a slot, and a claim's
+//! `source` is the topic of its description. The `FuelMeter` limits the work that one message may cause.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -297,6 +298,7 @@ impl PointRegistry {
 
         changes.push(DeviceChange::Described(handle, Box::new(new.description.clone())));
         if replays_values {
+            // The point forgets what it has kept between reports, such as its last number.
             point.memory = PointMemory::default();
         }
         if replays_signals {

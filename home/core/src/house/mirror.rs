@@ -21,6 +21,7 @@ pub enum PointDifference {
     /// The device and the id of a point that was removed.
     Removed(String, String),
     Described(Box<Description>),
+    /// The device, the point, its value, the time of its last fresh report, and whether it is available.
     Value(PointSample),
 }
 

@@ -118,6 +118,7 @@ pub(super) struct Session {
     /// The number of requests so far, which is the `msg_id` of the latest request.
     last_msg_id: u64,
     pending_setup: Option<SetupRequest>,
+    /// The reads that the program has not answered yet. They also determine when a read is repeated.
     pub(super) reads: OpenReads,
     /// The time of the next read, provided that no read is waiting for its response.
     next_read: Duration,
@@ -271,6 +272,7 @@ impl Session {
             }
             (Some("read"), "read_ok") => return self.on_read_response(now, &response.messages),
             (Some(kind), _) => return Err(format!("responded to {kind} with {}", excerpt(body))),
+            // An error for this node's client that answers no tracked request is taken as the response to a broadcast.
             (None, "error") if response.in_reply_to.is_some() && dest_number('c') == Some(self.own_index + 1) => {
                 return Err(format!("responded to broadcast with {}", excerpt(body)));
             }

@@ -198,6 +198,7 @@ impl LogWriter<'_> {
                 .filter_map(|item| progress.advance(job, item))
                 .collect();
             if !pieces.is_empty() {
+                // The job that comes with each piece selects the topic's partition.
                 self.producer
                     .write(pieces.into_iter().map(|piece| (Some(job), piece)).collect())
                     .await?;

@@ -4,6 +4,9 @@
 //! or until a later change takes its place. Goals belong to an episode, a period throughout which the rule's conditions
 //! hold. Ticks are milliseconds on the monotonic clock. A *chain* lists the rules that have led to a change, and a
 //! reached goal is *astray* if its device has returned from an absence with another value.
+//!
+//! A *run* is one execution of a rule's actions, and has a `serial` number. A rule `is_dirty` if its progress must be
+//! saved.
 
 use std::mem;
 
@@ -86,6 +89,7 @@ impl Goal {
             } else {
                 house.is_lamp_off(&self.target)
             };
+            // A change does not count as manual if a command has just changed any point of the same device.
             self.is_moved |=
                 is_manual && contradicts_goal && house.recent_device_chain(&self.target.device, now).is_none();
 
@@ -205,7 +209,8 @@ impl RuleEntry {
             .as_mut()
             .filter(|episode| episode.serial == serial)
         else {
-            // If the run's goals have yielded to later commands, the run already has its outcome.
+            // If the run's goals have yielded to later commands, the run already has its outcome. `open` counts its
+            // actions that have none yet.
             return self
                 .progress
                 .runs
