@@ -105,25 +105,25 @@ impl RpcConnection {
             } else {
                 UNAUTHENTICATED_BYTES_MAX
             };
+            // The final batch includes the events that were held back to be coalesced.
             tokio::select! {
-                            _ = stopped.changed() => {
-                                // These include the events that were held back to be coalesced.
-            let last_records = self.subscriptions.final_batch();
-                                return self.write_response(&last_records).await;
-                            }
-                            () = sleep_until(handshake_deadline), if !(self.has_handshake && self.is_authenticated) => return Ok(()),
-                            request = input.next_request(len_max), if self.pending.is_none() => match request {
-                                Ok(Some((seq, request))) => self.on_request(seq, request).await?,
-                                Ok(None) => return Ok(()),
-                                Err(MalformedRequest { seq, reason }) => return self.write_response(&encode_header(seq, &reason)).await,
-                            },
-                            outcome = await_pending(&mut self.pending) => self.on_outcome(outcome).await?,
-                            Some(bytes) = record_receiver.recv() => self.write_records(&bytes).await?,
-                            bytes = self.subscriptions.next_batch() => match bytes {
-                                Some(bytes) => self.write_records(&bytes).await?,
-                                None => return Ok(()),
-                            },
-                        }
+                _ = stopped.changed() => {
+                    let last_records = self.subscriptions.final_batch();
+                    return self.write_response(&last_records).await;
+                }
+                () = sleep_until(handshake_deadline), if !(self.has_handshake && self.is_authenticated) => return Ok(()),
+                request = input.next_request(len_max), if self.pending.is_none() => match request {
+                    Ok(Some((seq, request))) => self.on_request(seq, request).await?,
+                    Ok(None) => return Ok(()),
+                    Err(MalformedRequest { seq, reason }) => return self.write_response(&encode_header(seq, &reason)).await,
+                },
+                outcome = await_pending(&mut self.pending) => self.on_outcome(outcome).await?,
+                Some(bytes) = record_receiver.recv() => self.write_records(&bytes).await?,
+                bytes = self.subscriptions.next_batch() => match bytes {
+                    Some(bytes) => self.write_records(&bytes).await?,
+                    None => return Ok(()),
+                },
+            }
         }
     }
 
