@@ -186,9 +186,11 @@ fn record_scenario() -> String {
             7_900 => deaf[LISTENER] = true,
             8_800 => {
                 deaf[LISTENER] = false;
+                // Node 1 asks all members to confirm its events, and resends those that they lack.
                 nodes[1].request(now, Request::Flush).expect("a member");
             }
             9_000 => {
+                // A service message is for the code that drives the receiving node, not for its application.
                 let request = Request::SendService { to: address(LISTENER), payload: "service".into() };
                 nodes[4].request(now, request).expect("a member");
             }
@@ -300,6 +302,7 @@ fn every_datagram_of_the_recorded_stream_is_read_and_written_the_same() {
 
         let mut buffer = [0; 1400];
         let mut encoder = Encoder::new(&mut buffer, config().cluster, sender, &message).expect("it fits");
+        // This flag means that the sender asks for short datagrams in response.
         if wants_short {
             encoder.want_short();
         }

@@ -42,6 +42,7 @@ pub(crate) struct StartInputs {
     pub(crate) keys: Option<Keyring>,
     /// The keys and values with which the agent's own state begins, in addition to the configured ones.
     pub(crate) state: StateUpdates,
+    /// The settings of the deprecated program `gossip-node` that `Config` cannot express.
     pub(crate) overrides: Overrides,
 }
 
@@ -149,6 +150,8 @@ pub(crate) async fn start(config: Config, inputs: StartInputs) -> Result<(Agent,
     }
     info!(name = config.name, address = %local, receive_buffer = socket.receive_buffer_size(), "started");
 
+    // `Paths` hides address translation from the node. From this secret it derives the tickets with which senders prove
+    // their addresses. An address is mapped if datagrams to it need translation to reach the socket.
     let paths_secret = [random()?, random()?];
     let network = Network {
         socket,
@@ -184,7 +187,9 @@ fn launch_driver(
     file: Option<SnapshotFile>,
 ) -> Result<(Agent, Events), Error> {
     let local = driver.node.local();
+    // This raises the node's limit on the stored queries of other members.
     driver.request(Request::KeepQueries { max: INCOMING_QUERIES_MAX })?;
+    // This starts the first lookups of the seeds, and the first calls to them.
     driver.serve_seeds();
 
     let reader = driver.history.reader();
@@ -210,8 +215,10 @@ fn random_source(memory: Option<&MemoryNetwork>, seed: Option<u64>) -> impl FnMu
 fn spawn_tasks(tasks: &mut JoinSet<()>, handle: &Handle, file: Option<SnapshotFile>) -> Warnings {
     let (warnings, write_warnings) = Warnings::new();
     tasks.spawn(write_warnings);
+    // This task serves incoming calls, and fetches the long tags of other members.
     tasks.spawn(crate::calls::run(handle.downgrade()));
     tasks.spawn(seeds::keep_joining(handle.downgrade()));
+    // These two tasks warn of lost datagrams, and of members that this agent's events or state do not reach.
     tasks.spawn(watch_losses(handle.downgrade(), warnings.clone()));
     tasks.spawn(crate::publish::watch_contact(handle.downgrade()));
     if let Some(file) = file {

@@ -1,4 +1,5 @@
 //! Provides an HTTP client with a connection pool, which the command line client, the provider and notifications use.
+//! The provider is the service that gives many homes access from outside.
 
 use std::io;
 use std::pin::Pin;

@@ -37,7 +37,7 @@ impl<A: Address> Node<A> {
 
         if !self.window_has_room(payload.len(), options.priority) {
             self.counters.events_refused += 1;
-            // The members are polled for all events so far, so that their confirmations free the window.
+            // The members are polled until they have confirmed all events in this node's log, which frees the window.
             self.polls.target = self.log.end();
             return Err(CommandError::NoRoom);
         }

@@ -11,5 +11,6 @@ mod request;
 type Tags = std::collections::BTreeMap<String, String>;
 
 libfuzzer_sys::fuzz_target!(|data: &[u8]| {
+    // This asserts that a parsed request ignores the bytes after it, and is incomplete without its last byte.
     request::check(data);
 });

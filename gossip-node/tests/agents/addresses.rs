@@ -52,7 +52,7 @@ fn free_address(host: u8) -> SocketAddr {
         .unwrap()
 }
 
-/// Creates a key file with one key, whose secret repeats the hexadecimal `byte`.
+/// Creates a key file with one key, whose id is 1 and whose secret repeats the hexadecimal `byte`.
 fn key_file(byte: &str) -> NamedTempFile {
     let mut file = NamedTempFile::new().unwrap();
     writeln!(file, "1 {}", byte.repeat(32)).unwrap();
@@ -61,6 +61,7 @@ fn key_file(byte: &str) -> NamedTempFile {
 
 /// Returns an agent's configuration with an optional key file and further settings.
 fn config_with(name: &str, keys: Option<&NamedTempFile>, settings: &[(&'static str, &str)]) -> Config {
+    // The agent gets an unused loopback address, and no seeds.
     let mut config = config(name, &[]);
     config.keyring = keys.map(|file| file.path().to_owned());
     settings.iter().for_each(|(key, text)| config.set(key, text).unwrap());

@@ -1,6 +1,9 @@
 //! `gossip-sim ladder` checks that the mathematical models of rumor spreading describe real nodes. The *ladder* has
 //! three steps, which lead from the exact Markov chains through the simulated library to real containers. Each step
 //! compares two neighbouring levels, and prints a table with a verdict for each row.
+//!
+//! The steps are `chain`, `phases` and `containers`. The first two use `spread`, which measures the rounds that one
+//! event needs in a simulated cluster.
 
 mod chain;
 mod containers;

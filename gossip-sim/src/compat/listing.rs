@@ -11,7 +11,8 @@ pub use super::recording::is_version_1;
 use super::recording::{Entry, Input, Recording};
 
 /// Writes the labels and counts of a recording. With `trace` it also lists the entries between two times, and with
-/// `members_at` the members at that time. Times count from the node's start.
+/// `members_at` the members at that time. Times count from the node's start. The labels are the pairs of name and value
+/// with which the recording begins.
 ///
 /// # Errors
 /// If the recording is damaged. Write errors are ignored, since the reader of a pipe may have exited.

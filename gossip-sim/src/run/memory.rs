@@ -80,6 +80,7 @@ pub fn estimate(plan: &ExtendedPlan, run: &Run) -> u64 {
 
     // A node keeps an event for `event_lifetime`, and at most `events_max` events at a time.
     let events_kept = plan.protocol(&run.key.setting).config().map_or(0.0, |config| {
+        // Events start once in each interval `every`. Without that, each is followed by the pause `quiet`.
         let gap = events.every.unwrap_or(events.quiet).get().as_secs_f64();
         (config.event_lifetime.as_secs_f64() / gap)
             .ceil()
@@ -182,6 +183,7 @@ fn fit_into(plan: &ExtendedPlan, runs: &[Run], threads: usize, rooms: &[Headroom
     let mut needed_together = 0_u64;
     for (fitting, &(needed, run)) in needs.iter().take(threads.max(1)).enumerate() {
         needed_together = needed_together.saturating_add(needed);
+        // Each thread counts `per_thread` bytes against a limit, in addition to the memory of its run.
         let available_in = |room: &Headroom| room.bytes.saturating_sub(room.per_thread * (fitting as u64 + 1));
         let Some(room) = rooms
             .iter()

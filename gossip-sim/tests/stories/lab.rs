@@ -15,6 +15,7 @@ use crate::preloaded_cluster;
 fn real_rounds(seed: u64, size: NodeId) -> u32 {
     let mut cluster = preloaded_cluster(seed, &Config::lab(), size);
     cluster.run_for(Duration::from_millis(500));
+    // `clock(1)` is the time on node 1's own clock.
     let next_round = cluster.clock(1) + Duration::from_millis(500);
     assert!(
         cluster

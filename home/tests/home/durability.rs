@@ -1,8 +1,9 @@
 //! Tests which data and states survive when a module (the smart home's process in one household) is killed or stopped,
 //! or when a device loses its connection.
 //!
-//! `devices.0` is the MQTT client that plays all fake devices. `await_commands(N)` waits for at least N commands, and
-//! returns all that the devices have received.
+//! `start_house` starts a module with the fake devices `lamp` and `meter`, and `devices.0` is the MQTT client that
+//! plays them. `await_commands(N)` waits for at least N commands, and returns all that the devices have received.
+//! `switch_on(api, id, device)` sends a command with this id.
 
 use std::thread::sleep;
 use std::time::Duration;
@@ -40,6 +41,7 @@ fn kills_under_load_lose_no_acknowledged_reading() {
     let mut stored = [0; 4];
 
     for round in 1..=rounds {
+        // Each meter reports consecutive levels on a thread of its own, and begins after its last stored level.
         let start_counter =
             |(&(meter, qos), stored): (&(&str, QoS), i64)| CountingMeter::start(&module, meter, qos, stored + 1);
         let counters: Vec<CountingMeter> = meters.iter().zip(stored).map(start_counter).collect();
@@ -166,6 +168,7 @@ fn settings_values_and_commands_survive_a_kill() {
     let revoked = api.create_key(&json!({ "name": "mia", "role": "member" }));
     api.expect(204, "DELETE", "/api/keys/mia", &Value::Null);
 
+    // The snapshot has the devices, commands, rules and keys, as the API shows them.
     let before = api.snapshot();
     switch_on(&api, "open", "lamp");
 

@@ -6,6 +6,7 @@
 //!
 //! The *fleet* is the master's list of the nodes with their states, and a node is *living* if it has neither left nor
 //! crashed. The *roster* has the nodes that may connect, and the *sweep* is the list of runs that this master conducts.
+//! A node's `link` is its control connection, and `setting` names the variant of the plan that the cluster is for.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -47,6 +48,7 @@ impl<B: Backend> Conductor<B> {
         self.burst_ns = None;
         let began = Instant::now();
         self.start_nodes(&new_nodes).await?;
+        // The pace serves to estimate the experiment's remaining time.
         self.sweep.pace.record_starts(new_nodes.len(), began.elapsed());
 
         let burst_ns = self.await_joined(&new_nodes).await?;
@@ -116,6 +118,7 @@ impl<B: Backend> Conductor<B> {
             ("--log", self.options.node_log.clone()),
         ];
 
+        // `inputs` is the folder in which the nodes record their inputs, if they are to do so.
         if let Some(folder) = &self.options.inputs
             && self.program().is_none()
         {

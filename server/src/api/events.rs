@@ -47,6 +47,7 @@ pub(super) async fn list(
     let limit = list_limit(filter.limit);
     let query = filter.clone();
     let name = account.name.clone();
+    // The query uses the database connections for lists, and returns only the events that this account may see.
     let unsent = app
         .read_in(ReadKind::List, move |store| store.events(&query, limit, &name))
         .await?;

@@ -26,6 +26,7 @@ pub(crate) fn draw_figure(curves: &[Curve]) -> Result<Figure, PlotError> {
             "Anti-entropy costs what differs",
             "UDP payload of both directions until two nodes agree; dashed: memberlist's full state, both directions",
         )?;
+        // The legend shows each cluster size as a solid line of width 4, in a colour of the palette `QUALITATIVE`.
         let marks = curves
             .iter()
             .zip(QUALITATIVE)

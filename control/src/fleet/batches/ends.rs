@@ -1,6 +1,10 @@
 //! Handles the end of an item's attempt and the end of a whole batch. A batch runs one command once for each of many
 //! items, on whichever host is free. This module decides whether an item is tried again, pauses hosts that keep
 //! failing, and gives up on absent hosts.
+//!
+//! A `BatchRun` is an open batch. Its `row` has the batch's settings, and `prefetched` has the next items that have not
+//! had their turn. `modify` returns an open batch and marks its progress as unsaved. An *alarm* is a time at which a
+//! host is checked again, on the monotonic clock `now.steady`.
 
 use std::time::Duration;
 
@@ -189,6 +193,7 @@ impl Fleet {
                 .keys()
                 .filter(|host| self.is_batch_host(run, host))
                 .peekable();
+            // The next items are not in memory, and only plain numbers can be generated without reading the database.
             let waits_for_database = || run.needs_items() && !run.can_generate_items();
             let waiting_reason = if progress.running > 0 || waits_for_database() {
                 None

@@ -31,6 +31,7 @@ impl Replicator {
         self.deferred_requests += 1;
         // Without this queue, a member that repeats its request once per interval could always arrive too late.
         if let StateMessage::Want { owner, after } = request {
+            // A later `Want` of the same member for the same state replaces the waiting one.
             self.deferred_wants
                 .push((to, owner), after, |waiting, later| *waiting = later);
         }
@@ -94,6 +95,7 @@ impl Replicator {
         // If the pinned copy that was just completed is outdated, the newer state is announced. A busy agent skips
         // this, and leaves it to the changes that other members forward.
         if is_outdated && self.responses_sent < RESPONSES_MAX / 2 {
+            // With `is_news`, the receiver fetches the announced state and then forwards it.
             self.send(view, to, &StateMessage::Have { head, is_news: true });
         }
     }

@@ -5,7 +5,7 @@
 //! *reading* is an entry in the point's history. In a series, `at` is the Unix time of the last fresh report, and
 //! `stored_value` and `stored_at` belong to the last reading. To *wake* rules is to have them evaluated again.
 //!
-//! A `PointHandle` wraps an index into `House::points`.
+//! A `PointHandle` wraps an index into `House::points`. A series is *dormant* while its point has no description.
 
 use super::causes::CauseTracker;
 use super::{House, SavedPoint, Series};
@@ -229,6 +229,8 @@ impl House {
             point.is_online = online;
             point.causes.reported_since_reachable = false;
             if online {
+                // The device may have lost the commands of rules while it was away, so they no longer get the extra
+                // time that a slow device has for confirming.
                 self.withdraw_extra_time(handle);
             }
             self.rules.wake(handle);
@@ -260,6 +262,7 @@ impl House {
 
         let reading = point.series.id.zip(point.record_report(value.as_ref(), now.wall));
         let previous = std::mem::replace(&mut point.series.value, value.clone());
+        // The source is what has caused the change of the value.
         let source = value
             .as_ref()
             .and_then(|value| point.causes.on_report(previous.as_ref(), value, now));

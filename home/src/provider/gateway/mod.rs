@@ -153,6 +153,7 @@ impl Gateway {
         }
 
         let part = format!("the {} role", call.role.name());
+        // This logs the failure, adds it to the counter `replicas`, and returns a 503 error.
         let problem = super::report_unavailable(&self.context.limits, "replicas", &part, reason);
         if may_have_acted {
             let detail = format!("the request may have been carried out: {}", problem.detail);

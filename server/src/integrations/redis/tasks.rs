@@ -61,6 +61,7 @@ pub(super) async fn read(inbox: &Inbox, redis: &RedisConfig, part: &SourcePart) 
     // ID if it was sent before Redis was first configured as a source of jobs.
     let mut backlog_end = initial_info.filter(|_| position.is_none()).map(|info| info.last_id);
 
+    // The tally counts the entries that were read or reported as lost. Comparing it with the stream reveals new losses.
     let mut tally = match positions.get(&tally_name).and_then(|saved| EntryTally::parse(saved)) {
         Some(tally) => tally,
         None => {

@@ -133,6 +133,7 @@ fn a_device_is_asked_once_when_it_is_online_whichever_message_is_first() {
 
 #[test]
 fn a_device_in_deep_sleep_stays_available() {
+    // `dslp` announces that the device sleeps between its reports.
     let mut home = discovered_home(&json!({"dslp": 1}));
     home.send("tele/strip/LWT", "Offline");
     assert!(home.point("switch.1").available);
@@ -201,6 +202,7 @@ fn sensors_follow_the_config_and_are_forgotten_with_it() {
         [CONFIG_TOPIC, SENSORS_TOPIC]
     );
     home.apply_changes(&changes);
+    // `saved` holds the messages that are kept for the next start.
     assert!(home.points.is_empty() && home.saved.is_empty() && home.devices.state_requests().is_empty());
 }
 

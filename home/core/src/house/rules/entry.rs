@@ -67,7 +67,7 @@ pub(super) struct RuleEntry {
     pub(super) defect: Option<String>,
     /// An explanation, if a point's unit is no longer the unit of the rule's number for that point.
     pub(super) changed_unit: Option<String>,
-    /// The time since which the rule has had a defect, or a goal that it cannot reach.
+    /// The time since which the rule has had a defect, or a wanted value that it cannot reach.
     pub(super) troubled_since: Option<i64>,
 }
 
@@ -181,6 +181,8 @@ impl RuleEntry {
         };
         let [held_before, holds_now] =
             [previous, point.series.value.as_ref()].map(|value| value.map(|value| test.holds(value)));
+        // An ordinary rule is triggered when `when` changes to true. A rule that is armed, or whose point is an event,
+        // needs no such change (edge).
         let is_trigger = position == 0 && !self.rule.keep && holds_now.is_some();
         let needs_no_edge =
             is_trigger && (std::mem::take(&mut self.is_armed) || point.description.kind == PointKind::Event);
@@ -217,6 +219,7 @@ impl House {
                 };
                 match &point.series.value {
                     Some(value) if !test.holds(value) => Truth::False,
+                    // The value counts only while the house is connected to the MQTT broker, and the point is current.
                     Some(_) if self.connected && point.is_available(now) && !self.is_outdated(point, now) => {
                         Truth::True
                     }

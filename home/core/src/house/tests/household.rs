@@ -182,6 +182,7 @@ impl Household {
     /// Requests a command as the owner, and commits.
     pub(super) fn submit_order(&mut self, order: Json) {
         let id = self.commands.len().to_string();
+        // The `None` says that the database has no command with this id yet.
         self.house
             .submit_order(
                 &id,
@@ -282,6 +283,7 @@ impl Household {
             self.disk.points.retain(|old| old.series.id != saved.series.id);
             self.disk.points.push(saved.clone());
         }
+        // The states are the progress of rules and notification channels. `None` deletes one.
         for (name, json) in unsaved.states.clone() {
             self.disk.states.remove(&name);
             self.disk.states.extend(json.map(|json| (name, json)));
