@@ -69,7 +69,7 @@ mod tests {
 
     #[test]
     fn a_forged_length_does_not_allocate() {
-        // A vector that claims 2^62 elements.
+        // This vector claims 2^62 elements. In bincode's variable-length integers, the byte 253 announces a `u64`.
         let mut forged = alloc::vec![253];
         forged.extend_from_slice(&(1_u64 << 62).to_le_bytes());
 

@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use gossip_core::protocol::{Config, Preset, Protocol};
 
-/// The keys, each with a value that no preset has.
+/// The keys, each with a value that no preset has. A key is the name of a field of `Config`, and its meaning does not
+/// matter to these tests.
 const SAMPLE_SETTINGS: [(&str, &str); 34] = [
     ("cluster", "\"other\""),
     ("gossip_interval", "\"123ms\""),

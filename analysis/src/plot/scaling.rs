@@ -168,6 +168,7 @@ impl Panel {
                     .filter(|(_, y)| *y >= 0.0)
             };
             chart.draw_series(LineSeries::new(curve(fits.log), stroke(LOG_COLOR, 4)))?;
+            // The dashes are 12 pixels long, with gaps of 8.
             chart.draw_series(DashedLineSeries::new(
                 curve(fits.loglog),
                 12,
@@ -204,6 +205,7 @@ fn draw_equation(area: &Area<'_>, y: i32, fit: &Fitted, color: RGBColor, mark: M
         Law::Log => "log2 N",
         Law::LogLog => "log2 log2 N",
     };
+    // `fit.line` has the intercept a and the slope b, and `fit.a` and `fit.b` are their intervals.
     let text = format!(
         "t = {:.0} [{:.0}, {:.0}] + {:.1} [{:.1}, {:.1}] · {variable} ms",
         fit.line.a, fit.a.low, fit.a.high, fit.line.b, fit.b.low, fit.b.high

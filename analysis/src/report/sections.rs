@@ -5,7 +5,7 @@
 //! of the experiment) on one cluster.
 //!
 //! `StudySupplement` and its `LogExtras` hold what a `Study` lacks, such as the statistics over clusters, the times of
-//! simulated clusters, and the extensions of the plan.
+//! simulated clusters, and the keys of the plan that `Plan` has no field for.
 
 use crate::load::{Experiment, LogExtras, Run};
 use crate::metrics::RunMetrics;
@@ -84,6 +84,7 @@ fn build_first_screen(study: &Study, supplement: &StudySupplement) -> Result<Rep
     page.add_text(&sentence::result_sentence(supplement));
 
     let mut figures = overview::figures(supplement)?;
+    // `answer` addresses the laboratory's research question: can gossip inform N nodes in O(log log N) rounds?
     if answer::is_relevant(supplement) {
         page.add_text(answer::TEXT);
         figures.push(answer::figure()?);
@@ -95,6 +96,7 @@ fn build_first_screen(study: &Study, supplement: &StudySupplement) -> Result<Rep
 
     sweep::add_section(supplement, &mut page)?;
     page.add_figure_row(figures);
+    // A group consists of the measured clusters of one setting and size.
     if !supplement.groups.is_empty() {
         page.add_table("summary", overview::summary_sheet(supplement));
         page.add_text(&overview::explanation(supplement));
@@ -126,6 +128,8 @@ pub(super) fn runs_sheet(study: &Study, extras: &LogExtras) -> Sheet {
         .map(|(run, metrics)| (run, metrics, TimelyDeliveries::from_run(&study.experiment, run)))
         .collect();
 
+    // `add` takes a column's heading on the page, and the names of its CSV columns, separated by spaces. A column with
+    // an empty heading appears only in the CSV file.
     let mut columns = SheetBuilder::new(runs)
         .add("", "run", |(run, ..)| Cell::integer(run.index as usize))
         .add("N", "size", |(run, ..)| Cell::integer(run.key.size as usize))
@@ -247,6 +251,7 @@ fn appendix_summary(study: &Study, extras: &LogExtras) -> Vec<String> {
                 line.push_str(&format!(", {} at N = {}", median_time(last, t100_index), size(last)));
             }
 
+            // Two sentences follow: which growth law the times support, and how well the prediction matches them.
             line.push_str(". ");
             line.push_str(&growth::law(setting));
             line.push_str(&growth::agreement(setting));

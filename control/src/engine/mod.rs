@@ -9,7 +9,8 @@
 //!                                                            └▶ every other one, after the transaction
 //! ```
 //!
-//! `tests/states/` has a test case for each rule.
+//! The module `inside` has the functions that only the *fleet* uses, the layer above the engine that builds updates,
+//! services and batches from jobs. `items` supports batches. `tests/states/` has a test case for each rule.
 
 mod api;
 mod hosts;
@@ -122,7 +123,8 @@ struct JobEntry {
     /// The reason for which the fleet, the layer above the engine, has halted the job.
     halt_reason: Option<String>,
     options: JobOptions,
-    /// With `keep_going`: the hosts that failed in an earlier stage, with the number of that stage.
+    /// The hosts that failed in an earlier stage, with the number of that stage. It is used with the option
+    /// `keep_going`, under which a failure stops only its own host.
     dropped_hosts: BTreeMap<String, u32>,
 }
 
@@ -166,8 +168,10 @@ impl Engine {
             // The guard has stored the result, which is processed when its log is complete.
             Input::Result { host, result, saved, .. } if self.hold_result(&host, &result, saved) => {}
             Input::Result { host, result, saved, former } => self.on_result(now, &host, &result, saved, former),
+            // Facts are what a host reports about itself, such as its operating system.
             Input::Facts { host, json } => self.on_facts(now, &host, json),
             Input::Membership { host, is_alive } => self.on_membership(now, &host, is_alive),
+            // A note is about something that happened outside the engine. Its event has no job and no host.
             Input::Note { who, what, detail } => self.record_event(now, &who, what, None, None, detail),
             Input::Timeout => self.on_timeout(now),
         }
@@ -181,6 +185,7 @@ impl Engine {
 
         let answer = match call {
             Call::Submit(submission, options) => self.submit(now, submission, options),
+            // A plan says on which hosts a job would run, and starts nothing.
             Call::Plan(job, options) => self.plan(now, job, &options),
             Call::Retry { who, job, options } => self.retry(now, who, job, &options),
             Call::Move { who, host, cluster } => self.move_host(now, &who, &host, cluster),
@@ -229,6 +234,7 @@ impl Engine {
             Request::Enrol(enrolment) => self.enrol(now, enrolment),
             Request::Remove { who, host } => self.remove_host(now, &who, &host),
             Request::Label { who, host, labels } => self.replace_labels(now, &who, &host, labels),
+            // An agent asks to open a session.
             Request::Open { host, key_hash, hello, former } => {
                 let checked = self.check_hello(&host, &key_hash, &hello);
                 let is_open = checked.is_ok();

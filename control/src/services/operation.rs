@@ -152,7 +152,8 @@ pub struct Debt {
 }
 
 impl Operation {
-    /// Builds the step that does `verb` on the members of `role` within this operation.
+    /// Builds the step that does `verb` on the members of `role` within this operation. It applies to all of them
+    /// (`pass`), concerns no other member (`subject`), and lists no hosts whose data cannot be compared (`unasked`).
     pub(crate) fn step(&self, verb: Verb, role: &str) -> ServiceStep {
         let recipe = &self.target.version.recipe;
         ServiceStep {

@@ -2,7 +2,8 @@
 //! deployment.
 //!
 //! A service is an installation of a *stack* in one cluster. The stack describes the software's roles, settings,
-//! scripts and templates.
+//! scripts and templates. An *operation* is one command that acts on a service, such as `grow`, which adds members. A
+//! *promotion* is an operation that exchanges the roles of a primary and its successor.
 
 use std::collections::BTreeMap;
 

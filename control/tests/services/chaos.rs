@@ -37,6 +37,7 @@ fn take_random_action(world: &mut World, rng: &mut SplitMix64, job: u64) {
 
     // The ranges are the probabilities in percent.
     match (rng.below(100), order) {
+        // The server crashes, and loads its state from the tables.
         (0..4, _) => world.restart(),
         (4..7, _) if world.disconnected.is_empty() => world.disconnect(host),
         (7..15, _) => world.disconnected.clone().iter().for_each(|host| world.connect(host)),
@@ -94,6 +95,7 @@ fn all_members_end_with_the_current_version_or_are_named() {
             operation.state != State::Inconsistent,
             "seed {seed}"
         );
+        // `versions` has one character for each host: the settings version that it runs, or `-` if it runs none.
         for (host, version) in HOSTS.iter().zip(world.versions("zk").chars()) {
             let is_named = operation.debts.iter().any(|debt| debt.host == *host);
             assert!(

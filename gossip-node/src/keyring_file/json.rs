@@ -20,6 +20,7 @@ pub(super) fn parse(text: &str) -> Result<Keyring, (Option<usize>, KeyFileProble
         }
     }
 
+    // The file has no key ids, so they are derived from the secrets, and two keys may get the same id.
     Keyring::with_shared_ids(&keys).map_err(|error| (None, error.into()))
 }
 

@@ -37,6 +37,7 @@ fn due_calls(book: &mut SeedBook) -> Option<Vec<SocketAddr>> {
     let node = &Node::with_members(Instant::ZERO, Config::lan(), &Setup::new(host_address(1, 7946)), &table).unwrap();
     // `is_mapped` is false because the advertised address is that of the socket.
     let (secret, is_mapped, members_max) = ([0; 2], false, 8);
+    // `Paths` is what the agent knows about the network paths to other agents.
     let empty_paths = Paths::new(secret, is_mapped, members_max);
     book.take_calls(AgentView { now: Instant::ZERO, node, keyring: None }, &empty_paths)
 }
@@ -55,6 +56,7 @@ fn lookup_result(hosts: impl IntoIterator<Item = u8>) -> Vec<ResolvedAddress> {
 
 #[test]
 fn a_seed_without_a_port_is_tried_at_two_until_one_has_a_member() {
+    // The two ports are the default port, 7400, and the book's `seed_port`, 7946.
     assert_eq!(
         due_calls(&mut new_book(&["10.0.0.2", "10.0.0.3"], &[])).unwrap(),
         [host_address(2, 7946), host_address(3, 7400), host_address(3, 7946)]
@@ -75,6 +77,7 @@ fn an_agent_with_members_follows_the_addresses_of_a_name() {
         changes.extend(due_calls(&mut book).map(|calls| (second, calls)));
     }
 
+    // By then the name is looked up every 30 s, so each change is noticed at the next lookup.
     assert_eq!(
         changes,
         [

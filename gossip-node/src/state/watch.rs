@@ -1,4 +1,5 @@
-//! Lets applications follow the changes of the members' state (their keys and values).
+//! Lets applications follow the changes of the members' state (their keys and values). The member to which a key
+//! belongs is its *owner*.
 //!
 //! Each watch compares snapshots by itself, so a slow reader skips intermediate values but always gets the final ones.
 //! For each watch, the driver (the agent's main task) notes the owners that have changed and that have, or had, a key
@@ -166,6 +167,7 @@ impl StateWatch {
             .filter_map(|(owner, snapshot)| Some((owner, snapshot?)))
             .collect();
 
+        // The first pass finds the old keys that are gone, and the second the keys that are new or have another value.
         for (from, to, is_removal) in [(&old, &new, true), (&new, &old, false)] {
             for snapshot @ StateSnapshot { who, address, entries, .. } in from.values() {
                 let other = to.get(address).filter(|other| other.who == *who);

@@ -1,5 +1,6 @@
 //! Computes exact probability distributions ("laws") by dynamic programming, against which `laws.rs` checks the kernel.
-//! The computation uses whole transition matrices and no random draws, so it suits only small clusters.
+//! The *kernel* is the simulator's model of how a rumor spreads in synchronous rounds. The computation here uses whole
+//! transition matrices and no random draws, so it suits only small clusters.
 
 /// Returns ln k! for each k from 0 to `k_max`.
 fn ln_factorials(k_max: usize) -> Vec<f64> {
@@ -122,6 +123,7 @@ pub(crate) fn rounds_to_all(n: usize, k: usize, loss: f64, push: bool, pull: boo
 #[test]
 fn the_law_of_two_nodes_is_geometric() {
     // With push and a fan-out of 1, the second node is informed with probability 1 − p in each round.
+    // The arguments are the nodes, the fan-out, the loss p, and whether there is push and pull.
     let law = rounds_to_all(2, 1, 0.25, true, false);
     for (t, probability) in [(1, 0.75), (2, 0.1875), (3, 0.046_875)] {
         assert!((law[t] - probability).abs() < 1e-12);

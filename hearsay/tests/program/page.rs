@@ -1,5 +1,5 @@
 //! Tests the control server's web UI as a person uses it. Each test starts a server and three hosts as processes, and
-//! drives a Chromium browser.
+//! drives a Chromium browser. In a command, `$HEARSAY_INDEX` is the host's position among the stage's hosts, from 0.
 
 use std::fs;
 

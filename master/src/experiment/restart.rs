@@ -95,6 +95,7 @@ impl<B: Backend> Conductor<B> {
                 // The count includes the node itself, so a second member shows that the node has joined.
                 State::Joining if self.member_counts.get(&name).is_some_and(|alive| *alive > 1) => {
                     node.state = State::Alive;
+                    // If the plan simulates an application's requests and responses, the node takes part again.
                     self.start_traffic(&[name])?;
                 }
                 State::Joining if is_poll_due => {

@@ -97,6 +97,7 @@ impl Options {
 pub async fn run(instance: &Instance, options: &Options) -> Result<(), BackendError> {
     let faults = options.faults()?;
     let mut signals = Signals::install().map_err(|why| BackendError::new("watch for signals", why))?;
+    // The instance is the name that keeps several masters on one machine apart. Only one may use it at a time.
     let _lock = StateFolder::open(instance)?;
 
     let parent = instance.interface(PARENT);
@@ -201,6 +202,7 @@ fn format_summary(options: &Options, tally: &ReflectorTally) -> String {
         );
     }
 
+    // Lateness is the time by which a datagram was sent later than the faults asked.
     let [median, p99] = [tally.lateness_median_ns, tally.lateness_p99_ns].map(|nanos| nanos as f64 / 1e3);
     text + &format!("lateness: median {median:.0} µs, 99 % {p99:.0} µs\n")
 }

@@ -232,6 +232,7 @@ impl Rendered {
         let release = &mut rendered.release;
         let recipe = &version.recipe;
 
+        // A member's folder keeps the name of the role in which it joined, so the two differ after a promotion.
         if member.folder() != member.role {
             release.fingerprint = hash(format!("{} {}", release.fingerprint, member.role).as_bytes());
             release.role = Some(member.role.clone());
@@ -240,6 +241,7 @@ impl Rendered {
 
         if recipe.stack.manifest.format >= Some(2) {
             let software = (&recipe.stack.artifact, &recipe.package, &recipe.env_file);
+            // `member.offset` is the number that templates add to the member's ports.
             let inputs = serde_json::json!([software, recipe.settings(), uses, member.address, member.offset]);
             release.id = Some(member.id);
             release.basis = Some(hash(inputs.to_string().as_bytes()));

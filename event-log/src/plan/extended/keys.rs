@@ -1,5 +1,5 @@
-//! Takes the keys of [`Extensions`] out of the TOML document of an experiment plan, so that the rest can be
-//! deserialised as a [`Plan`](crate::plan::Plan), which refuses unknown keys.
+//! Takes the keys that a [`Plan`](crate::plan::Plan) has no field for out of the TOML document of an experiment plan,
+//! and collects them in [`Extensions`]. The rest can then be deserialised as a `Plan`, which refuses unknown keys.
 //!
 //! A *setting* is a named variant within the plan, with its own faults. The section `[sweep]` lists several values for
 //! one key, and each setting is later replaced by one setting for each value.

@@ -1,6 +1,9 @@
 //! Lets nodes of a simulated run broadcast events, waits until all nodes have them, and measures how long that took.
 //!
-//! An event's *place* is its position among the events that were actually started, by which the recorder identifies it.
+//! The *recorder* is the cluster's observer, which notes when each node gets an event. It identifies an event by its
+//! *place*, the position among the events that were actually started. The conductor's `key` identifies the run by its
+//! cluster size and its setting (a variant of the experiment).
+//!
 //! The plan gives two times per event: the run always waits for the `quiet` time, and at most for the `limit`.
 //! The *master* is the program that does the same job for real nodes. A *strike* is one occurrence of a fault.
 

@@ -2,6 +2,7 @@
 //! processes, which still use programs or libraries that the change has replaced.
 //!
 //! A *patch* is an update that installs pending package upgrades. An update *is identical* if it changes no package.
+//! A `Record` is the saved state of one update on this host.
 
 use std::time::{Duration, Instant};
 
@@ -107,6 +108,7 @@ fn units_to_restart(context: &mut StepContext, record: &Record, stale: &StalePro
         .into_iter()
         .filter(|name| choice.restart_stale && units.iter().all(|listed| listed.name != *name));
     let further = services::show(&mut context.shell, &Vec::from_iter(further.map(str::to_owned)))?;
+    // An occasional unit runs for one timer, connection or login. Starting it again would repeat its work.
     units.extend(
         further
             .into_iter()

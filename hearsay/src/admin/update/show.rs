@@ -148,6 +148,7 @@ pub(super) fn print_details(text: &str, json: bool) -> Result<(), Error> {
     }
 
     let cells = |row: &UpdateHost| {
+        // The update's own job has the update's number, and `row.jobs` are the host's latest restore jobs.
         let jobs = std::iter::once(&update.id)
             .chain(&row.jobs)
             .filter(|_| row.state != HostState::Skipped);
@@ -166,6 +167,7 @@ pub(super) fn print_details(text: &str, json: bool) -> Result<(), Error> {
             .chain(notes::condition_lines(row))
             .map(|line| (&*row.host, line))
     });
+    // A synced copy is a release that a host got from `hearsay update sync`, and keeps despite the update's rollback.
     notes::group_by_line(lines)
         .iter()
         .chain(&notes::synced_copy_warnings(text))

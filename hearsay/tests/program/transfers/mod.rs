@@ -220,6 +220,7 @@ fn get_saves_each_hosts_file_below_its_own_folder() {
         ),
         (b"mine".to_vec(), 1)
     );
+    // The server keeps a fetched file in `fetched/JOB/STAGE-HOST`. Only the one that could not be saved is left.
     assert_eq!(sorted_names(demo_path(&demo, "demo/server/fetched/1")), ["1-h3"]);
 
     demo.run_ok(&["get", "/proc/version", &folder, "--on", "h1"]);

@@ -36,6 +36,7 @@ impl Serialize for Value {
 
 /// Returns a number as an integer, if that is exact.
 pub(crate) fn exact_integer(number: f64) -> Option<i64> {
+    // The bound is just below 2^53, up to which an `f64` holds every integer.
     (number.fract() == 0.0 && number.abs() < 9e15).then_some(number as i64)
 }
 

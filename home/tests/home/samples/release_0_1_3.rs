@@ -121,6 +121,7 @@ fn assert_export_kept(export: &str, shift: Shift) {
             "end" => stored["hours"] = current["hours"].as_u64().max(stored["hours"].as_u64()).into(),
             _ => {}
         }
+        // The current record must have all that the stored one has, and may have further fields.
         assert_kept(&stored_subject, current, &stored);
     }
 }

@@ -2,9 +2,11 @@
 //! a node of an experiment.
 //!
 //! The adapter carries each of the program's messages in one UDP datagram through the fault models, counts the
-//! messages, and records when the program first has each broadcast value. [`session`] makes the decisions, and
-//! [`process`] handles the program's pipes. This file handles the socket and the orders of the *master*, the program
-//! that conducts the experiment.
+//! messages, and records when the program first has each broadcast value. It learns this by polling the program with
+//! `read` requests.
+//!
+//! [`session`] makes the decisions, `reads` tracks the unanswered reads, and [`process`] handles the program's pipes.
+//! This file handles the socket and the orders of the *master*, the program that conducts the experiment.
 
 mod process;
 mod reads;
@@ -208,7 +210,9 @@ impl MaelstromAdapter {
     /// Does all work that is due, and returns the time at which more work will be due. `buffer` is used to receive
     /// datagrams.
     fn advance(&mut self, buffer: &mut [u8]) -> Option<Instant> {
+        // This is the time on the clock that the protocol sees, which the laboratory can hold.
         let at = self.laboratory.clock(now());
+        // These are the datagrams that a fault has delayed until now.
         while let Some((way, peer, datagram)) = self.laboratory.release(at) {
             self.deliver(at, way, peer, &datagram);
         }
@@ -416,6 +420,7 @@ impl MaelstromAdapter {
         }
 
         let mut state = self.laboratory.lock();
+        // This omits the processor time and memory of this process, because the program runs in another one.
         state.collect_without_process(now(), &self.counters);
         self.reports.send_records(&state.records);
     }

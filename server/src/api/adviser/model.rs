@@ -1,4 +1,5 @@
-//! The adviser's HTTP client for the server of its language model, which must offer OpenAI's API for chat completions.
+//! The HTTP client with which the adviser behind `hearsay ask` reaches the server of its language model. That server
+//! must offer OpenAI's API for chat completions.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -40,6 +41,7 @@ pub(super) struct ModelEndpoint {
 
 impl ModelEndpoint {
     pub(super) fn new(model: &Model) -> Result<Self, String> {
+        // The two lists are the default ports without and with TLS, and the options that may follow the URL's `?`.
         let address = ServiceAddress::parse(
             &model.url,
             "http",

@@ -76,7 +76,7 @@ pub(crate) async fn run_due(app: Arc<App>) {
 
 /// Polls every schedule. Returns the time until the next poll, or `None` if no schedule has due times.
 async fn poll_all(app: &Arc<App>) -> Option<Duration> {
-    // The lane selects the share of the database connections that is set aside for reading lists.
+    // `ReadKind::List` selects the share of the database connections that is set aside for reading lists.
     let schedules = match app.read_in(ReadKind::List, Store::schedules).await {
         Ok(schedules) => schedules,
         Err(problem) => {
@@ -174,6 +174,7 @@ impl App {
             owner: &schedule.owner,
             open: self.open_run(&schedule).await?,
         };
+        // This claims the run. It fails with the job of an earlier run that is still open.
         schedule.progress.request(situation, key.clone()).map_err(|job| {
             Problem::new(
                 409,
@@ -205,6 +206,7 @@ impl App {
             wall: wall_time(),
             steady: self.scheduler.started_at.elapsed(),
         };
+        // This claims the due time that starts a run, if there is one, and returns the due times that are skipped.
         let skips = schedule.progress.poll(now, &calendar, situation);
         self.save_schedule(
             schedule,

@@ -54,6 +54,7 @@ impl ShellyComponent<'_> {
                 .with_inputs(self.inputs(field.path, field.role), decode)
         };
         let bool_point = || reporting_point(PointKind::Bool, ValueDecoder::on_off("True", "False"));
+        // This builds a number that the RPC `method` sets. `params` is the JSON text that precedes the number.
         let level_point = |method, params: &str, scale, unit, (min, max)| {
             let point = reporting_point(PointKind::Number, ValueDecoder::Number(scale))
                 .with_unit(Some(unit))
@@ -247,6 +248,7 @@ impl ShellyComponent<'_> {
     /// to suit `with_command`.
     pub(super) fn command(&self, encode: ValueEncoder) -> Option<CommandSpec> {
         let command = CommandSpec::new(format!("{}/rpc", self.prefix), encode);
+        // A dynamic (Bluetooth or virtual) component is requested on its own, and any other with the whole status.
         let request = if self.number < DYNAMIC_NUMBER_MIN {
             status_request(self.prefix)
         } else {

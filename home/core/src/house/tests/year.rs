@@ -36,6 +36,7 @@ struct SimulatedYear {
 impl SimulatedYear {
     fn new(seed: u64) -> Self {
         let mut home = Household::new();
+        // Simulated time may advance by up to a day between two calls to the house.
         home.step_max = DAY;
 
         for (name, when, plug, is_on) in [

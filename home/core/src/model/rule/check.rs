@@ -1,6 +1,7 @@
 //! Validates rules and scenes before they are saved: their form, the other settings that they refer to, and their
 //! points (the values of devices that they test or set). A rule with `keep` repeats its commands until they are
-//! confirmed, for as long as its conditions hold.
+//! confirmed, for as long as its conditions hold. A device confirms a command by reporting the new value, which it does
+//! only for points whose description has `reports`.
 
 use super::{Action, Comparison, Condition, PointDescriptions, PointTarget, PointTest, Rule, Scene};
 use crate::model::extended::ExtendedSettings;
