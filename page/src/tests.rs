@@ -123,6 +123,8 @@ fn other_programs_have_no_beliefs_unless_they_record_some() {
         }
     };
 
+    // `has_membership` is true if the nodes record beliefs. The manifest is changed to name another program for the
+    // nodes: first one that speaks Maelstrom's protocol (`program`), then any other (`node_program`).
     assert!(TestLog::with_running_cluster(3).state.view().has_membership);
     assert!(
         !with_replaced(r#""repeat":2"#, r#""program":["./node"]"#)
@@ -155,6 +157,7 @@ fn a_crash_makes_beliefs_wrong_until_each_observer_has_noticed() {
     let BeliefTable::Matrix { rows, wrong, .. } = log.state.view().beliefs else {
         panic!("counts")
     };
+    // `age_s` is the time from the observer's latest record to the latest record of the log.
     assert_eq!((rows[0].age_s, rows[1].age_s, wrong), (3.0, 0.0, 2));
 }
 
@@ -183,6 +186,7 @@ fn faults_are_listed_while_they_last_also_in_the_network() {
     assert_eq!(log.matrix(), "Asleep Left Alive aAa ala");
     assert_eq!(log.state.view().faults[0].named, ["n001"]);
 
+    // This record ends the sleep of n001. It comes from the network between the nodes, and not from the node itself.
     log.append("network/n001", RecordBody::FaultApplied { fault: 0, active: false });
     assert_eq!(log.matrix(), "Alive Left Alive aAa ala");
     assert_eq!(

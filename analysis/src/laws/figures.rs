@@ -24,9 +24,8 @@ const NAME_MARGIN_WIDTH: i32 = 430;
 /// A figure that plots one quantity against N, with a labelled line for each strategy.
 struct GrowthFigure<'a> {
     title: &'a str,
-    /// The subtitle.
     subtitle: &'a str,
-    /// The function of N in which the horizontal axis is linear: see [`Form::of`].
+    /// The function of N in which the horizontal axis is linear, such as log N. [`Form::of`] evaluates it.
     axis: Form,
     /// The name, colour and points of each line.
     lines: Vec<(String, RGBColor, &'a [Point])>,
@@ -135,6 +134,7 @@ impl GrowthFigure<'_> {
                 range: low - pad..high + pad,
                 title: &x_title,
                 label: &no_label,
+                // With 0 the axis gets no labels or grid lines. `draw_ticks` adds the powers of ten below.
                 labels: 0,
             },
             &Axis {

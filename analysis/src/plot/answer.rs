@@ -2,6 +2,8 @@
 //! rounds: informed containers against time, rounds against N, and time against datagrams.
 //!
 //! `gossip-analysis answer` writes these figures. A report shows a small version of the rounds against N at its top.
+//!
+//! `Figure::draw` takes a figure's name, its alternative text and its caption, which the full-size figures leave empty.
 
 use std::collections::BTreeMap;
 
@@ -204,6 +206,7 @@ fn draw_rounds_panel(
             range: low..high,
             title: "nodes N (log log scale)",
             label: &plain,
+            // With 0 the axis gets no labels or grid lines. Its ticks are drawn below.
             labels: 0,
         },
         &Axis { range: 0.0..top, title, label: &plain, labels: 10 },

@@ -7,7 +7,8 @@
 //! events that spread while each fault was in effect.
 //!
 //! `SheetBuilder::add` adds a column to a table. It takes the heading on the page, the names of the CSV columns
-//! (separated by spaces), and a function that makes a row's cell.
+//! (separated by spaces), and a function that makes a row's cell. `add_explained_table` takes a heading, a text and the
+//! table's name. It leaves out an empty heading or text, and adds nothing for a table without rows.
 
 use event_log::record::APPLICATION_FAULTS;
 
@@ -78,6 +79,7 @@ fn add_configured_faults(study: &Study, supplement: &StudySupplement, page: &mut
             Cell::text("no").shown_as("NO")
         }
     })
+    // The place is where the fault is injected: in the node or in the network.
     .add("place", "place", |(run, index)| {
         Cell::text(&plan.place(&runs[*run].key.setting, *index as u32).to_string())
     })
@@ -87,6 +89,7 @@ fn add_configured_faults(study: &Study, supplement: &StudySupplement, page: &mut
     .sheet;
 
     if sheet.values.is_empty() {
+        // This is the basic `Plan`, without the keys for which that type has no field.
         let plan = plan.as_released();
         let networks = plan
             .settings

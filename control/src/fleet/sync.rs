@@ -89,6 +89,7 @@ pub fn plan_after_rollbacks(
         .collect();
 
     let rollbacks = RollbackHistory { name, hosts, history };
+    // Returns the number of the rolled-back update or patch whose version the host still has.
     let forbidding = |host: &String| rollbacks.forbidding_update(installed.get(host)?, standing.get(host)?);
     let forbidden: BTreeMap<&String, JobId> = hosts
         .iter()
@@ -227,7 +228,8 @@ fn source_of_version<'a>(updates: &'a [SavedUpdate], host: &str, version: &str) 
     exact.or_else(|| successful_updates_on(updates, host).find(|saved| is_patched(&saved.update.release)))
 }
 
-/// Returns the hosts among `hosts` whose component is unhealthy or inconsistent, each with the reason.
+/// Returns the hosts among `hosts` whose component is unhealthy or inconsistent, each with the reason. A component is
+/// inconsistent if an installation or a restore did not finish, so that its version is uncertain.
 fn failing_hosts(components: &[HostComponent], hosts: &[String]) -> BTreeMap<String, String> {
     let selected = components.iter().filter(|row| hosts.contains(&row.host));
     let failing = selected.filter(|row| matches!(row.component.state, Health::Unhealthy | Health::Inconsistent));
@@ -291,6 +293,7 @@ fn successful_updates_on<'a>(updates: &'a [SavedUpdate], host: &str) -> impl Ite
 fn effective_release(saved: &SavedUpdate) -> (Release, bool) {
     let mut release = saved.update.release.clone();
     let Inherited { services, check, arguments, is_complete } = saved.update.inherited.clone().unwrap_or_default();
+    // This adds the inherited services, and the inherited health check unless the release has its own.
     release.inherit_checks(&Release { services, check, ..release.clone() });
     if release.arguments.is_empty() {
         release.arguments = arguments;

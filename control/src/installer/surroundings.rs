@@ -56,6 +56,8 @@ pub trait Surroundings {
 
     /// Checks that the release can be installed and undone, and stores the old and the new version. Makes both stored
     /// versions and the present installation durable. Stops no services.
+    ///
+    /// The `Findings` name the installed version, and hold what is needed later to install, check and restore.
     async fn prepare(&mut self, ticket: &Ticket, new: &Release, current: Option<&Record>) -> Result<Findings, String>;
 
     /// Deletes the stored versions that are neither the old nor the new version of any record in `kept`.

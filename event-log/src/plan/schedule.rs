@@ -271,6 +271,7 @@ fn reserved_nodes(setting: &Setting, known: &BTreeSet<&String>) -> Result<BTreeS
     let mut named_outages = Outages::default();
     for fault in &setting.faults {
         let Nodes::Named(names) = &fault.nodes else { continue };
+        // This is how long the fault makes its nodes unreachable, or `None` if it does not.
         let length = outages::length(&action_of(fault, setting)?);
 
         for name in names {
@@ -283,6 +284,7 @@ fn reserved_nodes(setting: &Setting, known: &BTreeSet<&String>) -> Result<BTreeS
             if !known.contains(name) {
                 return Err(victim_error("is not in the cluster"));
             }
+            // `add` returns false if the outage overlaps or touches another one of the same node.
             if length.is_some_and(|length| !named_outages.add(name, fault.at.get(), length)) {
                 return Err(victim_error(
                     "has another sleep, leave, crash or partition at that time",

@@ -23,6 +23,7 @@ pub(super) const BODY_MAX: usize = 6 * crate::state::OWN_STATE_BYTES_MAX + 1024;
 /// One entry of a member's state as JSON. In a stream, a row without a value stands for a deletion.
 #[derive(Serialize)]
 struct StateRow<'a> {
+    /// The name of the member that owns the entry.
     who: &'a str,
     address: SocketAddr,
     key: &'a str,
@@ -160,6 +161,8 @@ pub(super) async fn remove(
     Err(Problem::new(404, "no such key", detail).at("key"))
 }
 
+/// Reads the entries whose keys begin with `prefix`, from one member or from all. If the member is unknown, not alive
+/// or ambiguous, the error names the parameter `member` as the wrong one.
 async fn read_state(app: &AppState, member: Option<String>, prefix: &str) -> Result<StateList, Problem> {
     app.agent
         .state_of(member.as_deref(), prefix)

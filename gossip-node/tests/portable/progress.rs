@@ -20,6 +20,7 @@ fn numbered_value(number: u32, len: usize) -> Vec<u8> {
 /// Returns the number of the write that a reader sees, or `None` if it has no state yet. Checks that both keys come
 /// from that same write.
 async fn visible_write(reader: &Agent) -> Option<u32> {
+    // The empty prefix selects all keys.
     let entries = reader.state("").await.unwrap().entries;
     let number = u32::from_be_bytes(entries.first()?.value[..4].try_into().unwrap());
     assert!(
@@ -184,6 +185,7 @@ async fn an_option_of_leave_allows_unconfirmed_state_but_not_unconfirmed_events(
 
     n3.set_state("pos", "8").await.unwrap();
     n3.event("deploy", "v2").await.unwrap();
+    // The error counts the events that no member has confirmed.
     assert!(matches!(n3.leave_with(options).await, Err(Error::NotHandedOver(1))));
 }
 

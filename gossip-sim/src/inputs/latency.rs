@@ -64,6 +64,7 @@ impl Collected {
     pub fn add(&mut self, path: &Path, keys: &[Key]) -> Result<(), String> {
         let with_path = |reason: String| format!("{}: {reason}", path.display());
         let bytes = event_log::file::read(path).map_err(|error| with_path(error.to_string()))?;
+        // The module `compat` reads recordings in the old format, without replaying them.
         if crate::compat::recording::is_version_1(&bytes) {
             return self.add_version_1(&bytes).map_err(with_path);
         }

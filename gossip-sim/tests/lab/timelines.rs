@@ -183,6 +183,8 @@ fn each_value_of_a_sweep_runs_its_own_protocol() {
     assert_eq!(slowest[3], 2_000);
 }
 
+/// `[traffic]` makes the nodes exchange messages of an application. If it is `exclusive`, events travel only on these
+/// messages, and are received `Via::Message`.
 #[test]
 fn exclusive_traffic_is_all_that_is_sent() {
     let plan = "[events]\ncount = 20\n[traffic]\nrate = 5\nexclusive = true\n[[setting]]\nname = \"alone\"\n\

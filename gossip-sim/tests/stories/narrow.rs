@@ -2,7 +2,8 @@
 //! to shorter datagrams there, and only there.
 //!
 //! A cluster is *complete* if every live node sees exactly the live nodes. The counter `syncs_shortened` shows that
-//! anti-entropy has fallen back to shorter datagrams.
+//! anti-entropy has fallen back to shorter datagrams. The first argument of `Cluster::new` and `converged_cluster` is
+//! the random seed, and `sizes` returns how many live members each node sees.
 
 use std::time::Duration;
 

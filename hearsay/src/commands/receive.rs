@@ -11,6 +11,7 @@ use crate::output;
 
 pub(crate) async fn run(client: &Client, json: bool) -> Result<(), Error> {
     loop {
+        // The request has an empty body. The response is not read as events: its body is the message itself.
         let answer = client.open_event_stream("POST", TAKE_MESSAGE_PATH, "").await?;
         // The response has no sender if the agent's wait has ended without a message.
         let Some(who) = answer.header("hearsay-who") else {

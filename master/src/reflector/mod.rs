@@ -14,6 +14,7 @@
 //!
 //! `switch` makes the decisions, without IO. `driver` runs the switch on a packet socket, in a thread of its own.
 //! `remote` carries the master's instructions over a Unix socket, because on Docker the master is in a container.
+//! `protocol` defines these instructions. `lateness` measures how much later than intended the frames were sent.
 //! [`standalone`] runs the reflector without a master.
 
 mod driver;

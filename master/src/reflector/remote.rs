@@ -59,7 +59,8 @@ impl ReflectorClient {
         Ok(Self(BufReader::new(UnixStream::connect(path).await.map_err(fail)?)))
     }
 
-    /// Sends an instruction, and waits until the reflector has carried it out. Only `Collect` returns a tally.
+    /// Sends an instruction, and waits until the reflector has carried it out. Only `Instruction::Collect` returns a
+    /// tally, which sums up what the reflector has done since it was last reset.
     pub(crate) async fn call(&mut self, instruction: &Instruction) -> Result<Option<ReflectorTally>, BackendError> {
         let exchange = async {
             write_message(&mut self.0, instruction).await?;

@@ -285,6 +285,7 @@ impl Backend for MockBackend {
         Ok(())
     }
 
+    /// Returns the nodes whose process has exited, each with the cause. The mock reports none.
     async fn ended(&mut self) -> Vec<(String, String)> {
         Vec::new()
     }
@@ -570,6 +571,7 @@ pub(crate) fn plan(sizes: &str, events: u32, extra: &str) -> Plan {
 /// result folder, which is inside `out`.
 pub(crate) async fn new_conductor(plan: &Plan, cluster: &MockCluster, out: &Path) -> (Conductor<MockBackend>, PathBuf) {
     let name = "result".to_owned();
+    // The empty argument is the text of the plan file.
     let folder = create_folder(out, &name, "").expect("the folder is new");
     let build = Build { commit: "unknown".to_owned(), dirty: false };
     let manifest = describe(name, plan, BackendKind::Local, build, std::time::SystemTime::now());

@@ -82,6 +82,7 @@ enum NextStep {
 
 struct ExperimentNode {
     agent: Agent,
+    /// The node's instrumentation, which injects faults and keeps the records. It is also the agent's *hook*.
     laboratory: Laboratory,
     reports: Reports,
     /// The channel for the reports that `Report` has no variant for. `None` without a master.
@@ -249,6 +250,7 @@ impl ExperimentNode {
                 let running = traffic::RunningTraffic::start(&self.agent, &laboratory, traffic, seed, nodes).await?;
                 self.traffic = Some(running);
             }
+            // Traffic starts only once, and `Init` is meant for nodes that run a Maelstrom program instead of Hearsay.
             NodeOrder::StartTraffic { .. } | NodeOrder::Init { .. } => {
                 self.reports
                     .send(Report::Refused { reason: format!("{order:?} is not supported") });
@@ -261,6 +263,7 @@ impl ExperimentNode {
                 }
             }
 
+            // The master asks for the node's records. It already has those with numbers below `acknowledged`.
             NodeOrder::Collect { acknowledged } => {
                 let counters = self.agent.counters().await?;
                 let mut state = laboratory.lock();

@@ -38,6 +38,9 @@ pub(crate) struct UpdateFilter {
 ///
 /// A later update that left the host unchanged does not replace an update that changed it, because the earlier update
 /// can still be rolled back by itself.
+///
+/// The column `rollout_host.content` is the JSON of one host's part in an update. Its state is `skipped` if the host
+/// was not connected, and it is `unchanged` if the host already had the release.
 const IS_STANDING: &str = "(state = 'SUCCESSFUL' AND EXISTS (
     SELECT 1 FROM rollout_host AS own JOIN component ON component.host = own.host AND component.name = rollout.name
     WHERE own.rollout_id = rollout.id AND NOT EXISTS (
@@ -164,6 +167,7 @@ impl Store {
         let is_successful_patch =
             |later: &SavedUpdate| later.update.release.is_patch() && later.update.state == State::Successful;
         Ok(match update.state {
+            // The update has left the version of some hosts uncertain.
             State::Inconsistent => self.components()?.iter().any(|row| row.update == Some(update.id)),
             State::Successful if update.release.is_patch() => {
                 !self.later_updates(update)?.iter().any(is_successful_patch)
@@ -187,6 +191,8 @@ impl Store {
     /// Returns the updates of which an account sees all hosts, the newest first. Patches are included only if the
     /// filter asks for their name. Updates whose encryption key is missing are left out.
     pub(crate) fn updates(&self, filter: &UpdateFilter, limit: u64, account: &str) -> Result<Vec<SavedUpdate>> {
+        // An account sees a host if it has a role in the host's cluster. The query reads only the start of `content`,
+        // because an encrypted value begins with the ID of its key.
         let sees_all = sees_all("?4");
         let sees_host = sees_host("?4", "rollout_host.host");
         let sql = format!(

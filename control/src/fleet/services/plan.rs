@@ -6,7 +6,8 @@
 //!
 //! A draft's `based_on` is the service before the operation, and `named_ids` are the members that the command names. A
 //! `Verb` says what a step does on a host. A role *has an admission* if the existing members must take in each new one.
-//! To *rotate* is to make running members accept the secrets that their hosts have now. `row` is the saved operation.
+//! To *rotate* is to make running members accept the secrets that their hosts have now, and to *reload* is to make them
+//! load the new list of members. `row` is the saved operation, which has *skipped* the absent or removed hosts.
 
 use super::Fleet;
 use super::stages::{Participants, service_stage};
@@ -154,6 +155,9 @@ impl Fleet {
 
         // The next two calls insert their stages after the preparation, so they must come before the catch-up stages
         // are put in front. In those, members learn of a promotion or removal that their absent host has missed.
+        //
+        // The comparison checks that no Redis replica has more data than its primary. The backup copies the data of
+        // *voters*, the ZooKeeper servers and Kafka controllers, before the operation may start an empty one.
         self.insert_comparison_stages(&mut stages, draft, row, &participants.members);
         self.insert_voter_backup_stage(&mut stages, draft, row);
         stages.splice(..0, self.preceding_catch_up_stages(draft, row));
@@ -201,6 +205,8 @@ impl Fleet {
 
         // Members that must be made known to the others join one at a time. The remaining new members start together.
         for member in admitted {
+            // `Join` runs `join.sh` and `init.sh`, `Replace` starts or restarts the member, `Admit` runs `admit.sh`
+            // until it succeeds, and `Await` waits until the member is healthy.
             let verbs = [Verb::Join, Verb::Replace, Verb::Admit, Verb::Await];
             stages.extend(verbs.map(|verb| single_member_stage(row, verb, member, None)));
         }

@@ -213,9 +213,11 @@ impl<'a> Conductor<'a> {
             .map_err(|error| RunError::Plan(error.to_string()))?;
 
         match self.plan.cluster.start {
+            // The nodes either join (through earlier nodes, or all at once), or know each other from the start.
             Start::Joined | Start::Burst => self.form_cluster()?,
             Start::Preloaded => self.preload(),
         }
+        // The observer is the `Recorder`. From now on it records every change of a member.
         self.cluster.observer_mut().on_formed();
 
         if let WarmUp::Idle(idle) = self.warm_up {
@@ -246,6 +248,7 @@ impl<'a> Conductor<'a> {
 
         let count = self.plan.events.count;
         if let Some(every) = self.plan.events.every {
+            // One event starts in each interval, without waiting for the earlier ones.
             self.run_stream(every.get())?;
         } else {
             for index in 0..count {

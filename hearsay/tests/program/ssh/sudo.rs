@@ -47,6 +47,7 @@ fn sudo_is_used_only_for_what_the_login_cannot_do() {
         "has no user nobody-at-all",
     );
 
+    // While this file exists, the stand-in for `sudo` fails for lack of a password.
     host.demo.0.write("bin/password", "");
     let refusal = "cannot become root on root@db1 (sudo: a password is required): let that login run `sudo sh` without";
     assert_fails(

@@ -142,6 +142,7 @@ impl CommandSpec {
             (ValueEncoder::Number(scale) | ValueEncoder::NamedNumber(_, scale), Value::Number(number)) => {
                 let (raw, expected) = to_device_scale(*scale, *number)?;
                 let mut variables = vec![context! { value => template::number_value(raw) }];
+                // The template of a cover, such as a blind, also gets the percent and the two ends of its travel.
                 if let NumberScale::Position { closed, open } = *scale {
                     let percent = || template::number_value(number.round());
                     variables.push(context! { position => percent(), tilt_position => percent() });

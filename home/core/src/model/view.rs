@@ -67,9 +67,11 @@ pub struct DeviceView {
     pub id: String,
     pub name: String,
     pub room: Option<String>,
+    /// The physical device to which this one belongs, if that has its points under several device ids.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub group: Option<DeviceGroup>,
-    /// True if all the device's main points are unavailable, or if it is a battery sensor that has long been silent.
+    /// True if all the device's points are unavailable, or if it is a battery sensor that has long been silent.
+    /// Triggers and diagnostic points count only if the device has no others.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub dead: bool,
     /// The time that the owner allows the device to confirm a command, in milliseconds.
@@ -99,6 +101,7 @@ pub struct PointView {
     pub step: Option<f64>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub options: Vec<String>,
+    /// The point's purpose, in the terms of Home Assistant.
     #[serde(flatten)]
     pub traits: PointTraits,
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -49,7 +49,7 @@ impl Database {
     }
 
     /// Deletes a home and its notes, and leaves the mark of an unfinished deletion. Fails if the home has been given a
-    /// token again. [`Self::finish_deletion`] must follow.
+    /// login token again, so that its `password_hash` is no longer empty. [`Self::finish_deletion`] must follow.
     pub(in crate::provider) async fn delete_home(&self, home: &Home) -> Result<(), Problem> {
         let sql = "DELETE FROM home_homes WHERE name = ?1 AND id = ?2 AND password_hash = '' RETURNING name";
         let delete = Statement::Required(sql, cells![&home.name, &home.id]);
@@ -95,6 +95,7 @@ impl Database {
         self.0.write(vec![update_mark]).await.map(drop)
     }
 
+    /// Returns all places. Each is a note called `place/NAME`, whose content (column `secret`) is the place's address.
     pub(in crate::provider) async fn places(&self) -> Result<Vec<DataPlace>, Problem> {
         let sql = "SELECT substr(name, 7), secret FROM home_secrets WHERE name LIKE 'place/%' ORDER BY name";
         let rows = self.0.read(sql, cells![]).await?;

@@ -2,8 +2,9 @@
 //! home's history changes. Each point (one value of a device) has a row of summaries per day, and a *progress* that
 //! says how far its readings have been summarised.
 //!
-//! A periodic pass adds each point's readings in order of time, whichever process saved them. Readings that arrive out
-//! of order are added by the collector that receives them: see [`super::late`].
+//! A home sends its readings in *batches*. A periodic pass adds each point's readings in order of time, whichever
+//! process saved them. Readings that arrive out of order are added by the process that receives them: see
+//! [`super::late`].
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -105,6 +106,7 @@ impl HistoryKeeper {
         self.change_history(home, async { Ok(()) }).await?;
 
         loop {
+            // `None` asks for the progress of all points.
             let mut progress = self.store.progress(&home.id, None).await?;
             let mut updates = Vec::new();
             for (name, &end) in ends {
@@ -115,6 +117,7 @@ impl HistoryKeeper {
                     continue;
                 }
 
+                // This reads one page of numeric readings, and moves the start of `unsummarised` past it.
                 let numbers = reader.next_numbers(&mut unsummarised).await?;
                 let days = covering_ranges(numbers.iter().map(|&(at, _)| at), DAY);
                 let mut summaries = reader.load_summaries(stored_progress.clone(), days, ALL_DAYS).await?;

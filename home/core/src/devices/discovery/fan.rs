@@ -13,6 +13,7 @@ use crate::model::point::PointKind;
 pub(super) fn fan_points(entity: &mut Entity<'_>) -> EntityPoints {
     let on = entity.config.text_or("payload_on", "ON");
     let off = entity.config.text_or("payload_off", "OFF");
+    // The arguments name the entity's options that hold the MQTT topic and the template for its payload.
     let input = entity.input("state_topic", &["state_value_template"])?;
     let command = entity.command(
         "command_topic",
@@ -41,6 +42,7 @@ fn speed_point(entity: &mut Entity<'_>) -> Result<PointSpec, String> {
         return Err("The option speed_range_min is above speed_range_max.".to_owned());
     }
 
+    // The scale converts between the device's speeds and the point's percent.
     let scale = NumberScale::Speed { off, steps };
     // This payload makes the speed unknown.
     let reset_payload = config.text_or("payload_reset_percentage", "None").into_owned();

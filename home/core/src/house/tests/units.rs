@@ -22,7 +22,8 @@ fn describe_with_unit(home: &mut Household, unit: &str) {
     home.report(TOPIC, &description.to_string());
 }
 
-/// Adds or replaces the rule `heat`, which turns the heater on while the temperature is below `limit`.
+/// Adds or replaces the rule `heat`, which turns the heater on while the temperature is below `limit`. With `keep`, the
+/// rule keeps trying until the heater confirms the command.
 fn heat_below(home: &mut Household, limit: u32, is_paused: bool) {
     let when = condition("temperature", json!({"below": limit}));
     home.put_rule(
