@@ -101,6 +101,7 @@ pub fn times_with(study: &Study, path: &Path, names: Names) -> Result<(), csv::E
     ]
     .map(str::to_owned)
     .to_vec();
+    // These columns, `t50_s` to `t100_s`, are the times until 50, 90, 99 and 100 % of the nodes were informed.
     header.extend(SHARE_NAMES.iter().map(|name| format!("{name}_s")));
     header.extend(["in_time", "late", "all_in_time_s"].map(str::to_owned));
     out.write_record(&header)?;

@@ -17,7 +17,7 @@ use synthetic::{MS, Script};
 
 /// Returns the log of a stream of three events, with further records from `more`. The last node receives the first
 /// event after 6 s, although the limit is 1.5 s. The master, which conducts the experiment, waits for all events of a
-/// stream together, so it records no node as missing.
+/// stream together until the run's `END`, so it records no node as missing.
 fn stream_with_a_late_event(more: impl Fn(&mut Script)) -> Sweep {
     let mut sweep = Sweep::new("", 4, 3, "every = \"2s\"");
     sweep.add_cluster(0, |event, node| if (event, node) == (0, 3) { 6_000 } else { 100 }, more);
@@ -74,6 +74,7 @@ fn a_crash_after_the_limit_does_not_excuse_a_node_that_lacked_the_event() {
 
 #[test]
 fn the_headline_counts_the_unfinished_clusters_and_times_the_others() {
+    // Each number is one cluster's median time to reach its last node, in milliseconds. The third exceeds the limit.
     let sweep = Sweep::from_medians(&[100, 200, 1_900]);
     let (output, _) = sweep.analyse();
     assert_contains(

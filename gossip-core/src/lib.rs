@@ -61,6 +61,10 @@ extern crate self as gossip_core;
 extern crate std;
 
 // The modules are layered: none imports a module that comes later in this list. `.ci/layers` checks this.
+//
+// `reconcile` compares what two nodes know, for anti-entropy. `coordinates` estimates round-trip times. `delivery`
+// ensures that each event is delivered or reported as missed, `detection` is the state of failure detection, and
+// `rumors` holds events and queries while they spread. `compat` has deprecated aliases for the names of release 0.1.0.
 mod base;
 mod counters;
 mod model;

@@ -3,6 +3,10 @@
 //!
 //! The master takes no part in the gossip, and the nodes put the timestamps on their own records: see
 //! [`event_log::record`].
+//!
+//! `launch` carries out `gossip-master run`, and `clean` removes what a killed master left behind. `collector` is the
+//! TCP server to which the nodes connect, and `fleet` lists the nodes with their states. `reflector` injects faults in
+//! the network between the nodes. A `standby` runs a node on behalf of a master on another machine.
 
 #![forbid(unsafe_code)]
 

@@ -56,6 +56,7 @@ pub(crate) fn informed_figure(series: &[OverviewSeries<'_>], group_count: usize)
     let curves = || series.iter().flat_map(|series| &series.group.events.curves);
     let top = curves().map(|curve| curve.expected).max().unwrap_or(1) as f64;
 
+    // A sleeper is a node that a fault has put to sleep, and a leaver is one that has left the cluster.
     let mut caption =
         "Thin lines are single events, thick ones their median. Sleepers and leavers are not counted.".to_owned();
     if series.iter().any(|series| series.band.is_some()) {
@@ -166,6 +167,7 @@ impl OverviewSeries<'_> {
     fn draw_band(&self, chart: &mut Chart<'_, '_>, end: f64) -> Drawn {
         let Some(band) = self.band else { return Ok(()) };
         let all_nodes = median_expected(&self.group.events.curves) as u32;
+        // Each row is a number of nodes, with the interval of the times in which that many were informed.
         let rows = band
             .informed
             .iter()

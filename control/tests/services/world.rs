@@ -227,6 +227,8 @@ impl World {
         let reports: Vec<_> = members_on_host
             .map(|((service, _), member)| member.record.report(service, "server", &member.verdict))
             .collect();
+        // `stacks` is the level of support for stacks that the agent implements. `membership` says that it can run the
+        // steps that change a service's members.
         self.handle(Input::Facts {
             host: host.to_owned(),
             json: json!({"stacks": 1, "membership": true, "services": reports}).to_string(),
@@ -331,6 +333,7 @@ impl World {
 
         // An operation may keep the service's present deployment, that is, its settings and rendered files.
         let deployment = draft.kept.clone().unwrap_or(rendered);
+        // A ticket is the name by which the hosts know the operation.
         let ticket = self.jobs.len() as u64;
         let begin = Begin::new(draft, deployment, ticket.into());
         let request_id = 1;

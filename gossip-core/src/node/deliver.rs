@@ -114,6 +114,7 @@ impl<A: Address> Node<A> {
                 wants_polls: true,
                 holes: Vec::new(),
             };
+            // A repeated request would also be sent through a helper.
             let is_repeated = false;
             self.enqueue_request(now, origin, is_repeated, || MessageContent::Extension {
                 kind: KIND_RECEIPT,
@@ -193,7 +194,8 @@ impl<A: Address> Node<A> {
     /// Handles an origin's statement of its `floor`, the number below which it no longer holds events. If the origin
     /// also polls, `poll` has the token to echo and the event numbers that it asks about.
     ///
-    /// Replies with a `Receipt` if this node was polled, or if it needs to learn the first event that it is owed.
+    /// Replies with a `Receipt`, which lists the holes among those numbers, if this node was polled, or if it needs to
+    /// learn the first event that it is owed.
     pub(super) fn on_progress(
         &mut self,
         now: Instant,

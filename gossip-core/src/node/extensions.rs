@@ -134,6 +134,7 @@ impl<A: Address> Node<A> {
             {
                 self.on_relayed(now, from, relay);
             }
+            // A member of wire version 1 responds to a poll with a plain `Ack`.
             Message::Ack { seq } => self.on_poll_ack(now, from, seq),
             _ => {}
         }

@@ -176,6 +176,7 @@ impl World {
                     .values()
                     .any(|command| command.task == task)
             });
+            // The property `ended` says that a task's command no longer runs once its end has been reported.
             let verdict = context.checkers.ended.on_report(&task, is_alive);
             context.checkers.record("ended", verdict);
         }
@@ -229,6 +230,7 @@ impl World {
                     .extend(draw.chance(60).then(|| draw.below(1000).to_string()));
             }
             let mut stage_options = StageOptions::default();
+            // The options are derived from the argument that was just drawn, so the checkers can derive them too.
             stage_options.host = host_options(&stage.action);
             options.stages.push(stage_options);
         }
@@ -346,6 +348,7 @@ fn new_stage(on: &str) -> NewStage {
     }
 }
 
+/// Returns a submission without an idempotency key, and so without a `former` job that has the same key.
 fn new_submission(job: NewJob) -> Submission {
     Submission {
         author: "olga".to_owned(),

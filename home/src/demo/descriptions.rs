@@ -83,6 +83,10 @@ pub(super) fn esphome_descriptions() -> Vec<DemoMessage> {
 }
 
 /// Returns the description of the kettle, in the format of Tasmota's own discovery.
+///
+/// `dn` is the device's name, `fn` has the names of its relays, and `hn` is its host name. `ft` is the pattern of its
+/// topics, which is filled with a prefix from `tp` and the topic `t`. `rl` lists the relays, and `lt_st` is the number
+/// of light channels.
 pub(super) fn kettle_description() -> Json {
     json!({
         "dn": "Kettle", "fn": ["Kettle"], "hn": "demo-kettle", "mac": KETTLE_MAC, "t": "demo-kettle",

@@ -3,8 +3,8 @@
 //!
 //! Most operations run as a closure on the *driver*, the thread that owns the home's state and database.
 //!
-//! A *point* is one value of a device, and an *order* is a caller's request for a command to a device. `driver.joined`
-//! is the module's session with its provider, if it has one.
+//! A *point* is one value of a device, and an *order* is a caller's request for a command to a device. The
+//! *provider* is the service for many homes, which a module may have joined.
 
 use std::sync::Arc;
 
@@ -103,7 +103,7 @@ impl HomeHandle {
             .await
     }
 
-    /// Returns totals in the text format of Prometheus.
+    /// Returns totals in the text format of Prometheus. Each gauge has a single value, whose labels are empty.
     pub(crate) async fn metrics(&self) -> Result<String, Problem> {
         let streams = STREAMS_MAX - self.stream_permits.available_permits();
         self.run_on_driver(move |driver| {
@@ -124,6 +124,7 @@ impl HomeHandle {
             gauge(&mut text, "home_streams", "Open streams.", [("", streams)]);
 
             if let Some(session) = &driver.provider_session {
+                // The session's position is the number of the last reading that the provider has stored.
                 let backlog = driver
                     .store
                     .count_readings_after(session.position())
@@ -261,6 +262,7 @@ impl Caller {
                 .store
                 .recent_commands(key.devices.as_ref())
                 .map_err(read_failure)?;
+            // `with_confirm_by` adds the later deadline of a device that the owner has given more time to confirm.
             Ok(stored
                 .into_iter()
                 .map(|stored| driver.house.settings().with_confirm_by(stored))

@@ -60,6 +60,7 @@ pub(super) fn save(connection: &Connection, command: &Command) -> Result<()> {
         reason,
         ..
     } = command;
+    // The first column is `n`, which SQLite assigns. The others are in the order of `SELECT_COMMANDS`.
     let mut save = connection.prepare_cached(
         "INSERT INTO commands VALUES (NULL, ?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9)
         ON CONFLICT (id) DO UPDATE SET state = ?7, reason = ?9",

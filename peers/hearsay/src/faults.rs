@@ -105,7 +105,8 @@ impl Faults {
         self.netem.poll_ended(since_origin(at))
     }
 
-    /// Returns the counts of the fault models.
+    /// Returns the counts of the fault models. `delay_late_sum_ns` is the total time by which delayed datagrams were
+    /// released after they were due.
     #[must_use]
     pub fn counts(&self) -> FaultCounts {
         FaultCounts {

@@ -111,6 +111,7 @@ enum OutputFormat {
 struct OutputStream {
     app: Arc<App>,
     account: Account,
+    /// Whether the account may see scripts and the diffs of files, as an operator of all the job's hosts may.
     visibility: Visibility,
     job: JobId,
     /// Collects the job's changes since the last poll.
@@ -304,6 +305,7 @@ impl OutputStream {
             if Instant::now() >= heartbeat_at {
                 heartbeat_at = Instant::now() + HEARTBEAT_INTERVAL;
                 if matches!(self.format, OutputFormat::Frames(_)) {
+                    // The heartbeat is an empty line. A plain log has none, because it would become part of the output.
                     bytes.push(b'\n');
                 }
             } else if is_idle {

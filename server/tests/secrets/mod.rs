@@ -2,7 +2,8 @@
 //! missing, and the removal of jobs.
 //!
 //! An *order* is a task as a host gets it, with a number. A mock agent opens a session with the highest number that it
-//! has seen and the orders that it still has. `succeed` takes an order and the length of its log.
+//! has seen and the orders that it still has. `succeed` takes an order and the length of its log, and `send_log` takes
+//! an order, an offset in its log and a text.
 
 use std::fs;
 use std::path::Path;
@@ -128,6 +129,9 @@ async fn the_migration_leaves_clear_text_only_in_its_copy() {
 
     // The migration encrypts 200 jobs at a time, so these jobs need several pages. The deleted stages leave their
     // secrets in the free space of the file.
+    //
+    // Each job is a copy of job 1 with its own id and request key, and with `hash-secret` as its request's hash. The
+    // columns of `stage` are job_id, number, state, action, parallel, tolerate, wait and timeout.
     let more_jobs = r#"
         WITH RECURSIVE n(id) AS (SELECT 100 UNION ALL SELECT id + 1 FROM n WHERE id < 600)
         INSERT INTO job SELECT n.id, name, state, reason, author, n.id, 'hash-secret', exclusive, NULL, created_at,

@@ -16,6 +16,9 @@ const DEPARTED_MEMBERS_MAX: usize = 1000;
 impl Services {
     /// Updates the `initialised` or `joining` flag of a member after its task has changed. The task belongs to an
     /// operation's own job, not to a rollback job.
+    ///
+    /// `initialised` says that the member's storage is set up. A new member is `joining` until the service has accepted
+    /// it.
     pub(super) fn note_progress(&mut self, task: &Task, verb: Verb, role: &str) {
         let row = &self.open_operations[&task.job].row;
         let is_done = task.state == job::State::Successful;
@@ -69,6 +72,7 @@ impl Services {
             let leaving = service
                 .members
                 .extract_if(.., |member| switch.leaving.contains(&member.id));
+            // `skipped` lists the hosts that the operation leaves out, because they were absent or removed.
             for member in leaving.filter(|member| row.skipped.contains(&member.host)) {
                 let Member { host, role, .. } = &member;
                 notes.push(format!(
@@ -98,6 +102,7 @@ impl Services {
 
             if service.deployment != row.target {
                 service.deployment = row.target.clone();
+                // The revision is the last operation that changed what dependent services see of this one.
                 service.revision = id;
             }
         });

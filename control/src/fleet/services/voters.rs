@@ -27,6 +27,7 @@ impl Fleet {
             .iter()
             .filter(|member| member.role == role && self.host_in_cluster(&operation.cluster, &member.host).is_some());
         let initialises = operation.manner.force || voters.clone().any(|voter| !voter.initialised);
+        // `skipped` lists the hosts that the operation leaves out, because they were absent or removed.
         let (absent, present): (Vec<_>, Vec<_>) = voters
             .map(|voter| &voter.host)
             .partition(|host| operation.skipped.contains(host));

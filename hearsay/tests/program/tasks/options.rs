@@ -31,6 +31,7 @@ fn a_command_gets_its_directory_environment_and_input() {
     let _agent = fixture.start_agent();
     let mut session = fixture.server.accept_session();
 
+    // `HEARSAY_INDEX` is the task's position in its stage, which the file must not override.
     let file = fixture.sandbox.write(
         "env",
         "\u{feff}export A=\"a\\$b\" # rotated\r\nB=file\r\nC=x #y\r\nHEARSAY_INDEX=9\r\n",

@@ -65,6 +65,7 @@ impl Move {
     /// Returns the error for a request that must wait until this move has finished.
     pub(super) fn conflict(&self) -> Problem {
         let Self { from, to, .. } = self;
+        // In the phase `Clean`, only the deletion from the former store remains.
         let cancel_hint = if self.phase == MovePhase::Clean {
             String::new()
         } else {
@@ -254,6 +255,7 @@ async fn prepare_target(context: &ProviderContext, home: &Home, state: Move, ove
 
     let has_history = !target.store.series_names(&home.id).await?.is_empty();
     if let Some(place) = &target.place {
+        // The database must list this store before anything is written to it.
         place.record(&context.database).await?;
     }
 
@@ -313,6 +315,7 @@ async fn clean_source(context: &ProviderContext, home: &Home, state: Move) -> St
     {
         former.keeper.erase(&home.id).await?;
         if former.place.is_none() {
+            // This removes the remains of deleted rows from SQLite's files, and rewrites the database if it is small.
             context.database.0.scrub(VacuumPolicy::IfSmall).await?;
         }
     }

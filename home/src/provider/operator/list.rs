@@ -17,6 +17,8 @@ const LOOKUPS_MAX: usize = 64;
 pub(super) async fn list_homes(Operator { context, .. }: Operator) -> RestResult {
     let homes = context.database.homes().await?;
     let mut reports = activity::last_reports(&context.database).await?;
+    // Notes are records about homes, by the home's id. These have the last counted size of a home's history, and its
+    // unfinished move to another region.
     let sizes = context.database.notes::<HistorySize>().await?;
     let moves = context.database.notes::<Move>().await?;
 
@@ -32,8 +34,10 @@ pub(super) async fn list_homes(Operator { context, .. }: Operator) -> RestResult
     let home_json = |(index, home): (usize, &Home)| {
         let ActivityReport { last_contact, release, backlog, rate, hold_reason } =
             reports.remove(&home.name).unwrap_or_default();
+        // `rate` is the readings stored per second, `backlog` counts those that wait at the module, and `held` says why
+        // they are slowed or refused. An empty password hash marks a home that is being deleted.
         json!({
-            "name": home.name,
+        "name": home.name,
             "region": home.region,
             "connected": presences.get(index).map(|presence| presence.as_ref().is_some_and(ModulePresence::is_recent)),
             "suspended": home.is_suspended,

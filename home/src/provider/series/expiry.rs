@@ -47,6 +47,7 @@ impl HistoryKeeper {
         let mut failures = Vec::new();
         for home in &homes {
             let cursor = self.store.cursor(&home.id).await?;
+            // `ends` has for each point the time just after its newest reading.
             let ends = self.store.series_ends(&home.id).await?;
 
             // The last hour is not summarised yet, so that a small backward step of the clock of a home's module (the
@@ -102,6 +103,7 @@ impl HistoryKeeper {
         let all_points = None;
         let points = self.store.progress(&home.id, all_points).await?;
         for (name, stored_progress) in points.iter().filter(|(_, progress)| progress.damaged.is_some()) {
+            // The last argument of `SummaryUpdate::new` is the readings to save as well. A pass never has any.
             let (no_days, days_max) = (Vec::new(), 0);
             let summaries = self
                 .reader(home, name)
@@ -155,6 +157,7 @@ impl HistoryKeeper {
 
         let before = before.min(oldest + DAY);
         if oldest < day_of(before) {
+            // Summaries are stored in rows of one day. This deletes the rows of all earlier days.
             self.store.delete_days(&home.id, day_of(before)).await?;
         }
 

@@ -1,5 +1,6 @@
 //! Applies the provider's optional quotas, `--quota-rate` and `--quota-points`, to the batches of readings that a
-//! collector receives from each home's module.
+//! collector (the part of the provider that saves readings) receives from each home's module (its process in the
+//! household).
 
 use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasher as _, RandomState};
@@ -52,6 +53,7 @@ impl Quotas {
         };
 
         let mut limiters = lock(&self.limiters);
+        // `ticks` is the monotonic clock, in milliseconds.
         let now_micros = clock::now().ticks * 1000;
         if limiters.len() > HOMES_MAX {
             limiters.retain(|_, limiter| !limiter.is_idle(now_micros));

@@ -60,7 +60,8 @@ pub(super) fn run(step: &ServiceStep, data: &Path, order: &Path) -> Result<(), F
     let folder = MemberFolder::new(data, &step.service, step.folder(&host_name()));
     folder.create()?;
 
-    // A rollback does not wait for the lock. It asks to be repeated later instead.
+    // A rollback does not wait for the lock. It asks to be repeated later instead. `UndoFailed` is the rollback that
+    // applies only to an unhealthy member.
     let is_rollback = matches!(step.verb, Verb::Undo | Verb::UndoFailed);
     let _lock = if is_rollback {
         lock::try_take(&folder.lock_file())?.ok_or(Failure::Later)?
@@ -74,6 +75,7 @@ pub(super) fn run(step: &ServiceStep, data: &Path, order: &Path) -> Result<(), F
     }
 
     member::run(&mut site, folder.record()?, step)?;
+    // `Dismiss` is a removal that also sets the member's data aside.
     if matches!(step.verb, Verb::Remove | Verb::Dismiss) {
         let storage = folder.remove()?;
         site.say(&format!("its storage stays in {}", storage.display()));
@@ -114,6 +116,7 @@ pub(super) fn guard_start(path: &Path) -> Result<(), Failure> {
     let record = folder.record().unwrap_or_default();
     // A step holds the member's lock while it runs, so a held lock means that a step has asked for this start.
     let is_asked = lock::is_held(&folder.lock_file());
+    // `current` is the release that was started last.
     if record.current.is_none() {
         return Ok(());
     }
@@ -151,6 +154,7 @@ pub(super) fn check_health(path: &Path) -> Result<(), Failure> {
 
     let verdict = member::track(&mut site, &record, &old_verdict);
     if let Some(release) = record.current.as_ref().filter(|_| site.has_passed_check()) {
+        // A release without its own copy of the env file gets one now, because these secrets have just worked.
         secrets::copy_for_legacy_release(&folder, release)
             .unwrap_or_else(|error| site.say(&format!("warning: {error}")));
     }

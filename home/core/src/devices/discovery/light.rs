@@ -67,7 +67,8 @@ fn json_schema_points(entity: &mut Entity<'_>, topic: &str) -> EntityPoints {
     }
 
     if supports("color_temp") {
-        // A lamp that shows a colour goes on reporting a temperature, which must not confirm a command.
+        // A lamp that shows a colour goes on reporting a temperature, which must not confirm a command. So the
+        // temperature is read as unknown while `color_mode` is one of `COLOR_MODES`.
         let extract = if COLOR_MODES.into_iter().any(supports) {
             Extractor::UnlessMode([field("color_mode"), field("color_temp")].into(), &COLOR_MODES)
         } else {
@@ -81,6 +82,7 @@ fn json_schema_points(entity: &mut Entity<'_>, topic: &str) -> EntityPoints {
         .zip(COLOR_SPACES)
         .find(|(mode, _)| supports(mode))
     {
+        // The encoder gets the text that precedes each number of the colour, and then the text that ends the payload.
         let starts = [r#"{"state":"ON","color":{"#].into_iter().chain(std::iter::repeat(","));
         let texts = starts
             .zip(space.component_names())
@@ -126,6 +128,7 @@ fn basic_schema_points(entity: &mut Entity<'_>, topic: &str) -> EntityPoints {
     let has_topic = |key: &str, side: &str| config.non_empty_text(&format!("{key}_{side}_topic")).is_some();
 
     let mut power = CommandSpec::new(topic.to_owned(), ValueEncoder::on_off(&on, &off));
+    // With the order `brightness`, the lamp is turned on by a command to its brightness point, whose id is given here.
     power.on_via_brightness =
         (order == "brightness" && has_topic("brightness", "command")).then(|| format!("{}.brightness", entity.id));
     let input = entity.input("state_topic", &["state_value_template", "value_template"])?;
@@ -155,6 +158,7 @@ fn basic_schema_points(entity: &mut Entity<'_>, topic: &str) -> EntityPoints {
         .find(|(key, _)| has_topic(key, "command"))
     {
         entity.add_optional_point(|entity| {
+            // The payload is the colour's numbers, separated by commas, with no text before or after them.
             let (input, command) = input_and_command(entity, key, ValueEncoder::color_channels(space, "", ""))?;
             Ok(color_point(entity, space, input, command))
         });

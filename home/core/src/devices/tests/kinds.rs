@@ -1,8 +1,8 @@
 //! Tests how each kind of component in Home Assistant's MQTT discovery (sensor, light, cover and so on) reads values
 //! and encodes commands.
 //!
-//! `TestHome::with_entity(KIND, config)` describes one component. Its main point (a value that can be read or set) is
-//! `KIND.x`. A message is *fresh* unless it is a replay of an earlier one.
+//! `TestHome::with_entity(KIND, config)` describes the component `x` of the device `d`. Its main point (a value that
+//! can be read or set) is `KIND.x`. A message is *fresh* unless it is a replay of an earlier one.
 //!
 //! The keys of `config` are Home Assistant's abbreviations, such as `stat_t` for `state_topic` and `cmd_t` for
 //! `command_topic`. `value_after` publishes a message and returns a point's value. `command_messages` returns the
@@ -369,6 +369,7 @@ fn a_null_does_not_select_the_option_that_is_called_none() {
 
 #[test]
 fn neither_a_repeat_nor_a_new_description_takes_a_placeholder() {
+    // A placeholder is a value in the very message that makes the point unavailable. Here it is the template's default.
     let config = |default: u8| {
         json!({"stat_t": "s", "unit_of_meas": "K", "val_tpl": format!("{{{{ value_json.t | default({default}) }}}}"),
             "avty_t": "s", "avty_tpl": "{{ 'online' if value_json.t is defined else 'offline' }}"})
@@ -411,6 +412,7 @@ fn a_fan_has_steps() {
         ["2", "4"].map(|step| home.value_after("s", step, "fan.x.percentage")),
         [66, 66]
     );
+    // The present value would confirm a command for 50 %, which is also step 2, but not one for 33 %.
     assert!(home.confirms("fan.x.percentage", 50) && !home.confirms("fan.x.percentage", 33));
 
     assert_eq!(
