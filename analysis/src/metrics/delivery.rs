@@ -82,6 +82,7 @@ impl Delivery {
         };
 
         for event in &run.events {
+            // The audience sorts the nodes by whether the event had to reach them. The event started at the time `t0`.
             let audience = audience(experiment, run, event);
             let knows = |id: &usize| *id == event.origin || event.learnt.contains_key(id);
             let count_informed = |ids: &[usize]| ids.iter().filter(|id| knows(id)).count() as u64;

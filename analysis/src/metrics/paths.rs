@@ -8,6 +8,9 @@ use event_log::record::Via;
 use crate::load::{Experiment, Run};
 
 /// The kinds of message that can carry an event, with their names, in the order in which the report's tables list them.
+///
+/// A push is a gossip message, and a pull is the response to one. `Sync` is anti-entropy, and `Message` is a message
+/// between applications.
 pub const VIAS: [(Via, &str); 5] = [
     (Via::Push, "push"),
     (Via::Pull, "pull"),
@@ -31,6 +34,7 @@ impl Paths {
     #[must_use]
     pub fn of(experiment: &Experiment, run: &Run) -> Self {
         let mut paths = Self::default();
+        // `learnt` is keyed by the index of a node's stay, and `t0` is the time at which the event started.
         for event in &run.events {
             for (_, learning) in event
                 .learnt

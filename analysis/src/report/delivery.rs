@@ -21,6 +21,7 @@ pub(super) fn add_section(study: &Study, page: &mut ReportPage) {
          a node's process.",
     );
 
+    // Each column has a heading for the page, and a name for the table's CSV file.
     let sheet = SheetBuilder::for_runs(study, &|run| vec![&study.metrics[run].delivery])
         .add("events", "events", |delivery| Cell::integer(delivery.events))
         .add("due", "due", |delivery| Cell::count(delivery.expected_awake))

@@ -163,6 +163,7 @@ impl<A: Address> Node<A> {
             let suspicion = Suspicion::new(now, accuser, self.members.live_count(), &self.config);
             self.timers.set(Timer::Suspicion(slot), suspicion.deadline());
             self.detector.suspicions.insert(slot, suspicion);
+            // This node may add its own confirmation, if the member has already failed one of its indirect probes.
             self.corroborate_suspicion(slot);
         }
 
@@ -197,6 +198,7 @@ impl<A: Address> Node<A> {
             }
         }
 
+        // This shortens the suspicions that no member is left to confirm.
         self.cap_unconfirmable_suspicions();
 
         if old.map(|old| old.state) != Some(claim.state) {

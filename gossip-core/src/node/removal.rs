@@ -29,6 +29,7 @@ impl<A: Address> Node<A> {
         let slot = slot
             .filter(|&slot| !self.members.row(slot).state.is_live())
             .ok_or(CommandError::NotDead)?;
+        // Open queries forget who had this slot of the member table, so that the next member in it can respond.
         self.queries.release_slot(slot);
         self.forget_member(slot);
         Ok(())
@@ -65,7 +66,7 @@ impl<A: Address> Node<A> {
         self.counters.updates_applied += 1;
 
         let addr = self.members.row(slot).addr;
-        // Only a node that emulates wire version 1 lacks the extensions.
+        // This is false only for a node that emulates wire version 1.
         if self.speaks_wire_v2() {
             // This node keeps contacting dead members indefinitely, but a removed one only for a while.
             self.former_members.limit_calls(&addr);

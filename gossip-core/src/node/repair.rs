@@ -155,6 +155,7 @@ impl<A: Address> Node<A> {
             .has_room(0, Priority::Low, self.window_count() * POLL_FRACTION, &self.config);
         // Only the event's age is needed, so `()` stands in for its origin.
         let oldest = self.log.get(now, (), self.polls.target.max(self.log.floor()));
+        // The oldest event that no poll covers is overdue once it no longer counts as recent.
         let is_overdue = self.is_store_full(now)
             && oldest.is_some_and(|(rumor, _)| Duration::from_millis(rumor.age_ms.into()) >= self.config.recent_span());
         if is_filling || is_overdue || (has_evicted && !self.store_holds(now, self.polls.target)) {
@@ -321,6 +322,7 @@ impl<A: Address> Node<A> {
     /// if it is still behind.
     pub(super) fn on_receipt(&mut self, now: Instant, from: A, receipt: Receipt) {
         let Receipt { token, uptime_ms, wants_owed, wants_polls, holes } = receipt;
+        // A member that cannot pass an event on because of its length asks the origin to poll all members.
         if wants_polls && self.is_current_release {
             self.polls.target = self.log.end();
         }
@@ -436,6 +438,7 @@ impl<A: Address> Node<A> {
         };
 
         let mut encoder = self.encoder(buffer, &Message::Ping { seq: token })?;
+        // If this node considers the receiver suspect or gone, the datagram says so, and the receiver can refute it.
         self.push_about_receiver(&mut encoder, to);
         if carries_events {
             let end = self.push_logged_events(now, &mut encoder, first..end);

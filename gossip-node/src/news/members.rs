@@ -5,7 +5,8 @@
 //! then *introduced*. What the lines so far have said about a member is its *shown* record. If another name appears at
 //! an address, the former member is reported as gone, and the new one as a different member.
 //!
-//! The `Driver` is the task that owns an agent's state. A `metadata_version` of 0 means that no metadata have arrived.
+//! The `Driver` is the task that owns an agent's state, and the *core* is its protocol state machine, `self.node`. A
+//! `metadata_version` of 0 means that no metadata have arrived.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -42,6 +43,7 @@ pub(super) struct Arrivals {
 impl Driver {
     /// Handles a change of a member's state. A suspect counts as alive, so only some changes get a line.
     pub(super) fn on_member_state(&mut self, at: Instant, address: SocketAddr, state: MemberState) {
+        // A name may still arrive, so missing metadata do not yet count as another member.
         self.retire_replaced_member(address, false);
         let was_live = self.is_newcomer(address)
             || self

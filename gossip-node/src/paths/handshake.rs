@@ -131,6 +131,8 @@ impl Paths {
         len_max: usize,
     ) {
         let mut bytes = Vec::new();
+        // The message is written with an empty authentication code, because the code covers these bytes. A keyring with
+        // `Plain::Sent` has keys, but does not send with them yet.
         Packet::Handshake(message, &[]).write(&mut bytes);
         if let Some(keyring) = view
             .keyring
@@ -162,7 +164,8 @@ impl Paths {
         match (message.kind, refusal_reason(view, &message, bytes, code)) {
             (HandshakeKind::Hello, Some(HandshakeKind::SameAddress)) if has_own_nonce => {
                 // This agent has received its own `Hello`. A load-balanced address also leads to other agents, so this
-                // does not replace another agent that is known to be there.
+                // does not replace another agent that is known to be there. `target` returns that agent's advertised
+                // address, or `called` if there is none.
                 if [called, message.from].contains(&self.target(view, called)) {
                     self.identities.insert(now, called, message.from);
                 }
@@ -195,6 +198,7 @@ impl Paths {
     /// key.
     fn send_refusal(&mut self, view: AgentView<'_>, source: SocketAddr, refusal: Handshake) {
         self.counts.handshakes_refused += 1;
+        // With `Routed`, the kernel chooses the source address.
         self.send_handshake(view, SendRoute::Routed, source, refusal, usize::MAX);
         if refusal.flags & FLAG_INDIRECT == 0 {
             self.outputs
@@ -287,6 +291,7 @@ impl Paths {
     /// Stores the ticket that the sender of a message has issued to this agent.
     fn store_ticket(&mut self, view: AgentView<'_>, message: &Handshake) {
         if self.tickets.get(message.from) != Some(&message.ticket) && !view.is_live(message.from) {
+            // This non-member can be reached now, so a `Join` that failed before may succeed.
             self.outputs.push_back(PathOutput::Opened(message.from));
         }
         self.tickets.insert(view.now, message.from, message.ticket);

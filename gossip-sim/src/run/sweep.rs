@@ -143,6 +143,7 @@ impl<'a> Sweep<'a> {
             return Ok(Finished { folder, manifest: header.manifest });
         }
 
+        // A build is dirty if its checkout differed from its commit.
         header.manifest.dirty |= self.build.dirty;
         let store = SweepStore::open(&folder).map_err(write_error_in(&folder))?;
         let slot_ns = self.run_slot_ns()?;
@@ -150,6 +151,7 @@ impl<'a> Sweep<'a> {
     }
 
     fn new_header(&self, started: SystemTime) -> ExtendedManifest {
+        // The empty string stands for the name of the result's folder, which is not known yet.
         let mut manifest = describe(
             String::new(),
             self.plan.as_released(),

@@ -47,6 +47,7 @@ impl TokenCommand {
                 if json {
                     output::print_json(&text)
                 } else {
+                    // This prints a login file: a copy of the current login with the new token.
                     output::print(login::text_for_program(account, &text)?.trim_end())
                 }
             }

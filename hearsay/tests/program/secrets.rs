@@ -41,6 +41,7 @@ fn a_secret_variable_is_in_no_output_and_no_file() {
         "{printed}"
     );
 
+    // With `--stdout-only`, a command that succeeds still fails its item if a secret was masked in its output.
     let changed = demo.run(
         &[
             &["batch", "run", "--count", "1", "--stdout-only"],

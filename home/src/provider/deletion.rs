@@ -67,7 +67,7 @@ pub(super) async fn register_site(context: &ProviderContext, roles: &[Role]) -> 
 }
 
 /// Deletes a home whose token has already been invalidated. Its row is deleted last, so that the home stays listed
-/// after a failure.
+/// after a failure. `rewrite` says when SQLite's file is rewritten afterwards.
 pub(super) async fn delete_home(context: &ProviderContext, home: &Home, rewrite: VacuumPolicy) -> Result<(), Problem> {
     let ProviderContext { bus, cache, database, site, .. } = context;
 
@@ -124,6 +124,7 @@ pub(super) async fn delete_home(context: &ProviderContext, home: &Home, rewrite:
 
 /// Deletes the history that is stored under `id`, if no home has that id. Returns whether any was found.
 pub(super) async fn delete_orphaned_history(context: &ProviderContext, id: &str) -> Result<bool, Problem> {
+    // A home's id begins with its name and a dot.
     let Some((name, _)) = id.split_once('.') else {
         return Ok(false);
     };

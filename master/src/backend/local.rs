@@ -46,6 +46,7 @@ impl Backend for Local {
         )))
     }
 
+    /// Returns the address at which the master listens for its nodes, with any free port.
     fn control_addr(&self) -> SocketAddr {
         SocketAddr::from((Ipv4Addr::LOCALHOST, 0))
     }

@@ -67,6 +67,7 @@ pub struct Options {
 /// [`BackendError`] if no master responds, the master refuses this standby, or the connection to it is lost.
 pub async fn run(options: &Options, program: &Path) -> Result<(), BackendError> {
     let token = read_shared_token(options.token_file.as_deref())?;
+    // This makes the path of the node's executable absolute.
     let program = crate::launch::find_agent(program)?;
     let fail = |why: io::Error| BackendError::new(format!("stand by for the master at {}", options.master), why);
     let mut signals = Signals::install().map_err(fail)?;
@@ -137,6 +138,7 @@ async fn try_connect(master: &str, options: &Options, token: &Token) -> io::Resu
     let StandbyCommand::Challenge(their_challenge) = connection.receive().await? else {
         return Err(io::Error::other("it sent no challenge"));
     };
+    // In the authentication, the standby plays the part of a node. The master counts machines by their boot ids.
     let challenge = token::challenge();
     let offer = StandbyOffer {
         challenge,
@@ -172,6 +174,7 @@ impl StandbySession {
     /// Carries out the master's commands, until the master has finished or the connection fails.
     async fn serve(mut self, mut connection: JsonConnection) -> io::Result<()> {
         loop {
+            // The response to a command is `None` if the node runs, and otherwise the reason why it does not.
             let status: NodeStatus = match connection.receive().await? {
                 StandbyCommand::Start { arguments, control_port } => {
                     self.wait_or_kill_node().await;
@@ -202,7 +205,7 @@ impl StandbySession {
     }
 
     /// Starts the node. `arguments` are pairs of a flag and its value, and a flag that is not in `ALLOWED_FLAGS` is an
-    /// error.
+    /// error. `control_port` is the port at which the node reaches the master.
     fn start_node(&mut self, arguments: &[String], control_port: u16) -> io::Result<()> {
         let mut command = tokio::process::Command::new(&self.program);
         for pair in arguments.chunks(2) {

@@ -26,6 +26,8 @@ pub(super) fn routes() -> Routes {
 }
 
 /// `POST /api/advice`
+///
+/// A dry run returns the request that would be sent to the model, without sending it.
 #[cfg_attr(not(feature = "advice"), allow(unused_variables))]
 async fn ask(
     State(app): AppState,

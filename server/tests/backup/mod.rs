@@ -52,8 +52,10 @@ fn assert_refused(result: Result<Backup, Error>, expected: &str) {
 /// Runs job 1 on h1, with a secret script and a log, and then causes many events.
 async fn make_history(client: &ApiClient, session: &mut AgentSession) {
     let job = json!({ "stage": [{ "on": "h1", "exec": { "script": "echo secret" } }] });
+    // `send` takes further headers before the body, and returns the status and the response.
     assert_eq!(client.send("POST", "/api/jobs", &[], &job).await.0, 202);
     let order = session.expect_order().await.number;
+    // This piece of the log begins at byte 0.
     session.send_log(order, 0, "output").await;
     session.succeed(order, 6).await;
     client.until_ended(1).await;
@@ -90,6 +92,7 @@ async fn a_restored_server_has_everything_and_repeats_nothing() {
     let backups = tempfile::tempdir().unwrap();
     let server = start_server(data.path()).await;
     let client = ApiClient::log_in_as_admin(&server, data.path()).await;
+    // The host h1 joins the cluster `web`.
     let mut agent = enrol_host(&client, "h1", "web").await;
     let mut session = agent.open_session(0, &[]).await.unwrap();
 

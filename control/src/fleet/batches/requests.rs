@@ -26,10 +26,13 @@ impl Fleet {
                 batch
             }),
         };
+        // `Answer::Job` carries the batch's number here.
         self.engine.queue_answer(id, batch.map(Answer::Job));
     }
 
     fn start_batch(&mut self, now: Now, start: Start) -> Result<BatchId, Refusal> {
+        // `list` has the name and the length of the stored list of items. `key` has the idempotency key and the hash of
+        // the request, and `former` the batch that already has this key, with its request's hash.
         let Start {
             author,
             batch: new,
@@ -62,6 +65,7 @@ impl Fleet {
             .map_err(|detail| invalid(format!("`on`: {detail}")))?;
         let rows = chosen.iter().filter_map(|host| self.engine.host_row(host));
         let hosts = rows.map(|row| (row.name.clone(), row.cluster.clone())).collect();
+        // This refuses an action or an option that the agent of one of the hosts does not implement.
         self.engine.check_agents(&chosen, &new.action(), &new.options)?;
         self.check_batch_limit()?;
 

@@ -2,6 +2,8 @@
 //! run. A setting is a named variant within the plan. Its nodes run either Hearsay or a *program*, which is a node for
 //! Maelstrom's broadcast workload. The *reflector* is a component between the nodes that carries out the faults which a
 //! plan places in the network.
+//!
+//! An `ExtendedPlan` consists of the released type `Plan` and its *extensions*, the keys that were added later.
 
 use std::time::Duration;
 
@@ -182,6 +184,7 @@ fn check_hearsay(extended: &ExtendedPlan, index: usize, setting: &Setting) -> Re
         )
     })?;
 
+    // With `exclusive`, news travels only on the application's messages.
     for (fault_index, fault) in setting.faults.iter().enumerate() {
         let reason = if fault.churn.is_some() && traffic.rate > 0.0 {
             "the traffic has a fixed set of partners, so it cannot have churn"
@@ -204,6 +207,7 @@ fn check_hearsay(extended: &ExtendedPlan, index: usize, setting: &Setting) -> Re
 pub(in crate::plan) fn check_backend(extended: &ExtendedPlan, backend: Backend) -> Result<(), Violation> {
     let plan = &extended.plan;
     let extensions = &extended.extensions;
+    // `Judge::Ip` applies faults to all IP packets, and not only to those of UDP.
     if extensions.judge == Judge::Ip && backend != Backend::Sim && !extended.uses_reflector() {
         return fail(
             path!["judge"],
@@ -218,6 +222,7 @@ pub(in crate::plan) fn check_backend(extended: &ExtendedPlan, backend: Backend) 
     else {
         return Ok(());
     };
+    // The adapter is the process that carries a program's messages.
     let reason = match backend {
         Backend::Sim => "a program cannot run in virtual time",
         Backend::Docker if extensions.image.is_none() => {

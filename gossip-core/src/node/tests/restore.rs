@@ -42,6 +42,7 @@ fn start_event(node: &mut Node<u16>, now: Instant) -> u64 {
 #[test]
 fn a_restored_node_has_a_higher_incarnation_and_the_event_numbers_of_its_life() {
     let mut node = node_with_members(3);
+    // Node 2 claims that the node under test is dead in incarnation 4.
     receive(&mut node, NOW, 2, &claims_datagram(1, [dead(4)].into_iter())).unwrap();
     assert_eq!(
         node.member(&1).unwrap().incarnation,

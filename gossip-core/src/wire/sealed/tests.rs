@@ -52,6 +52,7 @@ fn golden_vector_of_a_sealed_datagram() {
         &to,
     );
 
+    // The groups are: magic byte with version and cluster, key id, session, counter, encrypted body, and tag.
     let expected = "4801beef 09 1122334455667788 000000000102 \
                     5edd6733880986 d2734a5e83fa05335cbb33b441399e12";
     assert_eq!(hex(&sealed), expected.replace(' ', ""));
@@ -123,6 +124,8 @@ fn every_changed_byte_and_every_cut_is_noticed() {
         for bit in 0..8 {
             let mut changed = sealed.clone();
             changed[at] ^= 1 << bit;
+            // Byte 0 is the magic byte, without which a datagram is `Foreign`: it belongs to another protocol. `Forged`
+            // means that it cannot be decrypted.
             let expected = match at {
                 0 => DecodeError::Foreign,
                 // The next version can be read, but the version byte must be authenticated.

@@ -42,6 +42,7 @@ fn transfers_that_chase_the_newest_state_are_found() {
         let mut world = World::new(seed, host_count);
         (0..3).for_each(|host| world.start(host, &[0]));
         world.run(MS(5_000));
+        // This breaks the replication on purpose: a transfer no longer stays at one version of a state.
         world.has_planted_bug = true;
         check_progress(&mut world);
     }
@@ -163,6 +164,7 @@ fn check_idle_cluster(world: &mut World) {
             replicator.counters().contains(&("state_messages_invalid", 0)),
             "at {reader}"
         );
+        // A state that did not fit into memory has no entries, but its `head` still tells its size.
         for (head, _) in replicator
             .live_states(&world.process(reader).node)
             .filter(|(_, entries)| entries.is_none())

@@ -99,8 +99,10 @@ pub(super) trait UpdateKind {
 /// Returns the implementation of a release's kind.
 pub(super) fn for_release(release: &Release) -> Result<&'static dyn UpdateKind, String> {
     match release.kind {
+        // An archive with `into` is only unpacked into that folder. Any other is installed by its own hook scripts.
         release::Kind::Archive if release.into.is_some() => Ok(&archive::PlainArchive),
         release::Kind::Archive => Ok(&archive::HookedArchive),
+        // A patch upgrades installed packages.
         release::Kind::Patch => Ok(packages::for_manager(
             release.patch.as_ref().and_then(|choice| choice.manager),
         )?),

@@ -1,5 +1,9 @@
 //! Follows a job of the control server until it ends, for the commands that start or watch jobs. It prints the job's
 //! output, cancels the job on a signal, and turns the job's result into the exit code.
+//!
+//! `stream` reads a job's states and output from the server, and `progress` tracks the states. `live` prints the output
+//! as it arrives, split by `lines`. `collect` reads all of it, and `group` prints it once for hosts on which it is
+//! equal. `identity` detects that a job's number has been reused, and `via` follows jobs through Kafka.
 
 pub(super) mod collect;
 pub(super) mod group;
@@ -165,6 +169,7 @@ async fn watch_and_report(
             if Job::fetch(client, job.id).await?.state != State::Failed {
                 return Err(Error::Closed);
             }
+            // The job has failed by itself. It is read again, quietly and without output, to report that failure.
             watch(client, job, true, None).await
         }
         Err(Error::Closed) => finish_after_stdout_closed(client, job, is_submitter).await,
@@ -228,6 +233,7 @@ async fn watch(
     };
     let mut stream = JobStream::new(client, job.id, &filter);
     let mut progress = JobProgress::new(job, is_quiet);
+    // The guard remembers the creation time, so that another job with the same number is not mistaken for this one.
     stream
         .reuse_guard
         .check(job.created_at, format_args!("job {}", job.id))?;

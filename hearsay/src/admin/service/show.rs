@@ -3,6 +3,9 @@
 //! A service runs the software that a *stack* describes. A *member* is one role of a service on one host, and
 //! an *operation* is a command that changes a service. The structs here are the parts of the API's responses that are
 //! printed.
+//!
+//! An operation's `kind` is its subcommand. For example, `grow` adds members, `shrink` takes members out, and `promote`
+//! makes a replica the primary.
 
 use std::fmt;
 
@@ -172,6 +175,7 @@ impl Operation {
         let name = &self.service;
         let skipped = self.skipped.join(", ");
 
+        // `Inconsistent` means that the version of some hosts is uncertain.
         let advice = match self.state {
             update::State::RollingBack => Some("the server rolls the rest back as soon as it can".to_owned()),
             update::State::Inconsistent if self.kind == "promote" => Some(format!(

@@ -73,7 +73,7 @@ impl StepHost {
     }
 
     /// Writes the folder of a version, and returns its path. `hooks` has one line of shell each for the installation,
-    /// the health check and the rollback.
+    /// the health check and the rollback. Each runs in `$HEARSAY_ROOT`, the subfolder `root` of the component's folder.
     fn write_version(&self, version: u64, hooks: [&str; 3]) -> PathBuf {
         let folder = self.0.0.path(&format!("web-{version}"));
         fs::create_dir_all(&folder).unwrap();

@@ -2,7 +2,7 @@
 //!
 //! It saves batches of readings in the history store. It passes *live messages*, which carry changes of descriptions,
 //! settings, values and commands, to the other roles over the bus. `embedded` and `external` are its two MQTT
-//! transports.
+//! transports, and `recent` remembers commands for modules that reconnect.
 //!
 //! The *registry* is the role that keeps descriptions and settings, and the *commander* keeps values and commands. A
 //! *shard* is the history store of one region. A module's *level* says which kinds of settings it understands.
@@ -179,7 +179,7 @@ impl Collector {
         }
 
         // Readings with impossible times are dropped, so that one reading from a faulty clock cannot hold up all later
-        // ones.
+        // ones. The batch covers the readings with the numbers `after + 1..=last`.
         let sent_count = batch.readings.len();
         batch
             .readings
@@ -248,7 +248,7 @@ impl Collector {
         bus.request(Subject::Live, &home.name, &live).await?;
 
         // The marker is the last message applied to the home's descriptions, and `live.catalog` is the number of the
-        // message that must have been applied before this one.
+        // message that must have been applied before this one. `resend` asks for all points and values again.
         down.resend = home.marker.position_of(&live, live.catalog) == MessagePosition::Gap;
         if home.version > live.version {
             down.settings = database
@@ -263,6 +263,7 @@ impl Collector {
             home.version = 0;
         }
 
+        // `boot` identifies one run of the module, and `n` is the message's number within that run.
         let seen = LiveAck {
             boot: live.boot,
             n: live.n,

@@ -70,6 +70,7 @@ pub(super) struct Database(pub(super) Sql);
 impl Database {
     /// Creates the tables if they are missing.
     pub(super) async fn create_tables(&self) -> Result<(), Problem> {
+        // `registry` is the name under which the version of these tables is recorded.
         self.0.ensure_schema("registry", include_str!("schema.sql")).await
     }
 
@@ -143,6 +144,7 @@ impl Database {
 
     /// Creates a home. Returns false if its name is taken.
     pub(super) async fn add_home(&self, home: &Home) -> Result<bool, Problem> {
+        // The columns are name, id, region, password_hash, version, catalog_boot, catalog_n, settings and catalog.
         let sql =
             "INSERT INTO home_homes VALUES (?1, ?2, ?3, ?4, 0, '', 0, ?5, '{}') ON CONFLICT DO NOTHING RETURNING name";
         let cells = cells![
@@ -233,6 +235,7 @@ impl Database {
                 cells![&home.name, &home.id, home.version, settings.version, json],
             ),
             Statement::One("DELETE FROM home_keys WHERE home = ?1", cells![&home.name]),
+            // `{rows}` expands to one row for each key, with its hash and its home.
             Statement::Many("INSERT INTO home_keys {rows}", keys),
         ];
 

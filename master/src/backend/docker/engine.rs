@@ -60,6 +60,7 @@ pub struct Spec<'a> {
 pub async fn connect() -> Result<Engine, BackendError> {
     let unusable = |why| BackendError::new("choose a container engine", why);
     let address = EngineEndpoint::find().await.map_err(unusable)?;
+    // This first client asks for no particular version of the API.
     let engine = Engine::new(address.socket().map_err(unusable)?, None);
 
     let fail = |why: String| BackendError::new(format!("reach a container engine at {}", engine.socket()), why);

@@ -1,6 +1,6 @@
 //! The API routes for schedules. A schedule is a saved job, patch or sync, which the control server runs on request or
-//! at the times of a cron expression. The module `save` adds and replaces schedules, `view` builds the responses, and
-//! `runs` starts the runs.
+//! at the times of a cron expression. The module `save` adds and replaces schedules, `view` builds the responses,
+//! `runs` starts the runs, and `work` submits the job, patch or sync of a run.
 //!
 //! A patch upgrades installed packages, and a sync installs the latest version of some software on the hosts that lag.
 
@@ -163,6 +163,7 @@ async fn set_paused(
             } else {
                 ("schedule.resumed", "resumed")
             };
+            // The note becomes an event in the history. `Progress` saves the schedule, and leaves its work unchanged.
             let note = ScheduleNote::new(&account.name, what, detail);
             app.save_schedule(&schedule, ScheduleChange::Progress, vec![note])
                 .await?;

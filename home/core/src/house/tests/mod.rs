@@ -46,6 +46,8 @@ impl SimulatedHouse {
     /// Returns a house with the device `d`: a number, a sensor that expires after a minute, a button, a siren, and
     /// a motion sensor that turns off after 30 s.
     fn new() -> Self {
+        // The keys are Home Assistant's abbreviations: `stat_t` is the state topic, `cmd_t` the command topic, `t` a
+        // trigger's topic, `exp_aft` the seconds until a value expires, and `off_dly` those until it turns off.
         let descriptions = [
             (
                 "number/d/n",
@@ -358,6 +360,7 @@ fn a_replay_sets_the_value_only_and_silence_counts_across_restarts() {
     assert_eq!(world.readings, []);
 
     world.receive(0, "t", "2", true);
+    // The embedded MQTT broker has retained the older value.
     world.disk.retained.push(("t".to_owned(), "1".into()));
     // One millisecond before the sensor expires.
     world.now = world.now.after(59_999);
