@@ -11,6 +11,7 @@ fn bench_judge(criterion: &mut Criterion) {
     let mut group = criterion.benchmark_group("netem");
     let mut bench_case = |name: &str, impairments: Vec<Impairment>| {
         let seed = 1;
+        // Endpoint 0 is the node that sends, and the endpoints 1 to 256 are its peers.
         let mut netem = Netem::new(seed, Endpoint(0));
         for (id, impairment) in (0..).zip(impairments) {
             netem.impair(Duration::ZERO, id, impairment);

@@ -145,7 +145,8 @@ pub(crate) async fn bind(config: &Config) -> Result<(Socket, LocalAddresses), Er
     };
     let (mut bound, mut socket) = open()?;
 
-    // Long messages need the TCP port of the same number, but the kernel chooses a UDP port without regard to TCP.
+    // Long messages travel over TCP, at the port with the same number as the UDP port. But the kernel chooses a UDP
+    // port without regard to TCP.
     if address.port() == 0 && config.long_messages {
         for _ in 0..PORT_RETRIES_MAX {
             if TcpListener::bind(bound).is_err() {

@@ -14,6 +14,7 @@ const PLAN: &str = "name = \"p\"\n[cluster]\nsizes = [2]\n[protocol]\n";
 
 #[test]
 fn commands_and_flags_are_still_offered() {
+    // The empty list says that no command has been removed on purpose.
     released::assert_surface(PROGRAM, &[]);
 }
 

@@ -1,5 +1,9 @@
 //! Computes the metrics of the runs in an experiment's log, for the reports. A run measures one setting (a named
 //! variant of the experiment) at one cluster size. Each submodule covers one aspect of a run.
+//!
+//! `cost` averages the traffic of several runs, and `departures` measures how the news of a leave or crash spread.
+//! `exposure` counts the events that met each fault, and `timely` the deliveries within the plan's time limit.
+//! `overload` estimates how much time a busy machine added.
 
 pub(crate) mod cost;
 pub(crate) mod counters;
@@ -43,7 +47,7 @@ impl RunMetrics {
         Self::with_extras(experiment, &LogExtras::without_extensions(&experiment.manifest), run)
     }
 
-    /// Measures `run` as [`of`](Self::of) does, but also uses the plan's extensions and the other records in `extras`.
+    /// Measures `run` as [`of`](Self::of) does, but also uses `extras`, the parts of the log that `experiment` lacks.
     pub(crate) fn with_extras(experiment: &Experiment, extras: &LogExtras, run: &Run) -> Self {
         let curves: Vec<Curve> = run
             .events

@@ -50,6 +50,7 @@ impl Overload {
         let limit_ms = experiment.manifest.plan.events.limit.get().as_secs_f64() * 1e3;
         let all_know_ms = if measured_ms.is_finite() { measured_ms } else { limit_ms };
 
+        // A setting has a `program` if its nodes run something other than Hearsay.
         let hops = match extras.plan.program(&run.key.setting) {
             Some(_) => topology_depth(extras.plan.topology(&run.key.setting), run.key.size),
             None => recorded_hops(run),

@@ -2,6 +2,7 @@
 //! another program than Hearsay, the section also counts that program's messages.
 //!
 //! `SheetBuilder::add` adds a column to a table. It takes the heading on the page, and then the name in the CSV file.
+//! With `add_if_any`, the page has the column only if one of its cells has a value.
 
 use event_log::plan::Backend;
 
@@ -24,6 +25,7 @@ pub(super) fn add_section(study: &Study, extras: &LogExtras, page: &mut ReportPa
             IdleTraffic::before_run(experiment, extras, &experiment.runs[run]),
         ))
     };
+    // The page shows the size as text with a unit, and the CSV file has the plain number.
     let memory_cell = |value: Option<f64>| Cell::maybe(value, |value| Cell::new(bytes(value), &[value]));
     let sheet = SheetBuilder::for_runs(study, &|run| traffic_of(run).into_iter().collect())
         .add("nodes", "nodes", |(traffic, _)| Cell::integer(traffic.nodes))

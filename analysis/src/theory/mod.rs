@@ -26,6 +26,7 @@ use phases::{How, Model, Probes};
 /// # Errors
 /// Returns a sentence for the report that says why the model does not cover this setting.
 pub fn model(plan: &Plan, setting: &Setting) -> Result<Model, String> {
+    // A plan of an earlier release may ask for behaviour that the protocol no longer has.
     if let Some(removed) = event_log::compat::manifest::removed(plan) {
         return Err(format!(
             "No prediction is drawn: {removed} was removed (see docs/compatibility.md)."
@@ -53,15 +54,19 @@ pub fn model(plan: &Plan, setting: &Setting) -> Result<Model, String> {
         interval_ms: ms(config.gossip_interval),
         how,
         fanout: config.fanout,
+        // With idle calls, a node calls in every round even if it has no news.
         idle_calls: config.idle_calls,
         multiplier: Some(config.retransmit_multiplier.into()),
         // Probes and anti-entropy exchanges carry events too.
         probes_carry: true,
+        // This limits the datagrams per interval that a node sends for eager forwarding.
         forwards_max: config.forwards_max.into(),
         loss: 0.0,
         delay: None,
         probes: Some(Probes {
             period_ms: ms(config.probe_interval),
+            // An unanswered ping is repeated after `retry_ms`, or after the round trip plus `margin_ms` if the round
+            // trip has been measured.
             retry_ms: ms(config.probe_timeout) / f64::from(config.probe_pings),
             margin_ms: ms(config.probe_timeout_min) / f64::from(config.probe_pings),
         }),

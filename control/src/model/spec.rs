@@ -41,7 +41,9 @@ pub(super) struct StageSpec(NewStage, StageOptions);
 struct JobFields {
     #[serde(default)]
     name: String,
+    /// True if the job waits for earlier exclusive jobs with which it shares a host.
     exclusive: Option<bool>,
+    /// True if a failure stops only its own host.
     #[serde(default)]
     keep_going: bool,
     stage: Option<Vec<StageSpec>>,
@@ -58,8 +60,10 @@ struct StageFields {
     on: Select,
     #[serde(default)]
     parallel: Parallel,
+    /// The number of tasks that may fail without failing the stage.
     #[serde(default)]
     tolerate: u32,
+    /// The time for which a due task waits for its host.
     #[serde(default, with = "super::duration::option")]
     wait: Option<Duration>,
     #[serde(default, with = "super::duration::option")]
@@ -292,6 +296,7 @@ impl FileFields {
                     artifact,
                     owner,
                     folder,
+                    // Files that already exist do not get their modes from the archive.
                     preserve: false,
                     parents,
                     outside_links,

@@ -6,6 +6,7 @@
 //!
 //! A receiver keeps a [`ledger`] of the event numbers of each origin, and counts the holes (missing numbers) that can
 //! no longer be filled. The origin's [`timeline`] determines which events were started while the receiver was running.
+//! `ranges` is the set in which a receiver stores the numbers that it has seen.
 
 pub(crate) mod ledger;
 pub(crate) mod log;

@@ -55,6 +55,7 @@ impl Paths {
         let is_proof = || view.node.is_proof(view.now, &from, &datagram.message);
 
         match datagram.message {
+            // `to` is this agent's address as the sender sees it.
             Message::Prove { to, .. } if to != view.node.local() => {
                 if is_proof() || view.is_live(from) {
                     self.on_other_address(view, from, to, is_old, bytes.len());
@@ -93,6 +94,7 @@ impl Paths {
             self.outputs.push_back(PathOutput::Warn(trouble.clone()));
             self.record_failure(view.now, by, trouble);
         } else {
+            // The flag says that addresses are translated between the two agents, so that they use envelopes.
             self.greet_in_response(view, by, FLAG_TRANSLATED, received_len);
         }
     }
@@ -118,6 +120,7 @@ impl Paths {
         self.held_proves
             .insert(now, from, HeldProve { prove: prove.to_vec(), first_held_at });
 
+        // With `SendRoute::Advertised`, a datagram leaves from the advertised address, if this machine has it.
         if !is_old {
             self.greet(view, from, SendRoute::Advertised);
         }

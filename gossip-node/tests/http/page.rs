@@ -42,6 +42,7 @@ async fn a_browser_shows_members_and_events() {
     }
 
     let nodes = TestNode::start_cluster(3).await;
+    // The test node serves its API only on a Unix socket. The browser needs TCP, so a second server is started.
     let mut listen = Listen::new(nodes[0].socket.with_extension("page"));
     listen.http = Some("127.0.0.1:0".parse().unwrap());
     let server = http::serve(&nodes[0].agent, listen, Router::new()).await.unwrap();

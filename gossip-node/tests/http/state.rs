@@ -17,6 +17,7 @@ async fn a_key_may_have_slashes_and_a_stream_begins_with_what_is_there() {
 
     let address = nodes[0].agent.address();
     let entry = json!({"who": "n1", "address": address, "key": "svc/web", "value": "80"});
+    // `missing` lists the live members whose entries are left out for lack of memory.
     assert_eq!(
         nodes[1].get("/api/state?prefix=svc").await.json(),
         json!({"entries": [entry], "missing": []})
@@ -37,6 +38,7 @@ async fn a_key_may_have_slashes_and_a_stream_begins_with_what_is_there() {
 
 #[tokio::test]
 async fn a_wrong_request_names_its_field_and_changes_nothing() {
+    // The node has no seeds, so it stays alone.
     let node = TestNode::start("n1", &[]).await;
     // JSON escapes this character as six bytes, so these are the longest possible bodies.
     let body_of_len = |len| json!({"value": "\u{1}".repeat(len)}).to_string();

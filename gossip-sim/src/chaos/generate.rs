@@ -2,9 +2,9 @@
 //! a command of an application.
 //!
 //! Each part of the plan has its own stream of random numbers, so that adding a kind of act does not change the size of
-//! the cluster. All values stay within the ranges for which the checkers' properties hold: a protocol period is long
-//! enough for several round trips, a suspicion is long enough for a refutation, and a dead member is remembered for
-//! longer than the slowest suspicion lasts.
+//! the cluster. All values stay within the ranges in which the properties that a chaos test checks hold: a protocol
+//! period is long enough for several round trips, a suspicion is long enough for a refutation, and a dead member is
+//! remembered for longer than the slowest suspicion lasts.
 //!
 //! A `Span` is a duration in a plan, and the plan's own `span` is the length of its fault phase. `chance` takes a
 //! percentage. A `Swizzle` cuts nodes off one after the other, and a `Twin` is a second process at a node's address. An
@@ -48,7 +48,9 @@ pub fn plan(seed: u64) -> Plan {
         drift_ppm: (0..draw.below(4))
             .map(|_| draw.between(0, 4_000) as i32 - 2_000)
             .collect(),
+        // These are the lengths of the nodes' metadata. This list and that of the drifts repeat over the nodes.
         metadata: (0..draw.below(4)).map(|_| draw.below(60) as u8).collect(),
+        // This tells every node to join again after the faults.
         rejoin: draw.chance(40),
         // This lets restarted processes find an arbitrary time on their clocks.
         any_clock: draw.chance(40),
@@ -88,6 +90,7 @@ fn draw_node_count(draw: &mut RandomStream) -> u32 {
 fn draw_fanout(draw: &mut RandomStream) -> Fanout {
     match draw.below(12) {
         10 | 11 => Fanout::Logarithmic,
+        // This fan-out grows slowly with the number of members: from 2 at 64 members to 6 at 10,000.
         0 => Fanout::Growing,
         1 => Fanout::HeavyTail { beta_hundredths: draw.between(150, 350) as u16 },
         _ => Fanout::Fixed(draw.between(1, 4) as u8),
@@ -200,6 +203,7 @@ fn draw_limits(draw: &mut RandomStream, protocol: &mut Protocol) {
 
 /// Draws the optional features, and the limit on responses per second.
 fn draw_features(draw: &mut RandomStream, protocol: &mut Protocol) {
+    // With idle calls, a node calls in every round even if it has no news.
     protocol.idle_calls = Some(draw.chance(25));
     protocol.synchronous_rounds = Some(draw.chance(20));
     protocol.name_index = Some(draw.chance(50));
@@ -301,6 +305,7 @@ impl ActGenerator<'_> {
             let at = self.draw_start();
             let node = self.any_node();
             let count = self.draw.between(1, 40) as u16;
+            // The node receives forged datagrams.
             self.push(at, Duration::ZERO, ActKind::Forge { node, count });
         }
     }
@@ -334,6 +339,8 @@ impl ActGenerator<'_> {
     fn draw_fault(&mut self) -> ActKind {
         match self.draw.below(100) {
             0..14 => {
+                // `Fresh` and `Alone` restart without a snapshot, and only `Fresh` is told to join. An `OldSnapshot` is
+                // taken some time before the crash.
                 let back = self.draw.pick(&[
                     AfterCrash::Never,
                     AfterCrash::Fresh,
@@ -357,6 +364,7 @@ impl ActGenerator<'_> {
                 };
                 ActKind::Leave { node, back }
             }
+            // Datagrams wait for a paused process. A suspended machine receives nothing, and its clock stands still.
             20..25 => ActKind::Pause { node: self.any_node() },
             25..28 => ActKind::Suspend { node: self.any_node() },
             28..33 => {
@@ -377,6 +385,7 @@ impl ActGenerator<'_> {
             84..90 => {
                 let delay = self.config.probe_timeout / 100 * self.draw.between(1, 200) as u32;
                 let per_mille = self.draw.between(0, 600) as u32;
+                // The node's datagrams are lost at the rate `per_mille`, and delayed.
                 ActKind::Impair {
                     node: self.any_node(),
                     per_mille,
@@ -512,6 +521,7 @@ impl ActGenerator<'_> {
                 count,
                 len,
                 priority,
+                // A lifetime of 0 stands for the configured `event_lifetime`.
                 lifetime: Span::default(),
             };
             self.push(at, lasts, events);
@@ -562,6 +572,7 @@ mod tests {
 
     #[test]
     fn every_seed_has_a_valid_plan_that_survives_its_text() {
+        // The first number is for a small test run, and the second for a full one.
         for seed in 0..test_support::size(300, 2_000) {
             let plan = plan(seed);
             assert_eq!(plan.check(), Ok(()), "{seed}");

@@ -379,6 +379,7 @@ impl CasePlayer {
     /// Waits out the time for surplus commands, and then checks all commands once more.
     fn finish_watching(&mut self) {
         sleep(self.watch_until.saturating_duration_since(Instant::now()));
+        // The client sends itself a marker and waits for it, so that no message is still on its way.
         self.client.flushed_messages();
         let commands = self.commands();
         assert!(

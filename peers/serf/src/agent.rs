@@ -255,6 +255,7 @@ impl SerfAgent {
             Order::Leave => self.rpc.send_request(RpcCommand::Leave, Vec::new())?,
 
             Order::Collect { acknowledged } => {
+                // The master has the records with numbers below `acknowledged`, so they may be deleted.
                 self.recorder.acknowledge(acknowledged);
                 self.record_traffic();
                 self.reports.send_records(&self.recorder);
@@ -305,6 +306,8 @@ impl SerfAgent {
         let kind = map_text(body, "Event");
         if kind == "user" {
             let event = EventKey(map_text(body, "Name"));
+            // A key has the form `ORIGIN#NUMBER`. Serf does not say how an event has travelled, so `hops`, `from` and
+            // `via` below are placeholders.
             let origin = event.0.split('#').next().and_then(|origin| origin.parse().ok());
             if let Some(from) = origin.filter(|&origin| origin != self.addr) {
                 self.recorder.record(

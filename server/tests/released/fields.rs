@@ -14,6 +14,7 @@ use crate::support::{ApiClient, MockAgent, sqlite_config, start_server};
 async fn the_jobs_of_a4a1164_name_their_update_whatever_their_names_are() {
     let data = tempfile::tempdir().unwrap();
     let file = data.path().join("hearsay.db");
+    // This loads the sample database of that release. `log_in_as_sample` uses an account in it.
     RELEASE_0_1_2.load("server/database.sql", &file);
     rusqlite::Connection::open(file)
         .unwrap()
@@ -48,6 +49,7 @@ async fn a_skipped_task_says_so_in_the_job_and_in_its_stream() {
     let client = ApiClient::log_in_as_admin(&server, data.path()).await;
     let agent = MockAgent::new(client.join_token(json!({})).await, "h1");
     agent.enrol().await.unwrap();
+    // The agent reports that it has never accepted an order (a task as a host gets it), and has none open.
     let mut session = agent.open_session(0, &[]).await.unwrap();
 
     let stage = json!({ "on": "all", "exec": { "command": ["true"] } });
@@ -58,6 +60,7 @@ async fn a_skipped_task_says_so_in_the_job_and_in_its_stream() {
 
     let job = client.until_ended(1).await;
     let tasks = json!([job["stages"][0]["tasks"][0], job["stages"][1]["tasks"][0]]);
+    // `common_reason` is the task's reason without the host's name.
     assert_eq!(
         select_fields(&tasks, &["state", "skipped", "common_reason"]),
         json!([

@@ -15,6 +15,7 @@ const SERVICE_PATH: &str = "/api/services/web/cache";
 /// Starts an operation on a service with this request, and reports success for each of its stages. Asserts that the
 /// operation succeeds.
 async fn run_operation(client: &ApiClient, session: &mut AgentSession, method: &str, path: &str, body: Value) {
+    // The empty list is that of additional headers.
     let (status, operation) = client.send(method, path, &[], &body).await;
     assert_eq!(status, 202, "{operation}");
     let id = operation["id"].as_u64().unwrap();
@@ -71,6 +72,7 @@ async fn a_service_outlasts_the_server_and_keeps_its_artifacts() {
         client.get(&format!("{settings_path}?version=1")).await["settings"]["port"],
         7000
     );
+    // The history lists the newest operation first, so `after=2` gives those with a number below 2.
     assert_eq!(
         client.get(&format!("{SERVICE_PATH}/history?after=2")).await[0]["kind"],
         "add"
@@ -96,6 +98,7 @@ async fn a_service_outlasts_the_server_and_keeps_its_artifacts() {
     // The null value has reset the port to the stack's default.
     assert_eq!(client.get(&settings_path).await["settings"]["port"], 6379);
 
+    // h1 has not reconnected. `skip_absent` leaves it out, where it would otherwise prevent the removal.
     let (status, removal) = client
         .send(
             "POST",

@@ -38,7 +38,7 @@ const GUARD_TIMEOUT: Duration = Duration::from_secs(30);
 /// Runs one step on a member. The caller must hold the member's lock.
 ///
 /// The caller itself stores the files for [`Verb::Prepare`] and deletes them for [`Verb::Remove`]. It also does all the
-/// work of [`Verb::Survey`] and [`Verb::Compare`].
+/// work of [`Verb::Survey`] and [`Verb::Compare`], which find out whether a replica has data that its primary lacks.
 ///
 /// # Errors
 /// The step failed, or it is a rollback that must wait because the service cannot spare the member now.
@@ -53,14 +53,17 @@ pub fn run(site: &mut impl Site, record: Record, step: &ServiceStep) -> Result<(
         Verb::Verify => Ok(member.verify()?),
         Verb::UndoFailed | Verb::Undo => member.undo(),
         Verb::Stop | Verb::Remove => Ok(member.stop()?),
+        // `Rotate` makes the member accept new secrets beside its own, and `Settle` only its own again.
         Verb::Rotate => Ok(member.rotate()?),
         Verb::Settle => Ok(member.settle()?),
         Verb::Join => Ok(member.join()?),
         Verb::Admit => Ok(member.admit()?),
         Verb::Spare => Ok(member.await_spareable()?),
         Verb::Leave => Ok(member.leave()?),
+        // `set_aside` moves the member's data into a folder in which it is kept.
         Verb::Dismiss => Ok(member.stop().and_then(|()| member.site.set_aside())?),
         Verb::Reload => Ok(member.reload()?),
+        // `Hold` keeps a primary from restarting while another member is promoted in its place.
         Verb::Hold => Ok(member.hold()?),
         Verb::Promote => Ok(member.promote()?),
         Verb::Follow => Ok(member.follow()?),
@@ -78,6 +81,7 @@ pub fn guard(site: &mut impl Site, record: &Record, release: &Release, service: 
     }
 
     if record.has_data {
+        // The first value says whether the role has an `init.sh`.
         let (_, is_empty) = site.storage(release)?;
         if is_empty {
             return Err(lost_storage_error(service));
@@ -109,6 +113,8 @@ fn lost_storage_error(service: &str) -> String {
 
 /// Checks a member's health while no step is running, and returns the verdict that follows the previous `verdict`.
 pub fn track(site: &mut impl Site, record: &Record, verdict: &Verdict) -> Verdict {
+    // `process` checks that the member's `run.sh` is running. Its exit counts at once (`certain`), whereas a health
+    // check must fail several times in a row (`after`).
     let liveness = site.process();
     match (liveness, &record.current) {
         (Ok(()), Some(release)) => verdict.after(record, &site.check(release)),
@@ -266,6 +272,7 @@ impl<S: Site> ActiveMember<'_, S> {
         self.update_record(|record| {
             record.current = Some(release.clone());
             record.is_started = true;
+            // `launched` is set only while the process has reloaded another release than it was started with.
             record.launched = None;
             record.hold = None;
             record.starts += 1;

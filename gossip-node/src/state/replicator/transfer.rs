@@ -204,6 +204,7 @@ fn source_failures_max(fetch: &StateFetch) -> u8 {
 fn sets_back(fetch: &StateFetch, offer: StateOffer, segment: &Segment) -> bool {
     let goal = fetch.newest_head.unwrap_or(fetch.offer.head);
     let is_later_epoch = offer.head.epoch > goal.epoch;
+    // A segment covers the versions above `from` and up to `to`. In a later epoch, it has to cover all of them.
     let completes = if is_later_epoch {
         segment.from == 0 && segment.to == offer.head.version
     } else {

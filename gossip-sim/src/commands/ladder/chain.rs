@@ -60,6 +60,7 @@ pub(super) fn compare(quick: bool, only: Option<&str>, seed: u64, batch: Batch<'
         }
     }
 
+    // A batch runs jobs. The first closure gives a job's relative duration, and the second does its work.
     let chain_batch = Batch { noun: "chains", ..batch };
     let chains = chain_batch.map(
         &rows,
@@ -78,6 +79,7 @@ pub(super) fn compare(quick: bool, only: Option<&str>, seed: u64, batch: Batch<'
             synchronous: true,
             nodes,
             loss: spec.loss,
+            // This many nodes must know the event.
             informed: nodes,
             clusters,
         }

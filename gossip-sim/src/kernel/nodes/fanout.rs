@@ -13,7 +13,8 @@ pub(super) enum Fanout {
 }
 
 /// A heavy-tailed distribution of fan-outs, prepared for looking up single nodes. Nodes with the same fan-out form a
-/// class.
+/// class. The fan-out doubles from class to class up to the limit `cap`, and its probability shrinks by the ratio
+/// 2^−(`beta`−1).
 pub(super) struct HeavyTailFanouts {
     key: StreamKey,
     /// A node whose hash is below `thresholds[j]` is in class j + 1 or higher.

@@ -196,6 +196,7 @@ fn wait_for_login_turn(task: &mut Task<'_>) -> Result<Option<File>, TaskStop> {
         if let Some(index) = files.iter().position(|file| !is_taken(file)) {
             return Ok(Some(files.swap_remove(index)));
         }
+        // With no file descriptors to watch, this is a sleep that a cancellation cuts short.
         task.wait(LOGIN_POLL_INTERVAL, []);
         task.check_stop()?;
     }

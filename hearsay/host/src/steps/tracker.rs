@@ -227,6 +227,7 @@ pub(super) fn spawn_step(verb: &str, folder: &Path, host: &str) -> std::io::Resu
 pub(super) fn check_health(component: &ComponentFolder) -> Result<(), Failure> {
     run_in_own_session(component, |site, component| {
         let records = component.records()?;
+        // There is a record of each update. `Side::New` checks the version that the current one has installed.
         let Some(record) = current(&records).filter(|_| unfinished(&records).is_none()) else {
             return Ok(());
         };
@@ -265,6 +266,7 @@ fn run_in_own_session(
     // In a session of its own, this process does not get the Ctrl-C that a terminal sends to the agent.
     let _ = setsid();
 
+    // The site does the IO for the component. `None` says that there is no order from the server.
     let mut site = ComponentSite::new(component.clone(), None)?;
     let ended = work(&mut site, component);
     if let Err(Failure::Failed(reason)) = &ended {

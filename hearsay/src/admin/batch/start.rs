@@ -102,6 +102,7 @@ impl BatchRunArguments {
             )));
         }
 
+        // The first value is a name for a job, which a batch does not need.
         let (_, exec, options) = launch.into_exec(command)?;
         // Each `@FILE` is replaced by the hosts that it lists. The empty path stands for the working directory.
         let on = Select::try_from(target::expand_host_files(&on, Path::new(""))?).map_err(Error::Usage)?;
@@ -138,6 +139,7 @@ impl BatchRunArguments {
             return dry_run::print(client, &batch, list.as_deref(), json).await;
         }
 
+        // A batch has its list either in `items` or in `artifact`, a file that is stored at the server.
         if let Some(text) = list {
             let items = text.lines().filter_map(batch::item_of_line);
             if text.len() <= INLINE_LIST_BYTES_MAX {

@@ -27,10 +27,12 @@ pub(crate) struct ServiceLogsArguments {
 
 impl ServiceLogsArguments {
     pub(super) async fn run(self, client: &Client, json: bool) -> Result<(), Error> {
+        // `expand_hosts` replaces each `@FILE` by the hosts that the file lists.
         let body = json!({ "on": expand_hosts(self.on)?, "lines": self.lines, "follow": self.follow }).to_string();
         let path = format!("{}/logs", self.service.resolve_path(client).await?);
 
         let interrupts = Interrupts::catch()?;
+        // This command has no flag with which the user could choose the request's idempotency key.
         let user_key = None;
         let job = parse(&submit::post_idempotent(client, &path, &body, user_key).await?)?;
         follow::run(client, &job, OutputStyle::live(), json, Some(interrupts)).await

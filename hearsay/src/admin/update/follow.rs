@@ -154,6 +154,8 @@ async fn poll_until_settled(client: &Client, mut text: String, is_quiet: bool) -
             format_args!("{} {id}", saved.update.release.noun()),
         )?;
 
+        // A host is `Untouched` until it is told to install, and `Skipped` if it takes no part for lack of a
+        // connection.
         let has_prepared = saved
             .hosts
             .iter()
@@ -233,6 +235,7 @@ fn describe_host(row: &UpdateHost, release: &Release) -> Option<String> {
 
     // A host is `Touched` once its installation has begun, and `Owed` while it still needs a restore. `deferred` means
     // that this restore cannot run now, and `kept` lists the packages that a restore did not bring back.
+    // An `Inconsistent` host has an uncertain version, and a `Removed` one was removed before the update ended.
     Some(match (row.state, &row.previous, &row.reason) {
         (HostState::Owed, _, Some(reason)) if row.deferred => format!("owes a restore: {reason}"),
         (HostState::Owed, _, Some(reason)) if row.failed_restores > 0 => format!("will try again: {reason}"),
@@ -277,6 +280,7 @@ async fn print_outcome(
         if !is_reached {
             print_logs(client, saved).await;
         }
+        // These lines name packages that were not restored, restarted units, and restarts that are still needed.
         let lines = saved
             .hosts
             .iter()

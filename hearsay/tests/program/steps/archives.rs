@@ -2,6 +2,9 @@
 //! are the hooks that install the version, check its health and roll it back.
 //!
 //! A *step* is one part of an update on a host: it prepares, installs or restores a version.
+//!
+//! Paths are relative to the folder of the installed software `web`. In it, the hooks run in `root`, `releases` holds
+//! the stored versions, and `state` holds the agent's own files.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
@@ -94,6 +97,7 @@ fn only_the_last_releases_stay_and_an_installed_one_is_only_checked() {
 #[test]
 fn prepare_explains_hooks_that_could_not_run() {
     let host = StepHost::up();
+    // This writes the folder `web-1` with three empty hooks. `pack_update` takes a version and arguments for `tar`.
     let hook = host.write_version(1, [""; 3]).join("rollback.sh");
     let refusal = |arguments: &[&str]| host.run_failing_step(&host.pack_update(1, arguments).prepare_step());
 
@@ -149,6 +153,7 @@ fn a_daemon_may_write_without_end_and_ends_with_the_demo() {
 
     let pid = host.wait_for_file("root/pid");
     assert!(is_alive(&pid));
+    // `host.0` is the demo, which runs the server and the host's agent as local processes.
     host.0.run_ok(&["demo", "down"]);
     assert!(!is_alive(&pid));
 }

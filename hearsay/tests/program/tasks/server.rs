@@ -110,6 +110,7 @@ impl FakeServer {
         let session = self.sessions.recv_timeout(TIMEOUT).expect("no agent opened a session");
         session.send(ToHost::Welcome(Welcome {
             log_window: LOG_WINDOW_BYTES,
+            // There is no open order whose log the agent should resume at some offset.
             logs: Vec::new(),
         }));
         session
@@ -197,6 +198,7 @@ impl OrderReport {
 /// Returns an order that runs `script` with `sh`.
 pub(crate) fn script_order(number: u64, script: &str) -> Order {
     let action = serde_json::json!({ "exec": { "command": ["sh", "-c", script] } }).to_string();
+    // The variable is the host's place among the hosts of the job's stage.
     let variables = [("HEARSAY_INDEX".to_owned(), "0".to_owned())].into();
     Order {
         number,

@@ -138,7 +138,8 @@ impl House {
         };
         let command = order.into_command(id, CommandState::Sent, by, now.wall);
 
-        // A provider older than release 0.1.4 does not say when it accepted a command.
+        // `issued` and `at` say when the provider accepted the command, in this module's ticks and on the provider's
+        // clock. A provider older than release 0.1.4 does not say this.
         let time = IssueTime {
             ticks: issued.map_or(now.ticks, |ticks| ticks.min(now.ticks)),
             provider_time: at,
@@ -216,6 +217,8 @@ impl House {
             return Ok(());
         }
 
+        // A command that arrives late must not undo a contrary one that was requested after it. `turns_on` is the point
+        // of a lamp that this command also turns on.
         if let Some(by) = self
             .precedence
             .overruled_by(&command, encoded.turns_on.as_deref(), time)

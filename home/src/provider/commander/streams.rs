@@ -131,6 +131,7 @@ impl NoticeHub {
         let permit = permit.inspect_err(|error| caller.context.limits.count_exceeded_limit("streams", error))?;
         let ProviderContext { stream_limit: streams, limits, drain, .. } = &*caller.context;
         let permits = (permit, streams.admit(protocol, limits)?);
+        // The stream ends when this process, while shutting down, stops accepting connections.
         let closing = drain.reached(DrainPhase::Closing);
 
         let watcher = UpdateStream {
@@ -156,6 +157,7 @@ impl NoticeHub {
         caller: &Caller,
         inquiry: Inquiry,
     ) -> Result<serde_json::Value, Problem> {
+        // This fails at once if the provider knows that the module cannot be reached.
         caller.require_presence().await?;
 
         let (mut notices, _) = self.subscribe(&caller.home.name);
@@ -238,6 +240,7 @@ impl UpdateStream {
         } else {
             self.open_commands.remove(&command.id);
         }
+        // `confirm_by` is the later deadline for the confirmation, if the owner has given the device extra time.
         self.queued_updates.push_back(StreamUpdate::Command(
             self.caller.settings.with_confirm_by(command.clone()),
         ));

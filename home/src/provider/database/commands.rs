@@ -73,6 +73,7 @@ impl Database {
     /// Saves a new command. Returns false if its id is taken.
     pub(in crate::provider) async fn insert_command(&self, home: &str, command: &Command) -> Result<bool, Problem> {
         let sql = "INSERT INTO home_commands {rows} ON CONFLICT DO NOTHING RETURNING id";
+        // `Statement::Many` puts the given rows in place of `{rows}`.
         let insert = Statement::Many(sql, vec![command_cells(home, command, command.at)]);
         let inserted = self.0.write(vec![insert]).await?;
         Ok(!inserted.is_empty())

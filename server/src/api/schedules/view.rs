@@ -104,6 +104,8 @@ pub(super) struct ScheduleDetails {
 impl ScheduleView {
     /// Builds the summary of a schedule, with at most `count` upcoming due times.
     pub(super) fn read(store: &Store, schedule: Schedule, count: usize) -> store::Result<Self> {
+        // A schedule that is paused or runs only on request has no calendar. Its `progress` records the handled due
+        // times and the latest runs.
         let calendar = schedule.calendar().ok().flatten();
         let last_run = schedule.progress.last_run();
         let last_run = last_run

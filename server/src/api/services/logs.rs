@@ -76,6 +76,7 @@ pub(super) async fn fetch(
         follow.to_string(),
         name
     ]);
+    // `wait` is how long a task waits for its host. With `keep_going`, a failure on one host does not stop the others.
     let stage = json!({
         "on": hosts.join(","), "exec": { "command": command }, "wait": "2s",
         "timeout": if follow { "1d" } else { "1m" },

@@ -1,7 +1,7 @@
 //! Delivers the control server's events to webhooks.
 //!
 //! Each webhook reads the table of events from its own saved position. It therefore gets its events in order and at
-//! least once, and a receiver that is down delays nothing else.
+//! least once, and a receiver that is down delays nothing else. A *notice* is the message that is sent about an event.
 
 mod notice;
 
@@ -102,6 +102,7 @@ impl WebhookSender {
     /// deliveries are retried.
     async fn deliver_events(&mut self) -> Result<std::convert::Infallible, Problem> {
         let receiver = WebhookReceiver::new(&self.webhook).map_err(|detail| Problem::new(400, "not valid", detail))?;
+        // The positions of all webhooks are saved under one source name, each with its webhook's id as the key.
         let positions = self.app.read(|store| store.source_positions(WEBHOOK_SOURCE)).await?;
         let mut saved = positions
             .get(&self.webhook.id)

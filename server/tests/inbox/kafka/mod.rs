@@ -5,7 +5,8 @@
 //! up to which it has read. Each job in these tests has an idempotency key, by which the tests recognise its answer.
 //!
 //! `InboxServer` is a running server with the host h1. `Batch::marker` ends the transaction of a numbered producer,
-//! with `true` for a commit and `false` for an abort.
+//! with `true` for a commit and `false` for an abort. `InboxServer::restart` calls its closure while the server is
+//! stopped, and the second argument of `MockKafka::start` turns TLS on.
 
 mod batch;
 mod broker;
@@ -52,6 +53,7 @@ impl MockKafka {
 
     fn options(&self) -> Options {
         let mut options = Options::default();
+        // The jobs from this source have the rights of the account `ci`, an operator of one cluster.
         options.kafka = Some(Source::new(self.url(), "ci".to_owned()));
         options
     }
@@ -81,6 +83,7 @@ impl MockKafka {
             let parse =
                 |record: &batch::Record| serde_json::from_slice::<Value>(record.value.as_ref().unwrap()).unwrap();
             let mut statuses: Vec<_> = self.with_topic("status", |log| log.records().map(parse).collect());
+            // `event` is the number of the server's event. The same status may be delivered twice.
             statuses.sort_by_key(|status| status["event"].as_u64());
             statuses.dedup();
 
@@ -366,6 +369,7 @@ async fn the_lagging_watermark_of_a_new_leader_is_no_loss() {
     kafka.append_tasks([job_batch("a b")]);
     kafka.answers_up_to("b").await;
 
+    // The next three fetches get the high watermark 0, as from a new leader whose followers have not fetched yet.
     let lag = || kafka.with_topic("tasks", |log| log.lagging_fetches = 3);
     lag();
     kafka.append_tasks([job_batch("c")]);

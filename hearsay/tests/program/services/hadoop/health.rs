@@ -75,7 +75,8 @@ fn a_datanode_stops_only_if_the_others_live_and_no_block_depends_on_it() {
     let hadoop = HadoopCluster::up();
     let pages = &hadoop.pages;
 
-    // The service has one datanode. This next configuration pretends that it has grown to several.
+    // The service has one datanode. `HEARSAY_NEXT_CONFIG` names the files that a change will give the member, and these
+    // pretend that the service has grown to several.
     let grown_config = hadoop.cluster.path("grown");
     fs::create_dir(&grown_config).unwrap();
     hadoop.cluster.0.0.write("grown/env", "DATANODES=several\n");
@@ -203,5 +204,6 @@ fn yarn_keeps_its_applications_and_a_node_manager_depends_on_the_resource_manage
         ended.stdout.contains("not safe to stop: it runs 2 containers"),
         "{ended:?}"
     );
+    // The mock daemon appends a line to this file at each start.
     assert_eq!(hadoop.cluster.read("nodemanager.starts").lines().count(), 1);
 }

@@ -1,7 +1,9 @@
 //! Tests the translation between MQTT messages and points, through the interface of [`DeviceTranslator`]. A *point* is
 //! one value of a device, and a *description* is the message in which a device announces its points.
 //!
-//! This file has the fixture `TestHome`, which the submodules share.
+//! This file has the fixture `TestHome`, which the submodules share. Among them, `bridges` tests the descriptions of
+//! Zigbee2MQTT and ESPHome, `identity` the ids of points, `mutation` randomly altered messages, and `notices` the list
+//! of skipped topics.
 
 mod bridges;
 mod colors;
@@ -248,6 +250,7 @@ impl TestHome {
         self.apply_changes(&changes);
     }
 
+    /// Returns the traits of a point, which say what the point is for.
     fn traits(&self, point: &str) -> Json {
         json!(self.point(point).description.traits)
     }

@@ -2,7 +2,8 @@
 //! yum where dnf is absent. rpm changes packages directly only to repair what an interrupted run has left.
 //!
 //! An *update* installs one version of a piece of software, a *patch* installs pending package upgrades, and a
-//! *restore* undoes either.
+//! *restore* undoes either. The first argument of the shell's `capture`, `execute` and `run` names the command in
+//! messages.
 
 mod download;
 mod output;
@@ -166,6 +167,7 @@ impl PackageManager for Dnf {
 
     fn pending_upgrades(&self, context: &mut StepContext) -> Result<Vec<Upgrade>, String> {
         let offered = check_update(context, &[])?;
+        // Without names, this lists all installed packages.
         let installed = self.installed(context, &[])?;
         let security = if offered.is_empty() {
             Vec::new()
@@ -278,6 +280,8 @@ impl PackageManager for Dnf {
 
         let mut needs = Vec::new();
         let is_undone = |name: &str| changes.iter().any(|change| change.new.name == name);
+        // A problem reads like `lib >= 2 is needed by (installed) web-1.0-1.noarch`. The capability is `lib >= 2`, the
+        // dependent is `web`, and the reason is the whole line.
         for (capability, dependent, is_installed, reason) in errors.lines().filter_map(parse_problem) {
             let mut query = tool_command("rpm", &["--query", "--whatprovides", PACKAGE_FORMAT, "--"]);
             let words = capability.split(' ').map(|word| {
