@@ -409,6 +409,7 @@ pub fn distance<T: Copy>(
 
 /// Resamples with replacement: whole clusters if there are several, and otherwise the values of the only cluster.
 fn resample<T: Copy>(sample: &[Vec<T>], rng: &mut impl Rng) -> Vec<T> {
+    // `below` draws a uniform index below the given length.
     match sample {
         [only] => only.iter().map(|_| only[below(rng, only.len())]).collect(),
         clusters => clusters

@@ -18,6 +18,7 @@ pub fn cpu_time() -> Duration {
 #[must_use]
 pub fn loaded(size: u32) -> Cluster<SocketAddr> {
     let config = Config { members_max: size as usize, ..Config::lan() };
+    // The random seed is 1, and `()` is an observer that does nothing.
     let mut cluster = Cluster::with_members(1, &config, size, ());
     let min = Duration::from_micros(500);
     let max = Duration::from_micros(1_500);

@@ -20,9 +20,9 @@ use crate::error::Error;
 
 /// A certificate verifier that trusts pinned certificates and certificate authorities.
 ///
-/// The self-signed certificate of a module (the process that runs one household) or a provider has a fixed name,
-/// because their addresses change. Such a certificate is pinned: it is accepted at any address, but is not an authority
-/// for other certificates.
+/// The self-signed certificate of a module (the process that runs one household) or a provider (which serves many
+/// modules) has the fixed name `SERVER_NAME`, because their addresses change. Such a certificate is pinned: it is
+/// accepted at any address, but is not an authority for other certificates.
 #[derive(Debug)]
 pub(crate) struct TrustStore {
     pinned: Vec<CertificateDer<'static>>,

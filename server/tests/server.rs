@@ -4,7 +4,9 @@
 //! A mock agent opens a session with the highest order number that it has seen and the orders that it still has.
 //! `send_log` takes an order and an offset, and `succeed` takes an order and the length of its log.
 //!
-//! This file tests jobs, sessions and authentication, and the submodules test the other features.
+//! This file tests jobs, sessions and authentication, and the submodules test the other features. Of these, `inbox`
+//! tests the sources of jobs other than the API, `released` the data that earlier releases stored, and `stream` the
+//! stream of a job's progress.
 
 mod access;
 mod artifacts;
@@ -37,7 +39,8 @@ use tonic::Code;
 #[tokio::test]
 async fn a_job_runs_and_its_log_arrives() {
     let data = tempfile::tempdir().unwrap();
-    // This log was left by job 1 of another database. The server must move it aside.
+    // This log was left by job 1 of another database. The server must move it aside. A log's path is
+    // `logs/JOB/STAGE/HOST.OFFSET`.
     std::fs::create_dir_all(data.path().join("logs/1/1")).unwrap();
     std::fs::write(data.path().join("logs/1/1/h1.0"), "not of this job").unwrap();
 
@@ -88,6 +91,7 @@ async fn a_job_runs_and_its_log_arrives() {
             ToHost::LogSaved(LogSaved { order: 1, offset: expected })
         );
     }
+    // The server has saved the result and the whole log, so the host may delete order 1.
     assert_eq!(session.receive().await.unwrap(), ToHost::Forget(1));
 
     timeout(TIMEOUT, follower.read_to_end(&mut seen))

@@ -5,7 +5,9 @@
 //!
 //! 1. `format` and `labels` turn numbers and runs into text, and `document` defines the blocks.
 //! 2. `sheet` builds tables, `html` and `markdown` render blocks, and `page` collects blocks and writes their files.
-//! 3. Most others add one section to the report of an experiment.
+//! 3. Most others add one section to the report of an experiment. At its top, `sentence` states the result in words,
+//!    `answer` says whether gossip can inform N nodes in O(log log N) rounds, and `sweep` shows a plan that varies one
+//!    key over several values.
 //! 4. `sections` puts these in order, and `terminal` prints a summary of them.
 
 mod answer;
@@ -45,6 +47,9 @@ use crate::study::Study;
 /// `times.csv`, `departures.csv`. Returns the path of the HTML page. Files of an earlier analysis are replaced, and its
 /// plots and tables are removed first.
 ///
+/// A `Study` is the log of an experiment with the measurements that are computed from it. A departure is a node's leave
+/// or crash.
+///
 /// # Errors
 /// Returns a [`ReportError`] if a figure cannot be drawn or a file cannot be written.
 pub fn write(study: &Study, folder: &Path) -> Result<PathBuf, ReportError> {
@@ -66,6 +71,7 @@ pub(crate) fn write_with(
         let path = folder.join(name);
         export(&path).map_err(|source| ReportError::Csv { path: path.display().to_string(), source })
     };
+    // `options.names` says whether to escape names that a spreadsheet would take for formulas.
     write_csv("curves.csv", &|path| export::curves_with(study, path, options.names))?;
     write_csv("times.csv", &|path| export::times_with(study, path, options.names))?;
     write_csv("departures.csv", &|path| {

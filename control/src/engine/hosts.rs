@@ -28,6 +28,8 @@ const FACTS_BYTES_MAX: usize = 768 * 1024;
 impl Engine {
     /// Enrols a machine as a host, or as the replacement of the host with that name, whose labels it keeps.
     pub(super) fn enrol(&mut self, now: Now, enrolment: Enrolment) -> Result<Answer, Refusal> {
+        // `machine` is the machine's id. `used_order` is the highest order number that the database has for this name,
+        // and `replaces` is true if the join token is meant to replace the host with this name.
         let Enrolment {
             host: name,
             cluster,
@@ -205,6 +207,7 @@ impl Engine {
 
     /// Deletes the host with this name, if there is one. Its open tasks fail, and its session is closed.
     fn drop_host(&mut self, now: Now, name: &str, reason: &str) {
+        // This covers all jobs, and spares no order.
         self.fail_host_tasks(now, name, self.last_job, &BTreeSet::new(), &format!("{name} {reason}"));
         if let Some(host) = self.hosts.remove(name) {
             self.timers.stop(&Timer::DeadHost(name.to_owned()));
@@ -253,6 +256,7 @@ impl Engine {
     }
 
     pub(super) fn on_membership(&mut self, now: Now, name: &str, is_alive: bool) {
+        // Only a change counts: a dead host is alive again, or a live one has died.
         let Some(host) = self.hosts.get_mut(name).filter(|host| host.is_dead == is_alive) else {
             return;
         };

@@ -68,6 +68,8 @@ impl Fleet {
         };
 
         let canaries = &present[..update.canary.min(count) as usize];
+        // `unchanged` will mark a host that has this release already, and `deferred` one whose restore cannot be
+        // expected soon.
         let host_row = |host: &String| UpdateHost {
             host: host.clone(),
             state: if is_absent(host) {
@@ -120,6 +122,7 @@ impl Fleet {
             },
         )?;
 
+        // These are the fields in use that an agent below `release::LEVEL` would ignore.
         let fields = release.newer_fields().join("`, `");
         let update_level = |host: &String| {
             self.engine
@@ -150,7 +153,9 @@ impl Fleet {
             })?;
         }
 
-        // An inconsistent component blocks the update if its later restore would undo a change to the same packages.
+        // A component is inconsistent if an installation or a restore did not finish. It blocks the update if its later
+        // restore would undo a change to the same packages. A patch upgrades the packages that a host already has, and
+        // is stored as the component `patch::NAME`.
         let blocks_update = |name: &str| match release.kind {
             Kind::Patch => true,
             Kind::Apt | Kind::Dnf => name == release.name || name == patch::NAME,
@@ -182,6 +187,8 @@ impl Fleet {
 
     /// Starts an update as one exclusive job, and returns the job's number.
     pub(super) fn start_update(&mut self, now: Now, start: Start) -> Result<JobId, Refusal> {
+        // `key` is the request's idempotency key. If `update sync` brings the release of an earlier update to further
+        // hosts, `sync_of` is that update. `inherited` has the options that the release keeps from an earlier update.
         let Start {
             author,
             update,
@@ -211,6 +218,7 @@ impl Fleet {
         // An install step may wait for the host's lock, then install, and then restore.
         let install_timeout = release.timeout * 2 + ready + release.soak + restore_timeout(&release);
 
+        // For an update of Hearsay itself, `with_agent_check` adds a check that the agent is running.
         let prepare = Step::Prepare(ticket.clone(), Box::new(super::compat::with_agent_check(&release)));
         let install = Step::Install(target.clone());
         let stages = [

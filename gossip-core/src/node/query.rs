@@ -30,7 +30,8 @@ impl<A: Address> Node<A> {
             .filter(|origin| self.live_peer(origin).is_some())
     }
 
-    /// Validates and starts a query, and returns its identity. The query is direct if a `Request::Address` preceded it.
+    /// Validates and starts a query, and returns its identity. The query is direct if a preceding `Request::Address`
+    /// has put its receivers into `next_addressees`.
     pub(super) fn start_query(
         &mut self,
         now: Instant,
@@ -67,6 +68,7 @@ impl<A: Address> Node<A> {
         };
 
         if let Some(members) = addressees {
+            // Remember the id as known, with an age of zero. This may displace other ids.
             self.counters.event_ids_evicted += self.rumors.note_identity(now, id, Duration::ZERO, &self.config);
             let entry = LogEntry {
                 started: now,
@@ -187,9 +189,12 @@ impl<A: Address> Node<A> {
                     {
                         self.counters.responses_repeated += u64::from(again);
                         let response = || MessageContent::Response { sequence: id.sequence, answer: answer.clone() };
+                        // A response is queued like a request, because it expects an acknowledgement. If it is sent
+                        // `again`, a copy goes through a third member.
                         self.enqueue_request(now, id.origin, again, response);
                     }
                 }
+                // The origin has not acknowledged the response, and this node stops repeating it.
                 QueryAction::GivenUp => self.counters.responses_given_up += 1,
                 QueryAction::Expired => {}
             }

@@ -47,6 +47,10 @@
 //! Integers are in network order. `v` is an unsigned LEB128 varint in its shortest form. The type of an address decides
 //! its encoding ([`Address`]).
 //!
+//! The sender's *digest* summarises the live members and the events that it knows. The `Sync` kinds serve anti-entropy,
+//! in which two nodes compare their items bucket by bucket. A *sketch* is a series of *symbols* from which the receiver
+//! can decode the items in which the two differ. `Prove` asks a non-member to show that it receives at its address.
+//!
 //! Decoding accepts exactly what encoding writes, so `encode(decode(x)) == x` for each datagram that can be decoded.
 //! Decoding reads the bytes in place and allocates nothing.
 
@@ -66,6 +70,7 @@ mod update;
 
 pub use codec::{Reader, Writer};
 pub(crate) use codec::{unzigzag, zigzag};
+// `Terms` is the former name of `RumorAttributes`.
 #[allow(deprecated)]
 pub use compat::Terms;
 pub use coordinate::Coordinate;
@@ -74,6 +79,7 @@ pub use error::DecodeError;
 pub(crate) use header::Header;
 #[cfg(feature = "keyring")]
 use header::check_version;
+// `reseal` recomputes the checksum of a datagram that a test has modified.
 #[cfg(any(test, fuzzing))]
 #[doc(hidden)]
 pub use message::reseal;

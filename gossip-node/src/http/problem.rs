@@ -73,6 +73,7 @@ impl From<Error> for Problem {
             Error::NoAnswer | Error::NotJoined(_) => Self::new(404, "no answer", error).at("seeds"),
             Error::Answered => Self::new(409, "answered before", error),
             Error::Overloaded => Self::new(429, "no room", error),
+            // The agent has left, but no member has confirmed some of its events.
             Error::NotHandedOver(_) => Self::new(409, "events not handed over", error),
             Error::StateNotHandedOver => Self::new(409, "state not handed over", error),
             Error::NotSynced(_) => Self::new(409, "not synced", error),
@@ -97,6 +98,7 @@ impl From<CommandError> for Problem {
                 let detail = format!("{len} bytes are more than the {max} that fit: send a reference");
                 Self::new(413, "payload too long", detail).at("payload")
             }
+            // The lifetime of an event, or the deadline of a query, is too short or too long.
             CommandError::Lifetime { max } => Self::invalid_field("timeout", format!("it must be 1ms to {max:?}")),
             CommandError::TooManySeeds { .. } => Self::invalid_field("seeds", error),
             CommandError::TooManyQueries { .. } => {

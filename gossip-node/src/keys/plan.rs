@@ -1,7 +1,8 @@
 //! Decides whether a change of encryption keys is safe for all members, and applies a change to one keyring.
 //!
 //! The decision is based on each member's inventory, which lists its keys as pairs of an id and a fingerprint, with the
-//! primary key first. This module does no IO.
+//! primary key first. Its `stores_ids` says whether the member's key file stores the ids, which must then be unique.
+//! Serf's format does not store them. This module does no IO.
 
 use gossip_core::keyring::KEYS_MAX;
 use gossip_core::{Key, Keyring};

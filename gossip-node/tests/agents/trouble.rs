@@ -112,6 +112,8 @@ async fn more_callers_than_may_wait_all_get_their_answer() {
 async fn hostile_datagrams_are_counted_and_the_agents_go_on() {
     let agents = start_cluster(2).await;
 
+    // The first three datagrams count as foreign, that is, of another protocol. The fourth begins like one of Hearsay,
+    // and counts as damaged.
     let stranger = UdpSocket::bind("127.0.0.1:0").unwrap();
     for bytes in [
         &b"random bytes"[..],

@@ -57,6 +57,7 @@ fn an_event_that_arrives_at_the_end_of_a_pause_keeps_its_lifetime() {
     cluster.crash(1);
     cluster.run_for(S(30));
 
+    // Node 3 joins through node 2, the only one that still has the event.
     start_newcomer(&mut cluster, 3, &Config::lan(), &[2]);
     cluster.run_for(S(5));
     assert_eq!(cluster.observer().times_delivered(id, 3), 1);

@@ -28,7 +28,8 @@ pub(super) fn run(task: &mut Task<'_>) -> Result<i32, TaskStop> {
         return Ok(exit_code);
     }
 
-    // Wait for the shutdown to kill this process.
+    // Wait for the shutdown to kill this process. With no file descriptors to watch, `wait` watches only for a
+    // cancellation.
     while !task.time_left().is_zero() {
         task.check_cancel("cancelled after `reboot`")?;
         task.wait(task.time_left(), []);

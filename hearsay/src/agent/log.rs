@@ -101,6 +101,7 @@ pub(crate) fn parse_filter(filter: &str) -> Result<Targets, Error> {
     let level = filter.parse::<LevelFilter>();
     let filter = match level {
         Ok(level) => Ok(Targets::new().with_default(level)),
+        // A level for a target's former name also applies to its present name.
         Err(_) if filter.contains('=') => filter
             .parse()
             .map(compat::add_renamed_targets)

@@ -241,6 +241,8 @@ impl Driver {
         let adopted_version = settings
             .filter(|settings| self.adopt_settings(settings).is_ok())
             .map(|settings| settings.version);
+        // Without adopted settings, the provider's version alone counts only if it is 0, or if the settings have been
+        // compared before.
         if let Some(ProviderSession { agreement, .. }) = &mut self.provider_session
             && let Some(their_version) = adopted_version.or(seen.map(|seen| seen.version))
             && (adopted_version.is_some() || their_version == 0 || *agreement == SettingsAgreement::Compared)
@@ -281,6 +283,8 @@ impl Driver {
             return Ok(());
         }
 
+        // Entries that an edit at the provider removes need not be saved. A difference counts as such an edit if both
+        // sides have agreed on this connection, and have the same key for the home's owner.
         let is_provider_edit = self
             .provider_session
             .as_ref()
@@ -353,6 +357,7 @@ impl UplinkSource for UplinkHomeView<'_> {
         let mut commands: Vec<_> = self.reports.drain(..).collect();
         if full {
             *self.mirror = ProviderMirror::default();
+            // With `full`, the whole state is sent, including the latest commands of all devices (`None`).
             let mut recent = self.store.recent_commands(None).unwrap_or_default();
             recent.retain(|stored| commands.iter().all(|newer| newer.id != stored.id));
             commands.extend(recent);

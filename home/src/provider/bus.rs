@@ -1,4 +1,5 @@
-//! The message bus between the roles of a provider: channels within one process, or NATS between several.
+//! The message bus between the roles of a provider, the service for many households. It consists of channels within one
+//! process, or of NATS between several.
 //!
 //! Neither kind stores messages, because modules (the processes in households) repeat any message that gets no
 //! response. Messages on NATS carry a *mark*, a header with the provider's id, so that several providers can share one
@@ -336,6 +337,7 @@ impl Bus {
         let role_problem =
             |state: &str| Problem::new(503, "part unavailable", format!("{role} {state}: try again later"));
 
+        // This yields whether the response is known to come from this provider, and its payload.
         let exchange = async {
             let Self::Nats(client, limits, ..) = self else {
                 let (sender, response) = oneshot::channel();
@@ -353,6 +355,7 @@ impl Bus {
                     .headers(mark_headers(self.provider_id()))
                     .payload(encode(message))
             };
+            // If the subject allows it, the request is repeated until any copy gets a response.
             super::nats::hedge(subject.hedging(), || {
                 client.send_request(subject.for_home(home), request())
             })

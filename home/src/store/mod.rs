@@ -5,6 +5,9 @@
 //! its transaction commits.
 //!
 //! A *point* is one value of a device, and a *provider* is the service for remote access to which readings are sent.
+//!
+//! Among the submodules, `column` converts values to and from SQLite's columns, `journal` lets the table of readings
+//! serve as the queue for the provider, and `replaced` keeps the settings that the provider's copy has replaced.
 
 pub(crate) mod backup;
 mod column;
@@ -108,7 +111,8 @@ impl Store {
     /// house. Retained messages are read only if the module uses its `embedded` broker.
     pub(crate) fn load(&self, embedded: bool) -> Result<SavedHouse, Error> {
         let load = || {
-            // Every MQTT client lost its connection when the previous process ended, so its will is due.
+            // Every MQTT client lost its connection when the previous process ended, so its will is due. The columns of
+            // `retained` are the topic, the payload and the MQTT properties.
             self.connection.execute_batch(
                 "BEGIN IMMEDIATE;
                 UPDATE commands SET state = 'unconfirmed',
@@ -133,6 +137,7 @@ impl Store {
                     read_point,
                 )?,
                 descriptions: self.query_all("SELECT topic, payload FROM descriptions ORDER BY n", read_message)?,
+                // The caller fills in the additional discovery prefixes from the command line.
                 prefixes: Vec::new(),
                 states: self
                     .query_all("SELECT name, json FROM states", |row| row.try_into())?
@@ -154,6 +159,7 @@ impl Store {
         self.connection.prepare(sql)?.query_map([], read)?.collect()
     }
 
+    /// Replaces the only row of the table `settings`, whose id is 1.
     pub(crate) fn save_settings(&self, json: &str) -> Result<()> {
         self.connection
             .execute("INSERT OR REPLACE INTO settings VALUES (1, ?1)", [json])
@@ -228,6 +234,7 @@ fn save_messages(connection: &Connection, unsaved: &UnsavedChanges) -> Result<()
                 .prepare_cached("DELETE FROM descriptions WHERE topic = ?1")?
                 .execute([topic])?;
         } else {
+            // With `NULL`, SQLite assigns the next number `n`, by which `load` orders the descriptions.
             let sql = "INSERT INTO descriptions VALUES (NULL, ?1, ?2) ON CONFLICT (topic) DO UPDATE SET payload = ?2";
             connection.prepare_cached(sql)?.execute(params![topic, payload])?;
         }

@@ -12,6 +12,9 @@ const FLOOD_SCRIPT: &str = include_str!("../../../experiments/plans/flood.py");
 
 /// Returns a test folder with `flood.py` and a plan of eight events from n001, in a cluster of `size` nodes. `head` is
 /// inserted among the plan's top-level keys, and `rest` is appended to its `[events]` table.
+///
+/// `quiet` is the time after an event's start in which the master collects no records, and `idle` the time before the
+/// first event in which idle traffic is measured.
 fn new_fixture(tag: &str, head: &str, size: u32, rest: &str) -> ExperimentFixture {
     let plan = format!(
         "name = \"own\"\n{head}\n[cluster]\nsizes = [{size}]\n[events]\ncount = 8\nevery = \"100ms\"\n\
@@ -96,6 +99,7 @@ fn a_program_that_takes_one_buffered_line_for_each_select_is_not_declared_hung()
 
     assert_succeeds(&mut fixture.master("local"));
     assert_complete(&fixture.read_log(), &[3], 8);
+    // This is the total time for which the adapter has waited for the program's responses to `read`.
     assert!(
         counter_values(&fixture.read_log(), "read_wait_ns")
             .iter()
@@ -223,7 +227,7 @@ fn invented_values_fail_and_a_way_around_the_adapter_gets_a_warning() {
 }
 
 /// A node written as a shell script, so that its image is small. It floods a cluster of two by sending each value to
-/// the second node.
+/// the second node. That node announces each receipt to the adapter with a message to `lab`.
 const SHELL_NODE: &str = r#"
 while read -r line; do
     field() { rest=${line#*\"$1\":}; rest=${rest%%[,\}]*}; echo "$rest"; }
@@ -270,6 +274,7 @@ fn a_program_runs_in_its_image_behind_the_reflector_with_a_file_of_edges() {
             .sum::<u64>(),
         8
     );
+    // This counts the packets between nodes that passed the reflector without faults, because they were not UDP.
     assert_eq!(
         counter_values(&fixture.read_log(), "unjudged_packets")
             .iter()

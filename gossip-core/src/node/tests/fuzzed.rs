@@ -12,6 +12,7 @@ fn an_event_does_not_start_with_a_number_that_was_received() {
     let mut node = Node::new(NOW, Config::lan(), &Setup::new(1_u16)).unwrap();
     let mut buffer = [0; 1400];
     let sender = Sender { incarnation: 0, digest: 0 };
+    // An answer to a gossip message brings node 1 three events of its own former life.
     let mut encoder = Encoder::new(&mut buffer, Config::lan().cluster, sender, &Message::<u16>::Answer).unwrap();
     for sequence in [0, 1, 3] {
         let rumor = Rumor {

@@ -4,6 +4,9 @@
 //! The hosts are numbered. `start(host, &[0])` starts a host that joins through host 0, and `replica_at(reader, owner)`
 //! is one host's copy of another's state. `settle(step)` runs in such steps until all copies are up to date, and
 //! returns the time that this took. `traffic` counts the messages about state and their bytes.
+//!
+//! The submodule `chaos` tests random writes under random faults, and `wire` the encoding of the messages. While a
+//! world runs, `checker` checks that readers see only states that the owner has had, and never go back to older ones.
 
 mod chaos;
 mod checker;
@@ -76,6 +79,7 @@ fn a_latecomer_pays_for_all_state_once_and_a_member_that_was_away_for_the_differ
     world.start(10, &[0]);
     assert_eq!(cost(&mut world), (MS(10), 29_280), "keys and values have 24,000 bytes");
 
+    // Cut host 10 off: nothing arrives between the blocked pairs of sender and receiver.
     world.blocked.extend((0..10).flat_map(|host| [(host, 10), (10, host)]));
     world.run(MS(30_000));
     assert_eq!(world.replica_at(3, 4).map(|seen| seen.len()), Some(100));

@@ -95,6 +95,7 @@ fn write_file(
             FileContent::Hashed(artifact.to_bytes())
         }),
         mode: file.mode_bits()?,
+        // These are the permission bits that a new file may have if no mode is given.
         allowed_mode: attributes::default_acl_mode(target.folder()),
         owner: owner.map_or(Ok(Owner::default()), Owner::resolve)?,
     };
@@ -182,6 +183,7 @@ fn wait_for_lock(
 
         match TargetLock::clear_abandoned(target, &mut undo) {
             Ok(Some(warning)) => warning.iter().for_each(|warning| task.warn(warning)),
+            // No lock was abandoned, so wait for its holder. `[]` means that no file descriptors are watched.
             Ok(None) => {
                 task.wait(retry_delay.min(task.time_left()), []);
                 retry_delay = LOCK_RETRY_DELAY_MAX.min(retry_delay * 2);

@@ -81,6 +81,7 @@ fn a_damaged_identity_stays() {
 #[test]
 fn interrupted_writes_do_not_stop_the_agent() {
     let fixture = AgentFixture::new(122);
+    // An order is first written to `orders/new`, and a file to `NAME.hearsay-new`. Both are then renamed.
     fs::create_dir_all(fixture.sandbox.path("data/orders/new")).unwrap();
     for name in ["data/server.new", "data/keyring.hearsay-new", "data/orders/new/order"] {
         fixture.sandbox.write(name, "{\"tok\0\0");
@@ -102,6 +103,7 @@ fn a_damaged_journal_stays() {
         "data/orders/7/order",
         &serde_json::to_string(&script_order(7, "true")).unwrap(),
     );
+    // `log.0` has the order's output from byte 0 on.
     let log = fixture.sandbox.write("data/orders/7/log.0", "output");
 
     for name in ["data/orders/7/result", "data/orders/7/order"] {
@@ -122,6 +124,7 @@ fn an_order_that_is_damaged_while_it_runs_stays() {
     let mut agent = fixture.start_agent();
     let mut session = fixture.server.accept_session();
 
+    // `HEARSAY_TASK` is the folder of the running order.
     session.send_script(1, "echo damaged > \"$HEARSAY_TASK/order\"");
     session.wait_for_report(1);
     agent.wait_for_log("cannot delete the order");

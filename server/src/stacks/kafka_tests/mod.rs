@@ -2,6 +2,9 @@
 //! and against mock nodes whose responses follow the specification of Kafka's protocol.
 //!
 //! The script `check` reports a member's health, `safe` says whether it may be stopped, and `leader` whether it leads.
+//!
+//! The submodule `minimum` tests the cluster-wide default of `min.insync.replicas`, and `voters` tests controllers
+//! beside a dead controller and with the voters stored in the metadata log.
 
 mod minimum;
 mod voters;
@@ -43,6 +46,9 @@ const QUORUM_REQUEST: &str = "0037 0002 00000001 000768656172736179 00 \
     02 135f5f636c75737465725f6d65746164617461 02 00000000 00 00 00";
 
 /// A script that creates a member's folders and the stubs. Each stub runs the text in `NAME.body`.
+///
+/// `config` has the member's present files, and `next` those that a change will give it. `root/applied-minimum` has the
+/// value of `min.insync.replicas` for which the broker has last set the cluster's default.
 ///
 /// A child process writes the stubs. If this process had one open for writing while another test forks, it could not be
 /// executed.
@@ -342,6 +348,7 @@ fn new_members_keep_their_data_in_a_subfolder() {
     let node = MockNode::new();
     for member in [Member::broker(node.port), Member::controller(node.port, 1)] {
         member.write("storage/lost+found/#12", "");
+        // The host's agent moves data that it must not use into a folder `set-aside-N`.
         member.write("storage/set-aside-1/meta.properties", "");
         member.expect("run", 1, "`hearsay service start k --force`");
         member.expect("init", 0, "");
@@ -507,6 +514,7 @@ fn a_controller_does_not_pass_on_the_fetches_of_its_last_process() {
         )],
     );
 
+    // The error 35 is Kafka's `UNSUPPORTED_VERSION`, and the leader -1 means that there is none.
     for (error, cluster, leader, reason) in [
         (35, "", -1, "not part of a quorum since its start"),
         (0, CLUSTER_ID, -1, "not part of a quorum"),

@@ -110,8 +110,9 @@ impl PackageStore {
             }
         }
 
-        // The second attempt refreshes the package lists first. A patch has refreshed them already, and an update
-        // without a rollback can do without the files, so both get only one attempt.
+        // The second attempt refreshes the package lists first. A patch (an upgrade of the packages that the host
+        // already has) has refreshed them before, and an update without a rollback can do without the files, so both
+        // get only one attempt.
         let attempts = if new.no_rollback || new.is_patch() { 1 } else { 2 };
         for attempt in 0..attempts {
             if missing.is_empty() {
@@ -168,6 +169,7 @@ impl PackageStore {
                 fs::hard_link(self.file(side, package), &pooled).map_err(cannot("create", &pooled))?;
             }
 
+            // An empty list of names asks for all installed packages.
             let installed = self.manager.installed(context, &[])?;
             let needed: BTreeSet<String> = installed
                 .iter()

@@ -59,6 +59,7 @@ fn the_buttons_of_a_remote_and_the_parts_of_a_lamp_stay_apart() {
         ["device_automation.x", "device_automation.x@b"].map(|id| home.point(id).fresh_values.len()),
         [0, 1]
     );
+    // A command for the brightness also turns on a lamp, which must be its own.
     assert_eq!(
         home.encode("light.x@b.brightness", 5).unwrap().turns_on.unwrap(),
         "light.x@b"
@@ -120,6 +121,8 @@ fn points_say_what_they_are_for() {
     let mut home = shelly::home_with_components(
         &json!({"pm1:0": {"voltage": 1, "aenergy": {"total": 1}}, "flood:0": {"alarm": false}}),
     );
+    // `en` is `enabled_by_default`. If it is false, a writable point gets the category `config`, and any other
+    // `diagnostic`. A `net` counter can also count backwards.
     home.add_entity(
         "sensor",
         json!({"stat_t": "s", "dev_cla": "gas", "stat_cla": "total", "en": "false"}),

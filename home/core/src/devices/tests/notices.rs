@@ -98,6 +98,7 @@ fn another_prefix_is_listed_or_used() {
     home.send(other, config.clone());
     home.add_entity("binary_sensor", config.clone());
     assert_eq!(home.restart().point_ids(), ["d/binary_sensor.x", "d/sensor.x"]);
+    // After each connection to the broker, the home publishes `online` under the additional prefix.
     assert_eq!(home.devices.state_requests()[0].topic, "my/ha/status");
 
     // One topic more than the list accepts.
@@ -123,6 +124,7 @@ fn the_troubles_of_tasmotas_are_listed() {
     );
 
     home.send(&second, tasmota::config(&json!({"rl": [1], "t": "own"})));
+    // `sn` declares the device's sensors, and lacks the one that reports.
     home.send(&sensors, json!({"sn": {}}));
     home.send("tele/strip/SENSOR", json!({"Meter": {"Power": 1}}));
     assert!(home.skip_reason(&sensors).contains("Meter reports"));
@@ -152,6 +154,7 @@ fn messages_for_others_on_a_shared_topic_are_not_listed() {
     home.add_entity("sensor", json!({"stat_t": "s", "val_tpl": "{{ value_json.a }}"}));
 
     home.send("s", json!({"b": 1}));
+    // With option 4, a Tasmota reports on a topic that is named after the command, instead of on `RESULT`.
     home.send("tasmota/discovery/a/config", tasmota::config(&json!({"so": {"4": 1}})));
     assert_eq!(
         home.value_after("stat/strip/POWER", json!({"POWER": "ON"}), "switch.1"),

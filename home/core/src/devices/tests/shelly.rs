@@ -2,6 +2,9 @@
 //!
 //! A Shelly publishes no description. The smart home asks for its status, and derives its points (the values that can
 //! be read or set) from the answer. Most tests use a device with the MQTT prefix `barn/door`.
+//!
+//! `home.state_requests` has the requests that messages have caused so far, and `home.devices.state_requests()` those
+//! that follow each connection to the broker. A point's `fresh_values` are those of the reports that were not replays.
 
 use serde_json::{Value as Json, json};
 
@@ -308,6 +311,7 @@ fn new_settings_cause_a_request_for_the_status() {
 /// and `total` is the length that the answer claims for the whole list.
 pub(super) fn page_answer(part: std::ops::Range<usize>, total: usize) -> Json {
     let item = |key, value: Json, config: Json| json!({"key": key, "status": {"value": value}, "config": config});
+    // In BTHome, the `obj_id` 69 is a temperature, 45 a window and 58 a button.
     let components = [
         item(
             "bthomedevice:200",

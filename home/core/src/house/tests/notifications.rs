@@ -90,8 +90,8 @@ fn a_flapping_sensor_is_limited_and_counted_and_delays_no_alarm() {
     home.report("moisture", "ON");
     home.run_for(HOUR);
 
-    // One subject gets 10 notifications at once, and then one every 10 minutes, into which the other 490 merge. The
-    // alarm at second 500 does not wait.
+    // Of the notifications about the same thing, 10 are sent at once, and then one every 10 minutes, into which the
+    // other 490 merge. The alarm at second 500 does not wait.
     let delivered = home
         .notified
         .iter()
@@ -137,7 +137,7 @@ fn a_full_queue_survives_a_restart_keeps_the_alarm_and_drains_at_its_rate() {
 fn a_test_that_finds_no_room_among_alarms_is_refused() {
     let mut home = Household::new();
     home.receiver_status = 429;
-    // 100 alarms fill the queue.
+    // 100 smoke detectors with the same state topic (`stat_t`) raise 100 alarms, which fill the queue.
     for n in 0..100 {
         home.report(
             &format!("homeassistant/binary_sensor/{n}/config"),
@@ -146,6 +146,7 @@ fn a_test_that_finds_no_room_among_alarms_is_refused() {
     }
     home.report("all", "ON");
 
+    // Ask for a test notification on the channel `phone`.
     let response = home
         .house
         .inquire(&Inquiry::Test { name: "phone".to_owned() }, home.now);
@@ -163,6 +164,7 @@ fn a_busy_door_leaves_a_reserve_of_the_daily_quota_for_alarms() {
         "door",
         json!({"when": condition("motion", json!({"is": true})), "then": {"notify": "Opened"}}),
     );
+    // Let `run_for` advance the time by up to a minute in each step.
     home.step_max = MINUTE;
 
     // The daily quota is renewed at midnight in UTC, an hour after the household's midnight.
