@@ -124,6 +124,7 @@ impl StudySupplement {
             .collect();
 
         // If the nodes do not record the states of members, it is unknown when they noticed a leave or crash.
+        // `unnoticed` is the number of events that met such a fault before all surviving nodes knew of it.
         for (index, run) in runs.iter().enumerate() {
             if !extras.has_membership(&run.key.setting) {
                 departed[index].clear();

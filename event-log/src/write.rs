@@ -29,7 +29,7 @@ impl Writer {
         Self::new(BufWriter::new(File::create_new(path)?), manifest)
     }
 
-    /// Same as [`Self::create`], for a manifest with the extended keys.
+    /// Same as [`Self::create`], with a first line that also has the keys for which `Manifest` has no field.
     ///
     /// # Errors
     /// If the file exists already or cannot be written.

@@ -70,6 +70,7 @@ fn faults_have_their_place_and_bursts() {
         strikes[1].text,
         "loss 10 % at all nodes, in bursts of 5, in the network"
     );
+    // `idle` is the time before a run's first event, in which the idle traffic is measured.
     assert_eq!(plan.extensions.idle.get(), Duration::from_secs(1));
 }
 

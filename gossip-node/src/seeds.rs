@@ -265,6 +265,8 @@ impl Driver {
         while self.network.lookups.try_join_next().is_some() {}
 
         let (network, view) = self.network_and_view(now);
+        // To greet is to start a handshake with an address at which a `Join` has found no live member. `paths` only
+        // queues that work, and `drain_path_outputs` carries it out.
         network.seed_book.greet_seeds(view, &mut network.paths);
         self.call_seeds();
         self.drain_path_outputs();

@@ -5,6 +5,9 @@
 //! orders count from 1, and `report_result` takes such a number. `open_session` takes the highest order that the agent
 //! has accepted, and those that it still has. `set_alive` gives the gossip network's opinion of a host. The last
 //! argument of `submit_exec` holds further keys of the job's only stage, and `sleep` takes seconds.
+//!
+//! `World::new(3)` has the hosts h1 to h3, and `World::connected(3)` also opens their sessions. `task(job, 1, host)` is
+//! the host's task in stage 1. `former` in a request lists the database's tasks for the agent's open orders.
 
 use std::time::Duration;
 
@@ -20,6 +23,7 @@ fn a_task_is_due_when_its_stage_runs_and_parallel_allows_one_more() {
     let mut world = World::new(3);
     let job = world.submit_exec("all", ", parallel = 2, wait = '7s'");
 
+    // `start_by` is the time until which a task waits for its host. It is set when the task becomes due.
     let start_by = Some(world.server.now.wall.after(Duration::from_secs(7)));
     assert_eq!(
         ["h1", "h2", "h3"].map(|host| world.task(job, 1, host).start_by),

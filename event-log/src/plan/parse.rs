@@ -246,6 +246,7 @@ enum AllowedKeys {
 /// Parses a plan, reads the files that it names, checks it, and expands its sweep.
 fn parse_plan(file: &str, text: &str, keys: AllowedKeys) -> Result<ExtendedPlan, PlanError> {
     let invalid = |line, message| PlanError::Invalid { file: file.to_owned(), line, message };
+    // A plan cannot run if one of its keys asks for behaviour that has been removed.
     if let Some((line, setting)) = compat::plan::first_removed(text) {
         return Err(invalid(line, setting.message()));
     }
@@ -257,6 +258,7 @@ fn parse_plan(file: &str, text: &str, keys: AllowedKeys) -> Result<ExtendedPlan,
         let source_line = error
             .span()
             .map_or("", |_| without_comment(text.lines().nth(line - 1).unwrap_or("")));
+        // The suffix completes the parser's list of valid keys with the extended ones, or is a hint.
         let suffix = if keys == AllowedKeys::Extended {
             extended::keys::error_suffix(error.message())
         } else {
@@ -357,6 +359,7 @@ fn to_plan_error(path: &Path, violation: Violation) -> PlanError {
 /// Reads the latency files that the networks of the plan and of its settings name.
 fn load_latency_files(plan: &mut Plan, folder: &Path) -> Result<(), Violation> {
     let key = |key: &str| PathStep::Key(key.to_owned());
+    // The number of pairs of regions is limited for all networks of the plan together.
     let mut region_pairs = 0;
     let mut load_network = |network: &mut Network, mut path: Vec<PathStep>| {
         network

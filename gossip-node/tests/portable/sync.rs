@@ -2,7 +2,8 @@
 //! result of an explicit join. A member's *state* is the keys and values that it owns.
 //!
 //! `builder(network, 3)` prepares the agent n3 at `address(3)`, which joins through n1. `S` and `MS` make durations
-//! from seconds and milliseconds.
+//! from seconds and milliseconds. An agent's `state("")` returns all keys of all live members, because its argument is
+//! a prefix.
 
 use gossip_node::{Agent, Error, MemoryNetwork};
 use tokio::time::{Instant, sleep};
@@ -92,6 +93,7 @@ async fn the_wait_ends_although_an_owner_is_busy_or_has_crashed() {
 #[tokio::test(start_paused = true)]
 async fn a_wait_that_fails_names_the_cause() {
     let network = MemoryNetwork::seeded(1);
+    // This agent has only 100 bytes of memory for the state of all other members.
     let (early, _) = builder(&network, 2).state_memory(100).start().await.unwrap();
     let error = early.wait_until_synced(S(10)).await.unwrap_err().to_string();
     assert!(

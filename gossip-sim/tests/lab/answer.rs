@@ -3,7 +3,9 @@
 //! `rounds` answers whether the time to spread an event grows like log N or like log log N. `ladder` checks step by
 //! step that the models describe the real protocol code. The number after a command line is its expected exit code.
 //!
-//! The *chain* is the model that follows only the counts of nodes from round to round.
+//! The *chain* is the model that follows only the counts of nodes from round to round. `rows(text, start)` returns
+//! the cells of each CSV line that begins with `start`. `Workdir::with_plan("")` is a temporary folder with an empty
+//! plan file.
 
 use crate::{Workdir, assert_contains, rows};
 
@@ -26,7 +28,8 @@ fn constant_calls_take_log_n_and_growing_ones_log_log_n() {
     );
     assert_contains(&text, "direct addressing tree,0,");
 
-    // With skewed partners, the busiest of 10⁴ nodes receives about N^0.8 datagrams in a round.
+    // With skewed partners, the busiest of 10⁴ nodes receives about N^0.8 datagrams in a round. The column
+    // with index 12 is `busiest_1e4`.
     let busiest: f64 = rows(&text, "push-pull 1 skewed,0,")[0][12].parse().unwrap();
     assert!((busiest / 1e4_f64.powf(0.8) - 1.0).abs() < 0.06, "{busiest}");
 

@@ -4,7 +4,10 @@
 //! on a node's behalf.
 //!
 //! `converged_cluster(seed, config, size)` returns nodes that know each other and are numbered from 1. A cluster is
-//! *complete* if every live node sees exactly the live nodes, and `sizes` returns how many each of them sees.
+//! *complete* if every live node sees exactly the live nodes, and `sizes` returns how many each of them sees. `deaths`
+//! returns pairs of the reporting node and the dead member.
+//!
+//! `pause` stops a node's process for a time, whereas `disconnect` lets it run and drops all its datagrams.
 
 use std::time::Duration;
 
@@ -203,6 +206,7 @@ fn a_node_paused_for_an_hour_accuses_nobody() {
         "{:?}",
         cluster.deaths()
     );
+    // A stall is counted when a periodic timer is served much too late.
     assert_eq!(cluster.node(5).counters().stalls, 1);
 }
 
@@ -252,6 +256,8 @@ fn damaged_datagrams_are_counted_and_change_nothing() {
     let mut cluster = converged_cluster(13, &Config::lan(), 3);
     let before = cluster.node(1).digest();
 
+    // A plain datagram begins with `h` and the wire version. The third one is shorter than a header, and the fourth has
+    // the unknown version 4.
     let datagrams: [&[u8]; 4] = [
         b"",
         &[0xff; 2000],

@@ -6,6 +6,9 @@
 //! journal's `changes` are the changes that one node has reported, as (time, member, new state). A *life* is one start
 //! of a node's process, and `Restart::Fresh` begins one without saved state. `test_support::size(small, full)` chooses
 //! between the cases of a small and of a full test run.
+//!
+//! The last argument of `start_newcomer` and of `join` lists the seeds. While a machine is *suspended*, it sends and
+//! receives nothing, and its monotonic clock stands still.
 
 use std::time::Duration;
 

@@ -1,5 +1,8 @@
 //! Runs the simulated devices of `hearsay-home module --demo`. They share one connection to the broker, as an ordinary
 //! MQTT client.
+//!
+//! `house` simulates the devices, and `descriptions` builds their discovery messages. `fields` defines the settings,
+//! diagnostics and simple sensors of the Zigbee devices.
 
 mod descriptions;
 mod fields;
@@ -32,6 +35,7 @@ pub(crate) async fn run(url: BrokerUrl, retain: bool) {
 
 /// Connects to the broker, announces the devices, and runs them until the connection fails.
 async fn serve(house: &mut DemoHouse, url: &BrokerUrl, retain: bool) -> io::Result<Infallible> {
+    // The text is the MQTT client id. The connection subscribes to all topics.
     let mut connection = BrokerConnection::open(&BrokerTarget::new(url, "hearsayhomedemo")).await?;
     let mut seconds = interval(SECOND);
     seconds.set_missed_tick_behavior(MissedTickBehavior::Skip);

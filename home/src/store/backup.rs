@@ -140,6 +140,7 @@ type SecretFiles = Vec<(&'static str, String)>;
 /// Returns the file name that the database has in a data folder, which differs between module and provider. Returns
 /// `None` if the database is empty.
 fn database_name(database: &Connection, path: &Path) -> Result<Option<&'static str>, Error> {
+    // This table identifies a provider's database.
     if database.table_exists(None, "home_versions").unwrap_or_default() {
         return Ok(Some(PROVIDER_FILE));
     }

@@ -3,6 +3,9 @@
 //!
 //! A *point* is one value of a device, a *channel* is a destination for notifications, and the *place* is the home's
 //! time zone and coordinates. `FakeDevices` wraps the MQTT client that plays the devices, which is `devices.0`.
+//!
+//! A rule with `keep` retries until the device confirms the wanted value, which is its *goal*. `start_house` starts a
+//! module with the devices `lamp` and `meter`.
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpListener;
@@ -418,6 +421,7 @@ fn another_discovery_prefix_is_listed_until_it_is_named() {
 fn stored_settings_goals_timers_and_queues_open_whole() {
     let folder = tempfile::tempdir().unwrap();
     let receiver = NotificationServer::start();
+    // This database has a half-reached goal (the rule `kept`), a timer, a queued alarm, and points whose ids collide.
     let dump = include_str!("../samples/automations-3.sql").replace("RECEIVER", &receiver.url("/"));
     let database = rusqlite::Connection::open(folder.path().join("home.db")).unwrap();
     database.execute_batch(&dump).unwrap();

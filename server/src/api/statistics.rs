@@ -135,6 +135,7 @@ async fn add_update_metrics(app: &App, text: &mut String) -> Result<(), Problem>
         counts_by_state(&patches, &states),
     );
 
+    // A component whose host is not connected does not count as healthy.
     app.mark_absent_components(&mut components);
     // Names of hosts and components cannot contain a character that needs escaping in a Prometheus label.
     let health = components.iter().map(|HostComponent { host, component, .. }| {

@@ -6,6 +6,9 @@
 //! artifacts/parts/SHA256.ACCOUNT       an unfinished upload, beside the same name with `.size`
 //! fetched/JOB/STAGE-HOST/{file,about}  the file of a `get`, and its checksum and mode
 //! ```
+//!
+//! `parts` stores the unfinished uploads, and `fetched` the files from hosts. Both write through `sink`, a file that
+//! computes its SHA-256 as it grows.
 
 pub(crate) mod fetched;
 pub(crate) mod parts;

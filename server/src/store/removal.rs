@@ -46,6 +46,7 @@ impl Store {
             ));
         }
 
+        // An operation has the number of its job, and `rollbacks` lists its rollback jobs.
         let operation = self
             .open_operations()?
             .into_iter()
@@ -59,6 +60,7 @@ impl Store {
 
         let update = self.update_of_action(id, self.first_action(id)?.as_ref())?;
         let Some(update) = update else { return Ok(None) };
+        // The noun is `update` or `patch`.
         let noun = update.release.noun();
         let number = update.id;
         if update.ended_at.is_none() {

@@ -27,6 +27,7 @@ pub(crate) enum ServiceTableChange {
 pub(super) fn write(database: &Database, change: &ServiceTableChange) -> Result<()> {
     match change {
         ServiceTableChange::Stack(stack) => {
+            // The columns are `name`, `version`, `number` (the order of addition), `sha256` and `content`.
             let sql = "INSERT INTO stack VALUES (?1, ?2, (SELECT coalesce(max(number), 0) + 1 FROM stack), ?3, ?4)
                        ON CONFLICT (name, version) DO NOTHING";
             let name = &stack.manifest.name;
@@ -41,11 +42,13 @@ pub(super) fn write(database: &Database, change: &ServiceTableChange) -> Result<
                 "cluster, name, content",
                 params![row.cluster, row.name, to_json(row)],
             )?;
+            // `config` is the artifact with the rendered files of all the service's members.
             retain_artifact(database, &row.cluster, &row.name, &row.deployment.config)
         }
         ServiceTableChange::Fleet(ServiceChange::Version((cluster, name), row)) => {
             let values = params![cluster, name, row.number, to_json(row)];
             upsert(database, "service_version", 3, "cluster, name, number, content", values)?;
+            // A version needs the archives of its software (`package`) and of its stack.
             let mut artifacts = row.recipe.package.iter().chain([&row.recipe.stack.artifact]);
             artifacts.try_for_each(|sha256| retain_artifact(database, cluster, name, sha256))
         }

@@ -30,6 +30,7 @@ pub(super) fn read(
     mut lines: &[(usize, &str)],
     options: &FileOptions,
 ) -> Result<ParsedLatencies, Diagnostic> {
+    // The keys `within`, `sites` and `gaps` apply only to a file with the times between sites.
     options.refuse_site_keys()?;
 
     let mut scale = options.scale;

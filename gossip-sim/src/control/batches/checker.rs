@@ -46,6 +46,7 @@ pub(in super::super) fn check_start(store: &mut Store, id: JobId, now: Duration)
         ));
     }
 
+    // All simulated lists have the same items. Without a list, each item is its own number.
     let item = if batch_row.list.is_some() {
         list_item(number)
     } else {
@@ -120,6 +121,7 @@ pub(in super::super) fn check_counts(store: &Store) -> NamedVerdict {
     for (&id, saved) in &tables.batches {
         let progress = &saved.progress;
         let count = saved.batch.count;
+        // An item that has not had its turn has no row, so its state follows from the batch's progress.
         let state = |number| progress.state_of(number, tables.items.get(&(id, number)).map(|item| item.state));
         let counted = [
             State::Pending,

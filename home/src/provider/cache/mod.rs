@@ -4,6 +4,9 @@
 //! It is in Valkey, or in the memory of a single process. The commander role fills it from *live messages*, in which a
 //! module reports its changes. They are numbered by `n`, and a `full` one replaces all values. A *marker* identifies
 //! the last message that was applied. If the cache is lost, the modules refill it.
+//!
+//! For Valkey, `route` finds the primary from the cache's URL, `sentinel` follows it through the Sentinels, and `link`
+//! opens the connections.
 
 mod link;
 mod route;
@@ -137,6 +140,7 @@ impl Cache {
 /// Applies a live message to the in-memory cache. The script `apply.lua` does the same in Valkey.
 fn apply_in_memory(homes: &mut HashMap<String, CachedHome>, home: &str, live: &LiveMessage) -> bool {
     let marker = homes.get(home).map(|entry| entry.marker.clone()).unwrap_or_default();
+    // Unless the message is a full one, it requires that the message `n - 1` has been applied.
     match marker.position_of(live, live.n - 1) {
         MessagePosition::Gap => return false,
         // An older message is ignored. A repeat of the last one is applied, because it is a sign of life.

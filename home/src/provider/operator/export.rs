@@ -169,6 +169,8 @@ impl Export {
 /// Returns the line with the home's settings. It omits the hashes of keys, and the addresses and tokens of notification
 /// channels.
 fn settings_line(Settings { labels, mut rules, keys, extended, .. }: Settings) -> Value {
+    // `rules` has the rules that release 0.1.2 understands, and `extended` has all others. `labels` are the names and
+    // rooms of devices.
     rules.extend(extended.rules);
     let channels = extended.channels.into_iter().map(|(name, channel)| {
         let kind = if channel.ntfy.is_some() { "ntfy" } else { "webhook" };

@@ -52,6 +52,7 @@ fn join_and_stop(command: &mut Command, peer: &Setup<'_, SocketAddr>, node: Sock
 
 #[test]
 fn flags_are_still_offered() {
+    // The empty lists say that no released command has been removed.
     samples::assert_surface(PROGRAM, &[]);
     samples::assert_surface(DEPRECATED_PROGRAM, &[]);
 }
@@ -94,6 +95,8 @@ fn a_node_rejoins_from_a_released_snapshot_with_a_released_key_file() {
 fn each_unusable_snapshot_or_recording_is_set_aside() {
     let folder = tempfile::tempdir().unwrap();
     let other_address = fs::read(samples::root().join("5318529/lab/node/snapshot")).unwrap();
+    // A recording begins with `hsinputs` and a snapshot with `hsnp`, each followed by its format version. The last two
+    // contents are a truncated and a whole snapshot of a node at another address.
     let contents = [
         &b"hsinputs\x02\0 garbage"[..],
         b"hsnp\x09 of a later release",

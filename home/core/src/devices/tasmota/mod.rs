@@ -283,6 +283,7 @@ impl<'a> Tasmota<'a> {
     /// brightness alone.
     fn color_point(&self, n: usize, name: &str) -> PointSpec {
         let start = format!("NoDelay;Power{n} {};NoDelay;HsbColor1 ", self.on_off_payloads().0);
+        // In the payload, the hue follows the first of these texts, and the saturation follows the second.
         let encode = ValueEncoder::Color(
             ColorSpace::Hsb,
             vec![start, ";NoDelay;HsbColor2 ".to_owned(), String::new()],
@@ -525,6 +526,7 @@ fn expand_full_topic(pattern: &str, tokens: [(&str, &str); 4]) -> String {
 pub(super) fn parse_config(mac: &str, config: &JsonObject) -> Result<ParsedDescription, String> {
     let tasmota = Tasmota::new(mac, config)?;
     let mut parsed = ParsedDescription::default();
+    // The description is kept even if it has no points.
     parsed.keep_empty = true;
     parsed.requests.extend(tasmota.device.availability.request.clone());
 
@@ -539,6 +541,7 @@ pub(super) fn parse_config(mac: &str, config: &JsonObject) -> Result<ParsedDescr
             Some(2) => "light",
             _ => continue,
         };
+        // `fn` has the name of each relay. A name that only repeats the device's is not used.
         let given = config_item(config, "fn", n - 1).filter(|&name| Some(name) != tasmota.device.name.as_deref());
         let name = match given {
             Some(given) => bounded_text(given),
