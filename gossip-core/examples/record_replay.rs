@@ -27,6 +27,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     // The node joins, starts an event, and runs for ten seconds in which nobody answers.
     let setup = Setup { seed: 7, ..Setup::new(1) };
     let mut node = Node::new(Instant::ZERO, Config::lan(), &setup)?;
+    // The recording may grow to 1 MiB.
     let mut recording = Recording::new(1 << 20, &Birth::new(Instant::ZERO, &Config::lan(), &setup))?;
 
     let commands = [Command::Join { seeds: vec![2, 3] }, Command::event(b"for the record")].map(Input::Command);

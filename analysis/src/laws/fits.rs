@@ -1,6 +1,7 @@
 //! Fits laws of growth to the number of gossip rounds against the number of nodes N, by weighted least squares. It also
 //! computes which laws the measured sizes can tell apart. The command `gossip-analysis laws` uses these fits.
-//! Its input is a `Series`, the runs of one gossip strategy, which has one *cell* of runs for each size.
+//! Its input is a `Series`, the runs of one gossip strategy, which has one *cell* of runs for each size. A `Quantity`
+//! selects which rounds of a run are studied, such as those until all nodes know.
 //!
 //! A point is the mean over the R runs at one size. Its variance is s²/R + 0.1², where s is the standard deviation of
 //! the runs. The second term allows for the fact that the mean rises in steps, since rounds are whole numbers. Without

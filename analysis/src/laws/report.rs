@@ -47,7 +47,7 @@ pub fn report(studies: &[Study]) -> Result<Report, PlotError> {
 
     let mut shown: Vec<&Study> = studies.iter().filter(|study| study.all.points.len() > 2).collect();
     // This order puts the loss-free strategies that grow more slowly than log N into the first figure, beside the
-    // strategies that they beat.
+    // strategies that they beat. The slope ratio compares the growth at the largest sizes with that at the smallest.
     shown.sort_by_key(|study| {
         (
             study.series.loss > 0.0,

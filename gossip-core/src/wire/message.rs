@@ -1,7 +1,8 @@
 //! Decodes datagrams into typed values, and encodes them again.
 //!
 //! A datagram holds one `Message`, followed by any number of `Item`s, such as membership updates and events. The parent
-//! module shows the byte layout.
+//! module shows the byte layout. An item begins with a *tag*, the byte that gives its kind. A *sealed* datagram is an
+//! encrypted one.
 
 use core::marker::PhantomData;
 

@@ -153,6 +153,7 @@ impl<A: ScriptAddress> Subject<A> {
                 let len = script.pick(&[0, 8, 9, 20, 30, 50, 100, 511, 1_400, 65_535]);
                 self.pull(len);
             }
+            // `Flush` asks all members to confirm the events that this node has started.
             _ if self.node.events_unconfirmed() > 1 => {
                 assert_eq!(
                     self.node.request(self.now, Request::Flush),
@@ -212,6 +213,7 @@ impl<A: ScriptAddress> Subject<A> {
             let at = wire::HEADER_LEN + usize::from(script.u8()) % (bytes.len() - wire::HEADER_LEN);
             bytes[at] = script.u8();
         }
+        // This recomputes the checksum, so that the node does not drop the datagram at once.
         wire::reseal(&mut bytes);
         self.receive(from, &bytes);
     }
@@ -234,6 +236,7 @@ impl<A: ScriptAddress> Subject<A> {
             }
             Message::Ping { seq } => Message::Ack { seq },
             Message::Prove { seq, .. } => Message::Ack { seq },
+            // `Prove` asks a non-member to show that it receives datagrams. `echo` repeats the number of its `Join`.
             Message::Join { seq } => Message::Prove { seq: 0, echo: seq, to: self.node.local() },
             Message::PingReq { seq, .. } if script.bool() => Message::Nack { seq },
             Message::PingReq { seq, .. } => Message::Ack { seq },
@@ -343,6 +346,7 @@ impl<A: ScriptAddress> Subject<A> {
         self.node.snapshot(self.now, &mut bytes);
         self.twin.snapshot(self.now, &mut others);
         assert_eq!(bytes, others, "the twin has the same snapshot");
+        // `check` parses the snapshot, and asserts that its values are within their limits.
         let before = snapshot::check::<A>(&bytes).expect("the snapshot of a node can be read");
 
         let away = script.pick(&SPANS[..8]);
@@ -434,6 +438,7 @@ impl<A: ScriptAddress> Subject<A> {
         assert_eq!(bytes, &other[..transmit.len], "byte for byte");
         assert!(bytes.len() <= self.config.datagram_max, "{} bytes", bytes.len());
         assert_ne!(transmit.to, self.node.local(), "no node sends to itself");
+        // This asserts that the datagram's values are within their limits, and encode to the same bytes again.
         decode::check::<A>(bytes, self.config.cluster).expect("what a node sends can be read");
         let sender = wire::decode::<A>(bytes, self.config.cluster)
             .expect("it was just decoded")
@@ -604,6 +609,7 @@ const SPANS: [Duration; 12] = [
 fn config(script: &mut Script<'_>) -> Config {
     let fanout = match script.u8() {
         fixed @ 0..240 => Fanout::Fixed(fixed % 4 + 1),
+        // This fan-out grows with the number of members.
         240..242 => Fanout::Growing,
         242..248 => Fanout::Logarithmic,
         tail => Fanout::HeavyTail {

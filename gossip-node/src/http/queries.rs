@@ -100,6 +100,7 @@ pub(super) async fn start_query(
         let matches = move |member: &Member| body.tags.iter().all(|(key, value)| member.tags.get(key) == Some(value));
         app.agent.query_matching(query, matches).await
     };
+    // If a member is unknown, not alive or ambiguous, the error names `to` as the wrong field.
     let mut answers = answers.map_err(|error| Problem::for_member(error, "to"))?;
     let members = answers.members();
 

@@ -161,7 +161,8 @@ pub(super) fn parse_number(field: &'static str, text: &str) -> Result<u64, Probl
         .map_err(|_| Problem::invalid_field(field, format!("{text:?} is not a whole number from 0 on")))
 }
 
-/// The kinds of line that a client wants. An empty filter accepts all lines, and gaps are always accepted.
+/// The kinds of line that a client wants. An empty filter accepts all lines. A gap, the line that says that lines or
+/// events are missing, is always accepted.
 struct LineFilter(Vec<LinePattern>);
 
 /// One item of a filter: a kind of line, and optionally the name of an event or query.

@@ -223,7 +223,8 @@ impl KernelRunArguments {
         })
     }
 
-    /// Formats a run as one human-readable line.
+    /// Formats a run as one human-readable line. `traffic.rumor` counts the datagrams that carried the rumor. The peaks
+    /// are the most datagrams of one node in one round: sent of its own accord, sent as answers, and received.
     fn text_line(&self, spec: &Spec, run: u64, outcome: &Outcome) -> String {
         let reached = &outcome.reached;
         let traffic = &outcome.traffic;

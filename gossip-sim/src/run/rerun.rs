@@ -78,6 +78,7 @@ pub fn rerun(result: &Path, out: &Path, build: Build, threads: usize, show: Show
     let path = log_path(result);
     let header = event_log::read::extended_manifest_of(&path)?;
     let plan = header.plan();
+    // This is the share of the plan's runs that the log contains, if it does not contain all of them.
     let part = header.part;
     let manifest = header.manifest;
 

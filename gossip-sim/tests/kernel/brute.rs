@@ -1,5 +1,5 @@
 //! Naive second implementations of the kernel's strategies for spreading a rumor, against which other tests check the
-//! kernel.
+//! kernel. The *kernel* is the simulator's fast model of gossip in synchronous rounds.
 //!
 //! They follow the descriptions of the strategies literally: they keep lists of nodes and draw every call, so they suit
 //! only small clusters. They share nothing with the kernel except the random number generator, `Stream`, whose
@@ -100,6 +100,7 @@ pub(crate) fn aging(n: usize, loss: f64, stream: &mut Stream) -> NaiveOutcome {
         true,
         true,
         loss,
+        // With both push and pull switched on above, only the informed nodes make more than one call.
         |_, knows, round| if knows { calls(round) } else { 1 },
         stream,
     )

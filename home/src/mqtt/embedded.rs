@@ -311,6 +311,7 @@ impl<I: DriverInput> BrokerState<I> {
         let retained = publish.retain.then(|| self.retain(publish));
         let message = IncomingMessage {
             publish: publish.inner.clone(),
+            // The message has just been sent, and is not the replay of a retained one.
             is_fresh: true,
             arrival: clock::now(),
             retained,
@@ -453,6 +454,7 @@ impl<I: DriverInput> RetainStorage for BrokerHooks<I> {
     async fn get(&self, filter: &TopicFilter) -> rmqtt::Result<Vec<(TopicName, Retain)>> {
         let now = clock::now().wall;
         let retain = |(topic, RetainedMessage { payload, properties }): (&str, &RetainedMessage)| {
+            // `true` sets the packet's retain flag.
             let mut publish = Publish::from(publish_packet(topic, payload.clone(), true));
             publish.properties = properties.as_ref().map(|it| it.for_subscriber(now));
             let from = self.0.origin.clone();

@@ -91,6 +91,7 @@ fn a_backup_under_load_restores_the_home() {
     assert!(items(&api.readings("meter", LEVEL_POINT)).starts_with(items(&copied)));
 
     let [copy, original] = [&restored.api, api].map(|api| {
+        // The snapshot has the devices, commands, rules and keys.
         let mut everything = api.snapshot();
         // The meter kept counting after the backup, so its points are left out of the comparison.
         everything["devices"][1]["points"] = Value::Null;

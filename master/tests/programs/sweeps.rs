@@ -31,7 +31,7 @@ fn a_killed_sweep_is_resumed_after_its_last_complete_run() {
 
     let mut master = fixture.master("local").args(["--seed", "9"]).spawn().unwrap();
     let read = || fs::read_to_string(result.join("records.jsonl")).unwrap_or_default();
-    // A run has three events, so the master is killed during the second run.
+    // This waits for four completed events. A run has three, so the master is killed during the second run.
     fixture.await_events(&mut master, 4);
     master.kill().unwrap();
     master.wait().unwrap();
@@ -67,6 +67,7 @@ fn parts_of_real_runs_merge_into_the_whole() {
     let fixture = ExperimentFixture::new("part", &PLAN.replace("3, 5", "3, 4, 5"));
     let out = fixture.folder.path().join("out");
 
+    // `latest` links to the newest result. That is part 1 of 2 in the end, which has every second run.
     let parts = ["2/2", "1/2"].map(|part| {
         assert_succeeds(fixture.master("local").args(["--part", part]));
         out.join("latest").canonicalize().unwrap()

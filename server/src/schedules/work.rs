@@ -54,6 +54,7 @@ impl ScheduledWork {
     pub(crate) fn artifacts(&self) -> BTreeSet<Digest> {
         match self {
             Self::Job(spec) => {
+                // A step is an action that the agent's own program carries out. Only steps use artifacts.
                 let steps = Vec::from_iter(
                     spec.job
                         .stage

@@ -208,7 +208,8 @@ impl Store {
             self.write(&writes)?;
         }
 
-        // Each source has a position named `since`, the time of its first use, so this writes one row for each source.
+        // `inbox_position` has the columns `source, name, value`. Each source has a row named `since`, with the time of
+        // its first use, so this writes one row for each source.
         let sql = "INSERT INTO inbox_position SELECT source, ?1, ?2 FROM inbox_position WHERE name = 'since'
                    ON CONFLICT (source, name) DO UPDATE SET value = excluded.value";
         self.0

@@ -2,7 +2,9 @@
 //! has the helpers with which the rest of the store reads and writes columns.
 //!
 //! An *order* is the numbered message that tells a host to run a task. A stage's `tolerate` is the number of its tasks
-//! that may fail. A `Time` wraps Unix milliseconds.
+//! that may fail. A task's `start_by` is the time until which it waits for its host. A job's `request_key` is the
+//! idempotency key of the request that created it, and `request_hash` is the hash of that request. A `Time` wraps Unix
+//! milliseconds.
 
 use std::time::Duration;
 
@@ -131,6 +133,7 @@ fn write_stage(database: &Database, row: &Stage) -> Result<()> {
         row.action.name()
     ];
     upsert(database, "stage", 2, &format!("{STAGE_COLUMNS}, kind"), values)?;
+    // This records which artifacts (files stored at the server) the stage uses.
     artifacts::write_uses(database, row)
 }
 

@@ -18,7 +18,8 @@ use crate::secret;
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Webhook {
     pub(crate) name: String,
-    /// A random ID, so that a later webhook with the same name has its own position and different message IDs.
+    /// A random ID, so that a later webhook with the same name has different message IDs, and its own position in the
+    /// history of events.
     pub(crate) id: String,
     pub(super) url: String,
     /// The key that signs messages: `whsec_` and its bytes in base64.

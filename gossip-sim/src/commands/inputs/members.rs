@@ -35,8 +35,10 @@ pub(super) fn print_members(
         if let Frame::Request(_, request) = frame {
             let _ = node.request(at, request);
         } else if let Frame::Entry(Entry::Input(_, input)) = frame {
+            // A recorded keyring has only the ids of its keys, so their secrets are filled in from `keys`.
             let _ = node.handle(at, input.with_secrets(keys).ok_or(ReplayError::Keys)?);
         } else {
+            // The real node's outputs were taken at this moment, so the replay takes them too.
             while node.poll_event().is_some() {}
             while node.poll_transmit(at, &mut buffer).is_some() {}
         }

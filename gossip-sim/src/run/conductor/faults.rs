@@ -165,6 +165,7 @@ impl Conductor<'_> {
     pub(super) fn apply_churn(&mut self, fault: u32, text: &str, arrival: Arrival, number: usize) {
         if arrival.turn == Turn::Join {
             let id = self.hosts.len() as NodeId;
+            // The new node gets no preloaded table of members.
             self.start_node(id, None);
             let seeds_below = id;
             return self.join(id, seeds_below);
@@ -188,6 +189,7 @@ impl Conductor<'_> {
             return;
         }
 
+        // The victim is drawn from a random stream that depends only on the seed, the run and this label.
         let label = format!("churn/{fault}/{:?}/{number}", arrival.turn);
         let mut rng = stream(self.run.seed, self.key, &label);
         let id = candidates[below(&mut rng, candidates.len())];

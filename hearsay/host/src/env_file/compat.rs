@@ -89,7 +89,8 @@ mod tests {
 
     #[test]
     fn each_file_of_5318529_opens_and_a_changed_value_is_named() {
-        // Each case has the file's text, its literal values, and its values for sh if sh can read it.
+        // 5318529 is the commit of release 0.1.1. Each case has the file's text, its literal values, and its values for
+        // sh if sh can read it.
         for (text, literal, as_sh) in [
             (r#"A="{"user":"ann"}""#, r#"{"user":"ann"}"#, Some("{user:ann}")),
             ("A='k7'x'p2'", "k7'x'p2", Some("k7xp2")),

@@ -49,6 +49,7 @@ pub(super) fn with_agent_unit(release: &Release, cgroups: &str) -> Release {
 /// Fails unless the agent is connected to the server within `timeout`. It keeps trying until then, because the server
 /// may be restarting for an update of its own.
 pub(super) fn await_connection(data_folder: &Path, timeout: Duration) -> Result<(), String> {
+    // This is the token with which the host has enrolled. It has the server's address.
     let (token, _) = identity::credentials(data_folder)?;
     let port = token
         .server

@@ -77,7 +77,7 @@ fn equivalent_job(batch: &NewBatch) -> JobSpec {
     let mut options = JobOptions::default();
     let mut stage_options = StageOptions::default();
     stage_options.host = batch.options.clone();
-    // This option is valid only in a batch.
+    // This option, which keeps standard error out of the log of a successful command, is valid only in a batch.
     stage_options.host.stdout_only = false;
     options.stages = vec![stage_options];
 

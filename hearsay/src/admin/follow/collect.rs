@@ -141,6 +141,7 @@ pub(in crate::admin) async fn job_with_output(
         return Err(too_much_output_error(id));
     }
 
+    // The output of a stage is hidden if the account may not see it.
     for (stage, outcomes) in stages.iter().filter(|(stage, _)| !stage.output_hidden) {
         let tasks = job
             .pointer_mut(&format!("/stages/{}/tasks", stage.number - 1))

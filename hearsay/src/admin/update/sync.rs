@@ -36,6 +36,7 @@ impl UpdateSyncArguments {
         let mut body = json!({});
         self.rollout.add_to_body(&mut body)?;
         let path = format!("/api/components/{}/sync", encode(name));
+        // `interrupts` are the caught signals, such as Ctrl-C, with which the user can cancel the update.
         let (text, interrupts) = self.rollout.send(client, &path, &body.to_string()).await?;
 
         let SyncResponse { update } = parse(&text)?;
@@ -74,6 +75,7 @@ fn describe_plan(name: &str, plan: &Plan) -> Vec<String> {
         }
         None => (&**host, format!("has {version} already")),
     });
+    // `rolled_back` maps a version that hosts still have to the number of its update or patch, which was rolled back.
     let ahead = plan
         .ahead
         .iter()

@@ -9,6 +9,9 @@
 //! `hearsay service`, and checks its exit code and the beginning of its last line.
 //!
 //! A member's *offset* is added to its ports. A service is *stale* if a restart would change the files of a member.
+//!
+//! A member's folder is `demo/HOST/services/SERVICE/ROLE`, named after the role in which it joined. Its data is in
+//! `storage`, and data that must no longer be used is moved to `storage/set-aside-N`.
 
 use std::fs;
 
@@ -263,6 +266,7 @@ fn a_promotion_restarts_nobody_and_an_absent_member_catches_up() {
         "promote q ROLLED_BACK (job 2): h2: no promote",
     );
 
+    // systemd runs this step before it starts a member, and the exit code 1 refuses the start.
     let guard = |host: &str, role| {
         cluster.0.run(&[
             "step",

@@ -52,6 +52,8 @@ impl SeriesReader<'_> {
 
         let mut chart = Chart::new(from..to, step);
         let mut ranges = vec![chart.range.clone()];
+        // A chart whose step is shorter than an hour uses no summaries. `add_summaries` returns the ranges of time that
+        // must still be filled from readings.
         if let Some(days) = chart.days() {
             let progress = self.progress().await?.unwrap_or_default();
             let summaries = self.load_summaries(progress, vec![days], ALL_DAYS).await?;

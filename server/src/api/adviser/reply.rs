@@ -1,5 +1,6 @@
-//! Parses the response of the adviser's language model into an answer and a proposed job. The model's output is
-//! untrusted and may be anything. This module does no IO.
+//! Parses the response of the language model behind `hearsay ask` into an answer and a proposed job. The *advice* is
+//! the JSON object with `answer` and `job` that the model is asked for. Its actual output is untrusted and may be
+//! anything. This module does no IO.
 
 use control::model::text;
 use serde_json::Value;

@@ -54,7 +54,8 @@ fn plan_paths(anchor: &TargetPath, id: &str) -> [PathBuf; 2] {
 }
 
 impl FolderPlan {
-    /// Builds the plan and saves it durably, before any entry changes.
+    /// Builds the plan and saves it durably, before any entry changes. `differences` are the entries to create or
+    /// replace, and `surplus` are those to delete.
     pub(super) fn begin(
         anchor: &TargetPath,
         lock: &mut TargetLock,
@@ -300,6 +301,7 @@ fn write_beside(
     } else {
         None
     };
+    // These are the content, mode and owner that the file should get.
     let wanted = survey.wanted(&target.path, journal.content, difference.mode, old.is_some());
 
     if let Some(old) = &old {

@@ -261,6 +261,7 @@ impl member::Site for MemberSite {
     fn storage(&mut self, release: &Release) -> Result<(bool, bool), String> {
         let storage = self.folder.storage();
         let names = list_names(&storage).map_err(cannot("read", &storage))?;
+        // Redis's side files hold no keys, only its replication history and its users.
         let is_empty = names.iter().all(|name| !is_data(name) || redis::is_side_file(name));
         Ok((self.folder.scripts(release).join("init.sh").exists(), is_empty))
     }
@@ -275,6 +276,7 @@ impl member::Site for MemberSite {
         self.has_logged_output = false;
         scripts::chown_folders(&self.folder, release)?;
         if let Some(redis) = self.read_redis_state(release)? {
+            // This records the files as they are now, and arranges for Redis to load a restored snapshot.
             redis.before_start(self)?;
         }
 
@@ -296,6 +298,7 @@ impl member::Site for MemberSite {
             let _ = self.check(&release);
             let queries_server = true;
             if let Ok(redis) = RedisState::read(&self.folder, queries_server) {
+                // This sets aside a snapshot that was restored meanwhile, which Redis would overwrite as it exits.
                 redis.before_stop(self)?;
             }
         }
@@ -328,6 +331,7 @@ impl member::Site for MemberSite {
             }
         }
 
+        // SIGKILL leaves a program no time to log why it ends, so its output is not the cause.
         Err(if end.is_some_and(ScriptEnd::is_kill) {
             reason
         } else {
@@ -369,7 +373,8 @@ impl member::Site for MemberSite {
         if script == Script::Promote
             && let Some(order) = &self.order_folder
         {
-            // The result of a promotion goes into the same file as that of a survey of Redis's data.
+            // The result of a promotion goes into the same file as that of a survey, the step that finds out how far a
+            // Redis primary's data goes.
             std::fs::write(order.join(SURVEY_FILE), &last_line).map_err(cannot("write in", order))?;
         }
         Ok(last_line)
