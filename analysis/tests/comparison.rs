@@ -25,7 +25,9 @@ fn fresh_folder(name: &str) -> PathBuf {
 /// Writes the log of a synthetic cluster of 32 nodes into `folder`, and returns its path. The plan has this seed, and
 /// `more` appended.
 fn write_log(folder: &Path, seed: u64, more: &str) -> PathBuf {
+    // The greater number is for a full run of the tests.
     let events = test_support::size(30, 60);
+    // With `idle_calls`, a node gossips in every round, even if it has nothing to send.
     let text = format!(
         "name = \"synthetic\"\nseed = {seed}\n[cluster]\nsizes = [32]\n[protocol]\npreset = \"local\"\nfanout = 1\n\
          idle_calls = true\n[events]\ncount = {events}\n{more}"
@@ -112,6 +114,7 @@ fn a_cluster_in_which_everybody_learns_later_is_told_apart_with_sign_and_size() 
         run.energy,
         run.area
     );
+    // `by_chance_ms` is the area that 95 % of the random permutations stay below.
     assert!(run.area.ms > run.area.by_chance_ms);
 
     for time in &run.times {
@@ -137,6 +140,7 @@ fn several_results_of_a_side_are_clusters_that_are_exchanged_whole() {
     let folder = fresh_folder("comparison-clusters");
     let results: Vec<PathBuf> = (1..=8).map(|seed| write_log(&folder, seed, "")).collect();
 
+    // The first result and those after `--beside` form one side, and the other five form the second.
     let mut command = Command::new(env!("CARGO_BIN_EXE_gossip-analysis"));
     command
         .arg("compare")
@@ -180,12 +184,14 @@ fn several_results_of_a_side_are_clusters_that_are_exchanged_whole() {
         "no other way to part them puts them as far apart"
     );
     for time in &run.times {
+        // For each side, this is the range of its clusters' medians.
         let [a, b] = time.of_clusters.map(|range| range.expect("several clusters"));
         assert!(
             a.low <= time.medians[0] && time.medians[0] <= a.high && a.high < b.low,
             "{}: {time:?}",
             time.name
         );
+        // The correlation between successive events is computed only if the test exchanges single events.
         assert_eq!(time.lag_one, [None, None]);
     }
 }

@@ -3,6 +3,8 @@
 //!
 //! A *session* is the connection that an agent keeps to the server. An *order* is the numbered message in which the
 //! server tells the host to run a task, and an order's *log* is the output of that task.
+//!
+//! `grpc` has the gRPC form of these messages, and `token` the join token with which a machine enrols as a host.
 
 #[cfg(feature = "grpc")]
 pub mod grpc;

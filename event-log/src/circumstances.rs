@@ -93,6 +93,7 @@ pub fn describe(name: String, plan: &Plan, backend: Backend, build: Build, start
         clock_error_ns: 0,
         started: humantime::format_rfc3339_seconds(started).to_string(),
         started_ns: clock::now_ns(),
+        // The simulator fills in the hash of its records and its cost when it has finished.
         trace_hash: None,
         simulation: None,
     }

@@ -6,9 +6,9 @@
 //! node's last snapshot in the run and its last snapshot before the run, if it has one. The last counts of a crashed
 //! node are lost, but the counts that it had reported before are included.
 //!
-//! A *stay* is a node's time in the cluster, and a *life* is one start of its process. `judged_out` and `judged_in`
-//! count the outgoing and incoming datagrams that were checked for faults. `LogExtras` holds the parts of the log that
-//! `Experiment` lacks, such as the reflector's records.
+//! A *setting* is a variant of the experiment with its own faults. A *stay* is a node's time in the cluster, and a
+//! *life* is one start of its process. `LogExtras` holds the parts of the log that `Experiment` lacks, such as the
+//! reflector's records. The module `exposure` finds when and where each fault was in effect.
 
 use std::collections::BTreeSet;
 
@@ -119,6 +119,7 @@ impl FaultEvidence {
             .get(&run.index)
             .into_iter()
             .flat_map(|reflected| reflected.faults.values());
+        // The reflector's counts are cumulative too. For each node, the run has their first and their last values.
         let counts = in_network
             .map(|[first, last]| combine_counts(*last, *first, -1.0))
             .chain(at_nodes.iter().copied())
@@ -383,6 +384,7 @@ fn combine_counts(a: FaultCounts, b: FaultCounts, sign: f64) -> FaultCounts {
     let sum = |a: f64, b: f64| sign.mul_add(b, a).max(0.0);
 
     FaultCounts {
+        // A datagram is *judged* when it is checked for faults.
         judged_out: count(a.judged_out, b.judged_out),
         judged_in: count(a.judged_in, b.judged_in),
         loss_trials: count(a.loss_trials, b.loss_trials),

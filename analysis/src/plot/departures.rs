@@ -44,6 +44,7 @@ pub(crate) fn figure(
         format!("{plural}-{slug}"),
         format!("{title} against time, {label}"),
         caption,
+        // The module `small` lays out figures that stay readable on a phone.
         small::CANVAS_SIZE,
         |area| {
             let (rank, series_count) = (0, 2);
@@ -52,6 +53,7 @@ pub(crate) fn figure(
             let legend = [(label.to_owned(), darkest_color, Mark::Line(line_width))];
             let remaining = small::draw_header(area, &title, &legend)?;
             let x_title = format!("time since the {singular} (ms)");
+            // All cluster sizes share one chart. The closure gives the label of each size.
             sizes::draw_curves(&remaining, curves, end, [&x_title, "informed nodes"], |size| {
                 format!("N = {size}")
             })

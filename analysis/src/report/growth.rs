@@ -4,6 +4,9 @@
 //!
 //! A `share` argument is an index into `SHARE_NAMES`: 0 to 3 select the time to inform 50, 90, 99 or 100 % of the
 //! nodes, called t50 to t100.
+//!
+//! A *sheet* is a table that goes both on the page and into a CSV file. `SheetBuilder::add` takes a column's heading on
+//! the page (empty for a column that is only in the file), and its names in the file.
 
 use event_log::protocol::FanoutLaw;
 
@@ -194,6 +197,7 @@ fn fits_sheet(setting: &SettingStudy) -> Sheet {
         .into_iter()
         .zip(&setting.fits)
         .filter_map(|(name, fits)| Some((name, fits.as_ref().ok()?)));
+    // `delta_aic` is the AIC of the log log law minus that of the log law.
     let rows =
         fitted.flat_map(|(name, fits)| [(name, &fits.log, -fits.delta_aic), (name, &fits.loglog, fits.delta_aic)]);
 
@@ -302,6 +306,7 @@ fn add_prediction(setting: &SettingStudy, note: &str, page: &mut ReportPage) {
                 |predicted| Cell::number(predicted.medians_ms[share]),
             )
             .add("p-value", &format!("{name}_p"), |predicted| {
+                // A test consists of the Kolmogorov-Smirnov distance and its p-value.
                 let (_, p) = predicted.tests[share];
                 let shown = if p < 0.001 {
                     "<0.001".to_owned()

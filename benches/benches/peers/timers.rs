@@ -173,6 +173,7 @@ impl CoreHarness {
         let updates = members
             .iter()
             .map(|&index| update(index, self.incarnations[index as usize]));
+        // `answer: false` means that the sender wants no news in return.
         let (bytes, _item_count) = datagram(self.sender(), &Message::Gossip { answer: false }, updates);
         self.node
             .handle(self.now, Input::Datagram { from: address(1), bytes: &bytes })
@@ -423,6 +424,7 @@ fn join_datagrams() -> Vec<Vec<u8>> {
 fn time_core_joins(datagrams: &[Vec<u8>]) -> Duration {
     let start = Instant::from_millis(1);
     let mut node = Node::new(start, Config::lan(), &Setup { seed: 1, ..Setup::new(address(0)) }).expect("a preset");
+    // This makes the sender of the datagrams a member.
     introduce(&mut node, start, address(1));
 
     let took = timed(|| {

@@ -5,12 +5,12 @@
 //! | bytes | content, numbers in big-endian order |
 //! |---|---|
 //! | 8 | `hs-order` |
-//! | 8 | the life of the node, from its Hello |
+//! | 8 | the life of the node, from `Hello`, its first report to the master |
 //! | 8 | sequence number |
 //! | 4 | index of the fault |
 //! | 4 | 0 for sleep, 1 for leave, 2 for crash |
 //! | 8 | duration of a sleep, nanoseconds |
-//! | 32 | HMAC-SHA-256 over all bytes before, with the run's token as its key |
+//! | 32 | HMAC-SHA-256 over all bytes before, keyed with the token, a secret of the master and its nodes |
 //!
 //! An order is valid for one life of one node (the time from one start to the exit or crash), and only if its sequence
 //! number is higher than that of every earlier order. A captured order therefore cannot be replayed.

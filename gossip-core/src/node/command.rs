@@ -24,6 +24,7 @@ impl<A: Address> Node<A> {
             return Err(CommandError::Left);
         }
 
+        // An earlier input may have restricted the node to short datagrams, for a path that loses long ones.
         self.sends_short_datagrams = false;
         match request {
             Request::Flush => {
@@ -37,15 +38,19 @@ impl<A: Address> Node<A> {
                 self.serve_queries(now);
             }
             Request::CloseQuery { id } => self.queries.forget(id),
+            // This raises the limit on the stored queries of other members.
             Request::KeepQueries { max } => self.queries.reserve(max),
             // The last argument says whether the message is a repetition.
             Request::SendService { to, payload } => self.send_service_request(now, to, &payload, false)?,
             Request::RepeatService { to, payload } => self.send_service_request(now, to, &payload, true)?,
+            // `Address` makes the next query go directly to these members, instead of being gossiped.
             Request::Address { members } if members.len() > ADDRESSEES_MAX => {
                 return Err(CommandError::TooManyAddressees { max: ADDRESSEES_MAX });
             }
             Request::Address { members } => self.next_addressees = Some(members),
+            // A member that is dead or has left is forgotten before its tombstone expires.
             Request::Forget { member } => self.forget_early(&member)?,
+            // Unlike with `SendService`, the receiver does not acknowledge a posted message.
             Request::PostService { .. } if self.is_rate_limited() => return Err(CommandError::Busy),
             Request::PostService { to, payload } => {
                 self.send_payload(to, payload, |body| MessageContent::Extension {
@@ -113,9 +118,11 @@ impl<A: Address> Node<A> {
 
         let me = self.members.me();
         let version = self.members.metadata(me).version.saturating_add(1);
+        // The node's claim, which is its state and incarnation, stays as it is.
         self.members
             .set(me, self.members.row(me).claim(), Some(Metadata { version, bytes }));
 
+        // This queues the change for gossip.
         self.updates.insert(me);
         self.report_name_conflict(me);
         Ok(())

@@ -45,6 +45,7 @@ pub(super) struct MembersFilter {
 pub(super) struct UserEvent {
     pub(super) name: String,
     pub(super) payload: Option<Bytes>,
+    /// True if handlers may skip this event for a later one of the same name.
     pub(super) coalesce: bool,
 }
 
@@ -171,7 +172,7 @@ pub(super) struct CoordinateResponse {
     pub(super) ok: bool,
 }
 
-/// A network coordinate in seconds.
+/// A Vivaldi network coordinate in seconds. The distance between two coordinates estimates the round-trip time.
 #[derive(Debug, Default, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct Coordinate {
@@ -250,6 +251,7 @@ pub(super) enum StreamRecord {
         name: String,
         payload: Bytes,
     },
+    /// A record about a query. Its `type` is, for example, `ack` for a member's receipt or `response` for its answer.
     #[serde(rename_all = "PascalCase")]
     Answer {
         r#type: &'static str,
@@ -274,7 +276,7 @@ pub(super) fn encode_message(seq: u64, error: &str, contents: &impl Serialize) -
     bytes
 }
 
-/// Appends a record to a batch.
+/// Appends a record and its header to `bytes`. `seq` is the number of the request that started the stream.
 pub(super) fn append_record(bytes: &mut Vec<u8>, seq: u64, record: &StreamRecord) {
     append_value(bytes, &ResponseHeader { seq, error: "" });
     append_value(bytes, record);

@@ -61,6 +61,7 @@ async fn run_old_member(seed: SocketAddr) {
 
 #[tokio::test]
 async fn long_tags_reach_members_and_newcomers_and_can_shrink_again() {
+    // The second argument of `config` lists the agents to join through.
     let (one, mut events) = Agent::start(config("n1", &[])).await.unwrap();
     let mut tagged_config = config("n2", &[&one]);
     tagged_config.tags = long_tags("a");

@@ -26,6 +26,7 @@ async fn keys_from_memory_exclude_others_survive_a_reload_and_can_be_rotated() {
 
     let mut config = Config::default();
     config.name = Some("n1".into());
+    // The new configuration has neither seeds nor keys. Only the setting `join` changes, so the keys stay.
     assert_eq!(agents[0].reload(config).await.unwrap().changed, ["join"]);
 
     // Rotate the key in three steps: install the new key, make it the primary key, and remove the old one.

@@ -20,6 +20,7 @@ fn patterned_bytes(len: usize) -> Vec<u8> {
 /// `fail` with an error, and ignores all others. The task ends when responding fails, and returns that error.
 fn spawn_responder(agent: &Agent) -> JoinHandle<Error> {
     let agent = agent.clone();
+    // With `None`, the stream has only what happens from now on.
     let mut events = agent.events(None);
     tokio::spawn(async move {
         loop {
@@ -112,6 +113,7 @@ async fn both_sides_learn_what_went_wrong() {
     let network = MemoryNetwork::seeded(1);
     let [n1, n2] = start_cluster(&network, |builder| builder).await;
     let server = spawn_responder(&n2);
+    // `Unanswered` means that the member has received the request. With `NoResponse`, nothing at all came back.
     assert!(matches!(
         n1.request("n2", "other", "", S(1)).await,
         Err(Error::Unanswered(_))

@@ -90,6 +90,7 @@ thread_local! {
 
 pub(crate) fn run(args: &SeedsArguments) -> Result<ExitCode, String> {
     search(args, "replay", |seed| {
+        // The seed determines a random plan of faults. `None` means that no trace of the run is kept.
         let outcome = run_plan(&plan_of(seed), None);
         (outcome.violation.map(|violation| violation.to_string()), outcome.tally)
     })

@@ -48,6 +48,7 @@ pub fn verify(result: &Path) -> Result<Vec<Finding>, RerunError> {
 
     let mut tally = LogTally::default();
     let Summary { manifest, truncated, unknown } = visit(&path, &mut tally)?;
+    // Records of an unknown kind, which a newer version has written, are not visited.
     let records = tally.records + unknown;
     let header = extended_manifest_of(&path)?;
     let runs = header.runs();
@@ -139,7 +140,8 @@ fn is_same_plan(path: &Path, header: &ExtendedManifest) -> Result<bool, String> 
         ..manifest.plan.clone()
     };
 
-    // Command-line flags can override these values, so the manifest may differ from the file.
+    // Command-line flags can override the default place of faults (node or network), the seed, and whether the nodes'
+    // inputs are recorded. In these values, the manifest may differ from the file.
     extensions.place = header.extensions.place;
     plan.seed = stated.seed;
     plan.record.inputs |= stated.record.inputs;
@@ -189,6 +191,7 @@ fn extension_effects(plan: &ExtendedPlan) -> impl PartialEq + use<> {
     };
     (
         plan.runs(),
+        // `idle` is the time before a run's first event in which the idle traffic is measured.
         plan.extensions.idle,
         // `judge` is the kind of packets that faults in the network affect.
         plan.extensions.judge,

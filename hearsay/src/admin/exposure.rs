@@ -59,6 +59,7 @@ impl PrivateFile {
     /// line of the task's output. Returns `None` if the host's agent is too old to report the mode.
     fn is_exposed(&self, outcome: &TaskOutcome) -> Option<bool> {
         let text = String::from_utf8_lossy(&outcome.output);
+        // The line is, for example, `changed (new file, mode 644)` or `unchanged (mode 644)`.
         let last_line = text.lines().last().unwrap_or_default();
         let mode = last_line
             .rsplit_once("mode ")

@@ -72,6 +72,7 @@ struct StateList {
 /// One key of one member. Its value is in `value` as text or in `value_base64`, and in neither if the key is gone.
 #[derive(Debug, Deserialize)]
 struct StateEntry {
+    /// The member that owns the key.
     who: String,
     key: String,
     value: Option<String>,

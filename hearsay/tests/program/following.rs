@@ -31,6 +31,7 @@ pub(crate) fn wait_for_output(child: Child) -> CommandOutput {
 
 /// Stops a process of the demo with SIGTERM, and waits until it has exited. `name` is `server` or the name of a host.
 pub(crate) fn stop_process(demo: &Demo, name: &str) {
+    // The lock file contains the ID of the process.
     let lock = demo.0.path(&format!("demo/{name}/lock"));
     let pid = std::fs::read_to_string(&lock).unwrap().trim().parse().unwrap();
     kill_process(Pid::from_raw(pid).unwrap(), Signal::TERM).unwrap();
@@ -159,6 +160,7 @@ fn a_waiting_job_says_what_it_waits_for() {
 #[test]
 fn a_cancellation_waits_for_a_server_that_restarts() {
     let demo = Demo::up("1");
+    // `--key` is an idempotency key, so repeating the command starts no second job.
     let command = ["exec", "--on", "h1", "--key", "k", "--shell", "echo up; exec sleep 600"];
     let mut exec = spawn_hearsay(&demo, &command);
     assert_eq!(first_line(exec.stdout.as_mut().unwrap()), "h1  up");

@@ -1,5 +1,8 @@
 //! Tests that a server and its hosts continue from the folders that an earlier release stored. The commit a4a1164 is
 //! release 0.1.2. They run as a *demo*, which means as local processes, and `demo.0` is their temporary folder.
+//!
+//! `answers` gives access to the releases' stored samples, and `times` moves their times to the present. The numbers of
+//! jobs, updates and patches in the commands are those of the samples.
 
 #[path = "../../../released/answers.rs"]
 mod answers;
@@ -60,7 +63,7 @@ fn the_hosts_of_0_1_3_run_its_job_schedule_and_service_and_roll_back_its_update_
     assert_eq!(read("opt/current/version"), "1.0\n");
 
     if require(&[APT]) {
-        // No test may go on with an agent that sees this machine's packages.
+        // No test may go on with an agent that sees this machine's packages. The file `lock` has its process ID.
         let variables = fs::read_to_string(format!("/proc/{}/environ", read("h1/lock").trim())).unwrap();
         assert!(variables.contains(&format!("DPKG_ROOT={}\0", demo.0.path("demo/apt").display())));
 
@@ -92,6 +95,7 @@ fn restore_demo(hosts: &[&str], unpack: impl FnOnce(&Path)) -> Demo {
     let folder = demo.0.path("demo");
     stop_process(&demo, "h1");
     stop_process(&demo, "server");
+    // A host's file `server` has its join token, for which the samples have the placeholder `TOKEN`.
     let enrolment: serde_json::Value = serde_json::from_slice(&fs::read(folder.join("h1/server")).unwrap()).unwrap();
 
     fs::remove_dir_all(folder.join("h1")).unwrap();
@@ -127,6 +131,7 @@ fn start_processes(demo: &Demo, host_count: usize) -> CommandOutput {
 }
 
 fn log_in(demo: &Demo) {
+    // The first port in this file is that of the HTTP API.
     let ports = fs::read_to_string(demo.0.path("demo/ports")).unwrap();
     let url = format!("http://127.0.0.1:{}", ports.split(' ').next().unwrap());
     let password = File::open(demo.0.write("password", "sample-password-1")).unwrap();

@@ -4,9 +4,16 @@
 //! The work is divided into five roles, which run in one process or in many. This file starts the roles of a process,
 //! and stops them in order. `docs/home/provider.md` is the guide.
 //!
-//! A *site* is one location at which the provider runs. The roles exchange messages over the *bus*. Its subject `Down`
-//! carries messages to modules, and `Live` their values and states of commands. `Erase` asks to delete a home's
-//! history, and `Forget` its cached values.
+//! A *site* is one location at which the provider runs, and a *region* is a named store of history, or *shard*.
+//!
+//! The roles exchange messages over the *bus*. Its subject `Down` carries messages to modules, `Live` their values and
+//! states of commands, and `Devices` their descriptions and settings. `Changed` notifies the event streams, and `Probe`
+//! asks whether a collector works. `Erase` asks to delete a home's history, and `Forget` its cached values.
+//!
+//! Among the submodules, `activity` records what collectors hear from each module, and `catalog` has the descriptions
+//! of a home's devices. `series` stores history, `sizes` counts it, and `moving` moves it to another region. `place`
+//! identifies the stores, caches and sites that have held data of homes. `shares` keeps one busy home from using up
+//! what the others need.
 
 mod activity;
 mod bus;
@@ -280,6 +287,7 @@ impl ProviderProcess {
         let mut metrics = None;
         if let Some(address) = self.options.metrics {
             let (socket, address) = server::bind(address, "--metrics").await?;
+            // The metrics are served without TLS.
             self.tasks
                 .spawn(listener::serve(socket, None, self.finish_routes(with_metrics)));
             metrics = Some(Endpoint::new("http", address));
@@ -431,6 +439,7 @@ impl ProviderProcess {
         }
 
         if self.roles.contains(&Role::Commander) {
+            // The hub distributes notices of changes to the event streams.
             let hub = Arc::clone(&self.context.hub);
             let group = format!("commanders-{}", self.context.site);
             routes = routes
@@ -485,6 +494,7 @@ impl ProviderProcess {
         let tls = Some(watch::channel(self.certificate.clone()).1);
         let capacity = self.options.shares.connection_limit();
         let closing = self.context.drain.reached(DrainPhase::Closing);
+        // `None` means that there are no routes for clients that use plain HTTP.
         self.listeners.spawn(listener::serve_until(
             socket,
             tls,

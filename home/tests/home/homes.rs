@@ -78,7 +78,7 @@ fn the_command_adds_lists_suspends_and_deletes() {
     run_homes(&provider, "delete b --yes --device=").assert_failure(1, "name the id");
     run_homes(&provider, "delete b --yes").assert_success();
     assert_eq!(column(&homes_json(&provider, ""), "name"), json!(["a"]));
-    // The stored size of the home's history is gone too.
+    // The record `size/ID`, in which the provider keeps the size of the home's history, is gone too.
     assert!(!provider.has_on_disk("size/b."));
 }
 
@@ -168,6 +168,7 @@ fn a_resync_brings_back_what_was_deleted_and_counts_it_once() {
     await_match(&json!([8, 16]), || api.history("b-meter", LEVEL_POINT));
     assert_json_matches(&api.history("other", LEVEL_POINT), &json!([7]));
 
+    // The provider loses the descriptions of the home's points, and then the reading with the value 2.
     for loss in [
         "UPDATE home_homes SET catalog = '{}'",
         "DELETE FROM home_readings WHERE number = 2",
@@ -210,6 +211,7 @@ fn a_home_leaves_a_retired_region_only_on_request() {
 
     run_homes(&provider, "move c default").assert_failure(1, "--without-history");
     run_homes(&provider, "move c default --without-history").assert_success();
+    // A deletion waits for every store that has held the home's data, until `--retire` declares one gone for good.
     run_homes(&provider, "delete c --yes").assert_failure(1, "--retire region:eu");
     run_homes(&provider, "delete d --yes --retire region:eu").assert_success();
     run_homes(&provider, "delete c --yes").assert_success();
@@ -246,6 +248,7 @@ fn restore_takes_postgres_only_from_its_flag() {
     call(&["restore", "provider"]).assert_success();
     assert!(folder.path().join("hearsay-home/provider.db").exists());
 
+    // The backup gets a schema version for a part of the database, `later`, that this release does not know.
     let newer = "INSERT INTO home_versions VALUES ('later', 1)";
     Connection::open(folder.path().join("provider"))
         .unwrap()

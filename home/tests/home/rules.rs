@@ -3,7 +3,8 @@
 //! The embedded broker acknowledges a report only after the commands that it causes are saved. So when a test has
 //! published a report, no command can still be pending.
 //!
-//! A *point* is one value of a device. `devices.0` is the MQTT client of the simulated devices.
+//! A *point* is one value of a device. `start_house` starts a module with the simulated devices `lamp` and `meter`, and
+//! `devices.0` is their MQTT client.
 
 use std::thread::sleep;
 use std::time::Duration;
@@ -145,7 +146,8 @@ fn a_replay_runs_no_rule_and_makes_no_reading() {
         &switch_command("lamp", true),
     );
 
-    // A point that is described anew gets the retained level as a replay, which is not a fresh report.
+    // The empty message removes the point's description. When the point is described anew, it gets the retained level
+    // as a replay, which is not a fresh report.
     devices.0.retain("homeassistant/sensor/meter/level/config", "");
     devices.0.retain("meter/level", "9");
     devices.add_meter("meter");

@@ -28,6 +28,7 @@ impl Driver {
                 if let Some((key, _body_hash)) = &begin.key {
                     begin.former = self.store.job_by_request_key(&begin.draft.author, key)?;
                 }
+                // The fleet, the state machine that decides about services, gets the request under a new number `id`.
                 self.pass_request(WaitingCaller::Reply(reply), |id| Input::Service(id, begin));
             }
         }

@@ -4,6 +4,10 @@
 //! Most changes come from two state machines: the *engine*, which decides about hosts and jobs, and the *fleet*, which
 //! wraps it and adds updates, services and batches. An *update* installs a version of a *component*, a named piece of
 //! software. A *service* runs from a *stack* of scripts, and a *batch* runs one command for each of many items.
+//!
+//! Among the submodules, `copying` serves backups and restores, `preflight` checks an SQLite database before the first
+//! write, `readers` is the pool of read-only connections, `removal` erases single jobs, and `keys` has the keys that
+//! encrypt secrets. `inbox` stores how far the integrations, such as Kafka, have read and written.
 
 pub(crate) mod accounts;
 pub(crate) mod artifacts;
@@ -402,10 +406,12 @@ impl Store {
     /// Adds an account that is admin of all clusters. `password` is the hash of its password.
     pub(crate) fn add_admin(&mut self, name: &str, password: &str, now: Time) -> Result<()> {
         self.0.transaction(|| {
+            // The columns are the name, the password's hash and the time of creation.
             self.0.execute(
                 "INSERT INTO account VALUES (?1, ?2, ?3)",
                 params![name, password, sql_int(now.0)],
             )?;
+            // The columns are the account, the cluster (`*` for all) and the role.
             self.0
                 .execute("INSERT INTO permission VALUES (?1, '*', 'admin')", params![name])
         })
@@ -430,6 +436,7 @@ mod tests {
         let mut engine = store.load().unwrap().into_fleet(now);
         let job = r#"{"stage":[{"on":"h1","wait":"0s","exec":{"command":["true"]}}]}"#;
         let job = serde_json::from_str(job).unwrap();
+        // The request has no idempotency key, and so no `former` job with that key.
         let submission = Submission {
             author: "olga".to_owned(),
             job,
@@ -489,6 +496,7 @@ mod tests {
         }
 
         assert_eq!(store.delete_expired(Time(25), Time(25)).unwrap(), [1, 2]);
+        // Without a host and a stage, `task` looks for a task of the job's only host.
         assert!(store.job(2).unwrap().is_none() && store.task(2, None, None).unwrap().is_none());
         assert!(
             store
@@ -550,6 +558,7 @@ mod tests {
                 .contains("a newer version")
         );
 
+        // The migration has left a copy of the database, named after the old version.
         drop(store);
         std::fs::rename(
             folder.path().join(format!("hearsay.db.{old_version}")),

@@ -180,6 +180,7 @@ async fn messages_are_answered_and_a_restart_reads_on() {
     let options = redis.start().await;
     let site = InboxServer::new(data.path(), options.clone()).await;
     let last_order = 0;
+    // The host has never accepted an order, and so has no open ones.
     let mut session = site.h1.open_session(last_order, &[]).await.unwrap();
     until_found("a read", || redis.sent_commands("XREAD").pop()).await;
 
@@ -222,6 +223,7 @@ async fn messages_are_answered_and_a_restart_reads_on() {
     let written = format!("{:?}", [redis.sent_commands("XADD"), redis.sent_commands("HSET")]);
     assert!(written.contains("hearsay:host:h1") && !written.contains(":d1") && !written.contains("host\\\":\\\"d1"));
 
+    // The closure runs while the server is down.
     let site = site
         .restart(data.path(), options, || redis.0.lock().unwrap().commands.clear())
         .await;

@@ -3,6 +3,7 @@
 //!
 //! A *stack* describes the software that a service runs, and a *member* is one role on one host. A [`Recipe`] holds the
 //! stack with the user's settings. Settings whose names begin with the prefix [`CONF`] go into the variable `conf`.
+//! A `Draft` is the service as an operation is going to leave it.
 
 use std::collections::BTreeMap;
 
@@ -16,6 +17,7 @@ impl Draft {
     /// Returns the variables that are the same for all members: `service`, `settings`, `conf`, `roles` and `uses`.
     #[must_use]
     pub fn shared_variables(&self) -> Value {
+        // `uses` has the other services that this one uses, by the name of their stack.
         let used = self.uses.iter().map(|(stack, service)| {
             (
                 stack,

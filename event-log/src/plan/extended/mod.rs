@@ -3,6 +3,10 @@
 //! `Plan` is an exhaustive public struct, so a new field would break its users. Newer keys are kept in `Extensions`
 //! instead, and `ExtendedPlan` combines the two. A *setting* is a named variant within a plan, with its own faults.
 //! A *program* is a node for Maelstrom's broadcast workload that runs instead of Hearsay.
+//!
+//! `keys` takes the newer keys out of a plan's TOML, `rules` and `options` check them, and `sweep` expands a list of
+//! values into settings. `access` reads the keys of the inner `Plan`, `faults` defines the options of faults, and
+//! `part` selects the runs that one process executes.
 
 mod access;
 mod faults;
@@ -298,7 +302,7 @@ impl ExtendedPlan {
 
     /// Returns the protocol of the setting called `setting`: its own, or else the plan's. The protocol has no meaning
     /// if the setting runs a [program](Self::program). If the setting has exclusive [traffic](Self::traffic), whose
-    /// messages alone carry the news, the protocol's strategy is overridden.
+    /// messages take the place of gossip, the protocol's strategy is overridden.
     #[must_use]
     pub fn protocol(&self, setting: &str) -> &Protocol {
         self.setting_extensions(setting)

@@ -27,6 +27,7 @@ const REBOOT_PROBE_INTERVAL: Duration = Duration::from_secs(2);
 /// Performs a task's action on the remote machine, and returns its exit code. `data` is the agent's data folder.
 /// Actions and options that need an agent on the machine itself are refused.
 pub(crate) fn run(data: &Path, work: &Work, task: &mut Task<'_>) -> Result<i32, TaskStop> {
+    // `stdout_only` keeps the standard error out of a successful command's log, and `parents` creates missing folders.
     match work.action.view() {
         ActionView::Command(_) if work.options.stdout_only => Err(
             "`stdout_only` needs an agent on the host itself, and this one is reached by SSH"
@@ -116,6 +117,7 @@ fn run_command(
         privileged_operation: options.user.as_deref().map(PrivilegedOperation::RunAs),
         ..RemoteScript::default()
     };
+    // With `None` instead of a buffer, the output goes to the task's log.
     script.run(remote, task, None)?.exit_code()
 }
 
@@ -226,6 +228,7 @@ fn reboot_machine(remote: &RemoteMachine, task: &mut Task<'_>) -> Result<i32, Ta
             // A probe that fails after a cancellation or the timeout says nothing about the machine.
             Err(_) => {}
         }
+        // The empty array means that there are no file descriptors to watch meanwhile.
         task.wait(REBOOT_PROBE_INTERVAL.min(task.time_left()), []);
     }
     Err(format!("{} s after `reboot` the machine {state}", task.order.timeout_seconds).into())

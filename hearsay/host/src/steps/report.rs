@@ -34,7 +34,7 @@ pub(crate) fn read_facts(data: &Path) -> Facts {
         components.extend(described);
 
         // Of each component's newest update, the server learns whether it found its version installed already, and
-        // which version was installed before. The update's ticket identifies it.
+        // which version was installed before. The ticket is the random name by which hosts know the update.
         let newest = records.into_iter().max_by_key(|record| record.number);
         let identical = newest.as_ref().filter(|record| record.findings.is_identical);
         facts.unchanged.extend(
@@ -47,12 +47,13 @@ pub(crate) fn read_facts(data: &Path) -> Facts {
 
     components.truncate(COMPONENTS_MAX);
     facts.components = Some(components);
+    // The one extra entry is for patches of the system's packages, which do not count towards the limit.
     facts.previous = previous.into_iter().take(COMPONENTS_MAX + 1).collect();
     facts
 }
 
 /// Returns the records of a component's updates, and its entry in the facts if it has one. A component whose records
-/// are unreadable is reported as inconsistent.
+/// are unreadable is reported as inconsistent, which means that its version is uncertain.
 pub(super) fn read_component(component: &ComponentFolder) -> (Vec<Record>, Option<component::Component>) {
     // The lock is tested both before and after reading the records, because a step may begin or end in between.
     let was_changing = lock::is_held(&component.change_lock());

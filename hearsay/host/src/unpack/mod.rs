@@ -43,7 +43,7 @@ pub(super) fn unpack(archive: &Path, folder: &Path) -> Result<(), String> {
 }
 
 /// Unpacks an archive like [`unpack`], but with a choice of where symbolic links may lead. Returns the name of the
-/// first link whose target passes through the archive's top level, if there is one.
+/// first link that would lead outside if the archive's top folder were stripped from all paths, if there is one.
 pub(super) fn unpack_with(archive: &Path, folder: &Path, links: LinkPolicy) -> Result<Option<PathBuf>, String> {
     let disk = retry_on_intr(|| statvfs(folder));
     let disk = disk.map_err(|error| format!("cannot examine {}: {error}", folder.display()))?;

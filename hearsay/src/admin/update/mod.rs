@@ -2,6 +2,9 @@
 //! hosts, and rolls them back if one fails.
 //!
 //! `hearsay patch`, which upgrades installed packages in the same way, shares most of this code.
+//!
+//! `start` and `sync` begin an update, with the flags from `rollout`. `follow` polls it until it ends, `show` prints
+//! it, and `notes` formats the warnings and findings that the hosts report.
 
 mod follow;
 pub(super) mod notes;

@@ -415,6 +415,7 @@ fn a_change_that_5318529_left_half_done_is_undone() {
             .sandbox
             .write(&format!("data/orders/{number}/result.new"), &" ".repeat(4096));
     }
+    // `.a.1.old` is order 1's backup of `a`, and `absent` records that order 2's file did not exist before.
     fixture.sandbox.write(".a.1.old", "old");
     fixture.sandbox.write("data/orders/2/absent", "");
 

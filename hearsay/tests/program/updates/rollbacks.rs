@@ -1,5 +1,7 @@
 //! Tests how rollbacks affect `update sync`, which installs the latest release of a component on the hosts that lack
 //! it. In the fixture `Fleet`, update 1 has installed version 1 of `web` on all hosts.
+//!
+//! Every update, sync and rollback takes the next number. `fleet.versions()` lists the version on h1, h2 and so on.
 
 use super::*;
 

@@ -33,10 +33,12 @@ pub(super) fn routes() -> Routes {
         ("/api/services/{cluster}/{name}/grow", change::route(Kind::Grow)),
         ("/api/services/{cluster}/{name}/history", get(view::history)),
         ("/api/services/{cluster}/{name}/logs", post(logs::fetch)),
+        // This exchanges the roles of a primary and its successor.
         ("/api/services/{cluster}/{name}/promote", change::route(Kind::Promote)),
         ("/api/services/{cluster}/{name}/remove", change::route(Kind::Remove)),
         ("/api/services/{cluster}/{name}/replace", change::route(Kind::Replace)),
         ("/api/services/{cluster}/{name}/restart", change::route(Kind::Restart)),
+        // This returns to an earlier version of the settings.
         ("/api/services/{cluster}/{name}/revert", change::route(Kind::Revert)),
         (
             "/api/services/{cluster}/{name}/settings",
@@ -71,6 +73,7 @@ struct VisibleRows {
 
 impl VisibleRows {
     async fn read(app: &Arc<App>, account: &Account) -> Result<Self, Problem> {
+        // The kind of read selects the share of the database connections that it may use.
         let (mut services, mut hosts) = app
             .read_in(ReadKind::List, |store| Ok((store.services()?, store.hosts()?)))
             .await?;

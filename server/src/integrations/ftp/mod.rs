@@ -93,6 +93,7 @@ impl DropFolderWatcher {
     async fn handle_marker(&mut self, marked_at: Time, marked: MarkedUpload) -> Result<bool, TransientError> {
         let is_open = self.open_jobs.contains(&marked.name);
         let marker = marked.marker.clone();
+        // `job` is an error if the marker has no usable job. Such a marker does not wait.
         if marked.job.is_ok() && (is_open || self.open_jobs.len() >= OPEN_JOBS_MAX) {
             return Ok(true);
         }
@@ -167,6 +168,7 @@ fn claim_or_refuse(
             let earlier =
                 has_earlier.then(|| format!(". Earlier results of this name start at out/{name}.json.replaced-1"));
             let detail = format!("{detail}{}", earlier.unwrap_or_default());
+            // A draft is a folder in `work/` in which a result is prepared before it appears in `out/`.
             folder
                 .create_draft("refusal")?
                 .publish(&name, &refusal_json(&detail).to_string())

@@ -194,6 +194,7 @@ impl Client {
             }
         }
 
+        // Both producers write only to partition 0.
         Ok(ClientLink {
             tasks: Producer::new(&connection, Topic::Tasks, &[0]),
             commands: Producer::new(&connection, Topic::Commands, &[0]),
@@ -223,6 +224,7 @@ async fn fetch_messages(
     let parse = |body: &EntryBody| match (body, partition.topic) {
         (EntryBody::Value(value), Topic::Status) => serde_json::from_slice(value).map(Received::Status).ok(),
         (EntryBody::Value(value), _) => serde_json::from_slice(value).map(Received::Log).ok(),
+        // A hidden record has an offset but no message, such as a transaction's marker.
         (EntryBody::Hidden | EntryBody::Unreadable(_), _) => None,
     };
     Ok(page.entries.iter().filter_map(|entry| parse(&entry.body)).collect())

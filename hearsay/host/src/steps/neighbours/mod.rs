@@ -11,6 +11,9 @@
 //!
 //! A neighbour's rule says what is required of it. A `Part` and a `Dependent` must run, while a `Loose` unit may exit
 //! but must not fail.
+//!
+//! `relations` finds the affected units and their rules, and `engine` handles Docker's containers. Files are saved
+//! through `reserved`, which can replace them even on a full disk.
 
 mod engine;
 mod relations;
@@ -65,6 +68,8 @@ impl Neighbours {
             .filter(uses_footprint)
             .filter_map(|user| user.unit);
         let users = users.filter(|unit| !own::is_agent_unit(unit)).collect();
+        // The search for neighbours starts from the units that the release names, that the changing packages contain,
+        // or whose processes use the changing files.
         let seeds = SeedUnits {
             named,
             shipped: footprint
@@ -105,6 +110,7 @@ impl Neighbours {
 
         let is_plain_service = |name: &String| name.ends_with(".service") && !name.contains('@');
         let shipped = Vec::from_iter(seeds.shipped.into_iter().filter(is_plain_service));
+        // An occasional unit runs for one occasion, such as a timer or a login. One on demand may exit when it is idle.
         let is_daemon =
             |unit: &Unit| !unit.is_occasional() && !unit.is_on_demand() && !unit.has_value("Type", "oneshot");
         let idle = services::show(&mut context.shell, &shipped)?

@@ -176,6 +176,8 @@ pub(super) fn parse_outline(topic: &str, root: &JsonObject) -> Result<ParsedDesc
         return Err("The id of the device is longer than 255 bytes.".to_owned());
     }
 
+    // Beside the status, an outline has the owner's `names` by component, and the list of `dynamic` components. The
+    // name of the component `sys` is that of the device.
     let name_of = |key: &str| given_name(&root.get("names")?[key]);
     let device = build_device(id, prefix, name_of("sys"), status);
 
@@ -228,6 +230,7 @@ pub(super) fn parse_outline(topic: &str, root: &JsonObject) -> Result<ParsedDesc
             key,
             kind,
             number,
+            // Default names include the number if the device has several components of this kind.
             is_numbered: number > 0 || status.contains_key(&format!("{kind}:1")),
             name: name_of(key),
         };

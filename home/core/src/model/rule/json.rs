@@ -25,10 +25,12 @@ pub(super) struct ConditionFields {
     above: Option<f64>,
     #[serde(skip_serializing_if = "Option::is_none", serialize_with = "serialize_number")]
     below: Option<f64>,
+    /// The milliseconds for which the comparison must hold.
     #[serde(rename = "for", skip_serializing_if = "Option::is_none")]
     duration: Option<i64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     at: Option<TimeOfDay>,
+    /// The milliseconds that are added to `at`.
     #[serde(skip_serializing_if = "Option::is_none")]
     offset: Option<i64>,
     #[serde(skip_serializing_if = "Option::is_none")]
