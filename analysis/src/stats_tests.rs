@@ -83,6 +83,7 @@ fn weighted_least_squares_by_hand() {
     assert!((line.b + 1.0 / 11.0).abs() < 1e-12, "{line:?}");
     assert!((line.a - 4.0 / 11.0).abs() < 1e-12, "{line:?}");
     assert!((line.chi2 - 8.0 / 11.0).abs() < 1e-12, "{line:?}");
+    // Akaike's criterion is χ² plus twice the number of parameters, of which a line has two.
     assert!((aic(line.chi2, 2) - (8.0 / 11.0 + 4.0)).abs() < 1e-12);
 }
 

@@ -33,6 +33,7 @@ fn write_part(out: &Path, part: &str, uptime: u64, edit: impl Fn(&mut ExtendedMa
     let mut log = Writer::create_extended(&folder.join(RECORDS), &header).unwrap();
 
     for (run, start) in header.runs().into_iter().zip((uptime..).step_by(3)) {
+        // The node's records count from 0 again in each run.
         log.restart("n001");
         let added = RecordBody::NodeAdded {
             name: "n001".to_owned(),
@@ -67,6 +68,7 @@ fn real_runs_come_in_order_without_overlap_and_keep_their_own_times() {
     let merged = merge(&[&parts[..], &[out.path().join("latest")]].concat(), out.path()).unwrap();
 
     assert_eq!(std::fs::read_to_string(merged.join("plan.toml")).unwrap(), PLAN);
+    // The merged result is no longer a part. Only simulated results have a `trace_hash`.
     let header = extended_manifest_of(&merged.join(RECORDS)).unwrap();
     assert_eq!(
         (header.part, header.runs().len(), header.manifest.trace_hash),

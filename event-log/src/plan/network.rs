@@ -1,6 +1,10 @@
 //! Defines the section `[network]` of an experiment plan, which describes the network between simulated nodes. It
 //! applies to all nodes at all times, whereas faults affect chosen nodes. Nodes outside the simulator use the real
-//! network. The submodules read files of measured latencies.
+//! network.
+//!
+//! The submodules read files of measured latencies. `source` detects a file's layout, which is a `list` of times, a
+//! `matrix` or `pairs` of sites. `labels` completes the site names of a matrix, `scale` turns cells into one-way times,
+//! and `sites` builds a complete matrix. `options` has the keys beside `file`, and `rows` serialises a matrix.
 //!
 //! A `Setting` of the plan is a named set of faults, and may have a network of its own.
 
@@ -166,6 +170,7 @@ fn deserialize_latency_table<'de, M: MapAccess<'de>>(mut map: M) -> Result<Laten
     }
 
     match <[Latency; 1]>::try_from(distributions) {
+        // The options are appended to the file name, and `FileOptions::detach` separates them again.
         Ok([Latency::File(name)]) => Ok(Latency::File(options.attach(name))),
         Ok([latency]) if options == FileOptions::default() => Ok(latency),
         Ok(_) => Err(Error::custom(format!(

@@ -30,6 +30,7 @@ impl<A: Address> Rumors<A> {
                 Some(&slot),
                 "{record:?}"
             );
+            // The digests are hashes of the set of kept events. This adds the event to that set.
             digests.toggle(event_item(&record.id));
         }
 

@@ -58,6 +58,7 @@ fn copies_carry_age_and_hops() {
     let mut rumors = Rumors::new(1);
     let _ = rumors.receive(at(10), &rumor(1, 1_500, b"x"), None, &config);
 
+    // `offer` passes each event that is still to be sent. `held` is the time since its receipt.
     rumors.offer(at(12), |(rumor, _), transmissions, held| {
         assert_eq!(
             (rumor.age_ms, rumor.hops, transmissions, held),

@@ -92,6 +92,7 @@ fn run_script<A: ScriptAddress>(script: &mut Script<'_>) {
                         "not sealed by a holder of a key, for this node, as it is: {:?}",
                         forged.id
                     );
+                    // A replay may pass once a sender has been evicted from the table that detects replays.
                     assert!(
                         accepted.insert(forged.id) || is_unheard || node.counters().senders_evicted > 0,
                         "a second time"
@@ -102,6 +103,7 @@ fn run_script<A: ScriptAddress>(script: &mut Script<'_>) {
                     });
                     let is_justified = match result {
                         Err(InputError::Datagram(DecodeError::Replayed)) => replay,
+                        // That table has no room for a new sender.
                         Err(InputError::Datagram(DecodeError::SendersFull)) => true,
                         _ => false,
                     };

@@ -196,6 +196,8 @@ impl Driver {
             Priority::Normal
         };
         let options = QueryOptions { priority, receipts };
+        // The stamp travels with the query. It has the Lamport time, and says whether the query is a request. With
+        // `coalesce`, handlers could skip an event for a later one of the same name.
         let coalesce = false;
         let stamp = Stamp {
             request,
@@ -212,6 +214,7 @@ impl Driver {
         for (payload, expected) in parts {
             let overhead = payload.len() - query.payload.len();
             if is_direct {
+                // This makes the node send the query that the next command starts directly to these members.
                 self.request(Request::Address { members: expected.iter().copied().collect() })?;
             }
             let started =
@@ -250,6 +253,7 @@ impl Driver {
             }
         }
 
+        // `origin` will be the member whose answer was returned last.
         Ok(Answers { answers: receiver, members, origin: None })
     }
 
@@ -318,6 +322,7 @@ impl Driver {
             }
         };
         let groups = group_by_room(asked.into_iter().map(|member| (label(member), member)).collect(), room);
+        // `with_addresses` appends the members' addresses to their labels, if the whole list fits.
         let part = |(labels, asked)| Ok((encode(&addressees::with_addresses(labels, &asked, room))?, asked));
         groups.into_iter().map(part).collect()
     }

@@ -128,10 +128,12 @@ impl World {
                 .duration_between(Duration::from_secs(1), Duration::from_secs(90));
 
         match kind {
+            // The server restarts after a random time of at most 60 s.
             FaultKind::ServerDies => server.crash(context, network, Duration::from_secs(60)),
             FaultKind::ServerLosesPower => server.lose_power(context, network),
             FaultKind::AgentDies => host.kill_agent(context, network),
             FaultKind::RunnerDies => return host.kill_runner(context),
+            // `update_site` holds the machine's installed software and the steps that are changing it.
             FaultKind::StepDies => return host.machine.borrow_mut().update_site.kill_step(&mut context.draw),
             FaultKind::StepStalls => {
                 let has_step = host

@@ -104,6 +104,7 @@ fn a_name_that_gets_an_apostrophe_in_the_report_draws_one_warning_with_its_line(
     let text = workdir.run("run p.toml --out .", 0);
 
     assert_contains(&text, "warning: p.toml:8: a spreadsheet would take the name \"+retries");
+    // Each such warning mentions this flag, which keeps the apostrophe out of the report's CSV files.
     assert_eq!(text.matches("--plain-names").count(), 1, "{text}");
 }
 

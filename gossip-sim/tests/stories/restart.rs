@@ -69,6 +69,7 @@ fn a_node_restored_within_seconds_delivers_every_event_once() {
 
         cluster.assert_delivered_once(own_event);
         assert!(cluster.informed(other_event) == 32 && cluster.deaths().is_empty());
+        // A digest is a hash of the live members and the kept events that a node knows.
         let digests: Vec<_> = cluster.up().map(|(_, host)| host.node.digest()).collect();
         assert!(
             digests.windows(2).all(|pair| pair[0] == pair[1]),

@@ -72,6 +72,7 @@ fn run_action(task: &mut Task<'_>) -> Result<i32, TaskStop> {
     let Work { action, options, .. } = work;
     match action.view() {
         ActionView::Command(exec) => exec::run(exec, &options, task),
+        // `None` says that the content is the text in the action, and not an artifact on the server.
         ActionView::File(file) => file::run(file, None, options.owner.as_deref(), options.parents, task).map(|()| 0),
         ActionView::Reboot => reboot::run(task),
         // The runner performs these two steps itself, without a command, so it could not honour an option such as

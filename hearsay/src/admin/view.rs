@@ -23,6 +23,7 @@ pub(super) struct Job {
     pub(super) created_at: Time,
     pub(super) started_at: Option<Time>,
     pub(super) ended_at: Option<Time>,
+    /// True if a failure stops only its own host, which then skips the later stages.
     #[serde(default)]
     pub(super) keep_going: bool,
     /// True in the response to a submission whose idempotency key already belonged to this job.

@@ -62,6 +62,8 @@ pub(crate) struct HandlerRunner {
     warn: fn(Arguments<'_>),
     /// The agent's own name, address and tags, as last seen.
     agent: LocalAgent,
+    /// The entries that wait for their handlers. It holds some events back in case a newer one replaces them, until
+    /// `flush` releases them.
     schedule: HandlerSchedule,
     /// The tasks of the handlers that run in parallel.
     running: JoinSet<()>,

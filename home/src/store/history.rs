@@ -63,6 +63,7 @@ impl HistoryReader {
 
         let mut chart = Chart::new(from..to, step);
         let mut ranges_to_read = vec![chart.range.clone()];
+        // There are no days to load if the step is shorter than an hour.
         if let Some(days) = chart.days() {
             let mut summaries = summaries::load(&connection, point, Some(days), usize::MAX)?;
             // The readings that are not summarised yet are added in memory.
@@ -77,6 +78,7 @@ impl HistoryReader {
             let oldest = connection.query_row("SELECT min(at) FROM readings WHERE point = ?1", [point], |row| {
                 row.get(0)
             });
+            // This returns the ranges of time that the summaries do not cover.
             ranges_to_read = chart.add_summaries(&summaries, oldest?);
         }
 

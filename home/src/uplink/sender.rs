@@ -234,6 +234,7 @@ impl UplinkSender {
 
     /// Processes the acknowledgements in a message from the provider, and any request to resend everything.
     pub(crate) fn receive(&mut self, down: &DownMessage, now: i64) {
+        // `seen` acknowledges a live message, and `stored` a batch of readings.
         if let Some(LiveAck { boot, n, version, .. }) = &down.seen
             && self
                 .unacked_live
@@ -334,6 +335,7 @@ impl UplinkSender {
         let ModuleStatus { version, connected, writable } = self.status;
         Some(LiveMessage {
             ticks: now,
+            // The level says which kinds of settings this module understands.
             level: SETTINGS_LEVEL,
             program: Some(env!("CARGO_PKG_VERSION").to_owned()),
             backlog: source.backlog(self.position),

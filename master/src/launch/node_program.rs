@@ -68,6 +68,7 @@ pub(super) fn check_plan_supported(plan: &ExtendedPlan, program: &NodeProgram) -
     let refuse = |why: &str| Err(BackendError::new(format!("run this plan with {}", program.name), why));
     for setting in plan.settings() {
         let name = &setting.name;
+        // `program` is the command line of a program that the setting runs in place of Hearsay.
         if plan.program(name).is_some() || plan.traffic(name).is_some() {
             return refuse("program and traffic need hearsay-node: remove --node-binary");
         }

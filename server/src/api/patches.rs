@@ -191,7 +191,8 @@ async fn list_pending(
             "problem": problem,
             "pending": upgrades.len(),
             "security": upgrades.iter().filter(|upgrade| upgrade.security).count(),
-            "stale": staleness.stale,
+            // These are the processes that still use deleted files, and the reason why the host needs a reboot.
+        "stale": staleness.stale,
             "reboot": staleness.reboot,
         }));
         for upgrade in upgrades {
@@ -232,6 +233,7 @@ async fn scan(
     scan.manager = manager;
 
     let mut job_options = JobOptions::default();
+    // A failed search stops only its own host.
     job_options.keep_going = true;
 
     let defaults = NewStage::new(on, Step::Scan(scan).to_action());

@@ -3,7 +3,7 @@
 //!
 //! An *order* is a task as a host gets it, and each host's orders are numbered from 1. `send_log` takes an order and an
 //! offset, and `succeed` takes an order and the length of its log. `open_session` takes the highest order that the host
-//! ever accepted, and the orders that it still has.
+//! ever accepted, and the orders that it still has. The `&[]` in a request of an `ApiClient` is its list of headers.
 
 use control::session::{FromHost, Log};
 use serde_json::{Value, json};

@@ -127,6 +127,7 @@ impl Chain for HeavyTailChain {
             .iter()
             .map(|class| calls(class.nodes - class.uninformed, class))
             .sum();
+        // `rumor` counts only the datagrams that carry the rumor: pushes, and answers to pulls.
         traffic.rumor = pushes;
         traffic.datagrams = pushes;
         let balls = binomial(pushes, probabilities.push, stream);

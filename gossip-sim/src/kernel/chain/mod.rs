@@ -2,8 +2,9 @@
 //! instead of simulating each node.
 //!
 //! There is one file for each kind of state: `count` (the number of informed nodes), `classes` (that number for each
-//! fan-out), `one_answer`, `poisson` (in continuous time), and `ranks` (skewed partners, the only chain that is not
-//! exact). They draw from the probability distributions in `occupancy`, `binomial` and `law`.
+//! fan-out), `one_answer` (a node takes only one of the calls that reach it), `poisson` (in continuous time), and
+//! `ranks` (skewed partners, the only chain that is not exact). They draw from the probability distributions in
+//! `occupancy`, `binomial` and `law`.
 
 mod binomial;
 mod classes;
@@ -57,6 +58,8 @@ pub fn simulate_chain(spec: &Spec, run: u64) -> Result<Outcome, KernelError> {
         Strategy::Push { fanout } => Ok(run_counts(fanout, true, false)),
         Strategy::Pull { fanout } => Ok(run_counts(fanout, false, true)),
         Strategy::PushPull { fanout } => Ok(run_counts(fanout, true, true)),
+        // The fan-out grows with the size of the cluster in `PushPullGrow`, and with the rumor's age in
+        // `PushPullAging`.
         Strategy::PushPullGrow => Ok(run_counts(grown_fanout(spec.nodes), true, true)),
         Strategy::PushPullAging => Ok(run_chain(spec.nodes, count::CountChain::aging(spec), &mut stream)),
         Strategy::HeavyTail(tail) => {

@@ -42,6 +42,7 @@ impl ReportWriter {
         }
 
         let mut saved = report.clone();
+        // This truncates each list and each line of the notes to its size limit.
         saved.notes = saved.notes.cleaned();
         reserved::write(&self.path, &saved).map_err(cannot("write", &self.path))
     }

@@ -140,6 +140,7 @@ fn failed_items_are_named_and_only_they_are_retried() {
 
     let shown = demo.run_ok(&["batch", "show", "1"]);
     let row: Vec<&str> = shown.lines().last().unwrap().split_whitespace().collect();
+    // These columns are the item's number, its state and its attempts.
     assert_eq!([row[0], row[1], row[4]], ["2", "FAILED", "2"], "{shown}");
     assert_eq!(demo.run(&["batch", "output", "1"]).code, Some(1));
 

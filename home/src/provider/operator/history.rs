@@ -3,7 +3,8 @@
 //! of one device.
 //!
 //! A home's *module* is its process in the household. A *note* is a JSON record about a home in the shared database. A
-//! store's *keeper* guards changes to it with locks.
+//! store's *keeper* guards changes to it with locks. The note `HistorySize` holds the history's size when it was last
+//! counted, and `Subject::Down` carries messages to a module.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -50,7 +50,8 @@ fn home(name: &str) -> Home {
     }
 }
 
-/// Returns a batch whose readings have these times, and are numbered from `after + 1`.
+/// Returns a batch whose readings have these times, and are numbered from `after + 1`. They all say that the point `p`
+/// of the device `d` is on.
 fn batch(journal: &str, after: i64, times: &[i64]) -> ReadingsBatch {
     let readings = times
         .iter()
@@ -197,7 +198,7 @@ async fn a_reading_is_summarised_once_after_a_lost_progress_and_beside_another_p
         .reader(&home, &name)
         .history(HistoryPeriod { from: 0, to: HOUR, step: Some(HOUR) })
         .await;
-    // The mean of three times on and once off is 0.75.
+    // A bucket has its start, minimum, mean and maximum. The mean of three times on and once off is 0.75.
     assert_eq!(chart.unwrap(), History::Buckets { buckets: vec![(0, 0.0, 0.75, 1.0)] });
 }
 

@@ -382,6 +382,7 @@ fn an_agent_that_was_suspended_longer_than_events_live_repeats_none() {
         );
     }
 
+    // This counter has the received copies of events that were dropped as too old.
     let expired_events = |agent: &Agent| agent.counters().get("events_expired").copied().unwrap_or(0);
     assert!(
         master.agents[..3].iter().map(expired_events).sum::<u64>() > 0,
@@ -552,6 +553,7 @@ fn a_master_that_asks_again_and_again_without_acknowledging_gets_each_record_onc
     let agent = &mut master.agents[0];
     agent.send_order(&Order::Collect { acknowledged: u64::MAX });
     let Report::Record { record } = agent.read_report() else {
+        // The collection itself adds records with the current counters, after it has applied the acknowledgement.
         panic!("the snapshot was taken after it")
     };
     agent.acknowledged = record.number + 1;

@@ -2,7 +2,8 @@
 //! progress are kept in `work/`, and results go to `out/`. All functions block.
 //!
 //! Uploaders can put anything into `in/` and `out/`. The server therefore follows no link there, and reads jobs and
-//! writes results only in its private `work/`.
+//! writes results only in its private `work/`. A job in `work/` is *claimed*. Its file is named `KEY.NAME.FORMAT`,
+//! where the *key* consists of the time of its upload and a random number.
 
 use std::fs::{self, DirBuilder, File, OpenOptions, Permissions};
 use std::io::{self, ErrorKind, Read as _, Write as _};

@@ -89,6 +89,7 @@ impl Inbox {
 
         let positions = inbox.positions().await.map_err(setup_error)?;
         let time = |name| positions.get(name).and_then(|time| time.parse().ok()).map(Time);
+        // This position exists if the database was restored from a backup, and holds the time of that restore.
         inbox.rules.restored_at = time(RESTORED_POSITION).unwrap_or_default();
         match time(FIRST_USE_TIME) {
             Some(since) => inbox.rules.first_used_at = since,
@@ -248,6 +249,7 @@ impl Inbox {
         position: Option<&SourcePosition>,
     ) -> Result<JobId, Problem> {
         let JobSpec { mut job, options, .. } = spec.clone();
+        // This checks that the account may start jobs, and restricts the job to the hosts that it may operate.
         self.app.admit_job(&self.operator_account().await?, &mut job).await?;
 
         // The driver, the thread that writes the database, fills in `former`: the job that this key has started before.

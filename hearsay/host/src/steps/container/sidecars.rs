@@ -60,7 +60,8 @@ fn is_named(container: &Container, name: &str) -> bool {
     name == container.name() || name.len() >= 12 && container.id.starts_with(name)
 }
 
-/// Returns whether a container is an old one that an update has stopped and renamed.
+/// Returns whether a container is an old one that an update has stopped and renamed. `REPLACED_INFIX` marks the updated
+/// container itself, and `COPIED_INFIX` a sidecar of it.
 fn is_set_aside(container: &Container) -> bool {
     [REPLACED_INFIX, COPIED_INFIX]
         .iter()

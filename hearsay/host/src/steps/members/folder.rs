@@ -64,6 +64,7 @@ impl MemberFolder {
     /// Returns all members in the agent's data folder. A folder without a record, such as the storage that a removed
     /// service has left, is not a member.
     pub(super) fn all(data: &Path) -> Vec<Self> {
+        // The check skips folders such as `.archives`. Its empty argument would only name the thing in an error.
         let names = |folder: &Path| {
             list_names(folder)
                 .unwrap_or_default()

@@ -197,6 +197,7 @@ fn mutated_messages_keep_the_invariants() {
 
     while let Some(device) = home.points.values().next().map(|seen| seen.description.device.clone()) {
         let mut changes = Vec::new();
+        // The call returns the topics whose retained messages would bring the device back.
         assert!(!home.devices.forget_device(&device, &mut changes).is_empty());
         home.apply_changes(&changes);
     }
