@@ -110,6 +110,8 @@ fn read_container_curves(path: &Path) -> Result<BTreeMap<u32, Vec<Curve>>, Strin
     let mut curves_by_size: BTreeMap<u32, Vec<Curve>> = BTreeMap::new();
     for ((size, _, event), mut reached_ms) in events {
         reached_ms.sort_unstable_by(f64::total_cmp);
+        // This is the number of nodes that the event had to reach. `all_ms`, which would also have the receipts of
+        // other nodes, stays empty.
         let expected = reached_ms.len().max(size as usize);
         curves_by_size
             .entry(size)

@@ -361,6 +361,7 @@ fn run_compare(arguments: &CompareArguments) -> Result<Vec<String>, String> {
     if verdicts.iter().any(Verdict::is_slower) {
         failures.push("is slower than --fail-if-slower allows".to_owned());
     }
+    // The candidate is the second side.
     let unfinished_count = if arguments.fail_if_unfinished {
         unfinished::in_candidate(&unfinished)?
     } else {

@@ -78,6 +78,7 @@ fn a_sweep_makes_a_setting_of_each_value() {
         Fanout::Growing
     );
 
+    // A sweep point is a setting's swept value. As a number, a time is in milliseconds.
     let plan = parse("sweep = { gossip_interval = [\"1.5s\"] }").unwrap();
     assert_eq!(
         plan.sweep_point("gossip_interval 1s 500ms").unwrap().number,

@@ -66,6 +66,7 @@ async fn clean_artifacts(app: &Arc<App>) -> Result<(), Problem> {
         let any_uploader = None;
         let current = app.read(move |store| store.artifact(&name, any_uploader)).await?;
         if current.is_some_and(|row| is_expired(&row)) {
+            // With `None`, the artifact is removed for all of its uploaders.
             match app.remove_artifact_locked(sha256.clone(), None).await {
                 Ok(()) => info!(%sha256, "deleted an unused artifact"),
                 // An open job, a stack, a service or a schedule still uses the artifact.

@@ -251,6 +251,7 @@ fn strategy_label(experiment: &Experiment) -> String {
         };
     }
 
+    // A growing fan-out rises with the size of the cluster.
     match config.fanout {
         Fanout::Fixed(fanout) => format!("{name} {fanout}"),
         Fanout::Growing => format!("{name}, growing"),

@@ -63,6 +63,7 @@ pub fn times(names: &[String; 2], lines: &[Line]) -> Result<Figure, PlotError> {
             .iter()
             .map(|(_, summary)| y(summary.interval.low))
             .fold(f64::INFINITY, f64::min);
+        // `top` is the upper end of the interval, or the median if that end is infinite.
         let high = all_points
             .iter()
             .map(|(_, summary)| y(summary.top()))
@@ -101,6 +102,7 @@ pub fn times(names: &[String; 2], lines: &[Line]) -> Result<Figure, PlotError> {
             .collect();
         let mut ends = Vec::new();
         for (line, name) in lines.iter().zip(&line_names) {
+            // Each agent has a colour of the palette for unordered series.
             let color = qualitative(line.side);
             let points = finite_points(line);
             chart.draw_series(LineSeries::new(

@@ -21,6 +21,7 @@ pub(crate) fn draw_curves(
     titles: [&str; 2],
     label: fn(u32) -> String,
 ) -> Drawn {
+    // `expected` is the number of nodes that an event had to reach.
     let top = sizes
         .values()
         .flatten()

@@ -9,6 +9,11 @@
 //! A *component* is a named piece of software that updates install. A batch runs one command for each of its *items*.
 //! An *order* is the numbered message that tells a host to run a task.
 //!
+//! `api` and `driving` have the types that the fleet exchanges with its driver, the caller that does its IO. `rollout`
+//! follows an open update, and `patches` processes the hosts' reports about it. `restores` runs the restores, and
+//! `rollback` handles the request to undo an update that has ended. `sync` plans the installation of the latest release
+//! on hosts that lag, and `rolled_back` finds the releases that it must not spread again.
+//!
 //! `tests/updates.rs` has a test case for each rule.
 
 mod api;
@@ -144,6 +149,7 @@ impl Fleet {
             }
         }
 
+        // The options of new jobs are saved after the jobs' rows.
         saves.extend(from_fn(|| self.engine.poll_options()).map(|(job, options)| Save::Options(job, options)));
         saves.extend(from_fn(|| self.next_change()).map(Save::Fleet));
         saves.extend(from_fn(|| self.services.next_change()).map(Save::Service));
@@ -222,6 +228,8 @@ impl Fleet {
         let update = match request {
             Request::Start(start) => self.start_update(now, *start),
             Request::Cancel { who, update } => self.cancel_update(now, &who, update),
+            // `later` has the later updates that share a host with this one. In this request they lack their host rows,
+            // so each is assumed to have treated all hosts of this update alike.
             Request::RollBack { who, update, later } => {
                 let later: Vec<_> = later
                     .into_iter()

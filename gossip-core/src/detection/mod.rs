@@ -41,6 +41,7 @@ pub(crate) struct FailureDetector<A> {
     /// This node's local health score.
     pub(crate) awareness: Awareness,
     pub(crate) round_trips: RoundTrips,
+    /// When this node last heard from others, and when it last stalled.
     pub(crate) stall: StallTracker,
     /// The sequence number of this node's next own ping.
     next_seq: u32,
@@ -73,6 +74,7 @@ impl<A: Copy + Eq> FailureDetector<A> {
             .round_trips
             .retransmission_timeout(target, margin_min)
             .filter(|_| measures_round_trips(config));
+        // The worse this node's own health, the longer it waits.
         let rto = rto.map(|rto| self.awareness.scale(rto));
         let timeouts = ProbeTimeouts::new(self.awareness.scale(probe_timeout), probe_pings, rto);
 

@@ -11,6 +11,12 @@
 //!  application ─▶ command ───────────┘                                        │
 //!                                                                             └─▶ transmit ─▶ wire::Encoder ─▶ bytes
 //! ```
+//!
+//! `publish` starts events, and `successor` repeats forwarded ones to the next member by address. `repair` at an
+//! event's origin and `deliver` at its receivers make sure that it is delivered once or reported as missed. `direct`
+//! sends queries to named members, and `relay` routes messages around a broken link. `strangers` handles senders that
+//! are not live members, and `former` keeps contacting members that have died or left. `extensions` handles what wire
+//! version 2 added. `sealing` encrypts datagrams, and `replay` detects replayed ones.
 
 mod anti_entropy;
 mod command;

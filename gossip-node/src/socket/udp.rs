@@ -97,6 +97,8 @@ impl Udp {
         }
     }
 
+    /// Sends a datagram. With `Routed`, the kernel chooses the source address. `NewPort` opens a port for this datagram
+    /// only.
     pub(super) fn send(&mut self, route: SendRoute, to: SocketAddr, bytes: &[u8]) -> io::Result<usize> {
         let ip = self.address.ip();
         let main = SockRef::from(&self.socket);

@@ -143,6 +143,7 @@ fn smaller_acts(kind: &ActKind) -> Vec<ActKind> {
                 kind
             })
             .collect(),
+        // A swizzle cuts nodes off one after the other, and then reconnects them one after the other.
         ActKind::Block { .. } | ActKind::Partition { .. } | ActKind::Swizzle { .. } | ActKind::Reconfigure { .. } => {
             kind.nodes().into_iter().filter_map(|node| kind.without(node)).collect()
         }

@@ -39,8 +39,9 @@ impl Reached {
     }
 }
 
-/// The datagrams of a run, up to and including the round in which the last node was informed. For the median counter,
-/// the count continues until all nodes are silent. Lost datagrams count too, because they were sent.
+/// The datagrams of a run, up to and including the round in which the last node was informed. For the median counter, a
+/// strategy in which each node decides when to stop sending, the count continues until all nodes are silent. Lost
+/// datagrams count too, because they were sent.
 ///
 /// An informed node's call carries the rumor. An uninformed node's call is a request, which the receiver answers only
 /// if it has something to tell. A call between two uninformed nodes therefore costs one datagram, not two.

@@ -57,6 +57,7 @@ impl Skewed {
     /// traffic.
     #[must_use]
     pub fn chain(&self, run: u64) -> Outcome {
+        // The child's number only keeps this random stream apart from that of `node_by_node`.
         let mut stream = StreamKey::for_run(self.seed, run).child(0).stream();
         let mut chain = RankChain::new(self);
         chain.inform(stream.below(self.nodes), &mut stream);

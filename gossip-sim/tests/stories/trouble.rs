@@ -103,6 +103,7 @@ fn two_nodes_with_one_address_stop_overruling_each_other() {
         cluster.join(20, &[1]);
         cluster.run_for(S(10));
 
+        // Node 1020 is a second process at the address of node 20.
         cluster.start_at(
             1020,
             &Config::lan(),

@@ -1,7 +1,8 @@
 //! The REST API of a module, the process that runs one household. `api/openapi.json` describes the routes.
 //!
 //! A `DeferredExtraction` is the `Result` of an extractor, so that a handler can check the caller's rights before it
-//! reports a malformed request. `Body` and `Parameters` wrap the parsed JSON body and query string.
+//! reports a malformed request. `Body` and `Parameters` wrap the parsed JSON body and query string, and `Segment` a
+//! parameter in the path. `put_response` gives the status 201 to a new object, and 200 to one that existed.
 
 use axum::Router;
 use axum::extract::{FromRequestParts, State};
@@ -55,6 +56,7 @@ pub(super) fn router(home: HomeHandle) -> Router {
         .route("/health", get(health))
         .route("/metrics", get(metrics));
 
+    // `finish_router` adds the fallback errors, the reading of request bodies, and the common headers.
     let limits = home.limits.clone();
     web::finish_router(router.with_state(home).merge(web::static_routes()), limits)
 }

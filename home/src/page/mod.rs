@@ -81,6 +81,7 @@ const OPERATOR_FILES: &[PageFile] = &[
 
 /// Returns the routes of the operator's page, which a provider serves beside [`FILES`].
 pub(crate) fn operator_router() -> Router {
+    // `page_routes` also adds the files that all pages share, which are served with `FILES` already.
     let routes = page_routes::<()>(OPERATOR_FILES).filter(|(path, _)| path.starts_with("/operator"));
     routes.fold(Router::new(), |router, (path, route)| router.route(path, route))
 }

@@ -25,6 +25,7 @@ fn with_field(object: &Value, field: &str, value: Value) -> Value {
 fn bad_commands_name_their_field() {
     let (module, mut devices) = start_house();
     let api = &module.api;
+    // `describe` announces a point of a device. `cmd_t` is the MQTT topic for its commands.
     devices.describe(
         "oven",
         "number.heat",
@@ -96,6 +97,7 @@ fn bad_commands_name_their_field() {
 fn bad_settings_name_their_field() {
     let (module, _devices) = start_house();
     let api = &module.api;
+    // The snapshot has the devices, commands, rules and keys.
     let before = api.snapshot();
 
     for field in ["name", "room"] {

@@ -204,6 +204,7 @@ impl<B: Backend> Conductor<B> {
         };
         match result.await {
             Ok(()) => Ok(()),
+            // If a node has vanished, the error gets the cause of its exit.
             Err(error) => Err(self.with_exit_cause(error).await),
         }
     }
@@ -219,6 +220,7 @@ impl<B: Backend> Conductor<B> {
         // cluster.
         while self.collector.try_next_event().is_some() {}
 
+        // The fleet is the list of nodes, and the knowledge is what they have reported about events and members.
         self.fleet = Fleet::default();
         self.knowledge = Knowledge::default();
         self.run = None;

@@ -56,6 +56,7 @@ fn render(archive: &[u8], settings: serde_json::Value, uses: &[Service]) -> Resu
     request.settings = serde_json::from_value(settings).unwrap();
     request.uses = uses.iter().map(|service| service.name.clone()).collect();
 
+    // The new service is called `s`.
     let draft = Draft::add("s", &request, &hosts(), uses).map_err(|refusal| refusal.detail)?;
     Templates::new(&folder)?.render(&draft).map(|bundle| (draft, bundle))
 }
@@ -232,6 +233,7 @@ fn optional_scripts_count_only_in_format_2() {
         [Script::Join]
     );
 
+    // A role's `successor` is the role whose members can be promoted to it.
     for (more, script, expected) in [
         ("", "front/Leave.sh", "but no front/leave.sh"),
         ("scripts = ['join']", "front/join.sh", "follows from the files"),

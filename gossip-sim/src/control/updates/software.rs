@@ -23,7 +23,7 @@ use crate::chaos::draw::RandomStream;
 /// The versions of the component's two files. They differ while an installation is half done.
 pub(super) type FileVersions = [Option<String>; 2];
 
-/// Something that really happened on a machine. The checker compares these events with the server's reports.
+/// Something that really happened on a machine. The simulation checks the server's reports against these events.
 #[derive(Debug)]
 pub(super) enum MachineEvent {
     /// A step noted these files as the old version.
@@ -75,7 +75,7 @@ pub(super) struct Software {
     pub(super) lock: Option<String>,
     /// The marks of the steps that have been cancelled.
     pub(super) cancelled: BTreeSet<String>,
-    /// The events that the checker has not collected yet, each with the ticket (unique name) of its update.
+    /// The events that have not been checked yet, each with the ticket (unique name) of its update.
     pub(super) events: Vec<(Ticket, MachineEvent)>,
 }
 
@@ -291,6 +291,7 @@ impl Surroundings for StepProcess {
         Ok(())
     }
 
+    /// Fails if the files have changed since the update was prepared.
     async fn confirm(&mut self, record: &Record) -> Result<(), String> {
         let is_same = self.with_software(|software| software.files == old_files(record)).await;
         if is_same {
@@ -386,6 +387,7 @@ impl Surroundings for StepProcess {
 
     async fn check(&mut self, record: &Record, side: Side) -> Result<(), String> {
         let is_healthy = |software: &mut Software| {
+            // `side` says whether the update's new version or the old one is checked.
             let wanted = match side {
                 Side::New => new_version(record),
                 _ if record.release.is_patch() => software.files[0].clone(),

@@ -21,6 +21,8 @@
 //!
 //! `sent_traffic` takes the number of datagrams with the rumor, the number of all datagrams, and the most that one node
 //! sent. `World::count_arrival` and `World::count_answer` add a received datagram or a sent answer to a node's load.
+//! `informed_before` has the nodes that knew the rumor when the round began, and `informed_after` also those that have
+//! learnt it since.
 
 use super::Protocol;
 use super::uniform::sent_traffic;

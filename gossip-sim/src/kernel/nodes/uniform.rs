@@ -15,6 +15,8 @@
 //!
 //! The first argument of `World::map_chunks` and `World::stream` gives each phase of a round its own random streams.
 //! `mask(word, false)` selects the informed nodes among the 64 nodes of a word, and `mask(word, true)` the others.
+//! `informed_before` has the nodes that knew the rumor when the round began, and `informed_after` also those that have
+//! learnt it since.
 
 use super::Detail;
 use super::bits::set_bits;

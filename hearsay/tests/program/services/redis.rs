@@ -44,6 +44,7 @@ impl ServiceCluster {
         for (name, script) in [("redis-server", FAKE_REDIS_SERVER), ("redis-cli", FAKE_REDIS_CLI)] {
             fs::set_permissions(cluster.0.0.write(name, script), Permissions::from_mode(0o755)).unwrap();
         }
+        // Through these variables, the members find the stand-ins, and the stand-ins find the test's folder (`$AT`).
         cluster.0.0.write(
             "secrets",
             &format!("AT={0}\nPATH={0}:/usr/bin:/bin\n", cluster.path("")),
