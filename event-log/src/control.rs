@@ -6,6 +6,9 @@
 //! run, and the node carries out orders. The node sends nothing else unasked: it keeps its records (its entries for the
 //! experiment's log) until the master collects them, so that the measurement does not disturb the cluster. The node
 //! deletes a record only when the master has acknowledged it, so a lost connection loses no records.
+//!
+//! `extended` has the messages that schema 1.4 added, and `complete` joins all messages in one enum for each direction.
+//! `datagram` has the orders that reach a node on its gossip port instead.
 
 #[doc(hidden)]
 pub mod complete;

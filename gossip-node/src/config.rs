@@ -178,6 +178,7 @@ impl Config {
         }
 
         let mut protocol = self.protocol.clone();
+        // An agent keeps an index of the members' names, and the network coordinates of up to 1,024 members.
         protocol.name_index.get_or_insert(true);
         protocol.coordinates_max.get_or_insert(1024);
         // With the preset's one minute, a dead host would vanish from the member list before anybody has seen it.

@@ -87,6 +87,7 @@ pub(crate) struct ExperimentView {
     pub event: Option<Curve>,
     /// False if the nodes do not report what they know about members, in which case `beliefs` is meaningless.
     pub has_membership: bool,
+    /// The true state of each node, beside the states that the other nodes last reported for it.
     pub beliefs: BeliefTable,
     pub warnings: VecDeque<String>,
 }

@@ -9,6 +9,11 @@
 //! The *driver* is the one thread that decides about all jobs and writes to the database. The API reads the database
 //! through connections of its own. Integrations with outside services, such as Kafka, use the driver and the database
 //! in the same way as the API.
+//!
+//! `opening` opens the database at the start. `presence` makes the server a member of the hosts' gossip network.
+//! `feed` passes saved changes to the tasks that follow a job, and `follower` orders them for one reader. `relay`
+//! passes an agent's request to update its own host on to the API. `health` tracks the job sources and webhooks, and
+//! `stacks` handles the folders of scripts that describe services.
 
 // Parts of the store, the driver and the API serve only integrations, so they are unused if a feature is off.
 #![cfg_attr(
@@ -153,6 +158,7 @@ impl Server {
         let (store, saved, reader) = opening::open(database_location.clone(), start).await?;
 
         let (http_listener, http) = bind(http).await?;
+        // A server that joins no existing gossip network begins its own, with a key that it generates once.
         let keyring = if join.is_empty() && keyring.is_none() {
             Some(presence::ensure_own_keyring(&data)?)
         } else {

@@ -125,7 +125,7 @@ impl Transfer for TransferService {
         let task = task.ok_or_else(|| Status::permission_denied("this order is no running `get` of this host"))?;
 
         let folder = fetched::task_folder(&self.app.data_folder, &task);
-        // The claim keeps a second upload out of this folder for as long as it is held.
+        // `folder` receives the file of this task. While the claim is held, it keeps a second upload out.
         let unfinished_uploads = &self.app.artifacts.parts;
         let claim = unfinished_uploads.claim(folder.clone());
         let claim = claim.ok_or_else(|| Status::unavailable("an earlier attempt to send the file has not ended"))?;

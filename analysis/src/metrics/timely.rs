@@ -29,6 +29,7 @@ impl TimelyDeliveries {
             .iter()
             .map(|event| Curve::until_deadline(experiment, run, event))
             .collect();
+        // `reached_ms` has one time for each delivery. `Curve::of` builds a curve with the late deliveries too.
         let in_time = curves.iter().map(|curve| curve.reached_ms.len() as u64).sum();
         let delivered: u64 = run
             .events
@@ -46,6 +47,7 @@ impl TimelyDeliveries {
     /// Returns each event's time until all nodes knew it, in milliseconds. The time is infinite for an unfinished
     /// event.
     pub(crate) fn all_know_ms(&self) -> Vec<f64> {
+        // The argument is the share of the nodes that must be informed.
         self.curves.iter().map(|curve| curve.time_to(1.0)).collect()
     }
 }

@@ -229,6 +229,7 @@ pub(super) fn add_paths_section(study: &Study, extras: &LogExtras, page: &mut Re
     .add("first deliveries", "first_deliveries", |run_paths| {
         Cell::count(run_paths.total())
     });
+    // A via is the kind of message that first brought an event to a node, such as a push or a pull.
     for (via, name) in VIAS {
         let csv_name = format!("{}_percent", slug(name).replace('-', "_"));
         columns = columns.add(name, &csv_name, |run_paths| {

@@ -110,6 +110,8 @@ impl JobEntry {
 }
 
 impl StageEntry {
+    /// Creates the in-memory state of a stage. The count `failed` includes the `skipped` tasks, which were cancelled
+    /// before their turn.
     pub(super) fn new(row: job::Stage, tasks: Vec<Task>) -> Self {
         let count = |predicate: fn(&Task) -> bool| tasks.iter().filter(|task| predicate(task)).count();
         let open = count(|task| task.state.is_open());
@@ -193,6 +195,7 @@ impl Engine {
             if is_blocked {
                 return;
             }
+            // The event concerns no single host, and has no detail.
             self.record_event(now, "server", What::JobStarted, Some(id), None, String::new());
         }
 

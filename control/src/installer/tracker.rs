@@ -99,6 +99,7 @@ pub fn describe(records: &[Record], verdict: &Verdict, is_changing: bool) -> Opt
         )
     };
 
+    // A component is inconsistent if an installation or a restore did not finish, so that its version is uncertain.
     let verdict = match unfinished(records) {
         Some(record) if !is_changing => {
             let work = if record.phase == Phase::Installing {

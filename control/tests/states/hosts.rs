@@ -2,7 +2,7 @@
 //!
 //! An *order* is the numbered message that tells a host to run a task. In `open_session`, the agent states the highest
 //! order that it has ever accepted, and then the orders that it still has. The last argument of `submit_exec` holds
-//! further keys of the job's only stage.
+//! further keys of the job's only stage. `World::connected(N)` is a server with the connected hosts h1 to hN.
 
 use control::engine::{Input, Problem};
 use control::model::job::State::{Failed, Running};
@@ -13,7 +13,7 @@ use crate::{TWO_STAGE_JOB, World};
 fn an_agent_that_knows_fewer_orders_than_it_had_is_refused() {
     let mut world = World::connected(1);
     world.submit_exec("all", "");
-    // A report about the log proves that order 1 has reached the host.
+    // A report about the log proves that order 1 has reached the host. `saved` is the log's length on disk.
     world.handle_input(Input::Log { host: "h1".to_owned(), order: 1, saved: 0 });
     world.close_session("h1");
 
@@ -26,6 +26,7 @@ fn an_agent_that_knows_fewer_orders_than_it_had_is_refused() {
 fn an_agent_that_knows_later_orders_than_the_database_fails_its_open_tasks() {
     let mut world = World::connected(2);
     let running = world.submit_exec("h2", "");
+    // This job has a task on h2 in each of its stages.
     let waiting = world.submit(TWO_STAGE_JOB).unwrap();
     world.close_session("h2");
     world.outbox.clear();

@@ -53,6 +53,7 @@ mod tests {
     fn the_successor_follows_all_changes() {
         let mut rng = Rng::new(1);
         let (local, first_incarnation, hash_seed) = (12_u16, 0, 0);
+        // The node has no metadata, and no shared table of members to start from.
         let mut members = Members::new(local, first_incarnation, &[], hash_seed, None);
         let mut alive = alloc::collections::BTreeSet::new();
 
@@ -62,6 +63,7 @@ mod tests {
             let state = [MemberState::Alive, MemberState::Suspect, MemberState::Dead][rng.below(3) as usize];
 
             alive.remove(&addr);
+            // The argument `None` means that no metadata is given.
             match members.find(&addr) {
                 Some(slot) if state == MemberState::Dead && incarnation % 2 == 0 => members.remove(slot),
                 Some(slot) => members.set(slot, Claim { incarnation, state }, None),

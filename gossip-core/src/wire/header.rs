@@ -50,6 +50,7 @@ impl Header {
     /// Checks header bytes that differ from this node's own. They are accepted if they differ only in a supported
     /// version.
     fn check_differing(self, bytes: [u8; 4]) -> Result<Self, DecodeError> {
+        // A sealed datagram is an encrypted one, and a foreign one belongs to another protocol.
         let [magic, version, tag @ ..] = bytes;
         match magic {
             MAGIC => check_version(version)?,

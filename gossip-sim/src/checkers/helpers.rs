@@ -94,7 +94,8 @@ impl<A: Addresses> Checker<A> for Helpers<A> {
         let Some(probes) = self.nodes.get_mut(&to) else {
             return Ok(());
         };
-        // A `Prove` also answers a probe, and echoes its sequence number.
+        // A `Prove` asks a node that the sender does not consider live to show that it receives datagrams. It also
+        // answers a probe, and echoes its sequence number.
         let Some(Message::Ack { seq } | Message::Prove { echo: seq, .. }) = decode_message::<A>(world, to, bytes)
         else {
             return Ok(());

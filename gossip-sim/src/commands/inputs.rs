@@ -123,6 +123,7 @@ fn replay_recording(
             &mut Trace { out: &mut *out, born: birth.at, between, keys },
         )
     } else {
+        // `()` is the observer that prints nothing.
         play_whole(&birth, recording, keys, &mut ())
     };
     let (played, difference) = played.map_err(|error| error.to_string())?;

@@ -54,6 +54,7 @@ pub(crate) fn load_from_result(folder: &Path) -> Result<ExtendedPlan, String> {
             "its nodes ran the application `{application}`, which cannot run in virtual time"
         ));
     }
+    // `removed` lists the options of the plan that ask for behaviour that this release no longer has.
     if let Some(removed) = event_log::compat::manifest::removed(plan.as_released()) {
         return refuse(format!(
             "it was made with {removed}, which this version cannot simulate"

@@ -139,8 +139,8 @@ impl Runner {
     }
 
     /// Returns the result of the update's step if it has ended, or if the runner now kills it because of a timeout
-    /// (`is_late`) or a cancellation. Returns `None` while the step goes on. The step runs in `machine.site`, which
-    /// simulates the host's installed software.
+    /// (`is_late`) or a cancellation. Returns `None` while the step goes on. The step runs in `machine.update_site`,
+    /// which simulates the host's installed software.
     fn poll_update_step(
         &self,
         machine: &mut Machine,

@@ -67,6 +67,7 @@ impl System for Machine {
         Ok(file)
     }
 
+    /// Creates a file only to reserve disk space, so its content is not synced.
     fn reserve(&self, file: &Path, content: &[u8]) -> io::Result<()> {
         File::create_new(file)?.write_all(content)
     }
@@ -142,6 +143,7 @@ impl System for Machine {
         runner::recover(&OrderFolder::new(self, folder.to_owned()))
     }
 
+    /// Returns facts about the machine as JSON, with the disk space of the file system of `folder`.
     fn facts(&self, folder: &Path) -> String {
         facts::read(folder).to_string()
     }

@@ -223,6 +223,7 @@ impl Driver {
                 self.broker_link = Some(link);
                 self.house.set_connected(true);
             }
+            // An external broker has finished sending its retained messages on a new connection.
             LinkEvent::Replayed => self.house.on_retained_replayed(clock::now()),
             LinkEvent::Disconnected => {
                 self.broker_link = None;
@@ -242,6 +243,8 @@ impl Driver {
             commit_signal,
         }: IncomingMessage,
     ) {
+        // A message has a `commit_signal` if the link waits for its commit. `is_fresh` is false for a replay, and
+        // `retained` is the topic's new retained message, if there is one to save.
         self.messages_received += 1;
         if commit_signal.is_none()
             && self.write_error.is_some()

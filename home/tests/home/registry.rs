@@ -111,6 +111,7 @@ fn a_point_has_the_time_of_its_last_report_and_expires() {
         json!({ "name": "Level", "type": "number", "unit": "L", "writable": false, "value": null, "at": null });
     assert_json_matches(&api.point("meter", LEVEL_POINT), &fields);
 
+    // `exp_aft` is Home Assistant's abbreviation of `expire_after`, in seconds.
     devices.describe("gauge", LEVEL_POINT, json!({ "unit_of_meas": "L", "exp_aft": 1 }));
     let mut stream = api.open_stream().unwrap();
     let before = api.now();

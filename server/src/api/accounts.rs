@@ -207,6 +207,7 @@ pub(super) async fn list_tokens(
     Extension(account): Extension<Account>,
     Parameters(filter): Parameters<TokenListQuery>,
 ) -> Result<Json<Vec<TokenRow>>, Problem> {
+    // The list has the newest token first, so the page `after` an id has the tokens with lower ids.
     let limit = list_limit(filter.limit);
     app.read(move |store| store.tokens(&account.name, filter.after, limit, wall_time()))
         .await

@@ -34,6 +34,7 @@ impl World {
                 // Like the real server, save the pending decisions before reading the database.
                 self.server.flush(&mut self.context, &mut self.network);
                 let tables = &self.server.store.updates;
+                // `later` lists the later updates and patches that share a host with this one.
                 Request::RollBackHosts {
                     who,
                     update: Box::new(tables.saved_update(id)),
@@ -90,6 +91,7 @@ impl World {
         release.soak = Duration::from_secs(draw.below(4));
         release.timeout = Duration::from_secs(40);
         release.no_rollback = draw.chance(5);
+        // A forced release is installed even on hosts that have it already, or whose version is uncertain.
         release.force = draw.chance(30);
 
         let on = draw
@@ -101,6 +103,7 @@ impl World {
         // Canaries are the hosts that install before all others.
         update.canary = draw.below(3) as u32;
         update.skip_absent = draw.chance(20);
+        // This is the number of hosts that are changed at once, and 0 means all.
         update.parallel = Some(Parallel::Hosts(draw.below(4) as u32));
         Start::new(who, update, ticket.into())
     }

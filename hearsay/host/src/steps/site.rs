@@ -104,6 +104,7 @@ impl ComponentSite {
 
     /// Finds the running units and containers that the change may stop as a side effect.
     fn find_neighbours(&mut self, record: &Record) -> Result<Neighbours, String> {
+        // The footprint lists the installed files that the update or its restore replaces.
         let footprint = kind::for_release(&record.release)?.footprint(&mut self.context, record)?;
         Neighbours::find(&mut self.context, record, &footprint)
     }
@@ -117,6 +118,7 @@ impl ComponentSite {
         let named = &record.release.services;
         let stopped = Vec::from_iter(named.iter().filter(|name| !running.contains(name)).cloned());
         services::stop(&mut self.context.shell, &stopped)?;
+        // Idle units belong to the changed packages, and were not running before the update.
         neighbours.stop_idle(&mut self.context)?;
 
         match services::start(&mut self.context.shell, &running) {
@@ -229,6 +231,7 @@ impl Surroundings for ComponentSite {
     }
 
     async fn kill(&mut self, mark: &str) -> Result<(), String> {
+        // The empty list means that no processes are known in advance, so all come from the search.
         shell::kill(Vec::new(), || processes::with_step_mark(mark))
     }
 
@@ -263,6 +266,7 @@ impl Surroundings for ComponentSite {
 
         let mut findings = findings?;
         findings.details["running"] = running.into();
+        // `previous` is the version that is installed now.
         if findings.previous.is_some() && !findings.is_identical {
             for unit in stopped.iter().filter(|unit| new.services.contains(unit)) {
                 self.context
@@ -343,6 +347,7 @@ impl Surroundings for ComponentSite {
     }
 
     async fn commit(&mut self, record: &Record) -> Result<(), String> {
+        // An update that replaces the agent's own program succeeds only if the agent can reach the server afterwards.
         if packages::changes_hearsay(record) {
             own::await_connection(self.context.component.data_folder(), record.release.ready)?;
         }
@@ -390,6 +395,7 @@ impl Surroundings for ComponentSite {
         self.sync_file_systems()
     }
 
+    /// Checks the health of the update's old or new version, as `side` selects.
     async fn check(&mut self, record: &Record, side: Side) -> Result<(), String> {
         let is_routine = self.order_folder.is_none() && !record.is_unfinished();
         health::check(&mut self.context, record, side, is_routine)

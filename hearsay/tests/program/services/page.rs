@@ -28,6 +28,7 @@ fn a_setting_is_previewed_and_applied() {
     page.wait_for_text("3 healthy");
 
     page.fill_field("word", "<b>two</b>");
+    // `soak` is the time for which a changed member must stay healthy.
     page.fill_field("soak", "0s");
     page.click("Preview");
     page.wait_for_text("+WORD='<b>two</b>'");

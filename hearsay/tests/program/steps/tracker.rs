@@ -3,7 +3,8 @@
 //! version, check its health and roll it back.
 //!
 //! A `StepHost` wraps a demo with the single host `h1`. The component is the piece of software that the updates install
-//! there.
+//! there, and `path` and `read` take paths below its folder. `component_state` returns its version, its state and the
+//! reason for that state, joined by spaces.
 
 use std::fs;
 
@@ -64,12 +65,14 @@ fn a_stored_record_is_read_and_a_damaged_one_is_reported() {
     let restart = |record: &str| {
         stop_process(&host.0, "h1");
         fs::create_dir_all(host.path("state")).unwrap();
+        // A record's file is named after the ticket, which identifies its update.
         fs::write(host.path("state/0000000000000002.json"), record).unwrap();
         host.0.run_ok(&["demo", "up", "1"]);
     };
 
     restart(include_str!("../../samples/record-1.json"));
     until("its version", || host.component_state().starts_with("2 "));
+    // `previous` has the version that the host had before an update, by the update's ticket.
     assert_eq!(host.facts()["previous"]["0000000000000002"], "1");
 
     restart("{");

@@ -94,6 +94,7 @@ impl DeviceTranslator {
     /// Adds a message to the list if it comes from devices that would otherwise leave no trace: a description under an
     /// unknown prefix, or Zigbee, radio or infrared data that a Tasmota passes on.
     pub(super) fn note_unused_message(&mut self, topic: &str, message: &DeviceMessage<'_>) {
+        // The first case is a topic that would be that of a description if `prefix` were the discovery prefix.
         if let Some(prefix) = discovery::prefix_of(topic) {
             if message.json(&mut self.meter).is_some_and(discovery::is_description) {
                 let remedy = format!("start the module with --discovery-prefix {prefix}");
@@ -160,7 +161,7 @@ impl DeviceTranslator {
         let report_topic = tasmota::report_topic(mac, &config)?;
         let report = reading::parse_object(self.registry.last_message(&report_topic)?).ok()?;
         let described = reading::parse_object(&sensors.payload).ok()?;
-        // The key `sn` has a sample of all sensor values.
+        // The key `sn` has a sample of all sensor values. Keys that begin with `Zb` belong to the Zigbee bridge.
         let sample = described.get("sn")?;
 
         let (key, _) = report

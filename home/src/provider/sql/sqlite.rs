@@ -1,5 +1,6 @@
 //! Runs the provider's SQL statements on SQLite, on blocking threads. There is one connection that writes, and a few
-//! connections that read for each *lane*, which is a kind of work.
+//! connections that read for each *lane*, which is a kind of work. `Control` is for keys, homes and commands, `Ingest`
+//! for short statements about history, and `Bulk` for long ones.
 //!
 //! This file also *scrubs* the database: it removes the remains of deleted rows from SQLite's files.
 
@@ -299,6 +300,8 @@ fn run_statements(connection: &Connection, statements: &[Statement]) -> Result<V
             Statement::Append(table, rows) => {
                 insert_rows(connection, &format!("INSERT INTO {table} {{rows}}"), rows, &mut found)?;
             }
+            // `{serial}` stands for the type of a generated key. `{clustered}` marks a table that needs no index
+            // besides its primary key.
             Statement::Schema(sql) => {
                 let sql = sql.replace("{serial}", "INTEGER PRIMARY KEY AUTOINCREMENT");
                 connection.execute_batch(&sql.replace("{clustered}", "WITHOUT ROWID"))?;

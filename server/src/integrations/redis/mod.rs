@@ -1,5 +1,7 @@
 //! The control server's integration with Redis. It takes jobs from the stream `tasks`, writes their progress to the
 //! stream `status`, and keeps a copy of the hosts and open jobs in Redis.
+//!
+//! `mirror` writes that copy. `tally` detects entries that were removed from `tasks` before the server read them.
 
 mod mirror;
 mod tally;
@@ -42,7 +44,7 @@ impl From<RedisError> for TransientError {
 
 impl RedisConfig {
     pub(super) fn parse(url: &str) -> Result<Self, String> {
-        // The default port is the same with and without TLS.
+        // The default port is the same with and without TLS. The last argument lists the options that the URL may have.
         let address = ServiceAddress::parse(url, "redis", [6379; 2], &["prefix", "ca"])?;
         let [server] = &address.servers[..] else {
             return Err("name one server, the primary".to_owned());

@@ -66,6 +66,7 @@ pub(super) fn pending_upgrades(context: &mut StepContext) -> Result<Vec<Upgrade>
         pending.push((upgrade, found.package.clone()));
     }
 
+    // Each entry of `kept_back` has the name, the installed version and the new version.
     let names = Vec::from_iter(kept_back.iter().map(|[name, ..]| &**name));
     let present = if names.is_empty() {
         Vec::new()
@@ -173,6 +174,8 @@ fn simulate_install(
     }
 
     simulate.args(COMMON_OPTIONS).arg("--");
+    // A user has chosen the versions of the `pinned` packages, or has given the only one as a `file`. The `offered`
+    // ones are upgrades that apt has offered.
     match &wanted.file {
         Some(file) => simulate.arg(file),
         None => simulate.args(wanted.pinned.iter().chain(&wanted.offered).map(package_spec)),

@@ -94,6 +94,7 @@ pub(super) fn undo(context: &mut StepContext, changes: &[PackageChange], plan: &
     let Err(error) = undo_with_apt(context, false) else {
         return Ok(());
     };
+    // dpkg can only help if the installation or removal of some package did not finish.
     if Apt
         .installed_versions(context, changes)?
         .iter()
