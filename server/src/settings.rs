@@ -1,5 +1,5 @@
-//! The control server's settings. Those of a source of jobs and of the adviser's language model may contain passwords,
-//! so their `Debug` omits addresses and keys.
+//! The control server's settings. Those of a source of jobs and of the language model behind `hearsay ask` may contain
+//! passwords, so their `Debug` omits addresses and keys.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -50,7 +50,7 @@ pub struct Options {
     pub inbox_max_age: Option<Duration>,
     /// The language model behind `hearsay ask`. It needs the feature `advice`.
     pub llm: Option<Model>,
-    /// Erases the rows whose encryption key is missing from the data folder.
+    /// Erases the jobs and other rows of the database whose encryption key is missing from the data folder.
     pub erase_unreadable: bool,
 }
 

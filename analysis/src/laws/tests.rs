@@ -55,6 +55,7 @@ fn each_law_is_found_in_data_that_follow_it_and_predicts_them() {
         });
         assert_eq!(best, Some(truth));
 
+        // Each law is fitted to the small sizes. `miss` is the error of its predictions for the larger ones, in rounds.
         let fitted_nodes_max = 1e6;
         let (form, miss) = out_of_sample(&points, fitted_nodes_max)
             .into_iter()
@@ -71,9 +72,11 @@ fn each_law_is_found_in_data_that_follow_it_and_predicts_them() {
 fn two_terms_are_told_apart_and_the_slope_ratio_is_that_of_the_law() {
     // The factor 0.631 is 1/log₂ 3, so the first term in N is log₃ N.
     let push_pull = |nodes: f64| 0.5 + 0.631 * nodes.log2() + nodes.log2().log2();
+    // `fit_both` fits a + b·log₂ N + c·log₂ log₂ N.
     let fitted = fit_both(&exact_points(push_pull, 2..=18)).expect("a fit");
     assert!((fitted.coefficients[1] - 0.631).abs() < 1e-9 && (fitted.coefficients[2] - 1.0).abs() < 1e-9);
 
+    // The ratio is the slope against log₂ N at the largest sizes, divided by that at the smallest.
     let ratio = |law: &dyn Fn(f64) -> f64| slope_ratio(&exact_points(law, 2..=18)).expect("all decades");
     assert!((ratio(&|nodes: f64| nodes.log2()) - 1.0).abs() < 1e-9);
     // The slope of log₂ log₂ N against log₂ N is 1/(log₂ N·ln 2). Between 10¹⁴ and 10¹⁸ nodes it is therefore about a
@@ -147,6 +150,7 @@ fn a_strategy_is_judged_by_its_phases() {
     assert_eq!(loglog.all.preferred(), Some(Form::LogLog));
 
     // The first window is the fit over all sizes, and `b.1` is the interval of its coefficient of log N.
+    // `p_no_log` is small if the fit needs the term in log N, and `p_no_loglog` if it needs that in log log N.
     let window = loglog.all.windows[0];
     assert!(
         window.b.1.low < 0.01 && window.b.1.high > -0.01 && window.p_no_log > 0.05,

@@ -91,6 +91,7 @@ pub(super) fn add_section(study: &Study, extras: &LogExtras, figures: Vec<Figure
     page.add_heading(2, "Failure detection");
     page.add_figure_row(figures);
 
+    // `add` takes a column's heading on the page, and the names of its CSV columns, separated by spaces.
     let crashes = SheetBuilder::for_runs(study, &|run| {
         detection_of(run)
             .into_iter()
@@ -119,6 +120,7 @@ pub(super) fn add_section(study: &Study, extras: &LogExtras, figures: Vec<Figure
     }
     let text = "Crashes: time from the kill to the first and to the last survivor that declared the node dead. \
                 Survivors are the nodes that stayed until the end of the run, or until the node's next departure.";
+    // The empty string leaves out the table's heading.
     page.add_explained_table("", text, "crashes", crashes);
 
     let goodbyes = SheetBuilder::for_runs(study, &|run| {
@@ -173,6 +175,7 @@ fn suspicions_sheet<'a>(study: &Study, detection_of: &dyn Fn(usize) -> Vec<&'a D
             Cell::integer(detection.false_deaths.len() - detection.false_deaths_awake())
         })
         .add("about earlier nodes", "deaths_of_earlier_nodes", |detection| {
+            // These declarations of death concerned an earlier node at an address that a new node had taken over.
             Cell::count(detection.old_news)
         })
         .add("sleepers suspected", "sleepers_suspected sleepers", |detection| {

@@ -55,6 +55,7 @@ fn bench_peers(criterion: &mut Criterion) {
 
         let chosen = members_to_update(size);
         group.throughput(Throughput::Elements(chosen.len() as u64));
+        // Each update says that a member is alive in incarnation 0, which the node knows already.
         let updates = chosen.iter().map(|&index| update(index, 0));
         let (known_updates, _) = datagram(sender, &Message::Gossip { answer: false }, updates);
         group.bench_function(BenchmarkId::new("known updates: gossip-core", size), |bencher| {
@@ -235,8 +236,8 @@ impl Runtime<SocketAddrV4> for NullRuntime {
 criterion_group!(benches, bench_peers);
 
 fn main() {
-    // The table is skipped if there is any argument other than `--bench`, such as a filter that selects one of the
-    // Criterion benchmarks.
+    // The table compares the work for due timers and for joins. It is skipped if there is any argument other than
+    // `--bench`, such as a filter that selects one of the Criterion benchmarks.
     if std::env::args().skip(1).all(|argument| argument == "--bench") {
         timers::print_table();
     }

@@ -8,8 +8,14 @@
 //! which is the server's state machine, runs the result as an [`Operation`]: one exclusive job of
 //! [steps](crate::model::step::service). On the host, [`member`] decides what each step does.
 //!
+//! A `Recipe` is all that users choose about a service's software, and a `Deployment` is a version of its settings,
+//! rendered for the members. `Wanted` is the state that users last requested for a service.
+//!
 //! [`Manner`] holds an operation's time limits and flags. A [`Debt`] is a member that must be restored if its operation
-//! fails, and [`LEVEL`] is the level of support for service steps that an agent of this version reports.
+//! fails, and a `Switch` is the point in an operation after which nothing is rolled back.
+//!
+//! [`LEVEL`] is the level of support for service steps that an agent of this version reports. The module `lineage`
+//! checks that a Redis primary has all the data of a replica.
 
 pub mod draft;
 #[doc(hidden)]

@@ -96,6 +96,7 @@ impl Config {
     pub(crate) fn keeps_sending(&self, transmissions: u8, held: Duration, limit: u8) -> bool {
         match self.fanout {
             Fanout::Fixed(_) | Fanout::Logarithmic => transmissions < limit,
+            // `Growing` raises the fan-out with the cluster's size, and `HeavyTail` gives a few nodes a very large one.
             // A node with a large fan-out would reach the limit in one round. So it sends an event for
             // `retransmit_multiplier` rounds instead.
             Fanout::Growing | Fanout::HeavyTail { .. } => {

@@ -288,7 +288,7 @@ impl<A: Address> Node<A> {
     /// Returns the number of minutes for which to call a member that has just died or left.
     pub(super) const fn minutes_to_call(&self, state: MemberState) -> u8 {
         match (state, self.phase) {
-            // A node without extensions emulates wire version 1, which has no such time limit.
+            // A node that emulates wire version 1 has no such time limit.
             _ if !self.speaks_wire_v2() => UNLIMITED_MINUTES,
             (MemberState::Left, NodePhase::Leaving(_)) => LEFT_TOGETHER_MINUTES,
             (MemberState::Left, _) => GRACE_MINUTES,
@@ -348,7 +348,8 @@ impl<A: Address> Node<A> {
     pub(super) fn verify_alive_report(&mut self, now: Instant, reported_by: A, addr: A) {
         if self.former_members.verifications < VERIFICATIONS_MAX {
             self.former_members.verifications += 1;
-            // The empty `SyncWant` requests nothing. It carries this node's claim about `addr`.
+            // `SyncWant` asks for items by their identities, so the empty one requests nothing. As a `Bare` message,
+            // its only item is this node's claim about `addr`.
             self.enqueue(
                 reported_by,
                 MessageContent::Bare {

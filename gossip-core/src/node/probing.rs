@@ -43,6 +43,7 @@ impl<A: Address> Node<A> {
         if matches!(self.phase, NodePhase::Leaving(_)) {
             return;
         }
+        // The outsiders are former members, and seeds that are not live members.
         self.contact_outsiders(now);
 
         // An accused member that cannot refute is probed out of turn, but only in every second probe, so that forged
@@ -74,6 +75,7 @@ impl<A: Address> Node<A> {
         };
         self.timers.set(Timer::ProbeRetry, now + retry_delay);
         self.counters.probes_retried += 1;
+        // The path may lose long datagrams, so the repeated ping and its answer use short ones.
         self.enqueue_short(to, MessageContent::Plain(Message::Ping { seq }));
     }
 
@@ -83,7 +85,9 @@ impl<A: Address> Node<A> {
             return;
         };
 
+        // `awareness` keeps the health score.
         let timeout = self.detector.awareness.scale(self.config.probe_timeout);
+        // `None` leaves out the timeout that is estimated from measured round trips, which may have shortened the wait.
         let configured = ProbeTimeouts::new(timeout, self.config.probe_pings, None);
         let was_shortened = probe.timeouts.ask_helpers < configured.ask_helpers;
         probe.timeouts = configured;
@@ -223,6 +227,7 @@ impl<A: Address> Node<A> {
             accuser: self.local(),
             from_member_list: false,
         };
+        // The claim comes without metadata (`None`).
         self.apply_claim(now, slot, claim, None, source);
     }
 
@@ -497,6 +502,7 @@ impl<A: Address> Node<A> {
             return;
         }
 
+        // Claims that this node is dead or has left are refuted at a limited rate, in case members keep making them.
         if !claim.state.is_live() && !self.return_backoff.try_acquire(now, self.config.probe_interval) {
             self.counters.returns_deferred += 1;
             return;

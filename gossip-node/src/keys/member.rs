@@ -2,6 +2,8 @@
 //!
 //! A change first reserves this agent under a ticket, a random number that identifies the change. A second call then
 //! applies it.
+//!
+//! The `Driver` is the task that owns the agent's state, and `agent.with` runs a closure in that task.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -81,6 +83,7 @@ async fn handle_request(agent: &WeakHandle, from: SocketAddr, request: &[u8]) ->
             reservation.release(ticket);
             Response::Done
         }
+        // Only the change that reserved this agent last is applied, even if its reservation has expired.
         Request::Apply(ticket, edit) if reservation.admits(ticket) => {
             reservation.release(ticket);
             apply_edit(agent, from, &edit, keyring, store?).await?;

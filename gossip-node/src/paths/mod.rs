@@ -176,6 +176,7 @@ impl Paths {
                 is_valid.then_some(InboundDatagram { from, bytes: datagram, is_stale: false })
             }
 
+            // `code` is the message's authentication code, which is empty without encryption.
             Some(Packet::Handshake(message, code)) => {
                 let without_code = &bytes[..bytes.len() - code.len()];
                 self.on_handshake(view, source, message, without_code, code);
@@ -220,8 +221,9 @@ impl Paths {
     pub(crate) fn on_refused(&mut self, view: AgentView<'_>, from: SocketAddr, bytes: &[u8], error: DecodeError) {
         let trouble = match error {
             DecodeError::Cluster(_) => Trouble::OtherNetwork(from),
+            // The datagram is encrypted and this agent has no keys, is unencrypted and refused, or has an unknown key.
             DecodeError::Sealed | DecodeError::Plain | DecodeError::UnknownKey(_) => Trouble::OtherKeys(from),
-            // The second byte of a datagram is its wire version.
+            // `Forged` means that decryption failed. The second byte of a datagram is its wire version.
             DecodeError::Forged if bytes.get(1) < Some(&HANDSHAKE_VERSION_MIN) => Trouble::OldPeerUndecryptable(from),
             DecodeError::Forged => {
                 let flags = 0;

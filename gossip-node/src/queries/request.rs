@@ -1,5 +1,6 @@
 //! Answers queries, and implements requests. A request is a query to one member whose response may be long or an error.
-//! Applications see a query as a line (an entry) of the agent's history, and answer it by that line's number.
+//! Applications see a query as a line (an entry) of the agent's history, and answer it by that line's number. The
+//! `Driver` is the task that owns the agent's state, and `with` runs a closure in that task.
 //!
 //! A short response is sent as an ordinary answer. A long response or an error is split into parts, each of which is an
 //! internal call to the asking agent. That agent responds with [`PART_STORED`], with [`RESPONSE_COMPLETE`], or with an

@@ -141,6 +141,7 @@ fn replay(
 
     let mut first_difference = None;
     let mut buffer = vec![0; birth.config.datagram_max];
+    // This is the running checksum of the node's results, events and datagrams.
     let mut outputs = Outputs::default();
     let mut played = Played {
         to: birth.at,
@@ -164,6 +165,7 @@ fn replay(
             }
 
             Frame::Entry(Entry::Input(at, input)) => {
+                // A recording has only the ids of keys, so their secrets are filled in.
                 let input = input.with_secrets(keys).ok_or(ReplayError::Keys)?;
                 played.to = at;
                 played.inputs += 1;

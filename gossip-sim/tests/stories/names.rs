@@ -16,6 +16,7 @@ fn named_cluster(seed: u64) -> Cluster {
     let mut cluster = Cluster::new(seed, Journal::default());
     for id in 1..=6 {
         let name = if id == 6 { "web".to_owned() } else { format!("n{id}") };
+        // The metadata consist of the name alone.
         let metadata = with_name(&name, b"").unwrap();
         cluster.start_at(
             id,

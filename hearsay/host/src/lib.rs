@@ -19,6 +19,9 @@
 //! - `exec`, `file` and `reboot` implement the actions of those names. `env_file` and `script` serve `exec`.
 //! - `steps` installs software updates, and checks the health of what they installed. `unpack` extracts archives.
 //! - `ssh` performs the same actions on another machine, which has no agent.
+//! - `transfer` moves files to and from the server, and `relay` passes a local request for an update on to it.
+//! - `mask` hides secrets in a task's output, `names` generates the names of temporary files, and `tool_settings`
+//!   passes the agent's variables for Docker and proxies on to the system tools that updates run.
 //!
 //! No order runs twice: if a runner dies without a result, its order ends as "interrupted". A running command is not
 //! disturbed when the agent or the server stops.
@@ -188,6 +191,7 @@ fn run_order_thread(
 
     loop {
         host.work(started.elapsed());
+        // A step of an update has ended, so the tracker's view of the installed software may be out of date.
         if host.take_ended_update() {
             components.invalidate();
         }
@@ -215,7 +219,8 @@ fn run_order_thread(
 
         // Wait for an input (`Ok`). A runner's output or exit, a finished health check and the timeout all give
         // `Err(())`, which only starts the next round.
-        // `host::FACTS` is the interval at which the host sends its facts to the server.
+        // `update` watches the folders of the running orders, and returns the delay until they must be checked. Without
+        // such orders, the wait is `host::FACTS`, the interval at which the host sends its facts to the server.
         let wait_time = watches.update(host.running()).unwrap_or(host::FACTS);
         let wait_time = components
             .time_until_due(started.elapsed())

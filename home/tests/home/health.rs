@@ -29,6 +29,7 @@ fn probe_statuses(api: &ApiClient) -> [u16; 3] {
 fn a_database_that_only_reads_fails_health_but_not_readiness() {
     let provider = Provider::start();
     let database = Connection::open(provider.folder.path().join("provider.db")).unwrap();
+    // The health check tests the database by writing a row to `home_secrets`.
     let refuse = "CREATE TRIGGER refuse BEFORE INSERT ON home_secrets BEGIN SELECT raise(FAIL, 'read-only'); END";
     database.execute_batch(refuse).unwrap();
 
@@ -72,6 +73,7 @@ fn it_serves_during_the_drain_delay_until_a_second_signal() {
 
     provider.process.signal(Signal::TERM);
     until_seen("draining", || probe_statuses(&api), |&seen| seen == [503, 503, 200]);
+    // `c1` is the id of the command.
     switch_on(&api, "c1", "a-lamp");
     assert_eq!(home.devices.await_commands(1).len(), 1);
 
@@ -122,6 +124,7 @@ fn commands_between_two_connections_arrive_once_and_in_order() {
     switch_on(&api, "c1", "a-lamp");
     api.expect(201, "PUT", "/api/commands/c2", &switch_command("a-lamp", false));
 
+    // This cuts the modules' connections, and lets new ones through the relay.
     provider.reconnect();
     let sent = home.devices.await_commands(2);
     assert!(sent[0].ends_with("ON") && sent[1].ends_with("OFF"), "{sent:?}");

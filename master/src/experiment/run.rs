@@ -104,10 +104,11 @@ impl<B: Backend> Conductor<B> {
     async fn begin_faults(&mut self) -> Result<(), ExperimentError> {
         let now = Instant::now();
         self.run_start = Some(now);
+        // From now on, the outages (sleep, leave or crash) that the nodes' applications ask for are carried out.
         self.accepts_requests = true;
         self.wait_until(now).await?;
 
-        // The barrier waits until the nodes have carried out all earlier orders of the master.
+        // Wait until the nodes have carried out all earlier orders of the master, which include these faults.
         let living = owned_names(&self.fleet.living());
         self.await_orders_done(&living).await
     }
@@ -123,6 +124,7 @@ impl<B: Backend> Conductor<B> {
         self.collect_records(&living).await?;
         self.collect_reflector_records().await?;
 
+        // The adapter carries a program's messages. `list` joins names for a message, and shortens a long list.
         let bypassing = super::convergence::list(&self.knowledge.informed_without_messages());
         if self.program().is_some() && !bypassing.is_empty() {
             self.warn(format!(

@@ -136,6 +136,7 @@ async fn an_upload_resumes_after_a_lost_connection_and_a_restart() {
     assert!(fs::read(data.path().join("artifacts").join(sha256(&content))).unwrap() == content);
     assert_eq!(client.get("/api/artifacts").await[0]["size"], size);
     assert_eq!(put(&client, &path_from(size), b"").await.0, 201, "this renews it");
+    // `artifacts/parts` holds the unfinished uploads.
     assert_eq!(fs::read_dir(data.path().join("artifacts/parts")).unwrap().count(), 0);
     server.end().await;
 }
@@ -355,6 +356,7 @@ async fn unused_files_are_deleted() {
     database
         .execute_batch("UPDATE artifact SET uploaded_at = 1 WHERE size > 3; UPDATE job SET created_at = 1")
         .unwrap();
+    // The file of a `get` is kept in `fetched/JOB/STAGE-HOST`. There is no job 99.
     fs::create_dir_all(data.path().join("fetched/99/1-h1")).unwrap();
     let foreign = data.path().join("artifacts").join(sha256(b"of another database"));
     fs::write(&foreign, "of another database").unwrap();

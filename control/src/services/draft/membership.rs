@@ -53,8 +53,8 @@ impl<'a> MembershipEdit<'a> {
         &self.service.version().recipe.stack.manifest
     }
 
-    /// Returns the error message for a request that this version of the stack does not support. For a stack older than
-    /// format 2, the message suggests a later version.
+    /// Returns the error message for a request that this version of the stack does not support. If the stack's
+    /// manifest has a format below 2, in which the roles' optional scripts do not run, it suggests a later version.
     fn unsupported_error(&self, field: &str, what: &str) -> String {
         let Manifest { name, version, format, .. } = self.manifest();
         let service = &self.service.name;
@@ -89,8 +89,8 @@ impl<'a> MembershipEdit<'a> {
         Ok(())
     }
 
-    /// Returns the ids of the members that the request's placement names. It also finds members whose hosts have been
-    /// removed from the server.
+    /// Returns the ids of the members that the request's placement (its choice of hosts, by `on` or by role) names. It
+    /// also finds members whose hosts have been removed from the server.
     fn choose_member_ids(&self) -> Result<Vec<u32>, String> {
         let placement = &self.request.placement;
         let members = &self.roster.members;
@@ -167,6 +167,7 @@ impl<'a> MembershipEdit<'a> {
         for member in &self.leaving {
             let host = &member.host;
             let role = manifest.role(&member.role)?;
+            // A role that names a successor role is that of a primary.
             if let Some(successor) = &role.successor {
                 let remedy = format!("first give its role to a {successor} with `hearsay service promote {name} HOST`");
                 return Err(format!("`{field}`: {host} is the {}: {remedy}", role.name));

@@ -105,7 +105,8 @@ impl<'a> SiteMeasurements<'a> {
         Ok(Some(index))
     }
 
-    /// Adds the time in a cell, unless the cell has no measurement. A time of zero also counts as missing.
+    /// Adds the time in a cell, unless the cell has no measurement. A time of zero also counts as missing. `scale` says
+    /// what the file's numbers mean, such as whether they are round trips, and `notation` how they are written.
     pub(super) fn add_time(
         &mut self,
         from: u16,

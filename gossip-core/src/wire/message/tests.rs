@@ -39,6 +39,8 @@ fn golden_vectors_of_version_1() {
     assert_eq!(ClusterTag::from_name("blue"), ClusterTag(0xcab4));
     let sender = Sender { incarnation: 300, digest: 0x0102_0304 };
     let peer: SocketAddr = "10.0.0.7:7400".parse().unwrap();
+    // The groups are the magic byte with the version and the cluster tag, the checksum, the kind, the sender's
+    // incarnation and digest, and the ping's number.
     let ping = encode(sender, &PING_UDP, &[]);
     assert_eq!(hex(&ping), "6801beef 61f5808f 01 ac02 01020304 05".replace(' ', ""));
 
@@ -66,6 +68,8 @@ fn golden_vectors_of_version_1() {
     ];
 
     let gossip = encode(sender, &Message::Gossip { answer: true }, &items);
+    // After the message, each line is one item, beginning with its tag. The second update has its address as the
+    // difference from the first.
     let expected = "6801beef e0699cd5 05 ac02 01020304 01 \
                     48 040a0000071ce8 02 01 6d \
                     65 70 01 040a0000081ce8 \
@@ -171,6 +175,7 @@ fn golden_vectors_of_events_with_attributes() {
 
 #[test]
 fn golden_vector_of_a_coordinate() {
+    // The tag is followed by the error, the height (two bytes), the adjustment and the four dimensions.
     let body = [0xc0, 32, 0x80, 0x01, 3, 0x80, 0x80, 0x40, 0, 1, 2];
     let items = [Item::<u16>::Coordinate(
         Coordinate::read(&mut Reader::new(&body[1..])).unwrap(),
@@ -413,7 +418,8 @@ proptest! {
         if let Ok(datagram) = decode::<u16>(&bytes, CLUSTER) {
             let items: Vec<_> = datagram.items.clone().collect();
             let mut again = encode(datagram.sender, &datagram.message, &items);
-            if datagram.wants_short {
+            // `encode` does not set the flag in the kind byte by which a sender asks for short answers.
+if datagram.wants_short {
                 again[HEADER_LEN] |= WANTS_SHORT_BIT;
                 reseal(&mut again);
             }

@@ -96,7 +96,7 @@ fn comparison_row(key: &RunKey, real: &[f64], simulated: &[f64]) -> (Vec<String>
     let real_log = mean_log(real);
     let simulated_log = mean_log(simulated);
     let difference = real_log.minus(simulated_log);
-    // The smaller sample's degrees of freedom give a slightly wide interval.
+    // `t_95` is Student's t for a 95 % interval. The smaller sample's degrees of freedom give a slightly wide one.
     let (low, high) = difference.interval(t_95(real.len().min(simulated.len()) - 1));
 
     let times = [real_log.value, simulated_log.value].map(|value| format!("{:.1}", libm::exp(value)));

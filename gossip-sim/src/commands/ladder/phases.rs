@@ -21,6 +21,7 @@ pub(super) fn compare(quick: bool, seed: u64, batch: Batch<'_>) -> Result<Compar
     } else {
         (100, 4_000, &[0.0, 0.2])
     };
+    // A case simulates `clusters` clusters, each until `informed` of its nodes know the event.
     let case = |nodes, clusters, loss| Case {
         strategy: Strategy::PushPull,
         fanout: Fanout::Fixed(1),
@@ -37,6 +38,7 @@ pub(super) fn compare(quick: bool, seed: u64, batch: Batch<'_>) -> Result<Compar
     let means = mean_rounds(&cases, seed, batch)?;
 
     let decades = libm::log10(f64::from(large) / f64::from(small));
+    // Returns the cells for one loss, and whether the ratio is within the tolerance.
     let row = |(&loss, [small_mean, large_mean]): (&f64, &[Estimate; 2])| {
         let measured = Estimate::weighted_sum([(1.0 / decades, large_mean.minus(*small_mean))]);
         let latency = LATENCY.div_duration_f64(Config::lab().gossip_interval);

@@ -128,6 +128,7 @@ impl OperationFlags {
             };
         }
 
+        // Unless the command detaches, Ctrl-C and SIGTERM cancel the job instead of ending this process.
         let interrupts = (!self.detach).then(Interrupts::catch).transpose()?;
         let has_key = self.key.is_some();
         let text = submit::send_idempotent(client, (method, path), &body.to_string(), self.key).await?;

@@ -270,8 +270,8 @@ fn a_restart_succeeds_when_the_machine_is_back() {
     let mut first = start_machine(&fixture);
     let mut session = fixture.server.accept_session();
 
-    // The agent refuses because its machine id differs from `/etc/machine-id`. Without this rule, a host of the demo
-    // could restart the machine of the person who tries it.
+    // The agent refuses because its machine id, which the fixture has set to `m1`, differs from `/etc/machine-id`.
+    // Without this rule, a host of `hearsay demo` could restart the machine of the person who tries it.
     let reason = run_action(&mut session, 1, &reboot).result.reason;
     assert!(
         reason.starts_with("this agent shares its machine with others"),

@@ -73,5 +73,6 @@ fn the_data_folder_of_5318529_opens_whole() {
 
     session.send_script(5, "echo new");
     assert_eq!(session.wait_for_report(5).log_text(), "new\n");
+    // The agent has also restored its gossip state from the sample's snapshot.
     agent.wait_for_log("restored");
 }

@@ -48,6 +48,7 @@ impl Fleet {
     /// Returns the body of a request for an update to version 2, with the fields in `changes` added or replaced.
     fn update_body(&self, changes: &Value) -> Value {
         let artifact = &self.update_json("1")["artifact"];
+        // `soak` is the time for which the health check must keep passing after the installation.
         let mut body = json!({"name": "web", "version": "2", "kind": "archive", "artifact": artifact, "soak": "0s"});
         body.as_object_mut()
             .unwrap()
@@ -124,7 +125,7 @@ fn a_service_that_dies_later_becomes_an_event_and_a_metric() {
     until("the tracker", || fleet.demo.run(&["health"]).code == Some(1));
     assert!(get("/metrics").contains(&format!("{metric} 0\n")));
     assert!(get("/api/events?kinds=all").contains("component.unhealthy"));
-    // Without `kinds=all`, the list has only the kinds of events that the released type can parse.
+    // Without `kinds=all`, the list has only the kinds of events that `control::model::event::Event` can parse.
     let released: Vec<control::model::event::Event> = serde_json::from_str(&get("/api/events")).unwrap();
     assert!(!released.is_empty());
     assert_eq!(fleet.versions(), "1", "the tracker never rolls back");

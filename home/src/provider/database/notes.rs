@@ -1,5 +1,5 @@
-//! Typed notes in which a provider keeps the state of work on a home's history, such as a move to another region (a
-//! region is a named history store).
+//! Typed notes in which a provider (the service for many homes) keeps the state of work on a home's history, such as a
+//! move to another region. A *region* is a named history store.
 //!
 //! Each note is JSON in the table `home_secrets`, under the name `KIND/ID`, where ID is the home's id. A *cursor*
 //! says up to which of a home's numbered readings a store has got.
@@ -93,6 +93,7 @@ pub(in crate::provider) struct DamagedSummaries(pub(in crate::provider) Vec<(Ser
 
 /// Returns the statement that saves a note, unless its home is being deleted.
 pub(in crate::provider) fn put_note<T: Note>(home: &Home, note: &T) -> Statement {
+    // An empty password hash marks a home that is being deleted.
     let sql =
         "INSERT INTO home_secrets SELECT ?1, ?2 FROM home_homes WHERE name = ?3 AND id = ?4 AND password_hash <> ''
         ON CONFLICT (name) DO UPDATE SET secret = excluded.secret";
@@ -151,9 +152,9 @@ impl Database {
         self.commit(statements).await
     }
 
-    /// Resets the marker of the home's catalogue, so that the collector responds to the module's next message by asking
-    /// for all descriptions and values. The catalogue lists the home's points, and the marker names the last message
-    /// that has been applied to it.
+    /// Resets the marker of the home's catalogue, so that the provider responds to the module's next message by asking
+    /// for all descriptions and values. The catalogue lists the home's points, and the marker (`catalog_boot` and
+    /// `catalog_n`) names the last message that has been applied to it.
     pub(in crate::provider) async fn reset_catalog_marker(&self, home: &Home) -> Result<(), Problem> {
         let sql = "UPDATE home_homes SET catalog_boot = '', catalog_n = 0 WHERE name = ?1";
         self.commit(vec![Statement::One(sql, cells![&home.name])]).await

@@ -142,7 +142,7 @@ pub(crate) fn module_command(data: &Path, flags: &[String]) -> Command {
     command
 }
 
-/// Returns a command that runs the command-line client against the URL `direct`, with the key of `holder`.
+/// Returns a command that runs the command-line client against the gRPC URL `direct`, with the key of `holder`.
 pub(crate) fn client_command(holder: &ApiClient, direct: &str, arguments: &[&str]) -> Command {
     let mut command = program();
     command
@@ -156,8 +156,8 @@ fn launch(data: &Path, flags: &[String]) -> (Process, Value, ApiClient) {
     start_server(&mut module_command(data, flags), &data.join("owner-key"))
 }
 
-/// Starts a module or a provider, and waits until it is ready. Returns the process, the line of JSON that it printed,
-/// and a client with the key from the file `key`.
+/// Starts a module or a provider (which serves many modules), and waits until it is ready. Returns the process, the
+/// line of JSON that it printed, and a client with the key from the file `key`.
 pub(crate) fn start_server(command: &mut Command, key: &Path) -> (Process, Value, ApiClient) {
     let mut process = Process::start(command);
     let (_, line) = until_seen(

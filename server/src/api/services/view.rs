@@ -145,6 +145,7 @@ impl From<Operation> for OperationView {
             state,
             reason,
             author,
+            // The target is what the members should have after the operation.
             settings_version: row.target.version.number,
             changes: row.changes,
             manner,
@@ -231,7 +232,7 @@ impl VisibleRows {
             .iter()
             .map(|member| self.member_view(app, service, member))
             .collect();
-        // Members are not reported as stale while an operation is still changing them.
+        // Members are not reported as stale while an operation is still changing them, that is, until it is settled.
         if operation.as_ref().is_some_and(|operation| !operation.is_settled()) {
             members.iter_mut().for_each(|member| member.stale = false);
         }
@@ -329,6 +330,7 @@ pub(super) async fn history(
 ) -> Result<Json<Vec<OperationView>>, Problem> {
     let service = VisibleRows::read(&app, &account).await?.find_service(&name)?.clone();
     let read = move |store: &Store| store.operations(&service, page.after, list_limit(page.limit));
+    // Reads of lists may scan many rows, so they have their own share of the database's connections.
     let operations = app.read_in(ReadKind::List, read).await?;
     Ok(Json(operations.into_iter().map(OperationView::from).collect()))
 }

@@ -46,6 +46,8 @@ fn bool_labels(class: Option<&str>) -> [&'static str; 2] {
 impl RuleEntry {
     /// Returns the rule's status, with at most `runs` of its latest runs.
     fn status(&self, house: &House, runs: usize, now: Now) -> RuleStatus {
+        // `retry` is the next try of a goal, and `timer` the time at which the condition will have held for long
+        // enough.
         let wake_times = self
             .goals()
             .iter()
@@ -85,6 +87,7 @@ impl RuleEntry {
         } else if !self.progress.loop_of.is_empty() {
             return (RuleState::Stopped, loop_message(&self.progress.loop_of));
         } else if let Some(change) = &self.changed_unit {
+            // A point's unit is no longer that of the rule's number for it.
             return (RuleState::Stopped, change.clone());
         } else if let Some(trouble) = self.describe_trouble(house, now) {
             return (RuleState::Failing, trouble);
@@ -110,6 +113,7 @@ impl RuleEntry {
                 "its condition holds already, and it runs only when that becomes true",
             )
         } else if result == Some(RunOutcome::Overridden) {
+            // A later change has replaced the value that the rule was trying to set.
             return (RuleState::Idle, detail.unwrap_or_default());
         } else if self.progress.episode.is_none() {
             (

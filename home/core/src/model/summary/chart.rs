@@ -56,7 +56,8 @@ impl Chart {
             return vec![self.range.clone()];
         };
 
-        // Summaries expire by whole hours, so the oldest readings may be in none.
+        // Summaries expire by whole hours, so the oldest readings may be in no summary. In that case, the summaries are
+        // used only from their second hour on.
         let has_expired = summaries
             .progress
             .oldest
