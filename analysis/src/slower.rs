@@ -75,6 +75,7 @@ impl Side {
 
         for (experiment, extras) in self.results() {
             for run in experiment.runs.iter().filter(|run| run.outcome == Outcome::Complete) {
+                // An event that did not reach all nodes in time has an infinite time.
                 let median_ms = median(&TimelyDeliveries::from_run(experiment, run).all_know_ms());
                 clusters
                     .entry(&run.key)

@@ -162,7 +162,9 @@ pub fn extended_manifest_from(file: &str, input: impl BufRead) -> Result<Extende
     struct ExtendedKeys {
         #[serde(default)]
         extensions: Extensions,
+        /// The share of the plan's runs that the log contains, if it does not contain all of them.
         part: Option<Part>,
+        /// A description of the nodes, if another tool than the laboratory's master started them.
         awaited: Option<String>,
         node_program: Option<crate::manifest::NodeProgram>,
     }

@@ -58,7 +58,7 @@ impl Agent {
         Builder::from(config).start().await
     }
 
-    /// Starts an agent whose inputs and outputs pass through `hook`.
+    /// Starts an agent whose inputs and outputs pass through `hook`, an observer between the protocol and the socket.
     ///
     /// # Errors
     /// Fails like [`start`](Self::start).
@@ -106,6 +106,7 @@ impl Agent {
     /// Fails if the member is unknown.
     pub async fn generation(&self, member: &str) -> Result<u32, Error> {
         let member = member.to_owned();
+        // `origin` pairs the member's address with its current generation.
         let prefer_live = true;
         self.with(move |driver| Ok(driver.origin(driver.find_member(&member, prefer_live)?).generation))
             .await?
@@ -185,8 +186,8 @@ impl Agent {
         Ok(())
     }
 
-    /// Waits until the agent has ended and written its last snapshot. A timeout is ignored: a leaving agent has already
-    /// sent the first round of its announcement, so little is lost.
+    /// Waits until the agent has ended and written its last snapshot, the state from which a restart restores it. A
+    /// timeout is ignored: a leaving agent has already sent the first round of its announcement, so little is lost.
     pub(crate) async fn wait_until_ended(mut self) {
         let _ = timeout(SHUTDOWN_TIMEOUT, self.ended.changed()).await;
     }

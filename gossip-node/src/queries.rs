@@ -85,6 +85,7 @@ type AnswerResult = Result<Bytes, String>;
 pub(crate) enum QueryReply {
     /// The member with this name has received the query. If receipts were asked for, one precedes each answer.
     Receipt(#[cfg_attr(not(feature = "serf"), allow(dead_code))] String),
+    /// An answer, with the address and the generation of the member that gave it.
     Answer(Answer, Origin),
     /// The member has answered a request with an error.
     Failure(String),
@@ -267,7 +268,9 @@ impl Driver {
         match query.filter(|(_, to, _)| addressees::is_addressed(to, &self.member_name(me), me)) {
             Some((name, ..)) if name == PING_QUERY => self.queries.pings.push(id),
             Some((name, to, payload)) => {
+                // A request is marked by a first addressee that no member can have as its name.
                 let is_request = to.first().is_some_and(|label| label == addressees::REQUEST_LABEL);
+                // The stamp holds the query's Lamport time, and tells the application whether the query is a request.
                 let stamp = Stamp { request: is_request, ..stamp };
                 let ends_at = self.wall_clock.now_ms() + respond_within.as_millis() as u64;
                 let line = self.append_stamped_line(id.origin, EventKind::Query { name, payload, ends_at }, stamp);

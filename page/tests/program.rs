@@ -51,7 +51,8 @@ impl PageProcess {
         self.request("GET", "/state", &self.address).json()
     }
 
-    /// Returns the members in the table of beliefs, each as its name and its true state.
+    /// Returns the members, each as its name and its true state. They come from the page's table of beliefs, which
+    /// compares that state with what the other nodes believe.
     fn members(&self) -> Value {
         self.state()["result"]["beliefs"]["members"].take()
     }
@@ -80,6 +81,7 @@ fn it_follows_the_latest_result_as_its_log_grows_and_is_replaced() {
             .join("records.jsonl")
     };
     fs::write(create_result("old"), MANIFEST).unwrap();
+    // With `--after`, the page shows nothing while the latest result is still the named one.
     let page = PageProcess::start(results.path(), &["--after", "old"]);
     assert_eq!(page.state()["result"], Value::Null);
     let log = create_result("new");

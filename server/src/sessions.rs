@@ -155,6 +155,7 @@ async fn run_session(
     };
     let _ = answer.send(Ok(outgoing));
 
+    // `end` resolves when the driver ends the session.
     loop {
         let message = tokio::select! {
             message = incoming.message() => message,

@@ -62,6 +62,7 @@ pub(crate) fn render_first_screen(study: &Study, supplement: &StudySupplement) -
     }
 
     out.push_str(&format!("{}\n", sentence::result_sentence(supplement)));
+    // The answer is shown only if the experiment measures how Hearsay's time grows with N.
     if answer::is_relevant(supplement) {
         out.push_str(&format!("{}\n", answer::TEXT));
     }

@@ -3,6 +3,8 @@
 //! A *task* is one stage of a job on one host, and an *order* is the message that tells the host to run it. Each host's
 //! orders count from 1, and `report_result` takes such a number. The last argument of `submit_exec` holds further keys
 //! of the job's only stage: `parallel` is how many hosts run at once, and `tolerate` is how many may fail.
+//!
+//! The first stage of `TWO_STAGE_JOB` runs on h1 and then on h2, and its second stage on all hosts.
 
 use control::model::job::State::{Canceled, Failed, Pending, Running, Successful};
 use control::session::Outcome;
@@ -23,6 +25,7 @@ fn a_stage_runs_when_the_one_before_has_succeeded() {
 
     world.report_result("h2", 1, Outcome::Successful);
     assert_eq!(world.stage_states(job), [Successful, Running]);
+    // `forget` tells the host that it may delete an order, because the server has saved its result.
     assert_eq!(world.take_sent("h1"), ["order 1", "forget 1", "order 2"]);
 }
 
@@ -68,6 +71,7 @@ fn a_stage_is_cancelled_if_an_earlier_one_fails_or_the_job_is_cancelled() {
     let cancelled = world.submit(TWO_STAGE_JOB).unwrap();
 
     world.report_result("h1", 1, Outcome::Failed);
+    // The test world cancels in the name of the user ivan.
     world.cancel(cancelled).unwrap();
 
     assert_eq!(

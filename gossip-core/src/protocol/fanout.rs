@@ -11,8 +11,8 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::config::Fanout;
 
-/// The rule that determines the fan-out, as it is written in files: `3`, `"growing"`, `"logarithmic"` or `{
-/// heavy-tail = 2.5 }`.
+/// The rule that determines the fan-out, as it is written in files: `3`, `"growing"`, `"logarithmic"` or
+/// `{ heavy-tail = 2.5 }`. A growing fan-out rises slowly with the number of members, from 2 at 64 to 6 at 10,000.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FanoutLaw(pub Fanout);
 

@@ -1,5 +1,6 @@
 //! Tests of giving a single node a keyring. A keyring requires a non-zero `Setup::life`, the number of this run of the
-//! node, because the node could otherwise use a nonce twice.
+//! node, because the node could otherwise use a nonce twice. A *sealed* datagram is encrypted, and a *plain* one is
+//! not. Addresses are numbers here, and the node has the address 1.
 
 use gossip_core::wire::{MAGIC, MAGIC_SEALED, SEALED_HEADER_LEN, TAG_LEN};
 use gossip_core::{Command, CommandError, Config, Input, InputError, Instant, Key, Keyring, Node, Plain, Setup, wire};

@@ -20,6 +20,7 @@ impl<A: Addresses> Checker<A> for Invariants {
 
     fn on_tick(&mut self, world: &World, nodes: &Nodes<'_, A>) -> Verdict {
         for observer in world.ids() {
+            // A node is missing here while its host is down.
             let Some(node) = nodes(observer) else { continue };
             node.check_invariants();
 

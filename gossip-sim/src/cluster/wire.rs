@@ -46,6 +46,8 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
             let mut answered = false;
             while let Some(event) = node.poll_event() {
                 self.observer.on_event(now, id, &event);
+                // The simulated application gives `host.answer` to every query, and responds to those messages that are
+                // requests of the simulated traffic.
                 match (&event, &host.answer) {
                     (Event::Left, _) => host.has_left = true,
                     (Event::Query { id: query, .. }, Some(answer)) => {
@@ -98,6 +100,7 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         let address = sender.address;
         let (_, number) = sender.last_sent;
         let draw_key = DrawKey { from, to, at: self.now, number };
+        // The network may corrupt or truncate the datagram. The key determines its random decisions.
         let len = self.network.damage(&self.seeds, draw_key, &mut self.buffer[..len]);
         self.stats.duplicated += u64::from(copy_delay.is_some());
 

@@ -5,6 +5,9 @@
 //! so they execute in parallel. The finished log lists them in the order of the plan, so it depends neither on the
 //! number of threads nor on interruptions.
 //!
+//! The `conductor` directs one run, and `pool` distributes the runs among threads. `measure` simulates a plan without
+//! writing records, and `memory` estimates how much memory its runs need.
+//!
 //! # Time in the log
 //! Each run begins at virtual time zero. In the log, each run gets its own interval of time, as long as the longest
 //! possible run, so that runs do not overlap. Differences between timestamps are therefore meaningful only within one

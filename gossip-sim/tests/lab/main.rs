@@ -1,5 +1,9 @@
 //! Tests the laboratory's commands by running the program `gossip-sim` as a process. This file has the helpers that the
 //! test modules share.
+//!
+//! `answer` tests the commands `rounds` and `ladder`, and `extended` the newer keys of plans. The *gate* compares a
+//! plan's results with a stored table. `inputs` tests awkward input files, `script` the shell scripts in `experiments`,
+//! `sweeps` resumed and split plans, and `timelines` the timing of faults.
 
 mod answer;
 mod extended;

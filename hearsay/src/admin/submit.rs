@@ -2,6 +2,9 @@
 //!
 //! Commands that start other work, such as updates, also send their requests through this module. Each request carries
 //! an idempotency key, so that it can be retried without starting anything twice.
+//!
+//! `Error::Lost` means that the response did not arrive, so the request may have taken effect. `Error::Outdated` means
+//! that the server is too old to know the request.
 
 use std::time::{Duration, Instant};
 
@@ -71,6 +74,7 @@ impl SubmitFlags {
         }
 
         if detach {
+            // The modes of the copies are not known yet, so the warning is a general one.
             private_files.iter().for_each(PrivateFile::warn_in_advance);
             return if json {
                 output::print_json(&text)

@@ -101,14 +101,15 @@ async fn sweep_store(
         place.record(&context.database).await?;
     }
 
-    // Unknown homes are deleted only from SQLite, because a PostgreSQL database may also be another provider's
-    // `--series`.
+    // Unknown homes are deleted only from SQLite, because a PostgreSQL database may also be the history store
+    // (`--series`) of another provider.
     let sql = &context.database.0;
     if place.is_none() && sql.is_sqlite() && !unknown_homes.is_empty() {
         for id in std::mem::take(&mut unknown_homes) {
             store.erase(&id).await?;
             info!("deleted the history that was left of the deleted home {id}");
         }
+        // This removes the remains of the deleted rows from SQLite's files. Only a small database is rewritten for it.
         sql.scrub(VacuumPolicy::IfSmall).await?;
     }
 

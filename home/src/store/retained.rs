@@ -67,6 +67,7 @@ pub(super) fn save(
                 .prepare_cached("DELETE FROM retained WHERE topic = ?1")?
                 .execute([topic])?;
         } else {
+            // The columns are `topic`, `payload` and `properties`, which holds JSON.
             let sql =
                 "INSERT INTO retained VALUES (?1, ?2, ?3) ON CONFLICT DO UPDATE SET payload = ?2, properties = ?3";
             let json = properties

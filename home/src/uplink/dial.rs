@@ -92,7 +92,8 @@ pub(crate) async fn run<T: From<UplinkEvent>>(token: Token, events: mpsc::Sender
     }
 }
 
-/// Returns the advice that accompanies a connection error in the log.
+/// Returns the advice that accompanies a connection error in the log. Unless it comes from the operating system,
+/// `PermissionDenied` means that the broker has refused the login, and `AlreadyExists` that it has refused the client.
 fn remedy(error: &io::Error) -> &'static str {
     match error.kind() {
         _ if error.raw_os_error().is_some() => "Check the network and --provider",

@@ -4,6 +4,9 @@
 //!
 //! The provider is a single process with SQLite. `home/check.sh roles` covers separate processes with external
 //! databases.
+//!
+//! `add_household("a")` starts a module with the devices `a-lamp` and `a-meter`. `provider.api(module)` is a client of
+//! the provider with the key of that module's owner. `switch_on` takes the id of the new command, and then the lamp.
 
 use std::time::{Duration, Instant};
 
@@ -394,6 +397,7 @@ fn a_deleted_home_leaves_nothing_to_the_next_one_with_its_name() {
     provider
         .operator
         .expect(409, "POST", "/api/homes", &json!({ "name": "a" }));
+    // The first argument is the field that the refusal must name.
     provider.operator.assert_refuses(
         "region",
         "POST",

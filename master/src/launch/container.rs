@@ -26,7 +26,7 @@ pub(super) async fn run_host(
     signals: &mut Signals,
 ) -> Result<(), LaunchError> {
     let request = job.request;
-    // The released form of a plan is its `Plan`, without the `extensions`, which are the keys that were added later.
+    // `as_released` gives the plan without its `extensions`, which are the keys that were added later.
     let plan = job.plan.as_released();
     let system_error = |what| move |error| LaunchError::System(what, error);
 
@@ -54,6 +54,7 @@ pub(super) async fn run_host(
         ("--instance", request.instance.as_str().to_owned()),
         ("--subnet", request.subnet.to_string()),
         ("--owner", format!("{user}:{group}")),
+        // This says whether faults are injected in the nodes or in the network, unless a fault states its own place.
         ("--place", job.plan.extensions.place.to_string()),
     ];
     if let Some(folder) = &resume {
@@ -72,6 +73,7 @@ pub(super) async fn run_host(
     let launch = host::Launch {
         instance: request.instance.clone(),
         subnet: request.subnet,
+        // This is the network interface that carries the nodes' network, if the user has chosen one.
         parent: request.parent.clone(),
         node_program: find_agent(&request.node_program)?,
         master_program: std::env::current_exe().map_err(system_error("find the master's own program"))?,

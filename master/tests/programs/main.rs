@@ -4,6 +4,10 @@
 //! The tests mostly wait, so they run concurrently. Each has its own instance name (`--instance`), from which the
 //! master derives its addresses. This keeps the tests apart from each other, and from an experiment on the same
 //! machine.
+//!
+//! Among the modules, `collector` tests the master's side of the nodes' control connections, and `engines` the choice
+//! of a Docker engine. `standby` tests nodes that another tool starts, `sweeps` repeated, resumed and split runs, and
+//! `timelines` faults that end or repeat.
 
 mod application;
 mod collector;
@@ -39,6 +43,9 @@ const MASTER_PROGRAM: &str = env!("CARGO_BIN_EXE_gossip-master");
 const START_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A short plan with three events at each of two cluster sizes. Tests change the sizes by replacing `3, 5`.
+///
+/// In a plan, `quiet` is the time after an event's start in which no records are collected, and `limit` the time in
+/// which the event must reach all nodes. `idle` is the time before the first event.
 const PLAN: &str = "name = \"short\"\n[cluster]\nsizes = [3, 5]\n[protocol]\npreset = \"local\"\n\
                     [events]\ncount = 3\nquiet = \"300ms\"\nlimit = \"20s\"\nidle = \"200ms\"\n";
 
@@ -280,7 +287,8 @@ fn replay_recordings(fixture: &ExperimentFixture) -> BTreeMap<String, End> {
     files.iter().map(play).collect()
 }
 
-/// Returns what `replay_recordings` yields for `count` nodes that each ran once and exited regularly.
+/// Returns what `replay_recordings` yields for `count` nodes that each ran once and exited regularly. A recording is
+/// named after its node and the number of the life.
 fn regular_ends(count: usize) -> BTreeMap<String, End> {
     (1..=count)
         .map(|number| (format!("n{number:03}.1.rec"), End::Regular))
@@ -442,6 +450,7 @@ fn containers_run_a_plan_to_its_end_and_leave_nothing() {
     }
 
     let fixture = ExperimentFixture::new("dk", PLAN);
+    // The guard has the images that the master builds removed afterwards. The test has no further images.
     let _images = ImageGuard::new(&fixture, &[]);
     let output = fixture
         .master("docker")

@@ -42,7 +42,8 @@ impl<'a> Participants<'a> {
         [&self.members[..], &self.informed].concat()
     }
 
-    /// Returns the stage in which all hosts store the new files and install the software.
+    /// Returns the stage in which all hosts store the new files and install the software. Its role is empty, because
+    /// the step covers all roles of a host.
     pub(super) fn prepare_stage(&self) -> StageHosts {
         verb_stage(
             self.operation,
@@ -106,6 +107,7 @@ impl<'a> Participants<'a> {
             let in_role: Vec<&Member> = members.iter().copied().filter(|member| member.role == role).collect();
             let is_new = |member: &&Member| !member.initialised || (*kind == Kind::Start && manner.force);
             let to_initialise: Vec<&Member> = in_role.iter().copied().filter(is_new).collect();
+            // `Replace` also restarts a member that runs with other files, and `Await` waits until it is healthy.
             let start = if *kind == Kind::Add { Verb::Replace } else { Verb::Start };
             [
                 self.stages_by_role(Verb::Init, &to_initialise),
@@ -140,6 +142,7 @@ impl<'a> Participants<'a> {
         stages.extend(self.stages_by_role(Verb::Repair, members));
         stages.extend(self.stages_in_pass(Verb::Repair, Pass::Slow, &with_current_agent));
 
+        // `Pass::Followers` changes only the members whose `leader.sh` says that they do not lead.
         for role in role_names(self.operation) {
             for (pass, members) in [(Pass::All, &rest), (Pass::Followers, &may_lead)] {
                 let in_role: Vec<&Member> = members.iter().copied().filter(|member| member.role == role).collect();
@@ -188,6 +191,7 @@ pub(super) fn rollback_stages(operation: &Operation, debts: &[&Debt]) -> Vec<Sta
         (stage, hosts)
     };
 
+    // `UndoFailed` restores only the unhealthy members, without waiting, and `Undo` then restores the rest.
     let verbs = [Verb::Rotate, Verb::UndoFailed, Verb::Undo, Verb::Settle];
     let stages = verbs
         .into_iter()

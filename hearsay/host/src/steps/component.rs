@@ -101,7 +101,8 @@ impl ComponentFolder {
         self.path.with_file_name(".recovery")
     }
 
-    /// Returns the path of the lock that a step holds if it found this component consistent.
+    /// Returns the path of the lock that a step holds if it found this component consistent, which means that no
+    /// earlier step was interrupted.
     pub(super) fn change_lock(&self) -> PathBuf {
         self.state_file("changing")
     }
@@ -181,6 +182,7 @@ fn read_record(path: &Path) -> Result<Option<Record>, String> {
         return Ok(None);
     };
 
+    // `FORMAT_WITH_OPTIONS` is the newest version of the record format that this agent knows.
     let format = json["format"].as_u64();
     if format.is_some_and(|format| format > FORMAT_WITH_OPTIONS.into()) {
         return Err(format!(

@@ -114,6 +114,8 @@ fn extract_entry(entry: &mut Entry<'_, impl Read>, tree: &mut Tree<'_>) -> io::R
                 modified,
             };
 
+            // A sparse file in the pax format is described by extension fields. The archive stores only its `parts`,
+            // the ranges between the holes, which are given as offset and length.
             let fields = entry.pax_extensions()?.into_iter().flatten().flatten();
             match sparse::SparseHeader::read(fields.map(|field| (field.key_bytes(), field.value_bytes())))? {
                 Some(header) => {

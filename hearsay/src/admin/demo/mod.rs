@@ -336,6 +336,7 @@ impl Demo {
     /// Returns the join token with which a host enrols. A host that has run before keeps its saved token, because
     /// enrolling with a new one would stop its running commands.
     async fn join_token(&self, client: &Client, host: &str) -> Result<String, Error> {
+        // The host's agent saves its join token in this file.
         let file = self.folder.join(host).join("server");
         let unreadable = |error: io::Error| {
             Error::Failed(format!(

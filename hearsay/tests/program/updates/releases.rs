@@ -145,6 +145,7 @@ fn sync_brings_lagging_and_new_hosts_to_the_latest_release_with_its_checks() {
     let check = format!("test ! -e {}$HEARSAY_HOST.sick", fleet.demo.0.path("").display());
     fleet.update_on("h3", "web=10", &[]);
     fleet.update_on("h1", "web=2", &["--check", &check]);
+    // `--inherit` keeps the check of the host's former version.
     assert!(
         !fleet
             .update_on("h1", "web=3", &["--inherit", "--every", "1s"])

@@ -61,6 +61,7 @@ impl House {
         let value = series.value.clone();
         // The name of a vague alarm says too little, so its notification also names the point.
         let is_vague = description.has_vague_alarm();
+        // An alert's key is its kind, its device and its point. The point is empty except for an alarm.
         let (alert_key, summary) = match (description.alarm_name(), &value) {
             (Some(summary), _) => ((Alert::Alarm, device.clone(), point.clone()), summary.to_owned()),
             (None, level) => {
@@ -83,6 +84,7 @@ impl House {
             return;
         }
 
+        // These are the channels that want this kind of alert and have not had this one yet.
         let channels = self.channels.mark_alert_sent(&alert_key);
         if !channels.is_empty() {
             let title = self.device_title(&device);

@@ -8,6 +8,10 @@
 //!
 //! A *description* is the message in which a device announces its points. A point's *series* is its saved state, and a
 //! *reading* is a value in its history.
+//!
+//! Among the modules, `causes` tells the changes that commands cause from those that happen at a device. `mirror` finds
+//! the changes that the provider (the service for access from outside) still lacks. `quota` reserves a part of a
+//! notification server's daily quota for alarms.
 
 mod alerts;
 mod causes;
@@ -110,6 +114,8 @@ pub struct House {
 impl House {
     /// Restores a home from its saved state. The new house is not connected to a broker.
     pub fn new(saved: SavedHouse, boot: u64, now: Now) -> Self {
+        // `prefixes` are further MQTT prefixes under which devices describe themselves, and `states` holds the progress
+        // of rules and notification channels.
         let SavedHouse {
             settings,
             prefixes,

@@ -50,6 +50,7 @@ pub(super) async fn save_artifact(
     account: &Account,
     sha256: &Digest,
 ) -> Result<(String, u32), Problem> {
+    // This fails if the artifact is unknown or the account may not use it. The string is the field to blame.
     app.check_artifact(account, sha256, "artifact").await?;
 
     let path = app.artifacts.path(sha256);

@@ -295,7 +295,8 @@ impl ClusterState {
     fn list_offsets(&mut self, node: i32, request: &kafka::ListOffsetsRequest) -> kafka::ListOffsetsResponse {
         let topic = &request.topics[0];
         let result = ListOffsetsPartitionResponse::default();
-        // The timestamp -2 asks for the earliest offset. The isolation level 0 includes uncommitted records.
+        // The timestamp -2 asks for the earliest offset. The isolation level 0 includes uncommitted records, whereas
+        // level 1 reads only up to the oldest open transaction (`stable_end`).
         let result = match (
             self.leader_log(node, &topic.name),
             topic.partitions[0].timestamp,

@@ -145,7 +145,8 @@ fn quoted_length(text: &str) -> Option<usize> {
     Some(at + 1)
 }
 
-/// Returns the path within `value_json`, if the template does nothing but print what is there.
+/// Returns the path within `value_json`, the variable that holds the message as JSON, if the template does nothing but
+/// print what is there.
 pub(super) fn printed_path(source: &str, tags: &[TemplateTag<'_>]) -> Option<Box<[PathStep]>> {
     let [tag] = tags else { return None };
     if source.trim_start().starts_with("{{") && source[tag.end..].trim().is_empty() {
