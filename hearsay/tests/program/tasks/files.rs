@@ -411,6 +411,7 @@ fn a_change_that_5318529_left_half_done_is_undone() {
             &format!("data/orders/{number}/order"),
             &serde_json::to_string(&order).unwrap(),
         );
+        // This file reserves disk space for the order's result.
         fixture
             .sandbox
             .write(&format!("data/orders/{number}/result.new"), &" ".repeat(4096));
