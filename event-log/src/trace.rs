@@ -50,7 +50,7 @@ impl Assembly {
         Self::with_first_line(path, serde_json::to_vec(manifest)?)
     }
 
-    /// Same as [`Self::create`], for a manifest with the extended keys.
+    /// Same as [`Self::create`], for a manifest with the newer keys that `Manifest` has no fields for.
     ///
     /// # Errors
     /// If the file exists already or cannot be written.
@@ -114,7 +114,7 @@ impl Assembly {
         self.replace_first_line(serde_json::to_vec(manifest)?)
     }
 
-    /// Same as [`Self::finish`], for a manifest with the extended keys.
+    /// Same as [`Self::finish`], for a manifest with the newer keys that `Manifest` has no fields for.
     ///
     /// # Errors
     /// If it does not fit into the reserved space, or cannot be written.

@@ -437,6 +437,7 @@ impl<'a> Reader<'a> {
             return Ok(None);
         };
         let len = u32::from_le_bytes([l0, l1, l2, l3]) as usize;
+        // `LIMIT` is the maximum size of an encoded value.
         if len > LIMIT {
             return Err(damaged);
         }

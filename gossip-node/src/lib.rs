@@ -7,6 +7,17 @@
 //!
 //! A [`Hook`] sees all inputs and outputs of the protocol. This lets the project's laboratory measure the same agent
 //! that applications run.
+//!
+//! Around the driver, `handle` is the channel to it, `network` moves datagrams, `paths` hides network address
+//! translation, and `news` reacts to the protocol's events. `frame` encodes names, tags and addressees. `calls` has the
+//! internal calls between agents, and `long` the long, reliable messages to one member.
+//!
+//! For applications, `publish` sends events and leaves the cluster, and `stamp` gives events their Lamport times.
+//! `history` is the log of what has happened, and `roster` lists the members as that log has reported them. `state`
+//! replicates each member's keys and values, and `sync` waits until the agent knows what the cluster knew.
+//!
+//! `departed` remembers the names of former members, and `prune` makes all members forget one. `memory` is a simulated
+//! network for tests, `wall` is the wall clock, and `pending` helps to build a `Stream` from a future.
 
 #![forbid(unsafe_code)]
 

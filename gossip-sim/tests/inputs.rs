@@ -137,6 +137,7 @@ fn a_different_output_is_found_at_its_input() {
     );
 
     let (_, recording) = Reader::new::<SocketAddr>(&bytes).unwrap();
+    // Unlike `play`, this goes on after the first difference, and returns that difference too.
     let (whole, first) = gossip_sim::inputs::replay::play_whole(&other, recording, &[], &mut ()).unwrap();
     assert_eq!(
         (whole.inputs, whole.end),
@@ -202,6 +203,7 @@ fn a_sealed_recording_needs_its_keys_and_its_trace_shows_what_was_sealed() {
 fn the_stored_recording_of_version_3_is_read_with_its_requests() {
     let mut recorded = RecordedNode::new(1, None);
     let now = Instant::from_millis(2);
+    // `Stamp` attaches a number to the next event, and `Flush` polls the members until they have the node's events.
     for request in [Request::Stamp { stamp: 7 }, Request::Flush] {
         recorded.recording.request(now, &request).unwrap();
         recorded.node.request(now, request).unwrap();
@@ -235,6 +237,7 @@ fn the_stored_recording_of_version_4_is_read_with_its_requests() {
     let mut recorded = RecordedNode::new(1, None);
     let now = Instant::from_millis(2);
     let member = SocketAddr::from(([10, 0, 0, 9], 7));
+    // The requests repeat a message between drivers, choose the members for the next query, and forget a member.
     let repeat = Request::RepeatService { to: member, payload: "call".into() };
     for request in [
         repeat,

@@ -60,6 +60,7 @@ fn open_blocking(place: &DatabaseLocation, start: StartConditions) -> Result<(St
         );
     }
 
+    // Rows are unreadable if the key with which they were encrypted is missing. They are listed by kind.
     let mut unreadable = store.find_unreadable().map_err(read_error)?;
     if let Some(erased) = unreadable.take_if(|_| start.erase_unreadable) {
         let job_ids = erased.rows.get("job").into_iter().flatten();

@@ -79,9 +79,11 @@ pub(super) fn add_section(supplement: &StudySupplement, page: &mut ReportPage) -
         .add("all know, ms", "all_know_ms", |row| {
             Cell::number(row.group.all_know_ms())
         })
+        // The page has this column only if a row has an interval.
         .add_if_any("95 % interval", "low_ms high_ms", |row| {
             Cell::maybe(row.group.confidence_interval(), range_cell)
         })
+        // The page shows "3 of 4", and the file has the two columns `unfinished` and `events`.
         .add("unfinished events", "unfinished events", |row| {
             Cell::part_of(row.group.unfinished_count(), row.group.events.curves.len())
         })

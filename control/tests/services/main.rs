@@ -7,6 +7,9 @@
 //! A request's `manner` holds its flags, such as `force`. An operation's `debts` are the members that it has yet to
 //! restore. `World::run_order` takes the index of a waiting step, and the number of accesses to its member after which
 //! the step is killed. `World::orders` lists the steps that wait to run on their hosts.
+//!
+//! The step `Change` restarts a member with its new files, and `Undo` reverts that. The second argument of `test_stack`
+//! lists the stacks that the new one depends on.
 
 mod chaos;
 mod machines;
@@ -195,6 +198,7 @@ fn a_rollback_waits_for_the_quorum_and_survives_the_server() {
         "abandon that with --force",
     );
 
+    // The server crashes, and continues from its tables.
     world.restart();
     world.machines.member_mut("zk", "h3").is_broken = false;
     world.run_until(|world| world.operations[&id].state == RolledBack);

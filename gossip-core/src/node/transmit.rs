@@ -169,6 +169,7 @@ impl<A: Address> Node<A> {
                 continue;
             }
 
+            // `routes` lead through a third member to the members that do not respond directly.
             if !self.routes.is_empty() || matches!(content, MessageContent::Detour { .. }) {
                 let Some(routed) = self.route_message(now, buffer.len(), to, content) else {
                     self.counters.transmits_unencodable += 1;
@@ -248,6 +249,7 @@ impl<A: Address> Node<A> {
                 .encoder(buffer, &Message::Extension { kind, body: &body })
                 .map(Encoder::finish),
             MessageContent::Service(payload) => {
+                // The ping is not a probe, so it gets a random sequence number.
                 let seq = self.ping_token();
                 let mut encoder = self.encoder(buffer, &Message::Ping { seq })?;
                 encoder
@@ -306,6 +308,7 @@ impl<A: Address> Node<A> {
             encoder.push_extension(&self.progress_item());
         }
 
+        // A queue is settled if it is known to have nothing to offer.
         let may_have_news = !(self.updates.is_settled() && self.rumors.is_settled());
         if may_have_news {
             let is_call = matches!(message, Message::Gossip { .. });
@@ -367,6 +370,7 @@ impl<A: Address> Node<A> {
 
         if with_events {
             let reserved = if updates.is_empty() { 0 } else { encoder.room() / 2 };
+            // `held` is the time since this node received the event.
             rumors.offer(now, |rumor, transmissions, held| {
                 if encoder.room() < reserved + ITEM_LEN_MIN {
                     return OfferOutcome::Full;
@@ -449,7 +453,7 @@ impl<A: Address> Node<A> {
         cursor.event_datagrams += usize::from(cursor.event_slot > 0);
 
         // The list continues only if this datagram took an item, or a buffer too short for any item would be retried
-        // forever.
+        // forever. It also ends early if enough datagrams of events have been sent, as more would mostly be duplicates.
         if has_more && encoder.room() < room_before && !self.has_synced_enough(now, cursor.event_datagrams) {
             self.outbox.push_front(OutgoingMessage {
                 to,
@@ -612,6 +616,7 @@ impl<A: Address> Node<A> {
 impl<A> OutgoingMessage<A> {
     /// Returns true for a message of failure detection, without which this node or another would seem dead.
     pub(super) const fn is_failure_detection(&self) -> bool {
+        // `Prove` asks a node that is not a live member to show that it receives datagrams at its address.
         use Message::{Ack, Nack, Ping, PingReq, Prove};
         matches!(
             self.content,
@@ -632,6 +637,7 @@ fn update_about<'a, A: Address>(members: &'a Members<A>, detector: &FailureDetec
         } else {
             row.claim()
         },
+        // An accuser is a member that raised or confirmed the suspicion.
         accuser: detector.suspicions.get(&slot).map(Suspicion::next_accuser),
         metadata: stated_metadata(members, slot).filter(|_| row.state == MemberState::Alive),
     }

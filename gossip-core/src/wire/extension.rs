@@ -2,7 +2,7 @@
 //! relaying. Nodes of version 1 skip them.
 //!
 //! In the layout below, `v` marks a varint. A *life* is one run of a node, and a *hole* is a range of event numbers
-//! that a member lacks.
+//! that a member lacks. A *rumor* is the item that carries an event.
 //!
 //! ```text
 //!  items: tag, length v, then

@@ -14,7 +14,7 @@ use crate::{Config, file};
 /// The place where an agent keeps its keys.
 #[derive(Debug, Clone)]
 pub(super) enum KeyStore {
-    /// A key file, and the policy for its permissions.
+    /// A key file, and the policy for its permissions. With `Trusted`, the file must be private.
     File(PathBuf, AllowedReaders),
     /// The key from Serf's setting `encrypt_key`, and the file in the data folder that supersedes it after a change.
     /// The file is named after the key's fingerprint, so that a different `encrypt_key` takes effect again.

@@ -1,4 +1,6 @@
 //! Tests where the HTTP API listens: how it treats the file of its Unix socket, and that it requires a token over TCP.
+//!
+//! The second argument of `TestNode::start` lists the nodes to join through.
 
 use std::os::unix::fs::PermissionsExt as _;
 use std::os::unix::net::UnixListener;
@@ -49,11 +51,13 @@ async fn tcp_needs_the_token_for_routes_of_the_program_too() {
     let node = TestNode::start("n1", &[]).await;
     let mut listen = Listen::new(node.socket.with_extension("two"));
     listen.http = Some("127.0.0.1:0".parse().unwrap());
+    // `at` names the field that the error blames.
     let reload = post(async || Problem::new(400, "not valid", "line 3").at("bind"));
     let server = http::serve(&node.agent, listen, Router::new().route("/api/reload", reload))
         .await
         .unwrap();
 
+    // The URL of the agent's web page has the form `http://ADDRESS/#TOKEN`.
     let (address, token) = server
         .page()
         .unwrap()

@@ -52,6 +52,7 @@ impl SerfCluster {
             let (agent, events) = runtime.block_on(Agent::start(config)).unwrap();
             runtime.spawn(answer_queries(agent.clone(), events, format!("n{number}")));
 
+            // Clients may manage the encryption keys, although the server has no token.
             let mut access = Access::default();
             access.keys_without_token = true;
             let server = runtime.block_on(serve_with(&agent, ANY_LOCAL_PORT, access)).unwrap();

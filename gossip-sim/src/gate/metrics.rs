@@ -57,6 +57,7 @@ pub(super) const METRICS: [Metric; 10] = [
             0.05,
         )
     },
+    // An event is incomplete if any node lacked it when the wait for it ended.
     count_metric("incomplete_events", "incomplete events", Aggregation::Losses, 0.0),
     time_metric(
         "awake_half_know_ms",
@@ -83,6 +84,7 @@ pub(super) const METRICS: [Metric; 10] = [
         Aggregation::Mean,
         0.1,
     ),
+    // This counts how often a node declared a running node dead.
     count_metric("false_deaths", "false deaths", Aggregation::Sum, 0.1),
 ];
 /// The number of metrics that every table has. They come first in `METRICS`.

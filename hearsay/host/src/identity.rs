@@ -9,7 +9,7 @@
 //! address    the server's present address, if it is not that of the enrolment
 //! keyring    key of the gossip network, as the server sent it
 //! machine    identity of the machine, if /etc/machine-id does not serve
-//! ssh        the way to the machine, if it is a host by SSH. Its runners take turns with the locks `login.N`
+//! ssh        the way to the machine, if it is a host by SSH. Its tasks take turns with the locks `login.N`
 //! orders/    a folder for each order, which is a task from the server (see `control/src/host/orders.rs`)
 //! ```
 
@@ -158,6 +158,7 @@ impl HostIdentity {
             // enrolment stays in `server` until the new one is granted.
             write(&pending_file, &serde_json::to_vec(&saved).map_err(Error::failed)?).map_err(failed)?;
 
+            // The stored orders are opened only to learn the highest order number that this host has accepted.
             let (orders, _) = Orders::open(Machine, &data).map_err(failed)?;
             let machine = resolve_machine_id(&data, machine_id(&data).await?)?;
             let last_order = orders.last();

@@ -2,6 +2,9 @@
 //! connection to an existing broker.
 //!
 //! Both kinds of link send the same `LinkEvent`s to the *driver*, the thread that owns the home's state and database.
+//!
+//! `connection` is the MQTT client. `retained` keeps the embedded broker's retained messages, and `properties` their
+//! MQTT 5 properties.
 
 pub(crate) mod connection;
 pub(crate) mod embedded;

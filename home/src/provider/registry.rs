@@ -75,6 +75,7 @@ pub(super) async fn edit_settings<T>(
 
         let home = &caller.home;
         let settings = &caller.settings;
+        // The final `None` says that this change loses no entries that would have to be kept for recovery.
         match context
             .database
             .save_settings(home, settings, &settings.to_json()?, None)
@@ -197,6 +198,7 @@ pub(super) async fn on_live(
     }
 
     let (old_marker, mut catalog) = context.database.catalog(&home).await?;
+    // `live.catalog` is the number of the last earlier message that changed the descriptions.
     // Changes apply only in order. A repeat is ignored, and after a gap the collector asks the module for everything.
     if old_marker.position_of(&live, live.catalog) != MessagePosition::Next {
         return Ok(refusal);
@@ -233,6 +235,7 @@ async fn reconcile_settings(
         return Ok(None);
     };
     let stored = context.database.settings(name).await?.unwrap_or_default();
+    // Stored settings that nobody has edited may yield to the offered ones, whatever the versions.
     if offered.version <= stored.version && !stored.yields_to(&offered) {
         return Ok(None);
     }

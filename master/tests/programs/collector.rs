@@ -1,5 +1,8 @@
 //! Tests the collector, the part of the master that accepts the nodes' control connections, with peers that violate the
 //! protocol. The master sends orders over these TCP connections, and the nodes send reports.
+//!
+//! The order `Heal`, which ends a node's faults, and the report `Collected`, which confirms that all its records have
+//! been sent, stand for any order and any report.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -326,6 +329,7 @@ async fn hostile_peers_during_an_experiment_leave_warnings_and_nothing_else() {
     let event_count = 3;
     let plan = support::plan("[3]", event_count, "");
     let out = tempfile::tempdir().expect("a temporary folder");
+    // Without quirks, the mock nodes behave correctly.
     let cluster = support::MockCluster::new(support::Quirks::default());
     let (mut conductor, folder) = support::new_conductor(&plan, &cluster, out.path()).await;
 

@@ -67,7 +67,7 @@ impl Store {
         Ok(Some(SavedJob { job, stages, tasks }))
     }
 
-    /// Returns a job without its stages.
+    /// Returns a job without its stages. An erased job keeps a row with `is_removed` set, and counts as missing.
     pub(crate) fn job_row(&self, id: JobId) -> Result<Option<Job>> {
         let sql = format!("SELECT {JOB_COLUMNS} FROM job WHERE id = ?1 AND is_removed = 0");
         let Some(job) = self.query_one(&sql, params![sql_int(id)], rows::read_job)? else {

@@ -29,6 +29,7 @@ impl LogChecker {
     /// length of the output as the host reported it.
     pub(in super::super) fn check_complete(&self, task: &str, log: &TaskLog, length: u64) -> Verdict {
         let may_be_lost = self.0.contains(task);
+        // `None` stands for a byte that the server's log lacks.
         for (offset, &byte) in log.bytes.iter().enumerate() {
             match byte {
                 None if may_be_lost => {}

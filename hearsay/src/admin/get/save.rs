@@ -96,6 +96,7 @@ impl DownloadFolder {
         let cannot_write = |error: io::Error| Error::Failed(format!("cannot write {path}: {error}"));
 
         let mut partial = None::<PartialDownload>;
+        // This tracks for how long the download has been failing. Any progress ends the outage.
         let mut outage = TransferOutage::default();
         let partial = loop {
             let attempt = async {

@@ -155,6 +155,7 @@ fn a_pinned_login_survives_renewals_and_accepts_no_stranger() {
     );
 
     let token = site.run_ok("login", &["token", "add"]);
+    // The output is a login file with the same keys as in release 0.1.1, whose commit is 5318529.
     let keys: Vec<_> = token.lines().filter_map(|line| line.split(' ').next()).collect();
     assert_eq!(
         keys,

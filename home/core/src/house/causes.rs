@@ -116,6 +116,7 @@ impl House {
             let mut awaited = encoded.clone();
             awaited.expected = value;
             awaited.messages = Vec::new();
+            // A command for the value that the point has already changes nothing, so it passes on no chain of rules.
             let is_change = point
                 .series
                 .value

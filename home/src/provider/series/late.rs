@@ -91,6 +91,7 @@ impl LateDetector {
 /// summaries.
 async fn ends_with_summaries(store: &dyn HistoryStore, home: &str) -> Result<BTreeMap<SeriesName, i64>, Problem> {
     let mut ends = store.series_ends(home).await?;
+    // `None` selects all points. `until` is the exclusive end of the time that a point's summaries cover.
     for (name, progress) in store.progress(home, None).await? {
         let end = ends.entry(name).or_default();
         *end = progress.until.max(*end);
@@ -106,7 +107,7 @@ pub(super) async fn save(
     batch: &ReadingsBatch,
     names: BTreeSet<SeriesName>,
 ) -> Result<(), Problem> {
-    // The readings that are already stored must enter the summaries first.
+    // The readings that are already stored must enter the summaries first, up to any time (`i64::MAX`).
     let mut ends = keeper.store.series_ends(&home.id).await?;
     ends.retain(|name, _| names.contains(name));
     keeper.summarise(home, &ends, i64::MAX).await?;

@@ -61,8 +61,10 @@ struct OperationBody {
     host: Option<String>,
     old: Option<String>,
     new: Option<String>,
+    /// The time within which a member must be healthy after its start, or safe to stop.
     #[serde(with = "duration::option")]
     ready: Option<Duration>,
+    /// The time for which a member must then stay healthy.
     #[serde(with = "duration::option")]
     soak: Option<Duration>,
     #[serde(with = "duration::option")]
@@ -339,6 +341,7 @@ impl OperationCall {
 
     /// Compares the draft with the service's current deployment, without storing anything.
     async fn preview(&self, draft: Draft) -> Result<OperationPreview, Problem> {
+        // `based_on` is the service before the operation, unless it is being added.
         let path = draft
             .based_on
             .as_ref()
@@ -360,6 +363,7 @@ impl OperationCall {
             let before =
                 fingerprints.and_then(|fingerprints| fingerprints.get(&member_key(&member.host, &member.role)));
             let changed = before.is_none_or(|before| before != member.release.fingerprint.as_str());
+            // After a promotion, `release.role` is the member's role, while `role` still names its folder.
             let role = member.release.role.as_ref().unwrap_or(&member.role).clone();
             PlannedMember { host: member.host.clone(), role, changed }
         });

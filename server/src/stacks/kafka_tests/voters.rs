@@ -60,6 +60,7 @@ fn a_controller_does_not_stop_beside_a_dead_one_whose_last_fetch_is_recent() {
     );
 
     let (dead, _connection) = closed_port();
+    // The arguments are the ports of the controllers 1 to 3, and the ID of the one whose script runs.
     Member::controller_among([node.port; 3], 1).expect("safe", 0, "");
     Member::controller_among([node.port, node.port, dead], 1).expect("safe", 1, "1 others keep up");
 }
@@ -88,6 +89,7 @@ fn an_emptied_controller_that_only_observes_names_the_steps_of_its_repair() {
 #[test]
 fn the_port_of_a_controller_cannot_change_once_the_metadata_log_has_it() {
     let (controller, node) = formatted_controller();
+    // The stub of `java` runs the text in this file.
     controller.write("path/java.body", r#"echo 'openjdk version "17.0.15"'"#);
 
     let files = std::fs::read_to_string(controller.path("config/env")).unwrap();
