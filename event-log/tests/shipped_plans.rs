@@ -88,7 +88,8 @@ fn every_plan_of_the_repository_is_good_and_asks_a_question() {
     }
 }
 
-/// The plans in the folder `answer` ask, for each strategy, how the time to inform all nodes grows with their number.
+/// The plans in the folder `answer` ask, for each strategy, how the time to inform all nodes grows with their number
+/// and with the loss of datagrams.
 #[test]
 fn the_plans_of_the_answer_have_the_events_that_their_tests_need() {
     let plans = plans_in("../experiments/plans/answer");

@@ -203,7 +203,7 @@ impl Scan {
 
 /// A patch that a user asks for. The fields are those of [`Choice`] and of [`NewUpdate`].
 // `canary` is the number of hosts that install first. A host must be healthy within `ready`, and stay so for `soak`.
-// `check` is a shell command that succeeds while it is healthy. `previous` holds the files of the installed packages,
+// `check` is a shell command that succeeds on a healthy host. `previous` holds the files of the installed packages,
 // for a rollback. With `skip_absent`, hosts that are not connected are left out instead of preventing the patch.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]

@@ -160,7 +160,7 @@ impl Step {
     /// of that key.
     pub(crate) fn required_level(&self) -> (&'static str, u64) {
         match self {
-            // The newer fields and options are those in use that an older agent does not know.
+            // A step needs a higher level if it uses *newer* fields or options, which an older agent does not know.
             Self::Prepare(_, release) if release.newer_fields().is_empty() => ("steps", LEVEL),
             Self::Prepare(..) | Self::Scan(_) => ("updates", release::LEVEL),
             Self::Put(put) if put.has_newer_options() => ("files", transfer::LEVEL),

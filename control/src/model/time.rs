@@ -35,8 +35,8 @@ impl fmt::Display for Time {
         let second_of_day = self.0 / 1000 % 86_400;
 
         // The date is computed from the days since 1 March of the year 0, so that a leap day is the last day of its
-        // year. That day was 719,468 days before 1970. The calendar repeats every 400 years (146,097 days). The
-        // divisions by 1460, 36,524 and 146,096 remove the leap days of the periods of 4, 100 and 400 years.
+        // year. The count starts 719,468 days before 1970. The calendar repeats every 400 years (146,097 days). The
+        // divisions by 1460, 36,524 and 146,096 correct for the leap year rules of 4, 100 and 400 years.
         let days = days + 719_468;
         let cycle = days / 146_097;
         let day_of_cycle = days % 146_097;

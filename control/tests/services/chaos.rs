@@ -95,7 +95,7 @@ fn all_members_end_with_the_current_version_or_are_named() {
             operation.state != State::Inconsistent,
             "seed {seed}"
         );
-        // `versions` has one character for each host: the settings version that it runs, or `-` if it runs none.
+        // `versions` has one character for each member: the settings version that it runs, or `-` if it runs none.
         for (host, version) in HOSTS.iter().zip(world.versions("zk").chars()) {
             let is_named = operation.debts.iter().any(|debt| debt.host == *host);
             assert!(

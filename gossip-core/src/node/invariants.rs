@@ -1,7 +1,7 @@
 //! Checks the invariants of a node's state. Tests, fuzzers and simulators use this (feature `check`).
 //!
-//! A *slot* is an index into the member table. A *tombstone* is the timer that forgets a member which is dead or has
-//! left. `rumors` is the store of events, and `awareness` is the node's local health score.
+//! A *slot* is an index into the member table. A *tombstone* is the row of a member that is dead or has left, which a
+//! timer removes later. `rumors` is the store of events, and `awareness` is the node's local health score.
 
 use alloc::vec::Vec;
 

@@ -4,7 +4,7 @@
 //! A *claim* is an incarnation and a state of a member. A *slot* is an index into the member table, and a *life* is one
 //! run of a node. A *tombstone* is the row of a member that is dead or has left, which a timer removes later.
 //!
-//! `life_of` returns the number of restarts that an incarnation shows. `is_current_release` is false only while the
+//! `life_of` returns the life to which an incarnation belongs. `is_current_release` is false only while the
 //! node emulates release 0.1.2 or earlier, for old recordings and simulations.
 
 use alloc::vec::Vec;

@@ -159,7 +159,7 @@ impl<A: Address> Node<A> {
     /// Handles a live member's request to pass a message on to another member.
     pub(super) fn on_relay(&mut self, from: A, relay: Relay<'_, A>) {
         // A message must not wait at this node, because the ages of events and the uptimes in it would become wrong. It
-        // may wait under the rate limit, and may have waited unread if this node's process has just stalled.
+        // would wait under the rate limit, and it may have waited unread if this node's process has just stalled.
         let can_forward = !self.is_rate_limited() && self.detector.stall.input_delayed_since().is_none();
         // A node that allows both encrypted and plain datagrams could reveal secrets, or vouch for a forgery.
         #[cfg(feature = "keyring")]

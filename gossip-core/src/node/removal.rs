@@ -66,9 +66,9 @@ impl<A: Address> Node<A> {
         self.counters.updates_applied += 1;
 
         let addr = self.members.row(slot).addr;
-        // This is false only for a node that emulates wire version 1.
+        // A node keeps contacting dead members indefinitely, but a removed one only for a while. A node that emulates
+        // wire version 1 has no such limit.
         if self.speaks_wire_v2() {
-            // This node keeps contacting dead members indefinitely, but a removed one only for a while.
             self.former_members.limit_calls(&addr);
         }
 

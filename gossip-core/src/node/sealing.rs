@@ -2,7 +2,7 @@
 //! is in [`crate::wire::sealed`].
 //!
 //! A *life* is one run of a node. Its random number, the *session*, forms part of each nonce together with a counter.
-//! `life_of` returns the number of restarts that an incarnation shows. A *plain* datagram is not encrypted.
+//! `life_of` returns the life to which an incarnation belongs. A *plain* datagram is not encrypted.
 //!
 //! The keyring's `Plain` setting says whether plain datagrams are `Sent` (and accepted), only `Accepted`, or `Refused`.
 //! The *replay windows* remember each sender's session and counters, so that a repeated datagram is refused.

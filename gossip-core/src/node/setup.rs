@@ -157,7 +157,6 @@ impl<A: Address> Node<A> {
         members.changes_mut().set_max(config.changes_max);
         members.set_name_index(config.name_index);
 
-        // The fields are documented at the definition of `Node`.
         let mut node = Self {
             phase: NodePhase::Alone,
             awaits_first_contact: true,

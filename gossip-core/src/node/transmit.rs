@@ -4,9 +4,9 @@
 //! knowledge. Most messages are filled up with *news*: the membership updates and events that are still to be gossiped.
 //!
 //! A *rumor* is a stored or transmitted event, and a *claim* is a member's incarnation and state. To *seal* a datagram
-//! is to encrypt it. A *life* is one run of a node, and `life_of` returns the restarts that an incarnation shows. The
+//! is to encrypt it. A *life* is one run of a node, and `life_of` returns the life that an incarnation is part of. The
 //! *driver* is the program that does the node's IO. For old recordings and simulations, a node can emulate release
-//! 0.1.2 or earlier (`is_current_release` is false) and wire version 1 (`has_extensions` is false).
+//! 0.1.2 or earlier (`is_current_release` is false) and wire version 1 (`speaks_wire_v2` is false).
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -304,7 +304,7 @@ impl<A: Address> Node<A> {
             encoder.push(&Item::<A>::Coordinate(coordinates.own()));
         }
         if matches!(message, Message::Ping { .. } | Message::Ack { .. }) && self.log.floor() > 0 {
-            // The item states the log's floor, its oldest event, so the receiver learns which it can no longer get.
+            // The item tells the receiver the number below which this node no longer holds its own events.
             encoder.push_extension(&self.progress_item());
         }
 

@@ -54,7 +54,7 @@ impl<'a> MembershipEdit<'a> {
     }
 
     /// Returns the error message for a request that this version of the stack does not support. If the stack's
-    /// manifest has a format below 2, in which the roles' optional scripts do not run, it suggests a later version.
+    /// manifest has a format below 2, which runs no optional scripts, the message suggests a later version.
     fn unsupported_error(&self, field: &str, what: &str) -> String {
         let Manifest { name, version, format, .. } = self.manifest();
         let service = &self.service.name;

@@ -3,7 +3,7 @@
 //!
 //! None of these steps deletes data, and each can be repeated after it was killed. All IO goes through the member's
 //! [`Site`]. A step's `manner` holds the time limits and flags of its operation, and its `ticket` identifies that
-//! operation. `Site::process` fails unless the member's process is running.
+//! operation.
 
 use std::time::Duration;
 
@@ -94,7 +94,7 @@ impl<S: Site> ActiveMember<'_, S> {
         let release = self.prepared_with_current_secrets()?;
         let deadline = self.site.now() + self.step.manner.ready;
         while let Err(reason) = self.run_optional_script(Script::Admit, &release) {
-            // If the member has exited, that is saved as the result of its health check.
+            // `process` fails if the member has exited, which is then saved as the result of its health check.
             self.site
                 .process()
                 .inspect_err(|reason| self.save_verdict(&Err(reason.clone())))?;

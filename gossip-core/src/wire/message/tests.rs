@@ -419,7 +419,7 @@ proptest! {
             let items: Vec<_> = datagram.items.clone().collect();
             let mut again = encode(datagram.sender, &datagram.message, &items);
             // `encode` does not set the flag in the kind byte by which a sender asks for short answers.
-if datagram.wants_short {
+            if datagram.wants_short {
                 again[HEADER_LEN] |= WANTS_SHORT_BIT;
                 reseal(&mut again);
             }
