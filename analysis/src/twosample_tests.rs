@@ -13,7 +13,7 @@ use crate::stats::{rng, unit};
 const NEVER: f64 = f64::INFINITY;
 
 /// Returns the spread curve of an event that had to reach `expected` nodes, and reached nodes at these times in
-/// milliseconds. No other node received it, so `all_ms`, the times of all nodes of the cluster, are the same.
+/// milliseconds. No other node received it, so `all_ms`, which covers all nodes of the cluster, has the same times.
 fn curve(expected: usize, reached: &[f64]) -> Curve {
     Curve {
         event: 0,

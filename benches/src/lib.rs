@@ -127,7 +127,7 @@ pub fn settled_node(size: u32) -> Node<SocketAddr> {
     let mut index = 1;
     while index < size {
         let sender = Sender { incarnation: 0, digest: 0 };
-        // `Members` is the answer to a join, which lists the members of the cluster.
+        // A `Members` message answers a join, and lists members of the cluster.
         let (bytes, count) = datagram(sender, &Message::Members, (index..size).map(|index| update(index, 0)));
         node.handle(start, Input::Datagram { from: address(1), bytes: &bytes })
             .expect("a valid datagram");

@@ -2,7 +2,7 @@
 //! the time that a node spends in the cluster, from its start to its end.
 //!
 //! A line comes from a node, from the master that conducts the experiment, or from the reflector, which injects faults
-//! in the network. A *run* measures one *setting* of the plan (a named set of faults) at one cluster size.
+//! in the network. A *run* measures one *setting* (a named variant of the plan) at one cluster size.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;

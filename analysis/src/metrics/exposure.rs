@@ -133,7 +133,7 @@ pub(crate) fn applied_periods(experiment: &Experiment, run: &Run, fault: u32) ->
         // A fault that is applied in the network outlasts a restart of its node. The node is therefore identified by
         // its name, because its index in `stays` changes with each restart.
         let name = &experiment.stays[applied.node].name;
-        // A record is `active` if the fault began, and otherwise marks its end.
+        // An `active` record marks the beginning of the fault, and any other marks its end.
         if applied.active {
             periods.extend(open_starts.insert(name, *applied).map(unended_period));
         } else {

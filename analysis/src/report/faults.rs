@@ -2,7 +2,7 @@
 //! happened.
 //!
 //! The counts come from the *fault shim*, which injects faults inside each node, and from the *reflector*, which
-//! injects them in the network between the nodes. A datagram is *judged* when the shim checks it for faults.
+//! injects them in the network between the nodes. A datagram is *judged* when either of them checks it for faults.
 //! `StudySupplement` and its `LogExtras` hold what a `Study` lacks, such as the reflector's records and the number of
 //! events that spread while each fault was in effect.
 //!

@@ -5,9 +5,9 @@
 //!
 //! 1. `format` and `labels` turn numbers and runs into text, and `document` defines the blocks.
 //! 2. `sheet` builds tables, `html` and `markdown` render blocks, and `page` collects blocks and writes their files.
-//! 3. Most others add one section to the report of an experiment. At its top, `sentence` states the result in words,
-//!    `answer` says whether gossip can inform N nodes in O(log log N) rounds, and `sweep` shows a plan that varies one
-//!    key over several values.
+//! 3. Most others add one section to the report of an experiment. At the top of that report, `sentence` states the
+//!    result in words, `answer` says whether gossip can inform N nodes in O(log log N) rounds, and `sweep` shows the
+//!    results of a plan that varies one key over several values.
 //! 4. `sections` puts these in order, and `terminal` prints a summary of them.
 
 mod answer;

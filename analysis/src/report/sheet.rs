@@ -215,8 +215,8 @@ impl<T> SheetBuilder<T> {
     }
 }
 
-/// Returns the cell that names a run: its label on the page, and its index, cluster size and setting (the
-/// name of its set of faults) in the CSV file.
+/// Returns the cell that names a run: its label on the page, and its index, cluster size and setting (a named variant
+/// of the plan) in the CSV file.
 fn run_cell(study: &Study, run: &Run) -> Cell {
     Cell {
         shown: run_label(study, run),

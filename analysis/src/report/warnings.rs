@@ -53,7 +53,7 @@ pub(super) fn collect_warnings(study: &Study, supplement: &StudySupplement) -> V
         ));
     }
 
-    // The band is the range of the simulated clusters' times, against which the report checks the real ones.
+    // The band is the range in which 95 % of the simulated clusters lie. The report checks the real ones against it.
     if let Err(NoBandReason::Unusable(reason)) = &supplement.simulated {
         warnings.push(reason.clone());
     }

@@ -10,7 +10,7 @@
 //! ```
 //!
 //! The module `inside` has the functions that only the *fleet* uses, the layer above the engine that builds updates,
-//! services and batches from jobs. `items` supports batches. `tests/states/` has a test case for each rule.
+//! services and batches from jobs. `tests/states/` has a test case for each rule.
 
 mod api;
 mod hosts;

@@ -111,7 +111,7 @@ impl Engine {
 
         self.save_host(name);
         self.record_event(now, name, What::HostConnected, None, Some(name), String::new());
-        // A host with a session does not count as dead, whatever gossip says, so this stops that timer.
+        // A host with a session is not given up as dead, whatever gossip says, so this stops the host's timer.
         self.update_dead_timer(now, name);
 
         let open_orders = open_orders.into_iter().collect();

@@ -254,7 +254,7 @@ impl BatchRun {
         let next = number + 1;
         self.read_from = self.read_from.max(next);
         self.progress.next = next;
-        // `fresh` is the number from which on no item has ever started, even before a retry of the batch.
+        // `fresh` is the number of the first item that has never started. A retry of the batch does not reset it.
         self.progress.fresh = self.progress.fresh.max(next);
         (number, item, Vec::new())
     }

@@ -1,7 +1,8 @@
 //! Adapts an update of Hearsay itself to hosts whose agent is still of version 0.1.2.
 //!
-//! A `Release` describes what an update installs. Its field `check` is a shell command that tests the installation. Its
-//! method `check` validates it, and `newer_fields` lists the options in use that such an agent does not know.
+//! A `Release` describes what an update installs. Its field `check` is a shell command that tests the installation,
+//! whereas its method `check` validates the release. `newer_fields` lists the options in use that such an agent does
+//! not know.
 
 use crate::model::release::Release;
 

@@ -356,7 +356,8 @@ impl Fleet {
         }
 
         self.services.change_service(&key, |service| {
-            // This drops the new members on which nothing was started, and returns true if a `grow` has left any.
+            // This drops the new members that were never initialised. It returns true if the operation is a `grow` and
+            // one of its new members remains.
             let has_grown = members::drop_unused_members(service, &row);
             // A deployment is the files and software that the members should run. The revision is the last operation
             // that changed what dependent services see of this one.
