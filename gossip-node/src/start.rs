@@ -1,7 +1,7 @@
 //! Starts an agent: checks its configuration, opens its socket, restores its snapshot, and spawns its tasks.
 //!
-//! The main task is the driver, which owns the protocol's state machine (the node) and does its IO. A `Hook`
-//! supplies the node's time and observes its steps.
+//! The main task is the driver, which owns the protocol's state machine (the node) and does its IO. A `Hook` observes
+//! the node's steps, and may adjust its time.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -218,7 +218,7 @@ fn spawn_tasks(tasks: &mut JoinSet<()>, handle: &Handle, file: Option<SnapshotFi
     // This task serves incoming calls, and fetches the long tags of other members.
     tasks.spawn(crate::calls::run(handle.downgrade()));
     tasks.spawn(seeds::keep_joining(handle.downgrade()));
-    // These two tasks warn of lost datagrams, and of members that this agent's events or state do not reach.
+    // These two tasks warn of lost datagrams, of members that this agent's events do not reach, and of lagging state.
     tasks.spawn(watch_losses(handle.downgrade(), warnings.clone()));
     tasks.spawn(crate::publish::watch_contact(handle.downgrade()));
     if let Some(file) = file {

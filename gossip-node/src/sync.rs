@@ -160,7 +160,7 @@ impl Agent {
     }
 }
 
-// A `WeakHandle` refers to an agent. Its method `with` runs a closure in the driver's task.
+// A `WeakHandle` refers to an agent without keeping it running. Its method `with` runs a closure in the driver's task.
 impl WeakHandle {
     pub(crate) async fn sync(&self, limit: Duration, scope: SyncScope) -> Result<(), Error> {
         let mut cause = "no member has responded yet".to_owned();

@@ -6,7 +6,8 @@
 //! gives another script.
 //!
 //! `decode` tests one datagram, `node` one node that gets forged datagrams, `cluster` a few nodes on a hostile network,
-//! and `sealed` a node that gets encrypted datagrams. `forge` builds the forged datagrams.
+//! `sealed` a node that gets encrypted datagrams, and `snapshot` the restoring of a node. `forge` builds the forged
+//! datagrams.
 
 pub mod cluster;
 pub mod decode;

@@ -38,8 +38,7 @@ pub fn run(data: &[u8]) {
     }
 }
 
-/// The node under test, its twin, and the records against which their outputs are checked. A `ScriptAddress` is an
-/// address type of which scripts use only 16 addresses.
+/// The node under test, its twin, and the records against which their outputs are checked.
 struct Subject<A: ScriptAddress> {
     node: Node<A>,
     twin: Node<A>,

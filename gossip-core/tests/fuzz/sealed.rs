@@ -5,7 +5,7 @@
 //! own datagrams must be able to decrypt them, and it may never use a nonce twice. A nonce contains the *session*,
 //! which is the number of one run (`life`) of the sender, and a counter.
 //!
-//! A *script* is the fuzzer's input, read as a series of choices. A `ScriptAddress` is a type of address.
+//! A *script* is the fuzzer's input, read as a series of choices.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;

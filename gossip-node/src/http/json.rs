@@ -151,10 +151,10 @@ struct LineJson<'a> {
     /// The Lamport time of an event or query.
     #[serde(skip_serializing_if = "Option::is_none")]
     ltime: Option<u64>,
-    // True if a later event of the same name may replace this one.
+    /// True if a later event of the same name may replace this one.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     coalesce: bool,
-    // True if the query is a request, which goes to one member and may get a long response.
+    /// True if the query is a request, which goes to one member and may get a long response.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     request: bool,
     /// The sender's address. The field is not called `address`, because released clients recognise a line about a

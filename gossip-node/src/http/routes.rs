@@ -278,7 +278,6 @@ async fn join(
         return Ok(Json(JoinResponse { not_joined }).into_response());
     }
 
-    // If the join fails, the error gives the causes.
     app.agent.join_with_causes(&seeds).await?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }

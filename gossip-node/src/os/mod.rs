@@ -1,6 +1,4 @@
 //! The file operations and the lookup of the host name, which differ between Unix and Windows.
-//!
-//! `open_without_waiting` opens a file for reading without blocking on a named pipe that has no writer.
 
 #[cfg(unix)]
 mod unix;

@@ -109,8 +109,7 @@ impl Paths {
         }
     }
 
-    /// Returns the flag `FLAG_TRANSLATED` if the path to `peer` is already known to be translated, and otherwise no
-    /// flags.
+    /// Returns `FLAG_TRANSLATED` if the path to `peer` is already known to be translated, and otherwise no flags.
     fn flags_for(&self, peer: SocketAddr) -> u8 {
         // This agent is mapped if its advertised address is not that of its socket.
         if self.is_mapped || self.tickets.get(peer).is_some() {

@@ -9,7 +9,7 @@
 //! A *called* address is one that this agent contacts, such as a seed. It may be a virtual address that leads to an
 //! agent with another address, and `admission` keeps such an address from becoming a member.
 //!
-//! A `Prove` message asks a non-member to show that it receives datagrams at its address. The handshake's flag
+//! A `Prove` message asks a non-member to show that it receives datagrams at its address. In a handshake,
 //! `FLAG_TRANSLATED` says that two agents need envelopes. Envelopes leave from a *second port* that nobody sends to, so
 //! that a NAT never mistakes them for responses.
 
@@ -221,7 +221,7 @@ impl Paths {
     pub(crate) fn on_refused(&mut self, view: AgentView<'_>, from: SocketAddr, bytes: &[u8], error: DecodeError) {
         let trouble = match error {
             DecodeError::Cluster(_) => Trouble::OtherNetwork(from),
-            // The datagram is encrypted and this agent has no keys, is unencrypted and refused, or has an unknown key.
+            // This agent has no keys at all, refuses unencrypted datagrams, or lacks the datagram's key.
             DecodeError::Sealed | DecodeError::Plain | DecodeError::UnknownKey(_) => Trouble::OtherKeys(from),
             // `Forged` means that decryption failed. The second byte of a datagram is its wire version.
             DecodeError::Forged if bytes.get(1) < Some(&HANDSHAKE_VERSION_MIN) => Trouble::OldPeerUndecryptable(from),

@@ -5,8 +5,8 @@
 //! address. Agents of wire version 1 know neither.
 //!
 //! A handshake begins with a `Hello`. It is answered by a `Welcome` with a ticket, which goes to the advertised
-//! address, and by a `Seen` without one, which goes to the source address. `Grant` gives the called agent its ticket,
-//! and `OtherKeys` refuses an agent whose encryption keys differ.
+//! address. If an address was rewritten, a `Seen` without a ticket also goes to the source address. `Grant` gives the
+//! called agent its ticket, and `OtherKeys` refuses an agent whose encryption keys differ.
 
 use gossip_core::wire::{Encoder, Item, Message, Sender, Update};
 use gossip_core::{Claim, Command, Config, Input, InputError, Key, MemberTable, Setup};

@@ -253,7 +253,7 @@ impl Driver {
             }
         }
 
-        // `origin` will be the member whose answer was returned last.
+        // `origin` is set later, to the member whose answer was returned last.
         Ok(Answers { answers: receiver, members, origin: None })
     }
 

@@ -135,14 +135,14 @@ fn is_other_member(view: AgentView<'_>, address: SocketAddr) -> bool {
 /// Returns the addresses at which a host's agent may listen, or `None` if the host's IP version differs from this
 /// agent's. An address of this agent is replaced by its advertised address.
 fn candidate_addresses(own: &LocalAddresses, found: &ResolvedAddress) -> Option<Vec<SocketAddr>> {
-    // This machine's own name has resolved to a loopback address if `is_own_name` is set. `source` is the address from
+    // `is_own_name` means that this machine's own name has resolved to a loopback address. `source` is the address from
     // which the agent's socket sends.
     let ip = if found.is_own_name {
         own.source.unwrap_or(own.advertised.ip())
     } else {
         found.ip
     };
-    // A seed without a port is tried at the default port, and also at `seed_port`, a second port for such seeds.
+    // A seed without a port is tried at the default port, and also at this agent's configured port (`seed_port`).
     let mut ports = found.port.map_or_else(|| vec![PORT, own.seed_port], |port| vec![port]);
     ports.dedup();
 

@@ -98,7 +98,6 @@ mod tests {
             .unwrap();
 
         let found = resolve_with(&resolver, "_gossip._udp.ring.test").await.unwrap();
-        // `is_own_name` would mark this machine's own host name if it resolved to a loopback address.
         assert!(
             found.contains(&ResolvedAddress {
                 ip: address.ip(),

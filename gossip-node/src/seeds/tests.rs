@@ -37,7 +37,6 @@ fn due_calls(book: &mut SeedBook) -> Option<Vec<SocketAddr>> {
     let node = &Node::with_members(Instant::ZERO, Config::lan(), &Setup::new(host_address(1, 7946)), &table).unwrap();
     // `is_mapped` is false because the advertised address is that of the socket.
     let (secret, is_mapped, members_max) = ([0; 2], false, 8);
-    // `Paths` is what the agent knows about the network paths to other agents.
     let empty_paths = Paths::new(secret, is_mapped, members_max);
     book.take_calls(AgentView { now: Instant::ZERO, node, keyring: None }, &empty_paths)
 }

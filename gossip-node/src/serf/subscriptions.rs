@@ -133,7 +133,7 @@ impl Subscriptions {
     }
 
     /// Appends the records that are due with this entry of the history. A user event whose sender allowed coalescing is
-    /// held back instead. Its `stamp` has its Lamport time, whereas `event.at` is a time on the wall clock.
+    /// held back instead. `stamp` has the Lamport time, whereas `event.at` is a time on the wall clock.
     fn on_entry(&mut self, bytes: &mut Vec<u8>, event: Event, stamp: Stamp) {
         let at = event.at;
         for released in self.coalescer.advance(at) {

@@ -2,9 +2,9 @@
 //! a command of an application.
 //!
 //! Each part of the plan has its own stream of random numbers, so that adding a kind of act does not change the size of
-//! the cluster. All values stay within the ranges in which the properties that a chaos test checks hold: a protocol
-//! period is long enough for several round trips, a suspicion is long enough for a refutation, and a dead member is
-//! remembered for longer than the slowest suspicion lasts.
+//! the cluster. All values stay within the ranges for which the checked properties are promised: a protocol period is
+//! long enough for several round trips, a suspicion is long enough for a refutation, and a dead member is remembered
+//! for longer than the slowest suspicion lasts.
 //!
 //! A `Span` is a duration in a plan, and the plan's own `span` is the length of its fault phase. `chance` takes a
 //! percentage. A `Swizzle` cuts nodes off one after the other, and a `Twin` is a second process at a node's address. An
@@ -90,7 +90,7 @@ fn draw_node_count(draw: &mut RandomStream) -> u32 {
 fn draw_fanout(draw: &mut RandomStream) -> Fanout {
     match draw.below(12) {
         10 | 11 => Fanout::Logarithmic,
-        // This fan-out grows slowly with the number of members: from 2 at 64 members to 6 at 10,000.
+        // This fan-out grows slowly with the number of members: it is 2 up to 64 members, and 6 at 10,000.
         0 => Fanout::Growing,
         1 => Fanout::HeavyTail { beta_hundredths: draw.between(150, 350) as u16 },
         _ => Fanout::Fixed(draw.between(1, 4) as u8),

@@ -8,8 +8,8 @@
 //! *Not promised*: a report of events that were accepted around the receiver's start, because the origin knows that
 //! time only approximately. Nothing is promised for an address that two processes used.
 //!
-//! `World` is the true history of the simulated hosts. A node is *healthy* while it is a running member without a
-//! fault, and two nodes are *connected* while both are healthy and consider each other live.
+//! `World` is the true history of the simulated hosts. A node is *healthy* while it is a running member, and neither it
+//! nor the whole network has a fault. Two nodes are *connected* while both are healthy and consider each other live.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};

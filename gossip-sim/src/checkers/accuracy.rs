@@ -50,7 +50,7 @@ fn check_pair(world: &World, observer: NodeId, member: NodeId) -> Verdict {
     let (Some(observer_bounds), Some(member_bounds)) = (world.bounds(observer), world.bounds(member)) else {
         return Ok(());
     };
-    // `live_since` is the last change between live and not live, in either direction.
+    // `live_since` is the time of the last change between live and not live, in either direction.
     let since = observer_since.max(member_since).max(observed.live_since);
     let is_overdue = |since, bound| world.now() > since + bound;
     let refuting = observer_bounds.refuting().max(member_bounds.refuting());

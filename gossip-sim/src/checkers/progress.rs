@@ -65,7 +65,6 @@ impl<A: Addresses> Checker<A> for Progress {
         }
     }
 
-    /// Keeps the run going while an event is still on its way.
     fn is_waiting(&self, _world: &World) -> bool {
         !self.undelivered.is_empty()
     }

@@ -137,8 +137,8 @@ const MS: Duration = Duration::from_millis(1);
 #[test]
 fn a_healthy_member_may_count_as_dead_up_to_the_bound() {
     let config = Config::lan();
-    // `reverse_state` is the state in which node 1 sees node 0. The limit depends on it: it is the time to refute a
-    // death, or the time until two members meet that consider each other dead.
+    // `reverse_state` is the state in which node 1 sees node 0. Depending on it, the limit is the time to refute a
+    // death, or the time in which two members that consider each other dead must meet.
     for (reverse_state, bound) in [
         (MemberState::Alive, bounds(3, &config).refuting()),
         (MemberState::Dead, bounds(3, &config).meeting()),

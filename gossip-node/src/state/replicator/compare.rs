@@ -39,15 +39,15 @@ impl Replicator {
         } else if *self.next_digest.get_or_insert(next) <= view.now {
             self.next_digest = Some(next);
             self.store.sweep(view.now, view.node);
-            // A pin is a copy of a state that is kept for a member that is fetching it.
-            // It lasts as long as the `FAILURES_MAX` requests without progress after which a transfer is abandoned.
+            // A pin is a copy of a state that is kept for a member that is fetching it. It lasts one gossip interval
+            // for each of the `FAILURES_MAX` fruitless requests after which a transfer is abandoned.
             let pin_lifetime = view.node.config().gossip_interval * u32::from(FAILURES_MAX);
             self.pins.expire(view.now - pin_lifetime);
 
             if let Some(peer) = self.random_peers(view).next() {
                 self.send_digest(view, peer);
                 self.ask_for_departed(view, peer);
-                // The peer confirms this agent's own state now, so that a later leave need not wait for that.
+                // The peer is asked to confirm this agent's own state, so that a later leave need not wait for that.
                 self.seek_confirmation(view, peer);
             }
         }

@@ -47,7 +47,7 @@ impl NodeView<'_> {
         event_payload_max::<SocketAddr>(self.node.config()) - 1
     }
 
-    /// Returns true for a live member that is not known to ignore state, as a member with wire version 1 does.
+    /// Returns true for a live member that is not known to ignore state. Members with wire version 1 ignore it.
     fn replicates(self, member: SocketAddr) -> bool {
         self.node.member(&member).is_some_and(|known| known.state.is_live()) && !self.node.lacks_extensions(&member)
     }
@@ -208,8 +208,8 @@ impl Replicator {
             _ if self.is_unused() => return,
             Event::MemberChanged { addr, state, reported_by, .. } => {
                 self.successor = None;
-                // The digest is a hash of all heads that this agent holds. Without `reported_by`, this agent has
-                // noticed the member itself, and then always sends it.
+                // The digest is a hash of the heads that this agent holds. Without `reported_by`, this agent has
+                // noticed the member itself, so it does not leave the greeting to chance.
                 if state == MemberState::Alive {
                     self.greet_with_digest(view, addr, reported_by.is_none());
                 }
@@ -361,7 +361,7 @@ impl Replicator {
             .get_or_insert_with(|| OwnState::new(local, epoch))
             .rewrite(epoch);
         self.written_at = view.now;
-        // The lowest rank as the state before the change makes the whole state count as changed.
+        // The lowest rank is passed as the previous one, so that the whole state counts as changed.
         self.queue_news(local, StateRank::default(), local);
     }
 

@@ -4,8 +4,8 @@
 //! within an *epoch*, and a *rank* is the pair of both. A `Want` asks for the records after a rank, which are sent in
 //! *segments* of one datagram each. A *pin* is a copy of a state that is kept until its transfer ends.
 //!
-//! A `Digest` covers all heads that its sender holds. If it differs, the response has one digest for each *bucket* of
-//! owners, and a `List` then asks for the heads in some of these buckets.
+//! A `Digest` covers the heads of the live members' states. If it differs, the response has one digest for each
+//! *bucket* of owners, and a `List` then asks for the heads in some of these buckets.
 
 use std::net::SocketAddr;
 

@@ -188,8 +188,8 @@ impl Replicator {
     }
 }
 
-/// Returns the number of failed requests after which a transfer turns to other members. Its `newest_head` is `None`
-/// until a segment has been applied.
+/// Returns the number of failed requests after which a transfer turns to other members. The transfer's `newest_head` is
+/// `None` until a segment has been applied.
 fn source_failures_max(fetch: &StateFetch) -> u8 {
     if fetch.newest_head.is_some() {
         FAILURES_AFTER_PROGRESS
