@@ -7,7 +7,7 @@
 //!
 //! A *site* is a group of the provider's processes that share a cache. The *commander* role keeps values and sends
 //! commands, and the *telemetry* role serves history. A *move* takes a home to another region. Two addresses are
-//! *linked* if they lead to the same database, and `database.0` is the database's SQL handle.
+//! *linked* if they lead to the same database. `database.0` is the SQL handle of the provider's own database.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

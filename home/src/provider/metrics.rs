@@ -44,7 +44,7 @@ async fn metrics(State(Gateway { context, roles, peers, .. }): State<Gateway>) -
         ("commands", "Commands forwarded to modules.", &totals.commands),
     ];
     let values = counters.map(|(name, help, counter)| (name, help, counter.load(Ordering::Relaxed)));
-    // This writes these totals together with the counters of exceeded limits.
+    // The totals are written together with the counters of exceeded limits.
     context.limits.write_metrics(&mut text, &values);
 
     web::metrics_response(text)

@@ -2,7 +2,7 @@
 //! the database as *notes* (records about a home), so that the operator's list of homes needs no query of a history
 //! store.
 //!
-//! A home's *cursor* holds the number of its last stored reading, so a changed cursor means that its history has grown.
+//! A home's *cursor* holds the number of its last stored reading, so it shows how much the history has grown.
 
 use std::sync::Arc;
 use std::time::Duration;

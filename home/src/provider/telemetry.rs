@@ -1,8 +1,5 @@
 //! The REST routes of the provider's telemetry role, which answer users' queries about the history of a point (one
 //! value of a device): its readings, charts and consumption.
-//!
-//! A `DeferredExtraction` argument holds any error from parsing the request, so that the caller's rights are checked
-//! first.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -33,6 +30,7 @@ pub(super) fn router(context: Arc<ProviderContext>) -> Router {
         .map(|region| (region.clone(), QueryScheduler::default()))
         .collect();
 
+    // A `DeferredExtraction` holds any error from parsing the request, so that the caller's rights are checked first.
     let history =
         async |caller: Caller, regions: RegionSchedulers, query: DeferredExtraction<Parameters<HistoryQuery>>| {
             let scheduler = authorized_scheduler(&regions, &caller)?;

@@ -137,7 +137,7 @@ impl Store {
 /// is kept. Returns whether more is due.
 ///
 /// A *watch* has the range of such history and its `age` since it was first seen. Its `tally` is the number of the last
-/// reading at that time.
+/// summarised reading at that time.
 fn expire_ahead(connection: &Connection, keep: RetentionOptions, now: i64) -> Result<bool> {
     let query_int = |sql| {
         connection

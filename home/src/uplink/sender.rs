@@ -47,7 +47,7 @@ const BUDGET_MAX: usize = 240 << 10;
 /// delay the result of a command.
 const SLOW_RESPONSE_TIME: i64 = 2000;
 
-/// The number of repeats of an unanswered batch from which the sender counts as stuck.
+/// The sender counts as stuck once it has repeated an unanswered batch this many times.
 const STUCK_REPEATS: u32 = 6;
 
 /// A time long before any other.

@@ -211,7 +211,7 @@ fn a_home_leaves_a_retired_region_only_on_request() {
 
     run_homes(&provider, "move c default").assert_failure(1, "--without-history");
     run_homes(&provider, "move c default --without-history").assert_success();
-    // A deletion waits for every store that has held the home's data, until `--retire` declares one gone for good.
+    // A deletion fails if it cannot reach a store that has held the home's data, until `--retire` declares it gone.
     run_homes(&provider, "delete c --yes").assert_failure(1, "--retire region:eu");
     run_homes(&provider, "delete d --yes --retire region:eu").assert_success();
     run_homes(&provider, "delete c --yes").assert_success();

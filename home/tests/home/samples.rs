@@ -243,7 +243,7 @@ fn the_provider_of_a4a1164_opens_whole() {
 
 #[test]
 fn commands_flags_and_variables_are_still_offered() {
-    // The list would name released commands that have been removed since.
+    // The list of exceptions is empty, because no released command has been removed.
     released::assert_surface(env!("CARGO_BIN_EXE_hearsay-home"), &[]);
 }
 

@@ -108,7 +108,7 @@ impl<B: Backend> Conductor<B> {
         self.accepts_requests = true;
         self.wait_until(now).await?;
 
-        // Wait until the nodes have carried out all earlier orders of the master, which include these faults.
+        // Wait briefly for the nodes to carry out all earlier orders of the master, which include these faults.
         let living = owned_names(&self.fleet.living());
         self.await_orders_done(&living).await
     }

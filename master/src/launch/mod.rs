@@ -187,8 +187,8 @@ pub async fn run_with(request: &Request, extras: &Extras) -> Result<(), LaunchEr
     }
 
     // The master in the container has returned above, so these warnings are printed only once.
-    // They are about retired keys, settings whose names look like spreadsheet formulas, and the files with the edges of
-    // a topology.
+    // They are about retired keys, and about settings whose names look like spreadsheet formulas. A summary of each
+    // file with the edges of a topology follows.
     event_log::compat::plan::warn(&request.plan);
     job.plan.warn_of_formula_names(&request.plan);
     for line in job.plan.describe_edge_files() {

@@ -50,7 +50,7 @@ impl RecentCommands {
             return;
         };
 
-        // A command is forgotten after `DEFAULT_LIFETIME`, the milliseconds for which it is valid by default.
+        // A command is forgotten after `DEFAULT_LIFETIME`, the time for which commands are valid by default.
         let mut entries = lock(&self.0);
         let arrival = clock::now().ticks;
         while entries.len() >= COMMANDS_MAX

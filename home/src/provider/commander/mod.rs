@@ -6,9 +6,6 @@
 //!
 //! Messages go *down* to a module through a *collector*, the role to which modules connect. A module reports its
 //! changes in *live messages*. A home's *catalogue* holds the descriptions of its devices' values.
-//!
-//! `with_confirm_by` adds to an open command the time by which its device must confirm it, if the owner has allowed
-//! that device longer than the command's deadline.
 
 mod streams;
 
@@ -151,6 +148,7 @@ impl Caller {
         let now = clock::now().wall;
         let issuer = self.key.name.clone();
         let command = order.clone().into_command(id, CommandState::Accepted, issuer, now);
+        // This adds the time by which the device must confirm, if the owner allows it longer than the deadline.
         let command = self.settings.with_confirm_by(command);
         // Both times are on the module's monotonic clock. `deadline` takes the milliseconds from now.
         let deadline = presence.deadline(command.expires_at.saturating_sub(now));

@@ -171,7 +171,7 @@ async fn create_home(operator: Operator, Body(NewHome { name, region }): Body<Ne
         id,
         region,
         password_hash: secret::hash(&password),
-        // The home has no settings or live messages yet, and its module counts as of the first protocol level.
+        // The home has no settings or live messages yet. Its protocol level is 1 until its module announces another.
         version: 0,
         marker: LiveMarker::default(),
         level: 1,

@@ -103,12 +103,12 @@ impl HistoryKeeper {
         let all_points = None;
         let points = self.store.progress(&home.id, all_points).await?;
         for (name, stored_progress) in points.iter().filter(|(_, progress)| progress.damaged.is_some()) {
-            // The last argument of `SummaryUpdate::new` is the readings to save as well. A pass never has any.
             let (no_days, days_max) = (Vec::new(), 0);
             let summaries = self
                 .reader(home, name)
                 .load_summaries(stored_progress.clone(), no_days, days_max)
                 .await?;
+            // The last argument of `SummaryUpdate::new` lists readings to save as well. A pass never has any.
             self.commit_updates(
                 home,
                 &[SummaryUpdate::new(name, stored_progress.clone(), summaries, Vec::new())],

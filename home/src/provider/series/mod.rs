@@ -9,7 +9,7 @@
 //!
 //! `sql` and `influx` are the stores, and `reader` answers queries. `keeper` maintains the hourly summaries, `late`
 //! handles readings that are not the newest of their point, and `expiry` is the periodic pass that summarises and
-//! deletes by age. `copy` moves a home to another region's store. `locks` lets one task at a time change a history.
+//! deletes by age. `copy` copies a home's history to another store. `locks` lets one task at a time change a history.
 
 mod copy;
 mod expiry;

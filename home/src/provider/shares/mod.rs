@@ -6,7 +6,7 @@
 //!
 //! `quota` applies the quotas, with the rate limiter in `pace`, and `reserve` keeps readings from filling the disk.
 //! `slices` saves large batches in parts, and `turns` lets the history queries of homes take turns. `company` tracks
-//! which homes are active, because heavy work pauses only while another home is.
+//! which homes are active, because heavy work pauses only while another home is active.
 
 mod company;
 mod pace;

@@ -1,6 +1,6 @@
 //! The rate limiter behind the provider's `--quota-rate`. It shortens and delays the batches of readings that one
 //! home's module (the process in the household) sends. It does no IO and reads no clock, and all times are in
-//! microseconds.
+//! microseconds. A batch has the reading numbers from `after + 1` to `last`.
 
 use crate::uplink::ReadingsBatch;
 
@@ -16,8 +16,7 @@ const BURST_MAX: i64 = 5 * SECOND;
 /// The longest delay of a batch. It stays below the five seconds after which a module repeats the batch.
 const DELAY_MAX: i64 = 4 * SECOND;
 
-/// The time up to which a home has used up its allowance of readings. A batch has the reading numbers from `after + 1`
-/// to `last`.
+/// The time up to which a home has used up its allowance of readings.
 #[derive(Clone, Copy)]
 pub(super) struct RateLimiter(i64);
 
