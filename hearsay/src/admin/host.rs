@@ -163,7 +163,7 @@ async fn print_hosts(client: &Client, on: &str, json: bool) -> Result<(), Error>
     let filter = if on.is_empty() {
         String::new()
     } else {
-        // Each `@FILE` in the choice is replaced by that file's terms. Relative paths start at the current folder.
+        // Each `@FILE` is replaced by the hosts that it lists. The empty path stands for the working directory.
         format!("?on={}", encode(&target::expand_host_files(on, Path::new(""))?))
     };
     let text = client.get(&format!("/api/hosts{filter}")).await?;

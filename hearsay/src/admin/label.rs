@@ -134,7 +134,7 @@ impl LabelledHost {
 /// Returns the hosts that `on` selects. It has the syntax of `--on`.
 pub(super) async fn fetch_hosts(client: &Client, on: &str) -> Result<Vec<LabelledHost>, Error> {
     let current_folder = Path::new("");
-    // This replaces each `@FILE` by the terms in that file.
+    // This replaces each `@FILE` by the hosts that the file lists.
     let on = target::expand_host_files(on, current_folder)?;
     client.get_json(&format!("/api/hosts?on={}", encode(&on))).await
 }

@@ -45,7 +45,7 @@ pub(super) struct Stage {
     /// The server's description of the step, such as `install web 2.0`. It also covers steps that this program does not
     /// know.
     step: Option<String>,
-    /// The number of tasks that may run at the same time.
+    /// The number of tasks that may run at the same time. 0 means all.
     pub(super) parallel: u32,
     /// The number of tasks that may fail without failing the stage.
     pub(super) tolerate: u32,

@@ -356,7 +356,7 @@ impl RunningAgent {
         self.log.set_filter(filter)?;
         let is_agent_new = false;
         self.handlers.set(&new.program.event_handlers, is_agent_new).await?;
-        // An agent that was given Serf's configuration files treats its tags as Serf does.
+        // With Serf's configuration files, a reload drops the tag changes that were made at run time, as in Serf.
         let resets_tags = !new.program.serf_config.is_empty();
         if resets_tags && self.restore_tags(&new.config.tags).await.map_err(to_command_error)? {
             reloaded.changed.push("tags");

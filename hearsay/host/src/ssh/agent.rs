@@ -33,7 +33,7 @@ const LINGER_POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// file for `ssh`. Returns only after an error.
 pub async fn run(token: &str, destination: &str, config_file: Option<&Path>, config: &Config) -> Result<(), Error> {
     let remote = RemoteMachine::new(destination.to_owned(), config_file.map(find_config).transpose()?);
-    // The file `server` holds an enrolment. Without the SSH settings beside it, that is the enrolment of this machine.
+    // The file `server` holds an enrolment. Without the SSH settings beside it, it belongs to an ordinary local agent.
     if let Some(data) = &config.data
         && stored::is_missing(&data.join(SSH_FILE))
         && !stored::is_missing(&data.join("server"))

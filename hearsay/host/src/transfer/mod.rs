@@ -3,7 +3,7 @@
 //!
 //! Transfers use a connection of their own, so that a large file never delays the agent's session with the server.
 //!
-//! `upload::get` is the host's side of `hearsay get`, which sends files to the server. `pack` puts a folder, or the
+//! `upload::get` sends files to the server, as the host's side of `hearsay get`. `pack` puts a folder, or the
 //! files that match a pattern, into an archive for it.
 
 mod download;

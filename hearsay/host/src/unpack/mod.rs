@@ -71,7 +71,7 @@ fn extract(source: impl Read + Seek, tree: &mut Tree<'_>) -> Result<(), String> 
         .map_err(|error| format!("cannot read the archive: {error}"))?;
     let unsupported = UNSUPPORTED_FORMATS.iter().find(|(magic, _)| head.starts_with(magic));
 
-    // The last argument of `tar::extract` says whether padding may follow the compressed data, which only gzip allows.
+    // The last argument of `tar::extract` is true if the decoder reports padding after the data as an error to ignore.
     match (head, unsupported) {
         // An uncompressed tar file has its magic bytes within its first header.
         _ if head.get(257..262) == Some(b"ustar") => tar::extract(source, tree, false),

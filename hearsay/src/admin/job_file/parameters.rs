@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
-// An error holds the position of the mistake in the file, if it has one, and a message.
+// A `JobFileError` holds the position of the mistake in the file, if it is known, and a message.
 use super::JobFileError;
 use crate::admin::input::FILE_BYTES_MAX;
 use crate::admin::view::is_plain_word;
@@ -127,7 +127,7 @@ fn substitute_in_value(
         }
         DeValue::Array(words) => {
             let mut has_interpreter = false;
-            // Within the loop, this says whether the current word is code. It replaces the parameter of that name.
+            // Within the loop, this says whether the current word is code. It shadows the function's argument.
             let mut is_code = false;
             let mut is_option_name = false;
             for word in words.iter_mut() {

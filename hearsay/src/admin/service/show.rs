@@ -81,8 +81,7 @@ pub(super) struct Operation {
     skipped: Vec<String>,
     #[serde(default)]
     notes: Vec<String>,
-    /// The members that the operation may have changed, and that a rollback has not restored yet. Each `Debt` names one
-    /// member to which a restore is still owed.
+    /// The members that the operation may have changed, and that a rollback has not restored yet.
     unrestored: Vec<Debt>,
     /// True if the rollback cannot be expected to end soon, because a host is absent or a member cannot be spared.
     pub(super) deferred: bool,

@@ -54,7 +54,7 @@ const QUORUM_SCRIPTS: [(&str, &str); 5] = [
     ),
 ];
 
-/// The flags that keep operations short: a member has 30 s to become healthy, and need not stay so for any (soak) time.
+/// The flags that keep operations short: a member has 30 s to become healthy, and is not watched afterwards (no soak).
 const QUICK_FLAGS: [&str; 4] = ["--soak", "0s", "--ready", "30s"];
 
 /// A demo (a server and its hosts as local processes) on which a test runs services. `cluster.0` is the demo, which

@@ -153,7 +153,7 @@ fn download_and_unpack(
     };
     let unpacked = unpack_with(&file, partial, links);
 
-    // `link_to_top` is the first symbolic link whose target passes through the archive's top level, if there is one.
+    // `link_to_top` is the first symbolic link that would lead outside if the archive's top folder were stripped.
     let moved = unpacked.and_then(|link_to_top| {
         let names = list_names(partial).map_err(cannot("read", partial))?;
         let top_entries = Vec::from_iter(names.iter().filter(|name| !is_from_macos(name)));

@@ -167,7 +167,7 @@ impl UpdateKind for PlainArchive {
         }
 
         let partial = paths.releases.join(".unpacking");
-        // A wrapper is the archive's only top-level folder, which is stripped unless `keep_top` is set.
+        // If the archive has only one top-level folder, this decides whether it is a mere wrapper, which is stripped.
         let is_wrapper = |top: &Path| !new.keep_top && !LAYOUT_FOLDERS.iter().any(|name| top.ends_with(name));
         download_and_unpack(context, new, &partial, &paths.staged, is_wrapper)?;
 

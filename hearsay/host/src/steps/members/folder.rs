@@ -14,7 +14,7 @@
 //!     state/          only the agent's user may enter
 //!       record.json
 //!       health        the last verdict
-//!       mark          a saved state of a Redis member: what it has reached since its start
+//!       mark          what a Redis member has reached since its start
 //!       secrets/HASH  the env file of each release
 //!       lock          held by a step
 //!       environment   the variables of the unit

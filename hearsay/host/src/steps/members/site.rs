@@ -380,7 +380,7 @@ impl member::Site for MemberSite {
         Ok(last_line)
     }
 
-    /// Begins a rotation of the secrets between the old and the new release in `sides`, or ends it without them.
+    /// Begins a rotation of the secrets if `sides` has the old and the new release, and ends it if `sides` is `None`.
     fn rotate(&mut self, release: &Release, sides: Option<[&Release; 2]>) -> Result<(), String> {
         let phase = if sides.is_some() { "begin" } else { "end" };
         let mut variables = vec![("HEARSAY_ROTATION".to_owned(), phase.into())];

@@ -110,7 +110,7 @@ impl Neighbours {
 
         let is_plain_service = |name: &String| name.ends_with(".service") && !name.contains('@');
         let shipped = Vec::from_iter(seeds.shipped.into_iter().filter(is_plain_service));
-        // An occasional unit runs for one occasion, such as a timer or a login. One on demand may exit when it is idle.
+        // An occasional unit runs for one timer, connection or login. A unit that starts on demand may exit when idle.
         let is_daemon =
             |unit: &Unit| !unit.is_occasional() && !unit.is_on_demand() && !unit.has_value("Type", "oneshot");
         let idle = services::show(&mut context.shell, &shipped)?
