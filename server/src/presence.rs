@@ -51,7 +51,7 @@ pub(crate) async fn join(
         Agent::start(config).await
     };
 
-    // An address such as `0.0.0.0` cannot be advertised, so that of the default route takes its place.
+    // An address such as `0.0.0.0` cannot be advertised, so the local address of the default route replaces it.
     let local_address = address
         .ip()
         .is_unspecified()

@@ -47,7 +47,7 @@ async fn connect(collector: &Collector) -> TcpStream {
         .expect("the collector listens")
 }
 
-/// Returns the encoded `Hello` with which a node opens its connection. Its `life` is the id of the node's process.
+/// Returns the encoded `Hello` with which a node opens its connection. Its `life` identifies one start of the node.
 fn hello_line(name: &str, addr: SocketAddr, schema: Version) -> Vec<u8> {
     encode_report(&Report::Hello {
         schema,

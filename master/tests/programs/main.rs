@@ -302,8 +302,8 @@ fn what_the_nodes_of_a_lossy_cluster_were_given_replays_to_the_same_datagrams() 
     assert!(output.status.success(), "{}", output_text(&output));
 
     let mut expected = regular_ends(8);
-    // This node was killed, and started again for the second run. Its first recording ends abruptly, but without a
-    // rest of unreadable bytes.
+    // This node was killed, and started again for the second run. Its first recording ends abruptly, but leaves no
+    // unreadable bytes.
     expected.insert("n004.1.rec".to_owned(), End::CutOff { rest: 0 });
     expected.insert("n004.2.rec".to_owned(), End::Regular);
     assert_eq!(replay_recordings(&fixture), expected);
@@ -450,7 +450,7 @@ fn containers_run_a_plan_to_its_end_and_leave_nothing() {
     }
 
     let fixture = ExperimentFixture::new("dk", PLAN);
-    // The guard has the images that the master builds removed afterwards. The test has no further images.
+    // After the test, the guard removes the images that the master has built. The test has no further images.
     let _images = ImageGuard::new(&fixture, &[]);
     let output = fixture
         .master("docker")

@@ -12,7 +12,7 @@ const TOKEN: &str = "0123456789abcdef";
 /// Returns an address for the master whose port and the next port are free. Standbys connect to the first port, and
 /// nodes to the second.
 fn free_address(fixture: &ExperimentFixture) -> String {
-    // Each fixture has its own second octet, which keeps the addresses of the tests apart.
+    // The second octet is derived from the name of the test's instance, to keep the addresses of the tests apart.
     let host = format!("127.{}.0.1", fixture.octet());
     let port = (17_402..).step_by(2).find(|port| {
         [0, 1]

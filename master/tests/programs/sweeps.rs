@@ -67,7 +67,7 @@ fn parts_of_real_runs_merge_into_the_whole() {
     let fixture = ExperimentFixture::new("part", &PLAN.replace("3, 5", "3, 4, 5"));
     let out = fixture.folder.path().join("out");
 
-    // `latest` links to the newest result. That is part 1 of 2 in the end, which has every second run.
+    // `latest` links to the newest result. Part 1 of 2 runs last, and has the runs 0 and 2.
     let parts = ["2/2", "1/2"].map(|part| {
         assert_succeeds(fixture.master("local").args(["--part", part]));
         out.join("latest").canonicalize().unwrap()

@@ -74,7 +74,7 @@ impl App {
                 fs::create_dir_all(&folder)?;
                 let draft = AtomicFile::with_temporary_path(folder.join("new"), &path)?;
                 draft.file().write_all(&content)?;
-                // The one level is the folder above `folder`, because `folder` may be new.
+                // The parent of `folder` is synced too, because `folder` may be new.
                 draft.commit().and_then(|()| sync_ancestors(&folder, 1))
             };
 

@@ -191,8 +191,8 @@ async fn list_pending(
             "problem": problem,
             "pending": upgrades.len(),
             "security": upgrades.iter().filter(|upgrade| upgrade.security).count(),
-            // These are the processes that still use deleted files, and the reason why the host needs a reboot.
-        "stale": staleness.stale,
+            // `stale` lists the units and processes that still use a deleted library or program.
+            "stale": staleness.stale,
             "reboot": staleness.reboot,
         }));
         for upgrade in upgrades {

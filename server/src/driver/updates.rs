@@ -1,5 +1,6 @@
-//! Handles requests about software updates in the *driver*, the thread that runs the server's state machines. It adds
-//! the rows that a request needs from the database, and passes it to the fleet, the state machine that decides on it.
+//! Handles requests about software updates in the *driver*, the thread that runs the server's state machines. The
+//! driver adds the rows that a request needs from the database, and passes the request to the fleet, the state machine
+//! that decides about it.
 
 use control::engine::{Answer, Problem, Refusal};
 use control::fleet::{Input, Request};

@@ -3,8 +3,6 @@
 //!
 //! A *patch* upgrades the hosts' packages, and a *sync* brings lagging hosts to the latest release of some software.
 //! Each of their runs is an *update*: a row of the table `rollout` that has the number of its first job.
-//!
-//! The number that is passed to `upsert` says how many of the leading columns form the primary key.
 
 use control::fleet::Event;
 use control::model::job::JobId;
@@ -61,6 +59,7 @@ pub(super) fn write(database: &Database, schedule: &Schedule, change: &ScheduleC
         return database.execute("DELETE FROM schedule WHERE name = ?1", params![name]);
     }
     let content = to_json(&Versioned { format: FORMAT_VERSION, value: schedule });
+    // The number that is passed to `upsert` says how many of the leading columns form the primary key.
     upsert(database, "schedule", 1, "name, content", params![name, content])?;
 
     let ScheduleChange::Work(work) = change else {

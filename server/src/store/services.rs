@@ -2,8 +2,6 @@
 //!
 //! A stack describes how to run some software, and a service is a stack that runs in one cluster. An operation is one
 //! command that acts on a service, such as `restart`.
-//!
-//! The number that is passed to `upsert` says how many of the leading columns form the primary key.
 
 use control::fleet::ServiceChange;
 use control::model::digest::Digest;
@@ -25,6 +23,7 @@ pub(crate) enum ServiceTableChange {
 }
 
 pub(super) fn write(database: &Database, change: &ServiceTableChange) -> Result<()> {
+    // The number that is passed to `upsert` says how many of the leading columns form the primary key.
     match change {
         ServiceTableChange::Stack(stack) => {
             // The columns are `name`, `version`, `number` (the order of addition), `sha256` and `content`.

@@ -5,8 +5,7 @@
 //! successful update is *standing* as long as at least one of its hosts still has the component, and no later update of
 //! that component has replaced it on that host. A *restore* puts back on a host what it had before the update.
 //!
-//! The number that is passed to `upsert` says how many of the leading columns form the primary key. A `Store`
-//! wraps its `Database` as `self.0`.
+//! A `Store` wraps its `Database` as `self.0`.
 
 use control::engine::SavedJob;
 use control::fleet::rolled_back::is_withdrawn;
@@ -61,6 +60,7 @@ pub(super) fn write(database: &Database, change: &Change) -> Result<()> {
                 ended_at,
                 database.encrypt_if_secret(&**row)?
             ];
+            // The number that is passed to `upsert` says how many of the leading columns form the primary key.
             upsert(database, "rollout", 1, "id, name, state, ended_at, content", values)
         }
         Change::UpdateHost(id, row) => upsert(

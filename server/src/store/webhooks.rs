@@ -1,8 +1,7 @@
 //! The control server's table of webhooks, and the checks of requests that change it. A webhook is a URL to which the
 //! server posts events, such as a failed job.
 //!
-//! A webhook's *position* is the number of the last event that it has handled. The number that is passed to `upsert`
-//! says how many of the leading columns form the primary key. A `Store` wraps a `Database`.
+//! A webhook's *position* is the number of the last event that it has handled. A `Store` wraps a `Database`.
 
 use control::engine::{Problem, Refusal};
 
@@ -48,6 +47,7 @@ pub(super) fn write(database: &Database, change: &WebhookChange) -> Result<()> {
     match change {
         WebhookChange::Put(webhook, after) => {
             let values = params![webhook.name, webhook.id, database.encrypt_json(webhook)?];
+            // The number that is passed to `upsert` says how many of the leading columns form the primary key.
             upsert(database, "webhook", 1, "name, id, content", values)?;
 
             let Some(after) = after else { return Ok(()) };

@@ -182,7 +182,7 @@ async fn the_options_in_schema_2_open_whole() {
     server.end().await;
 }
 
-/// The debt is that of the host h1, which has yet to undo an update that is being rolled back.
+/// The host h1 has a *debt*: it has yet to undo an update that is being rolled back.
 #[tokio::test]
 async fn the_debt_in_schema_3_opens_whole() {
     let data = tempfile::tempdir().unwrap();

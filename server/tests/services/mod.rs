@@ -15,7 +15,7 @@ const SERVICE_PATH: &str = "/api/services/web/cache";
 /// Starts an operation on a service with this request, and reports success for each of its stages. Asserts that the
 /// operation succeeds.
 async fn run_operation(client: &ApiClient, session: &mut AgentSession, method: &str, path: &str, body: Value) {
-    // The empty list is that of additional headers.
+    // The empty list means that the request has no additional headers.
     let (status, operation) = client.send(method, path, &[], &body).await;
     assert_eq!(status, 202, "{operation}");
     let id = operation["id"].as_u64().unwrap();

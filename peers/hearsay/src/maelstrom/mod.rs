@@ -236,7 +236,7 @@ impl MaelstromAdapter {
             self.reports.send(Report::Refused { reason });
         }
 
-        // The session is in doubt until the program has answered its reads with all earlier values.
+        // The session is in doubt while a read is unanswered, or the last response lacked a value listed before.
         let is_in_doubt = self.process.is_some() && self.session.as_ref().is_some_and(Session::is_in_doubt);
         if self.is_collecting && !is_in_doubt {
             self.send_records();

@@ -32,8 +32,8 @@ struct MirrorSnapshot {
     open_jobs: Vec<JobId>,
 }
 
-/// Keeps the copy in Redis up to date. Returns only with an error. `inbox` provides the server's state and the account
-/// as which Redis acts, and `part` tracks the health of this writer.
+/// Keeps the copy in Redis up to date. Returns only with an error. `inbox` provides the server's state and this
+/// source's account, and `part` tracks the health of this writer.
 pub(super) async fn write(inbox: &Inbox, redis: &RedisConfig, part: &SourcePart) -> Result<(), TransientError> {
     // The feed signals each database transaction that adds events, may change access rights, or writes a host.
     let feed = &inbox.app.shared.feed;
@@ -70,7 +70,7 @@ pub(super) async fn write(inbox: &Inbox, redis: &RedisConfig, part: &SourcePart)
 }
 
 impl MirrorSnapshot {
-    /// Takes a snapshot of the hosts and open jobs that the account as which Redis acts may see.
+    /// Takes a snapshot of the hosts and open jobs that the source's account may see.
     async fn read(inbox: &Inbox) -> Result<Self, Problem> {
         let app = &inbox.app;
         let account = inbox.account().await?;
