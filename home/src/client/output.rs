@@ -202,7 +202,7 @@ fn device_json(
         .collect();
     let group = group.map(|group| json!({ "id": group.id, "name": group.name }));
     // A device is `dead` if its main points are unavailable, or if it is a battery sensor that has long been silent.
-    // `confirm_within` is the milliseconds that its owner allows it to confirm a command.
+    // `confirm_within` is the time that its owner allows it to confirm a command, in milliseconds.
     let optional = json!({ "group": group, "dead": dead.then_some(true), "confirm_within": confirm_within });
     with_optional(
         json!({ "id": id, "name": name, "room": room, "points": points }),

@@ -434,7 +434,7 @@ mod tests {
             }
         }
 
-        // The decoder has used every topic in full.
+        // No message was skipped, wholly or in part.
         assert_eq!(devices.skipped(), []);
         assert_eq!(
             points

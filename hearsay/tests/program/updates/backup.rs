@@ -4,7 +4,8 @@
 //! A *demo* is a server and its hosts as local processes. A `Fleet` is a demo in which update 1 has installed version 1
 //! of the component `web` on all hosts. An update has the number of its job.
 //!
-//! `up` takes the number of hosts, `Fleet::versions` lists the version on each, and `demo.0` is a temporary folder.
+//! `Demo::up` takes the number of hosts, and `Fleet::versions` lists the version on each. `demo.0` is the demo's
+//! temporary folder.
 
 use super::*;
 

@@ -160,7 +160,8 @@ impl ValueDecoder {
         })
     }
 
-    /// Estimates the heap memory, in bytes. A table's entry takes about 64, and may hold its word as a value too.
+    /// Estimates the heap memory, in bytes. A table's entry takes about 64 bytes, plus its word, which counts twice
+    /// because the value may repeat it.
     pub(super) fn estimated_bytes(&self) -> usize {
         match self {
             Self::Table(words) => words.iter().map(|(word, _)| 64 + 2 * word.len()).sum(),

@@ -31,8 +31,7 @@ pub(super) struct LivePoint {
     is_shown_silent: bool,
     /// The house's `revision` at the last change of this point.
     pub(super) changed_revision: u64,
-    /// Finds out what has caused a change of the value. Its `reported_since_reachable` is true if the point has
-    /// reported since it last became reachable.
+    /// Finds out what has caused a change of the value.
     pub(super) causes: CauseTracker,
     /// True if the point is an alarm or a battery.
     pub(super) can_alert: bool,

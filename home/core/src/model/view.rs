@@ -70,8 +70,8 @@ pub struct DeviceView {
     /// The physical device to which this one belongs, if that has its points under several device ids.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub group: Option<DeviceGroup>,
-    /// True if all the device's points are unavailable, or if it is a battery sensor that has long been silent.
-    /// Triggers and diagnostic points count only if the device has no others.
+    /// True if all the device's main points are unavailable, or if it is a battery sensor that has long been silent.
+    /// Triggers, settings and diagnostic points count as main points only if the device has no others.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub dead: bool,
     /// The time that the owner allows the device to confirm a command, in milliseconds.

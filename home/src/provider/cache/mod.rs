@@ -2,8 +2,8 @@
 //! the household).
 //!
 //! It is in Valkey, or in the memory of a single process. The commander role fills it from *live messages*, in which a
-//! module reports its changes. They are numbered by `n`, and a `full` one replaces all values. A *marker* identifies
-//! the last message that was applied. If the cache is lost, the modules refill it.
+//! module reports its changes. These messages are numbered by `n`, and a `full` one replaces all values. A *marker*
+//! identifies the last message that was applied. If the cache is lost, the modules refill it.
 //!
 //! For Valkey, `route` finds the primary from the cache's URL, `sentinel` follows it through the Sentinels, and `link`
 //! opens the connections.

@@ -3,7 +3,8 @@
 //!
 //! An *entity*, or component, is one function of a device. The builder for its kind uses `Entity` to create
 //! its *points*, the values that are read or set: usually a main point, and secondary ones such as a lamp's brightness.
-//! Its *description* is the message on the topic `PREFIX/KIND/[NODE/]OBJECT/config`, whose parts are in `address`.
+//! An entity's *description* is the message on the topic `PREFIX/KIND/[NODE/]OBJECT/config`. The field `address` has
+//! the parts of that topic.
 
 use std::sync::Arc;
 

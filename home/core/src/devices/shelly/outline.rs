@@ -119,7 +119,7 @@ impl<'a> RpcAnswer<'a> {
 }
 
 /// Reduces a status to the keys that make points. Each value is replaced by an empty object, so that replaying the
-/// outline reports no value. Components of the `SERVICE_KINDS`, such as scripts, neither measure nor switch anything.
+/// outline reports no value. Components that neither measure nor switch anything, such as scripts, are left out.
 fn outline_status(status: &JsonObject) -> JsonObject {
     let mut outline = JsonObject::new();
     for (key, values) in status {

@@ -371,7 +371,7 @@ impl<'a> Tasmota<'a> {
         let key = config_item(self.config, "swn", n - 1).map_or_else(|| format!("Switch{n}"), str::to_owned);
         let actions = self.action_input(&key, &format!("SWITCH{n}"));
 
-        // These modes report on and off, and all others report toggles.
+        // A switch reports on and off in the listed modes, and toggles in all others.
         if !matches!(mode, 1 | 2 | 9 | 10 | 13..=16) {
             let toggle = ValueDecoder::Trigger(Some(
                 config_item(self.config, "state", 2).unwrap_or("TOGGLE").to_owned(),

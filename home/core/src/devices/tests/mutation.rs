@@ -57,7 +57,7 @@ fn corpus() -> Vec<(String, Json)> {
         ),
         ("tele/strip/SENSOR", json!({"x": 2, "ENERGY": {"Power": [3, 4]}})),
         ("tele/strip/LWT", json!("Online")),
-        // The two status answers differ in the watts of one switch.
+        // The argument of `status_answer` is the power of one switch, in watts.
         (shelly::ANSWER_TOPIC, shelly::status_answer(1)),
         ("hearsay/shelly/other/rpc", shelly::status_answer(2)),
         (

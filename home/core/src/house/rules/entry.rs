@@ -219,7 +219,8 @@ impl House {
                 };
                 match &point.series.value {
                     Some(value) if !test.holds(value) => Truth::False,
-                    // The value counts only while the house is connected to the MQTT broker, and the point is current.
+                    // `connected` refers to the MQTT broker. A value is outdated if its point has long been silent
+                    // and its device counts as dead.
                     Some(_) if self.connected && point.is_available(now) && !self.is_outdated(point, now) => {
                         Truth::True
                     }

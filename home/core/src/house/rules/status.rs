@@ -5,7 +5,7 @@
 //! which a condition on the time becomes true, and *ticks* are milliseconds on the monotonic clock.
 //!
 //! The *module* is the process in a household. `progress.loop_of` names the rules of the loop in which a rule was
-//! stopped. The outcomes of a run that compare as at least `Failed` are `Failed`, `Missed` and `Stopped`.
+//! stopped.
 
 use std::collections::BTreeMap;
 
@@ -96,6 +96,7 @@ impl RuleEntry {
         } else if self.timer.is_some_and(|end| end > now.ticks) {
             (RuleState::Waiting, "its condition has not held for long enough")
         } else if self.progress.is_failing && result >= Some(RunOutcome::Failed) {
+            // The outcomes from `Failed` on are `Failed`, `Missed` and `Stopped`.
             return (RuleState::Failing, detail.unwrap_or_default());
         } else if !self.rule.keep && self.progress.next.is_some() && now.wall >= VALID_CLOCK_MIN {
             (RuleState::Waiting, "it waits for its time")

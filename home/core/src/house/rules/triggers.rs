@@ -45,7 +45,8 @@ impl RuleEntry {
             return Ok(());
         }
 
-        // The rule takes over the chain of the point that has just made one of its conditions true.
+        // The rule takes over the chain of the point that has just made one of its conditions true, unless `when` must
+        // hold for `CYCLE_DURATION_MIN` or longer.
         if let Some(handle) = self.causing_point.take() {
             let chain = house
                 .chain_of(handle, now)

@@ -80,7 +80,7 @@ impl RuleEntry {
             return false;
         };
 
-        // An episode is a period in which a rule keeps retrying its commands, which are its goals.
+        // An episode is a period throughout which the conditions of a rule with `keep` hold.
         self.end_episode(house, "a unit changed");
         self.conditions_hold = false;
         self.causing_point = None;

@@ -11,7 +11,7 @@ use crate::model::command::RemoteCommand;
 
 /// Returns a command as the provider would accept it now. It reaches the house only when it is passed to `deliver`.
 fn accept_at_provider(home: &Household, id: &str, mut command: Json) -> RemoteCommand {
-    // `ticks` are milliseconds on the house's monotonic clock, and `wall` is the time of day as a Unix time.
+    // `ticks` are milliseconds on the house's monotonic clock, and `wall` is Unix time in milliseconds.
     let fields = json!({
         "id": id,
         "by": "phone",

@@ -156,7 +156,7 @@ impl Rule {
         }
     }
 
-    /// Returns whether release 0.1.2, whose settings have level (protocol version) 1, supports the rule. Such a basic
+    /// Returns whether release 0.1.2, which knows only level 1 of the settings format, supports the rule. Such a basic
     /// rule has one comparison, one command and no options.
     pub fn is_basic(&self) -> bool {
         matches!(
