@@ -1,5 +1,5 @@
 //! `gossip-sim cost` simulates plans of experiments, and prints how long an event takes to reach all nodes next to the
-//! traffic that the nodes send. A *sweep* varies one parameter of a plan, and each of its values is a *point*.
+//! traffic that the nodes send.
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -133,6 +133,7 @@ fn table_row(plan: &ExtendedPlan, key: &RunKey, clusters: &[&ClusterCost]) -> Ve
 }
 
 /// Returns the probability that a datagram is lost in the network, or by the fault that a sweep of `loss` adds.
+/// A *sweep* varies one parameter of a plan, and each of its values is a *point*.
 fn total_loss(plan: &ExtendedPlan, setting: &str) -> f64 {
     let definition = plan.plan.setting(setting).expect("a setting of the plan");
     let network_loss = plan.plan.network_of(definition).loss.value();

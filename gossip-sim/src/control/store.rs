@@ -114,7 +114,7 @@ impl Store {
         }
     }
 
-    /// Returns the saved task of an earlier order and whether its job is cancelled, which the engine calls a `Former`.
+    /// Returns the saved task of an order and whether its job is cancelled. The engine calls this pair a `Former`.
     /// Returns `None` for an unknown order.
     pub(super) fn task_of_order(&self, host: &str, order: u64) -> Option<Former> {
         let task = &self.tasks[self.orders.get(&(host.to_owned(), order))?];

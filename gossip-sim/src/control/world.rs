@@ -263,7 +263,6 @@ impl World {
         self.context.has_faults = false;
         self.hosts.iter_mut().for_each(Host::end_faults);
 
-        // The strings that `run_until` gets are the names of the checked properties.
         let away = self.context.draw.below(self.hosts.len() as u64) as usize;
         self.hosts[away].stalled_until = Duration::MAX;
         self.run_until("items", |world, _| {
@@ -281,7 +280,7 @@ impl World {
         self.run_until("recovery", |world, waited| {
             check_recovery(&world.server.store, None, world.hosts.iter(), waited)
         });
-        // The property `debt` says that every update ends, with each changed host restored or reported if it failed.
+        // The property `debt` says that every update ends, and that a failed one restores or reports each changed host.
         self.run_until("debt", |world, _| UpdateChecker::check_all_ended(&world.server.store));
 
         let job = NewJob {

@@ -64,7 +64,8 @@ fn the_rounds_are_those_of_synchronous_push_pull() {
     use rand_core::{Rng as _, SeedableRng};
     let mut rng = rand_xoshiro::Xoshiro256PlusPlus::seed_from_u64(1);
     let mut random = |below: usize| (rng.next_u64() % below as u64) as usize;
-    // Each pair is a cluster size and a number of runs. The first list is for a small test run, the second for a full.
+    // Each pair is a cluster size and a number of runs. The first list is for a small test run, and the second for a
+    // full one.
     let sizes = test_support::size(vec![(64, 60), (256, 40)], vec![(64, 60), (256, 40), (1_024, 20)]);
 
     for (size, runs) in sizes {

@@ -2,7 +2,7 @@
 //!
 //! The reboot kills the process that runs the task. So that process first saves an id of the current boot in the task's
 //! folder, and the agent reports success when it later finds a different id. The host knows a task as an *order* from
-//! the server, so that folder is an `OrderFolder`. It lies two levels below the agent's data folder.
+//! the server, so that folder is an `OrderFolder`.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
@@ -44,6 +44,7 @@ pub(super) fn run(task: &mut Task<'_>) -> Result<i32, TaskStop> {
 /// Fails if several agents share this machine, as those of `hearsay demo` do. Such an agent has an id of its own in the
 /// file `machine`, which differs from the real `machine_id`.
 pub(super) fn refuse_shared_machine(folder: &OrderFolder<'_>, machine_id: &str) -> Result<(), String> {
+    // An order's folder lies two levels below the agent's data folder.
     let Some(data_folder) = folder.path().parent().and_then(Path::parent) else {
         return Ok(());
     };

@@ -17,7 +17,7 @@ pub(super) fn print_members(
     out: &mut impl Write,
 ) -> Result<(), ReplayError> {
     let mut node = birth.node_with_keys(keys)?;
-    // An earlier release, which spoke wire version 1, made such a recording.
+    // An "older" recording comes from an earlier release, which spoke wire version 1.
     if recording.is_older() {
         node.emulate_version_1();
     }

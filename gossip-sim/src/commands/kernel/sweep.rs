@@ -71,7 +71,7 @@ impl SweepArguments {
             let runs = if spec.nodes > self.nodes_max {
                 0
             } else {
-                // The runs of one size simulate about 10⁷ nodes in all.
+                // Aim at 10⁷ simulated nodes over all runs, within the limits on the number of runs.
                 (10_000_000 / spec.nodes).max(5).min(self.runs)
             };
             // `Detail::Fast` only counts the calls that can have no effect, which gives the same distribution.

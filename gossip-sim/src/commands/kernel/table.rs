@@ -107,7 +107,7 @@ impl TableArguments {
             let runs = if spec.nodes > self.nodes_max {
                 0
             } else {
-                // The runs of one size simulate about 2·10⁷ nodes in all.
+                // Aim at 2·10⁷ simulated nodes over all runs, within the limits on the number of runs.
                 (20_000_000 / spec.nodes).clamp(5, self.runs.max(5))
             };
             (0..runs)

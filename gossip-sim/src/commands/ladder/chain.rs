@@ -60,7 +60,7 @@ pub(super) fn compare(quick: bool, only: Option<&str>, seed: u64, batch: Batch<'
         }
     }
 
-    // A batch runs jobs. The first closure gives a job's relative duration, and the second does its work.
+    // `map` runs one job per row. Its first closure gives a job's relative duration, and its second does the work.
     let chain_batch = Batch { noun: "chains", ..batch };
     let chains = chain_batch.map(
         &rows,

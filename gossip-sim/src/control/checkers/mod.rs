@@ -1,5 +1,5 @@
 //! The checkers of the control plane's simulation. Each file verifies one property that users rely on:
-//! - `ended`: the command of a task that is saved as ended does not run any more.
+//! - `ended`: once a host's report of a task's end is saved, the task's command does not run any more.
 //! - `exclusive`: a host runs at most one exclusive command at a time.
 //! - `final_states`: a job, stage or task that has ended stays as it is.
 //! - `jobs`: every job ends.

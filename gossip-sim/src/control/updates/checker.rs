@@ -126,7 +126,7 @@ impl UpdateChecker {
                     .mark
                     .replace(mark.clone())
                     .filter(|other_mark| *other_mark != mark);
-                // `scripts` are the maintainer scripts of packages, which outlive a killed step.
+                // `scripts` are the maintainer scripts of packages, which can outlive a killed step.
                 let is_alone = with_site(hosts, host, |site| {
                     site.software()
                         .scripts
@@ -214,7 +214,7 @@ impl UpdateChecker {
                     HostState::Restored if previous_state != Some(HostState::Restored) => {
                         self.expect_files(hosts, *id, &row.host, old_files.unwrap_or_default())
                     }
-                    // The host still owes its restore, failed in it, or is gone, so its version is unknown.
+                    // No version is expected of a host that still has to restore, has an uncertain one, or is gone.
                     HostState::Owed | HostState::Inconsistent | HostState::Removed => {
                         self.expected_files.remove(&row.host);
                         Ok(())

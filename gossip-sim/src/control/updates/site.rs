@@ -74,7 +74,7 @@ impl UpdateSite {
         self.running.contains_key(mark)
     }
 
-    /// Returns whether no step is running, and no maintainer script of a package, which can outlive a killed step.
+    /// Returns whether neither a step nor a package's maintainer script is running. A script can outlive a killed step.
     pub(in super::super) fn is_idle(&self) -> bool {
         self.running.is_empty() && self.software().scripts.is_empty()
     }

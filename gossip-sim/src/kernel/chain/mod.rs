@@ -53,7 +53,6 @@ pub fn simulate_chain(spec: &Spec, run: u64) -> Result<Outcome, KernelError> {
         let chain = count::CountChain::new(spec, fanout, push, pull);
         run_chain(spec.nodes, chain, &mut stream)
     };
-    // The arguments of `run_counts` are the fan-out, whether nodes push, and whether they pull.
     match spec.strategy {
         Strategy::Push { fanout } => Ok(run_counts(fanout, true, false)),
         Strategy::Pull { fanout } => Ok(run_counts(fanout, false, true)),

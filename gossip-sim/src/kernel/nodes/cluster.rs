@@ -451,7 +451,6 @@ impl Protocol for ClusterProtocol {
             self.choose_leaders(world);
         }
 
-        // As in `choose_leaders`, the numbers only select a random stream.
         let mut stream = world.stream(9, 0);
         let action = self.actions.next().unwrap_or(RoundAction::Ask);
         // In a merge all clusters push.

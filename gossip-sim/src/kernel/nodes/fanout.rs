@@ -19,7 +19,7 @@ pub(super) struct HeavyTailFanouts {
     key: StreamKey,
     /// A node whose hash is below `thresholds[j]` is in class j + 1 or higher.
     thresholds: Vec<u64>,
-    /// The fan-outs of the classes. If the distribution has a `budget`, they are rescaled so that it is their mean.
+    /// The fan-outs of the classes. If the distribution has a `budget`, they are rescaled to that mean per node.
     fanouts: Vec<f64>,
 }
 

@@ -108,7 +108,6 @@ pub fn simulate_nodes(
     let key = StreamKey::for_run(spec.seed, run).child(1);
     let uniform = |fanout, push, pull| UniformCalls { fanout, pull_fanout: None, push, pull };
     let same = |fanout: u32| Fanout::Same(u64::from(fanout));
-    // The arguments of `uniform` are the fan-out, whether nodes push, and whether they pull.
     let mut protocol: Box<dyn Protocol> = match spec.strategy {
         Strategy::Push { fanout } => Box::new(uniform(same(fanout), true, false)),
         Strategy::Pull { fanout } => Box::new(uniform(same(fanout), false, true)),

@@ -107,7 +107,7 @@ fn quoted_values_follow_sh_and_expand_nothing() {
 
 #[test]
 fn enclosed_values_of_5318529_still_open() {
-    // sh would not read these as one value, so all between the outer quotes is taken literally, with a warning.
+    // sh would not read these as one value, so the text between the outer quotes is taken literally, with a warning.
     for (text, value) in [
         ("A='it's'\nB='x'", "it's"),
         ("A=\"C:\\\"", "C:\\"),
