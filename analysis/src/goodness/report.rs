@@ -57,7 +57,7 @@ pub fn report(goodness: &Goodness) -> Result<Report, PlotError> {
          whose χ² is as great: so it knows that the events of one cluster share its phases, which the textbook's χ² does not. The least \
          that p can be is {:.3}. Median over events with its 95 % bootstrap interval.",
         simulated_clusters_max,
-1.0 / (simulated_clusters_max + 1) as f64
+        1.0 / (simulated_clusters_max + 1) as f64
     )));
 
     Ok(Report {

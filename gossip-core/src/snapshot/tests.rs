@@ -235,7 +235,7 @@ proptest! {
             let mut reader = Reader::new(&bytes[BODY_OFFSET..]);
             if read_body::<SocketAddr>(CLUSTER, reader.clone()).is_none() {
                 // The body does not fit the current layout, so it was read in that of release 0.1.0. Remove that
-// layout's additional sequence number, which parsing does not keep. `sealed_snapshot` adds a header.
+                // layout's additional sequence number, which parsing does not keep. `sealed_snapshot` adds a header.
                 read_identity::<SocketAddr>(&mut reader).unwrap();
                 let identity = &bytes[BODY_OFFSET..bytes.len() - reader.rest().len()];
                 reader.varint().unwrap();

@@ -149,7 +149,7 @@ async fn run_connection<T: From<UplinkEvent>>(
                             UpMessage::Readings(readings) => (UplinkTopic::Readings, encode(&readings)),
                         };
                         let retain = false;
-        connection.publish(publish_packet(&topic.name_for(home), payload, retain)).await?;
+                        connection.publish(publish_packet(&topic.name_for(home), payload, retain)).await?;
                     }
                     incoming = connection.receive() => match incoming? {
                         // Retained messages are ignored, because they are out of date.

@@ -449,7 +449,7 @@ proptest! {
             assert!(lengths.len() == 1 || lengths.iter().sum::<usize>() <= config.event_bytes_max);
             assert!(lengths.iter().all(|len| *len <= event_payload_max::<u16>(&config)));
             let remembered_ids = node.rumors.snapshot_identities(now).1.count();
-assert!(remembered_ids <= config.event_ids_max);
+            assert!(remembered_ids <= config.event_ids_max);
             assert!(node.members.len() <= config.members_max);
 
             // The health score is at most 8, so a protocol period lasts at most nine probe intervals.

@@ -37,7 +37,7 @@ pub(super) async fn list_homes(Operator { context, .. }: Operator) -> RestResult
         // `rate` is the readings stored per second, `backlog` counts those that wait at the module, and `held` says why
         // they are slowed or refused. An empty password hash marks a home that is being deleted.
         json!({
-        "name": home.name,
+            "name": home.name,
             "region": home.region,
             "connected": presences.get(index).map(|presence| presence.as_ref().is_some_and(ModulePresence::is_recent)),
             "suspended": home.is_suspended,
