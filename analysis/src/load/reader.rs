@@ -2,7 +2,8 @@
 //! the time that a node spends in the cluster, from its start to its end.
 //!
 //! A line comes from a node, from the master that conducts the experiment, or from the reflector, which injects faults
-//! in the network. A *run* measures one *setting* (a named variant of the plan) at one cluster size.
+//! in the network. A *run* measures one *setting* (a named variant of the plan) at one cluster size. An *application*
+//! is a user's command that the plan starts beside each node, and that uses the node's API.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -48,6 +49,7 @@ pub(super) fn load(path: &Path) -> Result<(Experiment, LogExtras), ReadError> {
         // `awaited` describes nodes that the master did not start itself.
         external_nodes: extended.awaited.clone(),
         node_program: extended.node_program.clone(),
+        // `part` is the share of the plan's runs that this log contains, or `None` if it is not limited to a share.
         ..LogExtras::new(extended.plan(), extended.part)
     };
 
@@ -247,6 +249,7 @@ impl Loader {
                 index,
                 setting: manifest.plan.setting(&key.setting).cloned(),
                 key,
+                // `RunStarted` fills this with the descriptions of the run's faults, as the report prints them.
                 fault_words: Vec::new(),
                 begun: false,
                 // `first` stays the time of the run's first record, whereas `from` becomes the time of its beginning.
@@ -440,6 +443,7 @@ impl Loader {
                 self.run_entry(run, at).applied.push(applied);
             }
 
+            // The node's application has added a note to the log. Only the stay and the time are kept, not the text.
             RecordBody::Noted { .. } => self.run_entry(run, at).notes.push((stay, at)),
             RecordBody::Traffic { .. } | RecordBody::Faults(_) | RecordBody::Counters { .. } => {
                 self.store_snapshot(line, at, cursor);
@@ -563,8 +567,8 @@ impl Loader {
     /// Records the end of a stay.
     ///
     /// The first record counts, because a node that has left also reports that its process stopped. However, the cause
-    /// `Stopped` can still be replaced, because the master may learn of a fault that an application ordered only after
-    /// the node has stopped.
+    /// `Stopped` can still be replaced, because the master may learn of a fault that the node's application requested
+    /// only after the node has stopped.
     fn end_stay(&mut self, name: &str, at: Nanos, how: Gone) {
         match self.cursors.get(name) {
             Some(cursor) => {

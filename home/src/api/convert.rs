@@ -54,6 +54,7 @@ impl From<PointView> for proto::Point {
             category: serialized_name(point.traits.category),
             counter: serialized_name(point.traits.counter),
             alert: serialized_name(point.alert),
+            // This is `Some(false)` if the point does not report its value, and so cannot confirm a command.
             reports: point.reports,
         }
     }
@@ -79,6 +80,7 @@ impl From<DeviceView> for proto::Device {
             room,
             group,
             dead,
+            // This is the time that the owner allows the device to confirm a command, in milliseconds.
             confirm_within,
             points,
         }

@@ -130,7 +130,8 @@ pub(super) fn prepare_resume(job: &mut LaunchJob<'_>, result: &Path) -> Result<C
         && stored.backend != BackendKind::Sim
         && [Choice::Auto, Choice::Fixed(stored.backend)].contains(&request.backend);
 
-    // Each result folder holds a copy of its plan.
+    // Each result folder holds a copy of its plan. A plan may name an *application*, which runs beside each Hearsay
+    // node, or a *program*, a node for Maelstrom's broadcast workload that runs instead of Hearsay.
     let is_copy = request.plan.canonicalize().ok() == result.join(PLAN).canonicalize().ok();
     if is_copy && job.runs_in_plan_folder() {
         return Err(fail(
@@ -138,7 +139,7 @@ pub(super) fn prepare_resume(job: &mut LaunchJob<'_>, result: &Path) -> Result<C
         ));
     }
 
-    // These are the hashes of the files that the command line of the plan's program names.
+    // These are the hashes of the files that are named in the command lines of the plan's Maelstrom programs.
     let files = &header.extensions.program_files;
     let changed_file = files
         .iter()

@@ -30,6 +30,7 @@ pub(super) async fn list(
     Extension(account): Extension<Account>,
     Parameters(ComponentListQuery { on, name }): Parameters<ComponentListQuery>,
 ) -> Result<Json<Vec<HostComponent>>, Problem> {
+    // Reads of lists have their own share of the database connections, so that they do not delay lookups by key.
     let (hosts, mut rows) = app
         .read_in(ReadKind::List, |store| Ok((store.hosts()?, store.components()?)))
         .await?;

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 pub(crate) enum WebhookEventKind {
     #[serde(rename = "job.failed")]
     JobFailed,
+    /// A batch, which runs one command for each of many items, has failed. The jobs of its items cause no `JobFailed`.
     #[serde(rename = "batch.failed")]
     BatchFailed,
     #[serde(rename = "update.rollback")]

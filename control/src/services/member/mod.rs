@@ -49,13 +49,17 @@ pub fn run(site: &mut impl Site, record: Record, step: &ServiceStep) -> Result<(
         Verb::Init => Ok(member.init()?),
         Verb::Start | Verb::Replace => Ok(member.start()?),
         Verb::Await => Ok(member.await_health().and_then(|()| member.soak())?),
+        // `Change` restarts the member with the prepared release. `Repair` does so only if the member is unhealthy.
         Verb::Repair | Verb::Change => Ok(member.change()?),
         Verb::Verify => Ok(member.verify()?),
+        // Both roll such a change back. `UndoFailed` does so only if the member is unhealthy, and does not wait for it.
         Verb::UndoFailed | Verb::Undo => member.undo(),
         Verb::Stop | Verb::Remove => Ok(member.stop()?),
         // `Rotate` makes the member accept new secrets beside its own, and `Settle` only its own again.
         Verb::Rotate => Ok(member.rotate()?),
         Verb::Settle => Ok(member.settle()?),
+        // `Join` prepares a new member for its first start. After that start, `Admit` repeats the stack's `admit.sh`
+        // until it succeeds.
         Verb::Join => Ok(member.join()?),
         Verb::Admit => Ok(member.admit()?),
         Verb::Spare => Ok(member.await_spareable()?),
@@ -139,6 +143,7 @@ impl<S: Site> ActiveMember<'_, S> {
     /// Returns the release that was prepared for this step's operation. Fails if the operation's files are not on this
     /// host.
     fn prepared_release(&self) -> Result<Release, String> {
+        // `config` is the digest of the file at the server that holds the operation's rendered files for all members.
         let prepared = self
             .record
             .prepared

@@ -2,7 +2,8 @@
 //!
 //! `Plan` is an exhaustive public struct, so a new field would break its users. Newer keys are kept in `Extensions`
 //! instead, and `ExtendedPlan` combines the two. A *setting* is a named variant within a plan, with its own faults.
-//! A *program* is a node for Maelstrom's broadcast workload that runs instead of Hearsay.
+//! A *program* is a node for Maelstrom's broadcast workload that runs instead of Hearsay. An *application*, in
+//! contrast, is a user's command that runs beside each Hearsay node and uses its API.
 //!
 //! `keys` takes the newer keys out of a plan's TOML, `rules` and `options` check them, and `sweep` expands a list of
 //! values into settings. `access` reads the keys of the inner `Plan`, `faults` defines the options of faults, and
@@ -340,8 +341,8 @@ impl ExtendedPlan {
             .unwrap_or(&Topology::Total)
     }
 
-    /// Returns the application traffic of the setting called `setting`. Returns `None` if there is none, if its rate is
-    /// 0, or if the setting runs a program.
+    /// Returns the traffic of the setting called `setting`: the requests and responses with which the nodes imitate an
+    /// application. Returns `None` if there is none, if its rate is 0, or if the setting runs a program.
     #[must_use]
     pub fn traffic(&self, setting: &str) -> Option<Traffic> {
         let traffic = self

@@ -46,7 +46,8 @@ pub(crate) struct ComponentTracker {
     read_at: Option<Duration>,
     /// True while a step that an earlier run of the agent began holds the lock for installing.
     is_blocked: bool,
-    /// The members of services, whose health checks also pause while a step runs.
+    /// Schedules the health checks of this host's *members*, which also pause while a step runs. A member is one role
+    /// of a service on one host, such as one server of a ZooKeeper cluster.
     members: MemberTracker,
 }
 

@@ -67,6 +67,7 @@ pub(super) async fn gather(
     services.retain(|service| account.require_role(Role::Viewer, &service.cluster).is_ok());
     hosts.retain(|host| account.can_view(host));
     let visible_hosts: BTreeSet<&str> = hosts.iter().map(|host| host.name.as_str()).collect();
+    // A component whose host is not connected gets the health "unknown", unless an update has left it inconsistent.
     app.mark_absent_components(&mut components);
     components.retain(|row| row.component.state != Health::Healthy && visible_hosts.contains(row.host.as_str()));
 
