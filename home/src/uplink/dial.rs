@@ -142,33 +142,33 @@ async fn run_connection<T: From<UplinkEvent>>(
     let mut last_ack = Instant::now();
     loop {
         tokio::select! {
-                    biased;
-                    Some(up) = outbox.recv() => {
-                        let (topic, payload) = match up {
-                            UpMessage::Live(live) => (UplinkTopic::Live, encode(&live)),
-                            UpMessage::Readings(readings) => (UplinkTopic::Readings, encode(&readings)),
-                        };
-                        let retain = false;
-                        connection.publish(publish_packet(&topic.name_for(home), payload, retain)).await?;
+            biased;
+            Some(up) = outbox.recv() => {
+                let (topic, payload) = match up {
+                    UpMessage::Live(live) => (UplinkTopic::Live, encode(&live)),
+                    UpMessage::Readings(readings) => (UplinkTopic::Readings, encode(&readings)),
+                };
+                let retain = false;
+                connection.publish(publish_packet(&topic.name_for(home), payload, retain)).await?;
+            }
+            incoming = connection.receive() => match incoming? {
+                // Retained messages are ignored, because they are out of date.
+                ConnectionEvent::Message(publish) if !publish.retain => {
+                    let unreadable =
+                        |error| DownMessage::error(format!("it sent a message that cannot be read: {error}"));
+                    let down = decode(&publish.payload).unwrap_or_else(unreadable);
+                    // `seen` is the provider's acknowledgement of a live message.
+                    if down.seen.is_some() {
+                        last_ack = Instant::now();
                     }
-                    incoming = connection.receive() => match incoming? {
-                        // Retained messages are ignored, because they are out of date.
-                        ConnectionEvent::Message(publish) if !publish.retain => {
-                            let unreadable =
-                                |error| DownMessage::error(format!("it sent a message that cannot be read: {error}"));
-                            let down = decode(&publish.payload).unwrap_or_else(unreadable);
-                            // `seen` is the provider's acknowledgement of a live message.
-                            if down.seen.is_some() {
-                                last_ack = Instant::now();
-                            }
-                            send_event(UplinkEvent::Message(Box::new(down))).await?;
-                        }
-                        ConnectionEvent::PingDue => connection.ping().await?,
-                        ConnectionEvent::Message(_) | ConnectionEvent::Oversized(_) => {}
-                    },
-                    () = sleep_until(last_ack + ACK_TIMEOUT) => {
-                        return Err(io::Error::other("it does not take the home's state"));
-                    }
+                    send_event(UplinkEvent::Message(Box::new(down))).await?;
                 }
+                ConnectionEvent::PingDue => connection.ping().await?,
+                ConnectionEvent::Message(_) | ConnectionEvent::Oversized(_) => {}
+            },
+            () = sleep_until(last_ack + ACK_TIMEOUT) => {
+                return Err(io::Error::other("it does not take the home's state"));
+            }
+        }
     }
 }

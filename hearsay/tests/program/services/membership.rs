@@ -405,18 +405,22 @@ fn an_add_after_a_promotion_does_not_start_empty_beside_the_data() {
     let secrets = cluster.path("secrets");
     let add = ["add", "q", "--stack", "pair", "--env-file", &secrets];
     let refused = cluster.run_operation(&[&add[..], &["--on", "h1,h2,h3"]].concat(), 1, "add q FAILED");
-    assert!(
-        refused.stdout.contains("with --role head=h2. --force starts empty"),
-        "{refused:?}"
-    );
-    assert!(refused.stdout.contains("with --role hand=h1."), "{refused:?}");
-    let refused = cluster.run_operation(&["start", "q"], 1, "start q FAILED");
-    assert!(
+
+    // Both h1 and h2 have the data of the other role. The first that refuses may cancel the other one's step.
+    let names_a_role = |role| {
         refused
             .stdout
-            .contains("`hearsay service shrink q --on h2` and grow, or if q has never run"),
-        "{refused:?}"
-    );
+            .contains(&format!("with --role {role}. --force starts empty"))
+    };
+    assert!(names_a_role("head=h2") || names_a_role("hand=h1"), "{refused:?}");
+
+    let refused = cluster.run_operation(&["start", "q"], 1, "start q FAILED");
+    let names_a_host = |host| {
+        refused.stdout.contains(&format!(
+            "`hearsay service shrink q --on {host}` and grow, or if q has never run"
+        ))
+    };
+    assert!(names_a_host("h2") || names_a_host("h1"), "{refused:?}");
 
     cluster.run_operation(&["rm", "q"], 0, "");
     cluster.run_operation(
