@@ -29,6 +29,10 @@ mix() {
         cp -R "$folder" "$mixed/${folder#"$old/"}"
     done
     [ ! -d "$old/released" ] || cp "$old"/released/*.rs "$mixed/released"
+
+    # Nor are the internal crates, one function of which the tests of 0.1.3 call by its former name.
+    find "$mixed" -name '*.rs' -path '*/tests/*' \
+        -exec sed -i 's/server_base::certificate::provider(/server_base::certificate::crypto_provider(/' {} +
 }
 
 for release in "${releases[@]}"; do
