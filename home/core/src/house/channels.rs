@@ -57,7 +57,7 @@ impl RateLimit {
     }
 }
 
-/// A notification to send to a channel. The sender must report the result with [`Channels::on_result`].
+/// A notification to send to a channel. The sender must report the result with `Channels::on_result`.
 pub struct ChannelDelivery {
     /// The name of the channel.
     pub name: String,
