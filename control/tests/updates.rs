@@ -262,7 +262,8 @@ impl Server {
             reason: reason.to_owned(),
             log_bytes: 0,
         };
-        let (saved_log_bytes, stored_task) = (0, None);
+        let saved_log_bytes = 0;
+        let stored_task = None;
         self.handle(Input::Result {
             host: host.to_owned(),
             result,

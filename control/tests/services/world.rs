@@ -265,7 +265,8 @@ impl World {
             .cloned()
             .collect();
         let services = (self.services.values().cloned().collect(), open_operations);
-        let (updates, components) = (Vec::new(), Vec::new());
+        let updates = Vec::new();
+        let components = Vec::new();
         self.fleet = Fleet::load_with_services(self.now(), engine, updates, components, services);
         let _ = self.flush();
 

@@ -118,7 +118,8 @@ fn a_result_ends_a_running_task_and_is_forgotten_when_the_log_is_complete() {
     let job = world.submit_exec("all", "");
     world.outbox.clear();
 
-    let (log_bytes, saved_bytes) = (500, 200);
+    let log_bytes = 500;
+    let saved_bytes = 200;
     world.report_result_with_log("h1", 1, Outcome::Successful, log_bytes, saved_bytes);
     world.report_result("h2", 1, Outcome::Failed);
     world.report_result("h3", 1, Outcome::Canceled);
@@ -416,7 +417,8 @@ fn a_replaced_key_opens_no_session() {
 
     // `enrol` derives the key from the time.
     world.server.now.wall.0 += 1;
-    let (last_order, replaces) = (0, true);
+    let last_order = 0;
+    let replaces = true;
     world.enrol("h1", last_order, replaces).unwrap();
 
     let hello = Hello {
@@ -460,7 +462,8 @@ fn tasks_fail_when_their_host_is_removed_or_enrolled_again() {
     let job = world.submit_exec("h2", "");
     world.sleep(1);
 
-    let (last_order, replaces) = (0, false);
+    let last_order = 0;
+    let replaces = false;
     let refusal = world.enrol("h2", last_order, replaces).unwrap_err();
     assert!(refusal.detail.contains("there is a host h2 already"), "{refusal}");
 

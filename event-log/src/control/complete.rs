@@ -270,7 +270,8 @@ mod tests {
 
             assert_eq!(serde_json::to_string(&order).unwrap(), line);
             assert_eq!(serde_json::to_string(&released).unwrap(), line);
-            let (is_extended, schema_minor) = (false, 3);
+            let is_extended = false;
+            let schema_minor = 3;
             assert_eq!(order.is_understood_by(is_extended, schema_minor), is_basic, "{line}");
             assert_eq!(
                 order.clone().into_released().map(NodeOrder::from),

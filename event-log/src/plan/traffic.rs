@@ -187,7 +187,9 @@ mod tests {
         // `share` is the expected share of the requests that go to the first node.
         for (partners, share) in [("uniform", 1.0 / 31.0), ("skewed", 0.503)] {
             let traffic: Traffic = toml::from_str(&format!("rate = 5\npartners = {partners:?}")).unwrap();
-            let (seed, own_index, size) = (1, 31, 32);
+            let seed = 1;
+            let own_index = 31;
+            let size = 32;
             let requests: Vec<(Duration, u32)> = traffic.requests(seed, own_index, size).take(20_000).collect();
 
             // At 5 requests per second, 20,000 requests take 4,000 s.

@@ -52,7 +52,9 @@ mod tests {
     #[test]
     fn the_successor_follows_all_changes() {
         let mut rng = Rng::new(1);
-        let (local, first_incarnation, hash_seed) = (12_u16, 0, 0);
+        let local = 12_u16;
+        let first_incarnation = 0;
+        let hash_seed = 0;
         // The node has no metadata, and no shared table of members to start from.
         let mut members = Members::new(local, first_incarnation, &[], hash_seed, None);
         let mut alive = alloc::collections::BTreeSet::new();

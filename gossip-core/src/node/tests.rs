@@ -29,7 +29,9 @@ const NOW: Instant = Instant::from_millis(1_000);
 /// because a node ignores the contents of datagrams from non-members.
 pub(super) fn receive(node: &mut Node<u16>, now: Instant, from: u16, bytes: &[u8]) -> Result<Outcome<u16>, InputError> {
     if node.members.find(&from).is_none() {
-        let (incarnation, metadata, is_proven) = (0, None, true);
+        let incarnation = 0;
+        let metadata = None;
+        let is_proven = true;
         node.on_sender(
             now,
             (from, node.members.find(&from)),

@@ -44,7 +44,9 @@ impl Host {
         let table = MemberTable::new([local, member].map(|address| (address, 0, &b""[..])));
         let node = Node::with_members(NOW, Config::lan(), &setup, &table).unwrap();
         // `is_mapped` says that the advertised address is not that of the socket.
-        let (secret, is_mapped, members_max) = ([1, 2], true, 8);
+        let secret = [1, 2];
+        let is_mapped = true;
+        let members_max = 8;
         Self {
             node,
             keyring,

@@ -36,7 +36,9 @@ fn due_calls(book: &mut SeedBook) -> Option<Vec<SocketAddr>> {
     let table = MemberTable::new([1, 2].map(|host| (host_address(host, 7946), 0, &b""[..])));
     let node = &Node::with_members(Instant::ZERO, Config::lan(), &Setup::new(host_address(1, 7946)), &table).unwrap();
     // `is_mapped` is false because the advertised address is that of the socket.
-    let (secret, is_mapped, members_max) = ([0; 2], false, 8);
+    let secret = [0; 2];
+    let is_mapped = false;
+    let members_max = 8;
     let empty_paths = Paths::new(secret, is_mapped, members_max);
     book.take_calls(AgentView { now: Instant::ZERO, node, keyring: None }, &empty_paths)
 }

@@ -450,7 +450,8 @@ fn a_node_with_a_fast_clock_probes_more_often() {
 #[test]
 fn datagrams_to_unknown_addresses_are_lost_and_applications_answer_queries() {
     let mut cluster = formed_cluster(3);
-    let (to, from) = (0, 77);
+    let to = 0;
+    let from = 77;
     cluster.inject(to, from, b"not a datagram").unwrap_err();
     cluster.join(0, &[500]);
     cluster.run_for(MS(10));

@@ -36,7 +36,9 @@ fn the_chain_of_ranks_has_the_rounds_of_every_node() {
 
 #[test]
 fn the_first_rank_receives_n_to_the_power_of_four_fifths() {
-    let (nodes, loss, seed) = (100_000, 0.0, 1);
+    let nodes = 100_000;
+    let loss = 0.0;
+    let seed = 1;
     // `in_max` is the most datagrams that arrived at one node in one round.
     let most_received = Skewed::new(nodes, loss, seed)
         .unwrap()

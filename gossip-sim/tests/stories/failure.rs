@@ -265,7 +265,8 @@ fn damaged_datagrams_are_counted_and_change_nothing() {
         b"h\x04\x00\x00\x00\x00\x00\x00\x01",
     ];
     for bytes in datagrams {
-        let (to, from) = (1, 77);
+        let to = 1;
+        let from = 77;
         _ = cluster.inject(to, from, bytes);
     }
 

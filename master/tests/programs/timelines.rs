@@ -102,7 +102,8 @@ fn news_travels_on_requests_and_responses_alone() {
 
     assert_succeeds(&mut fixture.master("local"));
     let log = fixture.read_log();
-    let (cluster_size, event_count) = (5, 10);
+    let cluster_size = 5;
+    let event_count = 10;
     assert_complete(&log, &[cluster_size], event_count);
 
     for line in log.lines.iter().filter(|line| line.run == 0) {

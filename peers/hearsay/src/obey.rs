@@ -42,7 +42,8 @@ mod tests {
         let token = Token::random();
         let mut verifier = OrderVerifier::new(token.clone());
         // `fault` is the index of the planned fault that an order carries out.
-        let (own_life, fault) = (5, 0);
+        let own_life = 5;
+        let fault = 0;
         let mut accepts = |life, sequence| {
             verifier
                 .accept(

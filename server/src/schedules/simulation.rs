@@ -322,7 +322,9 @@ impl Simulation {
 #[test]
 fn a_calm_year_starts_exactly_the_due_times() {
     for case in cases() {
-        let (seed, is_faulty, has_restores) = (0, false, false);
+        let seed = 0;
+        let is_faulty = false;
+        let has_restores = false;
         let mut simulation = Simulation::new(seed, case, is_faulty);
         simulation.run_year(has_restores);
         assert_eq!(

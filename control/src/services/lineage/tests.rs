@@ -107,7 +107,8 @@ fn the_longest_extent_fits_into_a_result() {
     let json = serde_json::to_string(&Extent { has_data: false, history, writes }).unwrap();
 
     // An extent travels as the reason of a result without an exit code, and a long reason would be truncated.
-    let (order, log_bytes) = (1, 0);
+    let order = 1;
+    let log_bytes = 0;
     assert_eq!(
         crate::host::without_code(order, crate::session::Outcome::Successful, &json, log_bytes).reason,
         json

@@ -53,7 +53,9 @@ fn messages_have_their_documented_bytes() {
 
 #[test]
 fn damaged_messages_are_counted_and_the_owner_prevails() {
-    let (hosts, late_hosts, keys_per_host) = (3, 0, 3);
+    let hosts = 3;
+    let late_hosts = 0;
+    let keys_per_host = 3;
     let mut world = super::settled_world(hosts, late_hosts, keys_per_host);
     // Damaged messages can look valid, so members may see states that the owner has never had. The world's consistency
     // checker would panic at those.

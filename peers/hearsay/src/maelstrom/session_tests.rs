@@ -40,7 +40,8 @@ fn respond_to_read(session: &mut Session, now: Duration, messages: &Value) -> Re
 
 /// Returns the session of node `n1`, the second of three nodes, after its initialisation and its first read.
 fn ready_session() -> Session {
-    let (own_index, cluster_size) = (1, 3);
+    let own_index = 1;
+    let cluster_size = 3;
     let mut session = Session::new(ms(0), own_index, cluster_size, Topology::Line);
     let body = json!({ "type": "init", "msg_id": 1, "node_id": "n1", "node_ids": ["n0", "n1", "n2"] });
     assert_eq!(

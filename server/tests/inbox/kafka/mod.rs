@@ -217,7 +217,8 @@ async fn compacted_topics_take_and_keep_all_messages() {
     }
 
     let (site, _data) = kafka.start_server().await;
-    let (last_order, open_orders) = (0, &[]);
+    let last_order = 0;
+    let open_orders = &[];
     let mut session = site.h1.open_session(last_order, open_orders).await.unwrap();
     let mut client = Client::new(&kafka.url()).unwrap();
 
