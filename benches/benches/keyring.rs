@@ -63,7 +63,9 @@ fn bench_sealing(criterion: &mut Criterion) {
         });
     }
 
-    let (key_id, session, counter) = (1, 1, 5);
+    let key_id = 1;
+    let session = 1;
+    let counter = 5;
     let key = SenderKey::new(&KEY, &address(1), session);
     let seal = Seal::new(key_id, session, counter);
     for len in [12, 64, 1_024] {

@@ -250,7 +250,9 @@ impl<A: Address> Rumors<A> {
         payload: Bytes,
         config: &Config,
     ) -> EvictionCounts {
-        let (hops, age, is_identity_only) = (0, Duration::ZERO, false);
+        let hops = 0;
+        let age = Duration::ZERO;
+        let is_identity_only = false;
         let slot = self.remember(
             id,
             StartTime::new(now, age),

@@ -111,7 +111,8 @@ impl Agent {
     /// # Errors
     /// The same as for [`event`](Self::event), and also if the lifetime exceeds the protocol's `event_lifetime`.
     pub async fn event_with(&self, name: &str, payload: impl AsRef<[u8]>, options: EventOptions) -> Result<u64, Error> {
-        let (coalesce, deadline) = (false, None);
+        let coalesce = false;
+        let deadline = None;
         self.publish(
             name,
             Bytes::copy_from_slice(payload.as_ref()),

@@ -71,7 +71,8 @@ impl Agent {
         let core = config.core_config()?;
         // The settings for the key-value state take effect only at the next start. They are checked now, so that it
         // does not fail.
-        let (unix_ms, seed) = (0, 0);
+        let unix_ms = 0;
+        let seed = 0;
         Replication::new(&config, unix_ms, seed)?.check_initial(&config, StateUpdates::new())?;
 
         let reloaded = self.with(|driver| driver.reload(config, core, keyring)).await??;

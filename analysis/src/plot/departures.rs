@@ -47,7 +47,8 @@ pub(crate) fn figure(
         // The module `small` lays out figures that stay readable on a phone.
         small::CANVAS_SIZE,
         |area| {
-            let (rank, series_count) = (0, 2);
+            let rank = 0;
+            let series_count = 2;
             let darkest_color = sequential(rank, series_count);
             let line_width = 6;
             let legend = [(label.to_owned(), darkest_color, Mark::Line(line_width))];

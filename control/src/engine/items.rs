@@ -25,7 +25,8 @@ impl Engine {
         self.item_jobs.insert(self.last_job + 1);
 
         let stages = vec![StageOptions { host: options, ..StageOptions::default() }];
-        let (request_key, exclusive) = (None, false);
+        let request_key = None;
+        let exclusive = false;
         let row = new_job(now, author.to_owned(), name, request_key, exclusive);
         self.create_job(
             now,

@@ -98,7 +98,8 @@ impl Fleet {
 
         let name = format!("{step} ({} {id})", row.release.noun());
         // The job is not exclusive, so that no other job delays it.
-        let (idempotency_key, exclusive) = (None, false);
+        let idempotency_key = None;
+        let exclusive = false;
         let job = self
             .engine
             .submit_steps(now, &row.author, name, idempotency_key, exclusive, stages);

@@ -103,7 +103,8 @@ impl<A: ScriptAddress> Subject<A> {
             .map(|number| (A::numbered(number), 0, &b""[..]));
         let table = MemberTable::new([(A::numbered(1), 0, &b""[..])].into_iter().chain(known));
         let new_node = || Node::with_members(now, config.clone(), &setup, &table).expect("a good setup");
-        let (node, twin) = (new_node(), new_node());
+        let node = new_node();
+        let twin = new_node();
 
         Self {
             mirror: Mirror::new(&node),

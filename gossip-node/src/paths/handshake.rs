@@ -65,7 +65,8 @@ impl Paths {
 
     /// Sends a `Hello` to ask which agent is at an address.
     pub(crate) fn greet(&mut self, view: AgentView<'_>, to: SocketAddr, route: SendRoute) {
-        let (flags, len_max) = (0, usize::MAX);
+        let flags = 0;
+        let len_max = usize::MAX;
         self.send_hello(view, to, flags, route, len_max);
     }
 

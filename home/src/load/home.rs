@@ -153,7 +153,9 @@ impl UplinkSource for SimulatedHome {
         self.last_shown = self.produced;
         items.extend((first..=self.produced).map(|n| {
             let (device, point) = sensor_ids(n % self.sensors);
-            let (value, reported_at, is_available) = (Value::Number(n as f64), self.epoch + n, true);
+            let value = Value::Number(n as f64);
+            let reported_at = self.epoch + n;
+            let is_available = true;
             LiveItem::Value((device, point, Some(value), Some(reported_at), is_available))
         }));
 
@@ -184,7 +186,9 @@ impl UplinkSource for SimulatedHome {
 pub(super) async fn run(home: Arc<Mutex<SimulatedHome>>, token: Token) {
     let (sender, mut events) = mpsc::channel(64);
     let drive = async {
-        let (boot_id, journal_id, stored_position) = ("load".to_owned(), "0".to_owned(), 0);
+        let boot_id = "load".to_owned();
+        let journal_id = "0".to_owned();
+        let stored_position = 0;
         let mut uplink = UplinkSender::new(boot_id, journal_id, stored_position);
         let mut link = None;
         loop {

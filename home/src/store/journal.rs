@@ -48,7 +48,10 @@ impl Store {
             && let Some(row) = rows.next()?
         {
             let n = row.get(0)?;
-            let (device, point, at, value) = (row.get(1)?, row.get(2)?, row.get(3)?, column::get(row, 4)?);
+            let device = row.get(1)?;
+            let point = row.get(2)?;
+            let at = row.get(3)?;
+            let value = column::get(row, 4)?;
             batch.push(n, (device, point, at, value));
         }
         Ok(())

@@ -54,7 +54,8 @@ impl IncomingFile {
     pub(crate) fn begin(folder: PathBuf, claim: PathClaim, size: u64) -> io::Result<Self> {
         remove(&folder)?;
         fs::create_dir_all(&folder)?;
-        let (offset, saved_progress) = (0, None);
+        let offset = 0;
+        let saved_progress = None;
         let incoming = Self {
             sink: HashingFile::open(&folder.join("file"), offset, saved_progress)?,
             folder,

@@ -102,7 +102,8 @@ impl Fleet {
             max_failures,
         };
 
-        let (successful, first_unstarted) = (0, 0);
+        let successful = 0;
+        let first_unstarted = 0;
         let progress = initial_progress(count, successful, first_unstarted);
         let saved = SavedBatch::new(row.clone(), progress.clone());
         self.save_batch(Change::Add(Box::new(saved), key));

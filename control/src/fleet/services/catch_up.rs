@@ -58,7 +58,8 @@ impl Fleet {
             let stages = self.catch_up_stages(service, |member, _| member.host == host, also_start);
             if !stages.is_empty() && self.services.catch_ups_started.insert((host, key.clone())) {
                 let name = format!("service catch up {}", key.1);
-                let (request_key, exclusive) = (None, true);
+                let request_key = None;
+                let exclusive = true;
                 self.engine
                     .submit_steps(now, "server", name, request_key, exclusive, stages);
             }

@@ -133,7 +133,8 @@ impl Fleet {
                 let stages = stages::rollback_stages(&open.row, &connected);
                 let name = format!("roll back service {} (job {id})", open.row.service);
                 // The job is not exclusive, so it does not wait behind other jobs.
-                let (request_key, exclusive) = (None, false);
+                let request_key = None;
+                let exclusive = false;
                 let job = self
                     .engine
                     .submit_steps(now, &author, name, request_key, exclusive, stages);

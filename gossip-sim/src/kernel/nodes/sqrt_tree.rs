@@ -127,7 +127,9 @@ impl RangeSender<'_> {
             }
 
             // The acknowledgement is one datagram without the rumor.
-            let (with_rumor, datagrams, unasked) = (0, 1, 0);
+            let with_rumor = 0;
+            let datagrams = 1;
+            let unasked = 0;
             self.result.traffic.add(sent_traffic(with_rumor, datagrams, unasked));
             self.world.count_answer(head.into());
             is_acknowledged = self.world.draw_arrival(stream);

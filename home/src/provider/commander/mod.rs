@@ -278,7 +278,8 @@ pub(super) async fn on_live(
     // message has commands, because an answer that is still `sent` would cause the next question at once.
     if live.commands.is_empty() {
         for command in database.overdue_commands(&home, now).await? {
-            let (issued, deadline) = (0, 0);
+            let issued = 0;
+            let deadline = 0;
             let state_query = DownMessage::command(command, live.boot.clone(), issued, deadline);
             bus.publish(Subject::Down, &home, &state_query).await;
         }

@@ -103,7 +103,8 @@ impl HistoryKeeper {
         let all_points = None;
         let points = self.store.progress(&home.id, all_points).await?;
         for (name, stored_progress) in points.iter().filter(|(_, progress)| progress.damaged.is_some()) {
-            let (no_days, days_max) = (Vec::new(), 0);
+            let no_days = Vec::new();
+            let days_max = 0;
             let summaries = self
                 .reader(home, name)
                 .load_summaries(stored_progress.clone(), no_days, days_max)

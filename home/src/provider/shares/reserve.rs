@@ -105,7 +105,8 @@ impl DiskReserve {
         }
 
         let hold_back = |reason: &str| {
-            let (counter, affected) = ("disk", "all homes in the database");
+            let counter = "disk";
+            let affected = "all homes in the database";
             Err(hold_back_readings(&context.limits, counter, affected, reason))
         };
         let select_unused = "SELECT freelist_count * page_size FROM pragma_freelist_count, pragma_page_size";

@@ -122,7 +122,8 @@ impl Client {
         };
 
         // The message belongs to no job yet, and the producer writes only to partition 0.
-        let (job, partition) = (None, 0);
+        let job = None;
+        let partition = 0;
         let offset = producer.write(vec![(job, message)]).await?.unwrap_or_default();
         self.link = Some(link);
         Ok(Sent(message_id_prefix(

@@ -37,7 +37,8 @@ impl Topic {
 
 impl ClusterConfig {
     pub(crate) fn parse(url: &str) -> Result<Self, String> {
-        let (plain_port, tls_port) = (9092, 9093);
+        let plain_port = 9092;
+        let tls_port = 9093;
         // The last argument lists the options that the URL may have.
         let address = ServiceAddress::parse(url, "kafka", [plain_port, tls_port], &["prefix", "ca", "sasl"])?;
         if !address.path.is_empty() {

@@ -26,7 +26,8 @@ pub(super) fn check_nested_mounts(
     old: &Container,
     trial: &Container,
 ) -> Result<(), String> {
-    let (old_json, trial_json) = (&old.whole, &trial.whole);
+    let old_json = &old.whole;
+    let trial_json = &trial.whole;
     for NestedMount { path, inherited_path, is_anonymous } in nested_mounts(old_json, trial_json) {
         let place = format!("the new volume at {path} lies within the inherited {inherited_path}");
 

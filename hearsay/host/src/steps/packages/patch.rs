@@ -53,7 +53,8 @@ pub(in crate::steps) fn scan(data: &Path, scan: &Scan) -> Result<(), String> {
     let Packages(manager) = for_manager(scan.manager)?;
     create_folder(&data.join("components"), 0o755)?;
     // Standard output is the log of the server's task, and there is no update for a ticket to identify.
-    let (has_task, ticket) = (true, None);
+    let has_task = true;
+    let ticket = None;
     let context = &mut StepContext::new(ComponentFolder::new(data, patch::NAME), has_task, ticket)?;
     context.shell.set_time_limit(Scan::TIMEOUT);
 

@@ -41,7 +41,8 @@ pub(super) fn points(component: &ShellyComponent<'_>, settings: &Json) -> Option
         .with_unit(settings["unit"].as_str());
     // These views are read-only, because the device's own web UI offers no control for them either.
     if matches!(settings["view"].as_str(), Some("label" | "progressbar")) {
-        let (no_class, is_counter) = ("", false);
+        let no_class = "";
+        let is_counter = false;
         return Some(vec![point.into_sensor(no_class, is_counter)]);
     }
 

@@ -389,7 +389,8 @@ impl<'a> Tasmota<'a> {
             .into_iter()
             .filter(|_| !pulses);
         let (on, off) = self.on_off_payloads();
-        let (no_class, is_counter) = ("", false);
+        let no_class = "";
+        let is_counter = false;
         let mut point = self
             .device
             .new_point(format!("input.{n}"), &key, PointKind::Bool)
