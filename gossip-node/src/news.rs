@@ -26,7 +26,7 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(5);
 /// The driver's record of what it still has to report in the history or the log.
 #[derive(Debug, Default)]
 pub(crate) struct ReportingState {
-    /// What is needed to report new and returning members.
+    /// The state that is needed to report new and returning members.
     arrivals: Arrivals,
     /// The number of events and queries that were dropped because their payload was not in the format that agents
     /// write.

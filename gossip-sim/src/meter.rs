@@ -20,7 +20,7 @@ pub(crate) const REFRESH_INTERVAL: Duration = Duration::from_millis(200);
 /// The progress display of one computation.
 #[derive(Debug)]
 pub(crate) struct ProgressMeter {
-    /// Whether progress is shown at all.
+    /// The choice between showing and hiding the progress.
     show: Show,
     /// The progress bar. `None` if progress is hidden or standard error is not a terminal.
     bar: Option<ProgressBar>,

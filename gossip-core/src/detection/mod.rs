@@ -41,7 +41,7 @@ pub(crate) struct FailureDetector<A> {
     /// This node's local health score.
     pub(crate) awareness: Awareness,
     pub(crate) round_trips: RoundTrips,
-    /// When this node last heard from others, and when it last stalled.
+    /// The times at which this node last heard from others, and last stalled.
     pub(crate) stall: StallTracker,
     /// The sequence number of this node's next own ping.
     next_seq: u32,

@@ -54,7 +54,7 @@ pub(super) struct ProviderContext {
     pub(super) totals: ProcessTotals,
     pub(super) activity: ModuleActivity,
     pub(super) health: HealthState,
-    /// How far this process has got with stopping, which it does in phases.
+    /// The phase that this process's shutdown has reached.
     pub(super) drain: Drain,
     /// The homes that have recently made requests. Heavy work for one home pauses while others are active.
     pub(super) active_homes: ActiveHomes,

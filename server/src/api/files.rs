@@ -120,7 +120,7 @@ impl App {
         };
         self.change_artifact(change).await?;
 
-        // With `None`, the artifact is found whoever has uploaded it.
+        // With `None`, the lookup is not limited to one uploader.
         if self.read(move |store| store.artifact(&sha256, None)).await?.is_none() {
             run_blocking(move || remove_if_exists(&path))
                 .await

@@ -180,14 +180,14 @@ impl App {
         self.read_in(ReadKind::Lookup, query).await
     }
 
-    /// Runs a query on one of the connections of `lane`. Each lane (lookups, lists or reports) has its own connections,
-    /// so that slow queries do not delay lookups. A row whose encryption key is missing causes status 409.
+    /// Runs a query on one of the connections for its `kind` (lookups, lists or reports). Each kind has its own
+    /// connections, so that slow queries do not delay lookups. A row whose encryption key is missing causes status 409.
     pub(crate) async fn read_in<T: Send + 'static>(
         &self,
-        lane: ReadKind,
+        kind: ReadKind,
         query: impl FnOnce(&Store) -> store::Result<T> + Send + 'static,
     ) -> Result<T, Problem> {
-        self.readers.read(lane, query).await.map_err(|error| {
+        self.readers.read(kind, query).await.map_err(|error| {
             if error.is_missing_key() {
                 Problem::new(409, "no key", error.to_string())
             } else {

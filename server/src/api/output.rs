@@ -111,7 +111,7 @@ enum OutputFormat {
 struct OutputStream {
     app: Arc<App>,
     account: Account,
-    /// Whether the account may see scripts and the diffs of files, as an operator of all the job's hosts may.
+    /// The account's right to see scripts and the diffs of files. An operator of all the job's hosts has that right.
     visibility: Visibility,
     job: JobId,
     /// Collects the job's changes since the last poll.

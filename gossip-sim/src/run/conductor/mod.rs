@@ -93,7 +93,7 @@ impl Host {
     }
 }
 
-/// What a run does between the formation of its cluster and its first event.
+/// The phase of a run between the formation of its cluster and its first event.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum WarmUp {
     /// Nothing. This reproduces logs from before schema 1.4.

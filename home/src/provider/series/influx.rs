@@ -563,8 +563,8 @@ impl HistoryStore for InfluxStore {
 
     /// Deletes at most one day of the readings before `before`, except those of the `spared` homes.
     ///
-    /// That day starts at the oldest reading after the previous deletion, whose end the measurement `pruned` records. A
-    /// home whose clock is far behind therefore does not delay the deletion for the other homes in this store.
+    /// The measurement `pruned` records where the previous deletion ended, and the day starts at the oldest reading
+    /// after that. A home whose clock is far behind therefore does not delay the deletion for the other homes.
     async fn prune(&self, before: i64, spared: &BTreeSet<String>) -> Result<(), Problem> {
         let exclusions = spared
             .iter()
