@@ -71,27 +71,34 @@ fn database_label(place: &DatabaseLocation) -> String {
     }
 }
 
-/// Returns the database that the server last used with this data folder. Older releases did not record it.
-fn last_database(data: &Path) -> Option<String> {
-    fs::read_to_string(data.join(LAST_DATABASE_FILE))
-        .ok()
-        .map(|text| text.trim().to_owned())
+/// Returns the database that the server last used with the data folder of `place`. Older releases did not record it.
+fn last_database(place: &DatabaseLocation) -> Option<String> {
+    let text = fs::read_to_string(place.data.join(LAST_DATABASE_FILE)).ok()?;
+    let stored_label = text.trim();
+
+    // Release 0.1.3 stored another label for some URLs.
+    if place.label_in_0_1_3() == Some(stored_label) {
+        return Some(database_label(place));
+    }
+    Some(stored_label.to_owned())
 }
 
 /// Records which database a starting server uses, so that a backup cannot copy an outdated database by mistake. Warns
 /// if the database has changed.
 pub(crate) fn record_database(place: &DatabaseLocation) -> Result<(), Error> {
-    match last_database(&place.data) {
-        Some(last) if last == database_label(place) => return Ok(()),
-        Some(last) => warn!(
+    let label = database_label(place);
+    if let Some(last) = last_database(place).filter(|last| *last != label) {
+        warn!(
             "this data folder was last used with the database {last}, and now with {place}. Hosts and jobs do not move \
              by themselves: `hearsay server backup` and `restore` move them"
-        ),
-        None => {}
+        );
     }
 
-    let line = format!("{}\n", database_label(place));
-    write_secret(&place.data.join(LAST_DATABASE_FILE), &line)?;
+    // An unchanged file is not written, so that a server can start on a full disk.
+    let path = place.data.join(LAST_DATABASE_FILE);
+    if !fs::read_to_string(&path).is_ok_and(|stored| stored.trim() == label) {
+        write_secret(&path, &format!("{label}\n"))?;
+    }
     Ok(())
 }
 
@@ -104,4 +111,26 @@ pub(crate) fn check_restore_complete(data: &Path) -> Result<(), Error> {
         )));
     }
     Ok(())
+}
+
+#[cfg(all(test, feature = "postgres"))]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_label_that_0_1_3_stored_for_a_password_with_an_at_sign_names_the_same_database() {
+        let data = tempfile::tempdir().unwrap();
+        let file = data.path().join(LAST_DATABASE_FILE);
+        let url = "postgres://db/jobs?password=head@tail".to_owned();
+        let place = DatabaseLocation::new(Some(url), data.path()).unwrap();
+
+        fs::write(&file, "other/jobs\n").unwrap();
+        assert_eq!(last_database(&place).unwrap(), "other/jobs");
+
+        fs::write(&file, "tail\n").unwrap();
+        assert_eq!(last_database(&place).unwrap(), "postgres://db/jobs");
+
+        record_database(&place).unwrap();
+        assert_eq!(fs::read_to_string(&file).unwrap(), "postgres://db/jobs\n");
+    }
 }

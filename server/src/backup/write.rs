@@ -120,7 +120,7 @@ fn check_source(place: &DatabaseLocation) -> Result<(), Error> {
     }
 
     check_restore_complete(&place.data)?;
-    match last_database(&place.data).filter(|last| *last != database_label(place)) {
+    match last_database(place).filter(|last| *last != database_label(place)) {
         None => Ok(()),
         Some(last) if last == SQLITE_FILE => Err(Error(format!(
             "the server of {data} was last started with SQLite, not {place}: start it with that database, or leave \

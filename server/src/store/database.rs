@@ -138,6 +138,18 @@ impl DatabaseLocation {
     }
 }
 
+impl DatabaseLocation {
+    /// Returns the text by which release 0.1.3 named a database with a URL: all after its last `@`, without the query.
+    /// If a password in the query has an `@`, this is the end of that password, so it must never be shown.
+    pub(crate) fn label_in_0_1_3(&self) -> Option<&str> {
+        match &self.tables {
+            TableLocation::File(_) => None,
+            #[cfg(feature = "postgres")]
+            TableLocation::Url(url) => url.rsplit('@').next()?.split('?').next(),
+        }
+    }
+}
+
 impl fmt::Display for DatabaseLocation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.tables {
