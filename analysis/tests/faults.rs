@@ -232,7 +232,8 @@ fn the_master_need_not_wait_for_an_origin_that_has_left_or_a_node_that_leaves_at
                 _ => None,
             });
         let (expected, informed) = last.expect("an event");
-        (*expected, *informed) = (3, 3);
+        *expected = 3;
+        *informed = 3;
 
         assert!(!sweep.analyse().0.contains("another number of nodes"));
     }

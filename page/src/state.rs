@@ -142,7 +142,10 @@ impl ExperimentState {
         // An aborted run may be retried under the same index.
         let is_retry = self.phase == Phase::BrokenOff && matches!(what, RecordBody::NodeAdded { .. });
         if node == MASTER && (self.run != Some(run) || is_retry) {
-            (self.run, self.phase, self.completed_events, self.now) = (Some(run), Phase::Starting, 0, at);
+            self.run = Some(run);
+            self.phase = Phase::Starting;
+            self.completed_events = 0;
+            self.now = at;
             self.faults.clear();
         }
 
@@ -189,7 +192,8 @@ impl ExperimentState {
                 if self.phase == Phase::Starting {
                     self.cluster.on_converged(at);
                 }
-                (self.phase, self.curves) = (Phase::Events, CurveTracker::default());
+                self.phase = Phase::Events;
+                self.curves = CurveTracker::default();
             }
 
             RecordBody::EventCompleted { .. } => {

@@ -56,7 +56,8 @@ pub(crate) fn draw_header<'a>(
         let name = shorten(name);
         let entry_width = 58 + raster::text_width(&name, LABEL_FONT_SIZE);
         if x > 30 && x + entry_width > CANVAS_SIZE.0 as i32 {
-            (x, y) = (30, y + 30);
+            x = 30;
+            y += 30;
         }
 
         draw_mark(area, (x, y), *color, *mark)?;

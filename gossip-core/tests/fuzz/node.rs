@@ -366,7 +366,8 @@ impl<A: ScriptAddress> Subject<A> {
         let node = restore();
         let twin = restore();
         self.evicted_before_restart += self.node.counters().event_ids_evicted;
-        (self.node, self.twin) = (node, twin);
+        self.node = node;
+        self.twin = twin;
         self.mirror = Mirror::new(&self.node);
 
         let mut after = Vec::new();

@@ -413,25 +413,34 @@ proptest! {
                     reconfigure(&mut node, now, |config| config.event_lifetime = MS(ms)).unwrap();
                 }
                 ReconfigureStep::EventLimits(events, bytes, more) => reconfigure(&mut node, now, |config| {
-                    (config.events_max, config.event_bytes_max, config.event_ids_max) = (events, bytes, events + more);
+                    config.events_max = events;
+                    config.event_bytes_max = bytes;
+                    config.event_ids_max = events + more;
                 })
                 .unwrap(),
                 ReconfigureStep::Intervals(gossip, probe) => reconfigure(&mut node, now, |config| {
-                    (config.gossip_interval, config.probe_interval) = (MS(gossip), MS(probe));
-                    (config.probe_timeout, config.probe_timeout_min) = (MS(probe / 2), MS(1));
+                    config.gossip_interval = MS(gossip);
+                    config.probe_interval = MS(probe);
+                    config.probe_timeout = MS(probe / 2);
+                    config.probe_timeout_min = MS(1);
                 })
                 .unwrap(),
                 ReconfigureStep::MemberLimits(members, seconds) => {
                     let live = node.live_members() as usize;
                     let change = |config: &mut Config| {
-                        (config.members_max, config.tombstone_lifetime) = (members, S(seconds));
+                        config.members_max = members;
+                        config.tombstone_lifetime = S(seconds);
                     };
                     assert_eq!(reconfigure(&mut node, now, change).is_ok(), members >= live);
                 }
                 ReconfigureStep::OtherSettings(max, forwards, names) => reconfigure(&mut node, now, |config| {
-                    (config.coordinates_max, config.changes_max, config.outbox_max) = (max, max, max + 1);
-                    (config.forwards_max, config.name_index) = (forwards, names);
-                    (config.strategy, config.fanout) = (GossipStrategy::Eager, Fanout::Fixed(2));
+                    config.coordinates_max = max;
+                    config.changes_max = max;
+                    config.outbox_max = max + 1;
+                    config.forwards_max = forwards;
+                    config.name_index = names;
+                    config.strategy = GossipStrategy::Eager;
+                    config.fanout = Fanout::Fixed(2);
                     config.awareness_max = max as u8;
                 })
                 .unwrap(),

@@ -191,8 +191,11 @@ mod tests {
         let store = Store::open(&DatabaseLocation::new(None, data.path()).unwrap()).unwrap();
         let text = |what: &str, detail: &str| {
             let mut event = Event::default();
-            (event.what, event.detail, event.who) = (what.to_owned(), detail.to_owned(), "olga".to_owned());
-            (event.job, event.host) = (Some(7), Some("h1".to_owned()));
+            event.what = what.to_owned();
+            event.detail = detail.to_owned();
+            event.who = "olga".to_owned();
+            event.job = Some(7);
+            event.host = Some("h1".to_owned());
             let notice = build(&store, kind_of(&event)?, &event).unwrap()?;
             // With `false`, the body has all fields, and not only the text.
             assert!(!notice.body(false).contains("secret"));
