@@ -4,6 +4,7 @@
 use std::fmt::Display;
 use std::io::{self, Write as _};
 
+use base::log_lines::message_line;
 pub(crate) use base::terminal::{escape, is_unsafe};
 use serde_json::value::RawValue;
 
@@ -33,7 +34,8 @@ fn stdout_error(error: io::Error) -> Error {
 
 /// Writes a line with the prefix `hearsay:` to standard error. A failure to write is ignored.
 pub(crate) fn warn(text: impl Display) {
-    let _ = io::stderr().write_all(format!("hearsay: {text}\n").as_bytes());
+    let line = message_line(text) + "\n";
+    let _ = io::stderr().write_all(line.as_bytes());
 }
 
 /// Writes a text, such as a prompt, to standard error without adding a prefix or a newline.

@@ -5,6 +5,7 @@
 
 use std::fs;
 
+use base::log_lines;
 use control::installer::CANCELLED;
 use control::model::action::Exec;
 use control::model::options::HostOptions;
@@ -29,7 +30,7 @@ enum StepFailure {
 impl StepFailure {
     /// Parses a step's exit code and the last line of its output. Returns `None` if they report no failure.
     fn parse(code: i32, last_line: &str) -> Option<Self> {
-        let reason = last_line.strip_prefix("hearsay: ").filter(|_| code == 1)?;
+        let reason = log_lines::parse_message(last_line).filter(|_| code == 1)?;
         Some(match reason {
             CANCELLED => Self::Cancelled,
             _ => Self::Other(reason.to_owned()),

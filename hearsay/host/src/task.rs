@@ -9,6 +9,7 @@ use std::io::Read as _;
 use std::os::fd::{AsFd as _, BorrowedFd};
 use std::time::{Duration, Instant};
 
+use base::log_lines;
 use control::host::without_code;
 use control::session::{Order, Outcome, TaskResult};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
@@ -136,7 +137,7 @@ impl<'a> Task<'a> {
 
     /// Writes a warning to the log, or adds it to standard error while that is held back.
     pub(super) fn warn(&mut self, warning: &str) {
-        let line = format!("hearsay: warning: {warning}");
+        let line = log_lines::warning_line(warning);
         if self.holds_errors() {
             self.write_error(format!("{line}\n").as_bytes());
         } else {

@@ -3,6 +3,7 @@
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
+use base::log_lines::{FileOutcome, FileResult};
 use control::model::action::File;
 use control::model::job::{JobId, State};
 
@@ -59,15 +60,11 @@ impl PrivateFile {
     /// line of the task's output. Returns `None` if the host's agent is too old to report the mode.
     fn is_exposed(&self, outcome: &TaskOutcome) -> Option<bool> {
         let text = String::from_utf8_lossy(&outcome.output);
-        // The line is, for example, `changed (new file, mode 644)` or `unchanged (mode 644)`.
         let last_line = text.lines().last().unwrap_or_default();
-        let mode = last_line
-            .rsplit_once("mode ")
-            .and_then(|(_, mode)| u32::from_str_radix(mode.strip_suffix(')')?, 8).ok());
 
-        match mode {
-            Some(_) if last_line.starts_with("unchanged (") => Some(false),
-            Some(mode) => Some(mode & GROUP_OTHER_READ_BITS & !self.mode != 0),
+        match FileResult::parse(last_line) {
+            Some(result) if result.outcome == FileOutcome::Unchanged => Some(false),
+            Some(result) => Some(result.mode & GROUP_OTHER_READ_BITS & !self.mode != 0),
             None => self.is_dry_run.then_some(false),
         }
     }

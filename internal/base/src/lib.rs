@@ -1,11 +1,13 @@
 //! Helpers that several crates of Hearsay share: atomic file replacement, the reading of text, certificates and stored
-//! files, and escaping for terminals. The crate is internal, and may change with any release.
+//! files, escaping for terminals, and the log lines that other processes read back. The crate is internal, and may
+//! change with any release.
 //!
 //! It depends on no other crate of the workspace, and builds on Linux, macOS and Windows.
 
 #![forbid(unsafe_code)]
 
 pub mod atomic;
+pub mod log_lines;
 #[cfg(feature = "pem")]
 pub mod pem;
 pub mod stored;

@@ -26,6 +26,7 @@ use std::io::{self, Write as _};
 use std::path::Path;
 use std::time::Duration;
 
+use base::log_lines::{FileOutcome, FileResult};
 use control::model::action::File;
 use control::model::digest::Digest;
 use control::model::step::transfer::Put;
@@ -210,7 +211,9 @@ fn check_unchanged(file: &File, old: &OldFile, task: &mut Task<'_>) -> Result<()
         reason: format!("{}: {} is as before", stop.reason, file.to),
         ..stop
     })?;
-    task.log_line(&format!("unchanged (mode {:03o})", old.mode()));
+
+    let result = FileResult { outcome: FileOutcome::Unchanged, mode: old.mode() };
+    task.log_line(&result.to_string());
     Ok(())
 }
 
@@ -262,8 +265,13 @@ fn replace_file(
     if old.is_some_and(OldFile::has_hard_links) {
         task.warn(&format!("the other hard links of {} keep the old file", file.to));
     }
-    let new_file = if old.is_some() { "" } else { "new file, " };
-    task.log_line(&format!("changed ({new_file}mode {mode:03o})"));
+
+    let outcome = if old.is_some() {
+        FileOutcome::Changed
+    } else {
+        FileOutcome::Created
+    };
+    task.log_line(&FileResult { outcome, mode }.to_string());
     Ok(())
 }
 

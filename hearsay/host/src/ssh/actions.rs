@@ -8,6 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use base::log_lines::MESSAGE_PREFIX;
 use control::model::action::{ActionView, Exec, File};
 use control::model::digest::Digest;
 use control::model::options::{HostOptions, Work};
@@ -177,7 +178,7 @@ fn put_file(
 
     // The script's error message may begin in the middle of a line, if the output of the user's check lacks a final
     // newline.
-    match task.last_line().split_once("hearsay: ").filter(|_| code == 1) {
+    match task.last_line().split_once(MESSAGE_PREFIX).filter(|_| code == 1) {
         Some((_, reason)) => Err(script.error_with_sudo_refusal(reason)),
         None => Ok(code),
     }

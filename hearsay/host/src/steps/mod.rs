@@ -47,6 +47,7 @@ use std::pin::pin;
 use std::process::ExitCode;
 use std::task::{Context, Poll, Waker};
 
+use base::log_lines::message_line;
 use control::installer::{self, Failure};
 use control::model::step::{LATER, Step};
 use control::model::text;
@@ -105,7 +106,9 @@ pub fn run_if_requested() -> Option<Result<ExitCode, Error>> {
         Ok(()) => Ok(ExitCode::SUCCESS),
         Err(Failure::Failed(reason)) => Err(Error::Failed(text::clean(&output::one_line(&reason), REASON_BYTES_MAX))),
         Err(_) => {
-            let _ = io::stderr().write_all(b"hearsay: this step cannot run now, and has to be repeated\n");
+            let line = message_line("this step cannot run now, and has to be repeated\n");
+            let _ = io::stderr().write_all(line.as_bytes());
+
             // This exit code asks for the step to be repeated later.
             Ok(LATER.into())
         }

@@ -8,6 +8,7 @@ use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use base::log_lines;
 use control::model::job::State;
 use control::model::options::HostOptions;
 use control::model::step::Step;
@@ -150,7 +151,7 @@ async fn warn_of_skipped(client: &Client, job: &Job) -> Result<(), Error> {
     let stages = collect::read_outcomes(client, job.id, &StreamFilter::default()).await?;
     for outcome in stages.iter().flat_map(|(_, outcomes)| outcomes) {
         let log = String::from_utf8_lossy(&outcome.output);
-        for warning in log.lines().filter_map(|line| line.strip_prefix("hearsay: warning: ")) {
+        for warning in log.lines().filter_map(log_lines::parse_warning) {
             output::warn(escape(&format!("warning: {}: {warning}", outcome.task.host)));
         }
     }

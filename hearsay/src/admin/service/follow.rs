@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use base::log_lines;
 use control::model::job::{self, JobId};
 use control::model::update::State;
 use tokio::time::sleep;
@@ -132,10 +133,11 @@ async fn print_output(client: &Client, job: JobId) -> Result<(), Error> {
                         print_ignoring_errors(format_args!("--- {}", escape(&heading)));
                     }
 
-                    // The agent's program reports its own errors with this prefix.
-                    let line = line
-                        .strip_prefix("hearsay: ")
-                        .map_or(line.to_owned(), |message| format!("failed: {message}"));
+                    // A message of the program `hearsay` on the host is the reason why its step has failed.
+                    let line = match log_lines::parse_message(line) {
+                        Some(message) => format!("failed: {message}"),
+                        None => line.to_owned(),
+                    };
                     print_ignoring_errors(format_args!("{host}  {}", escape(&line.replace('\t', "  "))));
                 }
             }
