@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command as Process, Stdio};
 use std::time::Duration;
 
-use base::stored;
+use base::{log_lines, stored};
 use clap::Subcommand;
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use serde::Deserialize;
@@ -80,6 +80,18 @@ impl DemoCommand {
     }
 }
 
+/// Refuses the server's flags that the demo sets itself. This must happen before a running server is stopped for them.
+fn refuse_address_flags(flags: &[String]) -> Result<(), Error> {
+    let mut names = flags.iter().filter_map(|flag| flag.split('=').next());
+
+    match names.find(|name| ["--http", "--listen"].contains(name)) {
+        Some(name) => Err(Error::Failed(format!(
+            "the demo chooses its own addresses: leave out {name}, or run `hearsay server` yourself"
+        ))),
+        None => Ok(()),
+    }
+}
+
 struct Demo {
     /// The path of the login file.
     login_path: PathBuf,
@@ -89,6 +101,7 @@ struct Demo {
 impl Demo {
     /// Starts the server and the hosts that are not running yet, and waits until all hosts are connected.
     async fn up(&self, hosts: u32, flags: Vec<String>) -> Result<(), Error> {
+        refuse_address_flags(&flags)?;
         if login::exists(&self.login_path)? && !self.owns_login()? {
             let login = self.login_path.display();
             return Err(Error::Failed(format!(
@@ -249,13 +262,12 @@ impl Demo {
         let log = self.folder.join("server.log");
         let text = fs::read_to_string(&log).unwrap_or_default();
 
-        let line = text
+        // The parser of the command line begins its errors with `error:`.
+        let last_message = text
             .lines()
-            .rfind(|line| line.starts_with("error: ") || line.starts_with("hearsay: "));
-        let reason = line
-            .and_then(|line| line.split_once(": "))
-            .map(|(_, text)| format!(": {text}"));
-        let reason = output::escape(&reason.unwrap_or_default());
+            .rev()
+            .find_map(|line| log_lines::parse_message(line).or_else(|| line.strip_prefix("error: ")));
+        let reason = last_message.map_or_else(String::new, |message| format!(": {}", output::escape(message)));
 
         Error::Failed(format!("the server has ended{reason}. Its log is {}", log.display()))
     }

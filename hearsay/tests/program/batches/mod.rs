@@ -234,6 +234,15 @@ fn the_demo_keeps_the_flags_of_its_server() {
     );
 
     demo.run_ok(&["demo", "up", "1", "--", "--advertise", "localhost"]);
+
+    // A flag that the demo sets itself is refused, and the server keeps running.
+    let refused = demo.run(&["demo", "up", "1", "--", "--http=127.0.0.1:1"]);
+    assert!(
+        refused.code == Some(1) && refused.stderr.contains("leave out --http"),
+        "{refused:?}"
+    );
+    demo.run_ok(&["host", "ls"]);
+
     stop_process(&demo, "server");
     demo.run_ok(&["demo", "up", "1"]);
 
