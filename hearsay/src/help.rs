@@ -23,18 +23,18 @@ type Topic = (&'static str, &'static [&'static str]);
 /// come from the commands themselves, and a command that is not part of the build is left out.
 const CONTROL_PLANE_TOPICS: [Topic; 4] = [
     (
-        "Control plane: run jobs on hosts",
+        "Run jobs on hosts (control plane)",
         &[
             "exec", "batch", "put", "get", "reboot", "job", "schedule", "history", "stats", "ask",
         ],
     ),
     (
-        "Control plane: update software on hosts",
+        "Update software on hosts (control plane)",
         &["update", "patch", "health", "artifact"],
     ),
-    ("Control plane: run services on hosts", &["service", "stack"]),
+    ("Run services on hosts (control plane)", &["service", "stack"]),
     (
-        "Control plane: set up a server and its hosts",
+        "Set up a server and its hosts (control plane)",
         &["demo", "server", "login", "host", "account", "token", "webhook"],
     ),
 ];
@@ -42,15 +42,15 @@ const CONTROL_PLANE_TOPICS: [Topic; 4] = [
 /// The topics that follow those of the control plane.
 const OTHER_TOPICS: [Topic; 4] = [
     (
-        "Agent: run a member",
+        "Run a member (agent)",
         &["agent", "keygen", "join", "leave", "reload", "tags", "state"],
     ),
     (
-        "Agent: inspect the cluster",
+        "Inspect the cluster (agent)",
         &["members", "info", "counters", "watch", "page", "remove"],
     ),
     (
-        "Agent: send and handle messages",
+        "Send and handle messages (agent)",
         &["event", "query", "request", "send", "receive", "on"],
     ),
     ("Other commands", &["completions", "help"]),
