@@ -13,8 +13,8 @@ pub fn shrink(plan: &Plan, runs: usize, mut fails: impl FnMut(&Plan) -> bool) ->
     let mut runs_left = runs;
     // Returns whether a plan still fails, or `None` once the runs are used up.
     let mut still_fails = |plan: &Plan| {
-        runs_left = runs_left.saturating_sub(1);
-        (runs_left > 0).then(|| plan.check().is_ok() && fails(plan))
+        runs_left = runs_left.checked_sub(1)?;
+        Some(plan.check().is_ok() && fails(plan))
     };
 
     loop {
@@ -232,6 +232,18 @@ mod tests {
 
         assert!((1..=5).contains(&calls), "{calls} runs");
         assert!(small.acts.len() < plan.acts.len());
+    }
+
+    #[test]
+    fn a_single_run_tries_one_candidate() {
+        let mut calls = 0;
+
+        shrink(&plan_of(3), 1, |_| {
+            calls += 1;
+            true
+        });
+
+        assert_eq!(calls, 1);
     }
 
     #[test]

@@ -61,11 +61,13 @@ pub(crate) fn run(args: &ShrinkArguments) -> Result<ExitCode, String> {
 fn run_candidate(plan: &Plan, file: &Path) -> Result<Option<String>, String> {
     std::fs::write(file, plan.to_text()).map_err(|error| format!("{}: {error}", file.display()))?;
     let program = std::env::current_exe().map_err(|error| error.to_string())?;
+    // Nobody reads a pipe while the child runs, so a long backtrace could block it there.
+    let stderr_file = tempfile::NamedTempFile::new().map_err(|error| error.to_string())?;
     let mut child = Command::new(program)
         .args(["replay", "--quiet"])
         .arg(file)
         .stdout(Stdio::piped())
-        .stderr(Stdio::null())
+        .stderr(stderr_file.reopen().map_err(|error| error.to_string())?)
         .spawn()
         .map_err(|error| error.to_string())?;
 
@@ -85,6 +87,37 @@ fn run_candidate(plan: &Plan, file: &Path) -> Result<Option<String>, String> {
     }
 
     let stdout = String::from_utf8_lossy(&output.stdout);
-    let checker = stdout.strip_prefix("FAILED: ").and_then(|rest| rest.split(' ').next());
-    Ok(Some(checker.map_or_else(|| "an invariant".to_owned(), str::to_owned)))
+    let stderr = std::fs::read(&stderr_file).map_err(|error| error.to_string())?;
+    Ok(Some(name_failure(&stdout, &String::from_utf8_lossy(&stderr))))
+}
+
+/// Names the failure of a replay from its output. A smaller plan is kept only if its failure has the same name, so the
+/// name leaves out times and values, which change as the plan shrinks.
+fn name_failure(stdout: &str, stderr: &str) -> String {
+    if let Some(checker) = stdout.strip_prefix("FAILED: ").and_then(|rest| rest.split(' ').next()) {
+        return checker.to_owned();
+    }
+
+    // A broken invariant causes a panic, and the panic's place in the source tells the invariants apart.
+    match stderr.lines().find_map(|line| line.split_once(" panicked at ")) {
+        Some((_, place)) => format!("an invariant at {}", place.trim_end_matches(':')),
+        None => "an invariant".to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn panics_in_different_places_are_different_failures() {
+        let panic_at = |place: &str, values: &str| {
+            let stderr = format!("\nthread 'main' (4711) panicked at {place}:\nassertion failed: {values}\n");
+            name_failure("", &stderr)
+        };
+
+        assert_eq!(panic_at("src/a.rs:7:9", "1 < 0"), "an invariant at src/a.rs:7:9");
+        assert_eq!(panic_at("src/a.rs:7:9", "1 < 0"), panic_at("src/a.rs:7:9", "5 < 3"));
+        assert_ne!(panic_at("src/a.rs:7:9", "1 < 0"), panic_at("src/a.rs:8:9", "1 < 0"));
+    }
 }
