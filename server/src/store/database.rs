@@ -169,12 +169,28 @@ fn without_secrets(url: &str) -> &str {
         let name = url[at + 1..].split_once('=').map_or("", |(name, _)| name);
         name.eq_ignore_ascii_case("password") || name.eq_ignore_ascii_case("sslpassword")
     };
-    let query_start = parameters.find(is_password).and_then(|at| url[..=at].rfind('?'));
+    let query_start = parameters
+        .find(is_password)
+        .and_then(|at| url[..=at].rfind('?'))
+        .filter(|&at| !is_inside_login(url, at));
     let url = &url[..query_start.unwrap_or(url.len())];
 
     // The login is removed before any other query, because its password may have a `?`.
     let rest = url.rsplit_once('@').map_or(url, |(_, rest)| rest);
     rest.split_once('?').map_or(rest, |(rest, _)| rest)
+}
+
+/// Returns whether a position in a URL is inside the password of `USER:PASSWORD@`, rather than after `HOST:PORT`.
+#[cfg(feature = "postgres")]
+fn is_inside_login(url: &str, position: usize) -> bool {
+    let (before, after) = url.split_at(position);
+    let before = before.split_once("://").map_or(before, |(_, rest)| rest);
+    let Some((_, after_colon)) = before.rsplit_once(':') else {
+        return false;
+    };
+
+    let is_port = after_colon.parse::<u16>().is_ok();
+    !is_port && !before.contains(['/', '@', '[']) && after.contains('@')
 }
 
 /// The value of a parameter or a column. NULL is `None`, so that it has a type too.
@@ -387,6 +403,8 @@ mod tests {
             ("postgres://olga@db/jobs?sslmode=require&password=a@b", "db/jobs"),
             ("postgres://olga:a?b=c@db:5432/jobs?sslmode=require", "db:5432/jobs"),
             ("postgres://olga:a@b@db/jobs", "db/jobs"),
+            ("postgres://olga:a?password=b@db/jobs", "db/jobs"),
+            ("postgres://db:5432?password=a@b", "postgres://db:5432"),
         ] {
             let place = DatabaseLocation::new(Some(url.to_owned()), Path::new("data")).unwrap();
             assert_eq!(place.to_string(), shown, "{url}");
