@@ -38,6 +38,7 @@ impl PreviousAddress {
 
     /// Chooses the form in which `address` is written after this address. Returns `None` if `address` cannot be
     /// encoded.
+    #[inline]
     pub(crate) fn encode_next<A: Address>(&self, address: &A) -> Option<EncodedAddress> {
         let mut next = Self::NONE;
         if A::ENCODED_MAX > ADDRESS_LEN_MAX {
@@ -51,10 +52,8 @@ impl PreviousAddress {
             return Some(EncodedAddress { next, shared_ends: None });
         }
 
-        let common_len =
-            |pairs: &mut dyn Iterator<Item = (&u8, &u8)>| pairs.take_while(|(a, b)| a == b).count().min(NIBBLE_MAX);
-        let front = common_len(&mut old.iter().zip(new));
-        let back = common_len(&mut old.iter().rev().zip(new.iter().rev())).min(new.len() - front);
+        let front = count_leading_equal(old.iter().zip(new));
+        let back = count_leading_equal(old.iter().zip(new).rev()).min(new.len() - front);
         Some(EncodedAddress {
             next,
             shared_ends: (front + back >= 2).then_some((front, back)),
@@ -127,6 +126,7 @@ impl PreviousAddress {
 
 impl EncodedAddress {
     /// Writes the address, and returns it as the `PreviousAddress` for the next address.
+    #[inline]
     pub(crate) fn write<A: Address>(&self, writer: &mut Writer<'_>, address: &A) -> Option<PreviousAddress> {
         match self.shared_ends {
             None if A::ENCODED_MAX > ADDRESS_LEN_MAX => writer.address(address)?,
@@ -138,6 +138,12 @@ impl EncodedAddress {
         }
         Some(self.next)
     }
+}
+
+/// Counts the pairs of equal bytes before the first pair that differs, up to the most that the delta form can express.
+#[inline]
+fn count_leading_equal<'a>(pairs: impl Iterator<Item = (&'a u8, &'a u8)>) -> usize {
+    pairs.take_while(|(old, new)| old == new).count().min(NIBBLE_MAX)
 }
 
 #[cfg(test)]

@@ -70,6 +70,7 @@ impl AtomicBitSet {
 }
 
 /// Returns the positions of the set bits of a mask, lowest first.
+#[inline]
 pub(super) fn set_bits(mut mask: u64) -> impl Iterator<Item = u64> {
     std::iter::from_fn(move || {
         let lowest = u64::from(mask.trailing_zeros());
