@@ -5,7 +5,8 @@
 //! counted from the last snapshot before the run, or from the node's start. All traffic is included, also that of
 //! failure detection and of idle gossip rounds.
 //!
-//! A *stay* is a node's time in the cluster, and a *life* is one start of its process within a stay.
+//! A *stay* is a node's time in the cluster. A restart by the master begins a new stay under the same name. Any other
+//! restart begins a new *life* within the stay, and only the last life in a run is counted.
 
 use std::collections::BTreeMap;
 
@@ -67,7 +68,7 @@ pub fn per_node(experiment: &Experiment, run: &Run) -> Vec<NodeTraffic> {
     usage_per_node(experiment, run).into_iter().map(sent).collect()
 }
 
-/// Returns the cost of each node that has counts in `run`. The costs of a node before and after a restart are added up.
+/// Returns the cost of each node that has counts in `run`. The costs of a node's stays are added up.
 fn usage_per_node(experiment: &Experiment, run: &Run) -> Vec<NodeUsage> {
     let mut usages: Vec<NodeUsage> = Vec::new();
     let mut index_by_name: BTreeMap<&str, usize> = BTreeMap::new();
@@ -242,7 +243,12 @@ fn usage_in_run(stay: &Stay, run: u32) -> Option<NodeUsage> {
         .rfind(|snapshot| snapshot.run < run);
     let (base, from) = match first_in_run.or(last_before_run) {
         Some(snapshot) => (snapshot.counts, snapshot.at),
-        None => (Traffic::default(), stay.from),
+        None => {
+            // The start of a later life is not recorded, but it follows the last snapshot of the life before it.
+            let earlier_life = stay.traffic.iter().rfind(|snapshot| snapshot.life < last.life);
+            let life_start = earlier_life.map_or(stay.from, |snapshot| snapshot.at);
+            (Traffic::default(), life_start)
+        }
     };
 
     let elapsed = last.at - from;
@@ -353,6 +359,12 @@ mod tests {
     #[test]
     fn counts_of_an_earlier_life_are_not_subtracted() {
         let stay = stay(vec![snapshot(0, 1, 0, 500), snapshot(1, 6, 1, 90)]);
-        assert_eq!(usage_in_run(&stay, 1).expect("counts").counts.datagrams_sent, 90);
+        let usage = usage_in_run(&stay, 1).expect("counts");
+
+        assert_eq!(usage.counts.datagrams_sent, 90);
+        assert_eq!(
+            usage.duration, 5_000_000_000,
+            "the time of the earlier life does not count"
+        );
     }
 }
