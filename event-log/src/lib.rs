@@ -3,12 +3,13 @@
 //! conducts an experiment ([`control`]).
 //!
 //! A log is a file of JSON Lines. Its first line is the [`manifest::Manifest`], every other line is a
-//! [`record::Line`]. Only [`write::Writer`] and [`read::read`] know the file format, and only this crate defines
-//! the names of the fields. No program parses logs that are meant for people.
+//! [`record::Line`]. [`write::Writer`] writes a log, and [`read::read`] reads it. Only this crate knows the file format
+//! and the names of the fields. No program parses logs that are meant for people.
 //!
 //! Among the other modules, `sweep` resumes and merges the parts of an experiment, and `trace` hashes the records of a
 //! log. `token` lets the master and a node prove that they belong to the same run, `lines` reads the connection between
-//! them, and `sheet` reads and writes the text formats of spreadsheets.
+//! them, and `sheet` reads and writes the text formats of spreadsheets. `circumstances` gathers the machine, the build
+//! and the time for the manifest.
 
 #![forbid(unsafe_code)]
 

@@ -109,13 +109,16 @@ struct FileFields {
     #[serde(default, deserialize_with = "mode")]
     mode: Option<String>,
     owner: Option<String>,
+    /// A command that runs once the file is in place. If it fails, the old file is restored.
     check: Option<String>,
     #[serde(default)]
     dry_run: bool,
     #[serde(default)]
     parents: bool,
+    /// True if the symbolic links of a folder may point outside it.
     #[serde(default)]
     outside_links: bool,
+    /// True if the entries of the host's folder that the sent folder lacks are deleted.
     #[serde(default)]
     delete: bool,
     #[serde(default)]

@@ -124,6 +124,8 @@ impl<A: Address> Node<A> {
 
         // This queues the change for gossip.
         self.updates.insert(me);
+
+        // The metadata holds the member's name, which may now equal that of another member.
         self.report_name_conflict(me);
         Ok(())
     }

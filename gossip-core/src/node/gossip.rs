@@ -144,7 +144,8 @@ impl<A: Address> Node<A> {
         self.round.forwards += calls as u16;
         self.counters.events_forwarded += calls as u64;
 
-        // The call to the successor is scheduled for repetition, unless this node emulates release 0.1.2 or earlier.
+        // The events are sent again until the successor confirms them, unless this node emulates release 0.1.2 or
+        // earlier.
         if has_successor && calls > 0 && self.is_current_release {
             self.on_forwarded_to_successor(now);
         }

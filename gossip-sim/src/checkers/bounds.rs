@@ -10,7 +10,7 @@
 //!   suspicion  S = d·β·max(α·max(1, log10 n)·T′, suspicion_min)          (Lifeguard §IV.B)
 //!   cycle      C = (2·(n − 1) + 1)·P                                     (SWIM §4.3: within 2n − 1 periods)
 //!   detection  D = C + P + S + 4·P
-//!   spreading  E = 10·P + 4·sync_interval + 40·T_g
+//!   spreading  E = 10·P + d·(4·sync_interval + 40·T_g)
 //!   refuting   R = C + 2·E
 //!   meeting    M = (256 + 128)·P + 4·D
 //! ```
@@ -110,7 +110,7 @@ impl Bounds<'_> {
             .fanout
             .calls_max(self.peer_count() + 1)
             .min(self.peer_count());
-        // Contacts to former members are four periods apart up to 12 addresses, and one period apart from 25 on.
+        // A round of contacts to former members is spread over 48 periods, with one to four between two contacts.
         let periods_per_contact = (48 / (self.peer_count() + 1)).clamp(1, 4);
         let gossip = if calls_when_idle {
             2.0 * f64::from(fanout) * rounds

@@ -109,6 +109,7 @@ async fn a_line_may_have_a_mebibyte() {
         std::io::ErrorKind::InvalidData
     );
 
+    // A raw read returns the first line with its CRLF, then the overlong line in two pieces, and nothing at the end.
     let mut answer = serve_once(&response).await.get_reader("/x").await.unwrap();
     for length in [LINE_BYTES_MAX, LINE_BYTES_MAX, 2, 0] {
         assert_eq!(answer.read_raw_line().await.unwrap().len(), length);

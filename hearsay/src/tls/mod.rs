@@ -51,7 +51,7 @@ pub(crate) fn explain_tls_error(error: &io::Error) -> Option<String> {
 
 #[allow(
     deprecated,
-    reason = "gRPC brings ring, and a second library of this kind would take long to compile"
+    reason = "rustls deprecates ring, but gRPC brings it, and a second crypto provider would take long to compile"
 )]
 fn crypto_provider() -> CryptoProvider {
     ring::default_provider()

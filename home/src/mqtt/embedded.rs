@@ -52,7 +52,8 @@ const QUEUED_OVERHEAD_BYTES: usize = 512;
 /// The time after which a subscriber that does not read is disconnected.
 const SEND_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The topic to which discarded messages are redirected. Wildcards do not match it, so they reach no subscriber.
+/// The topic to which discarded messages are redirected. A leading wildcard does not match it, so only a subscriber
+/// that names `$hearsay` sees them, and they are empty.
 const DISCARD_TOPIC: &str = "$hearsay/discard";
 
 /// The expiry interval, in seconds, of every message that has a deadline. The message's creation time is shifted so
@@ -384,7 +385,7 @@ fn has_alias(publish: &Publish) -> bool {
     publish.properties.as_ref().is_some_and(|it| it.topic_alias.is_some())
 }
 
-/// Returns an empty message that reaches no subscriber.
+/// Returns an empty message for [`DISCARD_TOPIC`].
 fn discarded_message() -> Publish {
     let retain = false;
     publish_packet(DISCARD_TOPIC, Bytes::new(), retain).into()

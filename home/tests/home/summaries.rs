@@ -236,7 +236,7 @@ fn summaries_agree_with_seeded_readings_and_outlive_them() {
             .chunks(3000)
             .for_each(|part| insert_readings(&mut module, "meter", part));
 
-        // Each start deletes the oldest day of these readings.
+        // All these readings have expired, but a pass deletes only the oldest day, and each start runs one pass.
         set_keep_flags(&mut module, &["--keep=90d", "--keep-summaries=100y"]);
         while let Some(oldest) = module.api.readings("meter", LEVEL_POINT)[0][0].as_i64() {
             assert_summaries(&module.api, "meter", &readings);

@@ -36,7 +36,8 @@ fn live_message(key: &str, n: i64) -> Value {
         "commands": [command], "settings": settings })
 }
 
-/// Returns a valid batch with two readings. Each lists its device, point, time and value.
+/// Returns a valid batch with two readings. Each lists its device, point, time and value. `journal` identifies the
+/// module's numbering of its readings, of which the batch covers `after + 1..=last`.
 fn readings_batch(n: i64) -> Value {
     json!({ "journal": "1", "after": 0, "last": n + 1, "readings": [["d", "p", 2 * n, 1.5], ["d", "p", 2 * n + 1, 2]] })
 }
@@ -102,6 +103,8 @@ fn exchange(mqtt: &mut MqttClient, topic: &str, payload: Vec<u8>) -> bool {
             .find(is_response)
     };
     let response = until_seen("a response", next, Option::is_some).unwrap();
+
+    // The provider may refuse the message, but none of its own parts, such as the database, may fail.
     assert!(!response.contains("not available"), "{topic}: {response}");
     !response.contains("error")
 }

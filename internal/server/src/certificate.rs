@@ -146,7 +146,7 @@ impl Debug for Certificate {
 /// Returns the provider of cryptography for TLS.
 #[allow(
     deprecated,
-    reason = "gRPC brings ring, and a second library of this kind would take long to compile"
+    reason = "rustls deprecates ring, but gRPC brings it, and a second crypto provider would take long to compile"
 )]
 pub fn crypto_provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())

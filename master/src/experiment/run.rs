@@ -333,7 +333,9 @@ impl<B: Backend> Conductor<B> {
             .max()
         };
         if pending_until(self).is_some() {
-            self.display.phase("waiting for faults to begin and to end", 1);
+            let total_steps = 1;
+            self.display
+                .phase("waiting for faults to begin and to end", total_steps);
         }
 
         // The queued requests of nodes that are awake now are the last to be carried out. Otherwise an application that
@@ -377,7 +379,8 @@ impl<B: Backend> Conductor<B> {
             return Ok(());
         }
 
-        self.display.phase("waiting until sleepers have caught up", 1);
+        let total_steps = 1;
+        self.display.phase("waiting until sleepers have caught up", total_steps);
         let deadline = Instant::now() + self.plan().events.limit.get();
         loop {
             let living = owned_names(

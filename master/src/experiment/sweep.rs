@@ -1,8 +1,8 @@
 //! Conducts the runs of a plan one after the other. A *run* measures one *setting* (a named set of faults, optionally
 //! with its own protocol or program) at one cluster size, and a *sweep* is the list of runs that one master conducts.
 //!
-//! Consecutive runs with the same repetition and protocol share a cluster, which grows as needed. Any other run gets a
-//! new cluster, so that it does not depend on what ran before.
+//! Consecutive runs with the same repetition and protocol share a cluster, which grows as needed, unless one has a
+//! program or application traffic. Any other run gets a new cluster, so that it does not depend on what ran before.
 
 use std::time::Duration;
 
@@ -211,7 +211,8 @@ impl<B: Backend> Conductor<B> {
 
     /// Stops all nodes and forgets them, so that the next run forms a new cluster.
     async fn discard_cluster(&mut self) -> Result<(), ExperimentError> {
-        self.display.phase("stopping the cluster", 1);
+        let total_steps = 1;
+        self.display.phase("stopping the cluster", total_steps);
         self.stop_nodes().await;
         let names = owned_names(&self.fleet.names(|_| true));
         self.backend.discard(&names).await?;

@@ -31,24 +31,26 @@ impl Driver {
         let now = wall_time();
         let cutoff = Time(now.0.saturating_sub(RETENTION_PERIOD.as_millis() as u64));
         let warn = |error: &StoreError| warn!(%error, "cannot delete old jobs");
-        let (mut jobs, mut has_more) = self
+        let (mut jobs, has_deleted_batches) = self
             .store
             .delete_expired_batches(cutoff, now)
             .inspect_err(warn)
             .unwrap_or_default();
-        if has_more {
-            // Erase the remains of the deleted values from the database's files.
+        let has_more = if has_deleted_batches {
+            // Erase the remains of the deleted rows from the database's files. Other jobs wait for a later call.
             self.store.purge_deleted();
+            true
         } else {
             jobs = self
                 .store
                 .delete_expired(cutoff, now)
                 .inspect_err(warn)
                 .unwrap_or_default();
-            has_more = jobs.len() >= CLEANUP_JOBS_MAX;
-        }
+            jobs.len() >= CLEANUP_JOBS_MAX
+        };
 
-        // The row of the newest job is never deleted, but its logs must go if the job was removed.
+        // The newest job's row stays, because the numbering continues from it. If a user has removed that job, which
+        // only marks the row, its logs must still go.
         jobs.extend(self.store.removed_newest_job().inspect_err(warn).unwrap_or_default());
         self.cleaned_at = (!has_more).then(Instant::now);
 

@@ -26,7 +26,9 @@ impl Driver {
             start.former = self.store.job_by_request_key(&start.author, key)?;
         }
 
-        self.pass_request(WaitingCaller::Reply(reply), |id| Input::Update(id, request));
+        self.pass_request(WaitingCaller::Reply(reply), |request_number| {
+            Input::Update(request_number, request)
+        });
         Ok(())
     }
 
@@ -38,7 +40,8 @@ impl Driver {
             return Ok(());
         };
 
-        // These are the later patches, and the later updates of the same component, that share a host with this one.
+        // These are the later patches (upgrades of installed packages), and the later updates of the same component,
+        // that share a host with this one.
         let later = self.store.later_updates(&update.update)?;
         self.request_update(Request::RollBackHosts { who, update: Box::new(update), later }, reply)
     }

@@ -1,6 +1,8 @@
-//! Tests schedules through the server's API. A schedule is saved work, such as a job, that runs on request or at set
-//! times. A `TwoClusterServer` has the host h1 in the cluster `web`, and h2 in the cluster `db`. The hosts never
-//! connect, so a job either fails at once or waits.
+//! Tests schedules through the server's API. A schedule is saved work that runs on request or at set times: a job, a
+//! *patch*, which upgrades installed packages, or a *sync*, which updates the hosts that lag behind.
+//!
+//! A `TwoClusterServer` has the host h1 in the cluster `web`, and h2 in the cluster `db`. The hosts never connect, so a
+//! job either fails at once or waits.
 
 use serde_json::{Value, json};
 use test_support::until_seen_async;

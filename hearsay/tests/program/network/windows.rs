@@ -85,7 +85,7 @@ impl IssuedCertificate {
         let url = url.replace("HOST", &listener.local_addr().unwrap().to_string()) + &self.site.path("ca.pem");
 
         let key = PrivateKeyDer::try_from(self.key.serialized_der().to_vec()).unwrap();
-        #[allow(deprecated, reason = "the program has no other library of this kind")]
+        #[allow(deprecated, reason = "rustls deprecates ring, the program's only crypto provider")]
         let config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()));
         let config = config.with_safe_default_protocol_versions().unwrap();
         let config = config

@@ -53,7 +53,8 @@ impl Database {
     pub(in crate::provider) async fn delete_home(&self, home: &Home) -> Result<(), Problem> {
         let sql = "DELETE FROM home_homes WHERE name = ?1 AND id = ?2 AND password_hash = '' RETURNING name";
         let delete = Statement::Required(sql, cells![&home.name, &home.id]);
-        // These notes hold the home's replaced settings, and the protocol level of the process in its household.
+        // These notes hold the provider's settings that the household's own have overwritten, and the protocol level of
+        // the process in the household.
         let [replaced, level] = [replaced_note_name(home), level_note_name(home)].map(|name| delete_note(&name));
         let mut statements = vec![
             delete,

@@ -114,6 +114,7 @@ async fn a_batch_that_the_store_rejects_delays_other_homes_only_once() {
         BEGIN SELECT RAISE(ABORT, 'rejected'); END";
     sql.write(vec![Statement::Schema(trap)]).await.unwrap();
 
+    // `enqueue` waits for the commit like `save`, but does not look for late readings.
     let save = async |name: &str, at| shard.enqueue(home(name), batch("1", 0, &[at])).await.is_ok();
     // The three batches share a transaction, and fail together. The next batch of each home then gets a transaction of
     // its own.

@@ -1,8 +1,8 @@
 //! Finds the line that explains a failure in the last output of a program. The agent quotes that line when the daemon
 //! of a service's member on this host exits, or when one of the member's scripts fails with a Java stack trace.
 
-/// The number of final lines that are candidates for the cause. Stack frames, banners and lines of the level INFO do
-/// not count towards it.
+/// The number of final lines that are candidates for the cause. Stack frames and banners do not count towards it.
+/// Lines of the level INFO count only if no candidate reports an error.
 const CANDIDATES_MAX: usize = 6;
 
 /// The number of final lines in which the candidates are sought. It exceeds `CANDIDATES_MAX`, because a Java

@@ -126,7 +126,8 @@ fn run_script(folder: &MemberFolder) -> Result<ScriptEnd, String> {
 
 /// How `run.sh` ended.
 ///
-/// Its text is a format: the supervisor, which may be of an older release, saves nothing else in the file `exit`.
+/// Its text must not change, because it is parsed back from the file `exit`, which a supervisor of an older release may
+/// have written.
 #[derive(Clone, Copy)]
 pub(super) enum ScriptEnd {
     Code(i32),

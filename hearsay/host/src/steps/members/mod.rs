@@ -44,7 +44,7 @@ pub(super) const SUPERVISE_VERB: &str = "run-member";
 pub(super) const GUARD_VERB: &str = "guard-member";
 
 /// The file in an order's folder that receives the result of a survey (how far a Redis primary's data goes) or of a
-/// promotion.
+/// promotion (a member takes over a role from another).
 pub(crate) const SURVEY_FILE: &str = "survey";
 
 /// The time that a member has to exit after SIGTERM, before it is killed.
