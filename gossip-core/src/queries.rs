@@ -372,27 +372,39 @@ impl<A: Address> Queries<A> {
 #[derive(Debug)]
 pub(crate) struct ResponseDelays<'a> {
     rng: &'a mut Rng,
-    /// The time that the answers of all members take at `answers_per_second_max`.
-    spread: Duration,
+    /// The number of members that may answer.
+    members: u32,
+    answers_per_second_max: u32,
     /// The time allowed for an acknowledgement to arrive, which is the probe timeout.
     round_trip: Duration,
 }
 
 impl<'a> ResponseDelays<'a> {
+    #[inline]
     pub(crate) fn new(rng: &'a mut Rng, members: u32, config: &Config) -> Self {
-        let spread = Duration::from_secs(members.into()) / config.answers_per_second_max;
-        Self { rng, spread, round_trip: config.probe_timeout }
+        Self {
+            rng,
+            members,
+            answers_per_second_max: config.answers_per_second_max,
+            round_trip: config.probe_timeout,
+        }
+    }
+
+    /// Returns the time that the answers of all members take at `answers_per_second_max`. It is not computed in
+    /// advance, because a node creates these delays at every timeout, and seldom needs them.
+    fn spread(&self) -> Duration {
+        Duration::from_secs(self.members.into()) / self.answers_per_second_max
     }
 
     /// Returns the delay before the first transmission. It is at most half of `within`, the time left until the
     /// deadline.
     fn initial_delay(&mut self, within: Duration) -> Duration {
-        self.random_below(self.spread.min(within / 2))
+        self.random_below(self.spread().min(within / 2))
     }
 
     /// Returns the time until the next transmission.
     fn retry_delay(&mut self) -> Duration {
-        self.round_trip + self.random_below(self.spread.max(self.round_trip))
+        self.round_trip + self.random_below(self.spread().max(self.round_trip))
     }
 
     /// Returns a uniformly random duration below `span`.
