@@ -38,8 +38,11 @@ pub fn parse_warning(line: &str) -> Option<&str> {
 /// What copying a file has done on a host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FileOutcome {
+    /// The file did not exist before.
     Created,
+    /// The file had another content, mode or owner.
     Changed,
+    /// The file was already as wanted.
     Unchanged,
 }
 
@@ -57,6 +60,7 @@ impl FileOutcome {
 /// The last line in the log of a task that has copied a file, for example `changed (new file, mode 644)`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FileResult {
+    /// What the task has done to the file.
     pub outcome: FileOutcome,
     /// The permission bits that the file has afterwards.
     pub mode: u32,
