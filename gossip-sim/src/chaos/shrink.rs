@@ -13,8 +13,13 @@ pub fn shrink(plan: &Plan, runs: usize, mut fails: impl FnMut(&Plan) -> bool) ->
     let mut runs_left = runs;
     // Returns whether a plan still fails, or `None` once the runs are used up.
     let mut still_fails = |plan: &Plan| {
+        // An invalid plan is not run, so it uses up no run.
+        if plan.check().is_err() {
+            return Some(false);
+        }
+
         runs_left = runs_left.checked_sub(1)?;
-        Some(plan.check().is_ok() && fails(plan))
+        Some(fails(plan))
     };
 
     loop {
