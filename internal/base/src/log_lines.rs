@@ -44,6 +44,8 @@ pub enum FileOutcome {
     Changed,
     /// The file was already as wanted.
     Unchanged,
+    /// The task was a dry run, and the file does not exist.
+    WouldCreate,
 }
 
 impl FileOutcome {
@@ -53,6 +55,7 @@ impl FileOutcome {
             Self::Created => "changed (new file, mode ",
             Self::Changed => "changed (mode ",
             Self::Unchanged => "unchanged (mode ",
+            Self::WouldCreate => "would create (mode ",
         }
     }
 }
@@ -62,18 +65,26 @@ impl FileOutcome {
 pub struct FileResult {
     /// What the task has done to the file.
     pub outcome: FileOutcome,
-    /// The permission bits that the file has afterwards.
+    /// The permission bits that the file has afterwards, or would have.
     pub mode: u32,
 }
 
 impl FileResult {
     /// Returns `None` for any other line. That includes the result from an old host, which does not report the mode.
+    ///
+    /// Over SSH, the result may begin in the middle of a line, if the output of the user's check lacks a final newline.
     #[must_use]
     pub fn parse(line: &str) -> Option<Self> {
-        let outcomes = [FileOutcome::Created, FileOutcome::Changed, FileOutcome::Unchanged];
+        // `Unchanged` is tried before `Changed`, because its text contains that of `Changed`.
+        let outcomes = [
+            FileOutcome::Created,
+            FileOutcome::Unchanged,
+            FileOutcome::Changed,
+            FileOutcome::WouldCreate,
+        ];
 
         outcomes.into_iter().find_map(|outcome| {
-            let digits = line.strip_prefix(outcome.line_start())?.strip_suffix(')')?;
+            let (_, digits) = line.strip_suffix(')')?.rsplit_once(outcome.line_start())?;
             let mode = u32::from_str_radix(digits, 8).ok()?;
             Some(Self { outcome, mode })
         })
@@ -107,10 +118,12 @@ mod tests {
             (FileOutcome::Created, 0o644, "changed (new file, mode 644)"),
             (FileOutcome::Changed, 0o4755, "changed (mode 4755)"),
             (FileOutcome::Unchanged, 0o44, "unchanged (mode 044)"),
+            (FileOutcome::WouldCreate, 0o600, "would create (mode 600)"),
         ] {
             let result = FileResult { outcome, mode };
             assert_eq!(result.to_string(), line);
             assert_eq!(FileResult::parse(line), Some(result));
+            assert_eq!(FileResult::parse(&format!("syntax ok{line}")), Some(result));
         }
 
         for line in ["unchanged", "changed (new file)", "changed (mode 9)", ""] {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use base::log_lines::{FileOutcome, FileResult};
 use control::model::digest::Digest;
 use similar::TextDiff;
 
@@ -70,7 +71,8 @@ pub(super) fn describe(mut text: String, old: Option<&OldFile>, wanted: &WantedF
                 .unwrap_or_default();
             text += &format!("owner becomes {user}{group}\n");
         }
-        return text + &format!("would create (mode {mode:03o})\n");
+        let result = FileResult { outcome: FileOutcome::WouldCreate, mode };
+        return format!("{text}{result}\n");
     };
 
     if old.mode() != mode {
