@@ -110,7 +110,7 @@ impl Bounds<'_> {
             .fanout
             .calls_max(self.peer_count() + 1)
             .min(self.peer_count());
-        // A round of contacts to former members is spread over 48 periods, with one to four between two contacts.
+        // A round of contacts to former members is spread over 48 periods. Two contacts are one to four periods apart.
         let periods_per_contact = (48 / (self.peer_count() + 1)).clamp(1, 4);
         let gossip = if calls_when_idle {
             2.0 * f64::from(fanout) * rounds

@@ -18,8 +18,8 @@ use rusqlite::{Connection, OptionalExtension as _, Result, TransactionBehavior};
 use super::{Store, retained, summaries};
 use crate::keep::RetentionOptions;
 
-/// The maximum number of rows that one step of expiry removes, or of points whose summaries it removes. It is small
-/// because commands wait for the transaction.
+/// The maximum number of rows that one step of expiry removes. For summaries, it limits the number of points instead.
+/// It is small because commands wait for the transaction.
 const DELETE_ROWS_MAX: usize = 2000;
 
 /// The free bytes on the disk below which the database stops growing.

@@ -1,8 +1,8 @@
 //! The lines that one process of Hearsay writes and another reads back: errors, warnings and the result of copying a
 //! file. They appear in the log of a task, or on the standard error of a child process.
 //!
-//! A task's log has no fields for these facts, and hosts of every release write the same lines. Their wording is
-//! therefore a format, and must not change. The scripts in `hearsay/host/src/ssh` write them too.
+//! A task's log has no fields for these facts, and the reader may be of another release than the writer. Their wording
+//! is therefore a format, and must not change. The scripts in `hearsay/host/src/ssh` write them too.
 
 use std::fmt;
 
@@ -35,7 +35,7 @@ pub fn parse_warning(line: &str) -> Option<&str> {
     parse_message(line)?.strip_prefix(WARNING_PREFIX)
 }
 
-/// What copying a file has done on a host.
+/// The effect of copying a file to a host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum FileOutcome {
     /// The file did not exist before.
@@ -63,14 +63,15 @@ impl FileOutcome {
 /// The last line in the log of a task that has copied a file, for example `changed (new file, mode 644)`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FileResult {
-    /// What the task has done to the file.
+    /// The effect of the task on the file.
     pub outcome: FileOutcome,
     /// The permission bits that the file has afterwards, or would have.
     pub mode: u32,
 }
 
 impl FileResult {
-    /// Returns `None` for any other line. That includes the result from an old host, which does not report the mode.
+    /// Parses the result at the end of a line. Returns `None` if there is none, or if it lacks the mode, as the result
+    /// of an old host does.
     ///
     /// Over SSH, the result may begin in the middle of a line, if the output of the user's check lacks a final newline.
     #[must_use]

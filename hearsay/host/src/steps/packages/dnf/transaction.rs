@@ -214,8 +214,8 @@ fn erase(context: &mut StepContext, packages: &[Package], options: &[&str]) -> R
 
 /// Runs dnf or rpm, and also fails if a `%post` or `%posttrans` scriptlet has failed, of which rpm only warns.
 pub(super) fn run_checked(context: &mut StepContext, name: &str, command: &mut Command) -> Result<(), String> {
-    // The scripts of packages may create databases, which would get the C locale that `tool_command` sets. rpm's
-    // warnings are still not translated, because every step runs with `LANG=C.UTF-8`.
+    // The scripts of packages may create databases, which would get the C locale that `tool_command` sets. Without
+    // `LC_ALL`, rpm's warnings remain in English, because every step runs with `LANG=C.UTF-8`.
     let ended = context
         .shell
         .execute(name, command.env_remove("LC_ALL"), OutputMode::Logged)?;
