@@ -27,8 +27,8 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 pub use extended::{
-    ExtendedPlan, Extensions, FaultExtensions, FaultOptions, Judge, Part, Place, Repeat, Run, SettingExtensions,
-    SweepPoint,
+    ExtendedPlan, Extensions, FaultExtensions, FaultOptions, Formula, Judge, Measure, Part, Place, PublishedResult,
+    Repeat, Run, SettingExtensions, SweepPoint,
 };
 pub use network::Network;
 #[doc(hidden)]

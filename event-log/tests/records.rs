@@ -383,5 +383,5 @@ fn orders_look_like_this() {
         assert_eq!((json.as_str(), again), (expected, order));
     }
 
-    assert_eq!(SCHEMA, Version { major: 1, minor: 5 });
+    assert_eq!(SCHEMA, Version { major: 1, minor: 6 });
 }

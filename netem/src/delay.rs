@@ -19,8 +19,27 @@ use rand_core::Rng;
 use crate::spec::{Delay, Distribution};
 use crate::streams::draw_unit;
 
-/// Draws the delay of one datagram.
-pub(crate) fn sample(delay: &Delay, rng: &mut impl Rng) -> Duration {
+/// The distribution of one delay fault.
+pub(crate) enum DelayModel<'a> {
+    /// A fixed, uniform or normal delay.
+    AroundMean(&'a Delay),
+    /// An exponential delay with this mean.
+    Exponential(Duration),
+}
+
+impl DelayModel<'_> {
+    /// Draws the delay of one datagram.
+    pub(crate) fn sample(&self, rng: &mut impl Rng) -> Duration {
+        match self {
+            Self::AroundMean(delay) => sample(delay, rng),
+            // The draw is below 1, so the logarithm is finite.
+            Self::Exponential(mean) => from_ns(-ns(*mean) * libm::log(1.0 - draw_unit(rng))),
+        }
+    }
+}
+
+/// Draws a fixed, uniform or normal delay.
+fn sample(delay: &Delay, rng: &mut impl Rng) -> Duration {
     let mean = delay.mean.get();
     let jitter = delay.jitter.get();
     match delay.distribution {

@@ -27,6 +27,11 @@ pub enum Effect {
     Block(Option<Direction>),
     /// The datagram waits in the queue of a link with limited bandwidth.
     Bandwidth(Bandwidth),
+    /// A datagram in this direction is delayed by an exponentially distributed time with this mean.
+    ExponentialDelay(Span, Direction),
+    /// The datagram waits because the node is stopped. The models only keep the time of such a fault: the caller asks
+    /// [`Netem::is_paused`](crate::Netem::is_paused), and queues the datagrams itself.
+    Pause,
 }
 
 /// A fault of one node. `P` is the type that identifies the node's peers.

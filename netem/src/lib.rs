@@ -38,6 +38,8 @@
 #![forbid(unsafe_code)]
 
 pub mod delay;
+#[doc(hidden)]
+pub mod latency;
 pub mod partition;
 pub mod seed;
 pub mod spec;
@@ -121,6 +123,8 @@ impl Netem {
         let model = match fault.effect {
             Effect::Loss(loss, burst) => FaultModel::Loss(loss, burst.map(|burst| self.new_burst_chain(loss, burst))),
             Effect::Delay(delay) => FaultModel::Delay(delay),
+            Effect::ExponentialDelay(mean, direction) => FaultModel::ExponentialDelay(mean.get(), direction),
+            Effect::Pause => FaultModel::Pause,
             Effect::DropNext(next) => FaultModel::DropNext(next),
             Effect::Sleep => FaultModel::Sleep,
             Effect::Block(direction) => FaultModel::Block(direction),
@@ -245,7 +249,7 @@ impl Netem {
         let sum = self
             .schedule
             .delays(direction, peer)
-            .map(|delay| delay::sample(delay, &mut rng))
+            .map(|delay| delay.sample(&mut rng))
             .sum();
 
         self.counts.on_delayed(sum);
@@ -270,6 +274,12 @@ impl Netem {
     pub fn is_asleep(&mut self, now: Duration) -> bool {
         self.schedule.expire(now);
         self.schedule.is_asleep()
+    }
+
+    /// Returns true if the node is paused now.
+    pub fn is_paused(&mut self, now: Duration) -> bool {
+        self.schedule.expire(now);
+        self.schedule.is_paused()
     }
 
     /// Returns the counts so far.

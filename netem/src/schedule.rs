@@ -13,6 +13,7 @@ use std::collections::{BTreeSet, VecDeque};
 
 use crate::bandwidth::BandwidthQueue;
 use crate::burst::GilbertChain;
+use crate::delay::DelayModel;
 use crate::fate::Endpoint;
 use crate::spec::{Delay, Direction, DropNext, Loss, Probability, Sleep};
 
@@ -56,6 +57,9 @@ pub(crate) enum FaultModel {
     /// A loss. It has a Markov chain if it comes in bursts.
     Loss(Loss, Option<GilbertChain>),
     Delay(Delay),
+    /// An exponential delay with this mean, in this direction.
+    ExponentialDelay(Duration, Direction),
+    Pause,
     /// Drops the next datagrams. Its `count` is the number that remain to be dropped.
     DropNext(DropNext),
     Sleep,
@@ -183,6 +187,12 @@ impl FaultSchedule {
             .any(|active| matches!(active.model, FaultModel::Sleep))
     }
 
+    pub(crate) fn is_paused(&self) -> bool {
+        self.active
+            .iter()
+            .any(|active| matches!(active.model, FaultModel::Pause))
+    }
+
     /// Returns true if a partition blocks the link to `peer` in this direction.
     pub(crate) fn blocks(&self, direction: Direction, peer: Endpoint) -> bool {
         self.models(peer)
@@ -234,9 +244,10 @@ impl FaultSchedule {
     }
 
     /// Returns the delay faults on this link and direction.
-    pub(crate) fn delays(&self, direction: Direction, peer: Endpoint) -> impl Iterator<Item = &Delay> {
+    pub(crate) fn delays(&self, direction: Direction, peer: Endpoint) -> impl Iterator<Item = DelayModel<'_>> {
         self.models(peer).filter_map(move |model| match model {
-            FaultModel::Delay(delay) if delay.direction == direction => Some(delay),
+            FaultModel::Delay(delay) if delay.direction == direction => Some(DelayModel::AroundMean(delay)),
+            FaultModel::ExponentialDelay(mean, only) if *only == direction => Some(DelayModel::Exponential(*mean)),
             _ => None,
         })
     }

@@ -205,7 +205,9 @@ impl ExperimentState {
 
             RecordBody::FaultOrdered { fault, text, target } => {
                 match OutageKind::of_fault_text(&text) {
-                    Some(OutageKind::Sleep) => self.set_true_state(&target, TrueState::Asleep, TrueState::is_running),
+                    Some(OutageKind::Sleep | OutageKind::Pause) => {
+                        self.set_true_state(&target, TrueState::Asleep, TrueState::is_running)
+                    }
                     Some(OutageKind::Leave | OutageKind::Churn) => {
                         self.set_true_state(&target, TrueState::Left, |truth| truth != TrueState::Dead);
                     }
@@ -265,7 +267,12 @@ impl ExperimentState {
 
         if active {
             nodes.insert(name.to_owned());
-        } else if nodes.remove(name) && OutageKind::of_fault_text(text) == Some(OutageKind::Sleep) {
+        } else if nodes.remove(name)
+            && matches!(
+                OutageKind::of_fault_text(text),
+                Some(OutageKind::Sleep | OutageKind::Pause)
+            )
+        {
             self.set_true_state(name, TrueState::Alive, TrueState::is_running);
         }
     }

@@ -291,7 +291,7 @@ impl Order {
             }
             OutageKind::Leave => Some(Action::Leave),
             OutageKind::Crash => Some(Action::Crash(Crash::default())),
-            OutageKind::Churn => None,
+            OutageKind::Pause | OutageKind::Churn => None,
         }
     }
 }

@@ -56,7 +56,7 @@ pub(super) fn fail<T>(path: Vec<PathStep>, message: impl Into<String>) -> Result
 
 /// Checks the whole plan. Its `extensions` hold the keys that were added later and that `Plan` has no fields for.
 pub(super) fn check_plan(extended: &ExtendedPlan) -> Result<(), Violation> {
-    let ExtendedPlan { plan, extensions } = extended;
+    let ExtendedPlan { plan, extensions, .. } = extended;
     if !is_valid_plan_name(&plan.name) {
         return fail(
             path!["name"],
@@ -66,6 +66,7 @@ pub(super) fn check_plan(extended: &ExtendedPlan) -> Result<(), Violation> {
 
     check_cluster(plan)?;
     check_events(plan)?;
+    check_shared_protocol(extended)?;
     if let Some(network) = &plan.network {
         network
             .check()
@@ -86,12 +87,10 @@ pub(super) fn check_plan(extended: &ExtendedPlan) -> Result<(), Violation> {
     let mut names = BTreeSet::new();
     for (index, setting) in plan.settings.iter().enumerate() {
         let name = &setting.name;
-        // A sweep generates one setting for each value (`point`) of a key, and lengthens their names. The limit applies
-        // to the name in the file, which is the point's `series`.
+        // A sweep generates one setting for each value of a key, and lengthens their names. The limit applies to the
+        // name in the file.
         let extra_keys = extensions.settings.get(index);
-        let name_in_file = extra_keys
-            .and_then(|extra_keys| extra_keys.point.as_ref())
-            .map_or(name, |point| &point.series);
+        let name_in_file = extended.name_in_file(name);
         if !(1..=40).contains(&name_in_file.chars().count()) || name.chars().any(char::is_control) {
             let message = format!("name = {name:?}: a setting's name has 1 to 40 printable characters");
             return fail(path!["setting", index, "name"], message);
@@ -135,7 +134,7 @@ pub(super) fn check_backend(plan: &Plan, extensions: &Extensions, backend: Backe
     let lacks_image = backend == Backend::Docker && extensions.image.is_none();
     if !plan.application.is_empty() && (backend == Backend::Sim || lacks_image) {
         let reason = match backend {
-            Backend::Sim => "a program cannot run in virtual time",
+            Backend::Sim => "an application cannot run in virtual time",
             _ => "the containers hold nothing but the agent, unless image = \"NAME\" names an image with the program",
         };
         return fail(
@@ -162,18 +161,7 @@ pub(super) fn check_backend(plan: &Plan, extensions: &Extensions, backend: Backe
         return fail(path!["cluster", "start"], message);
     }
 
-    let network_message = format!(
-        "network: only the simulator can choose it, the nodes of {backend} use the real network; a fault such as \
-         delay = {{ mean = \"20ms\" }} at all nodes works on every backend"
-    );
-    if plan.network.is_some() {
-        return fail(path!["network"], network_message);
-    }
-
     for (index, setting) in plan.settings.iter().enumerate() {
-        if setting.network.is_some() {
-            return fail(path!["setting", index, "network"], network_message);
-        }
         for (fault_index, fault) in setting.faults.iter().enumerate() {
             let key = match fault.action() {
                 Ok(Action::Churn(_)) => "churn",
@@ -222,7 +210,7 @@ fn check_cluster(plan: &Plan) -> Result<(), Violation> {
     Ok(())
 }
 
-/// Checks the section `[events]`, and then `[protocol]`, which limits the size of an event's payload.
+/// Checks the section `[events]`.
 fn check_events(plan: &Plan) -> Result<(), Violation> {
     let events = &plan.events;
     if !(1..=EVENTS_MAX).contains(&events.count) {
@@ -243,21 +231,33 @@ fn check_events(plan: &Plan) -> Result<(), Violation> {
     if events.every.is_some_and(|every| every.get().is_zero()) {
         return fail(path!["events", "every"], "every = 0s starts all events at once");
     }
-
-    let largest = plan.cluster.sizes.iter().copied().max().unwrap_or(0);
-    check_protocol(plan, &plan.protocol, largest, &["protocol".into()])?;
     Ok(())
 }
 
-/// Checks `protocol` for clusters of up to `largest` nodes, and returns its configuration. `section` is the path of the
-/// protocol's table in the file.
+/// Checks the section `[protocol]`.
+fn check_shared_protocol(extended: &ExtendedPlan) -> Result<(), Violation> {
+    let plan = &extended.plan;
+    let section = path!["protocol"];
+
+    // The protocol's limits do not hold for programs. Each setting that runs Hearsay is checked against them later.
+    if extended.has_programs() {
+        let no_payload = 0;
+        let no_nodes = 0;
+        return check_protocol(&plan.protocol, no_payload, no_nodes, &section).map(drop);
+    }
+
+    let largest = plan.cluster.sizes.iter().copied().max().unwrap_or(0);
+    check_protocol(&plan.protocol, plan.events.payload_bytes, largest, &section).map(drop)
+}
+
+/// Checks `protocol` for events of `payload_bytes` in clusters of up to `largest` nodes, and returns its configuration.
+/// `section` is the path of the protocol's table in the file.
 pub(super) fn check_protocol(
-    plan: &Plan,
     protocol: &Protocol,
+    payload_bytes: u32,
     largest: u32,
     section: &[PathStep],
 ) -> Result<Config, Violation> {
-    let events = &plan.events;
     let path_to = |key: &str| [section, &[key.into()]].concat();
     let config = protocol.config().or_else(|message| {
         // The message begins with the offending key. If the file does not contain that key, the error points to the
@@ -276,11 +276,8 @@ pub(super) fn check_protocol(
     }
 
     let payload_max = gossip_core::event_payload_max::<std::net::SocketAddr>(&config);
-    if events.payload_bytes as usize > payload_max {
-        let message = format!(
-            "payload_bytes = {} is more than one datagram carries ({payload_max})",
-            events.payload_bytes
-        );
+    if payload_bytes as usize > payload_max {
+        let message = format!("payload_bytes = {payload_bytes} is more than one datagram carries ({payload_max})");
         return fail(path!["events", "payload_bytes"], message);
     }
 

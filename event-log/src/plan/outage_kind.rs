@@ -10,6 +10,8 @@ use std::fmt;
 pub enum OutageKind {
     /// Nodes neither send nor receive for a while.
     Sleep,
+    /// Nodes are stopped for a while, and their datagrams queue.
+    Pause,
     /// Nodes say goodbye and exit.
     Leave,
     /// Nodes are killed.
@@ -22,7 +24,7 @@ impl OutageKind {
     /// Returns the kind of the fault that `text` describes, or `None` for a fault of another kind.
     #[must_use]
     pub fn of_fault_text(text: &str) -> Option<Self> {
-        [Self::Sleep, Self::Leave, Self::Crash, Self::Churn]
+        [Self::Sleep, Self::Pause, Self::Leave, Self::Crash, Self::Churn]
             .into_iter()
             .find(|kind| text.starts_with(kind.name()))
     }
@@ -30,6 +32,7 @@ impl OutageKind {
     fn name(self) -> &'static str {
         match self {
             Self::Sleep => "sleep",
+            Self::Pause => "pause",
             Self::Leave => "leave",
             Self::Crash => "crash",
             Self::Churn => "churn",

@@ -4,6 +4,7 @@
 //! A *setting* is a named variant within the plan, with its own faults. The section `[sweep]` replaces each setting by
 //! one setting for each of several values. A *backend* is the environment in which the nodes run.
 
+use std::collections::BTreeMap;
 use std::io::Write as _;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -87,7 +88,7 @@ impl ExtendedPlan {
     #[doc(hidden)]
     pub fn inputs(path: &Path) -> Result<Vec<PathBuf>, String> {
         let text = read_plan_text(path).map_err(|error| error.to_string())?;
-        let Self { plan, extensions } =
+        let Self { plan, extensions, .. } =
             Self::unchecked(&text).map_err(|error| format!("{}: {error}", path.display()))?;
 
         let programs = program_files(&extensions, &path.with_file_name("")).into_iter();
@@ -124,10 +125,29 @@ impl ExtendedPlan {
         let mut extended = taken.into_extended_plan(compat::plan::from_document(document)?);
 
         if let Some(sweep) = sweep {
-            extended::sweep::expand_settings(&mut extended, sweep)
+            extended::sweep::expand_settings(&mut extended, &sweep)
                 .map_err(<toml::de::Error as serde::de::Error>::custom)?;
         }
         Ok(extended)
+    }
+
+    /// Returns the SHA-256 of each file in `folder` that the command line of a program names.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn hash_program_files(&self, folder: &Path) -> BTreeMap<String, String> {
+        // A file that cannot be read gets no hash. That is no error, because the program may still be executable.
+        let with_hash = |name: &str| Some((name.to_owned(), NodeProgram::of(&folder.join(name)).ok()?.sha256));
+        program_files(&self.extensions, folder)
+            .into_iter()
+            .filter_map(with_hash)
+            .collect()
+    }
+
+    /// Returns the reason why `backend` cannot run this plan, or `None` if it can.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn obstacle_on(&self, backend: Backend) -> Option<String> {
+        self.check_runs_on(backend).err().map(|violation| violation.message)
     }
 
     /// Checks that `backend` can run everything in this plan, which was read from `path`.
@@ -211,10 +231,7 @@ impl ExtendedPlan {
             && key == "setting"
         {
             let names = self.plan.settings[..=*index].iter().map(|setting| &setting.name);
-            // For a setting that the sweep has created, `series` is the name of its original in the file.
-            let mut names_in_file: Vec<_> = names
-                .map(|name| self.sweep_point(name).map_or(name, |point| &point.series))
-                .collect();
+            let mut names_in_file: Vec<_> = names.map(|name| self.name_in_file(name)).collect();
             names_in_file.dedup();
             *index = names_in_file.len() - 1;
         }
@@ -281,28 +298,29 @@ fn parse_plan(file: &str, text: &str, keys: AllowedKeys) -> Result<ExtendedPlan,
     load_latency_files(&mut extended.plan, folder).map_err(from_violation)?;
     load_edge_files(&mut extended.extensions, folder).map_err(from_violation)?;
 
-    let hashes = program_files(&extended.extensions, folder)
-        .into_iter()
-        .filter_map(|name| {
-            // A file that cannot be read gets no hash. That is no error, because the program may still be executable.
-            Some((name.to_owned(), NodeProgram::of(&folder.join(name)).ok()?.sha256))
-        });
-    extended.extensions.program_files = hashes.collect();
-
     // The plan is checked before the sweep is expanded, so that errors point to the settings in the file. It is checked
     // again afterwards, and those errors point to the sweep.
     check_all(&extended).map_err(from_violation)?;
     if let Some(sweep) = sweep {
-        let path: Vec<PathStep> = ["sweep"]
-            .into_iter()
-            .chain(sweep.keys().map(String::as_str))
-            .map(PathStep::from)
-            .collect();
-        extended::sweep::expand_settings(&mut extended, sweep)
-            .and_then(|()| check_all(&extended).map_err(|violation| violation.message))
-            .map_err(|message| from_violation(Violation { path, message: format!("sweep: {message}") }))?;
+        // With two keys, an error points to the section, and its message names the key.
+        let path = match &sweep[..] {
+            [(key, _)] => path!["sweep", key.as_str()],
+            _ => path!["sweep"],
+        };
+        let sweeps_topology = sweep.iter().any(|(key, _)| key == "topology");
+        let mut expand = || {
+            extended::sweep::expand_settings(&mut extended, &sweep)?;
+            if sweeps_topology {
+                load_edge_files(&mut extended.extensions, folder).map_err(|violation| violation.message)?;
+            }
+            check_all(&extended).map_err(|violation| violation.message)
+        };
+        expand().map_err(|message| from_violation(Violation { path, message: format!("sweep: {message}") }))?;
     }
+    extended::published::check_published(&extended).map_err(from_violation)?;
 
+    extended.extensions.program_files = extended.hash_program_files(folder);
+    extended.set_program_folder(folder.to_owned());
     Ok(extended)
 }
 

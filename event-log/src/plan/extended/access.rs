@@ -3,8 +3,19 @@
 //! An [`ExtendedPlan`] has the keys of the released type `Plan` in `plan`, and all other keys in `extensions`. That
 //! split exists only for compatibility, so these crates take the `Plan` out only to call a released function.
 
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
 use super::ExtendedPlan;
 use crate::plan::{Cluster, Events, Network, Plan, Setting};
+use crate::protocol::Fanout;
+
+/// The upper limit of the random wait before an event if the nodes run a program, whose timers are unknown. The wait
+/// covers timers with a period up to this length.
+const PROGRAM_ROUND_MAX: Duration = Duration::from_secs(1);
+
+/// The longest round that the random wait before an event covers.
+const ROUND_MAX: Duration = Duration::from_secs(60);
 
 #[doc(hidden)]
 impl ExtendedPlan {
@@ -42,6 +53,36 @@ impl ExtendedPlan {
     #[must_use]
     pub fn settings(&self) -> &[Setting] {
         &self.plan.settings
+    }
+
+    /// Returns the folder in which the plan's programs run, or `None` if the plan was not read from a file.
+    #[must_use]
+    pub fn program_folder(&self) -> Option<&Path> {
+        self.folder.as_deref()
+    }
+
+    pub fn set_program_folder(&mut self, folder: PathBuf) {
+        self.folder = Some(folder);
+    }
+
+    /// Returns the upper limit of the random wait before each event of a setting. Without that wait, a `quiet` time of
+    /// a whole number of rounds would start all events at the same phase of the nodes' timers.
+    #[must_use]
+    pub fn phase_span(&self, setting: &str) -> Duration {
+        if self.program(setting).is_some() {
+            return PROGRAM_ROUND_MAX.min(self.plan.events.quiet.get());
+        }
+        let Ok(config) = self.protocol(setting).config() else {
+            return Duration::ZERO;
+        };
+
+        // Without rounds, or with very rare ones, the probes are what carries the news.
+        let has_rounds = config.fanout != Fanout::Fixed(0) && config.gossip_interval <= ROUND_MAX;
+        if has_rounds {
+            config.gossip_interval
+        } else {
+            config.probe_interval.min(ROUND_MAX)
+        }
     }
 
     /// Returns true if the nodes record the inputs of their protocol, for a later replay.

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{ExtendedPlan, Place, Run};
 use crate::plan::schedule::{self, ScheduleError, Strike};
-use crate::plan::{Action, Fault, Nodes, Setting, node_index, round_for_display};
+use crate::plan::{Action, Fault, Nodes, OutageKind, Setting, node_index, round_for_display};
 
 /// The keys of a fault that fit into neither [`Fault`] nor [`FaultExtensions`](super::FaultExtensions), which has to
 /// remain `Copy`.
@@ -41,6 +41,12 @@ pub struct FaultOptions {
     /// The repetitions of the fault, which all affect the same nodes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub repeat: Option<Repeat>,
+    /// True for the action `pause`, which stops a node while its datagrams queue. [`Fault::sleep`] has its duration.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_pause: bool,
+    /// True for a delay with `distribution = "exponential"`. [`Fault::delay`] has its mean and its direction.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_exponential: bool,
 }
 
 /// See [`FaultOptions::repeat`].
@@ -91,10 +97,14 @@ impl FaultOptions {
             at: Span::default(),
             ..fault.clone()
         };
-        let mut text = match self.bandwidth {
-            Some(bandwidth) => format!("bandwidth {} with a queue of {}", bandwidth.rate, bandwidth.queue),
-            None => action_only.to_string().trim_end_matches(" at all nodes").to_owned(),
+        let mut text = match (self.bandwidth, fault.sleep) {
+            (Some(bandwidth), _) => format!("bandwidth {} with a queue of {}", bandwidth.rate, bandwidth.queue),
+            (None, Some(sleep)) if self.is_pause => format!("{} {}", OutageKind::Pause, sleep.duration),
+            _ => action_only.to_string().trim_end_matches(" at all nodes").to_owned(),
         };
+        if self.is_exponential {
+            text.insert_str(0, "exponential ");
+        }
         if let Some(duration) = self.duration {
             text += &format!(" for {duration}");
         }
@@ -154,10 +164,27 @@ impl ExtendedPlan {
             peers: None,
             share: None,
             repeat: None,
+            is_pause: false,
+            is_exponential: false,
         };
         self.setting_extensions(setting)
             .and_then(|setting| setting.options.get(index as usize))
             .unwrap_or(&NONE)
+    }
+
+    /// Gives each fault with a share its number of nodes in the smallest cluster, because `Fault::nodes` cannot hold a
+    /// share.
+    pub(super) fn resolve_shares(&mut self) {
+        for (setting, extra_keys) in self.plan.settings.iter_mut().zip(&self.extensions.settings) {
+            let sizes = extra_keys.sizes.as_ref().unwrap_or(&self.plan.cluster.sizes);
+            let smallest = sizes.iter().copied().min().unwrap_or(0);
+
+            for (fault, options) in setting.faults.iter_mut().zip(&extra_keys.options) {
+                if let Some(count) = options.nodes_in_share(smallest) {
+                    fault.nodes = Nodes::Random(count);
+                }
+            }
+        }
     }
 
     /// Returns the bandwidth limit of fault `index` of the setting called `setting`, or `None` for another kind of
@@ -269,8 +296,12 @@ impl ExtendedPlan {
         let (effect, duration) = match (options.bandwidth, action) {
             (Some(bandwidth), _) => (Effect::Bandwidth(bandwidth), options.duration),
             (_, Action::Loss(loss)) => (Effect::Loss(loss, self.burst(name, strike.fault)), options.duration),
+            (_, Action::Delay(Delay { mean, direction, .. })) if options.is_exponential => {
+                (Effect::ExponentialDelay(mean, direction), options.duration)
+            }
             (_, Action::Delay(delay)) => (Effect::Delay(delay), options.duration),
             (_, Action::DropNext(next)) => (Effect::DropNext(next), None),
+            (_, Action::Sleep(sleep)) if options.is_pause => (Effect::Pause, Some(sleep.duration)),
             (_, Action::Sleep(sleep)) => (Effect::Sleep, Some(sleep.duration)),
             (_, Action::Partition(partition)) => (Effect::Block(options.direction), Some(partition.duration)),
             (_, Action::Leave | Action::Crash(_) | Action::Churn(_)) => return None,

@@ -2,21 +2,23 @@
 //! and collects them in [`Extensions`]. The rest can then be deserialised as a `Plan`, which refuses unknown keys.
 //!
 //! A *setting* is a named variant within the plan, with its own faults. The section `[sweep]` lists several values for
-//! one key, and each setting is later replaced by one setting for each value.
+//! a key, and each setting is later replaced by one setting for each value.
+
+use std::collections::BTreeMap;
 
 use serde::de::DeserializeOwned;
 use toml::de::{DeTable, DeValue, Error, ValueDeserializer};
 
 use super::{ExtendedPlan, Extensions, FaultExtensions, FaultOptions, SettingExtensions, sweep};
-use crate::plan::{Nodes, Plan};
+use crate::plan::Plan;
 use crate::protocol::Protocol;
 
 /// Completes the parser's lists of valid keys, which lack the keys that this module removes. Each pair holds the end of
 /// the list in an error message, and the text to append to that message.
-const KEY_LIST_SUFFIXES: [(&str, &str); 9] = [
+const KEY_LIST_SUFFIXES: [(&str, &str); 10] = [
     (
         "`record`, `setting`",
-        ", `repeat`, `place`, `image`, `program`, `topology`, `traffic`, `sweep`, `judge`",
+        ", `repeat`, `place`, `image`, `program`, `topology`, `traffic`, `sweep`, `judge`, `published`",
     ),
     ("`limit`, `every`", ", `idle`, `origin`"),
     ("`mtu`, `drift_ppm`", ", `time_per_byte`"),
@@ -24,10 +26,11 @@ const KEY_LIST_SUFFIXES: [(&str, &str); 9] = [
         "`fault`, `network`",
         ", `sizes`, `protocol`, `program`, `topology`, `traffic`, `origin`",
     ),
-    ("`nodes`, `at`", ", `bandwidth`, `peers`, `repeat`, `place`"),
+    ("`nodes`, `at`", ", `bandwidth`, `pause`, `peers`, `repeat`, `place`"),
     ("`probability` or `direction`", " or `burst` or `duration`"),
     ("`distribution`, `direction`", ", `duration`"),
     ("`rate`, `queue`, `direction`", ", `duration`"),
+    ("`fixed`, `uniform`, `normal`", ", `exponential`"),
     ("`all`, `random`, `named`", ", and for nodes `share`"),
 ];
 
@@ -55,29 +58,17 @@ pub(in crate::plan) struct TakenKeys {
 
 impl TakenKeys {
     /// Combines the removed keys with `plan`, which was read from the rest of the document. The sweep is not applied.
-    pub(in crate::plan) fn into_extended_plan(self, mut plan: Plan) -> ExtendedPlan {
+    pub(in crate::plan) fn into_extended_plan(self, plan: Plan) -> ExtendedPlan {
         let mut extensions = self.extensions;
-        for ((setting, extra_keys), has_preset) in plan
-            .settings
-            .iter_mut()
-            .zip(&mut extensions.settings)
-            .zip(self.has_preset)
-        {
+        for (extra_keys, has_preset) in extensions.settings.iter_mut().zip(self.has_preset) {
             if let Some(protocol) = &mut extra_keys.protocol {
                 *protocol = sweep::overlay_protocol(&plan.protocol, protocol, has_preset);
             }
-
-            // `Fault::nodes` cannot hold a share, so it gets the number of nodes for the smallest cluster.
-            let sizes = extra_keys.sizes.as_ref().unwrap_or(&plan.cluster.sizes);
-            let smallest = sizes.iter().copied().min().unwrap_or(0);
-            for (fault, options) in setting.faults.iter_mut().zip(&extra_keys.options) {
-                if let Some(count) = options.nodes_in_share(smallest) {
-                    fault.nodes = Nodes::Random(count);
-                }
-            }
         }
 
-        ExtendedPlan::new(plan, extensions)
+        let mut extended = ExtendedPlan::new(plan, extensions);
+        extended.resolve_shares();
+        extended
     }
 }
 
@@ -106,14 +97,33 @@ pub(in crate::plan) fn take_extensions(document: &mut DeTable<'_>) -> Result<Tak
         traffic: remove(document, "traffic")?,
         origin: remove_nested(document, "events", "origin")?,
         judge: remove(document, "judge")?.unwrap_or_default(),
+        published: remove(document, "published")?.unwrap_or_default(),
         ..defaults
     };
 
     Ok(TakenKeys {
         extensions,
         has_preset,
-        sweep: remove(document, "sweep")?,
+        sweep: take_sweep(document)?,
     })
+}
+
+/// Removes the section `[sweep]`, and returns its keys in the order of the file.
+fn take_sweep(document: &mut DeTable<'_>) -> Result<Option<sweep::SweepSection>, Error> {
+    let positions: BTreeMap<String, usize> = match document.get("sweep").map(toml::Spanned::get_ref) {
+        Some(DeValue::Table(table)) => table
+            .keys()
+            .map(|key| (key.get_ref().to_string(), key.span().start))
+            .collect(),
+        _ => BTreeMap::new(),
+    };
+
+    let Some(lists) = remove::<BTreeMap<String, _>>(document, "sweep")? else {
+        return Ok(None);
+    };
+    let mut section = Vec::from_iter(lists);
+    section.sort_by_key(|(key, _)| positions.get(key).copied());
+    Ok(Some(section))
 }
 
 /// Removes the additional keys from the table of one setting and from the tables of its faults.
@@ -141,8 +151,10 @@ fn take_setting(setting: &mut DeTable<'_>) -> Result<SettingExtensions, Error> {
         topology: remove(setting, "topology")?,
         traffic: remove(setting, "traffic")?,
         origin: remove(setting, "origin")?,
-        // Only a setting that the sweep generates has a point, which is its swept value.
+        // Only a sweep sets the remaining keys.
         point: None,
+        name_in_file: None,
+        payload_bytes: None,
     })
 }
 
@@ -171,7 +183,49 @@ fn take_options(fault: &mut DeTable<'_>) -> Result<FaultOptions, Error> {
         peers: remove(fault, "peers")?,
         share: share.map(|table| table.share),
         repeat: remove(fault, "repeat")?,
+        is_pause: rename_pause_to_sleep(fault)?,
+        is_exponential: remove_exponential_distribution(fault),
     })
+}
+
+/// Turns the action `pause` into a `sleep` of the same duration, and returns true if the fault has that action. Both
+/// make a node unreachable for a while, so all rules for a sleep hold for a pause.
+fn rename_pause_to_sleep(fault: &mut DeTable<'_>) -> Result<bool, Error> {
+    let Some(pause) = fault.get("pause").cloned() else {
+        return Ok(false);
+    };
+    if fault.contains_key("sleep") {
+        remove::<SleepAndPause>(fault, "pause")?;
+    }
+
+    fault.remove("pause");
+    fault.insert(toml::Spanned::new(pause.span(), "sleep".into()), pause);
+    Ok(true)
+}
+
+/// A type that refuses every value. Deserialising it gives its message the position of the value in the file.
+struct SleepAndPause;
+
+impl<'de> serde::Deserialize<'de> for SleepAndPause {
+    fn deserialize<D: serde::Deserializer<'de>>(_: D) -> Result<Self, D::Error> {
+        Err(serde::de::Error::custom(
+            "a fault can do only one thing, this one has sleep and pause",
+        ))
+    }
+}
+
+/// Removes `distribution = "exponential"` from a delay, and returns true if the delay had it.
+fn remove_exponential_distribution(fault: &mut DeTable<'_>) -> bool {
+    let Some(DeValue::Table(delay)) = fault.get_mut("delay").map(toml::Spanned::get_mut) else {
+        return false;
+    };
+
+    let distribution = delay.get("distribution").and_then(|value| value.get_ref().as_str());
+    let is_exponential = distribution == Some("exponential");
+    if is_exponential {
+        delay.remove("distribution");
+    }
+    is_exponential
 }
 
 /// Returns true if `table` has a subtable `parent` that contains `key`.

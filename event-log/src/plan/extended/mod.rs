@@ -7,18 +7,20 @@
 //!
 //! `keys` takes the newer keys out of a plan's TOML, `rules` and `options` check them, and `sweep` expands a list of
 //! values into settings. `access` reads the keys of the inner `Plan`, `faults` defines the options of faults, and
-//! `part` selects the runs that one process executes.
+//! `part` selects the runs that one process executes. `published` has the results of papers that a report compares.
 
 mod access;
 mod faults;
 pub(super) mod keys;
 pub(super) mod options;
 mod part;
+pub(super) mod published;
 pub(super) mod rules;
 pub(super) mod sweep;
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use netem::Burst;
@@ -29,18 +31,29 @@ use sha2::{Digest as _, Sha256};
 
 pub use self::faults::{FaultOptions, Repeat};
 pub use self::part::Part;
+pub use self::published::{Formula, Measure, PublishedResult};
 pub use self::sweep::SweepPoint;
 use super::{Plan, RunKey, Topology, Traffic};
 use crate::protocol::Protocol;
 
 /// The complete contents of a plan file.
-#[derive(Debug, Clone, PartialEq, Serialize)]
+#[derive(Debug, Clone, Serialize)]
 #[non_exhaustive]
 pub struct ExtendedPlan {
     /// The keys that every version of the schema has.
     pub plan: Plan,
     /// The keys that were added later.
     pub extensions: Extensions,
+    /// The folder of the plan's file, in which its programs run. It is unknown for a plan that comes from a result.
+    #[serde(skip)]
+    pub(super) folder: Option<PathBuf>,
+}
+
+/// Plans with the same contents are equal, wherever their files are.
+impl PartialEq for ExtendedPlan {
+    fn eq(&self, other: &Self) -> bool {
+        self.plan == other.plan && self.extensions == other.extensions
+    }
 }
 
 /// The keys of a plan that [`Plan`] has no field for.
@@ -80,9 +93,13 @@ pub struct Extensions {
     /// The kind of packets that faults in the network affect.
     #[serde(skip_serializing_if = "Judge::is_udp")]
     pub judge: Judge,
-    /// The key that `[sweep]` varies. The plan's settings have been expanded into one for each value of this key.
+    /// The first key that `[sweep]` varies. The plan's settings have been expanded into one for each value of this key.
+    /// The values of a second key make separate [series](SweepPoint::series).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sweep: Option<String>,
+    /// `[[published]]`: the results of papers that the report shows beside the measured ones.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub published: Vec<PublishedResult>,
 }
 
 impl Default for Extensions {
@@ -101,6 +118,7 @@ impl Default for Extensions {
             origin: None,
             judge: Judge::Udp,
             sweep: None,
+            published: Vec::new(),
         }
     }
 }
@@ -139,6 +157,20 @@ pub struct SettingExtensions {
     /// The swept value, if `[sweep]` generated this setting.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub point: Option<SweepPoint>,
+    /// The name of the setting in the file, if the second key of `[sweep]` generated this setting.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub name_in_file: Option<String>,
+    /// Replaces `[events] payload_bytes`. Only a sweep sets it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub payload_bytes: Option<u32>,
+}
+
+impl SettingExtensions {
+    /// Returns the name of the setting in the file, or `None` if no sweep has changed the name.
+    pub(super) fn name_before_sweep(&self) -> Option<&str> {
+        let series = self.point.as_ref().map(|point| point.series.as_str());
+        self.name_in_file.as_deref().or(series)
+    }
 }
 
 /// The keys of a fault that [`super::Fault`] has no field for.
@@ -228,7 +260,7 @@ impl ExtendedPlan {
     /// Combines the two parts of a plan, without checking them.
     #[must_use]
     pub fn new(plan: Plan, extensions: Extensions) -> Self {
-        Self { plan, extensions }
+        Self { plan, extensions, folder: None }
     }
 
     /// Returns all runs in order. Each repetition consists of the runs of [`Plan::runs`], except those whose setting is
@@ -361,10 +393,26 @@ impl ExtendedPlan {
     }
 
     /// Returns the point of the [sweep](Extensions::sweep) that the setting called `setting` represents. Returns `None`
-    /// if the plan has no sweep, or if the sweep varies a protocol key and the setting runs a program.
+    /// if the plan has no sweep, or if the setting does not have the swept key, as a program has no protocol keys.
     #[must_use]
     pub fn sweep_point(&self, setting: &str) -> Option<&SweepPoint> {
         self.setting_extensions(setting)?.point.as_ref()
+    }
+
+    /// Returns the name that the setting called `setting` has in the plan's file, before a sweep lengthened it.
+    #[must_use]
+    pub fn name_in_file<'a>(&'a self, setting: &'a str) -> &'a str {
+        self.setting_extensions(setting)
+            .and_then(SettingExtensions::name_before_sweep)
+            .unwrap_or(setting)
+    }
+
+    /// Returns the length of each event's payload under the setting called `setting`, in bytes.
+    #[must_use]
+    pub fn payload_bytes(&self, setting: &str) -> u32 {
+        self.setting_extensions(setting)
+            .and_then(|extra_keys| extra_keys.payload_bytes)
+            .unwrap_or(self.plan.events.payload_bytes)
     }
 
     /// Returns the SHA-256 of the canonical JSON of plan and extensions, hexadecimal.

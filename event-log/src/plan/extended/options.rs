@@ -45,6 +45,10 @@ pub(in crate::plan) fn check_fault_options(
         return refuse("", "duration = \"0s\" does nothing");
     }
 
+    if options.is_exponential && fault.delay.is_some_and(|delay| !delay.jitter.get().is_zero()) {
+        return refuse("delay", "the mean alone defines an exponential delay: remove jitter");
+    }
+
     if options.share.is_some_and(|share| !(share > 0.0 && share <= 1.0)) {
         return refuse("nodes", "a share is above 0 and at most 1, such as 0.25");
     }
@@ -97,7 +101,7 @@ fn key_path(index: usize, is_own: bool, keys: &[&str]) -> Vec<PathStep> {
 /// Checks the keys that say what the nodes of each setting run: `program`, `topology`, `protocol` and `traffic`. Also
 /// checks `origin`, the node that starts the events.
 pub(in crate::plan) fn check_node_software(extended: &ExtendedPlan) -> Result<(), Violation> {
-    let ExtendedPlan { plan, extensions } = extended;
+    let ExtendedPlan { plan, extensions, .. } = extended;
     if extensions.program.as_ref().is_some_and(Vec::is_empty) {
         return fail(path!["program"], "program = [] names nothing: remove it to run Hearsay");
     }
@@ -154,15 +158,26 @@ pub(in crate::plan) fn check_node_software(extended: &ExtendedPlan) -> Result<()
             .check(sizes)
             .or_else(|error| fail(key_path(index, extra_keys.topology.is_some(), &["topology"]), error))?;
 
-        if let Some(fault_index) = setting.faults.iter().position(|fault| fault.leave.is_some()) {
-            let message = format!(
-                "setting {:?}: a program cannot be told to leave: use crash = {{}}",
-                setting.name
-            );
-            return fail(path!["setting", index, "fault", fault_index, "leave"], message);
-        }
+        check_faults_of_program(index, setting)?;
     }
 
+    Ok(())
+}
+
+/// Refuses the faults that need Hearsay's membership or its snapshots, in a setting whose nodes run a program.
+fn check_faults_of_program(index: usize, setting: &Setting) -> Result<(), Violation> {
+    for (fault_index, fault) in setting.faults.iter().enumerate() {
+        let (key, reason) = match fault.action() {
+            Ok(Action::Leave) => ("leave", "a program cannot be told to leave: use crash = {}"),
+            Ok(Action::Churn(_)) => ("churn", "a program has a fixed list of nodes, so it cannot have churn"),
+            Ok(Action::Crash(crash)) if crash.snapshot => ("crash", "a program has no snapshot: remove that key"),
+            _ => continue,
+        };
+        return fail(
+            path!["setting", index, "fault", fault_index, key],
+            format!("setting {:?}: {reason}", setting.name),
+        );
+    }
     Ok(())
 }
 
@@ -172,7 +187,8 @@ fn check_hearsay(extended: &ExtendedPlan, index: usize, setting: &Setting) -> Re
     let sizes = extra_keys.sizes.as_ref().unwrap_or(&extended.plan.cluster.sizes);
     let largest = sizes.iter().copied().max().unwrap_or(0);
     let section = key_path(index, extra_keys.protocol.is_some(), &["protocol"]);
-    let config = check::check_protocol(&extended.plan, extended.protocol(&setting.name), largest, &section)?;
+    let payload_bytes = extended.payload_bytes(&setting.name);
+    let config = check::check_protocol(extended.protocol(&setting.name), payload_bytes, largest, &section)?;
 
     let Some(traffic) = extra_keys.traffic.or(extended.extensions.traffic) else {
         return Ok(());
@@ -215,6 +231,9 @@ pub(in crate::plan) fn check_backend(extended: &ExtendedPlan, backend: Backend) 
         );
     }
 
+    if backend != Backend::Docker || extensions.image.is_some() {
+        return Ok(());
+    }
     let Some(index) = plan
         .settings
         .iter()
@@ -223,13 +242,7 @@ pub(in crate::plan) fn check_backend(extended: &ExtendedPlan, backend: Backend) 
         return Ok(());
     };
     // The adapter is the process that carries a program's messages.
-    let reason = match backend {
-        Backend::Sim => "a program cannot run in virtual time",
-        Backend::Docker if extensions.image.is_none() => {
-            "the containers hold nothing but the adapter, unless image = \"NAME\" names an image that can run it"
-        }
-        _ => return Ok(()),
-    };
+    let reason = "the containers hold nothing but the adapter, unless image = \"NAME\" names an image that can run it";
 
     let is_own = extensions
         .settings

@@ -39,7 +39,7 @@ pub(in crate::plan) fn check_sizes(extended: &ExtendedPlan) -> Result<(), Violat
 
 /// Checks the remaining extensions. It is called after the basic rules of the plan have been checked.
 pub(in crate::plan) fn check_extensions(extended: &ExtendedPlan) -> Result<(), Violation> {
-    let ExtendedPlan { plan, extensions } = extended;
+    let ExtendedPlan { plan, extensions, .. } = extended;
     let repeat = extensions.repeat;
     if !(1..=REPEAT_MAX).contains(&repeat) {
         return fail(path!["repeat"], format!("repeat = {repeat} must be 1 to {REPEAT_MAX}"));

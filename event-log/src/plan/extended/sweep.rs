@@ -1,34 +1,39 @@
-//! Applies the section `[sweep]` of an experiment plan, which lists several values for one key. Each setting of the
-//! plan (a named variant with its own faults) is replaced by one setting for each value.
-
-use std::collections::BTreeMap;
+//! Applies the section `[sweep]` of an experiment plan, which lists several values for one or two keys. Each setting of
+//! the plan (a named variant with its own faults) is replaced by one setting for each value, or each pair of values.
+//!
+//! A *program* is a user's node that runs instead of Hearsay. Its command line can have a *placeholder* such as
+//! `{fanout}`, which takes the values of the swept key with that name.
 
 use netem::spec::{Delay, Direction, Distribution, Loss, Probability, Span};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use super::{ExtendedPlan, SettingExtensions};
-use crate::plan::{Fault, Setting, default_settings, round_for_display};
+use super::{ExtendedPlan, FaultOptions, SettingExtensions};
+use crate::plan::{Crash, Fault, Setting, Topology, default_settings, round_for_display};
 use crate::protocol::Protocol;
 
-/// The maximum number of values in a sweep.
+/// The maximum number of values of one key.
 const VALUES_MAX: usize = 100;
 
-/// The section `[sweep]` as the file has it: keys with their lists of values. A valid section has exactly one key.
-pub(in crate::plan) type SweepSection = BTreeMap<String, Vec<Value>>;
+/// The maximum number of pairs of values in a sweep of two keys.
+const PAIRS_MAX: usize = 1_000;
+
+/// The section `[sweep]`: keys with their lists of values, in the order of the file.
+pub(in crate::plan) type SweepSection = Vec<(String, Vec<Value>)>;
 
 /// The position of a generated setting in a sweep: its original setting and its value of the swept key.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct SweepPoint {
-    /// Name of the setting in the file. The points of one series differ only in the swept value.
+    /// Name of the setting in the file, followed by the second key and its value if the sweep has one. The points of
+    /// one series differ only in the value of the first key.
     pub series: String,
     /// The value as text: `4`, `growing`, `10 %`, `200ms`.
     pub value: String,
-    /// The value as a number, if it is one. Times are milliseconds, and a loss is a percentage.
+    /// The value as a number, if it is one. Times are milliseconds, and a loss or a share is a percentage.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub number: Option<f64>,
-    /// Unit of the number: `ms`, `%`, or empty.
+    /// Unit of the number: `ms`, `%`, `bytes`, or empty.
     #[serde(default)]
     pub unit: String,
 }
@@ -53,134 +58,299 @@ pub(super) fn overlay_protocol(base: &Protocol, overrides: &Protocol, has_preset
     serde_json::from_value(Value::Object(merged)).expect("each key was read before")
 }
 
-/// Replaces each setting of a plan with one setting for each value of the sweep. A setting that runs a program instead
-/// of Hearsay has no protocol, so a sweep of a protocol key leaves it unchanged.
-pub(in crate::plan) fn expand_settings(extended: &mut ExtendedPlan, section: SweepSection) -> Result<(), String> {
-    let Ok([(key, values)]) = <[_; 1]>::try_from(Vec::from_iter(section)) else {
-        return Err("give exactly one key with its values, such as fanout = [1, 2, 4]".to_owned());
-    };
-    if !(1..=VALUES_MAX).contains(&values.len()) {
-        return Err(format!("{key} has {} values: give 1 to {VALUES_MAX}", values.len()));
+/// Replaces each setting of a plan with one setting for each value of the sweep, or each pair of values.
+pub(in crate::plan) fn expand_settings(extended: &mut ExtendedPlan, section: &SweepSection) -> Result<(), String> {
+    if !(1..=2).contains(&section.len()) {
+        return Err("give one or two keys with their values, such as fanout = [1, 2, 4]".to_owned());
+    }
+    for (key, values) in section {
+        if !(1..=VALUES_MAX).contains(&values.len()) {
+            return Err(format!("{key} has {} values: give 1 to {VALUES_MAX}", values.len()));
+        }
+    }
+    let pairs: usize = section.iter().map(|(_, values)| values.len()).product();
+    if pairs > PAIRS_MAX {
+        return Err(format!(
+            "the two keys make {pairs} pairs of values: give at most {PAIRS_MAX}"
+        ));
     }
 
+    // The second key is expanded first, so that each of its values becomes a series of points of the first key.
+    if let Some((key, values)) = section.get(1) {
+        expand_key(extended, key, values)?;
+        for extra_keys in &mut extended.extensions.settings {
+            extra_keys.name_in_file = extra_keys.point.take().map(|point| point.series);
+        }
+    }
+
+    let (key, values) = &section[0];
+    expand_key(extended, key, values)?;
+    extended.extensions.sweep = Some(key.clone());
+    extended.resolve_shares();
+    Ok(())
+}
+
+/// Replaces each setting with one setting for each value of `key`. A setting that does not have the key is kept.
+fn expand_key(extended: &mut ExtendedPlan, key: &str, values: &[Value]) -> Result<(), String> {
     // If the plan has only the default setting, the generated names consist of the key and the value alone.
     let is_unnamed = extended.plan.settings == default_settings();
     let mut expanded: Vec<(Setting, SettingExtensions)> = Vec::new();
+
     for setting in &extended.plan.settings {
         let extra_keys = extended.setting_extensions(&setting.name).cloned().unwrap_or_default();
-        if extended.program(&setting.name).is_some() && !["loss", "delay"].contains(&key.as_str()) {
+        let Some(target) = SweepTarget::find(extended, &setting.name, key)? else {
             expanded.push((setting.clone(), extra_keys));
             continue;
-        }
+        };
 
-        if protocol_to_map(extended.protocol(&setting.name)).get(&key)
-            != protocol_to_map(&extended.plan.protocol).get(&key)
-        {
-            return Err(format!(
-                "setting {:?} has a {key} of its own, which would be replaced: remove it",
-                setting.name
-            ));
-        }
+        let prefix = if is_unnamed {
+            String::new()
+        } else {
+            format!("{}, ", setting.name)
+        };
+        for value in values {
+            let mut generated = setting.clone();
+            let mut generated_keys = extra_keys.clone();
+            let mut point = target
+                .apply(key, value, &mut generated, &mut generated_keys)
+                .map_err(|error| format!("{key} = {value}: {error}"))?;
 
-        for value in &values {
-            let mut setting = setting.clone();
-            let mut extra_keys = extra_keys.clone();
-            let point = apply_value(
-                &key,
-                value,
-                extended.protocol(&setting.name),
-                &mut setting,
-                &mut extra_keys,
-            );
-            let point = point.map_err(|error| format!("{key} = {value}: {error}"))?;
-
-            let series = if is_unnamed {
-                String::new()
-            } else {
-                format!("{}, ", setting.name)
-            };
-            setting.name = format!("{series}{key} {}", point.value);
-            if expanded.iter().any(|(earlier, _)| earlier.name == setting.name) {
+            generated.name = format!("{prefix}{key} {}", point.value);
+            if expanded.iter().any(|(earlier, _)| earlier.name == generated.name) {
                 return Err(format!("{key} = {value} appears twice"));
             }
 
-            extra_keys.point = Some(point);
-            expanded.push((setting, extra_keys));
+            point.series.clone_from(&setting.name);
+            generated_keys.point = Some(point);
+            expanded.push((generated, generated_keys));
         }
     }
 
     if expanded.iter().all(|(_, extra_keys)| extra_keys.point.is_none()) {
-        return Err(format!(
-            "no setting runs Hearsay, and a program has no key {key}: sweep loss or delay"
-        ));
+        return Err(match key {
+            "topology" => "topology is for a program, and no setting runs one".to_owned(),
+            _ => format!(
+                "no setting runs Hearsay, and a program has no key {key}: write \"{{{key}}}\" among its arguments, or \
+                 sweep {COMMON_KEYS}"
+            ),
+        });
     }
 
     (extended.plan.settings, extended.extensions.settings) = expanded.into_iter().unzip();
-    extended.extensions.sweep = Some(key);
     Ok(())
 }
 
-/// Applies one value of the sweep to a setting and its extensions, and returns the resulting point. `loss` and
-/// `delay` add a fault at all nodes, unless the value is zero. Any other key overrides that key of `protocol`.
-fn apply_value(
-    key: &str,
-    value: &Value,
-    protocol: &Protocol,
-    setting: &mut Setting,
-    extra_keys: &mut SettingExtensions,
-) -> Result<SweepPoint, String> {
-    let series = setting.name.clone();
-    let point = |value: String, number, unit: &str| SweepPoint { series, value, number, unit: unit.to_owned() };
-    let millis = |time: Span| Some(round_for_display(time.get().as_secs_f64() * 1e3));
-    let direction = Direction::Out;
-    let time = value.as_str().map(str::parse::<Span>);
+/// The keys that a sweep has besides those of the protocol, for error messages.
+const COMMON_KEYS: &str = "loss, delay, crashed, payload_bytes or topology";
 
-    match key {
-        "loss" => {
-            let probability = value.as_f64().ok_or("expected a probability such as 0.1")?;
-            let loss = Loss {
-                probability: Probability::new(probability).map_err(|error| error.to_string())?,
-                direction,
-            };
-            if probability > 0.0 {
-                setting.faults.push(Fault { loss: Some(loss), ..Fault::default() });
-            }
+/// The part of a setting that a swept key changes.
+enum SweepTarget<'a> {
+    /// The placeholders in this command line of a program.
+    Argument(&'a [String]),
+    /// A further fault: a loss at all nodes.
+    Loss,
+    /// A further fault: a delay at all nodes.
+    Delay,
+    /// A further fault: a share of the nodes crashes before the first event.
+    Crashed,
+    Payload,
+    Topology,
+    /// One key of this protocol.
+    Protocol(&'a Protocol),
+}
 
-            let percent = round_for_display(probability * 100.0);
-            Ok(point(format!("{percent} %"), Some(percent), "%"))
-        }
+impl<'a> SweepTarget<'a> {
+    /// Returns what `key` changes in the setting called `setting`, or `None` if that setting has no such key. Fails if
+    /// the sweep would replace a value that the setting states itself.
+    fn find(extended: &'a ExtendedPlan, setting: &str, key: &str) -> Result<Option<Self>, String> {
+        let is_argument = |words: &[String]| words.iter().any(|word| before_placeholder(word, key).is_some());
+        let replaces_own_value = || {
+            let setting = extended.name_in_file(setting);
+            Err(format!(
+                "setting {setting:?} has a {key} of its own, which would be replaced: remove it"
+            ))
+        };
 
-        "delay" => {
-            let mean = time
-                .ok_or("expected a time in quotes such as \"20ms\"")?
-                .map_err(|error| error.to_string())?;
-            let delay = Delay {
-                mean,
-                jitter: Span::default(),
-                distribution: Distribution::Fixed,
-                direction,
-            };
-            if !mean.get().is_zero() {
-                setting.faults.push(Fault { delay: Some(delay), ..Fault::default() });
-            }
-
-            Ok(point(mean.to_string(), millis(mean), "ms"))
-        }
-
-        _ => {
-            let overrides = serde_json::from_value(json!({ key: value })).map_err(|error| match error.to_string() {
-                error if error.starts_with("unknown field") => "expected loss, delay or a key of [protocol]".to_owned(),
-                error => error,
-            })?;
-            extra_keys.protocol = Some(overlay_protocol(protocol, &overrides, key == "preset"));
-
-            Ok(match time {
-                Some(Ok(time)) => point(time.to_string(), millis(time), "ms"),
-                _ => {
-                    let without_json_syntax = value.to_string().replace(['"', '{', '}'], "").replace(':', " ");
-                    point(without_json_syntax, value.as_f64(), "")
+        let program = extended.program(setting);
+        let target = match (key, program) {
+            ("loss", _) => Self::Loss,
+            ("delay", _) => Self::Delay,
+            ("crashed", _) => Self::Crashed,
+            ("payload_bytes", _) => Self::Payload,
+            ("topology", None) => return Ok(None),
+            ("topology", Some(_)) => {
+                let extra_keys = extended.setting_extensions(setting);
+                if extra_keys.is_some_and(|extra_keys| extra_keys.topology.is_some()) {
+                    return replaces_own_value();
                 }
-            })
+                Self::Topology
+            }
+            (_, Some(words)) if is_argument(words) => Self::Argument(words),
+            (_, Some(_)) => return Ok(None),
+            (_, None) => {
+                // Hearsay runs once beside a program whose argument is swept, unless the protocol has that key too.
+                let mut programs = extended
+                    .settings()
+                    .iter()
+                    .filter_map(|other| extended.program(&other.name));
+                if !is_protocol_key(key) && programs.any(is_argument) {
+                    return Ok(None);
+                }
+
+                let protocol = extended.protocol(setting);
+                if protocol_to_map(protocol).get(key) != protocol_to_map(&extended.plan.protocol).get(key) {
+                    return replaces_own_value();
+                }
+                Self::Protocol(protocol)
+            }
+        };
+        Ok(Some(target))
+    }
+
+    /// Applies one value of the sweep to a setting and its extensions, and returns the point without its series. A
+    /// fault whose value is zero is not added.
+    fn apply(
+        &self,
+        key: &str,
+        value: &Value,
+        setting: &mut Setting,
+        extra_keys: &mut SettingExtensions,
+    ) -> Result<SweepPoint, String> {
+        match self {
+            Self::Argument(words) => {
+                extra_keys.program = Some(fill_placeholders(words, key, value)?);
+                Ok(SweepPoint::of_value(value))
+            }
+            Self::Loss => add_loss(value, setting),
+            Self::Delay => add_delay(value, setting),
+            Self::Crashed => add_crash(value, setting, extra_keys),
+
+            Self::Payload => {
+                let bytes = value.as_u64().and_then(|bytes| u32::try_from(bytes).ok());
+                let bytes = bytes.ok_or("expected a number of bytes such as 1000")?;
+                extra_keys.payload_bytes = Some(bytes);
+                Ok(SweepPoint::new(bytes.to_string(), Some(bytes.into()), "bytes"))
+            }
+
+            Self::Topology => {
+                let topology = Topology::deserialize(value).map_err(|error| error.to_string())?;
+                let point = SweepPoint::new(topology.to_string(), None, "");
+                extra_keys.topology = Some(topology);
+                Ok(point)
+            }
+
+            Self::Protocol(protocol) => {
+                if !is_protocol_key(key) {
+                    return Err(format!(
+                        "expected a key of [protocol], a placeholder of a program, or {COMMON_KEYS}"
+                    ));
+                }
+                let overrides = serde_json::from_value(json!({ key: value })).map_err(|error| error.to_string())?;
+                extra_keys.protocol = Some(overlay_protocol(protocol, &overrides, key == "preset"));
+                Ok(SweepPoint::of_value(value))
+            }
         }
     }
+}
+
+impl SweepPoint {
+    fn new(value: String, number: Option<f64>, unit: &str) -> Self {
+        Self {
+            series: String::new(),
+            value,
+            number,
+            unit: unit.to_owned(),
+        }
+    }
+
+    fn of_time(time: Span) -> Self {
+        let millis = round_for_display(time.get().as_secs_f64() * 1e3);
+        Self::new(time.to_string(), Some(millis), "ms")
+    }
+
+    fn of_share(share: f64) -> Self {
+        let percent = round_for_display(share * 100.0);
+        Self::new(format!("{percent} %"), Some(percent), "%")
+    }
+
+    /// Returns the point for a value of any type.
+    fn of_value(value: &Value) -> Self {
+        if let Some(Ok(time)) = value.as_str().map(str::parse) {
+            return Self::of_time(time);
+        }
+        let without_json_syntax = value.to_string().replace(['"', '{', '}'], "").replace(':', " ");
+        Self::new(without_json_syntax, value.as_f64(), "")
+    }
+}
+
+fn is_protocol_key(key: &str) -> bool {
+    let parsed = serde_json::from_value::<Protocol>(json!({ key: null }));
+    !parsed.is_err_and(|error| error.to_string().starts_with("unknown field"))
+}
+
+/// Returns the text before the placeholder for `key`, if `word` is `{key}` or ends in `={key}`. Braces elsewhere are
+/// left alone, because a word may be source code.
+fn before_placeholder<'a>(word: &'a str, key: &str) -> Option<&'a str> {
+    word.strip_suffix(&format!("{{{key}}}"))
+        .filter(|before| before.is_empty() || before.ends_with('='))
+}
+
+/// Returns the command line `words` with `value` in the place of each placeholder for `key`.
+fn fill_placeholders(words: &[String], key: &str, value: &Value) -> Result<Vec<String>, String> {
+    let text = match value {
+        Value::String(text) => text.clone(),
+        Value::Number(_) | Value::Bool(_) => value.to_string(),
+        _ => return Err("an argument is a number or a text".to_owned()),
+    };
+
+    let fill = |word: &String| match before_placeholder(word, key) {
+        Some(before) => format!("{before}{text}"),
+        None => word.clone(),
+    };
+    Ok(words.iter().map(fill).collect())
+}
+
+fn add_loss(value: &Value, setting: &mut Setting) -> Result<SweepPoint, String> {
+    let probability = value.as_f64().ok_or("expected a probability such as 0.1")?;
+    let loss = Loss {
+        probability: Probability::new(probability).map_err(|error| error.to_string())?,
+        direction: Direction::Out,
+    };
+
+    if probability > 0.0 {
+        setting.faults.push(Fault { loss: Some(loss), ..Fault::default() });
+    }
+    Ok(SweepPoint::of_share(probability))
+}
+
+fn add_delay(value: &Value, setting: &mut Setting) -> Result<SweepPoint, String> {
+    let text = value.as_str().ok_or("expected a time in quotes such as \"20ms\"")?;
+    let mean = text.parse::<Span>().map_err(|error| error.to_string())?;
+    let delay = Delay {
+        mean,
+        jitter: Span::default(),
+        distribution: Distribution::Fixed,
+        direction: Direction::Out,
+    };
+
+    if !mean.get().is_zero() {
+        setting.faults.push(Fault { delay: Some(delay), ..Fault::default() });
+    }
+    Ok(SweepPoint::of_time(mean))
+}
+
+fn add_crash(value: &Value, setting: &mut Setting, extra_keys: &mut SettingExtensions) -> Result<SweepPoint, String> {
+    let share = value.as_f64().filter(|share| (0.0..1.0).contains(share));
+    let share = share.ok_or("expected a share of the nodes below 1, such as 0.1")?;
+
+    if share > 0.0 {
+        extra_keys.options.resize(setting.faults.len(), FaultOptions::default());
+        extra_keys
+            .options
+            .push(FaultOptions { share: Some(share), ..FaultOptions::default() });
+        setting
+            .faults
+            .push(Fault { crash: Some(Crash::default()), ..Fault::default() });
+    }
+    Ok(SweepPoint::of_share(share))
 }
