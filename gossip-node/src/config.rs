@@ -274,7 +274,7 @@ mod tests {
         let core = config.core_config().unwrap();
         assert_eq!((core.coordinates_max, core.cluster), (0, ClusterTag::from_name("blue")));
 
-        config.protocol.fanout = Some(gossip_core::protocol::FanoutLaw(gossip_core::Fanout::Fixed(0)));
+        config.protocol.fanout = Some(gossip_core::protocol::FanoutLaw(gossip_core::Fanout::Fixed(65)));
         assert!(
             config
                 .core_config()

@@ -11,7 +11,10 @@ use crate::model::address::{Address, protocol_hash};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[cfg_attr(feature = "typed", derive(serde::Serialize, serde::Deserialize))]
 pub enum Fanout {
-    /// The same number k for all nodes, 1 to 64. The spreading time grows like log N / log(1 + 2k).
+    /// The same number k for all nodes, 0 to 64. The spreading time grows like log N / log(1 + 2k).
+    ///
+    /// With 0, a node makes no calls in rounds and forwards nothing at once. News then travels on probes and their
+    /// answers, as in SWIM (§4.1), and by anti-entropy unless that is off too.
     Fixed(u8),
     /// k(N) = ⌈(N^(1/log₂ log₂ N) − 1)/2⌉: 2 up to 64 members, 3 up to 450, 6 at 10,000, 12 at a million. If the number
     /// of informed nodes grows by a factor of 1 + 2k in a round, N nodes are informed in log₂ log₂ N rounds. All nodes
@@ -66,7 +69,7 @@ impl Fanout {
 
     pub(crate) fn is_valid(self) -> bool {
         match self {
-            Self::Fixed(fanout) => (1..=64).contains(&fanout),
+            Self::Fixed(fanout) => fanout <= 64,
             Self::Growing | Self::Logarithmic => true,
             Self::HeavyTail { beta_hundredths } => (150..=1000).contains(&beta_hundredths),
         }
@@ -175,6 +178,7 @@ mod tests {
     #[test]
     fn nonsense_is_not_valid() {
         for valid in [
+            Fanout::Fixed(0),
             Fanout::Fixed(1),
             Fanout::Fixed(64),
             Fanout::Growing,
@@ -184,11 +188,7 @@ mod tests {
             assert!(valid.is_valid(), "{valid:?}");
         }
 
-        for nonsense in [
-            Fanout::Fixed(0),
-            Fanout::Fixed(65),
-            Fanout::HeavyTail { beta_hundredths: 149 },
-        ] {
+        for nonsense in [Fanout::Fixed(65), Fanout::HeavyTail { beta_hundredths: 149 }] {
             assert!(!nonsense.is_valid(), "{nonsense:?}");
         }
     }

@@ -41,7 +41,7 @@ pub struct Config {
     /// Strategy for spreading events.
     pub strategy: Strategy,
     /// Number of members that a node calls in a round, or forwards an event to. A larger fan-out spreads news faster,
-    /// and sends proportionally more datagrams while there is news.
+    /// and sends proportionally more datagrams while there is news. 0 switches the calls off (see [`Fanout::Fixed`]).
     pub fanout: Fanout,
     /// True if a node calls in every round, even without news, so that the called members can answer with their own
     /// news. Push-pull needs this to spread in rounds. Without it, a node that missed an event receives the event with
@@ -294,7 +294,7 @@ impl Config {
         require(
             self.fanout.is_valid(),
             "fanout",
-            "must be 1 to 64, or the exponent of a heavy tail 1.5 to 10",
+            "must be 0 to 64, or the exponent of a heavy tail 1.5 to 10",
         )?;
         for (name, value) in [
             ("retransmit_multiplier", self.retransmit_multiplier),

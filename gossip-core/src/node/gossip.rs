@@ -71,7 +71,8 @@ impl<A: Address> Node<A> {
         let parts = if leaving || self.config.synchronous_rounds {
             1
         } else {
-            calls.div_ceil(CALLS_AT_ONCE_MAX)
+            // A round without calls still has one part, for the housekeeping below.
+            calls.div_ceil(CALLS_AT_ONCE_MAX).max(1)
         };
         self.timers.set(
             Timer::Gossip,
@@ -96,7 +97,7 @@ impl<A: Address> Node<A> {
             self.on_repair_round(now);
         }
 
-        if self.has_news() || self.config.calls_without_news() {
+        if calls > 0 && (self.has_news() || self.config.calls_without_news()) {
             self.members.random_peers(
                 calls.div_ceil(parts) as usize,
                 None,
@@ -121,7 +122,7 @@ impl<A: Address> Node<A> {
     /// Forwards new events to random members at once, if the strategy says so. `sender` is the member that they came
     /// from, which is left out. The datagrams are filled from the queue of news when they are encoded.
     pub(super) fn forward_events(&mut self, now: Instant, sender: Option<A>) {
-        if !self.config.strategy.rules().forwards_at_once {
+        if !self.config.strategy.rules().forwards_at_once || self.config.fanout == Fanout::Fixed(0) {
             return;
         }
 

@@ -29,7 +29,7 @@ impl<'de> Visitor<'de> for FanoutVisitor {
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "a whole number from 1 to 64, \"{GROWING}\", \"{LOGARITHMIC}\" or {{ {HEAVY_TAIL} = 2.5 }}"
+            "a whole number from 0 to 64, \"{GROWING}\", \"{LOGARITHMIC}\" or {{ {HEAVY_TAIL} = 2.5 }}"
         )
     }
 
@@ -142,8 +142,8 @@ mod tests {
     #[test]
     fn another_form_is_refused_in_words() {
         for (form, words) in [
-            ("fanout = 300", "a whole number from 1 to 64"),
-            ("fanout = -1", "a whole number from 1 to 64"),
+            ("fanout = 300", "a whole number from 0 to 64"),
+            ("fanout = -1", "a whole number from 0 to 64"),
             ("fanout = \"much\"", "\"growing\", \"logarithmic\""),
             ("fanout = { tail = 2.5 }", "heavy-tail"),
             ("fanout = { heavy-tail = 2.5, cap = 3 }", "unknown field `cap`"),

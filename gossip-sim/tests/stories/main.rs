@@ -5,7 +5,7 @@
 //!
 //! `found` has the bugs that random faults have revealed, `lab` compares synchronous rounds with the theory, and `tail`
 //! compares worst cases with release 0.1.2. `limit` tests the rate limit, `narrow` networks that drop long datagrams,
-//! and `trouble` clusters with a single disturbed node.
+//! and `trouble` clusters with a single disturbed node. `swim` switches the gossip calls off, as in the SWIM paper.
 
 mod coordinates;
 mod events;
@@ -26,6 +26,7 @@ mod relays;
 mod restart;
 mod returning;
 mod rtt;
+mod swim;
 mod tail;
 mod trouble;
 
