@@ -1,5 +1,5 @@
 //! Tests the commands `times` and `cost`, which report how long the events of a plan take and how much traffic they
-//! cause. Also tests `ladder containers`, which compares real clusters with simulated ones.
+//! cause. Also tests `ladder containers`, which compares real clusters with simulated ones, and `fanouts`.
 //!
 //! The number after a command line is its expected exit code. `rows(text, start)` returns the cells of the CSV lines
 //! that begin with `start`.
@@ -164,4 +164,42 @@ fn a_sleep_after_the_limit_does_not_excuse_a_node_that_lacked_the_event() {
     let table = Workdir::with_plan(plan).run("cost p.toml --csv", 0);
     // The column with index 5 is `slowest_ms`.
     assert_eq!(rows(&table, "p,")[0][5], "inf", "{table}");
+}
+
+#[test]
+fn the_growing_fanout_gains_on_a_constant_one_only_beyond_64_nodes() {
+    let text = Workdir::with_plan(PLAN).run("fanouts p.toml --sizes 16,500", 0);
+    // The last column is `all_know_ms`.
+    let mean_ms = |start: &str| {
+        let times: Vec<f64> = rows(&text, start).iter().map(|row| row[4].parse().unwrap()).collect();
+        times.iter().sum::<f64>() / times.len() as f64
+    };
+
+    // A row begins with the fan-out, the size and the calls per round.
+    assert!(mean_ms("1,16,1,") > 1.3 * mean_ms("2,16,2,"), "{text}");
+    assert!(
+        (mean_ms("growing,16,2,") / mean_ms("2,16,2,") - 1.0).abs() < 0.05,
+        "{text}"
+    );
+    assert!(mean_ms("growing,500,4,") < 0.8 * mean_ms("2,500,2,"), "{text}");
+}
+
+#[test]
+fn a_result_gets_a_file_of_fanouts_that_does_not_depend_on_the_threads() {
+    let workdir = Workdir::with_plan("");
+    pretend_real(
+        &workdir,
+        "name = 'p'\ncluster.sizes = [2]\nevents.count = 1\nprotocol.fanout = 2",
+    );
+
+    let file_with = |threads: u32| {
+        workdir.run(&format!("fanouts latest --sizes 8 --threads {threads}"), 0);
+        workdir.read("latest/simulated-fanouts.csv")
+    };
+    let text = file_with(1);
+    assert_eq!(text, file_with(2));
+    // The plan's own fan-out is one of the two rivals, and is simulated only once.
+    assert_eq!(text.lines().count(), 1 + 2 * 20, "{text}");
+
+    assert_contains(&workdir.run("fanouts latest --sizes 1", 2), "--sizes");
 }
