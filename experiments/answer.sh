@@ -69,6 +69,7 @@ awk -F, 'NF != 8 || $4 !~ /^[0-9]+(\.[0-9]+)?%?$/ && NR > 1 || $8 !~ /^(docker|n
     fail "answer.csv: expected 8 cells and a tolerance such as 0.1 or 5%: $(cat "$work/bad")"
 
 # Each row of a table in FINDINGS.md must have exactly the values that answer.csv has for it, in their order.
+# A last column called "proven" cites theorems, which no command computes.
 check_text() {
     local line
     awk -F, '
@@ -76,8 +77,9 @@ check_text() {
         FNR == NR { if (FNR > 1) wanted[$1 ": " $2] = wanted[$1 ": " $2] " " $3; next }
         /^#/ { section = $0; sub(/^#+ */, "", section) }
         !/^\|/ { in_body = 0; next }
-        !in_body { in_body = /^[-|: ]+$/; next }
+        !in_body { in_body = /^[-|: ]+$/; if (!in_body) has_proofs = /\| *proven *\|$/; next }
         {
+            if (has_proofs) sub(/[^|]*\|$/, "")
             name = section ": " trim(substr($0, 2, index(substr($0, 2), "|") - 1))
             rest = substr($0, index(substr($0, 2), "|") + 2)
             count = split(rest, cells, /\||, | to /)

@@ -152,7 +152,7 @@ fn mean_and_squared_error(values: &[f64]) -> Option<(f64, f64)> {
 
 /// Returns the 95 % confidence interval of the mean: mean ± t · s / √C, for C values with standard deviation s and
 /// Student's t.
-fn mean_interval(values: &[f64]) -> Option<Interval> {
+pub(crate) fn mean_interval(values: &[f64]) -> Option<Interval> {
     let (mean, variance) = mean_and_squared_error(values)?;
     let half_width = student_quantile(values.len() - 1, 0.95) * variance.sqrt();
     Some(Interval { low: mean - half_width, high: mean + half_width })

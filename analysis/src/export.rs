@@ -86,6 +86,16 @@ pub fn times(study: &Study, path: &Path) -> Result<(), csv::Error> {
 /// # Errors
 /// Fails if the file cannot be written.
 pub fn times_with(study: &Study, path: &Path, names: Names) -> Result<(), csv::Error> {
+    write_times(study, &TimelyDeliveries::of_all_runs(&study.experiment), path, names)
+}
+
+/// Same as [`times_with`], for a caller that already has `timely`, the deliveries in time of each run.
+pub(crate) fn write_times(
+    study: &Study,
+    timely: &[TimelyDeliveries],
+    path: &Path,
+    names: Names,
+) -> Result<(), csv::Error> {
     let mut out = csv::Writer::from_path(path)?;
     let mut header: Vec<String> = [
         "run",
@@ -113,8 +123,7 @@ pub fn times_with(study: &Study, path: &Path, names: Names) -> Result<(), csv::E
             String::new()
         }
     };
-    for (run, metrics) in study.experiment.runs.iter().zip(&study.metrics) {
-        let timely = TimelyDeliveries::from_run(&study.experiment, run);
+    for ((run, metrics), timely) in study.experiment.runs.iter().zip(&study.metrics).zip(timely) {
         let curves = metrics.curves.iter().zip(&timely.curves);
         for ((event, (curve, timely_curve)), times) in run.events.iter().zip(curves).zip(&metrics.times.events) {
             let event_key = &event.key.0;

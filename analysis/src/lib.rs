@@ -14,7 +14,8 @@
 //!
 //! `study` computes the measurements of a whole log, and `clusters` the statistics over the repetitions of a run.
 //! `clock` converts the nodes' timestamps to the master's clock. `parts` joins the results of a split experiment, and
-//! `simulated` reads the times of simulated clusters, against which a report checks the real ones.
+//! `simulated` reads the times of simulated clusters, against which a report checks the real ones. `fanouts`
+//! reads those of larger simulated clusters, and `estimate` gives means and shares their confidence intervals.
 
 #![forbid(unsafe_code)]
 
@@ -23,7 +24,9 @@ pub mod clock;
 mod clusters;
 pub mod compare;
 pub mod curves;
+mod estimate;
 pub mod export;
+mod fanouts;
 pub mod fit;
 pub mod goodness;
 mod input;

@@ -10,9 +10,11 @@ use event_log::plan::RunKey;
 use event_log::read::ReadError;
 
 use crate::clusters::ClusterGroup;
+use crate::fanouts::{self, SimulatedFanout};
 use crate::load::{LogExtras, load_extended, log_path};
 use crate::metrics::departures::DepartedNode;
 use crate::metrics::exposure::FaultExposure;
+use crate::metrics::quantities::Observations;
 use crate::metrics::timely::TimelyDeliveries;
 use crate::plot::Titles;
 use crate::report::{self, Options, ReportError, terminal};
@@ -30,15 +32,17 @@ impl Analysis {
     /// Reads and measures the result at `path`, which is a result folder or its log.
     ///
     /// # Errors
-    /// Returns a [`ReadError`] if the log cannot be read. An unusable `simulated.csv` only causes a warning.
+    /// Returns a [`ReadError`] if the log cannot be read. An unusable file of simulated times only causes a warning.
     pub fn read(path: &Path) -> Result<Self, ReadError> {
         let (experiment, extras) = load_extended(path)?;
         let simulated = simulated::read_bands(&folder_of(path), &experiment.manifest, &extras);
         let study = Study::with_extras(experiment, &extras);
-        Ok(Self {
-            supplement: StudySupplement::new(&study, extras, simulated),
-            study,
-        })
+
+        let supplement = StudySupplement {
+            fanouts: fanouts::read(&folder_of(path)),
+            ..StudySupplement::new(&study, extras, simulated)
+        };
+        Ok(Self { study, supplement })
     }
 
     /// Returns the measurements of each run and setting.
@@ -74,7 +78,7 @@ impl Analysis {
     /// Formats the tables, the result and the warnings for a terminal.
     #[must_use]
     pub fn terminal(&self) -> String {
-        terminal::render_runs(&self.study, &self.supplement.extras)
+        terminal::render_runs(&self.study, &self.supplement)
             + &terminal::render_first_screen(&self.study, &self.supplement)
     }
 }
@@ -104,6 +108,10 @@ pub(crate) struct StudySupplement {
     pub exposure: Vec<Vec<FaultExposure>>,
     /// The measured clusters, grouped by setting and size.
     pub groups: Vec<ClusterGroup>,
+    /// For each setting and size, the observations of the quantities that papers print.
+    pub observations: Vec<Observations>,
+    /// The times of larger simulated clusters with several fan-outs, or a warning if their file is unusable.
+    pub fanouts: Result<Vec<SimulatedFanout>, String>,
 }
 
 impl StudySupplement {
@@ -111,10 +119,7 @@ impl StudySupplement {
         let experiment = &study.experiment;
         let runs = &experiment.runs;
 
-        let timely: Vec<TimelyDeliveries> = runs
-            .iter()
-            .map(|run| TimelyDeliveries::from_run(experiment, run))
-            .collect();
+        let timely = TimelyDeliveries::of_all_runs(experiment);
         let mut departed: Vec<Vec<DepartedNode>> = runs
             .iter()
             .map(|run| DepartedNode::all_in_run(experiment, run))
@@ -134,6 +139,8 @@ impl StudySupplement {
 
         Self {
             groups: ClusterGroup::from_study(study, &extras, &timely),
+            observations: Observations::all(experiment, &extras, &timely, &departed),
+            fanouts: Ok(Vec::new()),
             extras,
             simulated,
             timely,
@@ -159,6 +166,16 @@ impl StudySupplement {
             .ok()?
             .get(key)
             .filter(|_| self.extras.describe_program(&key.setting).is_none())
+    }
+
+    /// Returns the times of larger simulated clusters, which most results do not have.
+    pub(crate) fn simulated_fanouts(&self) -> &[SimulatedFanout] {
+        self.fanouts.as_deref().unwrap_or_default()
+    }
+
+    /// Returns true if an event did not reach all its nodes in time.
+    pub(crate) fn has_unfinished_events(&self) -> bool {
+        self.timely.iter().any(|run| run.in_time < run.due)
     }
 
     /// Returns true if any nodes with events ran another program than Hearsay.

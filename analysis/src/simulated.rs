@@ -45,7 +45,7 @@ pub(crate) enum NoBandReason {
     Simulation,
     /// The plan has an application, which the simulator cannot run.
     Application,
-    /// All settings ran other programs than Hearsay, which the simulator cannot run.
+    /// All settings ran other programs than Hearsay, for which `gossip-sim times` writes no times.
     Program,
     /// The result has no `simulated.csv`.
     NoFile,
@@ -72,7 +72,7 @@ impl fmt::Display for NoBandReason {
         match self {
             Self::Simulation => f.write_str("this result is itself simulated."),
             Self::Application => f.write_str("the simulator cannot run the plan's application."),
-            Self::Program => f.write_str("the simulator runs only Hearsay."),
+            Self::Program => f.write_str("only Hearsay's nodes get one."),
             Self::NoFile => write!(
                 f,
                 "the result has no {FILE_NAME}. gossip-sim times writes it from the plan, but cannot simulate foreign \

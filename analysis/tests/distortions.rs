@@ -1,6 +1,6 @@
 //! Tests that the report does not make a result look better or worse than it is. The cases are late events in a stream
-//! (events that start at fixed intervals, without waiting for each other), clusters of which only some finish, and an
-//! overloaded machine.
+//! (events that start at fixed intervals, without waiting for each other), clusters of which only some finish, an
+//! overloaded machine, and faults that leave other traces than their relatives.
 //!
 //! `Sweep::new` starts a log from extra top-level keys of the plan, the number of nodes, the number of events and the
 //! end of the plan. `add_cluster` takes the run's number, the delay in milliseconds for each event and node, and a
@@ -11,8 +11,8 @@ mod synthetic;
 use std::path::Path;
 
 use event_log::plan::{Backend, node_name};
-use event_log::record::RecordBody;
-use synthetic::sweep::{END, Sweep, assert_contains, run_analysis};
+use event_log::record::{FaultCounts, RecordBody};
+use synthetic::sweep::{BEGIN, END, Sweep, assert_contains, run_analysis};
 use synthetic::{MS, Script};
 
 /// Returns the log of a stream of three events, with further records from `more`. The last node receives the first
@@ -115,4 +115,58 @@ fn slow_reads_draw_a_warning_only_if_they_are_a_large_part_of_the_result() {
         "Over about 3 hops that is a large part of the median event's 600 ms.",
     );
     assert!(!analyse(10).contains("overloaded"));
+}
+
+#[test]
+fn late_timers_and_a_full_queue_of_the_network_draw_warnings() {
+    let analyse = |late_ms: u64, dropped: u64| {
+        let mut sweep = Sweep::new("", 4, 3, "");
+        sweep.backend = Backend::Local;
+        let counts = [
+            ("network_delayed", 10),
+            ("network_late_ns", 10 * late_ms * MS),
+            ("network_queue_dropped", dropped),
+        ];
+        let counters = RecordBody::Counters {
+            counts: counts.map(|(name, count)| (name.to_owned(), count)).into(),
+        };
+        sweep.add_cluster(0, |_, _| 100, |script| script.record_node(0, 1, END, counters.clone()));
+        sweep.analyse().0
+    };
+
+    let output = analyse(20, 7);
+    assert_contains(&output, "the timers of the network's latency were 20.0 ms late");
+    assert_contains(&output, "the nodes dropped 7 datagrams");
+    assert!(!analyse(5, 0).contains("warning"));
+}
+
+#[test]
+fn a_pause_needs_no_dropped_datagrams_and_an_exponential_delay_deviates_by_its_mean() {
+    let setting = "[[setting]]\nname = 's'\nfault = [{ pause.duration = '9s', nodes.random = 1 }, \
+                   { delay = { mean = '20ms', distribution = 'exponential' } }]";
+    let mut sweep = Sweep::new("", 4, 3, setting);
+    let faults = |script: &mut Script| {
+        script.record_node(0, 3, BEGIN, RecordBody::FaultApplied { fault: 0, active: true });
+        script.record_node(
+            0,
+            3,
+            BEGIN + 9_000 * MS,
+            RecordBody::FaultApplied { fault: 0, active: false },
+        );
+
+        script.record_node(0, 0, BEGIN, RecordBody::FaultApplied { fault: 1, active: true });
+        let counts = FaultCounts { delayed: 1, ..FaultCounts::default() };
+        script.record_node(0, 0, END, RecordBody::Faults(counts));
+    };
+    sweep.add_cluster(0, |_, _| 5, faults);
+
+    let (output, report) = sweep.analyse();
+    assert!(!output.contains("nothing shows"), "{output}");
+    assert_contains(&report, "1 pauses began and 1 ended, the longest after 9000 ms | yes |");
+    assert_contains(&report, "| false deaths, paused |");
+    assert_contains(&sweep.read_file("tables/sleepers.csv"), ",pause\n");
+
+    // The columns after the setting are the count, the configured and the actual mean, its interval, and the configured
+    // standard deviation.
+    assert_contains(&sweep.read_file("tables/delay.csv"), ",s,1,20,0,0,0,20,");
 }

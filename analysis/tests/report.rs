@@ -94,7 +94,7 @@ fn a_result_folder_becomes_a_report_with_pictures_and_tables() {
         "{stdout}"
     );
 
-    assert!(stdout.contains("\nCan gossip inform all N nodes"), "{stdout}");
+    assert!(stdout.contains("\nGossip can inform N nodes"), "{stdout}");
 
     let html = read_text(&folder.join("report.html"));
     let md = read_text(&folder.join("report.md"));
@@ -110,7 +110,7 @@ fn a_result_folder_becomes_a_report_with_pictures_and_tables() {
             "AIC prefers",
             "0123456789abcdef",
             "Theory beside the fit",
-            "Can gossip inform all N nodes in O(log log N) rounds?",
+            "10,000 nodes need 6 calls per node and round.",
             "nothing here was measured in this run",
         ] {
             assert!(report.contains(needed), "{needed} is missing");
@@ -120,8 +120,8 @@ fn a_result_folder_becomes_a_report_with_pictures_and_tables() {
 
     assert_eq!(
         html.matches("<svg").count(),
-        3 + 2 + 2 + 2 + 2 + 6 + 3 + 2,
-        "first screen, departures, scaling, settings, spread, runs, side by side, hops"
+        3 + 3 + 2 + 2 + 2 + 2 + 6 + 3 + 2,
+        "first screen, detection, departures, scaling, settings, spread, runs, side by side, hops"
     );
 
     let mut pictures: Vec<String> = fs::read_dir(folder.join("plots"))
@@ -129,8 +129,8 @@ fn a_result_folder_becomes_a_report_with_pictures_and_tables() {
         .map(|entry| entry.expect("an entry").file_name().to_string_lossy().into_owned())
         .collect();
     pictures.sort();
-    // Each of the 22 figures is written as SVG and as PNG.
-    assert_eq!(pictures.len(), 2 * 22, "{pictures:?}");
+    // Each of the 25 figures is written as SVG and as PNG.
+    assert_eq!(pictures.len(), 2 * 25, "{pictures:?}");
     for picture in pictures.iter().filter(|name| name.ends_with(".svg")) {
         assert!(
             md.contains(&format!("plots/{picture}")),
@@ -209,7 +209,7 @@ fn the_report_can_be_written_elsewhere_and_an_older_one_is_replaced() {
     );
     assert_eq!(read_text(&out.join("plots/thesis.svg")), "mine");
     let report = read_text(&out.join("report.md"));
-    assert!(report.contains("N = 16 is the only size") && !report.contains("Can gossip"));
+    assert!(report.contains("N = 16 is the only size") && !report.contains("Gossip can"));
 }
 
 #[test]

@@ -24,7 +24,7 @@ const HEARSAY_WORDS: [&str; 8] = [
     "hops",
     "Failure detection",
     "saw each other",
-    "Can gossip",
+    "Gossip can",
 ];
 
 /// Asserts that the HTML report has none of the words in `HEARSAY_WORDS`, and no simulated times.

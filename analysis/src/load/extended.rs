@@ -11,7 +11,7 @@ use event_log::manifest::{Manifest, NodeProgram};
 use event_log::plan::{self, ExtendedPlan, FaultOptions, Part, Plan, Setting};
 use event_log::record::FaultCounts;
 
-use super::{Experiment, Snapshot, StayId, Traffic};
+use super::{Experiment, Run, Snapshot, StayId, Traffic};
 
 /// The contents of a log that its [`Experiment`] does not hold.
 #[derive(Debug, Clone)]
@@ -87,6 +87,37 @@ impl LogExtras {
     /// speaks Maelstrom's protocol never does. Any other node program counts if the log has such a record.
     pub(crate) fn has_membership(&self, setting: &str) -> bool {
         self.plan.program(setting).is_none() && (self.has_member_changes || self.describe_program(setting).is_none())
+    }
+
+    /// Returns true if fault number `fault` of `run` is a pause. The plan and the records store a pause as a sleep.
+    pub(crate) fn is_pause(&self, run: &Run, fault: u32) -> bool {
+        self.plan.fault_options(&run.key.setting, fault).is_pause
+    }
+
+    /// Returns true if any setting has a pause.
+    pub(crate) fn has_pauses(&self) -> bool {
+        let settings = self.plan.extensions.settings.iter();
+        settings
+            .flat_map(|setting| &setting.options)
+            .any(|options| options.is_pause)
+    }
+
+    /// Returns the word for the state of a node that is not awake, which depends on the plan's faults.
+    pub(crate) fn unawake_word(&self) -> &'static str {
+        let has_sleep = |setting: &Setting| {
+            let is_pause = |index: u32| self.plan.fault_options(&setting.name, index).is_pause;
+            (0..)
+                .zip(&setting.faults)
+                .any(|(index, fault)| fault.sleep.is_some() && !is_pause(index))
+        };
+
+        if !self.has_pauses() {
+            "asleep"
+        } else if self.plan.settings().iter().any(has_sleep) {
+            "asleep or paused"
+        } else {
+            "paused"
+        }
     }
 
     /// Returns the plan with the protocol of `setting` in place of its own, as the theoretical model needs it.

@@ -53,8 +53,13 @@ pub(super) fn load(path: &Path) -> Result<(Experiment, LogExtras), ReadError> {
         ..LogExtras::new(extended.plan(), extended.part)
     };
 
+    // Simulated nodes share one clock, so the largest logs do not need the first pass.
     let mut clocks = OffsetCollector(Offsets::default());
-    let Summary { manifest, .. } = visit(path, &mut clocks)?;
+    let manifest = if extended.manifest.simulation.is_some() {
+        extended.manifest
+    } else {
+        visit(path, &mut clocks)?.manifest
+    };
 
     let mut loader = Loader::new(extras, manifest, clocks.0);
     let Summary { truncated, unknown, .. } = visit(path, &mut loader)?;

@@ -6,30 +6,21 @@
 
 use std::collections::BTreeMap;
 
+use event_log::plan::Backend;
+
 use crate::load::{Experiment, LogExtras, Run};
+
+/// The values of counters, by their names.
+type Counts = BTreeMap<String, u64>;
 
 /// Returns the increase of the counter `name` from the first event of `run` on, summed over all nodes. The counts that
 /// the reflector keeps for the nodes are included. Returns `None` if no record of the run has this counter.
 ///
 /// Counters are cumulative since a node's process started, and a record may omit a counter that is 0.
 pub(crate) fn counter_increase(experiment: &Experiment, extras: &LogExtras, run: &Run, name: &str) -> Option<u64> {
-    let increase = |last: &BTreeMap<String, u64>, base: Option<&BTreeMap<String, u64>>| {
-        let last_count = last.get(name)?;
-        let base_count = base.and_then(|base| base.get(name)).copied().unwrap_or(0);
-        Some(last_count.saturating_sub(base_count))
-    };
+    let increase = |last: &Counts, base: Option<&Counts>| Some(last.get(name)?.saturating_sub(count_in(base, name)));
 
-    // `t0` is the time at which an event started.
-    let start = run.events.iter().map(|event| event.t0).min().unwrap_or(run.from);
-    let at_nodes = experiment.stays.iter().filter_map(|stay| {
-        let last = stay.counters.iter().rfind(|snapshot| snapshot.run == run.index)?;
-        let base = stay
-            .counters
-            .iter()
-            .rfind(|snapshot| snapshot.run <= run.index && snapshot.at <= start && snapshot.life == last.life);
-        increase(&last.counts, base.map(|base| &base.counts))
-    });
-
+    let at_nodes = counts_at_nodes(experiment, run).filter_map(|(last, base)| increase(last, base));
     let reflected = extras
         .reflector_records
         .get(&run.index)
@@ -38,6 +29,86 @@ pub(crate) fn counter_increase(experiment: &Experiment, extras: &LogExtras, run:
     at_nodes
         .chain(reflected.filter_map(|counts| increase(counts, None)))
         .reduce(u64::saturating_add)
+}
+
+/// Returns the number of messages that the nodes of a program sent from the first event of `run` on, by their type.
+/// Types of which none was sent in that time are left out.
+pub(crate) fn messages_by_type(experiment: &Experiment, extras: &LogExtras, run: &Run) -> Counts {
+    let mut sums = Counts::new();
+    if extras.plan.program(&run.key.setting).is_none() {
+        return sums;
+    }
+
+    for (last, base) in counts_at_nodes(experiment, run) {
+        for (name, count) in last {
+            let increase = count.saturating_sub(count_in(base, name));
+            if let Some(message_type) = name.strip_prefix("sent/").filter(|_| increase > 0) {
+                let sum = sums.entry(message_type.to_owned()).or_default();
+                *sum = sum.saturating_add(increase);
+            }
+        }
+    }
+    sums
+}
+
+/// Returns each node's last counters in `run`, with those that it had before the first event, if it recorded any.
+fn counts_at_nodes<'a>(
+    experiment: &'a Experiment,
+    run: &'a Run,
+) -> impl Iterator<Item = (&'a Counts, Option<&'a Counts>)> {
+    // `t0` is the time at which an event started.
+    let start = run.events.iter().map(|event| event.t0).min().unwrap_or(run.from);
+
+    experiment.stays.iter().filter_map(move |stay| {
+        let last = stay.counters.iter().rfind(|snapshot| snapshot.run == run.index)?;
+        let base = stay
+            .counters
+            .iter()
+            .rfind(|snapshot| snapshot.run <= run.index && snapshot.at <= start && snapshot.life == last.life);
+        Some((&last.counts, base.map(|base| &base.counts)))
+    })
+}
+
+fn count_in(counts: Option<&Counts>, name: &str) -> u64 {
+    counts.and_then(|counts| counts.get(name)).copied().unwrap_or(0)
+}
+
+/// The counts of one run for the plan's `[network]`, where real nodes apply it to their own datagrams.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct NetworkCounts {
+    /// Datagrams that were held back for their latency.
+    pub delayed: u64,
+    /// The total time by which they were released too late, in nanoseconds.
+    pub late_ns: u64,
+    /// Datagrams that the network lost, as the plan asked.
+    pub lost: u64,
+    /// Datagrams that were dropped because too many were being held back.
+    pub queue_dropped: u64,
+}
+
+impl NetworkCounts {
+    /// Sums the counters of `run`. Returns `None` if no node applied the network to a datagram.
+    pub(crate) fn from_run(experiment: &Experiment, extras: &LogExtras, run: &Run) -> Option<Self> {
+        // The simulator's network is outside the nodes, and the search for its counters would be slow in a large log.
+        if experiment.manifest.backend == Backend::Sim {
+            return None;
+        }
+
+        let names = [
+            "network_delayed",
+            "network_late_ns",
+            "network_lost",
+            "network_queue_dropped",
+        ];
+        let [delayed, late_ns, lost, queue_dropped] =
+            names.map(|name| counter_increase(experiment, extras, run, name).unwrap_or(0));
+        (delayed > 0 || lost > 0 || queue_dropped > 0).then_some(Self { delayed, late_ns, lost, queue_dropped })
+    }
+
+    /// Returns the mean time by which a datagram was released too late, in milliseconds.
+    pub(crate) fn mean_late_ms(&self) -> Option<f64> {
+        (self.delayed > 0).then(|| self.late_ns as f64 / 1e6 / self.delayed as f64)
+    }
 }
 
 /// The counts of one run for the queues of links with limited bandwidth.

@@ -2,6 +2,7 @@
 //! learnt of it. A *stay* is a node's time in the cluster, from its start to its end.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 
 use event_log::record::MemberState;
 
@@ -21,6 +22,10 @@ pub(crate) struct DepartedNode {
     /// The number of nodes that stayed in the cluster from the departure until the end of the run, or until the next
     /// departure of a node with the same address.
     pub survivors: usize,
+    /// The time until any node suspected the departed one, in milliseconds. That node need not be a survivor.
+    pub first_suspicion_ms: Option<f64>,
+    /// The time until any node declared the departed one dead, in milliseconds.
+    pub first_declaration_ms: Option<f64>,
     /// The changes that the survivors made to the node's member state during that time.
     changes: Vec<Change>,
 }
@@ -37,6 +42,17 @@ impl DepartedNode {
         };
         let ends: Vec<(StayId, (Nanos, Gone))> = (0..stays.len()).filter_map(|id| Some((id, end(id)?))).collect();
 
+        // If a large share of the nodes crashes, a search of all changes for each of them would take cubic time.
+        let mut changes_by_member: BTreeMap<SocketAddr, Vec<&Change>> = ends
+            .iter()
+            .filter_map(|(id, _)| Some((stays[*id].addr?, Vec::new())))
+            .collect();
+        for change in &run.changes {
+            if let Some(changes) = changes_by_member.get_mut(&change.member) {
+                changes.push(change);
+            }
+        }
+
         let departed = |&(node, (at, how)): &(StayId, (Nanos, Gone))| {
             let addr = stays[node].addr;
             // A later node may reuse the address. Changes after that node's departure are not about this one.
@@ -46,16 +62,26 @@ impl DepartedNode {
             let until = later_departures.map(|(_, (end, _))| *end).fold(run.to, Nanos::min);
 
             let survives = |other: StayId| other != node && stays[other].covers(at, until);
-            let is_about_node = |change: &&Change| {
-                Some(change.member) == addr && (at..=until).contains(&change.at) && survives(change.observer)
+            let about_address = addr.map_or(&[][..], |addr| &changes_by_member[&addr]);
+            let changes = || {
+                about_address
+                    .iter()
+                    .copied()
+                    .filter(|change| (at..=until).contains(&change.at))
             };
-            let survivors = (0..stays.len()).filter(|other| survives(*other)).count();
+            let first_ms = |state: MemberState| {
+                let matching = changes().filter(|change| change.state == state);
+                matching.map(|change| change.at - at).min().map(ms)
+            };
+
             Self {
                 node,
                 departure_kind: how,
                 at,
-                survivors,
-                changes: run.changes.iter().filter(is_about_node).copied().collect(),
+                survivors: (0..stays.len()).filter(|other| survives(*other)).count(),
+                first_suspicion_ms: first_ms(MemberState::Suspect),
+                first_declaration_ms: first_ms(MemberState::Dead),
+                changes: changes().filter(|change| survives(change.observer)).copied().collect(),
             }
         };
 
@@ -74,6 +100,12 @@ impl DepartedNode {
         let mut times: Vec<f64> = first_changes.values().map(|at| ms(at - self.at)).collect();
         times.sort_unstable_by(f64::total_cmp);
         times
+    }
+
+    /// Returns the time until all survivors had declared the node dead, in milliseconds, or `None` if one never did.
+    pub(crate) fn all_declared_ms(&self) -> Option<f64> {
+        let times = self.reaction_times_ms(&[MemberState::Dead]);
+        times.last().copied().filter(|_| times.len() == self.survivors)
     }
 
     /// Returns the curve of the survivors that know that the node is gone. A `Curve` is made for the spread of an

@@ -138,9 +138,15 @@ impl FaultEvidence {
             });
 
         let faults = run.setting.as_ref().map_or(&[][..], |setting| &setting.faults);
-        let delays: Vec<Delay> = faults.iter().filter_map(|fault| fault.delay).collect();
-        let asked_ms = if let [delay] = delays.as_slice() {
-            Some(asked(delay))
+        let delays = (0..)
+            .zip(faults)
+            .filter_map(|(index, fault)| Some((index, fault.delay?)));
+        let delays: Vec<(u32, Delay)> = delays.collect();
+        let asked_ms = if let [(index, delay)] = delays.as_slice() {
+            let (mean, sd) = asked(delay);
+            // The standard deviation of an exponential distribution equals its mean.
+            let is_exponential = extras.plan.fault_options(&run.key.setting, *index).is_exponential;
+            Some((mean, if is_exponential { mean } else { sd }))
         } else {
             None
         };
@@ -239,22 +245,7 @@ impl FaultEvidence {
                 )
             }
 
-            Some(Action::Sleep(_)) => {
-                let ended = exposure::applied_periods(experiment, run, fault)
-                    .into_iter()
-                    .filter(|(_, has_end)| *has_end);
-                let sleeps_ms: Vec<f64> = ended.map(|((from, to), _)| ms(to - from)).collect();
-                let longest = sleeps_ms.iter().copied().fold(0.0, f64::max);
-                (
-                    format!(
-                        "{} awakenings, longest sleep {:.0} ms; {} datagrams dropped asleep",
-                        sleeps_ms.len(),
-                        longest,
-                        self.counts.sleep_dropped
-                    ),
-                    self.counts.sleep_dropped > 0,
-                )
-            }
+            Some(Action::Sleep(_)) => self.describe_sleeps(experiment, extras, run, fault),
 
             Some(Action::Partition(_)) => (
                 format!("{} datagrams dropped at the partition", self.counts.partition_dropped),
@@ -300,6 +291,31 @@ impl FaultEvidence {
                 None => ("no datagram met a queue".to_owned(), false),
             },
         }
+    }
+
+    /// Same as [`Self::describe_evidence`], for a sleep or a pause.
+    fn describe_sleeps(&self, experiment: &Experiment, extras: &LogExtras, run: &Run, fault: u32) -> (String, bool) {
+        let periods = exposure::applied_periods(experiment, run, fault);
+        let ended = periods.iter().filter(|(_, has_end)| *has_end);
+        let durations_ms: Vec<f64> = ended.map(|((from, to), _)| ms(to - from)).collect();
+        let longest = durations_ms.iter().copied().fold(0.0, f64::max);
+
+        // A paused node drops nothing, because its datagrams queue. The recorded periods are the only evidence.
+        if extras.is_pause(run, fault) {
+            let text = format!(
+                "{} pauses began and {} ended, the longest after {longest:.0} ms",
+                periods.len(),
+                durations_ms.len()
+            );
+            return (text, !periods.is_empty());
+        }
+
+        let text = format!(
+            "{} awakenings, longest sleep {longest:.0} ms; {} datagrams dropped asleep",
+            durations_ms.len(),
+            self.counts.sleep_dropped
+        );
+        (text, self.counts.sleep_dropped > 0)
     }
 }
 

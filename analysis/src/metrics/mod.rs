@@ -3,7 +3,7 @@
 //!
 //! `cost` averages the traffic of several runs, and `departures` measures how the news of a leave or crash spread.
 //! `exposure` counts the events that met each fault, and `timely` the deliveries within the plan's time limit.
-//! `overload` estimates how much time a busy machine added.
+//! `overload` estimates how much time a busy machine added, and `quantities` measures what papers print.
 
 pub(crate) mod cost;
 pub(crate) mod counters;
@@ -14,6 +14,7 @@ pub(crate) mod exposure;
 pub mod faults;
 pub(crate) mod overload;
 pub mod paths;
+pub(crate) mod quantities;
 pub(crate) mod timely;
 pub mod times;
 pub mod traffic;

@@ -1,9 +1,10 @@
 //! Estimates how much time an overloaded machine added to the events of a run on real nodes, so that the report can
 //! warn of distorted results.
 //!
-//! A busy machine delays each hop twice. First, the timer of a delay fault fires late, which the nodes record directly.
-//! Second, a node's program waits for a processor before it handles the message. For programs other than Hearsay, this
-//! wait shows in the time that they take to answer a `read`, the request with which their adapter polls them.
+//! A busy machine delays each hop twice. First, the timers of delay faults and of the network's latency fire late,
+//! which the nodes record directly. Second, a node's program waits for a processor before it handles the message. For
+//! programs other than Hearsay, this wait shows in the time that they take to answer a `read`, the request with which
+//! their adapter polls them.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +12,7 @@ use event_log::plan::Topology;
 
 use crate::load::{Experiment, LogExtras, Run};
 use crate::metrics::RunMetrics;
-use crate::metrics::counters::MessageCounts;
+use crate::metrics::counters::{MessageCounts, NetworkCounts};
 use crate::stats::median;
 
 /// The added time per hop below which a machine does not count as overloaded, in milliseconds.
@@ -28,6 +29,8 @@ pub(crate) struct Overload {
     pub read_ms: Option<f64>,
     /// The mean time by which the timers of delay faults fired late, in milliseconds. `None` without a delay fault.
     pub timer_late_ms: Option<f64>,
+    /// The same for the timers of the network's latency. `None` if no real node applied a latency.
+    pub network_late_ms: Option<f64>,
     /// Typical number of hops to the last node.
     pub hops: u32,
     /// The median time until all nodes knew an event, in milliseconds. It is the plan's time limit if the median event
@@ -40,7 +43,9 @@ impl Overload {
     pub(crate) fn detect(experiment: &Experiment, extras: &LogExtras, run: &Run, metrics: &RunMetrics) -> Option<Self> {
         let read_ms = MessageCounts::from_run(experiment, extras, run).and_then(|messages| messages.read_ms);
         let timer_late_ms = metrics.faults.delay.map(|delay| delay.late_ms);
-        let per_hop_ms = read_ms.unwrap_or(0.0) + timer_late_ms.unwrap_or(0.0);
+        let network_late_ms = NetworkCounts::from_run(experiment, extras, run).and_then(|counts| counts.mean_late_ms());
+
+        let per_hop_ms: f64 = [read_ms, timer_late_ms, network_late_ms].into_iter().flatten().sum();
         if per_hop_ms < OVERLOAD_HOP_MS_MIN {
             return None;
         }
@@ -58,7 +63,13 @@ impl Overload {
         let hops = hops.max(1);
 
         let is_distorted = per_hop_ms * f64::from(hops) >= DISTORTING_SHARE_MIN * all_know_ms;
-        is_distorted.then_some(Self { read_ms, timer_late_ms, hops, all_know_ms })
+        is_distorted.then_some(Self {
+            read_ms,
+            timer_late_ms,
+            network_late_ms,
+            hops,
+            all_know_ms,
+        })
     }
 }
 
@@ -75,6 +86,11 @@ fn recorded_hops(run: &Run) -> u32 {
 /// Returns the number of edges from the first node of `topology` to the farthest node. This stands in for the hop count
 /// of other programs than Hearsay, which do not record their hops.
 fn topology_depth(topology: &Topology, size: u32) -> u32 {
+    // The lists of a complete graph would take quadratic time and memory.
+    if *topology == Topology::Total {
+        return 1;
+    }
+
     let neighbours = topology.neighbours(size);
     let mut reached = BTreeSet::from([0]);
     let mut frontier = vec![0];

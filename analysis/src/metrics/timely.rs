@@ -44,6 +44,15 @@ impl TimelyDeliveries {
         }
     }
 
+    /// Measures each run of `experiment`.
+    pub(crate) fn of_all_runs(experiment: &Experiment) -> Vec<Self> {
+        experiment
+            .runs
+            .iter()
+            .map(|run| Self::from_run(experiment, run))
+            .collect()
+    }
+
     /// Returns each event's time until all nodes knew it, in milliseconds. The time is infinite for an unfinished
     /// event.
     pub(crate) fn all_know_ms(&self) -> Vec<f64> {

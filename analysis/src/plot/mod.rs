@@ -3,7 +3,8 @@
 //! A canvas is twice as large as the figure is shown, because the SVG backend rounds coordinates to whole pixels.
 //!
 //! `answer` draws the figures of `experiments/FINDINGS.md`, `departures` how the news of a leave or crash spreads, and
-//! `peers` a comparison of two gossip implementations. `sweep` draws an experiment that varies one key of its plan.
+//! `peers` a comparison of two gossip implementations. `sweep` draws lines against N or a swept value, `trend` sorts
+//! sizes and settings into such lines, and `quantity` draws reliability, detection times and published results on them.
 //! `sizes` is a shared chart of several cluster sizes, and `small` has the parts of figures that must fit a phone.
 
 pub(crate) mod answer;
@@ -11,6 +12,7 @@ pub(crate) mod departures;
 pub mod hops;
 pub(crate) mod overview;
 pub mod peers;
+pub(crate) mod quantity;
 pub mod raster;
 pub mod scaling;
 mod sizes;
@@ -19,6 +21,7 @@ pub mod spread;
 pub mod style;
 pub(crate) mod sweep;
 mod title;
+pub(crate) mod trend;
 
 use std::fs;
 use std::io;

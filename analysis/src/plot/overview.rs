@@ -9,7 +9,7 @@ use plotters::style::{Color, RGBColor};
 
 use crate::clusters::ClusterGroup;
 use crate::curves::{Curve, axis_end};
-use crate::plot::small::{self, CANVAS_SIZE, log_log};
+use crate::plot::small::{self, log_log};
 use crate::plot::spread::step_corners;
 use crate::plot::style::{Axis, Chart, Drawn, GREY, Mark, chart, plain, qualitative, stroke};
 use crate::plot::{Figure, PlotError};
@@ -78,13 +78,11 @@ pub(crate) fn informed_figure(series: &[OverviewSeries<'_>], group_count: usize)
     }
 
     let alt = "Informed nodes against time for each size and setting".to_owned();
-    Figure::draw("informed".to_owned(), alt, caption, CANVAS_SIZE, |area| {
-        let legend_line_width = 6;
-        let remaining = small::draw_header(
-            area,
-            "Informed nodes against time",
-            &legend_entries(series, Mark::Line(legend_line_width)),
-        )?;
+    let legend_line_width = 6;
+    let entries = legend_entries(series, Mark::Line(legend_line_width));
+    let size = small::canvas_size_for(&entries);
+    Figure::draw("informed".to_owned(), alt, caption, size, |area| {
+        let remaining = small::draw_header(area, "Informed nodes against time", &entries)?;
         let mut chart = chart(
             &remaining,
             &Axis {
@@ -231,13 +229,11 @@ pub(crate) fn times_figure(series: &[OverviewSeries<'_>], group_count: usize) ->
     let high = ticks.last().map_or(0.0, |tick| tick.0);
     let margin = 0.08 * (high - low).max(0.1);
 
-    let alt = "Median time until all nodes know against their number, on a log log N axis".to_owned();
-    Figure::draw("time-against-n".to_owned(), alt, caption, CANVAS_SIZE, |area| {
-        let remaining = small::draw_header(
-            area,
-            "Time until all know against N",
-            &legend_entries(series, Mark::Point),
-        )?;
+    let alt = "Time until all nodes know against their number, on a log log N axis".to_owned();
+    let entries = legend_entries(series, Mark::Point);
+    let size = small::canvas_size_for(&entries);
+    Figure::draw("time-against-n".to_owned(), alt, caption, size, |area| {
+        let remaining = small::draw_header(area, "Time until all know against N", &entries)?;
         let mut chart = chart(
             &remaining,
             &Axis {
@@ -248,7 +244,7 @@ pub(crate) fn times_figure(series: &[OverviewSeries<'_>], group_count: usize) ->
             },
             &Axis {
                 range: 0.0..top,
-                title: "median time (ms)",
+                title: "time until all know (ms)",
                 label: &plain,
                 labels: 7,
             },

@@ -26,6 +26,12 @@ pub(super) const LABEL_FONT_SIZE: f64 = 22.0;
 /// The maximum number of characters that a legend shows of a name.
 const LEGEND_CHARS_MAX: usize = 50;
 
+/// The height of a row of the legend, in pixels.
+const LEGEND_ROW_HEIGHT: i32 = 30;
+
+/// The vertical position of the legend's first row, in pixels.
+const LEGEND_TOP: i32 = 60;
+
 /// Returns the position of `nodes` on a log log N axis.
 pub(crate) fn log_log(nodes: f64) -> f64 {
     // The lower bound keeps the result finite, since log2 log2 1 is minus infinity.
@@ -38,40 +44,69 @@ pub(crate) fn draw_header<'a>(
     title: &str,
     entries: &[(String, RGBColor, Mark)],
 ) -> Result<Area<'a>, DrawingAreaErrorKind<SvgError>> {
+    // Bold letters are about a seventh wider than the regular ones that `text_width` measures.
+    let title_width = 1.15 * f64::from(raster::text_width(title, 27.0));
+    let font_size = 27.0 * (f64::from(CANVAS_SIZE.0 - 40) / title_width).min(1.0);
     let bold = true;
     area.draw(&Text::new(
         title.to_owned(),
         (30, TITLE_ROWS.start),
-        text_style(27.0, INK, bold, TOP_LEFT),
+        text_style(font_size, INK, bold, TOP_LEFT),
     ))?;
 
-    let shorten = |name: &str| match name.char_indices().nth(LEGEND_CHARS_MAX) {
-        Some((end, _)) => format!("{}…", &name[..end]),
-        None => name.to_owned(),
-    };
-
-    let mut x = 30;
-    let mut y = 60;
-    for (name, color, mark) in entries {
-        let name = shorten(name);
-        let entry_width = 58 + raster::text_width(&name, LABEL_FONT_SIZE);
-        if x > 30 && x + entry_width > CANVAS_SIZE.0 as i32 {
-            x = 30;
-            y += 30;
-        }
-
+    let legend = lay_out_legend(entries);
+    let header_height = legend.last().map_or(TITLE_ROWS.end, |(_, (_, y))| y + 16);
+    for ((name, (x, y)), (_, color, mark)) in legend.into_iter().zip(entries) {
         draw_mark(area, (x, y), *color, *mark)?;
         area.draw(&Text::new(
             name,
             (x + 58, y),
             text_style(LABEL_FONT_SIZE, INK, false, MIDDLE_LEFT),
         ))?;
-        x += entry_width + 26;
     }
 
-    let header_height = if entries.is_empty() { TITLE_ROWS.end } else { y + 16 };
     let (_, remaining) = area.split_vertically(header_height);
     Ok(remaining)
+}
+
+/// Returns the size of a canvas that grows with a legend of more than two rows, so that the chart keeps its room.
+pub(crate) fn canvas_size_for(entries: &[(String, RGBColor, Mark)]) -> (u32, u32) {
+    let last_row = lay_out_legend(entries).last().map_or(0, |(_, (_, y))| *y);
+    let growth = u32::try_from(last_row - LEGEND_TOP - LEGEND_ROW_HEIGHT).unwrap_or(0);
+    (CANVAS_SIZE.0, CANVAS_SIZE.1 + growth)
+}
+
+/// Returns the shown name and the position of each entry of a legend.
+fn lay_out_legend(entries: &[(String, RGBColor, Mark)]) -> Vec<(String, (i32, i32))> {
+    let mut placed = Vec::new();
+    let mut x = 30;
+    let mut y = LEGEND_TOP;
+
+    for (name, ..) in entries {
+        let name = shorten(name, LEGEND_CHARS_MAX);
+        let entry_width = 58 + raster::text_width(&name, LABEL_FONT_SIZE);
+        if x > 30 && x + entry_width > CANVAS_SIZE.0 as i32 {
+            x = 30;
+            y += LEGEND_ROW_HEIGHT;
+        }
+
+        placed.push((name, (x, y)));
+        x += entry_width + 26;
+    }
+    placed
+}
+
+/// Shortens `name` to `chars_max` characters and an ellipsis. The middle is left out, because the names that a sweep
+/// generates differ at their ends.
+pub(crate) fn shorten(name: &str, chars_max: usize) -> String {
+    let chars: Vec<char> = name.chars().collect();
+    if chars.len() <= chars_max + 1 {
+        return name.to_owned();
+    }
+
+    let head = &chars[..chars_max / 2];
+    let tail = &chars[chars.len() - chars_max.div_ceil(2)..];
+    head.iter().chain(&['…']).chain(tail).collect()
 }
 
 /// Converts `point` from the coordinates of `chart` to a pixel position within `area`.

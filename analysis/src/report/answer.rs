@@ -1,26 +1,35 @@
-//! Provides the text and the figure with which the top of a report answers the laboratory's research question: can
-//! gossip inform N nodes in O(log log N) rounds? The answer comes from models, not from the reported experiment.
+//! Provides the text and the figures with which a report answers the laboratory's research question: can gossip inform
+//! N nodes in O(log log N) rounds? The answer comes from models, not from the reported experiment. `fanouts` adds what
+//! the real protocol code does in large simulated clusters.
+
+pub(super) mod fanouts;
 
 use crate::plot::{Figure, PlotError, answer};
+use crate::report::page::ReportPage;
 use crate::result::StudySupplement;
 
 /// The rounds that each strategy needs in the models. `experiments/FINDINGS.md` is based on the same table.
 const ROUNDS_CSV: &str = include_str!("../../../experiments/answer/rounds.csv");
 
-/// The question and its answer.
-pub(super) const TEXT: &str = "Can gossip inform all N nodes in O(log log N) rounds? Yes, but only if some node \
-    informs N^Ω(1/log log N) others per round, by calls or by answers. With a fixed number of calls to uniformly \
-    random partners it takes log N. This comes from models, not from this run: see experiments/FINDINGS.md.";
+/// The answer. `README.md` and `experiments/FINDINGS.md` open with the same sentence.
+const SENTENCE: &str = "Gossip can inform N nodes in about log log N rounds instead of log N, if each node makes more \
+    calls as the cluster grows: 10,000 nodes need 6 calls per node and round.";
+
+/// Returns the answer with its source.
+pub(super) fn text() -> String {
+    format!("{SENTENCE} This comes from models: see experiments/FINDINGS.md.")
+}
 
 /// Returns true if the report should include the answer. That is the case if the experiment measures how Hearsay's time
-/// grows with N: it ran no other program, and at least one setting has several cluster sizes. `supplement.groups` has
-/// an entry for each size of each setting (a variant of the experiment), ordered by setting.
+/// grows with N: it ran no other program, is not about a published result, and at least one setting has several cluster
+/// sizes. `supplement.groups` has an entry for each size of each setting (a variant of the experiment), ordered by
+/// setting.
 pub(super) fn is_relevant(supplement: &StudySupplement) -> bool {
-    !supplement.has_programs()
-        && supplement
-            .groups
-            .windows(2)
-            .any(|pair| pair[0].setting == pair[1].setting)
+    let has_several_sizes = supplement
+        .groups
+        .windows(2)
+        .any(|pair| pair[0].setting == pair[1].setting);
+    has_several_sizes && !supplement.has_programs() && supplement.extras.plan.extensions.published.is_empty()
 }
 
 /// Draws the models' rounds against N.
@@ -28,4 +37,45 @@ pub(super) fn figure() -> Result<Figure, PlotError> {
     let points = crate::answer::parse_rounds("rounds.csv", ROUNDS_CSV.as_bytes())
         .map_err(|message| PlotError::Draw { name: "rounds".to_owned(), message })?;
     answer::model_rounds_figure(&points)
+}
+
+/// Adds the section with the models' figure and the table of the simulated fan-outs, if the result has any. Their own
+/// figure takes the place of the models' at the top of the report.
+pub(super) fn add_section(supplement: &StudySupplement, page: &mut ReportPage) -> Result<(), PlotError> {
+    let simulated = supplement.simulated_fanouts();
+    if simulated.is_empty() {
+        return Ok(());
+    }
+
+    page.add_heading(2, "Beyond one machine");
+    page.add_figure_row(vec![figure()?]);
+
+    let text = "The simulator ran the protocol of the first setting without its faults, once for each fan-out, on \
+                nodes that knew each other from the start. \"All know\" is the mean of the clusters' medians, and the \
+                interval is Student's over the clusters.";
+    page.add_explained_table("", text, "fanouts", fanouts::sheet(simulated));
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use event_log::protocol::Fanout;
+
+    use super::*;
+
+    #[test]
+    fn the_readme_and_the_findings_open_with_the_sentence_of_the_report() {
+        for file in ["README.md", "experiments/FINDINGS.md"] {
+            let text = std::fs::read_to_string(format!("{}/../{file}", env!("CARGO_MANIFEST_DIR"))).expect(file);
+            let below_title = text.split("\n\n").nth(1).expect("a paragraph");
+            let opening = below_title.replace('\n', " ");
+            assert!(opening.starts_with(&format!("**{SENTENCE}**")), "{file}: {opening}");
+        }
+    }
+
+    #[test]
+    fn the_sentence_gives_the_calls_of_the_growing_fanout() {
+        let calls = Fanout::Growing.calls_max(10_000);
+        assert!(SENTENCE.contains(&format!("10,000 nodes need {calls} calls")));
+    }
 }

@@ -6,18 +6,27 @@
 
 use event_log::plan::Backend;
 
+use crate::label;
 use crate::load::LogExtras;
 use crate::metrics::counters::MessageCounts;
+use crate::metrics::quantities::Observations;
 use crate::metrics::traffic::IdleTraffic;
 use crate::report::format::bytes;
 use crate::report::page::ReportPage;
 use crate::report::sheet::{Cell, SheetBuilder};
+use crate::result::StudySupplement;
 use crate::study::Study;
 
-/// Adds the section to the report. `extras` holds the parts of the log that `study` lacks, such as the idle traffic.
-pub(super) fn add_section(study: &Study, extras: &LogExtras, page: &mut ReportPage) {
+/// Adds the section to the report. `supplement` holds what `study` lacks, such as the idle traffic.
+pub(super) fn add_section(study: &Study, supplement: &StudySupplement, page: &mut ReportPage) {
     page.add_heading(2, "Cost per node");
+    add_traffic(study, &supplement.extras, page);
+    add_messages(study, &supplement.extras, page);
+    add_message_types(supplement, page);
+}
 
+/// Adds the table of datagrams, bytes, processor time and memory.
+fn add_traffic(study: &Study, extras: &LogExtras, page: &mut ReportPage) {
     let experiment = &study.experiment;
     let traffic_of = |run: usize| {
         Some((
@@ -82,13 +91,15 @@ pub(super) fn add_section(study: &Study, extras: &LogExtras, page: &mut ReportPa
         );
     }
     page.add_table("cost", sheet);
-
-    add_messages(study, extras, page);
 }
 
 /// Adds the table of the messages between the nodes of other programs than Hearsay.
 fn add_messages(study: &Study, extras: &LogExtras, page: &mut ReportPage) {
     let experiment = &study.experiment;
+    // A simulated program is not polled. An empty heading keeps a column out of the page.
+    let has_reads = experiment.manifest.backend != Backend::Sim;
+    let reads_heading = if has_reads { "reads" } else { "" };
+
     let sheet = SheetBuilder::for_runs(study, &|run| {
         MessageCounts::from_run(experiment, extras, &experiment.runs[run])
             .into_iter()
@@ -101,14 +112,49 @@ fn add_messages(study: &Study, extras: &LogExtras, page: &mut ReportPage) {
     .add("messages per event", "messages_per_event", |messages| {
         Cell::optional(messages.per_event)
     })
-    .add("reads", "reads", |messages| Cell::count(messages.reads))
+    .add(reads_heading, "reads", |messages| Cell::count(messages.reads))
     .add_if_any("ms per read", "read_ms", |messages| {
         Cell::maybe(messages.read_ms, Cell::number)
     })
     .sheet;
 
-    let text = "Messages between the nodes of a program from the first event on, all nodes together. Reads are the \
-                adapter's own requests, which do not use the network. Their mean time shows how long a program \
-                needed to react.";
-    page.add_explained_table("Messages of programs", text, "messages", sheet);
+    let mut text = "Messages between the nodes of a program from the first event on, all nodes together.".to_owned();
+    if has_reads {
+        text.push_str(
+            " Reads are the adapter's own requests, which do not use the network. Their mean time shows how long a \
+             program needed to react.",
+        );
+    }
+    page.add_explained_table("Messages of programs", &text, "messages", sheet);
+}
+
+/// Adds the table of the programs' messages by their type, with rows for each size and setting.
+fn add_message_types(supplement: &StudySupplement, page: &mut ReportPage) {
+    let mut rows: Vec<(&Observations, &str)> = Vec::new();
+    for group in &supplement.observations {
+        rows.extend(group.message_types().into_iter().map(|name| (group, name)));
+    }
+
+    let per_event = |&(group, message_type): &(&Observations, &str)| {
+        let events = group.event_count();
+        (events > 0).then(|| group.messages_sent(message_type) as f64 / events as f64)
+    };
+    let sheet = SheetBuilder::new(rows)
+        .add("N", "size", |(group, _)| Cell::integer(group.key.size as usize))
+        .add("setting", "setting", |(group, _)| {
+            let setting = &group.key.setting;
+            Cell::text(setting).shown_as(&label::setting(supplement.extras.plan.as_released(), setting))
+        })
+        .add("type", "type", |(_, message_type)| Cell::text(message_type))
+        .add("sent", "messages_sent", |(group, message_type)| {
+            Cell::count(group.messages_sent(message_type))
+        })
+        .add("per event", "messages_per_event", |row| Cell::optional(per_event(row)))
+        .add("per event and node", "messages_per_event_and_node", |row| {
+            Cell::optional(per_event(row).map(|messages| messages / f64::from(row.0.key.size)))
+        })
+        .sheet;
+
+    let text = "The same messages by their type, in all clusters of a size and setting together.";
+    page.add_explained_table("", text, "message-types", sheet);
 }

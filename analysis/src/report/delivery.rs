@@ -1,10 +1,16 @@
 //! Builds the report's section "Exactly once", which checks that every event was delivered exactly once to every node
 //! that had to receive it. It also shows how *sleepers* caught up: nodes that a fault kept from sending and receiving
-//! for a while.
+//! for a while. `reliability` builds the section on the shares of nodes reached and of complete events.
 //!
 //! The *master* is the program that conducts the experiment. An event is *unsettled* if the master stopped waiting for
 //! it before all nodes were informed.
 
+pub(super) mod reliability;
+
+use event_log::plan::Action;
+
+use crate::load::{LogExtras, Run};
+use crate::metrics::delivery::MISSES_SHOWN;
 use crate::report::document::Block;
 use crate::report::labels::run_label;
 use crate::report::page::ReportPage;
@@ -12,7 +18,7 @@ use crate::report::sheet::{Cell, SheetBuilder};
 use crate::study::Study;
 
 /// Adds the section to the report.
-pub(super) fn add_section(study: &Study, page: &mut ReportPage) {
+pub(super) fn add_section(study: &Study, extras: &LogExtras, page: &mut ReportPage) {
     page.add_heading(2, "Exactly once");
     page.add_text(
         "A delivery is due to every node that was in the cluster from an event's start until the master stopped \
@@ -20,6 +26,12 @@ pub(super) fn add_section(study: &Study, page: &mut ReportPage) {
          are counted apart: they have until the end of the log. A duplicate is a second delivery within one life of \
          a node's process.",
     );
+
+    if extras.has_pauses() {
+        page.add_text(
+            "A paused node is not awake, and counts among the sleepers. Its datagrams wait, and are not lost.",
+        );
+    }
 
     // Each column has a heading for the page, and a name for the table's CSV file.
     let sheet = SheetBuilder::for_runs(study, &|run| vec![&study.metrics[run].delivery])
@@ -48,7 +60,7 @@ pub(super) fn add_section(study: &Study, page: &mut ReportPage) {
 
     let mut misses = Vec::new();
     for (run, metrics) in study.experiment.runs.iter().zip(&study.metrics) {
-        for (event, node) in &metrics.delivery.missing {
+        for (event, node) in metrics.delivery.missing.iter().take(MISSES_SHOWN - misses.len()) {
             misses.push(format!(
                 "Run {}, event {event}: {node} never received it.",
                 run_label(study, run)
@@ -56,34 +68,72 @@ pub(super) fn add_section(study: &Study, page: &mut ReportPage) {
         }
     }
     if !misses.is_empty() {
-        page.add_text("Missed deliveries:");
+        let missed: u64 = study.metrics.iter().map(|metrics| metrics.delivery.missed()).sum();
+        if missed > misses.len() as u64 {
+            page.add_text(&format!("The first {} of {missed} missed deliveries:", misses.len()));
+        } else {
+            page.add_text("Missed deliveries:");
+        }
         page.blocks.push(Block::List(misses));
     }
 
-    add_sleepers(study, page);
+    add_sleepers(study, extras, page);
 }
 
-/// Adds a table with a row for each sleep of a node: the events that it missed, and how it caught up with them.
-fn add_sleepers(study: &Study, page: &mut ReportPage) {
-    let sheet = SheetBuilder::for_runs(study, &|run| study.metrics[run].delivery.sleepers.iter().collect())
-        .add("sleeper", "node", |sleeper| Cell::text(&sleeper.name))
-        .add("asked ms", "asked_ms", |sleeper| Cell::number(sleeper.asked_ms))
-        .add("slept ms", "slept_ms", |sleeper| Cell::optional(sleeper.slept_ms))
-        .add("missed asleep", "events_missed", |sleeper| {
+/// Adds a table with a row for each sleep or pause of a node: the events that it missed, and how it caught up.
+fn add_sleepers(study: &Study, extras: &LogExtras, page: &mut ReportPage) {
+    let rows_of = |run: usize| {
+        let kinds = nap_kinds(extras, &study.experiment.runs[run]);
+        study.metrics[run].delivery.sleepers.iter().zip(kinds).collect()
+    };
+
+    let unawake = extras.unawake_word();
+    // An empty heading keeps the kind out of the page, where all rows are sleeps.
+    let [node_heading, duration_heading, kind_heading, subject] = if extras.has_pauses() {
+        ["node", "lasted ms", "fault", "sleep or pause"]
+    } else {
+        ["sleeper", "slept ms", "", "sleep"]
+    };
+
+    let sheet = SheetBuilder::for_runs(study, &rows_of)
+        .add(node_heading, "node", |(sleeper, _)| Cell::text(&sleeper.name))
+        .add("asked ms", "asked_ms", |(sleeper, _)| Cell::number(sleeper.asked_ms))
+        .add(duration_heading, "slept_ms", |(sleeper, _)| {
+            Cell::optional(sleeper.slept_ms)
+        })
+        .add(&format!("missed {unawake}"), "events_missed", |(sleeper, _)| {
             Cell::integer(sleeper.missed)
         })
-        .add("caught up", "events_caught_up", |sleeper| {
+        .add("caught up", "events_caught_up", |(sleeper, _)| {
             Cell::integer(sleeper.caught_up)
         })
-        .add("all after ms", "caught_up_after_ms", |sleeper| {
+        .add("all after ms", "caught_up_after_ms", |(sleeper, _)| {
             Cell::optional(sleeper.catch_up_ms)
         })
-        .add("learnt asleep", "events_learnt_asleep", |sleeper| {
+        .add(&format!("learnt {unawake}"), "events_learnt_asleep", |(sleeper, _)| {
             Cell::integer(sleeper.learnt_asleep)
         })
+        .add(kind_heading, "fault", |(_, kind)| Cell::text(kind))
         .sheet;
 
-    let text = "Each sleep: the events that the node had missed when it woke up, how many of them it received later, \
-                and how long that took.";
-    page.add_explained_table("Late learners", text, "sleepers", sheet);
+    let text = format!(
+        "Each {subject}: the events that the node had missed when it woke up, how many of them it received later, and \
+         how long that took."
+    );
+    page.add_explained_table("Late learners", &text, "sleepers", sheet);
+}
+
+/// Returns "sleep" or "pause" for each period of [`Run::naps`], in the same order.
+fn nap_kinds(extras: &LogExtras, run: &Run) -> Vec<&'static str> {
+    run.applied
+        .iter()
+        .filter(|applied| applied.active && matches!(run.action(applied.fault), Some(Action::Sleep(_))))
+        .map(|applied| {
+            if extras.is_pause(run, applied.fault) {
+                "pause"
+            } else {
+                "sleep"
+            }
+        })
+        .collect()
 }

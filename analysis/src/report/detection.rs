@@ -5,6 +5,8 @@
 //! departed nodes of each run, and the program that the nodes of each setting ran. A *false death* is a declaration
 //! that a living node is dead, which is unavoidable if that node was asleep.
 
+mod crash_times;
+
 use std::collections::BTreeMap;
 
 use crate::curves::Curve;
@@ -23,8 +25,11 @@ use crate::study::Study;
 /// The maximum number of false declarations of death that the report lists one by one.
 const FALSE_DEATHS_LISTED_MAX: usize = 30;
 
+/// The maximum number of crashes that the page lists one by one. The CSV file has them all.
+const CRASHES_LISTED_MAX: usize = 10;
+
 /// Draws the leaves and the crashes of each setting.
-pub(super) fn figures(study: &Study, supplement: &StudySupplement) -> Result<Vec<Figure>, PlotError> {
+fn figures(study: &Study, supplement: &StudySupplement) -> Result<Vec<Figure>, PlotError> {
     let mut figures = Vec::new();
     for setting in &study.settings {
         for how in [Gone::Left, Gone::Killed] {
@@ -75,21 +80,35 @@ pub(super) fn summary(study: &Study, extras: &LogExtras) -> Option<String> {
     (!detections.is_empty()).then(|| {
         format!(
             "Failure detection: {killed}; living nodes were declared dead {awake} times while awake, {asleep} times \
-             while asleep."
+             while {}.",
+            extras.unawake_word()
         )
     })
 }
 
-/// Adds the section, beginning with `figures`. Does nothing if no setting's nodes record the states of members.
-pub(super) fn add_section(study: &Study, extras: &LogExtras, figures: Vec<Figure>, page: &mut ReportPage) {
-    let detection_of = |run: usize| run_detection(extras, &study.experiment.runs[run], &study.metrics[run]);
-    let settings = &study.experiment.manifest.plan.settings;
-    if !settings.iter().any(|setting| extras.has_membership(&setting.name)) {
-        return;
+/// Adds the section. Does nothing if no setting's nodes record the states of members.
+pub(super) fn add_section(study: &Study, supplement: &StudySupplement, page: &mut ReportPage) -> Result<(), PlotError> {
+    if add_heading(&supplement.extras, page) {
+        crash_times::add(supplement, page)?;
+        page.add_figure_row(figures(study, supplement)?);
+        add_tables(study, &supplement.extras, page);
     }
+    Ok(())
+}
 
-    page.add_heading(2, "Failure detection");
-    page.add_figure_row(figures);
+/// Adds the section's heading if any setting's nodes record the states of members. Returns true if it did.
+pub(super) fn add_heading(extras: &LogExtras, page: &mut ReportPage) -> bool {
+    let mut settings = extras.plan.settings().iter();
+    let has_membership = settings.any(|setting| extras.has_membership(&setting.name));
+    if has_membership {
+        page.add_heading(2, "Failure detection");
+    }
+    has_membership
+}
+
+/// Adds the tables of the single crashes, of the leaves and of the suspicions.
+pub(super) fn add_tables(study: &Study, extras: &LogExtras, page: &mut ReportPage) {
+    let detection_of = |run: usize| run_detection(extras, &study.experiment.runs[run], &study.metrics[run]);
 
     // `add` takes a column's heading on the page, and the names of its CSV columns, separated by spaces.
     let crashes = SheetBuilder::for_runs(study, &|run| {
@@ -120,8 +139,13 @@ pub(super) fn add_section(study: &Study, extras: &LogExtras, figures: Vec<Figure
     }
     let text = "Crashes: time from the kill to the first and to the last survivor that declared the node dead. \
                 Survivors are the nodes that stayed until the end of the run, or until the node's next departure.";
-    // The empty string leaves out the table's heading.
-    page.add_explained_table("", text, "crashes", crashes);
+    if crashes.values.len() > CRASHES_LISTED_MAX {
+        let text = format!("A file lists each of the {} crashes.", crashes.values.len());
+        page.add_linked_table(&text, "crashes", crashes);
+    } else {
+        // The empty string leaves out the table's heading.
+        page.add_explained_table("", text, "crashes", crashes);
+    }
 
     let goodbyes = SheetBuilder::for_runs(study, &|run| {
         detection_of(run)
@@ -143,10 +167,10 @@ pub(super) fn add_section(study: &Study, extras: &LogExtras, figures: Vec<Figure
     let text = "Goodbyes: time from the order to leave to the survivors that recorded the node as having left.";
     page.add_explained_table("", text, "leaves", goodbyes);
 
-    let sheet = suspicions_sheet(study, &|run| detection_of(run).into_iter().collect());
+    let sheet = suspicions_sheet(study, extras, &|run| detection_of(run).into_iter().collect());
     page.add_explained_table("", "Suspicions and false alarms:", "suspicions", sheet);
 
-    let mut deaths = false_death_sentences(study);
+    let mut deaths = false_death_sentences(study, extras);
     let unlisted = deaths.len().saturating_sub(FALSE_DEATHS_LISTED_MAX);
     deaths.truncate(FALSE_DEATHS_LISTED_MAX);
     if !deaths.is_empty() {
@@ -159,7 +183,18 @@ pub(super) fn add_section(study: &Study, extras: &LogExtras, figures: Vec<Figure
 
 /// Returns the table of suspicions and false declarations of death. `detection_of` returns the detection results of the
 /// run with a given index, or nothing if that run has none.
-fn suspicions_sheet<'a>(study: &Study, detection_of: &dyn Fn(usize) -> Vec<&'a Detection>) -> Sheet {
+fn suspicions_sheet<'a>(
+    study: &Study,
+    extras: &LogExtras,
+    detection_of: &dyn Fn(usize) -> Vec<&'a Detection>,
+) -> Sheet {
+    let unawake = extras.unawake_word();
+    let suspected_heading = if extras.has_pauses() {
+        format!("suspected while {unawake}")
+    } else {
+        "sleepers suspected".to_owned()
+    };
+
     SheetBuilder::for_runs(study, detection_of)
         .add("suspicions", "suspicions", |detection| {
             Cell::count(detection.suspicions)
@@ -171,14 +206,16 @@ fn suspicions_sheet<'a>(study: &Study, detection_of: &dyn Fn(usize) -> Vec<&'a D
         .add("false deaths, awake", "false_deaths_awake", |detection| {
             Cell::integer(detection.false_deaths_awake())
         })
-        .add("false deaths, asleep", "false_deaths_asleep", |detection| {
-            Cell::integer(detection.false_deaths.len() - detection.false_deaths_awake())
-        })
+        .add(
+            &format!("false deaths, {unawake}"),
+            "false_deaths_asleep",
+            |detection| Cell::integer(detection.false_deaths.len() - detection.false_deaths_awake()),
+        )
         .add("about earlier nodes", "deaths_of_earlier_nodes", |detection| {
             // These declarations of death concerned an earlier node at an address that a new node had taken over.
             Cell::count(detection.old_news)
         })
-        .add("sleepers suspected", "sleepers_suspected sleepers", |detection| {
+        .add(&suspected_heading, "sleepers_suspected sleepers", |detection| {
             let (suspected, sleepers) = detection.sleepers_suspected;
             Cell::part_of(suspected, sleepers)
         })
@@ -186,12 +223,13 @@ fn suspicions_sheet<'a>(study: &Study, detection_of: &dyn Fn(usize) -> Vec<&'a D
 }
 
 /// Returns a sentence for each living member that was declared dead.
-fn false_death_sentences(study: &Study) -> Vec<String> {
+fn false_death_sentences(study: &Study, extras: &LogExtras) -> Vec<String> {
     let runs = study.experiment.runs.iter().zip(&study.metrics);
     let deaths = runs.flat_map(|(run, metrics)| metrics.detection.false_deaths.iter().map(move |death| (run, death)));
 
+    let unawake = extras.unawake_word();
     let sentence = |(run, death): (&Run, &FalseDeath)| {
-        let state = if death.asleep { "asleep" } else { "awake" };
+        let state = if death.asleep { unawake } else { "awake" };
         let side = if death.at_ms < 0 { "before" } else { "after" };
         format!(
             "Run {}, {} ms {side} its start: {} declared {} dead, which was alive and {state}.",

@@ -13,7 +13,7 @@
 use event_log::record::APPLICATION_FAULTS;
 
 use crate::load::{LogExtras, Order};
-use crate::metrics::counters::QueueCounts;
+use crate::metrics::counters::{NetworkCounts, QueueCounts};
 use crate::metrics::exposure::FaultExposure;
 use crate::report::detection;
 use crate::report::document::Block;
@@ -33,12 +33,10 @@ pub fn faults(study: &Study, blocks: &mut Vec<Block>) {
 /// Adds the section on crashes, goodbyes and suspicions.
 pub fn detection(study: &Study, blocks: &mut Vec<Block>) {
     let mut page = ReportPage::default();
-    detection::add_section(
-        study,
-        &LogExtras::without_extensions(&study.experiment.manifest),
-        Vec::new(),
-        &mut page,
-    );
+    let extras = LogExtras::without_extensions(&study.experiment.manifest);
+    if detection::add_heading(&extras, &mut page) {
+        detection::add_tables(study, &extras, &mut page);
+    }
     blocks.append(&mut page.blocks);
 }
 
@@ -48,6 +46,7 @@ pub(super) fn add_section(study: &Study, supplement: &StudySupplement, page: &mu
     add_configured_faults(study, supplement, page);
     add_losses(study, page);
     add_delays(study, page);
+    add_network(study, &supplement.extras, page);
     add_queues(study, &supplement.extras, page);
     add_reflector(study, &supplement.extras, page);
     add_application_faults(study, page);
@@ -175,6 +174,29 @@ fn add_delays(study: &Study, page: &mut ReportPage) {
     let text = "Mean and sd are those that the shim drew; the lateness of the timer is added to them. With several \
                 delays in one setting there is no single configured value.";
     page.add_explained_table("Delay", text, "delay", sheet);
+}
+
+/// Adds the table of what real nodes did to apply the plan's network.
+fn add_network(study: &Study, extras: &LogExtras, page: &mut ReportPage) {
+    let experiment = &study.experiment;
+    let sheet = SheetBuilder::for_runs(study, &|run| {
+        NetworkCounts::from_run(experiment, extras, &experiment.runs[run])
+            .into_iter()
+            .collect()
+    })
+    .add("delayed", "datagrams_delayed", |counts| Cell::count(counts.delayed))
+    .add("timer late ms", "timer_late_ms", |counts| {
+        Cell::optional(counts.mean_late_ms())
+    })
+    .add("lost", "datagrams_lost", |counts| Cell::count(counts.lost))
+    .add("dropped, queue full", "datagrams_dropped", |counts| {
+        Cell::count(counts.queue_dropped)
+    })
+    .sheet;
+
+    let text = "The datagrams to which the nodes applied the plan's network, from the first event on. The lateness of \
+                the timer is added to each latency.";
+    page.add_explained_table("The network", text, "network", sheet);
 }
 
 /// Adds the table of the queues at the nodes whose bandwidth was limited.

@@ -36,6 +36,19 @@ pub fn significant(value: f64) -> String {
     with_minus_sign(&text)
 }
 
+/// Same as [`significant`], but a number near zero keeps two significant digits, down to a billionth.
+pub(crate) fn precise(value: f64) -> String {
+    let magnitude = value.abs();
+    if magnitude < 1e-9 {
+        "0".to_owned()
+    } else if magnitude < 0.01 {
+        let decimals = (1.0 - magnitude.log10().floor()) as usize;
+        with_minus_sign(&format!("{value:.decimals$}"))
+    } else {
+        significant(value)
+    }
+}
+
 /// Formats an interval in brackets.
 #[must_use]
 pub fn interval(interval: Interval) -> String {
@@ -57,20 +70,26 @@ pub fn percent(part: u64, whole: u64) -> String {
         return NONE.to_owned();
     }
 
-    let share = 100.0 * part as f64 / whole as f64;
-    let text = if part == whole {
-        "100".to_owned()
-    } else if part == 0 {
-        "0".to_owned()
-    } else if share > 99.95 {
-        format!("{:.3}", share.min(99.999))
-    } else if share < 0.05 {
-        format!("{:.3}", share.max(0.001))
-    } else {
-        format!("{share:.1}")
-    };
+    format!("{} %", share(part as f64 / whole as f64))
+}
 
-    format!("{text} %")
+/// Formats a share from 0 to 1 as a percentage, without the sign. Only exactly 1 and 0 become "100" and "0".
+pub(crate) fn share(share: f64) -> String {
+    let percent = 100.0 * share;
+    if share == 1.0 || share == 0.0 {
+        format!("{percent:.0}")
+    } else if percent > 99.95 && share < 1.0 {
+        format!("{:.3}", percent.min(99.999))
+    } else if percent < 0.05 && share > 0.0 {
+        format!("{:.3}", percent.max(0.001))
+    } else {
+        format!("{percent:.1}")
+    }
+}
+
+/// Formats an interval of shares from 0 to 1 as percentages: "18.7–81.3 %".
+pub(crate) fn share_range(interval: Interval) -> String {
+    format!("{}–{} %", share(interval.low), share(interval.high))
 }
 
 /// Formats a count, in groups of three digits if it has five digits or more: 12 345.
@@ -129,6 +148,14 @@ mod tests {
         }
 
         assert_eq!(ms(f64::INFINITY), "not reached");
+    }
+
+    #[test]
+    fn a_small_difference_is_not_rounded_to_zero() {
+        assert_eq!(
+            [0.000_123, -0.004, 1.234, 1e-12].map(precise),
+            ["0.00012", "−0.0040", "1.23", "0"]
+        );
     }
 
     #[test]

@@ -136,6 +136,11 @@ pub(super) fn add_section(study: &Study, extras: &LogExtras, page: &mut ReportPa
                     )
                 };
                 let lines: Vec<SettingLine> = chunk.iter().map(line).collect();
+                let mut summaries = lines.iter().flat_map(|(_, sizes)| sizes);
+                if !summaries.any(|(_, summary)| summary.median.is_finite()) {
+                    continue;
+                }
+
                 let name = format!("settings-{}{suffix}", SHARE_NAMES[share]);
                 page.add_figure(settings(&name, SHARE_LABELS[share], &lines)?);
             }

@@ -222,6 +222,7 @@ body { margin: 0; background: #fff; color: #222; font: 17px/1.55 Georgia, 'Times
 main { max-width: 84rem; margin: 0 auto; padding: 1.25rem 1.5rem 5rem; overflow-wrap: break-word; }
 p, li, figcaption { max-width: 52rem; }
 h1 + p { max-width: none; margin: 0; }
+h1 + p + p:not(.result) { max-width: none; margin: .4rem 0 0; }
 .result + p:not(.warning) { max-width: none; margin: .4rem 0; font-size: .95rem; line-height: 1.4; }
 h1, h2, h3, table, nav, figcaption, summary { font-family: 'DejaVu Sans', Verdana, Arial, sans-serif; }
 h1 { font-size: 1.4rem; line-height: 1.25; margin: 0 0 .5rem; }
@@ -245,9 +246,10 @@ figcaption { font-size: .8rem; color: #555; margin-top: .5rem; }
 .warning { border-left: 4px solid #d55e00; background: #fdf3ec; padding: .3rem .8rem; margin: .4rem 0; }
 .warning { max-width: none; font-size: .9rem; }
 .result { max-width: none; margin: .5rem 0; font-size: 1.15rem; line-height: 1.4; font-weight: 700; }
-.beside { display: grid; grid-template-columns: 1fr 1fr; gap: 0 2rem; margin-top: .75rem; }
-.beside.three { grid-template-columns: 1fr 1fr 1fr; gap: 0 .75rem; }
+.beside { display: grid; grid-template-columns: 1fr 1fr; gap: .75rem 2rem; margin-top: .75rem; }
+.beside.three { grid-template-columns: 1fr 1fr 1fr; gap: .75rem; }
 .file { margin: -1.25rem 0 1rem; font: .72rem 'DejaVu Sans', Verdana, Arial, sans-serif; }
+p + .file { margin-top: -.75rem; }
 .beside figure { margin: 0; min-width: 0; }
 .beside figcaption { font-size: .72rem; line-height: 1.4; margin-top: .1rem; }
 summary { cursor: pointer; color: #0072b2; font-size: .85rem; }

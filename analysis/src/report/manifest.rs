@@ -4,6 +4,8 @@
 //! A setting is a named variant of the plan. `LogExtras` holds the whole plan, whose *released* part is the part that
 //! the public type `Plan` can express. A *program* is a node implementation that a setting runs instead of Hearsay.
 
+use std::collections::BTreeSet;
+
 use event_log::plan::{ExtendedPlan, Setting, Start};
 use event_log::protocol::Protocol;
 
@@ -95,15 +97,7 @@ fn add_plan_rows(extras: &LogExtras, add_row: &mut dyn FnMut(&str, String)) {
     add_row("sizes", sizes.join(", "));
 
     let events = &plan.events;
-    let has_payload = plan
-        .settings
-        .iter()
-        .any(|setting| extras.plan.program(&setting.name).is_none());
-    let payload = if has_payload {
-        format!(", {} bytes each", events.payload_bytes)
-    } else {
-        String::new()
-    };
+    let payload = describe_payload(&extras.plan);
     add_row(
         "events",
         format!("{} per run{payload}, waited for {}", events.count, events.limit),
@@ -152,6 +146,25 @@ fn add_plan_rows(extras: &LogExtras, add_row: &mut dyn FnMut(&str, String)) {
         let text = describe_setting(&extras.plan, setting, extras.describe_program(&setting.name));
         add_row("setting", format!("{}: {text}", label::setting(plan, &setting.name)));
     }
+}
+
+/// Returns the words that follow the number of events and give their length, or nothing if they have no payload.
+fn describe_payload(plan: &ExtendedPlan) -> String {
+    // A program's events are numbers, unless a sweep gives them a length.
+    let is_swept = |setting: &str| plan.payload_bytes(setting) != plan.events().payload_bytes;
+    let has_sweep = plan.settings().iter().any(|setting| is_swept(&setting.name));
+    let lengths: BTreeSet<u32> = plan
+        .settings()
+        .iter()
+        .filter(|setting| has_sweep || plan.program(&setting.name).is_none())
+        .map(|setting| plan.payload_bytes(&setting.name))
+        .collect();
+
+    if lengths.is_empty() {
+        return String::new();
+    }
+    let lengths: Vec<String> = lengths.iter().map(ToString::to_string).collect();
+    format!(", {} bytes each", lengths.join(" or "))
 }
 
 /// Describes a setting in one line: its faults, and any network, protocol, program, traffic or origin of its own.

@@ -3,6 +3,8 @@
 //!
 //! The *master* is the program that conducts the experiment, and a *setting* is a named variant of the experiment.
 
+use event_log::plan::Backend;
+
 use crate::load::LogExtras;
 use crate::report::document::Block;
 use crate::report::format::{NEVER, significant};
@@ -45,7 +47,12 @@ pub(super) fn add_section(study: &Study, extras: &LogExtras, page: &mut ReportPa
         crate::metrics::times::REPLICATES
     ));
 
-    if extras.plan.has_programs() {
+    if extras.plan.has_programs() && experiment.manifest.backend == Backend::Sim {
+        page.add_text(
+            "A program's receipt is stamped when the program announces the event. In virtual time, its own work takes \
+             no time.",
+        );
+    } else if extras.plan.has_programs() {
         page.add_text(
             "A program does not stamp its receipts. The adapter at its node does, when the program announces an event \
              or lists it in the response to a read, so the times include the program's own work.",

@@ -7,7 +7,7 @@
 //! 2. `sheet` builds tables, `html` and `markdown` render blocks, and `page` collects blocks and writes their files.
 //! 3. Most others add one section to the report of an experiment. At the top of that report, `sentence` states the
 //!    result in words, `answer` says whether gossip can inform N nodes in O(log log N) rounds, and `sweep` shows the
-//!    results of a plan that varies one key over several values.
+//!    results of a plan that varies one or two keys over several values.
 //! 4. `sections` puts these in order, and `terminal` prints a summary of them.
 
 mod answer;
@@ -73,7 +73,9 @@ pub(crate) fn write_with(
     };
     // `options.names` says whether to escape names that a spreadsheet would take for formulas.
     write_csv("curves.csv", &|path| export::curves_with(study, path, options.names))?;
-    write_csv("times.csv", &|path| export::times_with(study, path, options.names))?;
+    write_csv("times.csv", &|path| {
+        export::write_times(study, &supplement.timely, path, options.names)
+    })?;
     write_csv("departures.csv", &|path| {
         export::write_departures(study, &supplement.departed, path, options.names)
     })?;

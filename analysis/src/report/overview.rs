@@ -5,12 +5,18 @@
 //! lie. A row is marked if it is beyond the *limits of chance*, which are at least as wide as the band.
 //!
 //! The data come from the `StudySupplement`, which has the bands, and a `ClusterGroup` for each size and setting.
-//! A *program* is other software that the nodes run instead of Hearsay.
+//! A *program* is other software that the nodes run instead of Hearsay. `published` sets the results of papers beside
+//! the measured ones.
+
+pub(super) mod published;
 
 use crate::clusters::{CLUSTERS_MIN, ClusterGroup, PERCENTILE_EVENTS_MIN, largest_of_each_setting};
+use crate::label;
+use crate::metrics::quantities::{Observations, Quantity};
 use crate::plot::overview::{OverviewSeries, informed_figure, times_figure};
-use crate::plot::{Figure, PlotError};
+use crate::plot::{Figure, PlotError, quantity};
 use crate::report::format::{ms, significant};
+use crate::report::page::ReportPage;
 use crate::report::sheet::{Cell, Sheet, SheetBuilder};
 use crate::result::StudySupplement;
 use crate::simulated::FALSE_ALARM_RATE;
@@ -20,7 +26,8 @@ use crate::stats::Interval;
 /// many other settings. A figure that compares settings shows at most twice this number of them.
 const SERIES_MAX: usize = 4;
 
-/// Draws informed nodes against time, and time against N. Returns no figures if the experiment has no events.
+/// Draws informed nodes against time, and time against N. Returns no figures if the experiment has no events, and only
+/// the first if no time was reached.
 pub(super) fn figures(supplement: &StudySupplement) -> Result<Vec<Figure>, PlotError> {
     let groups = &supplement.groups;
     if groups.is_empty() {
@@ -44,10 +51,62 @@ pub(super) fn figures(supplement: &StudySupplement) -> Result<Vec<Figure>, PlotE
         .filter(|group| group.setting < 2 * SERIES_MAX)
         .map(series)
         .collect();
-    Ok(vec![
-        informed_figure(&shown, groups.len())?,
-        times_figure(&all, groups.len())?,
-    ])
+
+    let mut figures = vec![informed_figure(&shown, groups.len())?];
+    if all.iter().any(|series| series.group.all_know_ms().is_finite()) {
+        figures.push(times_figure(&all, groups.len())?);
+    }
+    Ok(figures)
+}
+
+/// Adds a row with the figures of `quantities`, except those that the page already has further up.
+pub(super) fn add_quantity_figures(
+    supplement: &StudySupplement,
+    quantities: &[Quantity<'_>],
+    page: &mut ReportPage,
+) -> Result<(), PlotError> {
+    let mut figures: Vec<Figure> = Vec::new();
+    for &wanted in quantities {
+        let name = quantity::file_name(wanted);
+        if !page.has_figure(&name) && figures.iter().all(|figure| figure.name != name) {
+            figures.extend(quantity::figure(
+                &supplement.extras.plan,
+                &supplement.observations,
+                wanted,
+            )?);
+        }
+    }
+
+    page.add_figure_row(figures);
+    Ok(())
+}
+
+/// Starts a table with a row for each size and setting that `is_listed` selects. Its CSV file also has the series and
+/// the number of a sweep, so that the file is enough to draw the figures again.
+pub(super) fn group_sheet(
+    supplement: &StudySupplement,
+    is_listed: fn(&Observations) -> bool,
+) -> SheetBuilder<&Observations> {
+    let plan = &supplement.extras.plan;
+    let point = |group: &Observations| plan.sweep_point(&group.key.setting);
+
+    SheetBuilder::new(
+        supplement
+            .observations
+            .iter()
+            .filter(|group| is_listed(group))
+            .collect(),
+    )
+    .add("N", "size", |group| Cell::integer(group.key.size as usize))
+    .add("setting", "setting", |group| {
+        Cell::text(&group.key.setting).shown_as(&label::setting(plan.as_released(), &group.key.setting))
+    })
+    .add("", "series", |group| {
+        Cell::maybe(point(group), |point| Cell::text(&point.series))
+    })
+    .add("", "number", |group| {
+        Cell::optional(point(group).and_then(|point| point.number))
+    })
 }
 
 /// Returns the table with a row for each size and setting. Optional columns are hidden if they would be empty.

@@ -73,6 +73,12 @@ impl ReportPage {
         self.blocks.push(Block::Figure(figure));
     }
 
+    /// Returns true if the page has the figure whose file is called `name`.
+    pub(crate) fn has_figure(&self, name: &str) -> bool {
+        let mut blocks = self.blocks.iter();
+        blocks.any(|block| matches!(block, Block::Figure(figure) if figure.name == name))
+    }
+
     /// Adds figures that stand side by side.
     pub(crate) fn add_figure_row(&mut self, figures: Vec<Figure>) {
         self.layout
@@ -95,6 +101,15 @@ impl ReportPage {
 
             self.layout.files.insert(self.blocks.len(), path);
             self.blocks.push(Block::Table(sheet.table));
+        }
+    }
+
+    /// Adds a table that is too long for the page only as a CSV file. The page gets `text`, with a link to the file.
+    pub(crate) fn add_linked_table(&mut self, text: &str, name: &str, sheet: Sheet) {
+        let index = self.blocks.len();
+        self.add_table(name, sheet);
+        if let Some(table) = self.blocks.get_mut(index) {
+            *table = Block::Text(text.to_owned());
         }
     }
 

@@ -13,9 +13,11 @@ use crate::metrics::timely::TimelyDeliveries;
 use crate::metrics::times::SHARE_NAMES;
 use crate::metrics::traffic::TrafficSummary;
 use crate::plot::PlotError;
+use crate::report::delivery::reliability;
 use crate::report::document::{Block, Report, Table};
 use crate::report::format::{NEVER, count, ms, or_none};
 use crate::report::labels::setting_label;
+use crate::report::overview::published;
 use crate::report::page::ReportPage;
 use crate::report::sheet::{Cell, Sheet, SheetBuilder};
 use crate::report::{
@@ -46,16 +48,18 @@ pub(super) fn title(study: &Study) -> String {
 pub(super) fn build_page(study: &Study, supplement: &StudySupplement) -> Result<ReportPage, PlotError> {
     let mut page = build_first_screen(study, supplement)?;
     let extras = &supplement.extras;
+    answer::add_section(supplement, &mut page)?;
+    reliability::add_section(supplement, &mut page)?;
     faults::add_section(study, supplement, &mut page);
-    cost::add_section(study, extras, &mut page);
-    detection::add_section(study, extras, detection::figures(study, supplement)?, &mut page);
-    delivery::add_section(study, &mut page);
+    cost::add_section(study, supplement, &mut page);
+    detection::add_section(study, supplement, &mut page)?;
+    delivery::add_section(study, extras, &mut page);
     spread::add_applications_section(study, &mut page)?;
 
     page.layout.appendix = Some(page.blocks.len());
     page.add_heading(2, "Headline numbers of each run");
     page.blocks.push(Block::List(appendix_summary(study, extras)));
-    page.add_table("runs", runs_sheet(study, extras));
+    page.add_table("runs", runs_sheet(study, extras, &supplement.timely));
     page.add_text(
         "Times are medians over the events of a run, milliseconds from the event's start at its origin until that \
          share of the nodes was informed (nodes that were in the cluster and awake throughout), even after the wait \
@@ -75,6 +79,11 @@ pub(super) fn build_page(study: &Study, supplement: &StudySupplement) -> Result<
 /// Builds the top of the report: the question, the result, the warnings, the main figures and the summary table.
 fn build_first_screen(study: &Study, supplement: &StudySupplement) -> Result<ReportPage, PlotError> {
     let mut page = ReportPage::default();
+    // `answer` addresses the laboratory's research question: can gossip inform N nodes in O(log log N) rounds?
+    if answer::is_relevant(supplement) {
+        page.add_text(&answer::text());
+    }
+
     let question = &study.experiment.manifest.plan.question;
     if !question.is_empty() {
         page.add_text(&format!("Question: {question}"));
@@ -84,9 +93,12 @@ fn build_first_screen(study: &Study, supplement: &StudySupplement) -> Result<Rep
     page.add_text(&sentence::result_sentence(supplement));
 
     let mut figures = overview::figures(supplement)?;
-    // `answer` addresses the laboratory's research question: can gossip inform N nodes in O(log log N) rounds?
-    if answer::is_relevant(supplement) {
-        page.add_text(answer::TEXT);
+    let simulated = supplement.simulated_fanouts();
+    if let Some(summary) = answer::fanouts::summary(simulated) {
+        page.add_text(&summary);
+        let backend = study.experiment.manifest.backend;
+        figures.push(answer::fanouts::figure(simulated, supplement, backend)?);
+    } else if answer::is_relevant(supplement) {
         figures.push(answer::figure()?);
     }
 
@@ -94,6 +106,7 @@ fn build_first_screen(study: &Study, supplement: &StudySupplement) -> Result<Rep
     page.layout.warnings = page.blocks.len()..page.blocks.len() + warnings.len();
     page.blocks.extend(warnings.into_iter().map(Block::Warning));
 
+    published::add_section(supplement, &mut page)?;
     sweep::add_section(supplement, &mut page)?;
     page.add_figure_row(figures);
     // A group consists of the measured clusters of one setting and size.
@@ -118,14 +131,16 @@ pub fn run_name(run: &Run) -> String {
 /// Returns the headline table with one row per run.
 #[must_use]
 pub fn headline(study: &Study) -> Table {
-    runs_sheet(study, &LogExtras::without_extensions(&study.experiment.manifest)).table
+    let extras = LogExtras::without_extensions(&study.experiment.manifest);
+    runs_sheet(study, &extras, &TimelyDeliveries::of_all_runs(&study.experiment)).table
 }
 
-/// Returns the headline numbers of each run.
-pub(super) fn runs_sheet(study: &Study, extras: &LogExtras) -> Sheet {
+/// Returns the headline numbers of each run. `timely` has an entry for each run.
+pub(super) fn runs_sheet(study: &Study, extras: &LogExtras, timely: &[TimelyDeliveries]) -> Sheet {
     let runs = study.experiment.runs.iter().zip(&study.metrics);
     let runs: Vec<_> = runs
-        .map(|(run, metrics)| (run, metrics, TimelyDeliveries::from_run(&study.experiment, run)))
+        .zip(timely)
+        .map(|((run, metrics), timely)| (run, metrics, timely))
         .collect();
 
     // `add` takes a column's heading on the page, and the names of its CSV columns, separated by spaces. A column with

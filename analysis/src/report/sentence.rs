@@ -60,7 +60,10 @@ pub(super) fn result_sentence(supplement: &StudySupplement) -> String {
     let is_faster =
         |other: &&&ClusterGroup| supplement.compares_settings() && other.all_know_ms() < largest.all_know_ms();
     let fastest = others.first().filter(is_faster);
-    let slowest = others.last().filter(|other| !is_faster(other));
+    // A sweep often has several settings without a time, and a second one of them would say nothing new.
+    let is_sweep = supplement.extras.plan.extensions.sweep.is_some();
+    let has_news = !is_sweep || largest.all_know_ms().is_finite();
+    let slowest = others.last().filter(|other| has_news && !is_faster(other));
     for other in fastest.into_iter().chain(slowest) {
         text.push_str(&format!(
             "; under {} it {} {}",
@@ -82,17 +85,23 @@ pub(super) fn result_sentence(supplement: &StudySupplement) -> String {
     }
     let lost = sum(|group| group.lost_to_sleepers);
     if lost > 0 {
+        let were_unawake = if supplement.extras.has_pauses() {
+            format!("were {}", supplement.extras.unawake_word())
+        } else {
+            "slept".to_owned()
+        };
         text.push_str(&format!(
-            "; nodes that slept never got {} of their deliveries",
+            "; nodes that {were_unawake} never got {} of their deliveries",
             count(lost)
         ));
     }
 
-    text + "." + &incomplete_sentence(groups)
+    text + "." + &incomplete_sentence(groups, is_sweep)
 }
 
-/// Returns a sentence that names the settings with unfinished events, or an empty string if there are none.
-fn incomplete_sentence(groups: &[ClusterGroup]) -> String {
+/// Returns a sentence that names the settings with unfinished events, or an empty string if there are none. Several
+/// settings of a sweep are only counted, because its figures show them.
+fn incomplete_sentence(groups: &[ClusterGroup], is_sweep: bool) -> String {
     let settings: Vec<&[ClusterGroup]> = groups.chunk_by(|a, b| a.setting == b.setting).collect();
     let part = |sizes: &&[ClusterGroup]| {
         let unfinished: usize = sizes.iter().map(ClusterGroup::unfinished_count).sum();
@@ -106,6 +115,16 @@ fn incomplete_sentence(groups: &[ClusterGroup]) -> String {
     };
 
     let mut parts: Vec<String> = settings.iter().filter_map(part).collect();
+    if is_sweep && parts.len() > 1 {
+        let unfinished: usize = groups.iter().map(ClusterGroup::unfinished_count).sum();
+        let events: usize = groups.iter().map(|group| group.events.curves.len()).sum();
+        return format!(
+            " The spread was incomplete for {unfinished} of {events} events, under {} of {} settings.",
+            parts.len(),
+            settings.len()
+        );
+    }
+
     if parts.len() > SETTINGS_NAMED_MAX {
         let more = parts.split_off(SETTINGS_NAMED_MAX - 1).len();
         parts.push(format!("and events under {more} more settings"));

@@ -1,8 +1,8 @@
 //! Formats the main parts of a report as text for the terminal: the headline numbers of each run, the summary table,
 //! the result and the warnings.
 
-use crate::load::LogExtras;
 use crate::report::document::Table;
+use crate::report::overview::published::PublishedComparison;
 use crate::report::{answer, overview, sections, sentence, warnings};
 use crate::result::StudySupplement;
 use crate::study::Study;
@@ -34,12 +34,16 @@ const WARNINGS_SHOWN_MAX: usize = 10;
 /// Formats the headline table as text, with a line that explains the units.
 #[must_use]
 pub fn render(study: &Study) -> String {
-    render_runs(study, &LogExtras::without_extensions(&study.experiment.manifest))
+    format_runs(sections::headline(study))
 }
 
-/// Same as [`render`], but also uses `extras`, the parts of the log that a `Study` does not hold.
-pub(crate) fn render_runs(study: &Study, extras: &LogExtras) -> String {
-    let mut table = sections::runs_sheet(study, extras).table;
+/// Same as [`render`], but also uses `supplement`, the data that a `Study` does not hold.
+pub(crate) fn render_runs(study: &Study, supplement: &StudySupplement) -> String {
+    format_runs(sections::runs_sheet(study, &supplement.extras, &supplement.timely).table)
+}
+
+/// Formats the headline table with short headings, and explains them.
+fn format_runs(mut table: Table) -> String {
     table.head = SHORT_HEADINGS.map(str::to_owned).to_vec();
 
     format!(
@@ -51,7 +55,8 @@ pub(crate) fn render_runs(study: &Study, extras: &LogExtras) -> String {
 }
 
 /// Formats the top of the report: the times by size and setting, the result, the answer to whether gossip can take
-/// O(log log N) rounds, and the warnings. `supplement` has the statistics over clusters, which `study` lacks.
+/// O(log log N) rounds, the published results, and the warnings. `supplement` has the statistics over clusters, which
+/// `study` lacks.
 pub(crate) fn render_first_screen(study: &Study, supplement: &StudySupplement) -> String {
     let mut out = String::from("\n");
     if !supplement.groups.is_empty() {
@@ -64,7 +69,15 @@ pub(crate) fn render_first_screen(study: &Study, supplement: &StudySupplement) -
     out.push_str(&format!("{}\n", sentence::result_sentence(supplement)));
     // The answer is shown only if the experiment measures how Hearsay's time grows with N.
     if answer::is_relevant(supplement) {
-        out.push_str(&format!("{}\n", answer::TEXT));
+        out.push_str(&format!("{}\n", answer::text()));
+    }
+    if let Some(summary) = answer::fanouts::summary(supplement.simulated_fanouts()) {
+        out.push_str(&format!("{summary}\n"));
+    }
+
+    for comparison in PublishedComparison::all(supplement) {
+        let table = render_table(&comparison.sheet().table);
+        out.push_str(&format!("\n{}\n{table}", comparison.verdict()));
     }
 
     let warnings = warnings::collect_warnings(study, supplement);

@@ -4,13 +4,16 @@
 //! A run measures one setting (a variant of the experiment) on one cluster. `StudySupplement` and its `LogExtras` hold
 //! what a `Study` lacks, such as the planned runs, the deliveries made in time, and the times of simulated clusters.
 
-use event_log::plan::{Action, Crash, Place};
+use event_log::plan::{Action, Crash, ExtendedPlan, Place};
 
 use crate::clusters::ClusterGroup;
 use crate::load::{LogExtras, Outcome, Run};
 use crate::metrics::RunMetrics;
+use crate::metrics::counters::NetworkCounts;
 use crate::metrics::exposure::FaultExposure;
 use crate::metrics::overload::Overload;
+use crate::metrics::quantities::Quantity;
+use crate::metrics::timely::TimelyDeliveries;
 use crate::report::format::{count, significant};
 use crate::report::labels::run_label;
 use crate::result::StudySupplement;
@@ -26,6 +29,9 @@ const FLOOD_SUSPICIONS_MIN: f64 = 10.0;
 /// The number of standard deviations by which the lost datagrams may differ from the expected number without a warning.
 /// Chance exceeds it once in 16,000 runs.
 const LOSS_Z_MAX: f64 = 4.0;
+
+/// The maximum number of runs that each get a warning of deliveries that were not in time. More runs share one.
+const UNTIMELY_RUNS_NAMED_MAX: usize = 3;
 
 /// Returns all warnings: first about the whole log, then about each size and setting, and then about each run. The
 /// notes on the log itself come last.
@@ -58,6 +64,9 @@ pub(super) fn collect_warnings(study: &Study, supplement: &StudySupplement) -> V
         warnings.push(reason.clone());
     }
 
+    warnings.extend(supplement.fanouts.as_ref().err().cloned());
+
+    warnings.extend(untimely_warnings(study, supplement));
     for group in &supplement.groups {
         warnings.extend(seldom_met_warnings(study, supplement, group));
     }
@@ -70,14 +79,67 @@ pub(super) fn collect_warnings(study: &Study, supplement: &StudySupplement) -> V
     warnings
 }
 
+/// Warns of deliveries that were late or never made.
+fn untimely_warnings(study: &Study, supplement: &StudySupplement) -> Vec<String> {
+    let plan = &supplement.extras.plan;
+    let studies_reliability = |run: &Run| published_quantities(plan, run).any(Quantity::is_share);
+    // In a study of reliability, missed deliveries are the result. Late ones still show that the limit is too short.
+    let is_worth_a_warning = |(run, timely): &(&Run, &TimelyDeliveries)| {
+        timely.late > 0 || (timely.in_time < timely.due && !studies_reliability(run))
+    };
+    let runs = study.experiment.runs.iter().zip(&supplement.timely);
+    let runs: Vec<(&Run, &TimelyDeliveries)> = runs.filter(is_worth_a_warning).collect();
+
+    let describe = |runs: &[(&Run, &TimelyDeliveries)]| {
+        let sum = |field: fn(&TimelyDeliveries) -> u64| count(runs.iter().map(|(_, timely)| field(timely)).sum());
+        format!(
+            "only {} of {} deliveries were in time; {} came after the wait for their event (limit {}), and {} never.",
+            sum(|timely| timely.in_time),
+            sum(|timely| timely.due),
+            sum(|timely| timely.late),
+            plan.events().limit,
+            sum(|timely| timely.due - timely.in_time - timely.late)
+        )
+    };
+
+    if runs.len() > UNTIMELY_RUNS_NAMED_MAX {
+        return vec![format!(
+            "In {} of {} runs, {} See the section on reliability.",
+            runs.len(),
+            study.experiment.runs.len(),
+            describe(&runs)
+        )];
+    }
+    runs.iter()
+        .map(|entry| format!("Run {}: {}", run_label(study, entry.0), describe(&[*entry])))
+        .collect()
+}
+
+/// Returns the quantities of the published results that apply to `run`.
+fn published_quantities<'a>(plan: &'a ExtendedPlan, run: &'a Run) -> impl Iterator<Item = Quantity<'a>> {
+    let published = plan.extensions.published.iter();
+    published
+        .filter(|result| result.applies_to(plan, &run.key.setting))
+        .filter_map(Quantity::of_published)
+}
+
 /// Warns of faults that fewer than half of the events in `group` met, because the median then describes events that the
 /// fault did not affect. An event meets a fault if it spreads while the fault is in effect. Faults that differ only in
 /// their nodes and times are *alike*. They count together, but each of them must meet at least one event.
 fn seldom_met_warnings(study: &Study, supplement: &StudySupplement, group: &ClusterGroup) -> Vec<String> {
     let events = group.events.curves.len();
     let first_run = group.runs[0];
+    let run = &study.experiment.runs[first_run];
+    let studies_detection =
+        published_quantities(&supplement.extras.plan, run).any(|quantity| matches!(quantity, Quantity::Detection(_)));
+
     let mut warnings = Vec::new();
     for (fault, exposure) in supplement.exposure[first_run].iter().enumerate() {
+        // In a study of detection, the crashes are what is measured, and need not disturb any event.
+        if studies_detection && matches!(run.action(fault as u32), Some(Action::Crash(_))) {
+            continue;
+        }
+
         let sum = |field: fn(&FaultExposure) -> usize| {
             group
                 .runs
@@ -109,7 +171,7 @@ fn seldom_met_warnings(study: &Study, supplement: &StudySupplement, group: &Clus
             .iter()
             .any(|run| study.metrics[*run].faults.faults[fault].happened)
         {
-            let remedy = match study.experiment.runs[first_run].action(fault as u32) {
+            let remedy = match run.action(fault as u32) {
                 Some(Action::Leave | Action::Crash(Crash { restart: None, .. })) => r#""at""#,
                 Some(Action::Crash(_)) => r#""at", "restart" or "repeat""#,
                 Some(Action::DropNext(_)) => r#""at", "count" or "repeat""#,
@@ -199,26 +261,13 @@ fn run_warnings(study: &Study, run: &Run, metrics: &RunMetrics) -> Vec<String> {
     warnings
 }
 
-/// Warns of a run's measurements that are complete but may mislead: late deliveries, a flood of suspicions, an unlikely
-/// number of losses, an overloaded machine, or problems of the reflector, which injects faults in the network.
+/// Warns of a run's measurements that are complete but may mislead: a flood of suspicions, an unlikely number of
+/// losses, an overloaded machine, or problems of the reflector, which injects faults in the network.
 fn distortion_warnings(study: &Study, supplement: &StudySupplement, run_index: usize) -> Vec<String> {
     let run = &study.experiment.runs[run_index];
     let metrics = &study.metrics[run_index];
-    let timely = &supplement.timely[run_index];
     let name = run_label(study, run);
     let mut warnings = Vec::new();
-
-    if timely.in_time < timely.due {
-        warnings.push(format!(
-            "Run {name}: only {} of {} deliveries were in time; {} came after the wait for their event (limit {}), and \
-             {} never.",
-            count(timely.in_time),
-            count(timely.due),
-            count(timely.late),
-            study.experiment.manifest.plan.events.limit,
-            count(timely.due - timely.in_time - timely.late)
-        ));
-    }
 
     let suspicions_per_node = metrics.detection.false_suspicions as f64 / f64::from(run.key.size.max(1));
     // The time counts from the run's first record to its end.
@@ -245,6 +294,16 @@ fn distortion_warnings(study: &Study, supplement: &StudySupplement, run_index: u
     if let Some(overload) = Overload::detect(&study.experiment, &supplement.extras, run, metrics) {
         warnings.push(format!("Run {name}: {}", overload_warning(overload)));
     }
+
+    let network = NetworkCounts::from_run(&study.experiment, &supplement.extras, run);
+    if let Some(network) = network.filter(|network| network.queue_dropped > 0) {
+        warnings.push(format!(
+            "Run {name}: the nodes dropped {} datagrams, because too many were waiting for the network's latency. The \
+             plan did not ask for this loss. Send less, or use the simulator.",
+            count(network.queue_dropped)
+        ));
+    }
+
     warnings.extend(reflector_warnings(&supplement.extras, run).map(|text| format!("Run {name}: {text}")));
     warnings
 }
@@ -257,7 +316,10 @@ fn overload_warning(overload: Overload) -> String {
     let timers = overload
         .timer_late_ms
         .map(|ms| format!("the timers of delays were {} ms late", significant(ms)));
-    let causes: Vec<String> = reads.into_iter().chain(timers).collect();
+    let network = overload
+        .network_late_ms
+        .map(|ms| format!("the timers of the network's latency were {} ms late", significant(ms)));
+    let causes: Vec<String> = [reads, timers, network].into_iter().flatten().collect();
 
     let slow_program = if overload.read_ms.is_some() {
         ", or the program is slow"

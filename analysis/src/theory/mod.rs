@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use event_log::plan::network::{Latency, Lognormal, Uniform};
 use event_log::plan::{Action, Network, Nodes, Plan, Setting};
-use event_log::protocol::{Config, Strategy};
+use event_log::protocol::{Config, Fanout, Strategy};
 use netem::spec::{Delay, Direction, Distribution, Span};
 
 use phases::{How, Model, Probes};
@@ -31,6 +31,12 @@ pub fn model(plan: &Plan, setting: &Setting) -> Result<Model, String> {
         return Err(format!(
             "No prediction is drawn: {removed} was removed (see docs/compatibility.md)."
         ));
+    }
+
+    if plan.protocol.fanout.is_some_and(|law| law.0 == Fanout::Fixed(0)) {
+        return Err(
+            "No prediction is drawn: the model is of gossip in rounds, and with fanout = 0 there are none.".to_owned(),
+        );
     }
 
     let config: Config = plan.protocol.config()?;
@@ -158,8 +164,6 @@ fn apply_network(model: &mut Model, network: &Network) -> Result<(), String> {
 
 #[cfg(test)]
 mod tests {
-    use event_log::protocol::Fanout;
-
     use super::*;
 
     #[test]
@@ -209,6 +213,15 @@ mod tests {
         let text = format!("name = \"t\"\n[cluster]\nsizes = [2]\n[protocol]\n{protocol}");
         let plan = Plan::parse("t", &text).expect("a plan");
         model(&plan, &plan.settings[0])
+    }
+
+    #[test]
+    fn a_protocol_without_rounds_has_no_model() {
+        let mut plan = Plan::parse("t", "name = \"t\"\ncluster.sizes = [2]").expect("a plan");
+        plan.protocol.fanout = Some(event_log::protocol::FanoutLaw(Fanout::Fixed(0)));
+
+        let reason = model(&plan, &plan.settings[0]).expect_err("no rounds");
+        assert!(reason.contains("with fanout = 0 there are none"), "{reason}");
     }
 
     #[test]
