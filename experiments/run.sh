@@ -246,6 +246,11 @@ if [ "$backend" != sim ] && [ -z "$is_foreign" ] && [ "$code" -eq 0 ]; then
         "$bin/gossip-sim" times "$result" --clusters 40 >&2 || say 'run.sh: the report has no simulated band'
     fi
 fi
+# The default plan's report also shows sizes that no machine can run. The real nodes have stopped by now, so this
+# simulation cannot disturb them.
+if [ -z "$is_foreign" ] && [ "$code" -eq 0 ] && cmp -s -- "$plan" "$here/plans/overview.toml"; then
+    "$bin/gossip-sim" fanouts "$result" >&2 || say 'run.sh: the report has no simulated fan-outs'
+fi
 if ! "$bin/gossip-analysis" "$result" ${analysis_options[@]+"${analysis_options[@]}"}; then
     [ "$code" -ne 0 ] || code=1
     say "run.sh: the analysis failed; the records are in $result"

@@ -3,6 +3,7 @@
 //! `answer.sh` recomputes the numbers in `FINDINGS.md` with the commands that `answer.csv` lists. Here, a `cat` of a
 //! prepared file stands in for those computations. The last argument of `run_command` is the expected exit code.
 
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::Command;
 
@@ -107,4 +108,29 @@ fn built_programs_take_a_plan_to_its_report_and_a_missing_one_starts_nothing() {
     // The analysis belongs to another package, so Cargo builds it only for the whole workspace.
     run(Path::new(PROGRAM).parent().unwrap(), 0);
     assert_contains(&workdir.read("results/latest/report.html"), "<svg");
+}
+
+#[test]
+fn only_the_default_plan_gets_simulated_fanouts_and_only_after_its_run() {
+    // Each stand-in for a program notes its command. That of the master also leaves a result.
+    let stand_in = r#"#!/bin/sh
+[ "$1" != run ] || { mkdir results/$$ && echo '{}' >results/$$/records.jsonl && ln -sfn $$ results/latest; }
+case $0 in *analysis) echo report ;; *) echo "$1" ;; esac >>commands
+"#;
+    let workdir = Workdir::with_plan("");
+    for name in ["gossip-master", "gossip-sim", "gossip-analysis", "hearsay-node"] {
+        workdir.write(name, stand_in);
+        std::fs::set_permissions(workdir.path(name), std::fs::Permissions::from_mode(0o755)).unwrap();
+    }
+
+    let commands = |plan: &[&str]| {
+        workdir.write("commands", "");
+        let mut script = Command::new(Path::new(EXPERIMENTS_DIR).join("run.sh"));
+        script.args(plan).args(["--out", "results", "--bin", "."]);
+        run_command(script.current_dir(workdir.path("")), 0);
+        workdir.read("commands")
+    };
+
+    assert_eq!(commands(&[]), "run\ntimes\nfanouts\nreport\n");
+    assert_eq!(commands(&["quick"]), "run\ntimes\nreport\n");
 }
