@@ -7,10 +7,12 @@
 //! several values. [`schedule`] and [`origins`] draw from the seed which nodes suffer a fault and which nodes start
 //! events. [`ExtendedPlan`] adds the keys that [`Plan`] has no field for. `outages` tracks the periods in which faults
 //! make a node unreachable, and `topology` has the graph of neighbours for nodes that run a Maelstrom program.
+//! `graph` reads the files of graphs for topologies and networks.
 
 #[macro_use]
 mod check;
 mod extended;
+mod graph;
 pub mod network;
 pub mod origins;
 mod outage_kind;
@@ -34,7 +36,7 @@ pub use network::Network;
 #[doc(hidden)]
 pub use outage_kind::OutageKind;
 pub use parse::PlanError;
-pub use topology::{EdgeFile, Topology};
+pub use topology::{EdgeFile, EdgeProperties, RandomGraph, Topology};
 pub use traffic::{Partners, Requests, Traffic};
 
 use crate::protocol::Protocol;

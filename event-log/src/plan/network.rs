@@ -3,16 +3,19 @@
 //! network.
 //!
 //! The submodules read files of measured latencies. `source` detects a file's layout, which is a `list` of times, a
-//! `matrix` or `pairs` of sites. `labels` completes the site names of a matrix, `scale` turns cells into one-way times,
-//! and `sites` builds a complete matrix. `options` has the keys beside `file`, and `rows` serialises a matrix.
+//! `matrix`, `pairs` of sites, nested `json`, or a graph whose shortest `paths` give the times. `labels` completes the
+//! site names of a matrix, `scale` turns cells into one-way times, and `sites` builds a complete matrix. `options` has
+//! the keys beside `file`, and `rows` serialises a matrix.
 //!
 //! A `Setting` of the plan is a named set of faults, and may have a network of its own.
 
+mod json;
 mod labels;
 mod list;
 mod matrix;
 mod options;
 mod pairs;
+mod paths;
 mod rows;
 mod scale;
 mod sites;
@@ -28,8 +31,13 @@ use serde::de::{Error, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 
 use self::options::FileOptions;
+pub(super) use self::options::NameOrNumber;
+pub(super) use self::pairs::{DESTINATION_WORDS, SOURCE_WORDS, has_word};
+pub(super) use self::scale::{TimeScale, TimeUnit, is_gap, is_numeric, split_unit, whole_number};
+pub(super) use self::sites::median;
 #[doc(hidden)]
 pub use self::source::describe_files;
+pub(super) use self::source::{Diagnostic, format_diagnostic};
 use super::{Plan, Setting};
 
 /// The maximum number of quantiles that are kept from a file of measurements. A longer list is reduced to this many.
@@ -81,10 +89,10 @@ pub enum Latency {
     Lognormal(Lognormal),
     /// Quantiles at equal distances from the least to the greatest time, with linear interpolation.
     Table(Vec<Span>),
-    /// A file beside the plan, with a list of measured times, a matrix, or pairs of sites. When the plan is loaded,
-    /// this variant is replaced by `Table` or `Regions`, so that the result contains everything that is needed to
-    /// repeat the run. The keys `unit`, `round_trip`, `within`, `column`, `sites` and `gaps` may be given beside
-    /// `file`.
+    /// A file beside the plan, with a list of measured times, times between sites, or a graph. When the plan is
+    /// loaded, this variant is replaced by `Table` or `Regions`, so that the result contains everything that is needed
+    /// to repeat the run. The keys `unit`, `round_trip`, `within`, `column`, `sites`, `gaps` and `graph` may be given
+    /// beside `file`.
     File(String),
     /// The latency depends on the regions of the two nodes. Nodes are assigned to the regions in turn: n001 is in the
     /// first region, n002 in the second, and so on.
@@ -132,7 +140,7 @@ pub struct Regions {
 
 /// The keys of a [`Latency`] that is written as a table. The first six are the distributions, of which exactly one must
 /// be given. The others are options of `file`.
-const LATENCY_KEYS: [&str; 12] = [
+const LATENCY_KEYS: [&str; 13] = [
     "constant",
     "uniform",
     "lognormal",
@@ -145,6 +153,7 @@ const LATENCY_KEYS: [&str; 12] = [
     "column",
     "sites",
     "gaps",
+    "graph",
 ];
 
 /// Deserialises a latency that is written as a table, such as `{ file = "times.csv", unit = "ms" }`.
@@ -165,6 +174,7 @@ fn deserialize_latency_table<'de, M: MapAccess<'de>>(mut map: M) -> Result<Laten
             "column" => options.column = Some(map.next_value()?),
             "sites" => options.sites = Some(map.next_value()?),
             "gaps" => options.gaps = Some(map.next_value()?),
+            "graph" => options.graph = map.next_value()?,
             other => return Err(Error::unknown_variant(other, &LATENCY_KEYS)),
         }
     }

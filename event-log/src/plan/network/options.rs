@@ -25,12 +25,15 @@ pub(super) struct FileOptions {
     pub(super) sites: Option<SiteSelection>,
     /// The treatment of pairs of sites without a time. `None` makes such a pair an error.
     pub(super) gaps: Option<GapPolicy>,
+    /// True if the rows of a table are the edges of a graph, instead of measurements between two sites.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) graph: bool,
 }
 
 /// A reference to a column or a site, by number or by name.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(untagged, expecting = "expected a name in quotes, or a whole number")]
-pub(super) enum NameOrNumber {
+pub(in crate::plan) enum NameOrNumber {
     Number(usize),
     Text(String),
 }

@@ -17,9 +17,9 @@ use crate::sheet::{Notation, Row, Sheet};
 const PIECE_BYTES: usize = 1 << 18;
 
 /// Words that identify the column of the source site.
-const SOURCE_WORDS: [&str; 7] = ["src", "source", "from", "origin", "sender", "client", "sending"];
+pub(in crate::plan) const SOURCE_WORDS: [&str; 7] = ["src", "source", "from", "origin", "sender", "client", "sending"];
 /// Words that identify the column of the destination site.
-const DESTINATION_WORDS: [&str; 8] = [
+pub(in crate::plan) const DESTINATION_WORDS: [&str; 8] = [
     "dst",
     "dest",
     "destination",
@@ -82,7 +82,7 @@ fn split_camel_case(name: &str) -> String {
 }
 
 /// Returns true if a column name contains one of `words` as a whole word, ignoring case.
-fn has_word(name: &str, words: &[&str]) -> bool {
+pub(in crate::plan) fn has_word(name: &str, words: &[&str]) -> bool {
     split_camel_case(name)
         .to_lowercase()
         .split(|letter: char| !letter.is_alphanumeric())

@@ -15,7 +15,7 @@ const BLANK_CELLS: [&str; 9] = ["", "-", "--", "–", "—", "x", "n/a", "na", "
 /// The unit of the numbers in a file that carry no unit themselves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(super) enum TimeUnit {
+pub(in crate::plan) enum TimeUnit {
     Ns,
     #[serde(alias = "µs", alias = "μs")]
     Us,
@@ -61,10 +61,10 @@ impl TimeUnit {
 
 /// The meaning of the numbers in a file, as far as the plan or the file states it.
 #[derive(Debug, Clone, Copy, PartialEq, Default, Serialize, Deserialize)]
-pub(super) struct TimeScale {
-    pub(super) unit: Option<TimeUnit>,
+pub(in crate::plan) struct TimeScale {
+    pub(in crate::plan) unit: Option<TimeUnit>,
     /// True if the times are round trips, which are halved.
-    pub(super) round_trip: Option<bool>,
+    pub(in crate::plan) round_trip: Option<bool>,
 }
 
 impl TimeScale {
@@ -82,7 +82,7 @@ impl TimeScale {
 
     /// Adds the unit and the kind of time (round trip or one-way) that a heading states. Fails if the heading
     /// contradicts the plan or an earlier heading.
-    pub(super) fn with_heading(mut self, heading: &str) -> Result<Self, String> {
+    pub(in crate::plan) fn with_heading(mut self, heading: &str) -> Result<Self, String> {
         if let Some(unit) = TimeUnit::in_heading(heading) {
             if self.unit.is_some_and(|stated| stated != unit) {
                 return Err(format!(
@@ -113,7 +113,7 @@ impl TimeScale {
 
     /// Parses a time such as `34`, `0,85 ms` or `1s 500ms`, and returns it as a one-way time. A round trip is halved.
     /// `notation` says which decimal mark the file uses.
-    pub(super) fn parse_one_way(self, text: &str, notation: Notation) -> Result<Span, String> {
+    pub(in crate::plan) fn parse_one_way(self, text: &str, notation: Notation) -> Result<Span, String> {
         let (number, suffix) = split_unit(text);
         let unit = if suffix.is_empty() {
             self.unit
@@ -137,13 +137,13 @@ impl TimeScale {
 }
 
 /// Splits a time into its number and the letters at its end.
-pub(super) fn split_unit(text: &str) -> (&str, &str) {
+pub(in crate::plan) fn split_unit(text: &str) -> (&str, &str) {
     let number = text.trim_end_matches(char::is_alphabetic);
     (number.trim_end(), &text[number.len()..])
 }
 
 /// Returns true if a cell is a number, with or without a unit.
-pub(super) fn is_numeric(cell: &str) -> bool {
+pub(in crate::plan) fn is_numeric(cell: &str) -> bool {
     let (number, suffix) = split_unit(cell);
     let has_comma_separator = false;
     let is_number = Notation::of([number], has_comma_separator)
@@ -159,7 +159,7 @@ pub(super) fn is_blank(cell: &str) -> bool {
 
 /// Returns true if a table cell has no measurement: it is blank, or holds a marker that programs write for a missing
 /// value, such as `null` or `-1`.
-pub(super) fn is_gap(cell: &str) -> bool {
+pub(in crate::plan) fn is_gap(cell: &str) -> bool {
     is_blank(cell)
         || ["null", "none", "<na>"]
             .iter()
@@ -168,7 +168,7 @@ pub(super) fn is_gap(cell: &str) -> bool {
 }
 
 /// Returns the value of a cell that holds a whole number, also in NumPy's notation such as `7.000e+00`.
-pub(super) fn whole_number(cell: &str) -> Option<u64> {
+pub(in crate::plan) fn whole_number(cell: &str) -> Option<u64> {
     cell.parse::<f64>()
         .ok()
         .filter(|number| number.fract() == 0.0 && (0.0..1e15).contains(number))

@@ -1,8 +1,8 @@
 //! Collects the measured times between sites, and builds a complete latency matrix from them for the simulated network
 //! of a plan.
 //!
-//! The readers `matrix` and `pairs` supply the measurements. The plan's key `sites` selects sites, and its key
-//! `gaps` says what to do if two sites have no time between them. An error or a warning is a [`Diagnostic`]: an
+//! The readers `matrix`, `pairs`, `json` and `paths` supply the measurements. The plan's key `sites` selects sites, and
+//! its key `gaps` says what to do if two sites have no time between them. An error or a warning is a [`Diagnostic`]: an
 //! optional line number, and a message.
 
 use std::collections::BTreeMap;
@@ -17,7 +17,8 @@ use crate::sheet::Notation;
 
 /// The advice in messages about missing times.
 pub(super) const GAPS_ADVICE: &str = "say what to do with missing times beside the file's name: gaps = \"detour\" \
-    (the shortest time through another site), \"median\", a one-way time such as \"80ms\", or \"drop\" (removes sites)";
+    (the shortest time through another site), \"median\", a one-way time such as \"80ms\", or \"drop\" (removes sites). \
+    If the rows are the edges of a graph, add graph = true instead";
 
 /// The value that marks a missing time in a matrix of nanoseconds. It is small enough that the sum of two entries
 /// cannot overflow.
@@ -30,7 +31,7 @@ pub(super) fn too_many_sites() -> Diagnostic {
 }
 
 /// Returns the median of sorted times. The slice must not be empty.
-pub(super) fn median(sorted: &[Span]) -> Span {
+pub(in crate::plan) fn median(sorted: &[Span]) -> Span {
     let middle = (sorted[(sorted.len() - 1) / 2].get() + sorted[sorted.len() / 2].get()) / 2;
     Span::new(middle).expect("between two spans")
 }
@@ -129,12 +130,27 @@ impl<'a> SiteMeasurements<'a> {
         Ok(())
     }
 
+    /// Replaces the sites and their times, for a reader that selects the sites itself. `nanoseconds[from][to]` is a
+    /// one-way time, which may be zero.
+    pub(super) fn replace_with_matrix(&mut self, names: Vec<String>, nanoseconds: &[Vec<Option<u64>>]) {
+        let times = index_pairs(names.len()).filter_map(|(from, to)| {
+            let time = nanoseconds[from][to]?.min(MISSING_NS - 1);
+            Some((from as u16, to as u16, time))
+        });
+        self.times = times.collect();
+        self.names = names;
+    }
+
+    /// Checks that the file has all selected sites, and builds the latency matrix.
+    pub(super) fn finish(self, scale: TimeScale) -> Result<ParsedLatencies, Diagnostic> {
+        self.check_selection()?;
+        self.build(scale)
+    }
+
     /// Builds the latency matrix. A pair of sites with several times gets their median, and a pair with none gets the
     /// time of the opposite direction. The default time within a site is 1 ms, or the shortest time measured at the
     /// selected sites if that is less.
-    pub(super) fn finish(mut self, scale: TimeScale) -> Result<ParsedLatencies, Diagnostic> {
-        self.check_selection()?;
-
+    pub(super) fn build(mut self, scale: TimeScale) -> Result<ParsedLatencies, Diagnostic> {
         // `options.within` is the plan's time within a site. If the plan gives it, the file may have no times.
         let shortest = self.times.iter().map(|&(_, _, nanos)| nanos).min();
         let shortest = shortest

@@ -1,5 +1,5 @@
 //! Reads a file of measured latencies that a plan names for its simulated network. The module detects the file's layout
-//! (a list, a matrix or pairs of sites), calls the matching reader, and summarises what was read.
+//! (a list, a matrix, pairs of sites, nested JSON or a graph), calls the matching reader, and summarises what was read.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -8,15 +8,16 @@ use std::path::Path;
 use super::options::{FileOptions, NameOrNumber};
 use super::scale::{is_gap, is_numeric};
 use super::sites::too_many_sites;
-use super::{Latency, REGIONS_MAX, list, matrix, pairs};
+use super::{Latency, REGIONS_MAX, json, list, matrix, pairs, paths};
 use crate::plan::ExtendedPlan;
+use crate::plan::graph::GraphFormat;
 use crate::sheet;
 
 /// The number of columns that a matrix may have in addition to those of its sites, for names, summaries and remarks.
 const EXTRA_COLUMNS_MAX: usize = 16;
 
 /// An error or a warning about a file: its line number, if it has one, and the message.
-pub(super) type Diagnostic = (Option<usize>, String);
+pub(in crate::plan) type Diagnostic = (Option<usize>, String);
 
 /// The outcome of reading a file.
 pub(super) struct ParsedLatencies {
@@ -40,7 +41,7 @@ pub(super) fn read(folder: &Path, spec: &str) -> Result<ParsedLatencies, String>
 }
 
 /// Formats a message with its location, as `path:line: message`.
-fn format_diagnostic(path: &Path, (line, message): &Diagnostic) -> String {
+pub(in crate::plan) fn format_diagnostic(path: &Path, (line, message): &Diagnostic) -> String {
     format!(
         "{}{}: {message}",
         path.display(),
@@ -88,6 +89,28 @@ pub fn describe_files(path: &Path) -> Vec<String> {
 
 /// Detects the layout of a file's text, and passes the text to the matching reader.
 fn parse_by_layout(text: &str, options: &FileOptions) -> Result<ParsedLatencies, Diagnostic> {
+    if json::is_json(text) {
+        return json::read(text, options);
+    }
+
+    let format = GraphFormat::detect(text);
+    if format != GraphFormat::EdgeList || options.graph {
+        return paths::read(text, format, options);
+    }
+
+    // A list of edges looks like a table of pairs, unless it has the attributes in braces that NetworkX writes.
+    let has_braces = || {
+        text.lines()
+            .any(|line| line.contains('{') && line.trim_end().ends_with('}'))
+    };
+    match parse_table(text, options) {
+        Err(_) if has_braces() => paths::read(text, format, options),
+        parsed => parsed,
+    }
+}
+
+/// Reads a list of times, a matrix, or pairs of sites.
+fn parse_table(text: &str, options: &FileOptions) -> Result<ParsedLatencies, Diagnostic> {
     let lines = (1..).zip(text.lines()).map(|(number, line)| {
         let without_comment = line.split('#').next().unwrap_or_default();
         let content = without_comment
