@@ -9,7 +9,7 @@
 //! Among the other modules, `sweep` resumes and merges the parts of an experiment, and `trace` hashes the records of a
 //! log. `token` lets the master and a node prove that they belong to the same run, `lines` reads the connection between
 //! them, and `sheet` reads and writes the text formats of spreadsheets. `circumstances` gathers the machine, the build
-//! and the time for the manifest.
+//! and the time for the manifest, and `program` has the lines that the laboratory exchanges with a user's program.
 
 #![forbid(unsafe_code)]
 
@@ -24,6 +24,9 @@ pub mod folder;
 pub mod lines;
 pub mod manifest;
 pub mod plan;
+#[doc(hidden)]
+#[allow(missing_docs, reason = "only sibling crates use it")]
+pub mod program;
 pub mod read;
 pub mod record;
 #[doc(hidden)]

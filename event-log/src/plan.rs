@@ -28,6 +28,8 @@ use netem::spec::{Delay, DropNext, Loss, Sleep, Span};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
+#[doc(hidden)]
+pub use extended::NodeNetwork;
 pub use extended::{
     ExtendedPlan, Extensions, FaultExtensions, FaultOptions, Formula, Judge, Measure, Part, Place, PublishedResult,
     Repeat, Run, SettingExtensions, SweepPoint,
@@ -64,7 +66,7 @@ pub struct Plan {
     pub seed: u64,
     /// The cluster.
     pub cluster: Cluster,
-    /// The network between the nodes. Only the simulator can choose it.
+    /// The network between the nodes. Real nodes emulate it on top of their real network.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub network: Option<Network>,
     /// Configuration of the protocol.

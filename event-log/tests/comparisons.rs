@@ -224,19 +224,22 @@ fn what_makes_no_sense_is_refused_with_its_line() {
         ("events = { origin = \"n005\" }", "origin: \"n005\" is not a node"),
         ("traffic = { rate = -1 }", "not a number of requests"),
         ("traffic = { rate = 1, request_bytes = 5000 }", "to fit into a datagram"),
-        ("sweep = { fanout = [1], loss = [0] }", "exactly one key"),
+        (
+            "sweep = { fanout = [1], loss = [0], delay = [\"0s\"] }",
+            "one or two keys",
+        ),
         (
             "sweep = { fanout = [1] }\nsetting = [{ name = \"a\", protocol = { fanout = 3 } }]",
             "a fanout of its own",
         ),
         ("sweep = { fanout = [] }", "has 0 values"),
         ("sweep = { fanout = [1, 1] }", "appears twice"),
-        ("sweep = { fanout = [0] }", "fanout"),
-        ("sweep = { fan = [1] }", "expected loss, delay or a key of [protocol]"),
+        ("sweep = { fanout = [65] }", "fanout"),
+        ("sweep = { fan = [1] }", "expected a key of [protocol]"),
         ("sweep = { loss = [10] }", "not a probability"),
         ("sweep = { delay = [10] }", "a time in quotes"),
         ("sweep = { members_max = [5] }", "less than the 10 nodes"),
-        ("setting = [{ name = \"a\", protocol = { fanout = 0 } }]", "fanout"),
+        ("setting = [{ name = \"a\", protocol = { fanout = 65 } }]", "fanout"),
         (
             "setting = [{ name = \"a\", protocol = {}, program = [\"a\"] }]",
             "this setting runs a program",
@@ -277,9 +280,11 @@ fn a_file_of_edges_must_connect_each_cluster_and_backends_refuse_what_they_canno
     let stored = serde_json::to_string(&plan.extensions).unwrap();
     assert_eq!(serde_json::from_str::<Extensions>(&stored).unwrap(), plan.extensions);
 
-    for (backend, part) in [(Backend::Sim, "virtual time"), (Backend::Docker, "image = ")] {
-        let error = plan.check_backend(&path, backend).unwrap_err().to_string();
-        assert!(error.contains("p.toml:8: program") && error.contains(part), "{error}");
-    }
+    let error = plan.check_backend(&path, Backend::Docker).unwrap_err().to_string();
+    assert!(
+        error.contains("p.toml:8: program") && error.contains("image = "),
+        "{error}"
+    );
+    plan.check_backend(&path, Backend::Sim).unwrap();
     plan.check_backend(&path, Backend::Netns).unwrap();
 }

@@ -569,16 +569,6 @@ fn what_a_backend_cannot_do_is_refused_before_it_starts() {
             "the nodes of local join",
         ),
         (
-            "name = \"x\"\n[cluster]\nsizes = [8]\n[network]\nloss = 0.1\n",
-            4,
-            "only the simulator can choose it",
-        ),
-        (
-            "name = \"x\"\n[cluster]\nsizes = [8]\n[[setting]]\nname = \"a\"\nnetwork = { latency = \"9ms\" }\n",
-            6,
-            "only the simulator can choose it",
-        ),
-        (
             "name = \"x\"\n[cluster]\nsizes = [8]\n[[setting]]\nname = \"a\"\n[[setting.fault]]\nnodes = { random = 1 }\n\
              crash = { restart = \"5s\", snapshot = true }\n",
             8,

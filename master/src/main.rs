@@ -28,7 +28,7 @@ enum MasterCommand {
     Run(Box<RunArguments>),
     /// Removes what a killed master left behind: processes, namespaces, containers, networks.
     Clean(InstanceArguments),
-    /// Checks a plan and prints how many runs it has.
+    /// Checks a plan, and prints its runs and the backends that can run it.
     Check {
         /// The plan's file.
         plan: PathBuf,
@@ -217,7 +217,7 @@ fn check_plan(path: &std::path::Path) -> Result<(), LaunchError> {
         plan.events().count
     );
     for key in runs.iter().filter(|run| run.repetition == 0).map(|run| &run.key) {
-        let faults = plan.describe_faults(&key.setting);
+        let faults = plan.describe_conditions(&key.setting);
         let faults = if faults.is_empty() {
             String::new()
         } else {
@@ -228,10 +228,32 @@ fn check_plan(path: &std::path::Path) -> Result<(), LaunchError> {
     if repeat > 1 {
         text += &format!("  each with {repeat} clusters\n");
     }
+    text += &describe_backends(&plan);
 
     // The error is ignored, because a closed pipe does not make the plan invalid.
     let _ = std::io::stdout().write_all(text.as_bytes());
     Ok(())
+}
+
+/// Returns a line for each backend, which says whether it can run the plan, or why it cannot.
+fn describe_backends(plan: &ExtendedPlan) -> String {
+    let mut text = "backends:\n".to_owned();
+    for backend in [
+        BackendKind::Docker,
+        BackendKind::Netns,
+        BackendKind::Local,
+        BackendKind::Sim,
+    ] {
+        let verdict = match plan.obstacle_on(backend) {
+            Some(reason) => format!("no: {reason}"),
+            None if backend == BackendKind::Sim && plan.has_programs() => {
+                "yes, if each program is clocked (docs/lab/virtual-time.md)".to_owned()
+            }
+            None => "yes".to_owned(),
+        };
+        text += &format!("  {:<8}{verdict}\n", backend.to_string());
+    }
+    text
 }
 
 /// Raises the limit on open files as far as possible, because the master has a connection to each node.

@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use super::extended::Outage;
 use super::{Impairment, Order, Report};
 use crate::Version;
-use crate::plan::{Topology, Traffic};
+use crate::plan::{NodeNetwork, Topology, Traffic};
 use crate::record::Record;
 use crate::token::{Challenge, Proof};
 
@@ -76,7 +76,7 @@ pub enum NodeOrder {
     /// Asks for the number of membership updates that the node still spreads.
     Backlog,
 
-    // The remaining orders are of schema 1.5.
+    // These orders are of schema 1.5.
     /// Starts the fault that has the index `fault` within its setting (a named set of faults in the plan).
     StartFault {
         fault: u32,
@@ -94,6 +94,16 @@ pub enum NodeOrder {
     Init {
         nodes: Vec<SocketAddr>,
         topology: Topology,
+        /// True if the run has a bandwidth limit that cannot see the size which a message declares.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        refuses_declared_sizes: bool,
+    },
+
+    // This order is of schema 1.6.
+    /// Makes the node emulate a network until it exits. `nodes` has the addresses of all nodes, by index.
+    EmulateNetwork {
+        nodes: Vec<SocketAddr>,
+        network: NodeNetwork,
     },
 }
 
@@ -136,6 +146,10 @@ impl NodeOrder {
             | Self::HoldClock { .. }
             | Self::Stop => true,
             Self::LoseInBursts { .. } | Self::Backlog => is_extended,
+            Self::StartFault { model, .. } if matches!(model.effect, Effect::Pause | Effect::ExponentialDelay(..)) => {
+                is_extended && schema_minor >= 6
+            }
+            Self::EmulateNetwork { .. } => is_extended && schema_minor >= 6,
             Self::StartFault { .. } | Self::StartTraffic { .. } | Self::Init { .. } => is_extended && schema_minor >= 5,
         }
     }
@@ -299,7 +313,11 @@ mod tests {
 
     #[test]
     fn an_order_of_schema_1_5_needs_both_the_flag_and_the_version() {
-        let order = NodeOrder::Init { nodes: Vec::new(), topology: Topology::Total };
+        let order = NodeOrder::Init {
+            nodes: Vec::new(),
+            topology: Topology::Total,
+            refuses_declared_sizes: false,
+        };
 
         assert!(order.is_understood_by(true, 5));
         assert!(!order.is_understood_by(true, 4));

@@ -12,14 +12,15 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use event_log::control::LINE_MAX;
 use event_log::control::complete::NodeOrder;
-use event_log::plan::{Start, node_name, schedule};
+use event_log::plan::{Place, RunKey, Start, node_index, node_name, schedule};
 use event_log::record::RecordBody;
 use tokio::time::Instant;
 
 use super::conductor::{Conductor, ExperimentError, owned_names};
 use super::convergence;
-use crate::backend::{Backend, NodeSpec};
+use crate::backend::{Backend, BackendError, NodeSpec};
 use crate::fleet::State;
 use event_log::clock;
 
@@ -189,6 +190,27 @@ impl<B: Backend> Conductor<B> {
         }
     }
 
+    /// Orders a node that has just connected to emulate the plan's network, if the plan describes one.
+    pub(super) fn order_network(&self, name: &str) -> Result<(), BackendError> {
+        let key = RunKey {
+            size: self.fleet.len() as u32,
+            setting: self.setting.clone(),
+        };
+        let network = node_index(name).and_then(|node| self.extended_plan().node_network(self.seed, &key, node));
+        let Some(network) = network else { return Ok(()) };
+
+        let order = NodeOrder::EmulateNetwork { nodes: self.fleet.addresses(), network };
+        if serde_json::to_vec(&order).expect("an order is plain data").len() >= LINE_MAX {
+            return Err(BackendError::new(
+                format!("send {name} its network"),
+                format!("its latencies take more than {LINE_MAX} bytes: use fewer regions or shorter tables"),
+            ));
+        }
+
+        // If the connection has ended already, the order is repeated on the next one.
+        self.send_order_checked(name, order).map(drop)
+    }
+
     /// Sends the list of nodes and the topology to the new nodes of a program. Does nothing until all of them have
     /// connected, so that none of the program's first messages is lost.
     fn initialise_programs(&mut self) {
@@ -200,8 +222,21 @@ impl<B: Backend> Conductor<B> {
             return;
         }
 
-        let topology = self.extended_plan().topology(&self.setting).clone();
-        let init = NodeOrder::Init { nodes: self.fleet.addresses(), topology };
+        let plan = self.extended_plan();
+        let fault_count = plan
+            .as_released()
+            .setting(&self.setting)
+            .map_or(0, |setting| setting.faults.len());
+        // The reflector sees only the real length of a datagram.
+        let is_bandwidth_in_network = |fault| {
+            plan.bandwidth(&self.setting, fault).is_some() && plan.place(&self.setting, fault) == Place::Network
+        };
+
+        let init = NodeOrder::Init {
+            nodes: self.fleet.addresses(),
+            topology: plan.topology(&self.setting).without_edge_properties(),
+            refuses_declared_sizes: (0..fault_count as u32).any(is_bandwidth_in_network),
+        };
         for node in self.fleet.iter_mut().filter(|node| node.state == State::Starting) {
             if node.link.as_ref().is_some_and(|link| link.send_order(init.clone())) {
                 node.state = State::Joining;

@@ -360,13 +360,16 @@ impl<B: Backend> Conductor<B> {
             return Ok(link.send_order(order));
         }
 
+        const CURRENT_NODE: &str = "use the hearsay-node of this version";
         let (what, remedy) = match order {
             NodeOrder::LoseInBursts { .. } => (
                 "a loss in bursts",
                 "let the network lose the datagrams, with place = \"network\"",
             ),
+            NodeOrder::StartFault { model, .. } if model.effect == netem::Effect::Pause => ("a pause", CURRENT_NODE),
+            NodeOrder::EmulateNetwork { .. } => ("the emulation of a network", CURRENT_NODE),
             NodeOrder::StartFault { .. } => ("this fault", "let the network carry it out, with place = \"network\""),
-            _ => ("application traffic", "use the hearsay-node of this version"),
+            _ => ("application traffic", CURRENT_NODE),
         };
         Err(BackendError::new(
             format!("order {what} at {name}"),
@@ -521,6 +524,8 @@ impl<B: Backend> Conductor<B> {
         node.link = Some(link);
         node.lost_since = None;
         let addr = node.addr;
+        // The order precedes the order to join. It is repeated on each connection, since an earlier one may be lost.
+        self.order_network(name)?;
 
         // The same process has reconnected, and may have missed the order to send its records.
         if previous_life == Some(life) {

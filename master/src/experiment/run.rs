@@ -35,10 +35,6 @@ const DEATH_TIMEOUT_MIN: Duration = Duration::from_secs(60);
 /// The maximum number of missing nodes that [`RecordBody::EventCompleted`] names.
 const MISSING_NAMES_MAX: usize = 32;
 
-/// The upper limit of the random wait before an event if the nodes run a program, whose timers the master does not
-/// know. The wait covers timers with a period up to this length.
-const PROGRAM_ROUND_MAX: Duration = Duration::from_secs(1);
-
 /// An event that a node was ordered to start.
 struct StartedEvent {
     index: u32,
@@ -55,7 +51,7 @@ impl<B: Backend> Conductor<B> {
         self.all_strikes = self.pending_strikes.clone();
         self.knowledge.next_run();
         self.run = Some(run.clone());
-        let faults = self.extended_plan().describe_faults(&key.setting);
+        let faults = self.extended_plan().describe_conditions(&key.setting);
         self.store.tell(RecordBody::RunStarted { key: key.clone(), faults })?;
 
         // This collection is the baseline of the run's counters, because earlier traffic belongs to no event.
@@ -84,17 +80,9 @@ impl<B: Backend> Conductor<B> {
         self.end_run().await
     }
 
-    /// Waits for a random fraction of a gossip round. Without this wait, a `quiet` time of a whole number of rounds
-    /// would start all events at the same phase of the nodes' timers.
+    /// Waits for a random fraction of a gossip round, so that the events meet all phases of the nodes' timers.
     async fn wait_random_phase(&mut self, key: &RunKey, index: u32) -> Result<(), ExperimentError> {
-        let round = match self.program() {
-            Some(_) => PROGRAM_ROUND_MAX.min(self.plan().events.quiet.get()),
-            None => self
-                .extended_plan()
-                .protocol(&key.setting)
-                .config()
-                .map_or(Duration::ZERO, |config| config.gossip_interval),
-        };
+        let round = self.extended_plan().phase_span(&key.setting);
         self.wait_until(Instant::now() + origins::phase(self.seed, key, index, round))
             .await
     }
@@ -176,7 +164,7 @@ impl<B: Backend> Conductor<B> {
             return Ok(None);
         };
 
-        let payload_bytes = self.plan().events.payload_bytes;
+        let payload_bytes = self.extended_plan().payload_bytes(&key.setting);
         if !self.send_order(&origin, NodeOrder::StartEvent { index, payload_bytes }) {
             let text = format!("event {index} was not started: {origin} lost its connection just now");
             self.warn(text)?;

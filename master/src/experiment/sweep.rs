@@ -69,15 +69,16 @@ impl Sweep {
 /// Returns true if `run` can reuse the cluster of the run `previous`.
 ///
 /// A setting with a Maelstrom program never shares a cluster, because a program is sent the list of nodes only once.
-/// Neither does a setting with application traffic, because that traffic lasts until the node exits.
+/// Neither does a setting with application traffic, because that traffic lasts until the node exits, nor one
+/// with an emulated network, under which the nodes must already have joined.
 fn shares_cluster(plan: &ExtendedPlan, previous: &Run, run: &Run) -> bool {
     let settings = [&previous.key.setting, &run.key.setting];
     previous.index + 1 == run.index
         && previous.repetition == run.repetition
         && plan.protocol(settings[0]) == plan.protocol(settings[1])
-        && settings
-            .iter()
-            .all(|setting| plan.program(setting).is_none() && plan.traffic(setting).is_none())
+        && settings.iter().all(|setting| {
+            plan.program(setting).is_none() && plan.traffic(setting).is_none() && !plan.has_network(setting)
+        })
 }
 
 /// The speed of the experiment so far, from which the remaining time is estimated.

@@ -108,7 +108,7 @@ fn a_program_that_takes_one_buffered_line_for_each_select_is_not_declared_hung()
 }
 
 #[test]
-fn check_counts_the_edges_and_refuses_a_plan_that_no_backend_can_run() {
+fn check_counts_the_edges_names_the_backends_and_refuses_a_plan_that_no_backend_can_run() {
     let check = |fixture: &ExperimentFixture| {
         let mut command = Command::new(env!("CARGO_BIN_EXE_gossip-master"));
         command.arg("check").arg(fixture.folder.path().join("plan.toml"));
@@ -125,7 +125,13 @@ fn check_counts_the_edges_and_refuses_a_plan_that_no_backend_can_run() {
     assert!(assert_succeeds(&mut check(&with_edges)).contains("edges.csv: 3 nodes and 3 edges"));
 
     let with_network = new_fixture("net", FLOOD_ON_A_LINE, 3, "[network]\nloss = 0.1");
-    assert_fails_with(&mut check(&with_network), "no backend can run this plan");
+    let verdicts = assert_succeeds(&mut check(&with_network));
+    for verdict in ["docker  no: program", "netns   yes", "local   yes", "sim     yes, if"] {
+        assert!(verdicts.contains(verdict), "{verdicts}");
+    }
+
+    let too_large = new_fixture("big", "application = [\"a\"]", 5_000, "");
+    assert_fails_with(&mut check(&too_large), "no backend can run this plan");
 }
 
 #[test]

@@ -7,10 +7,11 @@
 //!
 //! Among the modules, `collector` tests the master's side of the nodes' control connections, and `engines` the choice
 //! of a Docker engine. `standby` tests nodes that another tool starts, `sweeps` repeated, resumed and split runs, and
-//! `timelines` faults that end or repeat.
+//! `timelines` faults that end or repeat. `emulation` tests what real nodes do to match the simulator.
 
 mod application;
 mod collector;
+mod emulation;
 mod engines;
 mod experiment;
 mod images;

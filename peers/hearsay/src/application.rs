@@ -11,6 +11,7 @@ use std::path::Path;
 use std::process::Stdio;
 
 use event_log::control::complete::NodeReport;
+use event_log::program::start::{explain_failure, guard_command};
 use event_log::token;
 use gossip_node::Agent;
 use tokio::process::{Child, Command};
@@ -22,10 +23,6 @@ use crate::node::NodeError;
 
 /// The shell script of the *guard*, a helper process that cleans up after the agent's process, no matter how that ends.
 ///
-/// The script waits until its standard input is closed, which happens when the agent ends. It then removes the folder
-/// of the API's socket, if there is one, and kills its own process group, which includes the application.
-const GUARD_SCRIPT: &str = r#"read -r _; rm -rf -- "$@"; kill -KILL 0"#;
-
 /// The environment variable that gives the application the node's name in the experiment's plan. It lacks the prefix
 /// `HEARSAY_`, because variables with that prefix are settings of `hearsay`.
 pub(crate) const NODE_VARIABLE: &str = "LAB_NODE";
@@ -79,7 +76,7 @@ impl Application {
             .env_remove(token::VARIABLE)
             .stdin(Stdio::null());
         let process = join_group(&mut command, guard.as_ref()).spawn().map_err(|error| {
-            let cause = crate::start_failure::explain(program, &error);
+            let cause = explain_failure(program, Path::new(""), &error);
             application_error(&name, format_args!("it cannot be started: {cause}"))
         })?;
 
@@ -95,13 +92,7 @@ impl Application {
 
 /// Starts the process that runs [`GUARD_SCRIPT`], in a new process group. Returns `None` if no guard is needed.
 pub(crate) fn spawn_guard(folder: Option<&Path>) -> io::Result<Option<Child>> {
-    let mut guard = Command::new("sh");
-    guard
-        .args(["-c", GUARD_SCRIPT, "guard"])
-        .args(folder)
-        .env_remove(token::VARIABLE)
-        .stdin(Stdio::piped())
-        .process_group(0);
+    let mut guard = Command::from(guard_command(folder));
     // Process 1 of a container needs no guard, because the whole container ends with it. Its image may not even have a
     // shell.
     (std::process::id() != 1).then(|| guard.spawn()).transpose()

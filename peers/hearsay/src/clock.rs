@@ -1,5 +1,5 @@
 //! The clock that the protocol (`gossip-core`) sees in a node of an experiment. It shows the same time as the node's
-//! records, unless a test *holds* (freezes) it to imitate a suspended machine.
+//! records, unless a test *holds* (freezes) it to imitate a suspended machine, or the plan's network lets it drift.
 
 use std::time::Duration;
 
@@ -35,6 +35,24 @@ impl CoreClock {
             now - self.lag
         };
         Instant::ZERO + shown
+    }
+}
+
+/// An error in the rate of a clock.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct Drift {
+    /// The time at which the clock was exact, in nanoseconds.
+    pub(crate) exact_at_ns: u64,
+    /// The error in parts per million. A positive value makes the clock fast.
+    pub(crate) ppm: i32,
+}
+
+impl Drift {
+    /// Returns what the clock shows at the time `at`.
+    pub(crate) fn apply(self, at: Instant) -> Instant {
+        let elapsed_ns = at.as_nanos().saturating_sub(self.exact_at_ns);
+        let error_ns = i128::from(elapsed_ns) * i128::from(self.ppm) / 1_000_000;
+        Instant::from_nanos(at.as_nanos().saturating_add_signed(error_ns as i64))
     }
 }
 

@@ -1,16 +1,23 @@
 //! Injects network faults into a real node of an experiment. Every incoming and outgoing datagram passes through the
 //! fault models of the crate `netem`, which may drop or delay it. Delayed datagrams are queued here until they are due.
+//!
+//! The order is the same as in the simulator. An outgoing datagram meets the faults and then the emulated network. An
+//! incoming one meets the faults, and then waits for as long as the node is paused.
 
+use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
 use event_log::control::Impairment;
+use event_log::plan::NodeNetwork;
 use event_log::record::FaultCounts;
 use gossip_core::Instant;
 use gossip_node::Way;
 use netem::spec::Direction;
-use netem::{BandwidthCounts, Endpoint, Fate, Fault, Netem, Shaper};
+use netem::{Effect, Endpoint, Fate, Fault, Netem, PAUSED_DATAGRAMS_MAX, Shaper};
+
+use crate::network::{EmulatedNetwork, TrafficCount};
 
 /// The maximum number of delayed datagrams in each direction.
 const DELAYED_DATAGRAMS_MAX: usize = 1 << 16;
@@ -18,9 +25,19 @@ const DELAYED_DATAGRAMS_MAX: usize = 1 << 16;
 /// The fault models, and the datagrams that they delay.
 #[derive(Debug)]
 pub struct Faults {
+    seed: u64,
     netem: Netem,
     delayed_out: Shaper<(SocketAddr, Bytes)>,
     delayed_in: Shaper<(SocketAddr, Bytes)>,
+    network: Option<EmulatedNetwork>,
+    /// The start of the latest pause.
+    paused_at: Instant,
+    /// The datagrams that have arrived during a pause.
+    inbox: VecDeque<(SocketAddr, Bytes)>,
+    /// The number of datagrams that found the inbox full.
+    pub(crate) inbox_overflows: u64,
+    /// Returns the number of bytes for which a datagram counts. A program's message may declare more than its length.
+    pub(crate) counted_len: fn(&[u8]) -> usize,
 }
 
 impl Faults {
@@ -28,9 +45,15 @@ impl Faults {
     #[must_use]
     pub fn new(seed: u64, local: SocketAddr) -> Self {
         Self {
+            seed,
             netem: Netem::new(seed, endpoint_of(local)),
             delayed_out: Shaper::new(DELAYED_DATAGRAMS_MAX),
             delayed_in: Shaper::new(DELAYED_DATAGRAMS_MAX),
+            network: None,
+            paused_at: Instant::ZERO,
+            inbox: VecDeque::new(),
+            inbox_overflows: 0,
+            counted_len: <[u8]>::len,
         }
     }
 
@@ -43,8 +66,14 @@ impl Faults {
         };
 
         let at = since_origin(at);
-        match self.netem.judge(at, direction, endpoint_of(peer), bytes.len()) {
-            Fate::Deliver { delay } if delay.is_zero() => false,
+        match self
+            .netem
+            .judge(at, direction, endpoint_of(peer), (self.counted_len)(bytes))
+        {
+            Fate::Deliver { delay } if delay.is_zero() => match way {
+                Way::In => self.hold_if_paused(at, peer, bytes),
+                Way::Out => self.pass_to_network(at, peer, bytes),
+            },
             Fate::Deliver { delay } => {
                 // The error can be ignored: a full queue counts the datagram as dropped.
                 let _ = queue.push(at, at + delay, (peer, Bytes::copy_from_slice(bytes)));
@@ -54,14 +83,68 @@ impl Faults {
         }
     }
 
+    /// Hands a datagram that is sent at the time `at` to the emulated network. Returns false if there is none for it.
+    fn pass_to_network(&mut self, at: Duration, to: SocketAddr, bytes: &[u8]) -> bool {
+        let len = (self.counted_len)(bytes);
+        self.network
+            .as_mut()
+            .is_some_and(|network| network.accept(at, to, bytes, len))
+    }
+
+    /// Takes an incoming datagram and returns true, if the node is paused or has not yet read all that came meanwhile.
+    fn hold_if_paused(&mut self, at: Duration, from: SocketAddr, bytes: &[u8]) -> bool {
+        let is_paused = self.netem.is_paused(at);
+        if !is_paused && self.inbox.is_empty() {
+            return false;
+        }
+
+        if is_paused && self.inbox.len() >= PAUSED_DATAGRAMS_MAX {
+            self.inbox_overflows += 1;
+        } else {
+            self.inbox.push_back((from, Bytes::copy_from_slice(bytes)));
+        }
+        true
+    }
+
     /// Returns the next datagram whose delay is over, with its direction and its peer.
     pub fn release(&mut self, at: Instant) -> Option<(Way, SocketAddr, Bytes)> {
         let at = since_origin(at);
-        if let Some((_, (to, bytes))) = self.delayed_out.pop_due(at) {
+
+        // The time in the network counts from the planned end of the delay, so that lateness does not add up.
+        while let Some((due, (to, bytes))) = self.delayed_out.pop_due(at) {
+            if !self.pass_to_network(due, to, &bytes) {
+                return Some((Way::Out, to, bytes));
+            }
+        }
+        if let Some((to, bytes)) = self.network.as_mut().and_then(|network| network.release(at)) {
             return Some((Way::Out, to, bytes));
         }
-        let (_, (from, bytes)) = self.delayed_in.pop_due(at)?;
+
+        while let Some((_, (from, bytes))) = self.delayed_in.pop_due(at) {
+            if !self.hold_if_paused(at, from, &bytes) {
+                return Some((Way::In, from, bytes));
+            }
+        }
+        let (from, bytes) = self.inbox.pop_front_if(|_| !self.netem.is_paused(at))?;
         Some((Way::In, from, bytes))
+    }
+
+    /// Returns the time at which the node's pause began, or `None` if the node is not paused at the time `at`.
+    pub(crate) fn paused_since(&mut self, at: Instant) -> Option<Instant> {
+        self.netem.is_paused(since_origin(at)).then_some(self.paused_at)
+    }
+
+    /// Begins to emulate a network. A repeated order, as after a lost connection, changes nothing.
+    pub(crate) fn emulate_network(&mut self, model: NodeNetwork, nodes: &[SocketAddr]) {
+        self.network
+            .get_or_insert_with(|| EmulatedNetwork::new(self.seed, model, nodes));
+    }
+
+    /// Converts the traffic that the socket has sent into the traffic that the node has sent.
+    pub(crate) fn traffic_of_node(&self, of_socket: TrafficCount) -> TrafficCount {
+        self.network
+            .as_ref()
+            .map_or(of_socket, |network| network.traffic_of_node(of_socket))
     }
 
     /// Returns the next time at which a delayed datagram is due or a fault ends.
@@ -70,6 +153,7 @@ impl Faults {
         let due = [
             self.delayed_out.next_due(),
             self.delayed_in.next_due(),
+            self.network.as_ref().and_then(EmulatedNetwork::next_due),
             self.netem.next_end(),
         ];
         due.into_iter().flatten().min().map(|due| Instant::ZERO + due)
@@ -82,12 +166,17 @@ impl Faults {
 
     /// Starts a fault that [`Impairment`] cannot describe.
     pub(crate) fn start(&mut self, at: Instant, id: u32, fault: &Fault<SocketAddr>) {
+        if fault.effect == Effect::Pause {
+            self.paused_at = at;
+        }
         self.netem
             .start(since_origin(at), id, &fault.map(|peer| endpoint_of(*peer)));
     }
 
-    pub(crate) fn bandwidth_counts(&self) -> BandwidthCounts {
-        self.netem.bandwidth_counts()
+    /// Returns the counters of the bandwidth limits and of the emulated network, with their names in the records.
+    pub(crate) fn named_counters(&self) -> impl Iterator<Item = (&'static str, u64)> {
+        let of_network = self.network.iter().flat_map(EmulatedNetwork::counters);
+        self.netem.bandwidth_counts().named().chain(of_network)
     }
 
     /// Schedules fault `id` to end at the time `at`, unless it ends earlier by itself.

@@ -13,6 +13,7 @@ use bytes::Bytes;
 use event_log::clock::process_cpu_ns;
 use event_log::control::Impairment;
 use event_log::control::extended::Outage;
+use event_log::plan::NodeNetwork;
 use event_log::record::{EventKey, RecordBody, of_event};
 use gossip_core::{Event, Instant, Outcome};
 use gossip_node::{Counters, Hook, Step, Way};
@@ -21,9 +22,10 @@ use netem::{Burst, Effect, Fault};
 use tokio::sync::Notify;
 use tracing::{debug, info};
 
-use crate::clock::CoreClock;
+use crate::clock::{CoreClock, Drift};
 use crate::faults::Faults;
 use crate::log_limit;
+use crate::network::TrafficCount;
 use crate::obey::OrderVerifier;
 use crate::recording::RecordingFile;
 use crate::records::{RECORDS_MAX, Recorder};
@@ -49,8 +51,13 @@ pub struct Inside {
     faults: Faults,
     /// The ids of the active faults.
     active_faults: BTreeSet<u32>,
-    /// The clock that the protocol sees, which can be held. Records carry the real time instead.
+    /// The clock of the fault models, which can be held. Records carry the real time instead.
     clock: CoreClock,
+    /// The drift that the protocol's clock has in addition.
+    drift: Drift,
+    /// The nanoseconds by which the protocol's clock was ahead of `clock` when it was last read. Apart from its drift,
+    /// it falls behind during a pause, and catches up at the end.
+    protocol_lead_ns: i64,
     /// The real time when it was last read. New records get this timestamp.
     now: Instant,
     recording: Option<RecordingFile>,
@@ -74,6 +81,8 @@ impl Laboratory {
             faults,
             active_faults: BTreeSet::new(),
             clock: CoreClock::default(),
+            drift: Drift::default(),
+            protocol_lead_ns: 0,
             now: Instant::ZERO,
             recording,
             order_verifier: None,
@@ -124,6 +133,7 @@ impl Hook for Laboratory {
             recording.transmit(peer, bytes);
         }
 
+        let at = state.to_fault_time(at);
         (way == Way::In && state.try_obey_datagram(bytes)) || state.faults.intercept(at, way, peer, bytes)
     }
 
@@ -134,17 +144,47 @@ impl Hook for Laboratory {
     fn poll_timeout(&self) -> Option<Instant> {
         let state = self.lock();
         let flush_due = state.recording.as_ref().and_then(RecordingFile::flush_due);
-        [state.faults.next_due(), flush_due].into_iter().flatten().min()
+        let faults_due = state.faults.next_due().map(|due| shift(due, state.protocol_lead_ns));
+        [faults_due, flush_due].into_iter().flatten().min()
     }
 
     fn clock(&mut self, now: Instant) -> Instant {
         let mut state = self.lock();
         state.now = now;
-        state.clock.time_at(now)
+
+        // A paused protocol sees no time pass, so none of its timers expires.
+        let fault_time = state.clock.time_at(now);
+        let undrifted = state.faults.paused_since(fault_time).unwrap_or(fault_time);
+        let protocol_time = state.drift.apply(undrifted);
+
+        state.protocol_lead_ns = protocol_time
+            .as_nanos()
+            .wrapping_sub(fault_time.as_nanos())
+            .cast_signed();
+        protocol_time
     }
 }
 
 impl Inside {
+    /// Converts a time that the protocol's clock has just shown to the clock of the fault models.
+    fn to_fault_time(&self, at: Instant) -> Instant {
+        shift(at, -self.protocol_lead_ns)
+    }
+
+    /// Returns true if the node was paused when the clock was last read.
+    pub(crate) fn is_paused(&mut self) -> bool {
+        self.faults.paused_since(self.clock.time_at(self.now)).is_some()
+    }
+
+    /// Begins to emulate the plan's network now. `nodes` has the addresses of all nodes, by index.
+    pub(crate) fn emulate_network(&mut self, now: Instant, network: NodeNetwork, nodes: &[SocketAddr]) {
+        if self.drift == Drift::default() {
+            let exact_at_ns = self.clock.time_at(now).as_nanos();
+            self.drift = Drift { exact_at_ns, ppm: network.drift_ppm };
+        }
+        self.faults.emulate_network(network, nodes);
+    }
+
     /// Adds a step of the agent's driver to the recording, and writes the records that follow from it.
     fn observe(&mut self, at: Instant, step: Step<'_>) {
         if let Some(recording) = &mut self.recording {
@@ -193,7 +233,7 @@ impl Inside {
             Step::End { counters } => {
                 self.record(RecordBody::NodeStopped);
                 let with_process = true;
-                self.record_counts(counters, with_process);
+                self.record_counts(owned_names(counters), with_process);
             }
             _ => {}
         }
@@ -202,7 +242,8 @@ impl Inside {
     /// Records the end of faults that have expired, flushes the recording if that is due, and returns the next delayed
     /// datagram that is due.
     fn release(&mut self, at: Instant) -> Option<(Way, SocketAddr, Bytes)> {
-        while let Some(fault) = self.faults.poll_ended(at) {
+        let fault_time = self.to_fault_time(at);
+        while let Some(fault) = self.faults.poll_ended(fault_time) {
             self.active_faults.remove(&fault);
             self.record(RecordBody::FaultApplied { fault, active: false });
             info!(fault, "a fault ended");
@@ -212,7 +253,7 @@ impl Inside {
             recording.flush(at);
         }
 
-        self.faults.release(at)
+        self.faults.release(fault_time)
     }
 
     /// Starts a fault now.
@@ -301,12 +342,12 @@ impl Inside {
     pub fn collect(&mut self, now: Instant, counters: &Counters) {
         self.now = now;
         let with_process = true;
-        self.record_counts(counters, with_process);
+        self.record_counts(owned_names(counters), with_process);
     }
 
     /// Does the same as [`Self::collect`], but omits the processor time and memory of this process. It is for a node
     /// that only adapts another program to the laboratory, because that program runs in another process.
-    pub(crate) fn collect_without_process(&mut self, now: Instant, counters: &Counters) {
+    pub(crate) fn collect_without_process(&mut self, now: Instant, counters: BTreeMap<String, u64>) {
         self.now = now;
         let with_process = false;
         self.record_counts(counters, with_process);
@@ -314,20 +355,21 @@ impl Inside {
 
     /// Writes three records: the traffic, the counts of the fault models, and all other counters that are not zero.
     /// `with_process` adds the processor time and memory of this process.
-    fn record_counts(&mut self, counters: &Counters, with_process: bool) {
-        let all_counters = counters
-            .iter()
-            .map(|(&name, &count)| (name, count))
-            .chain(self.faults.bandwidth_counts().named());
-        let mut by_name: BTreeMap<String, u64> = all_counters.map(|(name, count)| (name.to_owned(), count)).collect();
+    fn record_counts(&mut self, mut by_name: BTreeMap<String, u64>, with_process: bool) {
+        let of_faults = self.faults.named_counters();
+        by_name.extend(of_faults.map(|(name, count)| (name.to_owned(), count)));
 
         let mut take = |name| by_name.remove(name).unwrap_or(0);
+        let sent = self.faults.traffic_of_node(TrafficCount {
+            datagrams: take("datagrams_sent"),
+            bytes: take("datagram_bytes_sent"),
+        });
         let traffic = RecordBody::Traffic {
-            datagrams_sent: take("datagrams_sent"),
-            bytes_sent: take("datagram_bytes_sent"),
+            datagrams_sent: sent.datagrams,
+            bytes_sent: sent.bytes,
             datagrams_received: take("datagrams_received"),
             bytes_received: take("datagram_bytes_received"),
-            receive_buffer_overflows: take("receive_buffer_overflows"),
+            receive_buffer_overflows: take("receive_buffer_overflows") + self.faults.inbox_overflows,
             cpu_ns: with_process.then(process_cpu_ns),
             resident_bytes: with_process.then(resident_bytes),
         };
@@ -345,6 +387,18 @@ impl Inside {
     fn record(&mut self, body: RecordBody) {
         self.records.record(self.now.as_nanos(), body);
     }
+}
+
+/// Copies counters into a map whose names need not be known at compile time.
+pub(crate) fn owned_names(counters: &Counters) -> BTreeMap<String, u64> {
+    counters
+        .iter()
+        .map(|(&name, &count)| (name.to_owned(), count))
+        .collect()
+}
+
+fn shift(at: Instant, by_ns: i64) -> Instant {
+    Instant::from_nanos(at.as_nanos().saturating_add_signed(by_ns))
 }
 
 /// Writes an event of the core to the log.

@@ -6,6 +6,7 @@
 //!
 //! - [`laboratory`] hooks into the agent. It records what happens, passes every datagram through the fault models
 //!   ([`faults`]), and on request records all inputs for a replay ([`recording`]).
+//! - `network` emulates the latencies and losses of the plan's network.
 //! - [`node`] carries out the master's orders. They arrive over a TCP connection that bypasses the fault models
 //!   ([`link`]).
 //! - [`records`] keeps the records until the master asks for them.
@@ -31,11 +32,11 @@ pub mod laboratory;
 pub mod link;
 mod log_limit;
 mod maelstrom;
+mod network;
 pub mod node;
 mod obey;
 #[doc(hidden)]
 pub mod program;
 pub mod recording;
 pub mod records;
-mod start_failure;
 mod traffic;

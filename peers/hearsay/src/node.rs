@@ -244,6 +244,11 @@ impl ExperimentNode {
                     .with(move |_| laboratory.lock().start_fault(now(), fault, &model))
                     .await?;
             }
+            NodeOrder::EmulateNetwork { nodes, network } => {
+                self.agent
+                    .with(move |_| laboratory.lock().emulate_network(now(), network, &nodes))
+                    .await?;
+            }
             NodeOrder::Heal => self.agent.with(move |_| laboratory.lock().heal(now())).await?,
 
             NodeOrder::StartTraffic { traffic, seed, nodes } if self.traffic.is_none() => {

@@ -7,11 +7,13 @@
 //!
 //! `keys` takes the newer keys out of a plan's TOML, `rules` and `options` check them, and `sweep` expands a list of
 //! values into settings. `access` reads the keys of the inner `Plan`, `faults` defines the options of faults, and
-//! `part` selects the runs that one process executes. `published` has the results of papers that a report compares.
+//! `part` selects the runs that one process executes. `published` has the results of papers that a report compares,
+//! and `node_network` the network that a real node emulates.
 
 mod access;
 mod faults;
 pub(super) mod keys;
+mod node_network;
 pub(super) mod options;
 mod part;
 pub(super) mod published;
@@ -30,6 +32,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
 pub use self::faults::{FaultOptions, Repeat};
+pub use self::node_network::NodeNetwork;
 pub use self::part::Part;
 pub use self::published::{Formula, Measure, PublishedResult};
 pub use self::sweep::SweepPoint;
@@ -296,9 +299,12 @@ impl ExtendedPlan {
         }
     }
 
-    /// Returns the place of fault `index` of the setting called `setting`.
+    /// Returns the place of fault `index` of the setting called `setting`. A pause is always at the node.
     #[must_use]
     pub fn place(&self, setting: &str, index: u32) -> Place {
+        if self.fault_options(setting, index).is_pause {
+            return Place::Node;
+        }
         self.fault_extensions(setting, index)
             .place
             .unwrap_or(self.extensions.place)

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use netem::spec::Span;
 
-use super::{ExtendedPlan, FaultOptions, Judge};
+use super::{ExtendedPlan, FaultOptions, Judge, Place};
 use crate::plan::check::{self, PathStep, Violation, fail};
 use crate::plan::{Action, Backend, Fault, Nodes, Setting, outages};
 
@@ -126,6 +126,8 @@ pub(in crate::plan) fn check_node_software(extended: &ExtendedPlan) -> Result<()
                 .or_else(|error| fail(path, format!("origin: {error}")))?;
         }
 
+        check_pauses(extended, index, setting)?;
+
         let refuse = |key: &str, reason: &str| {
             fail(
                 path!["setting", index, key],
@@ -161,6 +163,31 @@ pub(in crate::plan) fn check_node_software(extended: &ExtendedPlan) -> Result<()
         check_faults_of_program(index, setting)?;
     }
 
+    Ok(())
+}
+
+/// Refuses a pause at a node that would have to act while it is stopped, and a pause in the network.
+fn check_pauses(extended: &ExtendedPlan, index: usize, setting: &Setting) -> Result<(), Violation> {
+    let name = &setting.name;
+    let is_origin = |node: &String| extended.origin(name) == Some(node);
+
+    for (fault_index, fault) in (0..).zip(&setting.faults) {
+        let reason = if !extended.fault_options(name, fault_index).is_pause {
+            continue;
+        } else if extended.fault_extensions(name, fault_index).place == Some(Place::Network) {
+            "only a node itself can pause: remove place"
+        } else if matches!(&fault.nodes, Nodes::Named(nodes) if nodes.iter().any(is_origin)) {
+            "the origin cannot start events while it is paused: pause another node, or use sleep"
+        } else if extended.traffic(name).is_some() {
+            "a paused node cannot send the requests of [traffic]: use sleep"
+        } else {
+            continue;
+        };
+        return fail(
+            path!["setting", index, "fault", fault_index as usize, "pause"],
+            format!("setting {name:?}: {reason}"),
+        );
+    }
     Ok(())
 }
 

@@ -2,17 +2,21 @@
 //! a node of an experiment.
 //!
 //! The adapter carries each of the program's messages in one UDP datagram through the fault models, counts the
-//! messages, and records when the program first has each broadcast value. It learns this by polling the program with
-//! `read` requests.
+//! messages, and records when the program first has each broadcast value.
 //!
-//! [`session`] makes the decisions, `reads` tracks the unanswered reads, and [`process`] handles the program's pipes.
-//! This file handles the socket and the orders of the *master*, the program that conducts the experiment.
+//! A `conversation` makes the decisions. For an ordinary program that is a [`session`], which polls it with `read`
+//! requests and tracks them in `reads`. A program that takes its clock from the laboratory gets a `clocked` session
+//! instead. [`process`] handles the program's pipes. This file handles the socket and the orders of the *master*, the
+//! program that conducts the experiment.
 
+mod clocked;
+mod conversation;
 mod process;
 mod reads;
 mod session;
 
 use std::net::SocketAddr;
+use std::path::Path;
 use std::time::Duration;
 
 use event_log::clock::{boot_id, now_ns};
@@ -20,25 +24,31 @@ use event_log::control::Report;
 use event_log::control::complete::{NodeOrder, NodeReport};
 use event_log::lines::LineError;
 use event_log::plan::Topology;
+use event_log::program::clocked::counted_len;
+use event_log::program::start::explain_failure;
+use event_log::program::{DATAGRAM_MAX, NODE_VERSION, excerpt, node_id};
 use event_log::record::{EventKey, RecordBody, Via};
 use event_log::token::Token;
 use gossip_core::Instant;
 use gossip_node::{Counters, Hook as _, Time, Timer, Way};
+use netem::{Effect, Fault};
 use socket2::SockRef;
 use tokio::net::UdpSocket;
 use tokio::sync::mpsc;
 use tracing::error;
 
+use self::clocked::{ClockedSession, ClockedSetup};
+use self::conversation::{Conversation, SessionOutput, SessionTime};
 use self::process::{OutputLine, ProgramProcess};
-use self::session::{DATAGRAM_MAX, Session, SessionOutput};
+use self::session::Session;
+use crate::clock::CoreClock;
 use crate::faults::Faults;
 use crate::flags::Flags;
-use crate::laboratory::Laboratory;
+use crate::laboratory::{Laboratory, owned_names};
 use crate::link::{self, LinkEvent};
 use crate::node::{NodeError, now};
 use crate::obey::OrderVerifier;
 use crate::records::Reports;
-use crate::start_failure;
 
 /// The requested size of the socket's receive buffer, which is the same as an agent's.
 const RECEIVE_BUFFER_BYTES: usize = 4 << 20;
@@ -65,14 +75,20 @@ struct MaelstromAdapter {
     /// Addresses of all nodes, by index. Empty until the master has sent them.
     nodes: Vec<SocketAddr>,
     /// The conversation with the program. `None` until the master has sent the list of nodes.
-    session: Option<Session>,
+    session: Option<Box<dyn Conversation + Send>>,
+    /// The facts for a clocked session, until the program has said that it wants one.
+    clocked_setup: Option<ClockedSetup>,
+    /// The node's seed in the plan.
+    seed: u64,
+    /// A clock that stands still during the node's pauses.
+    running_clock: CoreClock,
     /// The program's process. `None` after the program has failed.
     process: Option<ProgramProcess>,
     /// A description of the program's failure, kept until it has been reported to the master.
     failure: Option<String>,
-    /// True while the master waits for the records. They are sent only once the program has answered its reads with all
-    /// earlier values, so that a hang or a lost value cannot go unnoticed.
-    is_collecting: bool,
+    /// The running time since which the master has been waiting for the records. They are sent only once the program
+    /// has responded to all earlier input, so that a hang or a lost value cannot go unnoticed.
+    collecting_since: Option<Duration>,
 }
 
 /// Runs the program that the command line names after `--`, until the master stops the node. With `order_token`, the
@@ -101,11 +117,13 @@ pub(crate) async fn run(flags: Flags, order_token: Option<Token>) -> Result<(), 
     // A *life* is one start of the node's process. Here it is identified by the time of that start.
     let life = now_ns();
     let seed = config.seed.map_or(life, |seed| netem::seed::child(seed, "netem"));
-    let laboratory = Laboratory::new(Faults::new(seed, bind), None);
+    let mut faults = Faults::new(seed, bind);
+    faults.counted_len = counted_len;
+    let laboratory = Laboratory::new(faults, None);
 
     let started = RecordBody::NodeStarted {
         addr: bind,
-        version: "maelstrom".to_owned(),
+        version: NODE_VERSION.to_owned(),
         receive_buffer_bytes,
     };
     laboratory.lock().records.record(life, started);
@@ -116,7 +134,7 @@ pub(crate) async fn run(flags: Flags, order_token: Option<Token>) -> Result<(), 
     let (process, failure) = match ProgramProcess::start(&name, program, arguments) {
         Ok(process) => (Some(process), None),
         Err(error) => {
-            let cause = start_failure::explain(program, &error);
+            let cause = explain_failure(program, Path::new(""), &error);
             (None, Some(format!("cannot be started: {cause}")))
         }
     };
@@ -141,9 +159,12 @@ pub(crate) async fn run(flags: Flags, order_token: Option<Token>) -> Result<(), 
         extended_reports,
         nodes: Vec::new(),
         session: None,
+        clocked_setup: None,
+        seed: config.seed.unwrap_or(life),
+        running_clock: CoreClock::default(),
         process,
         failure,
-        is_collecting: false,
+        collecting_since: None,
     };
 
     run_event_loop(adapter, link_events, timer, master, options.orphan_timeout.get()).await
@@ -173,7 +194,7 @@ async fn run_event_loop(
         let input = adapter
             .session
             .as_mut()
-            .map_or(&mut no_input, |session| &mut session.input);
+            .map_or(&mut no_input, |session| session.input());
         // While the input queue is full the socket is not watched, so the loop polls to notice when the program reads
         // again.
         if input.len() >= INPUT_BYTES_MAX {
@@ -201,20 +222,35 @@ async fn run_event_loop(
 impl MaelstromAdapter {
     /// Returns true if the program is initialised and its input queue has room, so that datagrams may be read from the
     /// socket.
-    fn takes_datagrams(&self) -> bool {
+    fn takes_datagrams(&mut self) -> bool {
         self.session
-            .as_ref()
-            .is_some_and(|session| session.is_ready() && session.input.len() < INPUT_BYTES_MAX)
+            .as_mut()
+            .is_some_and(|session| session.is_ready() && session.input().len() < INPUT_BYTES_MAX)
     }
 
-    /// Does all work that is due, and returns the time at which more work will be due. `buffer` is used to receive
+    /// Reads the clocks of the conversation.
+    fn session_time(&mut self) -> SessionTime {
+        let real_time = now();
+        SessionTime {
+            running: since_boot(self.running_clock.time_at(real_time)),
+            node: since_boot(self.laboratory.clock(real_time)),
+        }
+    }
+
+    /// Does all work that is due, and returns the real time at which more work will be due. `buffer` is used to receive
     /// datagrams.
     fn advance(&mut self, buffer: &mut [u8]) -> Option<Instant> {
-        // This is the time on the clock that the protocol sees, which the laboratory can hold.
+        // The laboratory takes the times of the node's own clock, which may drift or stand still.
         let at = self.laboratory.clock(now());
+        let is_paused = self.laboratory.lock().is_paused();
+        if let Some(process) = &mut self.process {
+            process.set_stopped(is_paused);
+        }
+
         // These are the datagrams that a fault has delayed until now.
-        while let Some((way, peer, datagram)) = self.laboratory.release(at) {
-            self.deliver(at, way, peer, &datagram);
+        let released: Vec<_> = std::iter::from_fn(|| self.laboratory.release(at)).collect();
+        for (way, peer, datagram) in released {
+            self.deliver(way, peer, &datagram);
         }
 
         let batch_size = if self.takes_datagrams() { RECEIVE_BATCH_MAX } else { 0 };
@@ -222,81 +258,93 @@ impl MaelstromAdapter {
             let Ok((len, peer)) = self.socket.try_recv_from(buffer) else {
                 break;
             };
-            self.count_datagram(["datagrams_received", "datagram_bytes_received"], len);
+            self.count_datagram(["datagrams_received", "datagram_bytes_received"], &buffer[..len]);
             self.apply_faults(Way::In, peer, &buffer[..len]);
         }
 
         if let Some(failure) = self.failure.take_if(|_| self.reports.is_connected()) {
             let own_index = self.nodes.iter().position(|node| *node == self.address);
             let id_remark = own_index
-                .map(|index| format!(" (node {} to itself)", session::node_id(index as u32)))
+                .map(|index| format!(" (node {} to itself)", node_id(index as u32)))
                 .unwrap_or_default();
             let reason = format!("the program `{}`{id_remark} {failure}", self.command);
             error!("{reason}");
             self.reports.send(Report::Refused { reason });
         }
 
-        // The session is in doubt while a read is unanswered, or the last response lacked a value listed before.
-        let is_in_doubt = self.process.is_some() && self.session.as_ref().is_some_and(Session::is_in_doubt);
-        if self.is_collecting && !is_in_doubt {
+        // A paused program cannot remove a doubt, and the master must not wait for the end of the pause.
+        let session = self.session.as_ref().filter(|_| self.process.is_some() && !is_paused);
+        let is_in_doubt = |since| session.is_some_and(|session| session.is_in_doubt(since));
+        if self.collecting_since.is_some_and(|since| !is_in_doubt(since)) {
             self.send_records();
         }
 
-        let session = self.session.as_mut().filter(|_| self.process.is_some());
-        let polled = session.map(|session| session.poll(since_boot(now())).map(|()| session.next_due()));
-        let due = match polled {
-            Some(Ok(due)) => Some(Instant::ZERO + due),
-            Some(Err(failure)) => {
-                self.fail(failure);
-                Some(at)
-            }
-            None => None,
-        };
+        let real_time = now();
+        let time = self.session_time();
+        let session = self.session.as_mut().filter(|_| self.process.is_some() && !is_paused);
+        let until_session = session.map_or(Ok(None), |session| session.poll(time));
+        let until_session = until_session.unwrap_or_else(|failure| {
+            self.fail(failure);
+            Some(Duration::ZERO)
+        });
 
-        due.into_iter().chain(self.laboratory.poll_timeout()).min()
+        let faults_due = self.laboratory.poll_timeout();
+        let until_faults = faults_due.map(|due| since_boot(due).saturating_sub(time.node));
+        // A pause that has ended since the start of this call has no deadline left, but the program is still stopped.
+        let has_resumed = is_paused && !self.laboratory.lock().is_paused();
+        let waits = [until_session, until_faults, has_resumed.then_some(Duration::ZERO)];
+        waits.into_iter().flatten().min().map(|wait| real_time + wait)
     }
 
     /// Passes a datagram through the fault models.
     fn apply_faults(&mut self, way: Way, peer: SocketAddr, datagram: &[u8]) {
         let at = self.laboratory.clock(now());
         if !self.laboratory.intercept(at, way, peer, datagram) {
-            self.deliver(at, way, peer, datagram);
+            self.deliver(way, peer, datagram);
         }
     }
 
     /// Delivers a datagram that has passed the fault models: an outgoing one to the socket, and an incoming one to the
     /// program. Incoming datagrams from unknown addresses are dropped.
-    fn deliver(&mut self, at: Instant, way: Way, peer: SocketAddr, datagram: &[u8]) {
+    fn deliver(&mut self, way: Way, peer: SocketAddr, datagram: &[u8]) {
+        let time = self.session_time();
         match (way, &mut self.session) {
             (Way::Out, _) => match SockRef::from(&self.socket).send_to(datagram, &peer.into()) {
-                Ok(len) => self.count_datagram(["datagrams_sent", "datagram_bytes_sent"], len),
+                Ok(_) => self.count_datagram(["datagrams_sent", "datagram_bytes_sent"], datagram),
                 Err(_) => *self.counters.entry("send_errors").or_default() += 1,
             },
             (Way::In, Some(session)) if self.process.is_some() && self.nodes.contains(&peer) => {
-                session.handle_datagram(since_boot(at), datagram);
+                session.handle_datagram(time, datagram);
             }
             (Way::In, _) => {}
         }
     }
 
-    /// Counts a datagram of `len` bytes in the two named counters.
-    fn count_datagram(&mut self, [datagrams, bytes]: [&'static str; 2], len: usize) {
+    /// Counts a datagram in the two named counters.
+    fn count_datagram(&mut self, [datagrams, bytes]: [&'static str; 2], datagram: &[u8]) {
         *self.counters.entry(datagrams).or_default() += 1;
-        *self.counters.entry(bytes).or_default() += len as u64;
+        *self.counters.entry(bytes).or_default() += counted_len(datagram) as u64;
     }
 
     /// Handles a line of the program's output, or the end of that output if `line` is `None`.
     async fn on_line(&mut self, line: Option<OutputLine>) {
+        let time = self.session_time();
         let (at_ns, outputs) = match (line, &mut self.session, &mut self.process) {
             (Some(Ok((at_ns, line))), Some(session), _) => {
-                (at_ns, session.handle_line(Duration::from_nanos(at_ns), &line))
+                // The line may have waited in the adapter, which is not the program's time.
+                let waited = Duration::from_nanos(now_ns().saturating_sub(at_ns));
+                let printed = SessionTime {
+                    running: time.running.saturating_sub(waited),
+                    ..time
+                };
+                (at_ns, session.handle_line(printed, &line))
             }
             (Some(Ok((_, line))), ..) if line.trim_ascii().is_empty() => return,
             (Some(Ok((_, line))), ..) => (
                 0,
                 Err(format!(
                     "printed {} before init: write logs to standard error",
-                    session::excerpt(&line)
+                    excerpt(&line)
                 )),
             ),
             (Some(Err(LineError::TooLong(max))), ..) => (0, Err(format!("printed a line of more than {max} bytes"))),
@@ -312,6 +360,10 @@ impl MaelstromAdapter {
         for output in outputs {
             match output {
                 SessionOutput::Send(to, datagram) => self.apply_faults(Way::Out, self.nodes[to as usize], &datagram),
+                SessionOutput::SwitchToClocked => {
+                    let setup = self.clocked_setup.take().expect("a program responds to init only once");
+                    self.session = Some(Box::new(ClockedSession::new(time, &setup)));
+                }
                 SessionOutput::Received { origin, index } => {
                     // The adapter cannot know the path that the value took, so it records the origin as the sender, and
                     // no hops.
@@ -341,28 +393,48 @@ impl MaelstromAdapter {
     }
 
     /// Begins the session with the program, which the master's order `Init` describes.
-    fn start_session(&mut self, nodes: Vec<SocketAddr>, topology: Topology) {
+    fn start_session(&mut self, nodes: Vec<SocketAddr>, topology: Topology, refuses_declared_sizes: bool) {
         let Some(own_index) = nodes.iter().position(|node| *node == self.address) else {
             return self.fail("is not among the nodes of its master".to_owned());
         };
+        let cluster_size = nodes.len() as u32;
 
-        self.session = Some(Session::new(
-            since_boot(now()),
-            own_index as u32,
-            nodes.len() as u32,
-            topology,
-        ));
+        let neighbours =
+            (topology != Topology::Total).then(|| topology.neighbours(cluster_size).swap_remove(own_index));
+        self.clocked_setup = Some(ClockedSetup {
+            own_index: own_index as u32,
+            cluster_size,
+            seed: self.seed,
+            neighbours,
+            refuses_declared_sizes,
+        });
+
+        let now = self.session_time().running;
+        self.session = Some(Box::new(Session::new(now, own_index as u32, cluster_size, topology)));
         self.nodes = nodes;
     }
 
+    fn start_fault(&mut self, fault: u32, model: &Fault<SocketAddr>) {
+        if let (Effect::Pause, Some(duration)) = (model.effect, model.duration) {
+            self.running_clock.hold(now(), duration.get());
+        }
+        self.laboratory.lock().start_fault(now(), fault, model);
+    }
+
     fn on_order(&mut self, order: NodeOrder) {
+        let time = self.session_time();
         let has_session = self.session.is_some();
         let ready_session = self.session.as_mut().filter(|session| session.is_ready());
 
         match (order, ready_session) {
-            (NodeOrder::Init { nodes, topology }, _) if !has_session => self.start_session(nodes, topology),
-            (NodeOrder::StartEvent { index, .. }, Some(session)) => {
-                let payload_bytes = session.broadcast(index).to_string().len() as u32;
+            (NodeOrder::Init { nodes, topology, refuses_declared_sizes }, _) if !has_session => {
+                self.start_session(nodes, topology, refuses_declared_sizes);
+            }
+            (NodeOrder::EmulateNetwork { nodes, network }, _) => {
+                self.laboratory.lock().emulate_network(now(), network, &nodes);
+            }
+            (NodeOrder::StartEvent { index, payload_bytes }, Some(session)) => {
+                let payload_bytes = session.broadcast(time, index, payload_bytes);
                 let event = EventKey::new(self.address, index.into());
                 self.laboratory
                     .lock()
@@ -373,11 +445,11 @@ impl MaelstromAdapter {
             (NodeOrder::LoseInBursts { fault, loss, burst }, _) => {
                 self.laboratory.lock().lose_in_bursts(now(), fault, loss, burst);
             }
-            (NodeOrder::StartFault { fault, model }, _) => self.laboratory.lock().start_fault(now(), fault, &model),
+            (NodeOrder::StartFault { fault, model }, _) => self.start_fault(fault, &model),
             (NodeOrder::Heal, _) => self.laboratory.lock().heal(now()),
             (NodeOrder::Collect { acknowledged }, _) => {
                 self.laboratory.lock().records.acknowledge(acknowledged);
-                self.is_collecting = true;
+                self.collecting_since = Some(time.running);
             }
             (NodeOrder::View { list }, ready_session) => {
                 let members = if ready_session.is_some() {
@@ -401,27 +473,16 @@ impl MaelstromAdapter {
 
     /// Records the current counters, and sends the master the records that it is waiting for.
     fn send_records(&mut self) {
-        self.is_collecting = false;
-        let counts = self.session.as_ref().map(|session| session.counts).unwrap_or_default();
-        self.counters.extend([
-            ("messages_sent", counts.messages_sent),
-            ("messages_received", counts.messages_received),
-            ("reads", counts.reads),
-            (
-                "receive_buffer_overflows",
-                gossip_node::receive_buffer_overflows(self.address),
-            ),
-        ]);
-        if let Some(Session { reads, .. }) = &self.session {
-            self.counters.extend([
-                ("read_waits", reads.waits),
-                ("read_wait_ns", reads.wait_sum.as_nanos() as u64),
-            ]);
-        }
+        self.collecting_since = None;
+        let overflows = gossip_node::receive_buffer_overflows(self.address);
+        self.counters.insert("receive_buffer_overflows", overflows);
+
+        let mut counters = owned_names(&self.counters);
+        counters.extend(self.session.iter().flat_map(|session| session.counters()));
 
         let mut state = self.laboratory.lock();
         // This omits the processor time and memory of this process, because the program runs in another one.
-        state.collect_without_process(now(), &self.counters);
+        state.collect_without_process(now(), counters);
         self.reports.send_records(&state.records);
     }
 }

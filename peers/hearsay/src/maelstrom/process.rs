@@ -8,17 +8,15 @@ use std::time::Duration;
 
 use event_log::clock::now_ns;
 use event_log::lines::{LineError, LineReader};
+use event_log::program::{LINE_BYTES_MAX, excerpt};
 use event_log::token;
+use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::process::{Child, ChildStderr, ChildStdin, ChildStdout, Command};
 use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
 
-use super::session::excerpt;
 use crate::application::{NODE_VARIABLE, join_group, spawn_guard};
-
-/// The maximum length of a line of the program's output. It exceeds the response to a `read` that lists all events.
-const LINE_BYTES_MAX: usize = 4 << 20;
 
 /// The maximum number of lines that are queued for the adapter. Further lines wait in the pipe.
 const QUEUED_LINES_MAX: usize = 64;
@@ -43,13 +41,14 @@ pub(super) struct ProgramProcess {
     /// The last `STDERR_TAIL_MAX` bytes of the program's standard error.
     stderr_tail: watch::Receiver<Vec<u8>>,
     /// A helper process that kills the program's process group when the adapter's process ends.
-    _guard: Option<Child>,
+    guard: Option<Child>,
+    is_stopped: bool,
 }
 
 impl ProgramProcess {
     /// Starts the program, and the tasks that read its output. `node` is the node's name in the experiment's plan.
     pub(super) fn start(node: &str, program: &OsString, arguments: &[OsString]) -> io::Result<Self> {
-        // The guard is the helper process in `_guard`. The program runs in the guard's process group.
+        // The program runs in the guard's process group.
         let folder_to_remove = None;
         let guard = spawn_guard(folder_to_remove)?;
         let mut command = Command::new(program);
@@ -73,8 +72,29 @@ impl ProgramProcess {
             child,
             lines,
             stderr_tail: tail,
-            _guard: guard,
+            guard,
+            is_stopped: false,
         })
+    }
+
+    /// Stops the program and all processes that it has started, or lets them continue.
+    pub(super) fn set_stopped(&mut self, is_stopped: bool) {
+        if std::mem::replace(&mut self.is_stopped, is_stopped) == is_stopped {
+            return;
+        }
+
+        let pid = |process: &Child| Pid::from_raw(process.id()?.cast_signed());
+        let guard = self.guard.as_ref().and_then(pid);
+        let signal = if is_stopped { Signal::STOP } else { Signal::CONT };
+
+        // Errors are ignored, because the end of the program is noticed at its output.
+        if let Some(group) = guard.or(pid(&self.child)) {
+            let _ = kill_process_group(group, signal);
+        }
+        // The guard must keep running, in case the adapter ends during the pause.
+        if let Some(guard) = guard {
+            let _ = kill_process(guard, Signal::CONT);
+        }
     }
 
     /// Waits for the next line of output, and returns `None` after the last line. Meanwhile it writes `input` to the

@@ -4,25 +4,22 @@
 //! The session initialises the program, relays its messages, and polls it with `read` requests to learn when it has
 //! received each broadcast value. A program may instead *announce* each receipt with a message to `lab`. Some programs
 //! leave input lines in a buffer until more input comes, so reads also serve to push earlier lines through.
-//!
-//! The program's node `n0` is the first node of the experiment's plan. Among N nodes, event i of the node with index k
-//! is broadcast as the value i·N + k, so that every receiver knows the event's origin.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use event_log::plan::{EVENTS_MAX, Topology};
+use event_log::plan::Topology;
+use event_log::program::clocked::declares_clock;
+use event_log::program::{
+    BroadcastValue, DATAGRAM_MAX, LABORATORY, START_TIMEOUT, describe_bad_destination, describe_bad_line,
+    describe_long_message, excerpt, node_id, parse_value, whole_number,
+};
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use serde_json::{Value, json};
 
+use super::conversation::SessionOutput;
 use super::reads::OpenReads;
-
-/// Longest payload of a UDP datagram over IPv4.
-pub(super) const DATAGRAM_MAX: usize = 65_507;
-
-/// Time limit for the responses to `init` and `topology`, which includes the start of an interpreter.
-const START_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The time limit for the response to a `read`, and for how long responses may lack a value that an earlier response
 /// listed.
@@ -36,9 +33,6 @@ const READ_PAUSES: [Duration; 5] = [ms(1), ms(3), ms(12), ms(48), ms(200)];
 /// The maximum number of bytes that may precede a read if its response is to prove that the program drains its input.
 /// After more bytes, the read might be the first line of a refill of the program's buffer, and be answered by luck.
 const SMALL_INPUT_BYTES_MAX: usize = 2048;
-
-/// Destination of the messages with which a program announces its receipts.
-const LABORATORY_DEST: &str = "lab";
 
 const fn ms(millis: u64) -> Duration {
     Duration::from_millis(millis)
@@ -74,16 +68,6 @@ struct ResponseBody {
 /// Returns the placeholder for a missing `messages` key, which is neither a list nor `null`.
 fn missing_messages() -> Value {
     Value::Bool(false)
-}
-
-/// An action that the adapter must take because of a line from the program.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum SessionOutput {
-    /// Send this datagram to the node with this index.
-    Send(u32, Vec<u8>),
-    /// Record a receipt of event `index` of the node `origin`. The program has the event for the first time, or has
-    /// begun to list it twice, which counts as a duplicate delivery.
-    Received { origin: u32, index: u64 },
 }
 
 /// The `init` or `topology` request whose response the session is waiting for.
@@ -192,7 +176,7 @@ impl Session {
     /// Asks the program to broadcast event `index`, and returns the event's value. The session does not wait for the
     /// response, because a program may hold it back until all nodes have confirmed the value.
     pub(super) fn broadcast(&mut self, index: u32) -> u64 {
-        let value = u64::from(index) * u64::from(self.cluster_size) + u64::from(self.own_index);
+        let value = BroadcastValue { origin: self.own_index, index: index.into() }.encode(self.cluster_size);
         self.known_values.insert(value);
         self.queue_request("broadcast", json!({ "message": value }));
 
@@ -220,37 +204,26 @@ impl Session {
             return Ok(Vec::new());
         }
 
-        let message: MaelstromMessage<'_> = serde_json::from_slice(line).map_err(|error| {
-            let printed = excerpt(line);
-            if error.is_data() {
-                format!("printed {printed}, which is not a message with src, dest and body")
-            } else {
-                format!("printed {printed}, which is not JSON: write logs to standard error")
-            }
-        })?;
+        let message: MaelstromMessage<'_> =
+            serde_json::from_slice(line).map_err(|error| describe_bad_line(line, &error))?;
 
         // Maelstrom names nodes `n0`, `n1`, … and clients `c1`, `c2`, …
         let dest_number = |letter: char| message.dest.strip_prefix(letter)?.parse::<u32>().ok();
         if let Some(to) = dest_number('n').filter(|to| *to < self.cluster_size) {
             return self.route_to_node(now, to, &message);
         }
-        if dest_number('c').is_none() && message.dest != LABORATORY_DEST {
-            let dest = excerpt(message.dest.as_bytes());
-            let last = node_id(self.cluster_size - 1);
-            return Err(format!(
-                "sent a message to {dest}: there are the nodes n0 to {last}, and no services"
-            ));
+        if dest_number('c').is_none() && message.dest != LABORATORY {
+            return Err(describe_bad_destination(&message.dest, self.cluster_size));
         }
 
         let body = message.body.get().as_bytes();
         let response: ResponseBody =
             serde_json::from_slice(body).map_err(|_| format!("sent the body {}, which has no type", excerpt(body)))?;
 
-        if message.dest == LABORATORY_DEST {
+        if message.dest == LABORATORY {
             self.announces = true;
-            let value = self
-                .parse_value(&response.message)
-                .map_err(|value| format!("announced {value}"))?;
+            let value =
+                parse_value(&response.message, self.cluster_size).map_err(|value| format!("announced {value}"))?;
             return Ok(self.receipt_if_new(value).into_iter().collect());
         }
 
@@ -265,6 +238,9 @@ impl Session {
         };
 
         match (answered_request, response.kind.as_str()) {
+            (Some("init"), "init_ok") if serde_json::from_slice(body).is_ok_and(|body| declares_clock(&body)) => {
+                return Ok(vec![SessionOutput::SwitchToClocked]);
+            }
             (Some("init"), "init_ok") => self.send_topology(now),
             (Some("topology"), "topology_ok") => {
                 self.is_ready = true;
@@ -356,11 +332,7 @@ impl Session {
     ) -> Result<Vec<SessionOutput>, String> {
         let datagram = serde_json::to_vec(message).expect("a message is plain data");
         if datagram.len() > DATAGRAM_MAX {
-            let len = datagram.len();
-            let to = node_id(to);
-            return Err(format!(
-                "sent {len} bytes to {to}, and a datagram holds {DATAGRAM_MAX}: split the message"
-            ));
+            return Err(describe_long_message(datagram.len(), to));
         }
 
         self.counts.messages_sent += 1;
@@ -397,9 +369,8 @@ impl Session {
         let mut values = BTreeSet::new();
         let mut new_duplicates = Vec::new();
         for value in list {
-            let value = self
-                .parse_value(value)
-                .map_err(|value| format!("responded to read with {value}"))?;
+            let value =
+                parse_value(value, self.cluster_size).map_err(|value| format!("responded to read with {value}"))?;
             let is_duplicate = !values.insert(value);
             if is_duplicate && self.duplicated_values.insert(value) {
                 new_duplicates.push(value);
@@ -425,17 +396,6 @@ impl Session {
         Ok(receipts)
     }
 
-    /// Parses a broadcast value. If it cannot be the value of any event, the error describes it for a failure message.
-    fn parse_value(&self, value: &Value) -> Result<u64, String> {
-        let number = whole_number(value).filter(|number| number / u64::from(self.cluster_size) < EVENTS_MAX.into());
-        number.ok_or_else(|| {
-            format!(
-                "the value {}, which nobody broadcast",
-                shorten_for_error(&value.to_string())
-            )
-        })
-    }
-
     /// Notes that the program has a value. Returns a receipt unless the value was already known.
     fn receipt_if_new(&mut self, value: u64) -> Option<SessionOutput> {
         self.known_values.insert(value).then(|| self.receipt(value))
@@ -443,8 +403,8 @@ impl Session {
 
     /// Decodes a value into the receipt of its event.
     fn receipt(&self, value: u64) -> SessionOutput {
-        let size = u64::from(self.cluster_size);
-        SessionOutput::Received { origin: (value % size) as u32, index: value / size }
+        let BroadcastValue { origin, index } = BroadcastValue::decode(value, self.cluster_size);
+        SessionOutput::Received { origin, index }
     }
 
     /// Queues an `init` or `topology` request, and starts to wait for its response.
@@ -483,37 +443,6 @@ impl Session {
         self.lines_queued += 1;
         self.trailing_read = None;
     }
-}
-
-/// Returns the name by which Maelstrom programs know the node with this index.
-pub(super) fn node_id(index: u32) -> String {
-    format!("n{index}")
-}
-
-/// Returns the value as an integer if it is a whole, non-negative number. It accepts `3.0` too, because some languages
-/// write all numbers as floating point.
-fn whole_number(value: &Value) -> Option<u64> {
-    value.as_u64().or_else(|| {
-        value
-            .as_f64()
-            .filter(|number| number.fract() == 0.0 && *number >= 0.0)
-            .map(|number| number as u64)
-    })
-}
-
-/// Truncates a text for an error message, and replaces its control characters with spaces.
-fn shorten_for_error(text: &str) -> String {
-    const CHARS_MAX: usize = 160;
-    let start = text
-        .chars()
-        .take(CHARS_MAX)
-        .map(|c| if c.is_control() { ' ' } else { c });
-    start.chain(text.chars().nth(CHARS_MAX).map(|_| '…')).collect()
-}
-
-/// Returns the beginning of some output of the program in backticks, for an error message.
-pub(super) fn excerpt(bytes: &[u8]) -> String {
-    format!("`{}`", shorten_for_error(String::from_utf8_lossy(bytes).trim()))
 }
 
 #[cfg(test)]

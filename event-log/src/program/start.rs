@@ -1,17 +1,38 @@
-//! Explains why a user's program, which a node of an experiment was to run, could not be started.
+//! Helps to start a user's program in an experiment: it guards the program's processes, and explains why a start failed.
 
 use std::ffi::OsStr;
 use std::fs::File;
 use std::io::{self, Read as _};
+use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
 
 /// The maximum number of bytes of a `#!` line that Linux reads.
 const INTERPRETER_LINE_MAX: u64 = 256;
 
-/// Returns the cause of the failure and its remedy. It inspects the file, because the system reports a missing
-/// interpreter as if the script itself were missing.
-pub(crate) fn explain(program: &OsStr, error: &io::Error) -> String {
-    let Some(file) = find_program(program) else {
+/// The script waits until its standard input is closed. It then removes the folders that its arguments name, and kills
+/// its own process group.
+const GUARD_SCRIPT: &str = r#"read -r _; rm -rf -- "$@"; kill -KILL 0"#;
+
+/// Returns the command for a *guard*: a process that leads a new process group, and kills that group as soon as the
+/// caller's process ends, for whatever reason. It also removes `folder` then.
+#[must_use]
+pub fn guard_command(folder: Option<&Path>) -> Command {
+    let mut guard = Command::new("sh");
+    guard
+        .args(["-c", GUARD_SCRIPT, "guard"])
+        .args(folder)
+        .env_remove(crate::token::VARIABLE)
+        .stdin(Stdio::piped())
+        .process_group(0);
+    guard
+}
+
+/// Returns the cause and the remedy of the failure to start `program` in `folder`. It inspects the file, because the
+/// system reports a missing interpreter as if the script itself were missing.
+#[must_use]
+pub fn explain_failure(program: &OsStr, folder: &Path, error: &io::Error) -> String {
+    let Some(file) = find_program(program, folder) else {
         return format!("{error}: name a program of PATH, or a file as ./NAME");
     };
     let name = file.display();
@@ -34,9 +55,9 @@ pub(crate) fn explain(program: &OsStr, error: &io::Error) -> String {
 
 /// Finds the file of a program as the system does: a name with a slash is a path, and any other name is searched in
 /// `PATH`.
-fn find_program(program: &OsStr) -> Option<PathBuf> {
+fn find_program(program: &OsStr, folder: &Path) -> Option<PathBuf> {
     if program.as_encoded_bytes().contains(&b'/') {
-        return Some(PathBuf::from(program)).filter(|path| path.is_file());
+        return Some(folder.join(program)).filter(|path| path.is_file());
     }
     let folders = std::env::var_os("PATH")?;
     std::env::split_paths(&folders)
@@ -72,7 +93,7 @@ mod tests {
             std::fs::write(&script, text).unwrap();
             std::fs::set_permissions(&script, std::fs::Permissions::from_mode(mode)).unwrap();
             let error = std::process::Command::new(&script).status().unwrap_err();
-            explain(script.as_os_str(), &error)
+            explain_failure(script.as_os_str(), Path::new(""), &error)
         };
 
         for (text, mode, advice) in [
@@ -87,6 +108,7 @@ mod tests {
             let explanation = failure(text, mode);
             assert!(explanation.contains(advice), "{explanation}");
         }
-        assert!(explain("./missing".as_ref(), &io::ErrorKind::NotFound.into()).contains("./NAME"));
+        let missing = explain_failure("./missing".as_ref(), folder.path(), &io::ErrorKind::NotFound.into());
+        assert!(missing.contains("./NAME"));
     }
 }

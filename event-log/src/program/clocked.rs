@@ -1,0 +1,399 @@
+//! The lines of a *clocked* program: one that takes its time, its seed and its timers from the laboratory, and can
+//! therefore run in virtual time. `docs/lab/virtual-time.md` specifies them.
+//!
+//! A program declares that it is clocked in its response to Maelstrom's `init`. Each later line of its input is one
+//! [`ClockedInput`] for one node. The program responds with any number of [`ClockedOutput`]s, of which the last is
+//! `Done`.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::io::Write as _;
+use std::time::Duration;
+
+use serde::Deserialize;
+use serde_json::Value;
+use serde_json::value::RawValue;
+
+use super::{
+    DATAGRAM_MAX, LABORATORY, describe_bad_destination, describe_bad_line, describe_long_message, excerpt, node_id,
+    parse_value, whole_number,
+};
+
+/// The real time that a program may take to handle one input.
+pub const INPUT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The largest size that a message may declare, in bytes.
+const DECLARED_SIZE_MAX: u64 = 1_000_000_000;
+
+/// The longest time for which a timer can be set.
+const TIMER_MAX: Duration = Duration::from_secs(86_400);
+
+/// Seeds have only 53 bits, so that they are exact in languages whose numbers are all floating point.
+const SEED_MASK: u64 = (1 << 53) - 1;
+
+/// The beginning of a datagram whose message declares its size.
+const SIZE_PREFIX: &str = "{\"size\":";
+
+/// The number of a node's message types that are counted separately, and the longest name of such a type.
+const COUNTED_TYPES_MAX: usize = 32;
+const TYPE_NAME_BYTES_MAX: usize = 40;
+
+/// Returns true if the body of a program's response to `init` declares that the program is clocked.
+#[must_use]
+pub fn declares_clock(body: &Value) -> bool {
+    body["type"] == "init_ok" && body["clock"] == LABORATORY
+}
+
+/// An input for one node of a clocked program.
+#[derive(Debug, Clone, Copy)]
+pub enum ClockedInput<'a> {
+    /// The node begins a new life, without any state. `neighbours` is `None` if all other nodes are its neighbours.
+    Start { seed: u64, neighbours: Option<&'a [u32]> },
+    /// The node is to spread `value` to all nodes.
+    Broadcast { value: u64, payload_bytes: u32 },
+    /// A timer of the node has expired.
+    Timer { id: u64 },
+    /// A message has arrived. `body` is JSON on one line.
+    Message { from: u32, body: &'a str },
+}
+
+impl ClockedInput<'_> {
+    /// Appends this input to `lines`, for the node with the index `node`, whose clock shows `now`.
+    pub fn write(&self, lines: &mut Vec<u8>, node: u32, now: Duration) {
+        let now_ns = now.as_nanos() as u64;
+        let mut write_line = |src: std::fmt::Arguments<'_>, body: std::fmt::Arguments<'_>| {
+            writeln!(
+                lines,
+                r#"{{"src":"{src}","dest":"n{node}","now_ns":{now_ns},"body":{body}}}"#
+            )
+            .expect("memory takes the line");
+        };
+
+        let laboratory = format_args!("{LABORATORY}");
+        match *self {
+            Self::Start { seed, neighbours } => {
+                let seed = seed & SEED_MASK;
+                let neighbours = neighbours.map(|nodes| Vec::from_iter(nodes.iter().copied().map(node_id)));
+                let neighbours = Value::from(neighbours);
+                write_line(
+                    laboratory,
+                    format_args!(r#"{{"type":"start","seed":{seed},"neighbours":{neighbours}}}"#),
+                );
+            }
+            Self::Broadcast { value, payload_bytes } => write_line(
+                laboratory,
+                format_args!(r#"{{"type":"broadcast","message":{value},"payload_bytes":{payload_bytes}}}"#),
+            ),
+            Self::Timer { id } => write_line(laboratory, format_args!(r#"{{"type":"timer","id":{id}}}"#)),
+            Self::Message { from, body } => write_line(format_args!("n{from}"), format_args!("{body}")),
+        }
+    }
+}
+
+/// A line of a clocked program's output.
+#[derive(Debug, PartialEq, Eq)]
+pub enum ClockedOutput<'a> {
+    /// A message to a node.
+    Send(ClockedMessage<'a>),
+    /// The node asks for the input `Timer` with this `id`, `after` the time of the input that it is handling.
+    SetTimer { id: u64, after: Duration },
+    /// The node has this broadcast value.
+    Received { value: u64 },
+    /// The node has handled its input.
+    Done,
+}
+
+/// A message between two nodes of a clocked program, which are given by their indices.
+#[derive(Debug, PartialEq, Eq)]
+pub struct ClockedMessage<'a> {
+    pub from: u32,
+    pub to: u32,
+    /// JSON on one line.
+    pub body: &'a str,
+    /// The number of bytes that the message stands for, if the program declares it.
+    pub declared_size: Option<u32>,
+}
+
+/// The outer object of a line or a datagram.
+#[derive(Deserialize)]
+struct Envelope<'a> {
+    #[serde(borrow)]
+    src: Cow<'a, str>,
+    #[serde(borrow)]
+    dest: Cow<'a, str>,
+    #[serde(borrow)]
+    body: &'a RawValue,
+    size: Option<Value>,
+}
+
+/// The body of a message to the laboratory.
+#[derive(Deserialize)]
+struct RequestBody<'a> {
+    #[serde(rename = "type", borrow)]
+    kind: Cow<'a, str>,
+    #[serde(default)]
+    id: Value,
+    #[serde(default)]
+    after_ns: Value,
+    #[serde(default)]
+    message: Value,
+}
+
+impl<'a> ClockedOutput<'a> {
+    /// Parses a line that the program printed while it was handling an input of the node with the index `node`. An
+    /// error describes how the program has failed.
+    pub fn parse(line: &'a [u8], node: u32, cluster_size: u32) -> Result<Self, String> {
+        let envelope: Envelope<'a> = serde_json::from_slice(line).map_err(|error| describe_bad_line(line, &error))?;
+        if node_index(&envelope.src) != Some(node) {
+            return Err(format!(
+                "printed {} while it handled an input of n{node}: a node acts only on its own inputs, and ends each \
+                 with one done",
+                excerpt(line)
+            ));
+        }
+
+        if envelope.dest == LABORATORY {
+            return Self::parse_request(envelope.body.get(), cluster_size);
+        }
+
+        let to = node_index(&envelope.dest).filter(|to| *to < cluster_size);
+        let message = ClockedMessage {
+            from: node,
+            to: to.ok_or_else(|| describe_bad_destination(&envelope.dest, cluster_size))?,
+            body: envelope.body.get(),
+            declared_size: envelope.size.as_ref().map(parse_size).transpose()?,
+        };
+        if message.datagram_len() > DATAGRAM_MAX {
+            let problem = describe_long_message(message.datagram_len(), message.to);
+            return Err(format!("{problem}, or omit its payload and declare its size"));
+        }
+        Ok(Self::Send(message))
+    }
+
+    fn parse_request(body: &str, cluster_size: u32) -> Result<Self, String> {
+        let refuse = |expected: &str| format!("sent {} to lab: expected {expected}", excerpt(body.as_bytes()));
+        let unknown_type = || refuse("the type done, received or set_timer");
+        let request: RequestBody<'_> = serde_json::from_str(body).map_err(|_| unknown_type())?;
+
+        match &*request.kind {
+            "done" => Ok(Self::Done),
+            "received" => parse_value(&request.message, cluster_size)
+                .map(|value| Self::Received { value })
+                .map_err(|value| format!("announced {value}")),
+            "set_timer" => {
+                let id = whole_number(&request.id).ok_or_else(|| refuse("a whole number in id"))?;
+                let after = whole_number(&request.after_ns)
+                    .map(Duration::from_nanos)
+                    .filter(|after| *after <= TIMER_MAX)
+                    .ok_or_else(|| refuse("whole nanoseconds in after_ns, from 0 to one day"))?;
+                Ok(Self::SetTimer { id, after })
+            }
+            _ => Err(unknown_type()),
+        }
+    }
+}
+
+fn parse_size(size: &Value) -> Result<u32, String> {
+    whole_number(size)
+        .filter(|bytes| (1..=DECLARED_SIZE_MAX).contains(bytes))
+        .map(|bytes| bytes as u32)
+        .ok_or_else(|| {
+            let size = excerpt(size.to_string().as_bytes());
+            format!("declared the size {size}: expected 1 to {DECLARED_SIZE_MAX} bytes")
+        })
+}
+
+/// Returns the index of the node that programs call `id`.
+fn node_index(id: &str) -> Option<u32> {
+    id.strip_prefix('n')?.parse().ok()
+}
+
+impl<'a> ClockedMessage<'a> {
+    /// Returns the datagram that carries the message between real nodes.
+    #[must_use]
+    pub fn to_datagram(&self) -> Vec<u8> {
+        let Self { from, to, body, declared_size } = self;
+        // The size comes first, so that `counted_len` finds it without parsing the datagram.
+        let start = declared_size.map_or("{".to_owned(), |size| format!("{SIZE_PREFIX}{size},"));
+        format!(r#"{start}"src":"n{from}","dest":"n{to}","body":{body}}}"#).into_bytes()
+    }
+
+    /// Parses a datagram from [`Self::to_datagram`]. Returns `None` for any other datagram.
+    #[must_use]
+    pub fn from_datagram(datagram: &'a [u8]) -> Option<Self> {
+        let envelope: Envelope<'a> = serde_json::from_slice(datagram).ok()?;
+        Some(Self {
+            from: node_index(&envelope.src)?,
+            to: node_index(&envelope.dest)?,
+            body: Some(envelope.body.get()).filter(|body| !body.contains('\n'))?,
+            declared_size: envelope.size.as_ref().map(parse_size).transpose().ok()?,
+        })
+    }
+
+    /// Returns the number of bytes for which the message counts in the network and in the records.
+    #[must_use]
+    pub fn counted_len(&self) -> usize {
+        self.declared_size
+            .map_or_else(|| self.datagram_len(), |size| size as usize)
+    }
+
+    /// Returns the length of [`Self::to_datagram`], without building it.
+    fn datagram_len(&self) -> usize {
+        const PUNCTUATION: &str = r#"{"src":"n","dest":"n","body":}"#;
+        let digits = |number: u32| number.checked_ilog10().unwrap_or(0) as usize + 1;
+
+        let size_len = self.declared_size.map_or(0, |size| SIZE_PREFIX.len() + digits(size));
+        size_len + PUNCTUATION.len() + digits(self.from) + digits(self.to) + self.body.len()
+    }
+}
+
+/// Returns the number of bytes for which a datagram of any program counts: its declared size, or else its length.
+#[must_use]
+pub fn counted_len(datagram: &[u8]) -> usize {
+    let declared_size = || {
+        let rest = datagram.strip_prefix(SIZE_PREFIX.as_bytes())?;
+        let digits = rest.split(|byte| *byte == b',').next()?;
+        str::from_utf8(digits).ok()?.parse::<u32>().ok()
+    };
+    declared_size().map_or(datagram.len(), |size| size as usize)
+}
+
+/// The numbers of messages that one node of a clocked program has sent and received.
+#[derive(Debug, Clone, Default)]
+pub struct MessageCounts {
+    pub received: u64,
+    sent_by_type: BTreeMap<String, u64>,
+}
+
+impl MessageCounts {
+    /// Counts a message under the `type` of its body. Bodies without a usable type count as `other`.
+    pub fn count_sent(&mut self, body: &str) {
+        #[derive(Deserialize)]
+        struct TypedBody<'a> {
+            #[serde(rename = "type", borrow)]
+            kind: Cow<'a, str>,
+        }
+
+        let typed = serde_json::from_str::<TypedBody<'_>>(body).ok();
+        let kind = typed.as_ref().map_or("", |typed| &typed.kind);
+        if let Some(count) = self.sent_by_type.get_mut(kind) {
+            *count += 1;
+            return;
+        }
+
+        let is_usable = (1..=TYPE_NAME_BYTES_MAX).contains(&kind.len()) && !kind.contains(char::is_control);
+        let has_room = self.sent_by_type.len() < COUNTED_TYPES_MAX;
+        let name = if is_usable && has_room { kind } else { "other" };
+        *self.sent_by_type.entry(name.to_owned()).or_default() += 1;
+    }
+
+    /// Returns the counts with the names that they have in the records.
+    pub fn named(&self) -> impl Iterator<Item = (String, u64)> {
+        let totals = [
+            ("messages_sent".to_owned(), self.sent_by_type.values().sum()),
+            ("messages_received".to_owned(), self.received),
+        ];
+        let by_type = self
+            .sent_by_type
+            .iter()
+            .map(|(kind, count)| (format!("sent/{kind}"), *count));
+        totals.into_iter().chain(by_type)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use proptest::test_runner::RngSeed;
+    use serde_json::json;
+
+    use super::*;
+
+    /// Parses a line that `n1` of three nodes has printed.
+    fn parse(line: &str) -> Result<ClockedOutput<'_>, String> {
+        ClockedOutput::parse(line.as_bytes(), 1, 3)
+    }
+
+    #[test]
+    fn inputs_are_the_documented_json() {
+        let start = ClockedInput::Start { seed: u64::MAX, neighbours: Some(&[0, 2]) };
+        let mut line = Vec::new();
+        start.write(&mut line, 1, Duration::from_millis(2));
+
+        let body = json!({ "type": "start", "seed": (1_u64 << 53) - 1, "neighbours": ["n0", "n2"] });
+        assert_eq!(
+            serde_json::from_slice::<Value>(&line).unwrap(),
+            json!({ "src": "lab", "dest": "n1", "now_ns": 2_000_000, "body": body })
+        );
+    }
+
+    #[test]
+    fn numbers_may_be_written_as_floating_point() {
+        assert_eq!(
+            parse(r#"{"src": "n1", "dest": "lab", "body": {"type": "set_timer", "id": 7.0, "after_ns": 5e8}}"#),
+            Ok(ClockedOutput::SetTimer { id: 7, after: Duration::from_millis(500) })
+        );
+    }
+
+    #[test]
+    fn each_wrong_line_is_explained() {
+        let long = format!(r#"{{"src":"n1","dest":"n2","body":"{}"}}"#, "x".repeat(DATAGRAM_MAX));
+        for (line, explanation) in [
+            ("hello", "write logs to standard error"),
+            (r#"{"src":"n2","dest":"n1","body":1}"#, "an input of n1"),
+            (r#"{"src":"n1","dest":"n3","body":1}"#, "n0 to n2"),
+            (r#"{"src":"n1","dest":"n2","body":1,"size":-4}"#, "the size `-4`"),
+            (
+                r#"{"src":"n1","dest":"lab","body":{"type":"sleep"}}"#,
+                "done, received or set_timer",
+            ),
+            (
+                r#"{"src":"n1","dest":"lab","body":{"type":"set_timer","id":1}}"#,
+                "after_ns",
+            ),
+            (
+                r#"{"src":"n1","dest":"lab","body":{"type":"received"}}"#,
+                "nobody broadcast",
+            ),
+            (&long, "declare its size"),
+        ] {
+            let error = parse(line).unwrap_err();
+            assert!(error.contains(explanation), "{error}");
+        }
+    }
+
+    #[test]
+    fn only_a_bounded_number_of_types_is_counted_by_name() {
+        let mut counts = MessageCounts::default();
+        for number in 0..100 {
+            counts.count_sent(&json!({ "type": format!("t{number}") }).to_string());
+        }
+        counts.count_sent(r#"{"type":"t0"}"#);
+        counts.count_sent("[1]");
+
+        let named: BTreeMap<String, u64> = counts.named().collect();
+        assert_eq!(named["messages_sent"], 102);
+        assert_eq!(named["sent/t0"], 2);
+        assert_eq!(named["sent/other"], 69);
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
+
+        #[test]
+        fn a_message_counts_the_same_in_the_simulator_and_as_a_datagram(
+            from in 0..100_000_u32,
+            to in 0..12_u32,
+            text in ".{0,20}",
+            declared_size in proptest::option::of(1..1_000_000_u32),
+        ) {
+            let body = json!({ "text": text }).to_string();
+            let message = ClockedMessage { from, to, body: &body, declared_size };
+            let datagram = message.to_datagram();
+
+            prop_assert_eq!(message.datagram_len(), datagram.len());
+            prop_assert_eq!(message.counted_len(), counted_len(&datagram));
+            prop_assert_eq!(ClockedMessage::from_datagram(&datagram), Some(message));
+        }
+    }
+}

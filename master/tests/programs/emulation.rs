@@ -1,0 +1,166 @@
+//! Tests what real nodes do to match the simulator: they emulate the plan's `[network]`, pause while their datagrams
+//! queue, and run *clocked* programs, which take their time and their timers from the laboratory.
+//!
+//! A busy machine can only make a real node late, so the tests assert lower bounds for times.
+
+use super::*;
+
+const PROGRAM_FILES: [(&str, &str); 3] = [
+    ("lab.py", include_str!("../../../experiments/plans/papers/lab.py")),
+    ("eager.py", include_str!("../../../experiments/plans/papers/eager.py")),
+    ("flood.py", include_str!("../../../experiments/plans/flood.py")),
+];
+
+/// Returns a test folder with the example programs, and a plan of two events from n001 among three nodes. `head` is
+/// inserted among the plan's top-level keys, and `rest` is appended to its `[events]` table.
+fn new_fixture(tag: &str, head: &str, rest: &str) -> ExperimentFixture {
+    let plan = format!(
+        "name = \"own\"\n{head}\n[cluster]\nsizes = [3]\n\
+         [events]\ncount = 2\nquiet = \"200ms\"\nidle = \"0s\"\norigin = \"n001\"\n{rest}"
+    );
+
+    let fixture = ExperimentFixture::new(tag, &plan);
+    for (name, text) in PROGRAM_FILES {
+        fs::write(fixture.folder.path().join(name), text).unwrap();
+    }
+    fixture
+}
+
+/// Returns the milliseconds that each event of a run took to reach `node`, in the order of the receipts.
+fn delays_ms(log: &Log, run: u32, node: &str) -> Vec<u64> {
+    let lines = || log.lines.iter().filter(|line| line.run == run);
+    let start_of = |wanted: &EventKey| {
+        let is_start = |body: &RecordBody| matches!(body, RecordBody::EventStarted { event, .. } if event == wanted);
+        lines().find(|line| is_start(&line.record.what)).unwrap().record.at_ns
+    };
+
+    let receipts = lines().filter(|line| line.node == node);
+    let delays = receipts.filter_map(|line| match &line.record.what {
+        RecordBody::EventReceived { event, .. } => Some((line.record.at_ns - start_of(event)) / 1_000_000),
+        _ => None,
+    });
+    delays.collect()
+}
+
+/// Returns the datagrams and the bytes that `node` has sent until the end of a run.
+fn traffic_sent(log: &Log, run: u32, node: &str) -> (u64, u64) {
+    let mut lines = log
+        .lines
+        .iter()
+        .filter(|line| line.run == run && line.node == node)
+        .rev();
+    let last = lines.find_map(|line| match line.record.what {
+        RecordBody::Traffic { datagrams_sent, bytes_sent, .. } => Some((datagrams_sent, bytes_sent)),
+        _ => None,
+    });
+    last.unwrap()
+}
+
+#[track_caller]
+fn assert_all_at_least(delays: &[u64], least: u64) {
+    assert!(
+        !delays.is_empty() && delays.iter().all(|delay| *delay >= least),
+        "{delays:?}"
+    );
+}
+
+/// One setting for each kind of node. The programs forward along a line.
+fn settings_for_all_kinds_of_nodes(faults: &str) -> String {
+    let program = |script: &str| format!("program = [\"python3\", \"{script}\"]\ntopology = \"line\"");
+    [
+        ("Hearsay", "protocol = { preset = \"lan\" }".to_owned()),
+        ("polled", program("flood.py")),
+        ("clocked", program("eager.py")),
+    ]
+    .map(|(name, keys)| format!("[[setting]]\nname = {name:?}\n{keys}\nfault = [{faults}]\n"))
+    .concat()
+}
+
+#[test]
+fn every_kind_of_node_has_the_latencies_of_its_region() {
+    if !require(&[need::PYTHON]) {
+        return;
+    }
+
+    let network = "[network]\ndrift_ppm = 1000\nduplicate = 0.5\nlatency = { regions = { between = [\
+                   [\"1ms\", \"30ms\", \"70ms\"], [\"5ms\", \"1ms\", \"50ms\"], [\"5ms\", \"5ms\", \"1ms\"]] } }\n";
+    let fixture = new_fixture("reg", "", &(network.to_owned() + &settings_for_all_kinds_of_nodes("")));
+    assert_succeeds(&mut fixture.master("local"));
+
+    let log = fixture.read_log();
+    assert_complete(&log, &[3, 3, 3], 2);
+    for (run, to_third_node) in [(0, 69), (1, 79), (2, 79)] {
+        assert_all_at_least(&delays_ms(&log, run, "n002"), 29);
+        assert_all_at_least(&delays_ms(&log, run, "n003"), to_third_node);
+    }
+}
+
+#[test]
+fn a_datagram_that_the_network_loses_counts_as_sent() {
+    if !require(&[need::PYTHON]) {
+        return;
+    }
+
+    let head = "program = [\"python3\", \"eager.py\"]\ntopology = \"line\"";
+    let fixture = new_fixture("lost", head, "limit = \"200ms\"\n[network]\nloss = 1");
+    assert_succeeds(&mut fixture.master("local"));
+
+    let log = fixture.read_log();
+    assert!(delays_ms(&log, 0, "n002").is_empty());
+    assert_eq!(traffic_sent(&log, 0, "n001"), (2, 2 * 64));
+}
+
+#[test]
+fn every_kind_of_node_gets_what_came_during_its_pause() {
+    if !require(&[need::PYTHON]) {
+        return;
+    }
+
+    let pause = "{ pause = { duration = \"1s\" }, nodes = { named = [\"n002\"] } }";
+    let fixture = new_fixture("pau", "", &settings_for_all_kinds_of_nodes(pause));
+    assert_succeeds(&mut fixture.master("local"));
+
+    // The programs send each event only once, so a lost datagram would leave an event incomplete.
+    let log = fixture.read_log();
+    assert_complete(&log, &[3, 3, 3], 2);
+    for run in 0..3 {
+        let of_paused_node = || log.lines.iter().filter(|line| line.run == run && line.node == "n002");
+        let first_time = |is_wanted: fn(&RecordBody) -> bool| {
+            of_paused_node()
+                .find(|line| is_wanted(&line.record.what))
+                .unwrap()
+                .record
+                .at_ns
+        };
+
+        let paused_at = first_time(|body| matches!(body, RecordBody::FaultApplied { active: true, .. }));
+        let received_at = first_time(|body| matches!(body, RecordBody::EventReceived { .. }));
+        assert!(received_at >= paused_at + 1_000_000_000, "run {run}");
+    }
+}
+
+#[test]
+fn a_clocked_program_gets_its_timers_and_its_declared_sizes_meet_the_bandwidth_limit() {
+    if !require(&[need::PYTHON]) {
+        return;
+    }
+
+    let rest = "[[setting]]\nname = \"a\"\nfault = [{ bandwidth = { rate = \"40Mbit/s\" } }]";
+    let fixture = new_fixture("clk", "program = [\"python3\", \"own.py\"]", rest);
+    let script = "import lab
+class Own(lab.Node):
+    def on_broadcast(self, value, payload_bytes):
+        self.set_timer(0.05, lambda: [self.send(other, value, size=500_000) for other in self.neighbours])
+    def on_message(self, src, body):
+        self.deliver(body)
+lab.run(Own)";
+    fs::write(fixture.folder.path().join("own.py"), script).unwrap();
+    assert_succeeds(&mut fixture.master("local"));
+
+    // Each block takes 100 ms.
+    let log = fixture.read_log();
+    assert_complete(&log, &[3], 2);
+    assert_all_at_least(&delays_ms(&log, 0, "n002"), 149);
+    assert_all_at_least(&delays_ms(&log, 0, "n003"), 249);
+    assert_eq!(traffic_sent(&log, 0, "n001"), (4, 2_000_000));
+}

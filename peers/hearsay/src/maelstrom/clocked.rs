@@ -1,0 +1,264 @@
+//! The adapter's conversation with a *clocked* program, as a state machine without IO or a clock. Such a program takes
+//! its time and its timers from the laboratory, and announces its receipts, so it needs no polling. On a real node its
+//! process hosts only that one node.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
+
+use event_log::program::clocked::{ClockedInput, ClockedMessage, ClockedOutput, INPUT_TIMEOUT, MessageCounts};
+use event_log::program::{BroadcastValue, excerpt};
+
+use super::conversation::{Conversation, SessionOutput, SessionTime};
+
+/// The maximum number of timers that the program may have set at a time.
+const TIMERS_MAX: usize = 1 << 20;
+
+/// The facts about a node that its clocked session needs.
+#[derive(Debug, Clone)]
+pub(super) struct ClockedSetup {
+    pub(super) own_index: u32,
+    pub(super) cluster_size: u32,
+    pub(super) seed: u64,
+    /// `None` if all other nodes are neighbours.
+    pub(super) neighbours: Option<Vec<u32>>,
+    /// True if a bandwidth limit of this run sees only the real length of datagrams.
+    pub(super) refuses_declared_sizes: bool,
+}
+
+#[derive(Debug)]
+pub(super) struct ClockedSession {
+    setup: ClockedSetup,
+    /// The lines that are queued for the program's standard input.
+    input: Vec<u8>,
+    /// The times of the inputs that the program has not handled yet, oldest first.
+    unhandled: VecDeque<SessionTime>,
+    /// The running time at which the program finished its last input.
+    last_done: Duration,
+    /// The number of inputs that the program has handled, and the sum of the times until it had done so.
+    handled: u64,
+    handling_time: Duration,
+    /// The ids of the timers, by their time on the node's clock and the order in which they were set.
+    timers: BTreeMap<(Duration, u64), u64>,
+    timers_set: u64,
+    /// The values that this node has broadcast or received.
+    known_values: BTreeSet<u64>,
+    counts: MessageCounts,
+}
+
+impl ClockedSession {
+    /// Creates the session for a program that has just responded to `init`, and queues the start of its node.
+    pub(super) fn new(now: SessionTime, setup: &ClockedSetup) -> Self {
+        let mut session = Self {
+            setup: setup.clone(),
+            input: Vec::new(),
+            unhandled: VecDeque::new(),
+            last_done: now.running,
+            handled: 0,
+            handling_time: Duration::ZERO,
+            timers: BTreeMap::new(),
+            timers_set: 0,
+            known_values: BTreeSet::new(),
+            counts: MessageCounts::default(),
+        };
+
+        let neighbours = setup.neighbours.as_deref();
+        session.queue(now, ClockedInput::Start { seed: setup.seed, neighbours });
+        session
+    }
+
+    fn queue(&mut self, now: SessionTime, input: ClockedInput<'_>) {
+        input.write(&mut self.input, self.setup.own_index, now.node);
+        self.unhandled.push_back(now);
+    }
+
+    fn queue_message(&mut self, now: SessionTime, message: &ClockedMessage<'_>) {
+        self.counts.received += 1;
+        self.queue(now, ClockedInput::Message { from: message.from, body: message.body });
+    }
+
+    /// Returns the running time by which the program must have handled its oldest input.
+    fn hang_deadline(&self) -> Option<Duration> {
+        let oldest = self.unhandled.front()?;
+        Some(oldest.running.max(self.last_done) + INPUT_TIMEOUT)
+    }
+
+    fn send(&mut self, now: SessionTime, message: &ClockedMessage<'_>) -> Result<Option<SessionOutput>, String> {
+        if message.declared_size.is_some() && self.setup.refuses_declared_sizes {
+            return Err(
+                "declared the size of a message, which a bandwidth limit in the network cannot see: give that fault \
+                 place = \"node\""
+                    .to_owned(),
+            );
+        }
+
+        self.counts.count_sent(message.body);
+        if message.to == self.setup.own_index {
+            self.queue_message(now, message);
+            return Ok(None);
+        }
+        Ok(Some(SessionOutput::Send(message.to, message.to_datagram())))
+    }
+}
+
+impl Conversation for ClockedSession {
+    fn input(&mut self) -> &mut Vec<u8> {
+        &mut self.input
+    }
+
+    fn is_ready(&self) -> bool {
+        self.handled > 0
+    }
+
+    fn is_in_doubt(&self, since: Duration) -> bool {
+        self.unhandled.front().is_some_and(|oldest| oldest.running <= since)
+    }
+
+    fn broadcast(&mut self, now: SessionTime, index: u32, payload_bytes: u32) -> u32 {
+        let event = BroadcastValue { origin: self.setup.own_index, index: index.into() };
+        let value = event.encode(self.setup.cluster_size);
+
+        self.known_values.insert(value);
+        self.queue(now, ClockedInput::Broadcast { value, payload_bytes });
+        payload_bytes
+    }
+
+    fn handle_datagram(&mut self, now: SessionTime, datagram: &[u8]) {
+        if let Some(message) = ClockedMessage::from_datagram(datagram) {
+            self.queue_message(now, &message);
+        }
+    }
+
+    fn handle_line(&mut self, now: SessionTime, line: &[u8]) -> Result<Vec<SessionOutput>, String> {
+        if line.trim_ascii().is_empty() {
+            return Ok(Vec::new());
+        }
+
+        let output = ClockedOutput::parse(line, self.setup.own_index, self.setup.cluster_size)?;
+        let Some(&input_time) = self.unhandled.front() else {
+            return Err(format!(
+                "printed {} without an input: a node acts only on its inputs, and ends each with one done",
+                excerpt(line)
+            ));
+        };
+
+        let action = match output {
+            ClockedOutput::Send(message) => self.send(now, &message)?,
+            ClockedOutput::Received { value } => {
+                let BroadcastValue { origin, index } = BroadcastValue::decode(value, self.setup.cluster_size);
+                let is_new = self.known_values.insert(value);
+                is_new.then_some(SessionOutput::Received { origin, index })
+            }
+            ClockedOutput::SetTimer { id, after } => {
+                if self.timers.len() >= TIMERS_MAX {
+                    return Err(format!("has set more than {TIMERS_MAX} timers that have not expired"));
+                }
+                self.timers.insert((input_time.node + after, self.timers_set), id);
+                self.timers_set += 1;
+                None
+            }
+            ClockedOutput::Done => {
+                self.unhandled.pop_front();
+                self.last_done = now.running;
+                self.handled += 1;
+                self.handling_time += now.running.saturating_sub(input_time.running);
+                None
+            }
+        };
+        Ok(action.into_iter().collect())
+    }
+
+    fn poll(&mut self, now: SessionTime) -> Result<Option<Duration>, String> {
+        if self.hang_deadline().is_some_and(|deadline| now.running >= deadline) {
+            return Err(format!(
+                "did not finish an input within {} s: it hangs, omits done, or does not flush its output",
+                INPUT_TIMEOUT.as_secs()
+            ));
+        }
+
+        while let Some(timer) = self.timers.first_entry().filter(|timer| timer.key().0 <= now.node) {
+            let id = timer.remove();
+            self.queue(now, ClockedInput::Timer { id });
+        }
+
+        let until_timer = self.timers.keys().next().map(|(due, _)| *due - now.node);
+        let until_hang = self.hang_deadline().map(|deadline| deadline - now.running);
+        Ok(until_timer.into_iter().chain(until_hang).min())
+    }
+
+    fn counters(&self) -> Vec<(String, u64)> {
+        // A receipt is late by the time that the program takes for its input, as it is by that of a read when the
+        // program is polled. Under these names the report warns if that time distorts the result.
+        let waits = [
+            ("read_waits".to_owned(), self.handled),
+            ("read_wait_ns".to_owned(), self.handling_time.as_nanos() as u64),
+        ];
+        self.counts.named().chain(waits).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const DONE: &[u8] = br#"{"src":"n1","dest":"lab","body":{"type":"done"}}"#;
+
+    fn at(millis: u64) -> SessionTime {
+        let time = Duration::from_millis(millis);
+        SessionTime { running: time, node: time }
+    }
+
+    /// Returns the session of `n1` among three nodes, whose program is handling its start.
+    fn starting_session(refuses_declared_sizes: bool) -> ClockedSession {
+        let setup = ClockedSetup {
+            own_index: 1,
+            cluster_size: 3,
+            seed: 5,
+            neighbours: None,
+            refuses_declared_sizes,
+        };
+        let mut session = ClockedSession::new(at(0), &setup);
+        session.input.clear();
+        session
+    }
+
+    #[test]
+    fn a_timer_counts_from_the_time_of_the_input_and_not_from_the_response() {
+        let mut session = starting_session(false);
+        let set_timer = br#"{"src":"n1","dest":"lab","body":{"type":"set_timer","id":7,"after_ns":100000000}}"#;
+        session.handle_line(at(30), set_timer).unwrap();
+        session.handle_line(at(30), DONE).unwrap();
+
+        assert_eq!(session.poll(at(99)), Ok(Some(Duration::from_millis(1))));
+        assert!(session.input.is_empty());
+
+        session.poll(at(100)).unwrap();
+        assert_eq!(
+            String::from_utf8_lossy(&session.input),
+            "{\"src\":\"lab\",\"dest\":\"n1\",\"now_ns\":100000000,\"body\":{\"type\":\"timer\",\"id\":7}}\n"
+        );
+    }
+
+    #[test]
+    fn an_input_without_done_is_a_hang_and_a_second_done_is_refused() {
+        let mut session = starting_session(false);
+        assert!(session.poll(at(9_999)).is_ok());
+        assert!(session.poll(at(10_000)).unwrap_err().contains("it hangs"));
+
+        session.handle_line(at(1), DONE).unwrap();
+        assert!(
+            session
+                .handle_line(at(1), DONE)
+                .unwrap_err()
+                .contains("without an input")
+        );
+    }
+
+    #[test]
+    fn a_declared_size_is_refused_if_the_bandwidth_limit_cannot_see_it() {
+        let line = br#"{"src":"n1","dest":"n2","size":500000,"body":1}"#;
+        assert_eq!(starting_session(false).handle_line(at(1), line).unwrap().len(), 1);
+
+        let error = starting_session(true).handle_line(at(1), line).unwrap_err();
+        assert!(error.contains("place = \"node\""), "{error}");
+    }
+}
