@@ -10,9 +10,9 @@ use netem::Netem;
 
 use crate::addresses::NodeId;
 
-/// The number of datagrams that can wait for a process that is not reading. Later datagrams are lost. The receive
-/// buffer of a Linux socket holds about as many small datagrams (212,992 bytes, at 768 for each).
-pub const INBOX_MAX: usize = 277;
+/// The number of datagrams that can wait for a process that is not reading, which is about as many as the receive
+/// buffer of a Linux socket holds. Later datagrams are lost.
+pub const INBOX_MAX: usize = netem::PAUSED_DATAGRAMS_MAX;
 
 /// The time that a node's clock shows at virtual time 0. It is not 0, so that a clock can be slow.
 pub const ORIGIN: Instant = Instant::from_millis(1_000);

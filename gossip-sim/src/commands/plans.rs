@@ -26,8 +26,9 @@ pub(crate) fn load(path: &Path) -> Result<ExtendedPlan, String> {
         .map_err(|error| error.to_string())?;
 
     event_log::plan::network::describe_files(path)
-        .iter()
-        .for_each(|line| output::note(line));
+        .into_iter()
+        .chain(plan.describe_edge_files())
+        .for_each(|line| output::note(&line));
     let networks = plan
         .plan
         .settings
@@ -40,8 +41,8 @@ pub(crate) fn load(path: &Path) -> Result<ExtendedPlan, String> {
     Ok(plan)
 }
 
-/// Returns the plan of a result folder, with the seed that the result used. If the result is from real nodes, the plan
-/// gets the latency within one machine. Fails if the simulator cannot run the result's nodes.
+/// Returns the plan of a result folder, with the seed that the result used. If the result is from real nodes that
+/// emulated no network, the plan gets the latency within one machine. Fails if the simulator cannot run the result's nodes.
 pub(crate) fn load_from_result(folder: &Path) -> Result<ExtendedPlan, String> {
     let log = folder.join(RECORDS);
     let header = extended_manifest_of(&log).map_err(|error| error.to_string())?;
@@ -67,17 +68,17 @@ pub(crate) fn load_from_result(folder: &Path) -> Result<ExtendedPlan, String> {
         ));
     }
 
-    // The simulator cannot run an external program.
+    // A result does not contain the files of its programs.
     plan.remove_program_settings();
     if plan.settings().is_empty() {
-        return refuse("its nodes ran a program, and the simulator runs only Hearsay's".to_owned());
+        return refuse("its nodes ran a program, whose files are not in the result: name its plan instead".to_owned());
     }
     if is_serf_log(&log) {
         return refuse("its nodes were Serf agents, and the simulator runs only Hearsay's".to_owned());
     }
 
     plan.set_root_seed(header.manifest.seed);
-    if header.manifest.backend != Backend::Sim {
+    if header.manifest.backend != Backend::Sim && plan.as_released().network.is_none() {
         set_latency(&mut plan, Span::new(SAME_MACHINE_LATENCY).expect("less than a day"));
     }
     Ok(plan)

@@ -9,7 +9,7 @@ use clap::Args;
 use event_log::folder::RECORDS;
 use event_log::read::extended_manifest_of;
 use gossip_sim::run::Show;
-use gossip_sim::run::rerun::rerun;
+use gossip_sim::run::rerun::rerun_with_programs;
 
 /// Runs a simulated result again, from its folder alone, and compares the records.
 #[derive(Debug, Args)]
@@ -22,6 +22,9 @@ pub(crate) struct RerunArguments {
     /// Number of parallel runs, by default one per processor.
     #[arg(long)]
     threads: Option<usize>,
+    /// Folder with the files of the plan's programs, if its nodes ran any.
+    #[arg(long, value_name = "FOLDER")]
+    programs: Option<PathBuf>,
 }
 
 pub(crate) fn run(arguments: &RerunArguments) -> Result<ExitCode, String> {
@@ -35,10 +38,18 @@ pub(crate) fn run(arguments: &RerunArguments) -> Result<ExitCode, String> {
         arguments.result.clone()
     };
     let header = extended_manifest_of(&log).map_err(|error| error.to_string())?;
+    let programs = arguments.programs.as_deref();
+    if header.plan().has_programs() && programs.is_none() {
+        let result = arguments.result.display();
+        return Err(format!(
+            "{result}: its nodes ran a program: name the folder of its files with --programs"
+        ));
+    }
     let threads = super::plans::threads_for(&header.plan(), &header.runs(), arguments.threads)?;
 
     let show_progress = Show::Yes;
-    let outcome = rerun(&arguments.result, out, build, threads, show_progress).map_err(|error| error.to_string())?;
+    let outcome = rerun_with_programs(&arguments.result, programs, out, build, threads, show_progress)
+        .map_err(|error| error.to_string())?;
 
     let mut stdout = std::io::stdout().lock();
     for warning in &outcome.warnings {

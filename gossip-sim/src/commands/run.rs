@@ -56,6 +56,9 @@ pub(crate) fn run(arguments: &RunArguments) -> Result<ExitCode, String> {
         (None, Some(header), Some(folder)) => (header.plan(), folder),
         _ => unreachable!("the arguments have a plan or --resume"),
     };
+    if plan.has_programs() && arguments.plan.is_none() {
+        return Err("the nodes of this result run a program in the folder of its plan: name that plan too".to_owned());
+    }
     plan.set_root_seed(arguments.seed.unwrap_or(plan.root_seed()));
     plan.extensions.place = arguments.place.unwrap_or(plan.extensions.place);
 

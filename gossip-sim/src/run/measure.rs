@@ -69,7 +69,8 @@ pub fn measure<R: Send>(
     // Each run waits until the gossip about the joins has died down, and then leaves the cluster idle for this time.
     let warm_up = WarmUp::Idle(plan.extensions.idle.get());
     let work = |run: &Run, progress: &Gauge| {
-        Conductor::new(plan, run, warm_up, Recorder::measuring(), progress)?
+        let program_log = None;
+        Conductor::new(plan, run, warm_up, Recorder::measuring(), progress, program_log)?
             .measure()
             .map(&reduce)
     };

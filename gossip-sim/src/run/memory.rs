@@ -31,6 +31,8 @@ const ROUND_TRIP_BYTES: f64 = 4.0;
 const EVENT_BYTES: f64 = 900.0;
 /// Bytes for each byte of an event's payload, including the copies in transit.
 const PAYLOAD_FACTOR: f64 = 1.3;
+/// Bytes for a node of a user's program, in the simulator and in a small Python program together.
+const PROGRAM_NODE_BYTES: u64 = 8_000;
 /// The probability of loss from which a large cluster is likely to raise suspicions, which change the member tables.
 const SUSPICIOUS_LOSS: f64 = 0.15;
 
@@ -68,6 +70,10 @@ pub struct MemoryError {
 /// Estimates the peak memory of one run, in bytes. `docs/lab/simulation.md` compares the estimate with measurements.
 #[must_use]
 pub fn estimate(plan: &ExtendedPlan, run: &Run) -> u64 {
+    if plan.program(&run.key.setting).is_some() {
+        return u64::from(run.key.size) * PROGRAM_NODE_BYTES;
+    }
+
     let events = plan.events();
     let joins = |action| {
         if let Action::Churn(churn) = action {
@@ -86,8 +92,9 @@ pub fn estimate(plan: &ExtendedPlan, run: &Run) -> u64 {
             .ceil()
             .min(config.events_max as f64)
     });
+    let payload_bytes = plan.payload_bytes(&run.key.setting);
     let event_bytes =
-        events_kept.min(f64::from(events.count)) * (EVENT_BYTES + PAYLOAD_FACTOR * f64::from(events.payload_bytes));
+        events_kept.min(f64::from(events.count)) * (EVENT_BYTES + PAYLOAD_FACTOR * f64::from(payload_bytes));
 
     let member_bytes = match MemberStorage::for_run(plan, run) {
         MemberStorage::Joined => JOINING_BYTES + nodes * JOINED_MEMBER_BYTES,

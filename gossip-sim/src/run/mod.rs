@@ -6,7 +6,8 @@
 //! number of threads nor on interruptions.
 //!
 //! The `conductor` directs one run, and `pool` distributes the runs among threads. `measure` simulates a plan without
-//! writing records, and `memory` estimates how much memory its runs need.
+//! writing records, and `memory` estimates how much memory its runs need. `program` runs a user's program in the place
+//! of Hearsay's nodes.
 //!
 //! # Time in the log
 //! Each run begins at virtual time zero. In the log, each run gets its own interval of time, as long as the longest
@@ -18,6 +19,7 @@ pub mod measure;
 pub mod memory;
 mod network;
 mod pool;
+mod program;
 mod progress;
 mod recorder;
 pub mod rerun;

@@ -13,7 +13,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use event_log::plan::{Run, node_name};
-use event_log::record::{EventKey, FaultCounts, Line, MASTER, MemberState, Record, RecordBody, of_event};
+use event_log::record::{EventKey, FaultCounts, Line, MASTER, MemberState, Record, RecordBody, Via, of_event};
 use event_log::trace::write_line;
 use gossip_core::{Event, EventId};
 
@@ -243,7 +243,7 @@ impl Recorder {
         now: Duration,
         id: NodeId,
         faults: Option<&netem::Counts>,
-        counters: impl Iterator<Item = (&'static str, u64)>,
+        counters: impl Iterator<Item = (impl Into<String>, u64)>,
     ) {
         self.record_traffic(now, id);
 
@@ -252,7 +252,7 @@ impl Recorder {
 
         let counts = counters
             .filter(|(_, count)| *count > 0)
-            .map(|(name, count)| (name.to_owned(), count))
+            .map(|(name, count)| (name.into(), count))
             .collect();
         self.write_for_node(now, id, RecordBody::Counters { counts });
     }
@@ -288,6 +288,25 @@ impl Recorder {
             origin,
             RecordBody::EventStarted { event: key, index, payload_bytes },
         );
+    }
+
+    /// Records that a node of a user's program has an event, unless it had the event before. Returns false if no such
+    /// event was started.
+    pub(super) fn record_receipt(&mut self, now: Duration, node: NodeId, id: EventId<SocketAddr>) -> bool {
+        let Some(&place) = self.place_by_id.get(&id) else {
+            return false;
+        };
+        let observed = &mut self.events[place].1;
+        if observed.is_informed(node) {
+            return true;
+        }
+        observed.on_received(now, node);
+
+        // A program does not say which path the event took, so the record has the origin as the sender, and no hops.
+        let event = observed.key.clone();
+        let receipt = RecordBody::EventReceived { event, hops: 0, from: id.origin, via: Via::Push };
+        self.write_for_node(now, node, receipt);
+        true
     }
 
     /// Returns the identity of an event by its place in the order of starts.
@@ -356,6 +375,13 @@ impl ObservedEvent {
             .is_some_and(|word| word >> (id % 64) & 1 == 1)
     }
 
+    fn on_received(&mut self, now: Duration, id: NodeId) {
+        self.set_informed(id, true);
+        if let Some(time) = self.times.get_mut(id as usize) {
+            *time = now;
+        }
+    }
+
     /// Sets whether node `id` has the event.
     fn set_informed(&mut self, id: NodeId, is_informed: bool) {
         let index = id as usize / 64;
@@ -376,11 +402,7 @@ impl Observer<SocketAddr> for Recorder {
         match event {
             Event::UserEvent { id, .. } => {
                 if let Some(&place) = self.place_by_id.get(id) {
-                    let observed = &mut self.events[place].1;
-                    observed.set_informed(node, true);
-                    if let Some(time) = observed.times.get_mut(node as usize) {
-                        *time = now;
-                    }
+                    self.events[place].1.on_received(now, node);
                 }
             }
 
@@ -418,21 +440,19 @@ impl Observer<SocketAddr> for Recorder {
             return;
         }
 
-        let wire = &mut self.node_mut(from).traffic;
-        wire.datagrams_sent += 1;
-        wire.bytes_sent += bytes.len() as u64;
+        self.count_sent(from, bytes.len());
     }
 
     fn on_delivered(&mut self, _: Duration, _: SocketAddr, to: NodeId, bytes: &[u8], _: &Handled<SocketAddr>) {
-        self.count_received(to, bytes);
+        self.count_received(to, bytes.len());
     }
 
     fn on_lost(&mut self, _: Duration, _: SocketAddr, to: NodeId, bytes: &[u8], cause: Cause) {
         // A datagram that the receiver's own fault models dropped has crossed the network, so it counts as received.
         if is_local_fault(cause) {
-            self.count_received(to, bytes);
+            self.count_received(to, bytes.len());
         } else if cause == Cause::InboxFull {
-            self.node_mut(to).traffic.overflows += 1;
+            self.count_overflow(to);
         }
     }
 
@@ -459,11 +479,23 @@ impl Observer<SocketAddr> for Recorder {
 }
 
 impl Recorder {
-    /// Counts a datagram in the traffic that a node has received.
-    fn count_received(&mut self, to: NodeId, bytes: &[u8]) {
+    /// Counts a datagram of `len` bytes in the traffic that a node has sent.
+    pub(super) fn count_sent(&mut self, from: NodeId, len: usize) {
+        let wire = &mut self.node_mut(from).traffic;
+        wire.datagrams_sent += 1;
+        wire.bytes_sent += len as u64;
+    }
+
+    /// Counts a datagram of `len` bytes in the traffic that a node has received.
+    pub(super) fn count_received(&mut self, to: NodeId, len: usize) {
         let wire = &mut self.node_mut(to).traffic;
         wire.datagrams_received += 1;
-        wire.bytes_received += bytes.len() as u64;
+        wire.bytes_received += len as u64;
+    }
+
+    /// Counts a datagram that found the queue of a node full.
+    pub(super) fn count_overflow(&mut self, to: NodeId) {
+        self.node_mut(to).traffic.overflows += 1;
     }
 }
 

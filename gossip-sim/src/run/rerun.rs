@@ -9,6 +9,7 @@ use event_log::circumstances::Build;
 use event_log::folder::{PLAN, RECORDS};
 use event_log::manifest::Manifest;
 use event_log::plan::Backend;
+use event_log::program::NODE_VERSION;
 use event_log::read::ReadError;
 use thiserror::Error;
 
@@ -75,9 +76,23 @@ impl Rerun {
 /// # Errors
 /// Returns a [`RerunError`] if the result is unreadable, unfinished or not from the simulator, or if the new run fails.
 pub fn rerun(result: &Path, out: &Path, build: Build, threads: usize, show: Show) -> Result<Rerun, RerunError> {
+    let program_folder = None;
+    rerun_with_programs(result, program_folder, out, build, threads, show)
+}
+
+/// Does the same as [`rerun`], for a result whose nodes may have run a program. `program_folder` has its files.
+#[doc(hidden)]
+pub fn rerun_with_programs(
+    result: &Path,
+    program_folder: Option<&Path>,
+    out: &Path,
+    build: Build,
+    threads: usize,
+    show: Show,
+) -> Result<Rerun, RerunError> {
     let path = log_path(result);
     let header = event_log::read::extended_manifest_of(&path)?;
-    let plan = header.plan();
+    let mut plan = header.plan();
     // This is the share of the plan's runs that the log contains, if it does not contain all of them.
     let part = header.part;
     let manifest = header.manifest;
@@ -101,6 +116,14 @@ pub fn rerun(result: &Path, out: &Path, build: Build, threads: usize, show: Show
     }
 
     let mut warnings = build_warnings(&manifest, &build);
+    if let Some(folder) = program_folder {
+        let hashes = plan.hash_program_files(folder);
+        let stored_hashes = plan.extensions.program_files.iter();
+        let changed = stored_hashes.filter(|(name, hash)| hashes.get(*name) != Some(hash));
+        warnings.extend(changed.map(|(name, _)| format!("it was made with another version of {name}")));
+        plan.set_program_folder(folder.to_owned());
+    }
+
     let io_error = |source| RerunError::Io { path: path.clone(), source };
     let plan_text = event_log::file::read_text(&path.with_file_name(PLAN)).unwrap_or_default();
     let (expected, _) = event_log::trace::hash_of(&path).map_err(io_error)?;
@@ -142,7 +165,8 @@ pub fn rerun(result: &Path, out: &Path, build: Build, threads: usize, show: Show
 fn first_node_version(log: &Path) -> std::io::Result<Option<String>> {
     for line in BufReader::new(event_log::file::open(log)?).split(b'\n').skip(1) {
         let record: serde_json::Value = serde_json::from_slice(&line?).unwrap_or_default();
-        if let Some(version) = record["version"].as_str() {
+        // The nodes of a program state no version of Hearsay.
+        if let Some(version) = record["version"].as_str().filter(|version| *version != NODE_VERSION) {
             return Ok(Some(version.to_owned()));
         }
     }

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant, SystemTime};
 use event_log::circumstances::{Build, describe};
 use event_log::folder::{RECORDS, StoreError};
 use event_log::manifest::ExtendedManifest;
-use event_log::plan::{Action, Backend, ExtendedPlan, Fault, FaultOptions, Part, Run};
+use event_log::plan::{Action, Backend, ExtendedPlan, Fault, FaultOptions, Part, Run, Setting};
 use event_log::read::{ReadError, extended_manifest_of};
 use event_log::sweep::{create_folder, differences};
 use event_log::{SCHEMA, Version};
@@ -238,7 +238,10 @@ impl<'a> Sweep<'a> {
         let records = tempfile::tempfile_in(folder)?;
         let recorder = Recorder::writing(records.try_clone()?, run, u64::from(run.index) * slot_ns)
             .with_node_version(self.node_version);
-        let outcome = Conductor::new(self.plan, run, self.prelude(), recorder, gauge).and_then(Conductor::run);
+        let program_log = folder.join(format!("nodes/run-{}.log", run.index + 1));
+
+        let conductor = Conductor::new(self.plan, run, self.prelude(), recorder, gauge, Some(&program_log));
+        let outcome = conductor.and_then(Conductor::run);
         Ok((records, outcome))
     }
 
@@ -277,11 +280,12 @@ impl<'a> Sweep<'a> {
 
         // Each event may need a random pause of up to one gossip interval, the wait for an awake origin, and the wait
         // for the last node to receive it.
-        let configs = plan
-            .settings
-            .iter()
-            .filter_map(|setting| self.plan.protocol(&setting.name).config().ok());
-        let pause = configs.map(|config| config.gossip_interval).max().unwrap_or_default();
+        let longest_pause = |setting: &Setting| {
+            let config = self.plan.protocol(&setting.name).config();
+            let round = config.map_or(Duration::ZERO, |config| config.gossip_interval);
+            round.max(self.plan.phase_span(&setting.name))
+        };
+        let pause = plan.settings.iter().map(longest_pause).max().unwrap_or_default();
         let events = (pause + 2 * limit)
             .max(plan.events.every.unwrap_or_default().get())
             .saturating_mul(plan.events.count);

@@ -3,13 +3,15 @@
 //!
 //! `answer` tests the commands `rounds` and `ladder`, and `extended` the newer keys of plans. The *gate* compares a
 //! plan's results with a stored table. `inputs` tests awkward input files, `script` the shell scripts in `experiments`,
-//! `sweeps` resumed and split plans, and `timelines` the timing of faults.
+//! `sweeps` resumed and split plans, and `timelines` the timing of faults. `programs` runs users' programs in virtual
+//! time.
 
 mod answer;
 mod extended;
 mod gate;
 mod gate_library;
 mod inputs;
+mod programs;
 mod script;
 mod sweeps;
 mod timelines;

@@ -227,3 +227,33 @@ fn exclusive_traffic_is_all_that_is_sent() {
     };
     assert_eq!(log.lines.iter().filter(reports_leave).count(), 31);
 }
+
+#[test]
+fn a_paused_node_reads_its_datagrams_when_the_pause_ends() {
+    let fault = "{ pause = { duration = \"300ms\" }, nodes = { named = [\"n003\"] } }";
+    let log = simulate(3, &format!("{FOUR_EVENTS}[[setting]]\nname = \"a\"\nfault = [{fault}]"));
+    assert_eq!(delays_us(&log, 0, "n003"), [300_000, 1_000, 1_000, 1_000]);
+}
+
+#[test]
+fn exponential_delays_have_their_mean_and_their_long_tail() {
+    let events = "[events]\ncount = 400\nquiet = \"1s\"\nidle = \"0s\"\norigin = \"n001\"\n";
+    let fault = "{ delay = { mean = \"1ms\", distribution = \"exponential\" } }";
+    let network = "[network]\nlatency = \"0s\"\n";
+    let log = simulate(
+        2,
+        &format!("{events}{network}[[setting]]\nname = \"a\"\nfault = [{fault}]"),
+    );
+
+    // The tolerances are three standard errors. A share of exp(−2), or 54 of 400 delays, exceeds twice the mean.
+    let delays = delays_us(&log, 0, "n002");
+    assert!((delays.iter().sum::<u64>() / 400).abs_diff(1_000) < 150);
+    assert!(delays.iter().filter(|delay| **delay > 2_000).count().abs_diff(54) < 21);
+}
+
+#[test]
+fn an_event_does_not_wait_for_a_round_that_comes_once_a_day() {
+    let log = simulate(3, &format!("{FOUR_EVENTS}[protocol]\ngossip_interval = \"24h\""));
+    let end = log.lines.last().unwrap().record.at_ns;
+    assert!(end < 10_000_000_000, "the run took {end} ns");
+}

@@ -77,19 +77,19 @@ impl Conductor<'_> {
     /// written.
     pub(super) fn run_to(&mut self, until: Duration) -> Result<(), RunError> {
         while self.now() < until {
-            self.cluster.run_to(until.min(self.now() + PROGRESS_INTERVAL));
+            self.nodes.run_to(until.min(self.now() + PROGRESS_INTERVAL))?;
             // The gauge passes the virtual time and the number of steps on to the progress display.
-            self.progress_gauge.at(self.now(), self.cluster.stats().steps);
+            self.progress_gauge.at(self.now(), self.nodes.steps());
             self.remove_left_nodes();
         }
-        Ok(self.cluster.observer_mut().take_write_error()?)
+        Ok(self.nodes.recorder_mut().take_write_error()?)
     }
 
     /// Stops the processes of the nodes that have finished leaving, and frees their memory.
     pub(super) fn remove_left_nodes(&mut self) {
-        for id in self.cluster.observer_mut().take_left() {
-            self.cluster.crash(id);
-            self.cluster.remove(id);
+        for id in self.nodes.recorder_mut().take_left() {
+            self.nodes.crash(id);
+            self.nodes.remove(id);
         }
     }
 

@@ -2,8 +2,8 @@
 //! have been detected, and then records the final counters.
 //!
 //! The time limits match those of the *master*, the program that conducts experiments with real nodes. A *strike* is
-//! one occurrence of a fault, and the *agenda* holds the tasks that are scheduled for later. The cluster's *observer*
-//! is the recorder that writes the run's log.
+//! one occurrence of a fault, and the *agenda* holds the tasks that are scheduled for later. The *recorder* writes the
+//! run's log.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -30,6 +30,11 @@ impl Conductor<'_> {
             self.wait_until(until)?;
         }
         self.await_catching_up()?;
+
+        // A program has no membership protocol, so it never declares a node dead.
+        if self.nodes.is_program() {
+            return Ok(());
+        }
         self.await_deaths()
     }
 
@@ -47,7 +52,7 @@ impl Conductor<'_> {
         let deadline = self.now() + self.plan.events.limit.get();
 
         loop {
-            let events = 0..self.cluster.observer().event_count();
+            let events = 0..self.nodes.recorder().event_count();
             let misses = |id: NodeId| events.clone().any(|event| !self.knows_event(event, id));
             let behind: Vec<NodeId> = away
                 .iter()
@@ -81,7 +86,7 @@ impl Conductor<'_> {
             // Each entry has a crashed node, and the survivors that have not declared it dead yet.
             let mut unaware: Vec<(NodeId, Vec<NodeId>)> = Vec::new();
             for &(member, crashed_at) in &self.crashed {
-                let recorder = self.cluster.observer();
+                let recorder = self.nodes.recorder();
                 let survivors: Vec<NodeId> = self
                     .awaited_nodes(crashed_at)
                     .filter(|&id| !recorder.knows_death(id, member))
@@ -116,7 +121,7 @@ impl Conductor<'_> {
     /// Removes all faults, and records the final counters, the end of the run and the stop of each running node.
     pub(super) fn end_run(&mut self) -> Result<(), RunError> {
         for id in self.living_nodes() {
-            self.cluster.heal(id);
+            self.nodes.heal(id);
         }
 
         self.record_all_counters();
@@ -124,12 +129,12 @@ impl Conductor<'_> {
 
         let now = self.now();
         for id in self.living_nodes() {
-            self.cluster
-                .observer_mut()
+            self.nodes
+                .recorder_mut()
                 .write_for_node(now, id, RecordBody::NodeStopped);
         }
 
-        Ok(self.cluster.observer_mut().take_write_error()?)
+        Ok(self.nodes.recorder_mut().take_write_error()?)
     }
 
     /// Returns the nodes that have neither left nor crashed.
@@ -144,19 +149,8 @@ impl Conductor<'_> {
     /// Records the cumulative counters of all nodes that have neither left nor crashed.
     pub(super) fn record_all_counters(&mut self) {
         for id in self.living_nodes() {
-            self.record_counters(id);
+            self.nodes.record_counters(id);
         }
-    }
-
-    /// Records the cumulative counts of a node.
-    pub(super) fn record_counters(&mut self, id: NodeId) {
-        let now = self.now();
-        let counters = self.cluster.node(id).counters();
-        let faults = self.cluster.fault_counts(id).copied();
-        let counters = counters.iter().chain(self.cluster.bandwidth_counts(id).named());
-        self.cluster
-            .observer_mut()
-            .record_counts(now, id, faults.as_ref(), counters);
     }
 }
 

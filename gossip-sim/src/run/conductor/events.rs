@@ -1,6 +1,6 @@
 //! Lets nodes of a simulated run broadcast events, waits until all nodes have them, and measures how long that took.
 //!
-//! The *recorder* is the cluster's observer, which notes when each node gets an event. It identifies an event by its
+//! The *recorder* notes when each node gets an event. It identifies an event by its
 //! *place*, the position among the events that were actually started. The conductor's `key` identifies the run by its
 //! cluster size and its setting (a variant of the experiment).
 //!
@@ -12,7 +12,6 @@ use std::time::Duration;
 
 use event_log::plan::{Action, node_name, origins};
 use event_log::record::RecordBody;
-use gossip_core::{Command, Outcome};
 
 use super::agenda::RunStage;
 use super::{COLLECT_INTERVAL, Conductor, Host, HostState, RunError};
@@ -27,7 +26,7 @@ impl Conductor<'_> {
     /// Waits for a random fraction of the gossip interval before event `index`. Otherwise all events could start at the
     /// same moment of a gossip round, because the waits of a plan may be multiples of the interval.
     pub(super) fn wait_random_phase(&mut self, index: u32) -> Result<(), RunError> {
-        let phase = origins::phase(self.run.seed, self.key, index, self.config.gossip_interval);
+        let phase = origins::phase(self.run.seed, self.key, index, self.phase_span);
         self.wait_until(self.now() + phase)
     }
 
@@ -85,17 +84,16 @@ impl Conductor<'_> {
         };
 
         let start = self.now();
-        let payload_bytes = self.plan.events.payload_bytes;
-        let payload = vec![b'h'; payload_bytes as usize];
-        match self.cluster.command(origin, Command::event(&payload)) {
-            Ok(Outcome::Started(id)) => {
-                let recorder = self.cluster.observer_mut();
+        let payload_bytes = self.extended_plan.payload_bytes(&self.key.setting);
+        match self.nodes.start_event(origin, index, payload_bytes) {
+            Ok(id) => {
+                let recorder = self.nodes.recorder_mut();
                 recorder.record_event_start(start, origin, id, index, payload_bytes);
                 Ok(Some((recorder.event_count() - 1, start)))
             }
-            other => {
+            Err(refusal) => {
                 self.warn(format!(
-                    "event {index}: {} did not start it: {other:?}",
+                    "event {index}: {} did not start it: {refusal}",
                     node_name(origin)
                 ));
                 Ok(None)
@@ -148,7 +146,7 @@ impl Conductor<'_> {
 
     /// Returns true if node `id` has the event at `place`.
     pub(super) fn knows_event(&self, place: usize, id: NodeId) -> bool {
-        self.cluster.observer().knows(place, id)
+        self.nodes.recorder().knows(place, id)
     }
 
     /// Chooses the node that starts event `index`. Returns `None` if no node can start it.
@@ -205,7 +203,7 @@ impl Conductor<'_> {
 
     /// Marks the nodes that have finished joining as alive.
     pub(super) fn mark_joined_alive(&mut self) {
-        let recorder = self.cluster.observer();
+        let recorder = self.nodes.recorder();
         for (id, host) in (0..).zip(&mut self.hosts) {
             if host.state == HostState::Joining && recorder.has_joined(id) {
                 host.state = HostState::Alive;
@@ -231,7 +229,7 @@ impl Conductor<'_> {
 
         let count = |nodes: &[NodeId]| nodes.len() as u32;
         let record = RecordBody::EventCompleted {
-            event: self.cluster.observer().event_key(place).clone(),
+            event: self.nodes.recorder().event_key(place).clone(),
             expected: count(&awaited),
             informed: count(&awaited) - count(&missing),
             missing: missing
@@ -248,8 +246,8 @@ impl Conductor<'_> {
         let sleepers = self.sleepers(place, start);
         let awake: Vec<NodeId> = self.awaited_nodes(start).filter(|id| !sleepers.contains(id)).collect();
         let times = self
-            .cluster
-            .observer_mut()
+            .nodes
+            .recorder_mut()
             .take_times(place, start, &awake, self.plan.events.limit.get());
         self.measured.events.extend(times);
     }
@@ -266,7 +264,7 @@ impl Conductor<'_> {
             let from = self.run_start + strike.at;
             if from <= self.now() && from + sleep.duration.get() >= start {
                 let knew_before_sleep =
-                    |id| self.plan.events.every.is_some() && self.cluster.observer().knew_at(place, id, from);
+                    |id| self.plan.events.every.is_some() && self.nodes.recorder().knew_at(place, id, from);
                 let victims = strike.victims.iter().map(|name| self.node_id(name));
                 sleepers.extend(victims.filter(|id| !knew_before_sleep(*id)));
             }

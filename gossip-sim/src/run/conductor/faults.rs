@@ -14,6 +14,7 @@ use gossip_core::Command;
 use netem::Endpoint;
 
 use super::agenda::AgendaTask;
+use super::nodes::SimulatedNodes;
 use super::{Conductor, Host, HostState, RunError};
 use crate::{NodeId, Restart};
 
@@ -93,7 +94,7 @@ impl Conductor<'_> {
 
         for &id in victims {
             self.record_fault_order(strike.fault, &strike.text, id);
-            self.cluster.start_fault(id, strike.fault, &model);
+            self.nodes.start_fault(id, strike.fault, &model);
             if let Some((state, end)) = outage {
                 self.hosts[id as usize].state = state;
                 self.schedule_task(end, AgendaTask::Wake(id));
@@ -103,7 +104,7 @@ impl Conductor<'_> {
 
     /// Records the final counters of a node, and makes it leave the cluster gracefully.
     fn leave(&mut self, fault: u32, text: &str, id: NodeId) {
-        self.record_counters(id);
+        self.nodes.record_counters(id);
         self.record_fault_order(fault, text, id);
         self.hosts[id as usize].state = HostState::Left;
 
@@ -113,7 +114,7 @@ impl Conductor<'_> {
         if traffic.is_some_and(|traffic| traffic.exclusive) {
             self.reconfigure(id, self.config.clone());
         }
-        if let Err(error) = self.cluster.command(id, Command::Leave) {
+        if let Err(error) = self.nodes.hearsay().command(id, Command::Leave) {
             self.warn(format!("{} does not leave: {error}", node_name(id)));
         }
 
@@ -122,17 +123,17 @@ impl Conductor<'_> {
 
     /// Records the final counters of a node and kills it. Schedules its restart if `crash` asks for one.
     fn crash(&mut self, id: NodeId, crash: Crash) {
-        self.record_counters(id);
+        self.nodes.record_counters(id);
         let now = self.now();
         self.hosts[id as usize].state = HostState::Crashed;
-        self.cluster.crash(id);
+        self.nodes.crash(id);
         self.record(RecordBody::NodeKilled { name: node_name(id) });
 
         match crash.restart {
             Some(after) => self.schedule_task(now + after.get(), AgendaTask::Restart { id, snapshot: crash.snapshot }),
             None => {
                 self.crashed.push((id, now));
-                self.cluster.remove(id);
+                self.nodes.remove(id);
             }
         }
     }
@@ -145,13 +146,20 @@ impl Conductor<'_> {
         } else {
             Restart::Fresh
         };
-        let recorder = self.cluster.observer_mut();
+        let recorder = self.nodes.recorder_mut();
         recorder.record_node_start(now, id);
         if !snapshot {
             recorder.forget_events(id);
         }
 
-        if let Err(error) = self.cluster.restart(id, &mode) {
+        // A program does not join, so its node is a member at once.
+        if let SimulatedNodes::Program(program) = &mut self.nodes {
+            program.nodes.start(id);
+            self.hosts[id as usize] = Host { state: HostState::Alive, started_at: now };
+            return;
+        }
+
+        if let Err(error) = self.nodes.hearsay().restart(id, &mode) {
             return self.warn(format!("{} does not restart: {error}", node_name(id)));
         }
 

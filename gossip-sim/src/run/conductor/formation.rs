@@ -7,12 +7,13 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use event_log::plan::schedule::{self, below, node_seed, stream};
+use event_log::plan::schedule::{self, node_seed};
 use event_log::plan::{Start, node_name};
 use event_log::record::RecordBody;
 use gossip_core::{Command, Config, MemberTable};
 
 use super::agenda::RunStage;
+use super::nodes::SimulatedNodes;
 use super::{Conductor, Host, HostState, RunError};
 use crate::{Addresses as _, NodeId, StartOptions};
 
@@ -25,9 +26,30 @@ const START_INTERVAL: Duration = Duration::from_micros(2_500);
 const START_SPAN_MAX: Duration = Duration::from_secs(10);
 
 impl Conductor<'_> {
+    /// Starts all nodes in the way that the plan asks for.
+    pub(super) fn start_cluster(&mut self) -> Result<(), RunError> {
+        match (&mut self.nodes, self.plan.cluster.start) {
+            // A program's nodes do not join, because its process has been told all their names.
+            (SimulatedNodes::Program(program), _) => {
+                for id in 0..self.key.size {
+                    program.nodes.recorder.record_node_start(Duration::ZERO, id);
+                    program.nodes.start(id);
+                    self.hosts.push(Host {
+                        state: HostState::Alive,
+                        started_at: Duration::ZERO,
+                    });
+                }
+                self.nodes.run_to(Duration::ZERO)?;
+            }
+            (SimulatedNodes::Hearsay(_), Start::Joined | Start::Burst) => self.form_cluster()?,
+            (SimulatedNodes::Hearsay(_), Start::Preloaded) => self.preload(),
+        }
+        Ok(())
+    }
+
     /// Starts all nodes, lets them join, and waits until every node sees all members. The nodes join either one after
     /// the other, or all at once through the first node.
-    pub(super) fn form_cluster(&mut self) -> Result<(), RunError> {
+    fn form_cluster(&mut self) -> Result<(), RunError> {
         let size = self.key.size;
         self.progress_gauge.phase("joining");
 
@@ -55,7 +77,7 @@ impl Conductor<'_> {
         let mut is_full_check = true;
         let mut fewest_behind = to_check.len();
         loop {
-            let cluster = &self.cluster;
+            let cluster = self.nodes.hearsay();
             let behind: Vec<NodeId> = to_check
                 .iter()
                 .copied()
@@ -104,7 +126,7 @@ impl Conductor<'_> {
 
         loop {
             let busy = (0..self.key.size)
-                .filter(|&id| self.cluster.node(id).member_updates_pending() > 0)
+                .filter(|&id| self.nodes.hearsay().node(id).member_updates_pending() > 0)
                 .count();
             if busy == 0 {
                 return Ok(());
@@ -129,13 +151,14 @@ impl Conductor<'_> {
         if let Some(config) = traffic.config(&self.config) {
             (0..self.key.size).for_each(|id| self.reconfigure(id, config.clone()));
         }
-        self.cluster.start_requests(traffic, self.seed);
+        self.nodes.hearsay().start_requests(traffic, self.seed);
     }
 
     /// Gives a node a new configuration, and records a warning if the node refuses it.
     pub(super) fn reconfigure(&mut self, id: NodeId, config: Config) {
         if let Err(error) = self
-            .cluster
+            .nodes
+            .hearsay()
             .command(id, Command::Reconfigure { config: Box::new(config) })
         {
             self.warn(format!("{} keeps its configuration: {error}", node_name(id)));
@@ -151,27 +174,28 @@ impl Conductor<'_> {
 
         self.progress_gauge.phase("idle");
         let started = self.now();
-        let before = self.cluster.observer().traffic_reading(started);
-        (0..self.key.size).for_each(|id| self.cluster.observer_mut().record_traffic(started, id));
+        let before = self.nodes.recorder().traffic_reading(started);
+        (0..self.key.size).for_each(|id| self.nodes.recorder_mut().record_traffic(started, id));
 
         for percent in 1..=100 {
             self.run_to(started + span * percent / 100)?;
             self.report_progress(RunStage::Idle, f64::from(percent) / 100.0);
         }
 
-        self.measured.idle = Some(self.cluster.observer().traffic_reading(self.now()).rates_since(&before));
+        self.measured.idle = Some(self.nodes.recorder().traffic_reading(self.now()).rates_since(&before));
         Ok(())
     }
 
     /// Describes the nodes that do not see all members, for an error message. Only the first ten are named.
-    fn describe_lagging(&self, behind: &[NodeId]) -> String {
-        let describe = |&id: &NodeId| format!("{} sees {}", node_name(id), self.cluster.node(id).live_members());
+    fn describe_lagging(&mut self, behind: &[NodeId]) -> String {
+        let cluster = self.nodes.hearsay();
+        let describe = |&id: &NodeId| format!("{} sees {}", node_name(id), cluster.node(id).live_members());
         let examples: Vec<String> = behind.iter().take(10).map(describe).collect();
         format!("{} nodes do not see all: {}", behind.len(), examples.join(", "))
     }
 
     /// Starts all nodes with the complete member table, so that they need not join.
-    pub(super) fn preload(&mut self) {
+    fn preload(&mut self) {
         self.progress_gauge.phase("preloading");
         // Each member has its address, incarnation 0 and no metadata.
         let members = MemberTable::new((0..self.key.size).map(|id| (SocketAddr::of(id), 0, &[][..])));
@@ -185,13 +209,7 @@ impl Conductor<'_> {
     /// preloaded node.
     pub(super) fn start_node(&mut self, id: NodeId, members: Option<&MemberTable<SocketAddr>>) {
         let name = node_name(id);
-        let drift_max = self.plan.network_of(self.setting).drift_ppm;
-        let drift_ppm = if drift_max == 0 {
-            0
-        } else {
-            let mut rng = stream(self.run.seed, self.key, &format!("drift/{name}"));
-            below(&mut rng, 2 * drift_max as usize + 1) as i32 - drift_max as i32
-        };
+        let drift_ppm = self.extended_plan.drift_ppm(self.run.seed, self.key, id);
 
         // `self.seed` is for choices that only the simulator makes, whereas real nodes share those of `self.run.seed`.
         let options = StartOptions {
@@ -201,8 +219,8 @@ impl Conductor<'_> {
             ..StartOptions::default()
         };
         let now = self.now();
-        self.cluster.observer_mut().record_node_start(now, id);
-        self.cluster.start_at(id, &self.config, &options);
+        self.nodes.recorder_mut().record_node_start(now, id);
+        self.nodes.hearsay().start_at(id, &self.config, &options);
 
         self.hosts.push(Host { state: HostState::Joining, started_at: now });
         if id as usize >= self.names.len() {
@@ -217,6 +235,6 @@ impl Conductor<'_> {
             .collect();
         let seeds = schedule::seeds(self.run.seed, &node_name(id), members.len());
         let seeds: Vec<NodeId> = seeds.into_iter().map(|index| members[index]).collect();
-        self.cluster.join(id, &seeds);
+        self.nodes.hearsay().join(id, &seeds);
     }
 }

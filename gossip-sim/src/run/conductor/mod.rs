@@ -11,22 +11,26 @@ mod ending;
 mod events;
 mod faults;
 mod formation;
+mod nodes;
 
 use std::collections::BTreeMap;
 use std::io;
-use std::net::SocketAddr;
+use std::path::Path;
 use std::time::Duration;
 
 use event_log::plan::schedule::Strike;
-use event_log::plan::{ExtendedPlan, Plan, Run, RunKey, Setting, Start, node_name};
+use event_log::plan::{ExtendedPlan, Plan, Run, RunKey, Setting, node_name};
+use event_log::program::NODE_VERSION;
 use event_log::record::RecordBody;
 use gossip_core::Config;
 use netem::seed::child;
 use thiserror::Error;
 
 use self::agenda::{AgendaTask, RunStage};
+use self::nodes::SimulatedNodes;
 use super::measure::Measured;
 use super::network::network;
+use super::program::ProgramCluster;
 use super::progress::Gauge;
 use super::recorder::Recorder;
 use crate::{Cluster, NodeId};
@@ -37,7 +41,7 @@ const COLLECT_INTERVAL: Duration = Duration::from_millis(500);
 /// Reason why a run failed.
 #[derive(Debug, Error)]
 pub enum RunError {
-    /// The plan cannot be carried out.
+    /// The plan cannot be carried out, or its program has failed.
     #[error("{0}")]
     Plan(String),
     /// The records cannot be written.
@@ -113,11 +117,13 @@ pub(super) struct Conductor<'a> {
     key: &'a RunKey,
     setting: &'a Setting,
     config: Config,
+    /// The upper limit of the random wait before each event.
+    phase_span: Duration,
     /// The seed for the random choices that only the simulator makes. Choices that real nodes share, such as the
     /// victims of faults, use the seed of `run`.
     seed: u64,
-    cluster: Cluster<SocketAddr, Recorder>,
-    /// The nodes, indexed by node id.
+    nodes: SimulatedNodes,
+    /// The true state of the nodes, indexed by node id.
     hosts: Vec<Host>,
     /// The names of the nodes, indexed by node id.
     names: Vec<String>,
@@ -138,13 +144,15 @@ pub(super) struct Conductor<'a> {
 }
 
 impl<'a> Conductor<'a> {
-    /// Prepares a run of a plan.
+    /// Prepares a run of a plan. If its nodes run a program, this starts the program, whose standard error goes to the
+    /// file `program_log` if one is given.
     pub(super) fn new(
         extended: &'a ExtendedPlan,
         run: &'a Run,
         prelude: WarmUp,
         recorder: Recorder,
         gauge: &'a Gauge,
+        program_log: Option<&Path>,
     ) -> Result<Self, RunError> {
         let plan = &extended.plan;
         let key = &run.key;
@@ -153,9 +161,16 @@ impl<'a> Conductor<'a> {
             .expect("runs are made from the plan's settings");
         let seed = child(run.seed, &format!("run/{}/{}", key.size, key.setting));
 
-        let mut cluster = Cluster::new(seed, recorder);
-        cluster.set_network(network(&plan.network_of(setting)).map_err(RunError::Plan)?);
-        cluster.set_time_per_byte(extended.time_per_byte(&key.setting));
+        let nodes = if extended.program(&key.setting).is_some() {
+            let recorder = recorder.with_node_version(NODE_VERSION);
+            let program = ProgramCluster::start(extended, run, seed, recorder, program_log).map_err(RunError::Plan)?;
+            SimulatedNodes::Program(Box::new(program))
+        } else {
+            let mut cluster = Cluster::new(seed, recorder);
+            cluster.set_network(network(&plan.network_of(setting)).map_err(RunError::Plan)?);
+            cluster.set_time_per_byte(extended.time_per_byte(&key.setting));
+            SimulatedNodes::Hearsay(Box::new(cluster))
+        };
 
         Ok(Self {
             extended_plan: extended,
@@ -165,8 +180,9 @@ impl<'a> Conductor<'a> {
             key,
             setting,
             config: extended.protocol(&key.setting).config().map_err(RunError::Plan)?,
+            phase_span: extended.phase_span(&key.setting),
             seed,
-            cluster,
+            nodes,
             hosts: Vec::new(),
             names: (0..key.size).map(node_name).collect(),
             strikes: Vec::new(),
@@ -189,13 +205,13 @@ impl<'a> Conductor<'a> {
             self.record(RecordBody::Warning { text: error.to_string() });
         }
 
-        let written = self.cluster.observer_mut().flush();
+        let written = self.nodes.recorder_mut().flush();
         result?;
         written?;
 
         Ok(RunDone {
-            virtual_time: self.cluster.now(),
-            steps: self.cluster.stats().steps,
+            virtual_time: self.nodes.now(),
+            steps: self.nodes.steps(),
         })
     }
 
@@ -212,31 +228,22 @@ impl<'a> Conductor<'a> {
             .strikes(self.run, &self.names)
             .map_err(|error| RunError::Plan(error.to_string()))?;
 
-        match self.plan.cluster.start {
-            // The nodes either join (through earlier nodes, or all at once), or know each other from the start.
-            Start::Joined | Start::Burst => self.form_cluster()?,
-            Start::Preloaded => self.preload(),
-        }
-        // The observer is the `Recorder`. From now on it records every change of a member.
-        self.cluster.observer_mut().on_formed();
+        self.start_cluster()?;
+        self.nodes.recorder_mut().on_formed();
 
         if let WarmUp::Idle(idle) = self.warm_up {
             if let Some(warning) = self.plan.network_of(self.setting).warning() {
                 self.warn(warning);
             }
-            self.await_end_of_join_gossip()?;
+            if !self.nodes.is_program() {
+                self.await_end_of_join_gossip()?;
+            }
             self.start_traffic();
             self.measure_idle(idle)?;
         }
 
-        let before = self.cluster.observer().traffic_reading(self.now());
-        let mut faults = self.extended_plan.describe_faults(&self.key.setting);
-        faults.extend(
-            self.setting
-                .network
-                .as_ref()
-                .map(|network| format!("network: {network}")),
-        );
+        let before = self.nodes.recorder().traffic_reading(self.now());
+        let faults = self.extended_plan.describe_conditions(&self.key.setting);
         self.record(RecordBody::RunStarted { key: self.key.clone(), faults });
         self.record_all_counters();
 
@@ -261,18 +268,18 @@ impl<'a> Conductor<'a> {
             }
         }
 
-        self.measured.busy = self.cluster.observer().traffic_reading(self.now()).rates_since(&before);
+        self.measured.busy = self.nodes.recorder().traffic_reading(self.now()).rates_since(&before);
         Ok(())
     }
 
     fn now(&self) -> Duration {
-        self.cluster.now()
+        self.nodes.now()
     }
 
     /// Writes a record that the master would write in an experiment with real nodes.
     fn record(&mut self, body: RecordBody) {
         let now = self.now();
-        self.cluster.observer_mut().write_for_master(now, body);
+        self.nodes.recorder_mut().write_for_master(now, body);
     }
 
     fn warn(&mut self, text: String) {

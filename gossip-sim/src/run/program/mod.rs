@@ -1,0 +1,118 @@
+//! Runs a user's *clocked* program in virtual time: one that takes its time, its seed and its timers from the
+//! laboratory. A single process hosts all nodes of a run.
+//!
+//! [`nodes`] decides what each node gets and when, without any IO, and [`links`] carries messages through the network.
+//! [`process`] handles the program's pipes. This file connects them: it writes all inputs of one virtual instant, and
+//! lets time advance only after the program has handled each of them.
+
+mod links;
+mod nodes;
+mod process;
+
+use std::path::Path;
+use std::time::Duration;
+
+use event_log::plan::{ExtendedPlan, Run, node_name};
+use event_log::program::clocked::{INPUT_TIMEOUT, declares_clock};
+use event_log::program::{START_TIMEOUT, describe_bad_line, excerpt, node_id};
+use serde_json::{Value, json};
+
+pub(super) use self::nodes::ProgramNodes;
+use self::process::{PipeError, ProgramProcess};
+use super::recorder::Recorder;
+
+/// The nodes of a program, together with the process that hosts them.
+pub(super) struct ProgramCluster {
+    pub(super) nodes: ProgramNodes,
+    process: ProgramProcess,
+    /// The program with its arguments, for error messages.
+    command: String,
+}
+
+impl ProgramCluster {
+    /// Starts the program of a run, and tells it the names of all nodes. `seed` is for the network and the faults. The
+    /// program's standard error goes to the file `log`, if one is given.
+    pub(super) fn start(
+        plan: &ExtendedPlan,
+        run: &Run,
+        seed: u64,
+        recorder: Recorder,
+        log: Option<&Path>,
+    ) -> Result<Self, String> {
+        let words = plan.program(&run.key.setting).expect("the setting runs a program");
+        let command = words.join(" ");
+        let folder = plan
+            .program_folder()
+            .ok_or_else(|| format!("the program `{command}` runs in the folder of its plan: name the plan's file"))?;
+
+        let describe = |failure: String| format!("the program `{command}` {failure}");
+        let mut process = ProgramProcess::start(words, folder, log).map_err(describe)?;
+        initialise(&mut process, run.key.size).map_err(describe)?;
+
+        let nodes = ProgramNodes::new(plan, run, seed, recorder)?;
+        Ok(Self { nodes, process, command })
+    }
+
+    /// Runs up to the time `end`, including the inputs at exactly that time. An error says how the program has failed.
+    pub(super) fn run_to(&mut self, end: Duration) -> Result<(), String> {
+        while self.nodes.begin_instant(end, self.process.input()) {
+            self.process.set_time_limit(INPUT_TIMEOUT);
+
+            while let Some(node) = self.nodes.busy_node() {
+                self.handle_next_line().map_err(|failure| {
+                    format!(
+                        "{} at {:?} of virtual time: the program `{}` (node {} to itself) {failure}",
+                        node_name(node),
+                        self.nodes.now(),
+                        self.command,
+                        node_id(node)
+                    )
+                })?;
+            }
+        }
+        Ok(())
+    }
+
+    fn handle_next_line(&mut self) -> Result<(), String> {
+        let line = self.process.next_line().map_err(|error| match error {
+            PipeError::TimedOut => format!(
+                "did not finish an input within {} s: it hangs, omits done, or does not flush its output",
+                INPUT_TIMEOUT.as_secs()
+            ),
+            PipeError::Failed(failure) => failure,
+        })?;
+
+        let has_finished_input = self.nodes.handle_line(line)?;
+        if has_finished_input {
+            self.process.set_time_limit(INPUT_TIMEOUT);
+        }
+        Ok(())
+    }
+}
+
+/// Sends Maelstrom's `init` with the names of all nodes, and checks that the program declares itself clocked.
+fn initialise(process: &mut ProgramProcess, size: u32) -> Result<(), String> {
+    let node_ids = Vec::from_iter((0..size).map(node_id));
+    let body = json!({ "type": "init", "msg_id": 1, "node_id": "n0", "node_ids": node_ids });
+    let init = json!({ "id": 0, "src": "c1", "dest": "n0", "body": body });
+    process.input().extend(format!("{init}\n").into_bytes());
+
+    process.set_time_limit(START_TIMEOUT);
+    let line = process.next_line().map_err(|error| match error {
+        PipeError::TimedOut => format!(
+            "did not respond to init within {} s: it hangs, or does not flush its output",
+            START_TIMEOUT.as_secs()
+        ),
+        PipeError::Failed(failure) => failure,
+    })?;
+
+    let response: Value = serde_json::from_slice(line).map_err(|error| describe_bad_line(line, &error))?;
+    if declares_clock(&response["body"]) {
+        return Ok(());
+    }
+    Err(format!(
+        "cannot run in virtual time, because its response to init lacks \"clock\": \"lab\": {}. Let it take its clock \
+         from the laboratory as docs/lab/virtual-time.md describes, or choose --backend local or netns",
+        excerpt(line)
+    ))
+}
