@@ -1,0 +1,182 @@
+#!/usr/bin/env -S python3 -B
+"""A clocked program agrees between simulator and namespaces, runs on 10,000 nodes, and gives the published results."""
+# programs: lab
+# needs: namespaces pip:simpy==4.1.1
+# minutes: 6
+
+import json
+import math
+import resource
+import shutil
+import time
+from collections import Counter
+from pathlib import Path
+from random import Random
+from statistics import median, quantiles
+
+from lab.results import experiment, receipts, records
+from lib.harness import Scene, equal, expect, main, run
+
+PAPERS = Path(__file__).resolve().parents[2] / "experiments/plans/papers"
+
+# Runs eager.py, and then writes the CPU time of its own process to a file.
+TIMED_EAGER = "import time, eager; open('cpu_seconds', 'w').write(str(time.process_time()))"
+
+
+def write_plan(scene: Scene, text: str) -> Path:
+    """Saves a plan beside copies of the example programs."""
+    for program in PAPERS.glob("*.py"):
+        shutil.copy(program, scene.folder)
+    plan = scene.folder / "plan.toml"
+    plan.write_text(text)
+    return plan
+
+
+def regions(scene: Scene) -> None:
+    """On a map of ten regions, the times in namespaces are within 10 % of the simulated ones."""
+    # The regions lie in a plane, whose unit is a millisecond of one-way latency.
+    random = Random(1)
+    places = {f"region-{number}": (random.uniform(0, 150), random.uniform(0, 60)) for number in range(10)}
+    latencies = {
+        name: {other: round(1 + math.dist(place, there), 1) for other, there in places.items()}
+        for name, place in places.items()
+    }
+    (scene.folder / "map.json").write_text(json.dumps(latencies))
+
+    plan = write_plan(
+        scene,
+        """
+        name = "regions"
+        topology = { random = 4 }
+        cluster = { sizes = [20] }
+        events = { count = 20, quiet = "600ms", idle = "2s" }
+        network = { latency = { file = "map.json", unit = "ms", round_trip = false } }
+        setting = [
+            { name = "flood", program = ["python3", "eager.py"] },
+            { name = "Hearsay", protocol = { preset = "wan" } },
+        ]
+        """,
+    )
+    simulated = receipts(experiment(scene, plan, "sim"))
+    real = receipts(experiment(scene, plan, "netns"))
+
+    for setting in simulated:
+        until_all = [[max(event.values()) for event in result[setting]] for result in (simulated, real)]
+        medians = [median(times) for times in until_all]
+        slowest = [max(times) for times in until_all]
+        print(f"{setting}: all know after {medians[0]:.1f} ms simulated, {medians[1]:.1f} ms real", end="; ")
+        print(f"slowest event {slowest[0]:.1f} and {slowest[1]:.1f} ms")
+        expect(abs(medians[1] / medians[0] - 1) < 0.1, f"{setting}: the medians agree within 10 %")
+
+    # A flood makes no random choices, so every single receipt can be compared.
+    pairs = zip(simulated["flood"], real["flood"], strict=True)
+    lateness = [measured[node] - expected[node] for expected, measured in pairs for node in expected]
+    print(f"flood: a real receipt is later by {median(lateness):.2f} ms, 99 % {quantiles(lateness, n=100)[98]:.2f} ms")
+    expect(min(lateness) > -0.1, "no real receipt is earlier than the simulated one")
+
+
+def plumtree(scene: Scene) -> None:
+    """Plumtree and the flood have the published redundancy on 10,000 nodes, with any number of threads."""
+    logs = []
+    for threads in (1, 2):
+        out = scene.folder / f"threads-{threads}"
+        command = (scene.program / "gossip-sim", "run", PAPERS / "plumtree.toml", "--out", out, "--threads", threads)
+        print(run(*command, seconds=900))
+        logs.append((out / "latest/records.jsonl").read_bytes().split(b"\n", 1)[1])
+    expect(logs[0] == logs[1], "the records do not depend on the threads")
+
+    result = scene.folder / "threads-1/latest"
+    print(run(scene.program / "gossip-analysis", result, seconds=600))
+    expect("Epidemic Broadcast Trees" in (result / "report.md").read_text(), "the report names the paper")
+
+    sent_by_node: dict[tuple[int, str], list[int]] = {}
+    receipts_by_run: Counter[int] = Counter()
+    for record in records(result):
+        if record["what"] == "counters":
+            sent_by_node.setdefault((record["run"], record["node"]), []).append(record["counts"].get("sent/gossip", 0))
+        receipts_by_run[record["run"]] += record["what"] == "event_received"
+
+    for number, published in ((0, 0), (1, 3)):
+        sent = sum(counts[-1] - counts[0] for (of_run, _), counts in sent_by_node.items() if of_run == number)
+        equal(receipts_by_run[number], 10 * 9_999, "the receipts of ten events")
+        expect(abs(sent / receipts_by_run[number] - 1 - published) < 0.001, f"a redundancy of {published}")
+
+
+def wilson_interval(successes: int, trials: int) -> tuple[float, float]:
+    """Returns the 95 % interval of a share."""
+    z = 1.96
+    centre = (successes + z * z / 2) / (trials + z * z)
+    half_width = z / (trials + z * z) * math.sqrt(successes * (trials - successes) / trials + z * z / 4)
+    return centre - half_width, centre + half_width
+
+
+def threshold(scene: Scene) -> None:
+    """At 1,000 nodes, the share of complete events is exp(-exp(ln N - k)), within its interval plus 0.02."""
+    run(scene.program / "gossip-sim", "run", PAPERS / "threshold.toml", "--out", scene.folder, seconds=900)
+    result = scene.folder / "latest"
+    print(run(scene.program / "gossip-analysis", result, seconds=600))
+    expect("Kermarrec" in (result / "report.md").read_text(), "the report names the paper")
+
+    fanout_by_run: dict[int, int] = {}
+    outcomes_by_fanout: dict[int, list[bool]] = {}
+    for record in records(result):
+        if record["what"] == "run_started":
+            fanout_by_run[record["run"]] = int(record["key"]["setting"].split()[-1])
+        if record["what"] == "event_completed":
+            outcomes_by_fanout.setdefault(fanout_by_run[record["run"]], []).append(record["informed"] == 1000)
+
+    equal(sorted(outcomes_by_fanout), list(range(5, 11)), "the fan-outs")
+    for fanout, outcomes in outcomes_by_fanout.items():
+        limit = math.exp(-math.exp(math.log(1000) - fanout))
+        low, high = wilson_interval(sum(outcomes), len(outcomes))
+        print(f"k = {fanout}: {sum(outcomes)} of {len(outcomes)} complete ({low:.3f} to {high:.3f}), limit {limit:.3f}")
+        expect(low - 0.02 <= limit <= high + 0.02, "the limit lies in the interval")
+
+
+def measure(*command: object) -> tuple[str, float, float]:
+    """Runs a command. Returns its output, its wall time, and its CPU time including that of its children."""
+
+    def cpu_seconds() -> float:
+        usage = resource.getrusage(resource.RUSAGE_CHILDREN)
+        return usage.ru_utime + usage.ru_stime
+
+    began = time.monotonic()
+    cpu_before = cpu_seconds()
+    output = run(*command, seconds=900)
+    return output, time.monotonic() - began, cpu_seconds() - cpu_before
+
+
+def benchmark(scene: Scene) -> None:
+    """Prints the times of the same flood in the laboratory and in SimPy. It judges only the numbers of receipts."""
+    # The graph is a ring through all 10,000 nodes, and a second ring in a random order.
+    shuffled = Random(1).sample(range(10_000), 10_000)
+    rings = (list(range(10_000)), shuffled)
+    edges = {tuple(sorted((ring[index - 1], ring[index]))) for ring in rings for index in range(10_000)}
+    (scene.folder / "edges.txt").write_text("".join(f"{one} {other}\n" for one, other in sorted(edges)))
+
+    # With a constant latency many messages share an instant. With a random one, each is a round trip to the program.
+    for latency in ('"10ms"', '{ uniform = { min = "5ms", max = "15ms" } }'):
+        plan = write_plan(
+            scene,
+            f"""
+            name = "benchmark"
+            program = ["python3", "-c", "{TIMED_EAGER}"]
+            topology = "edges.txt"
+            cluster = {{ sizes = [10000] }}
+            events = {{ count = 10, quiet = "1s", idle = "0s", origin = "n001" }}
+            network = {{ latency = {latency} }}
+            """,
+        )
+        _, wall, cpu = measure(scene.program / "gossip-sim", "run", plan, "--out", scene.folder / "results")
+        python = float((scene.folder / "cpu_seconds").read_text())
+        print(f"latency {latency}: {wall:.1f} s; CPU time of Python {python:.1f} s, of the laboratory {cpu - python:.1f} s")
+
+        [events] = receipts(scene.folder / "results/latest").values()
+        equal(sum(map(len, events)), 10 * 9_999, "the receipts in the laboratory")
+
+    output, wall, cpu = measure("python3", Path(__file__).with_name("simpy_flood.py"), scene.folder / "edges.txt", 10)
+    print(f"SimPy, latency 10 ms: {wall:.1f} s; CPU time {cpu:.1f} s")
+    equal(int(output), 10 * 9_999, "the receipts in SimPy")
+
+
+main(regions, plumtree, threshold, benchmark)
