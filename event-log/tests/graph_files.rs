@@ -140,7 +140,8 @@ fn the_edges_of_a_topology_have_their_own_delays_and_losses_in_every_format() {
             MS,
         ),
         (
-            "0 1 {'delay': 10, 'c': '#f,}', 'loss': 0.01}\n1 2 {'delay': np.float64(5.0), 'loss': 0}\n2 0 {'delay': 40}",
+            "0 1 {'delay': 10, 'c': '#f,}', 'loss': 0.01}\n1 2 {'delay': np.float64(5.0), 'loss': 0}\n\
+             2 0 {'delay': 40}",
             MS,
         ),
     ] {
@@ -250,8 +251,9 @@ fn everything_that_a_topology_ignores_or_merges_is_named() {
     assert_eq!(topology.neighbours(4), Topology::Line.neighbours(4));
     assert_mentions(&description, &["merged", "\"graphics\", \"Latitude\"", "\"Network\""]);
 
-    let (topology, _) = load_topology("0 1 7ms\n1 0 3ms\n0 1\n", 2, "").unwrap();
+    let (topology, description) = load_topology("0 1 7ms\n1 0 3ms\n0 1 #VALUE!\n", 2, "").unwrap();
     assert_eq!(links(&topology, 2), [((0, 1), Some(3_000), None)]);
+    assert_mentions(&description, &["g:3: 1 edge without a time"]);
 
     assert_mentions(&load_topology("10 30\n30 20\n", 3, "").unwrap().1, &["with gaps"]);
     assert_mentions(&load_topology("0,1,2\n1,2,5\n", 3, "").unwrap().1, &["g:1: ", "pandas"]);
@@ -408,6 +410,7 @@ fn nested_json_gives_the_sites_in_the_order_of_the_file() {
     let round_trip = ", round_trip = true";
     for (text, keys) in [
         (CLOUDPING_JSON, round_trip),
+        (&CLOUDPING_JSON.replace("null", "NaN"), round_trip),
         (
             r#"{"west": {"west": "3 ms", "east": "80.5ms"}, "east": {"west": "82ms"}}"#,
             round_trip,

@@ -2,9 +2,9 @@
 
 use netem::spec::Span;
 
-use super::Graph;
 use super::attributes::Attribute;
 use super::coordinates::KILOMETRES_PER_MILLISECOND;
+use super::{Graph, counted};
 use crate::plan::network::{Diagnostic, NameOrNumber, TimeScale, has_word, is_numeric, split_unit};
 
 /// The words by which the name of an attribute says that it holds times.
@@ -64,6 +64,18 @@ impl Graph {
         Ok(times.map(|times| EdgeDelays { times, origin }))
     }
 
+    /// Warns if some edges between different nodes have no delay. `consequence` says what becomes of them.
+    pub(in crate::plan) fn warn_of_missing_delays(&mut self, delays: &EdgeDelays, consequence: &str) {
+        let edges = self.edges.iter().zip(&delays.times);
+        let mut timeless = edges.filter(|(edge, time)| time.is_none() && edge.source != edge.target);
+
+        if let Some((first, _)) = timeless.next() {
+            let count = counted(1 + timeless.count(), "edge");
+            let message = format!("{count} without a time, of which this is the first: {consequence}");
+            self.warnings.push((Some(first.line), message));
+        }
+    }
+
     fn take_delay_attribute(&mut self, request: &DelayRequest<'_>) -> Result<Option<Attribute>, String> {
         let DelayRequest { key, scale, .. } = *request;
         let attributes = &mut self.edge_attributes;
@@ -85,7 +97,8 @@ impl Graph {
         match (weight, scale.unit) {
             (None, Some(_)) if attributes.is_empty() => Err("the edges have no times: remove `unit`".to_owned()),
             (None, Some(_)) => Err(format!(
-                "no attribute of the edges is called latency, delay or weight: remove `unit`, or set `{key}` to one of {}",
+                "no attribute of the edges is called latency, delay or weight: remove `unit`, or set `{key}` to \
+                 one of {}",
                 attributes.list_names()
             )),
             (weight, _) => Ok(weight),

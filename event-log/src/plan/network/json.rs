@@ -37,6 +37,8 @@ pub(super) fn is_json(text: &str) -> bool {
 
 /// Reads the times. The sites are in the order of the senders, followed by those that only receive.
 pub(super) fn read(text: &str, options: &FileOptions) -> Result<ParsedLatencies, Diagnostic> {
+    // Python writes a missing time as `NaN`, which is not JSON.
+    let text = &text.replace(": NaN", ": null").replace(":NaN", ":null");
     let root: &RawValue = serde_json::from_str(text).map_err(|error| {
         let message = format!("this is not valid JSON ({error}): correct it, or check that the file is complete");
         (Some(error.line()), message)

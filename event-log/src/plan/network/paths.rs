@@ -68,13 +68,7 @@ fn take_delays(graph: &mut Graph, options: &FileOptions) -> Result<EdgeDelays, D
         return Err((None, message.to_owned()));
     };
 
-    let edges = graph.edges.iter().zip(&delays.times);
-    let mut timeless = edges.filter(|(edge, time)| time.is_none() && edge.source != edge.target);
-    if let Some((first, _)) = timeless.next() {
-        let count = counted(1 + timeless.count(), "edge");
-        let message = format!("{count} without a time, of which this is the first: left out");
-        graph.warnings.push((Some(first.line), message));
-    }
+    graph.warn_of_missing_delays(&delays, "left out");
     Ok(delays)
 }
 

@@ -17,8 +17,8 @@ use crate::sheet::Notation;
 
 /// The advice in messages about missing times.
 pub(super) const GAPS_ADVICE: &str = "say what to do with missing times beside the file's name: gaps = \"detour\" \
-    (the shortest time through another site), \"median\", a one-way time such as \"80ms\", or \"drop\" (removes sites). \
-    If the rows are the edges of a graph, add graph = true instead";
+    (the shortest time through another site), \"median\", a one-way time such as \"80ms\", or \"drop\" \
+    (removes sites). If the rows are the edges of a graph, add graph = true instead";
 
 /// The value that marks a missing time in a matrix of nanoseconds. It is small enough that the sum of two entries
 /// cannot overflow.

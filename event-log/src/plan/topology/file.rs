@@ -240,8 +240,12 @@ impl EdgeFile {
         };
 
         let scale = TimeScale { unit: self.unit, round_trip: self.round_trip };
-        let delays = graph.take_delays(&DelayRequest { choice, key: "delay", scale })?;
-        Ok(delays.map_or(no_delays, |delays| delays.times))
+        let Some(delays) = graph.take_delays(&DelayRequest { choice, key: "delay", scale })? else {
+            return Ok(no_delays);
+        };
+
+        graph.warn_of_missing_delays(&delays, "the network's latency applies");
+        Ok(delays.times)
     }
 
     /// Returns the loss of each edge of the graph.
