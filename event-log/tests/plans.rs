@@ -235,12 +235,12 @@ fn wrong_sections_are_refused_at_their_line() {
                 "plan.toml:5: quiet = 1s 500ms is longer than limit = 1s",
             ),
             (
-                "[protocol]\npreset = \"lan\"\nfanout = 0",
-                "plan.toml:7: protocol: fanout must be 1 to 64, or the exponent of a heavy tail 1.5 to 10",
+                "[protocol]\npreset = \"lan\"\nfanout = 65",
+                "plan.toml:7: protocol: fanout must be 0 to 64, or the exponent of a heavy tail 1.5 to 10",
             ),
             (
                 "[protocol]\nfanout = 300",
-                "plan.toml:6: fanout = 300: integer `300`, expected a whole number from 1 to 64, \"growing\", \"logarithmic\" or { heavy-tail = 2.5 }",
+                "plan.toml:6: fanout = 300: integer `300`, expected a whole number from 0 to 64, \"growing\", \"logarithmic\" or { heavy-tail = 2.5 }",
             ),
             (
                 "[protocol]\ngossip_interval = \"0s\"",

@@ -188,8 +188,8 @@ mod tests {
             ("--bind 127.0.0.1:1 --name \u{7}", &["--name"]),
             ("--bind 127.0.0.1:1 --seed x", &["--seed", "whole number"]),
             (
-                "--bind 127.0.0.1:1 --protocol {\"fanout\":0}",
-                &["--protocol", "fanout", "1 to 64"],
+                "--bind 127.0.0.1:1 --protocol {\"fanout\":65}",
+                &["--protocol", "fanout", "0 to 64"],
             ),
             ("--bind 127.0.0.1:1 --protocol {\"fan\":1}", &["--protocol", "fan"]),
             (
