@@ -162,7 +162,10 @@ fn a_pause_needs_no_dropped_datagrams_and_an_exponential_delay_deviates_by_its_m
 
     let (output, report) = sweep.analyse();
     assert!(!output.contains("nothing shows"), "{output}");
-    assert_contains(&report, "1 pauses began and 1 ended, the longest after 9000 ms | yes |");
+    assert_contains(
+        &report,
+        "pauses: 1 began and 1 ended, the longest after 9000 ms | yes |",
+    );
     assert_contains(&report, "| false deaths, paused |");
     assert_contains(&sweep.read_file("tables/sleepers.csv"), ",pause\n");
 

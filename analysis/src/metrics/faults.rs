@@ -303,7 +303,7 @@ impl FaultEvidence {
         // A paused node drops nothing, because its datagrams queue. The recorded periods are the only evidence.
         if extras.is_pause(run, fault) {
             let text = format!(
-                "{} pauses began and {} ended, the longest after {longest:.0} ms",
+                "pauses: {} began and {} ended, the longest after {longest:.0} ms",
                 periods.len(),
                 durations_ms.len()
             );

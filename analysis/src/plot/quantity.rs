@@ -40,11 +40,14 @@ pub(crate) fn figure(
         .collect();
 
     // Papers state the idle load as a function of N, whereas a formula is a function of the swept value.
-    let prefers_sizes = quantity == Quantity::IdleDatagrams
-        && rows.iter().any(|row| row.size != rows[0].size)
-        && published.iter().all(|result| result.formula.is_none());
+    let has_sizes = rows.iter().any(|row| row.size != rows[0].size);
+    let has_formula = published.iter().any(|result| result.formula.is_some());
+    let are_sizes_better = |sweep: &Trend| {
+        has_sizes && !has_formula && (quantity == Quantity::IdleDatagrams || sweep.axis.value_count() < 2)
+    };
+
     let trend = Trend::across_sweep(plan, &rows)
-        .filter(|_| !prefers_sizes)
+        .filter(|sweep| !are_sizes_better(sweep))
         .unwrap_or_else(|| Trend::across_sizes(plan, &rows));
     if trend.axis.value_count() < 2 && published.is_empty() {
         return Ok(None);
