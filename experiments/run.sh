@@ -189,6 +189,7 @@ if [ -z "$is_prebuilt" ] && commit=$(git -C "$root" rev-parse HEAD 2>/dev/null);
 fi
 mkdir -p -- "$out"
 before=$(readlink -- "$out/latest" || true)
+earlier_results=$(printf '%s\n' "$out"/*)
 if [ -n "$page" ]; then
     [ -n "$resume" ] || [ -z "$before" ] || page_options+=(--after "$before")
     # Its own session keeps Ctrl-C from ending it before the master has saved the records.
@@ -225,9 +226,29 @@ if [ -n "$part" ]; then
     [ "$code" -ne 0 ] || say "This part is complete. After the last one: $bin/gossip-analysis merge PART... --out DIR"
     exit "$code"
 fi
-latest=$(readlink -- "$out/latest" || true)
-result=${resume:-$out/$latest}
-if [ -z "$resume" ] && { [ "$latest" = "$before" ] || [ ! -s "$result/records.jsonl" ]; }; then
+
+# Prints the result that has appeared since the start, and is of this plan and this kind of backend. The link
+# `latest` may belong to another experiment that shares the folder.
+find_own_result() {
+    local folder own='' is_simulated wants_simulated=no
+    [ "$backend" != sim ] || wants_simulated=yes
+
+    for folder in "$out"/*; do
+        if [ -L "$folder" ] || [ ! -s "$folder/records.jsonl" ] || grep -qxF -- "$folder" <<<"$earlier_results"; then
+            continue
+        fi
+        is_simulated=no
+        [[ $(head -n 1 -- "$folder/records.jsonl") != *'"backend":"sim"'* ]] || is_simulated=yes
+        [ "$is_simulated" = "$wants_simulated" ] || continue
+
+        # A result's copy of the plan is decoded, so it need not equal the file. An equal one is preferred.
+        if [ -z "$own" ] || cmp -s -- "$plan" "$folder/plan.toml"; then own=$folder; fi
+    done
+    printf '%s' "$own"
+}
+
+result=${resume:-$(find_own_result)}
+if [ -z "$result" ]; then
     [ "$code" -ne 0 ] || code=1
     say "run.sh: nothing was recorded ($program ended with $code)"
     exit "$code"

@@ -85,6 +85,7 @@ def read_report(scene: Scene, browser: Browser, programs: Path | None) -> None:
     plan, results = EXPERIMENTS / "plans/overview.toml", scene.folder / "simulated"
     if programs:
         run(programs / "gossip-sim", "run", plan, "--out", results, seconds=600)
+        run(programs / "gossip-sim", "fanouts", results / "latest", seconds=600)
         run(programs / "gossip-analysis", results / "latest")
     else:
         run(scene.program, plan, "--backend", "sim", "--out", results, seconds=600)

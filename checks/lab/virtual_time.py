@@ -4,6 +4,7 @@
 # needs: namespaces pip:simpy==4.1.1
 # minutes: 6
 
+import csv
 import json
 import math
 import resource
@@ -126,6 +127,10 @@ def threshold(scene: Scene) -> None:
             outcomes_by_fanout.setdefault(fanout_by_run[record["run"]], []).append(record["informed"] == 1000)
 
     equal(sorted(outcomes_by_fanout), list(range(5, 11)), "the fan-outs")
+    rows = csv.DictReader((result / "tables/reliability.csv").read_text().splitlines())
+    reported = {round(float(row["number"])): int(row["complete"]) for row in rows}
+    equal(reported, {fanout: sum(outcomes) for fanout, outcomes in outcomes_by_fanout.items()}, "the report's counts")
+
     for fanout, outcomes in outcomes_by_fanout.items():
         limit = math.exp(-math.exp(math.log(1000) - fanout))
         low, high = wilson_interval(sum(outcomes), len(outcomes))
@@ -169,7 +174,8 @@ def benchmark(scene: Scene) -> None:
         )
         _, wall, cpu = measure(scene.program / "gossip-sim", "run", plan, "--out", scene.folder / "results")
         python = float((scene.folder / "cpu_seconds").read_text())
-        print(f"latency {latency}: {wall:.1f} s; CPU time of Python {python:.1f} s, of the laboratory {cpu - python:.1f} s")
+        print(f"latency {latency}: {wall:.1f} s", end="; ")
+        print(f"CPU time of Python {python:.1f} s, of the laboratory {cpu - python:.1f} s")
 
         [events] = receipts(scene.folder / "results/latest").values()
         equal(sum(map(len, events)), 10 * 9_999, "the receipts in the laboratory")

@@ -123,6 +123,18 @@ fn the_plans_of_the_answer_have_the_events_that_their_tests_need() {
     }
 }
 
+#[test]
+fn each_plan_of_a_paper_states_what_the_paper_found() {
+    let plans = plans_in("../experiments/plans/papers");
+    let names: Vec<&str> = plans.iter().map(|(_, plan)| plan.name.as_str()).collect();
+    assert_eq!(names, ["plumtree", "swim", "threshold"]);
+
+    for (path, _) in &plans {
+        let plan = ExtendedPlan::load(path).expect("it was loaded before");
+        assert!(!plan.extensions.published.is_empty(), "{}", path.display());
+    }
+}
+
 /// A sleeping node is suspected one protocol period after it fell asleep at the earliest. It is declared dead after the
 /// shortest suspicion timeout (Lifeguard, LHA-Suspicion), which is α·max(1, log10 N)·T′ or `suspicion_min`, whichever
 /// is longer. Once the node is awake, its refutation needs half a second to spread.

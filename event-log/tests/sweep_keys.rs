@@ -131,6 +131,17 @@ fn mistakes_are_refused_with_their_line_and_a_remedy() {
     for (rest, remedy) in [
         ("sweep = { crashed = [10] }".to_owned(), "such as 0.1"),
         ("sweep = { crashed = [0.9] }".to_owned(), "two must stay"),
+        ("sweep = { crashed = [0.01] }".to_owned(), "less than one of 10 nodes"),
+        (
+            "sweep = { loss = [0], fanout = [70] }".to_owned(),
+            "fanout 70, loss 0 %",
+        ),
+        (
+            "sweep = { delay = [\"1ms\"] }\nprogram = [\"a\", \"{delay}\"]".to_owned(),
+            "another name",
+        ),
+        (fault(&format!("{pause}, crash = {{}}")), "pause and crash"),
+        (published("measure = \"nodes_reached\", value = 95"), "such as 0.95"),
         (
             "sweep = { payload_bytes = [500000] }".to_owned(),
             "more than one datagram",

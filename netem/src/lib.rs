@@ -72,8 +72,8 @@ use crate::schedule::{FaultModel, FaultSchedule};
 use crate::spec::Direction;
 use crate::streams::LinkStreams;
 
-/// The number of datagrams that can wait for a paused process. Later datagrams are lost. The default receive buffer of a
-/// Linux socket holds about as many small datagrams (212,992 bytes, at 768 for each).
+/// The number of datagrams that can wait for a paused process. Later datagrams are lost. The default receive buffer of
+/// a Linux socket holds about as many small datagrams (212,992 bytes, at 768 for each).
 #[doc(hidden)]
 pub const PAUSED_DATAGRAMS_MAX: usize = 277;
 

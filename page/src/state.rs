@@ -206,7 +206,7 @@ impl ExperimentState {
             RecordBody::FaultOrdered { fault, text, target } => {
                 match OutageKind::of_fault_text(&text) {
                     Some(OutageKind::Sleep | OutageKind::Pause) => {
-                        self.set_true_state(&target, TrueState::Asleep, TrueState::is_running)
+                        self.set_true_state(&target, TrueState::Asleep, TrueState::is_running);
                     }
                     Some(OutageKind::Leave | OutageKind::Churn) => {
                         self.set_true_state(&target, TrueState::Left, |truth| truth != TrueState::Dead);

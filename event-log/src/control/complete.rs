@@ -149,7 +149,11 @@ impl NodeOrder {
             Self::StartFault { model, .. } if matches!(model.effect, Effect::Pause | Effect::ExponentialDelay(..)) => {
                 is_extended && schema_minor >= 6
             }
-            Self::EmulateNetwork { .. } => is_extended && schema_minor >= 6,
+            Self::Init {
+                topology: Topology::Tree3 | Topology::Tree4 | Topology::Random(_),
+                ..
+            }
+            | Self::EmulateNetwork { .. } => is_extended && schema_minor >= 6,
             Self::StartFault { .. } | Self::StartTraffic { .. } | Self::Init { .. } => is_extended && schema_minor >= 5,
         }
     }

@@ -304,9 +304,15 @@ fn check_faults(extended: &ExtendedPlan, index: usize, setting: &Setting, size: 
         };
 
         options::check_fault_options(fault_in_file, options, size).or_else(refuse)?;
-        let action = fault
-            .action()
-            .or_else(|message| fail(path_to(""), format!("setting {:?}: {message}", setting.name)))?;
+        let action = fault.action().or_else(|message| {
+            // A pause is stored as a sleep.
+            let message = if options.is_pause {
+                message.replace("sleep", "pause")
+            } else {
+                message
+            };
+            fail(path_to(""), format!("setting {:?}: {message}", setting.name))
+        })?;
         check_fault(fault, options, action, size, &mut unreachable).or_else(refuse)?;
     }
 

@@ -4,7 +4,7 @@
 //! A *setting* is a named variant within the plan, with its own faults. The section `[sweep]` replaces each setting by
 //! one setting for each of several values. A *backend* is the environment in which the nodes run.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write as _;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -14,9 +14,11 @@ use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
 use super::check::{PathStep, Violation, check_backend, check_plan};
+use super::extended::sweep::SweepSection;
 use super::{Backend, ExtendedPlan, Extensions, Network, Plan, Topology, extended};
 use crate::compat;
 use crate::manifest::NodeProgram;
+use crate::program::imports::with_imported_modules;
 
 /// The reason why a plan cannot be used. The message names the file and, where possible, the line.
 #[derive(Debug, Error)]
@@ -91,7 +93,7 @@ impl ExtendedPlan {
         let Self { plan, extensions, .. } =
             Self::unchecked(&text).map_err(|error| format!("{}: {error}", path.display()))?;
 
-        let programs = program_files(&extensions, &path.with_file_name("")).into_iter();
+        let programs = program_files(&extensions, &path.with_file_name(""));
         let topologies = extensions
             .settings
             .iter()
@@ -110,7 +112,7 @@ impl ExtendedPlan {
         let named_files = networks
             .flat_map(|network| network.latency.file_names())
             .chain(edges)
-            .chain(programs)
+            .chain(programs.iter().map(String::as_str))
             .map(|name| path.with_file_name(name));
         Ok(named_files.chain([path.to_owned()]).collect())
     }
@@ -131,15 +133,15 @@ impl ExtendedPlan {
         Ok(extended)
     }
 
-    /// Returns the SHA-256 of each file in `folder` that the command line of a program names.
+    /// Returns the SHA-256 of each file in `folder` that belongs to a program.
     #[doc(hidden)]
     #[must_use]
     pub fn hash_program_files(&self, folder: &Path) -> BTreeMap<String, String> {
         // A file that cannot be read gets no hash. That is no error, because the program may still be executable.
         let with_hash = |name: &str| Some((name.to_owned(), NodeProgram::of(&folder.join(name)).ok()?.sha256));
         program_files(&self.extensions, folder)
-            .into_iter()
-            .filter_map(with_hash)
+            .iter()
+            .filter_map(|name| with_hash(name))
             .collect()
     }
 
@@ -302,26 +304,38 @@ fn parse_plan(file: &str, text: &str, keys: AllowedKeys) -> Result<ExtendedPlan,
     // again afterwards, and those errors point to the sweep.
     check_all(&extended).map_err(from_violation)?;
     if let Some(sweep) = sweep {
-        // With two keys, an error points to the section, and its message names the key.
-        let path = match &sweep[..] {
-            [(key, _)] => path!["sweep", key.as_str()],
-            _ => path!["sweep"],
-        };
-        let sweeps_topology = sweep.iter().any(|(key, _)| key == "topology");
-        let mut expand = || {
-            extended::sweep::expand_settings(&mut extended, &sweep)?;
-            if sweeps_topology {
-                load_edge_files(&mut extended.extensions, folder).map_err(|violation| violation.message)?;
-            }
-            check_all(&extended).map_err(|violation| violation.message)
-        };
-        expand().map_err(|message| from_violation(Violation { path, message: format!("sweep: {message}") }))?;
+        apply_sweep(&mut extended, &sweep, folder).map_err(|message| {
+            // The error points to the key that it names, or else to the first.
+            let keys = || sweep.iter().map(|(key, _)| key.as_str());
+            let is_named = |key: &&str| message.starts_with(key) || message.contains(&format!(" {key}:"));
+            let key = keys().find(is_named).or(keys().next()).unwrap_or_default();
+            from_violation(Violation {
+                path: path!["sweep", key],
+                message: format!("sweep: {message}"),
+            })
+        })?;
     }
     extended::published::check_published(&extended).map_err(from_violation)?;
 
     extended.extensions.program_files = extended.hash_program_files(folder);
     extended.set_program_folder(folder.to_owned());
     Ok(extended)
+}
+
+/// Expands the settings of a checked plan with the values of its sweep, and checks the generated settings.
+fn apply_sweep(extended: &mut ExtendedPlan, sweep: &SweepSection, folder: &Path) -> Result<(), String> {
+    extended::sweep::expand_settings(extended, sweep)?;
+    if sweep.iter().any(|(key, _)| key == "topology") {
+        load_edge_files(&mut extended.extensions, folder).map_err(|violation| violation.message)?;
+    }
+
+    check_all(extended).map_err(|Violation { path, message }| match path[..] {
+        // The name of a generated setting has the values that do not work.
+        [_, PathStep::Index(index), ..] if path[0] == "setting".into() && !message.starts_with("setting") => {
+            format!("setting {:?}: {message}", extended.plan.settings[index].name)
+        }
+        _ => message,
+    })
 }
 
 fn check_all(extended: &ExtendedPlan) -> Result<(), Violation> {
@@ -332,18 +346,15 @@ fn check_all(extended: &ExtendedPlan) -> Result<(), Violation> {
 }
 
 /// Returns the words in the command lines of all programs (nodes that run instead of Hearsay) that name a file in
-/// `folder`.
-fn program_files<'a>(extensions: &'a Extensions, folder: &Path) -> Vec<&'a str> {
+/// `folder`, and the Python modules there that these files import.
+fn program_files(extensions: &Extensions, folder: &Path) -> BTreeSet<String> {
     let programs = extensions
         .settings
         .iter()
         .filter_map(|extra_keys| extra_keys.program.as_ref())
         .chain(&extensions.program);
-    programs
-        .flatten()
-        .map(String::as_str)
-        .filter(|word| folder.join(word).is_file())
-        .collect()
+    let named_files = programs.flatten().filter(|word| folder.join(word).is_file());
+    with_imported_modules(named_files.cloned(), folder)
 }
 
 /// Reads the files of edges that the topologies of the plan and of its settings name.

@@ -195,17 +195,20 @@ impl<'a> ClockedOutput<'a> {
 
 fn parse_size(size: &Value) -> Result<u32, String> {
     whole_number(size)
-        .filter(|bytes| (1..=DECLARED_SIZE_MAX).contains(bytes))
+        .filter(|bytes| *bytes <= DECLARED_SIZE_MAX)
         .map(|bytes| bytes as u32)
         .ok_or_else(|| {
             let size = excerpt(size.to_string().as_bytes());
-            format!("declared the size {size}: expected 1 to {DECLARED_SIZE_MAX} bytes")
+            format!("declared the size {size}: expected 0 to {DECLARED_SIZE_MAX} bytes")
         })
 }
 
 /// Returns the index of the node that programs call `id`.
 fn node_index(id: &str) -> Option<u32> {
-    id.strip_prefix('n')?.parse().ok()
+    // A plan's name such as `n001` is refused, because it means another node than `n1` does.
+    let digits = id.strip_prefix('n')?;
+    let is_plain = digits == "0" || !digits.starts_with(['0', '+']);
+    digits.parse().ok().filter(|_| is_plain)
 }
 
 impl<'a> ClockedMessage<'a> {
@@ -342,6 +345,7 @@ mod tests {
             ("hello", "write logs to standard error"),
             (r#"{"src":"n2","dest":"n1","body":1}"#, "an input of n1"),
             (r#"{"src":"n1","dest":"n3","body":1}"#, "n0 to n2"),
+            (r#"{"src":"n1","dest":"n002","body":1}"#, "n0 to n2"),
             (r#"{"src":"n1","dest":"n2","body":1,"size":-4}"#, "the size `-4`"),
             (
                 r#"{"src":"n1","dest":"lab","body":{"type":"sleep"}}"#,

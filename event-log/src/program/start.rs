@@ -1,4 +1,5 @@
-//! Helps to start a user's program in an experiment: it guards the program's processes, and explains why a start failed.
+//! Helps to start a user's program in an experiment: it guards the program's processes, and explains why a start
+//! failed.
 
 use std::ffi::OsStr;
 use std::fs::File;
@@ -11,8 +12,8 @@ use std::process::{Command, Stdio};
 const INTERPRETER_LINE_MAX: u64 = 256;
 
 /// The script waits until its standard input is closed. It then removes the folders that its arguments name, and kills
-/// its own process group.
-const GUARD_SCRIPT: &str = r#"read -r _; rm -rf -- "$@"; kill -KILL 0"#;
+/// its own process group. It ignores SIGHUP, which the kernel sends to an orphaned group with a stopped process.
+const GUARD_SCRIPT: &str = r#"trap '' HUP; read -r _; rm -rf -- "$@"; kill -KILL 0"#;
 
 /// Returns the command for a *guard*: a process that leads a new process group, and kills that group as soon as the
 /// caller's process ends, for whatever reason. It also removes `folder` then.

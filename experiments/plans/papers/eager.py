@@ -3,14 +3,14 @@
 import argparse
 from typing import Any
 
-import lab
+from hearsay_lab import Node, run
 
 parser = argparse.ArgumentParser(description=__doc__)
 parser.add_argument("--fanout", type=int)
 FANOUT = parser.parse_args().fanout
 
 
-class Eager(lab.Node):
+class Eager(Node):
     def on_start(self) -> None:
         self.seen: set[int] = set()
 
@@ -32,4 +32,4 @@ class Eager(lab.Node):
             self.send(receiver, body, size=body["bytes"])
 
 
-lab.run(Eager)
+run(Eager)

@@ -9,7 +9,7 @@ The overlay is the plan's topology. The paper's membership service, and its opti
 
 from typing import Any
 
-import lab
+from hearsay_lab import Node, run
 
 # The seconds that a node waits for an announced event before it asks for it, and before it asks the next announcer.
 FIRST_TIMEOUT = 0.5
@@ -19,7 +19,7 @@ RETRY_TIMEOUT = 0.1
 WARM_UP = -1
 
 
-class Plumtree(lab.Node):
+class Plumtree(Node):
     def on_start(self) -> None:
         self.lazy: set[str] = set()
         self.payload_bytes_by_value: dict[int, int] = {}
@@ -93,4 +93,4 @@ class Plumtree(lab.Node):
         self.set_timer(RETRY_TIMEOUT, lambda: self.ask_for(value))
 
 
-lab.run(Plumtree)
+run(Plumtree)

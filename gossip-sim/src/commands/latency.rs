@@ -2,11 +2,13 @@
 //! them as a table of quantiles, which a plan uses as the latency of its simulated network.
 
 use std::fmt::Write as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
+use event_log::folder::RECORDS;
+use event_log::read::extended_manifest_of;
 use gossip_sim::inputs::latency::{Collected, Measured, quantiles};
 use gossip_sim::inputs::recordings;
 use netem::spec::Span;
@@ -32,6 +34,8 @@ pub(crate) struct LatencyArguments {
 }
 
 pub(crate) fn run(arguments: &LatencyArguments) -> Result<ExitCode, String> {
+    refuse_drifting_clocks(&arguments.path)?;
+
     let keys = arguments
         .keyring
         .as_deref()
@@ -67,6 +71,28 @@ pub(crate) fn run(arguments: &LatencyArguments) -> Result<ExitCode, String> {
         .map_err(|error| format!("{}: {error}", path.display()))?;
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Refuses a result whose nodes had drifting clocks, because a one-way time is the difference of two nodes' clocks.
+fn refuse_drifting_clocks(path: &Path) -> Result<(), String> {
+    // The path is a result, its folder of recordings, or one of these recordings.
+    let mut logs = path.ancestors().take(3).map(|folder| folder.join(RECORDS));
+    let Some(header) = logs.find_map(|log| extended_manifest_of(&log).ok()) else {
+        return Ok(());
+    };
+
+    let plan = &header.manifest.plan;
+    if plan
+        .settings
+        .iter()
+        .any(|setting| plan.network_of(setting).drift_ppm > 0)
+    {
+        return Err(format!(
+            "{}: the clocks of its nodes drifted, so their times cannot be compared: record without drift_ppm",
+            path.display()
+        ));
+    }
+    Ok(())
 }
 
 /// The quantiles that the summary shows, with their labels.

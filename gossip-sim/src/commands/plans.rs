@@ -42,7 +42,8 @@ pub(crate) fn load(path: &Path) -> Result<ExtendedPlan, String> {
 }
 
 /// Returns the plan of a result folder, with the seed that the result used. If the result is from real nodes that
-/// emulated no network, the plan gets the latency within one machine. Fails if the simulator cannot run the result's nodes.
+/// emulated no network, the plan gets the latency within one machine. Fails if the simulator cannot run the result's
+/// nodes.
 pub(crate) fn load_from_result(folder: &Path) -> Result<ExtendedPlan, String> {
     let log = folder.join(RECORDS);
     let header = extended_manifest_of(&log).map_err(|error| error.to_string())?;

@@ -28,6 +28,9 @@ use super::{Finished, Gauge, RunDone, RunError, Show, SimError, pool};
 /// has died down, and then measure the idle traffic.
 const PRELUDE_SCHEMA_MINOR: u32 = 4;
 
+/// The first minor version whose events do not wait for a gossip round that lasts longer than a minute.
+const BOUNDED_PHASE_SCHEMA_MINOR: u32 = 6;
+
 /// A plan to run, and its options.
 #[derive(Debug, Clone)]
 #[non_exhaustive]
@@ -240,7 +243,10 @@ impl<'a> Sweep<'a> {
             .with_node_version(self.node_version);
         let program_log = folder.join(format!("nodes/run-{}.log", run.index + 1));
 
-        let conductor = Conductor::new(self.plan, run, self.prelude(), recorder, gauge, Some(&program_log));
+        let mut conductor = Conductor::new(self.plan, run, self.prelude(), recorder, gauge, Some(&program_log));
+        if self.schema.minor < BOUNDED_PHASE_SCHEMA_MINOR {
+            conductor = conductor.map(Conductor::with_unbounded_phase);
+        }
         let outcome = conductor.and_then(Conductor::run);
         Ok((records, outcome))
     }

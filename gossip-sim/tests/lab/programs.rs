@@ -1,5 +1,5 @@
-//! Runs users' programs in virtual time. The programs are Python scripts on top of the module `lab.py`. Virtual time is
-//! exact, so the tests assert exact times.
+//! Runs users' programs in virtual time. The programs are Python scripts on top of the module `hearsay_lab.py`. Virtual
+//! time is exact, so the tests assert exact times.
 //!
 //! The number after a command line is its expected exit code.
 
@@ -12,7 +12,10 @@ use super::*;
 
 /// The example programs, and the module that they import.
 const PROGRAM_FILES: [(&str, &str); 4] = [
-    ("lab.py", include_str!("../../../experiments/plans/papers/lab.py")),
+    (
+        "hearsay_lab.py",
+        include_str!("../../../experiments/plans/papers/hearsay_lab.py"),
+    ),
     ("eager.py", include_str!("../../../experiments/plans/papers/eager.py")),
     (
         "plumtree.py",
@@ -46,7 +49,7 @@ fn prepare_own(methods: &str, size: u32, rest: &str) -> Option<Workdir> {
     let workdir = prepare("program = [\"python3\", \"own.py\"]", size, rest)?;
     workdir.write(
         "own.py",
-        format!("import lab\nclass Own(lab.Node):\n{methods}\nlab.run(Own)\n"),
+        format!("from hearsay_lab import Node, run\nclass Own(Node):\n{methods}\nrun(Own)\n"),
     );
     Some(workdir)
 }
@@ -207,11 +210,25 @@ fn the_records_depend_neither_on_the_threads_nor_on_a_resume_and_can_be_repeated
     assert_eq!(log.lines, workdir.log("three/latest").lines);
     assert_ne!(receipt_times_us(&log, 1), receipt_times_us(&log, 3));
 
+    // All four runs have an event with the same identity, which a report tells apart by these records.
+    let is_new_cluster = |body: &RecordBody| matches!(body, RecordBody::Converged { size: 50, joined: 50, .. });
+    assert_eq!(
+        log.lines
+            .iter()
+            .filter(|line| is_new_cluster(&line.record.what))
+            .count(),
+        4
+    );
+
     assert_contains(&workdir.run("rerun one/latest", 1), "--programs");
     assert_contains(&workdir.run("rerun one/latest --programs .", 0), "the same");
 
     assert_contains(&workdir.run("run --resume one/latest", 1), "name that plan");
     workdir.run("run p.toml --resume one/latest", 0);
+
+    // The module that the program imports is part of the program.
+    workdir.write("hearsay_lab.py", workdir.read("hearsay_lab.py") + "# changed\n");
+    assert_contains(&workdir.run("run p.toml --resume one/latest", 1), "hearsay_lab.py");
 }
 
 #[test]

@@ -211,6 +211,37 @@ impl<B: Backend> Conductor<B> {
         self.send_order_checked(name, order).map(drop)
     }
 
+    /// Returns the order that describes the cluster to the nodes of a program.
+    fn init_order(&self) -> NodeOrder {
+        let plan = self.extended_plan();
+        let fault_count = plan
+            .as_released()
+            .setting(&self.setting)
+            .map_or(0, |setting| setting.faults.len());
+        // The reflector sees only the real length of a datagram.
+        let is_bandwidth_in_network = |fault| {
+            plan.bandwidth(&self.setting, fault).is_some() && plan.place(&self.setting, fault) == Place::Network
+        };
+
+        NodeOrder::Init {
+            nodes: self.fleet.addresses(),
+            topology: plan.topology(&self.setting).without_edge_properties(),
+            refuses_declared_sizes: (0..fault_count as u32).any(is_bandwidth_in_network),
+        }
+    }
+
+    /// Fails if a node that has just connected is to run a program, and is too old to know the plan's topology.
+    pub(super) fn check_knows_topology(&self, name: &str) -> Result<(), BackendError> {
+        let link = self.fleet.get(name).and_then(|node| node.link.as_ref());
+        if self.program().is_some() && link.is_some_and(|link| !link.understands(&self.init_order())) {
+            return Err(BackendError::new(
+                format!("send {name} its topology"),
+                "its program does not know it: use the hearsay-node of this version",
+            ));
+        }
+        Ok(())
+    }
+
     /// Sends the list of nodes and the topology to the new nodes of a program. Does nothing until all of them have
     /// connected, so that none of the program's first messages is lost.
     fn initialise_programs(&mut self) {
@@ -222,21 +253,7 @@ impl<B: Backend> Conductor<B> {
             return;
         }
 
-        let plan = self.extended_plan();
-        let fault_count = plan
-            .as_released()
-            .setting(&self.setting)
-            .map_or(0, |setting| setting.faults.len());
-        // The reflector sees only the real length of a datagram.
-        let is_bandwidth_in_network = |fault| {
-            plan.bandwidth(&self.setting, fault).is_some() && plan.place(&self.setting, fault) == Place::Network
-        };
-
-        let init = NodeOrder::Init {
-            nodes: self.fleet.addresses(),
-            topology: plan.topology(&self.setting).without_edge_properties(),
-            refuses_declared_sizes: (0..fault_count as u32).any(is_bandwidth_in_network),
-        };
+        let init = self.init_order();
         for node in self.fleet.iter_mut().filter(|node| node.state == State::Starting) {
             if node.link.as_ref().is_some_and(|link| link.send_order(init.clone())) {
                 node.state = State::Joining;

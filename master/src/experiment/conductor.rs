@@ -526,6 +526,7 @@ impl<B: Backend> Conductor<B> {
         let addr = node.addr;
         // The order precedes the order to join. It is repeated on each connection, since an earlier one may be lost.
         self.order_network(name)?;
+        self.check_knows_topology(name)?;
 
         // The same process has reconnected, and may have missed the order to send its records.
         if previous_life == Some(life) {
@@ -566,6 +567,7 @@ impl<B: Backend> Conductor<B> {
                 // ignored. Repeating the receipt of an event would be harmless, but old member states would replace
                 // newer ones.
                 if record.number >= self.store.next(&name) {
+                    self.warn_if_payload_is_ignored(&record.what)?;
                     self.knowledge.learn(&name, &record);
                     self.store.node_record(&name, record)?;
                 }
@@ -675,6 +677,20 @@ impl<B: Backend> Conductor<B> {
     pub(super) fn warn(&mut self, text: String) -> Result<(), ExperimentError> {
         self.display.warn(&text);
         self.store.tell(RecordBody::Warning { text })?;
+        Ok(())
+    }
+
+    /// Warns if `record` shows that the first event of a run lacks the payload which the plan's sweep gave it.
+    fn warn_if_payload_is_ignored(&mut self, record: &RecordBody) -> Result<(), ExperimentError> {
+        let RecordBody::EventStarted { index: 0, payload_bytes, .. } = record else {
+            return Ok(());
+        };
+
+        let swept_bytes = self.extended_plan().payload_bytes(&self.setting);
+        let is_swept = swept_bytes != self.plan().events.payload_bytes;
+        if self.program().is_some() && is_swept && *payload_bytes != swept_bytes {
+            self.warn("the swept payload_bytes has no effect, because only a clocked program gets it".to_owned())?;
+        }
         Ok(())
     }
 

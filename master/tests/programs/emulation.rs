@@ -3,10 +3,15 @@
 //!
 //! A busy machine can only make a real node late, so the tests assert lower bounds for times.
 
+use event_log::record::MemberState;
+
 use super::*;
 
 const PROGRAM_FILES: [(&str, &str); 3] = [
-    ("lab.py", include_str!("../../../experiments/plans/papers/lab.py")),
+    (
+        "hearsay_lab.py",
+        include_str!("../../../experiments/plans/papers/hearsay_lab.py"),
+    ),
     ("eager.py", include_str!("../../../experiments/plans/papers/eager.py")),
     ("flood.py", include_str!("../../../experiments/plans/flood.py")),
 ];
@@ -147,13 +152,13 @@ fn a_clocked_program_gets_its_timers_and_its_declared_sizes_meet_the_bandwidth_l
 
     let rest = "[[setting]]\nname = \"a\"\nfault = [{ bandwidth = { rate = \"40Mbit/s\" } }]";
     let fixture = new_fixture("clk", "program = [\"python3\", \"own.py\"]", rest);
-    let script = "import lab
-class Own(lab.Node):
+    let script = "from hearsay_lab import Node, run
+class Own(Node):
     def on_broadcast(self, value, payload_bytes):
         self.set_timer(0.05, lambda: [self.send(other, value, size=500_000) for other in self.neighbours])
     def on_message(self, src, body):
         self.deliver(body)
-lab.run(Own)";
+run(Own)";
     fs::write(fixture.folder.path().join("own.py"), script).unwrap();
     assert_succeeds(&mut fixture.master("local"));
 
@@ -163,4 +168,62 @@ lab.run(Own)";
     assert_all_at_least(&delays_ms(&log, 0, "n002"), 149);
     assert_all_at_least(&delays_ms(&log, 0, "n003"), 249);
     assert_eq!(traffic_sent(&log, 0, "n001"), (4, 2_000_000));
+}
+
+#[test]
+fn a_leave_is_announced_although_the_node_has_ended_before_its_datagrams_arrive() {
+    let rest = "[network]\nlatency = \"300ms\"\n[protocol]\ngossip_interval = \"20ms\"\n\
+                [[setting]]\nname = \"a\"\nfault = [{ leave = {}, nodes = { named = [\"n003\"] } }]";
+    let fixture = new_fixture("lea", "", rest);
+    assert_succeeds(&mut fixture.master("local"));
+
+    let log = fixture.read_log();
+    let is_leave = |body: &RecordBody| matches!(body, RecordBody::MemberChanged { state: MemberState::Left, .. });
+    let is_seen_by = |node| {
+        log.lines
+            .iter()
+            .any(|line| line.node == node && is_leave(&line.record.what))
+    };
+    assert!(is_seen_by("n001") || is_seen_by("n002"));
+}
+
+#[test]
+fn after_a_pause_a_node_gets_its_timers_before_its_messages_as_in_the_simulator() {
+    if !require(&[need::PYTHON]) {
+        return;
+    }
+
+    let pause = "{ pause = { duration = \"1s\" }, nodes = { named = [\"n002\"] } }";
+    let rest = format!("[[setting]]\nname = \"a\"\nfault = [{pause}]");
+    let fixture = new_fixture("ord", "program = [\"python3\", \"own.py\"]", &rest);
+
+    // A node delivers an event only if its timer, which ticks every 50 ms, is not overdue.
+    let script = "from hearsay_lab import Node, run
+class Own(Node):
+    def on_start(self):
+        self.ticked = self.now
+        self.set_timer(0.05, self.on_start)
+    def on_broadcast(self, value, payload_bytes):
+        for other in self.neighbours: self.send(other, value)
+    def on_message(self, src, body):
+        if self.now - self.ticked < 0.9: self.deliver(body)
+run(Own)";
+    fs::write(fixture.folder.path().join("own.py"), script).unwrap();
+
+    assert_succeeds(&mut fixture.master("local"));
+    assert_complete(&fixture.read_log(), &[3], 2);
+}
+
+#[test]
+fn a_swept_payload_that_an_ordinary_program_never_gets_is_a_warning() {
+    if !require(&[need::PYTHON]) {
+        return;
+    }
+
+    let fixture = new_fixture(
+        "pay",
+        "program = [\"python3\", \"flood.py\"]",
+        "[sweep]\npayload_bytes = [9000]",
+    );
+    assert!(assert_succeeds(&mut fixture.master("local")).contains("payload_bytes has no effect"));
 }

@@ -186,7 +186,7 @@ fn a_failing_program_is_named_with_its_node_and_cause() {
             &format!("values.add(value); me == 'n1' and ({expression})"),
         );
         fs::write(fixture.folder.path().join("flood.py"), script).unwrap();
-        let expected = format!("error: n002: the program `python3 flood.py` (node n1 to itself) {cause}");
+        let expected = format!("error: n002: the program `python3 flood.py` (which calls this node n1) {cause}");
 
         assert_fails_with(&mut fixture.master("local"), &expected);
         assert_eq!(

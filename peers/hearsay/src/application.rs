@@ -21,8 +21,6 @@ use tracing::info;
 use crate::laboratory::Laboratory;
 use crate::node::NodeError;
 
-/// The shell script of the *guard*, a helper process that cleans up after the agent's process, no matter how that ends.
-///
 /// The environment variable that gives the application the node's name in the experiment's plan. It lacks the prefix
 /// `HEARSAY_`, because variables with that prefix are settings of `hearsay`.
 pub(crate) const NODE_VARIABLE: &str = "LAB_NODE";
@@ -90,7 +88,8 @@ impl Application {
     }
 }
 
-/// Starts the process that runs [`GUARD_SCRIPT`], in a new process group. Returns `None` if no guard is needed.
+/// Starts a *guard*, a helper process that kills its process group and removes `folder` when this process ends. Returns
+/// `None` if no guard is needed.
 pub(crate) fn spawn_guard(folder: Option<&Path>) -> io::Result<Option<Child>> {
     let mut guard = Command::from(guard_command(folder));
     // Process 1 of a container needs no guard, because the whole container ends with it. Its image may not even have a

@@ -34,6 +34,9 @@ pub struct Faults {
     paused_at: Instant,
     /// The datagrams that have arrived during a pause.
     inbox: VecDeque<(SocketAddr, Bytes)>,
+    /// True from the start of a pause until the node has had one turn after it. In that turn the node handles its
+    /// overdue timers, which come before the inbox as they do in the simulator.
+    is_inbox_closed: bool,
     /// The number of datagrams that found the inbox full.
     pub(crate) inbox_overflows: u64,
     /// Returns the number of bytes for which a datagram counts. A program's message may declare more than its length.
@@ -52,6 +55,7 @@ impl Faults {
             network: None,
             paused_at: Instant::ZERO,
             inbox: VecDeque::new(),
+            is_inbox_closed: false,
             inbox_overflows: 0,
             counted_len: <[u8]>::len,
         }
@@ -94,7 +98,7 @@ impl Faults {
     /// Takes an incoming datagram and returns true, if the node is paused or has not yet read all that came meanwhile.
     fn hold_if_paused(&mut self, at: Duration, from: SocketAddr, bytes: &[u8]) -> bool {
         let is_paused = self.netem.is_paused(at);
-        if !is_paused && self.inbox.is_empty() {
+        if !self.is_inbox_closed && self.inbox.is_empty() {
             return false;
         }
 
@@ -125,8 +129,18 @@ impl Faults {
                 return Some((Way::In, from, bytes));
             }
         }
-        let (from, bytes) = self.inbox.pop_front_if(|_| !self.netem.is_paused(at))?;
+
+        if self.is_inbox_closed {
+            self.is_inbox_closed = self.netem.is_paused(at);
+            return None;
+        }
+        let (from, bytes) = self.inbox.pop_front()?;
         Some((Way::In, from, bytes))
+    }
+
+    /// Returns true while datagrams that the node has sent are held back by a delay or by the emulated network.
+    pub(crate) fn holds_outgoing(&self) -> bool {
+        !self.delayed_out.is_empty() || self.network.as_ref().and_then(EmulatedNetwork::next_due).is_some()
     }
 
     /// Returns the time at which the node's pause began, or `None` if the node is not paused at the time `at`.
@@ -155,6 +169,7 @@ impl Faults {
             self.delayed_in.next_due(),
             self.network.as_ref().and_then(EmulatedNetwork::next_due),
             self.netem.next_end(),
+            (!self.is_inbox_closed && !self.inbox.is_empty()).then_some(Duration::ZERO),
         ];
         due.into_iter().flatten().min().map(|due| Instant::ZERO + due)
     }
@@ -168,6 +183,7 @@ impl Faults {
     pub(crate) fn start(&mut self, at: Instant, id: u32, fault: &Fault<SocketAddr>) {
         if fault.effect == Effect::Pause {
             self.paused_at = at;
+            self.is_inbox_closed = true;
         }
         self.netem
             .start(since_origin(at), id, &fault.map(|peer| endpoint_of(*peer)));

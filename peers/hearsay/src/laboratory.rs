@@ -166,7 +166,8 @@ impl Hook for Laboratory {
 }
 
 impl Inside {
-    /// Converts a time that the protocol's clock has just shown to the clock of the fault models.
+    /// Converts a time of the protocol's clock to the clock of the fault models. The lead changes over time, so `at`
+    /// must be a time that `Hook::clock` has just returned. The agent's driver passes no other.
     fn to_fault_time(&self, at: Instant) -> Instant {
         shift(at, -self.protocol_lead_ns)
     }
@@ -174,6 +175,11 @@ impl Inside {
     /// Returns true if the node was paused when the clock was last read.
     pub(crate) fn is_paused(&mut self) -> bool {
         self.faults.paused_since(self.clock.time_at(self.now)).is_some()
+    }
+
+    /// Returns true while datagrams that the node has sent are still held back.
+    pub(crate) fn holds_outgoing(&self) -> bool {
+        self.faults.holds_outgoing()
     }
 
     /// Begins to emulate the plan's network now. `nodes` has the addresses of all nodes, by index.

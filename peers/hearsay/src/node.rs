@@ -13,7 +13,7 @@ use event_log::control::complete::{NodeOrder, NodeReport};
 use event_log::token::Token;
 use gossip_core::{Command, CommandError, Instant};
 use gossip_node::compat::{self, Overrides};
-use gossip_node::{Agent, Driver, Error};
+use gossip_node::{Agent, Driver, Error, Hook as _, Way};
 use thiserror::Error;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::mpsc;
@@ -32,6 +32,9 @@ use crate::traffic;
 
 /// Time limit for sending the last records to the master.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The time for which a node that has left stays to send the datagrams that it still holds back.
+const HELD_DATAGRAMS_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Reason why a node ended early.
 #[derive(Debug, Error)]
@@ -315,11 +318,21 @@ impl ExperimentNode {
         if let Some(traffic) = self.traffic.take() {
             traffic.stop(&self.agent).await?;
         }
+        let address = self.agent.address();
         self.agent.leave().await?;
         info!("left");
 
         self.reports.send_records(&self.laboratory.lock().records);
         let next_number = self.laboratory.lock().records.next();
+        if timeout(
+            HELD_DATAGRAMS_TIMEOUT,
+            send_held_datagrams(self.laboratory.clone(), address),
+        )
+        .await
+        .is_err()
+        {
+            warn!("some delayed datagrams were not sent before the exit");
+        }
 
         let flushed = async {
             while self.reports.is_connected() {
@@ -332,6 +345,26 @@ impl ExperimentNode {
         };
         let _ = timeout(FLUSH_TIMEOUT, flushed).await;
         Ok(())
+    }
+}
+
+/// Sends the datagrams that a delay or the emulated network still holds after the agent has ended, each at its
+/// time. They include the announcement of the leave, without which the other nodes would see a crash.
+async fn send_held_datagrams(mut laboratory: Laboratory, address: SocketAddr) {
+    let mut socket = None;
+    while laboratory.lock().holds_outgoing() {
+        tokio::time::sleep(Duration::from_millis(1)).await;
+
+        // The agent's address becomes free once its task has dropped the socket.
+        socket = socket.or_else(|| std::net::UdpSocket::bind(address).ok());
+        let Some(socket) = &socket else { continue };
+
+        let at = laboratory.clock(now());
+        while let Some((way, peer, datagram)) = laboratory.release(at) {
+            if way == Way::Out {
+                let _ = socket.send_to(&datagram, peer);
+            }
+        }
     }
 }
 

@@ -91,6 +91,14 @@ impl PublishedResult {
             return refuse("value", "the value must be a finite number");
         }
 
+        let is_share = matches!(self.measure, Measure::NodesReached | Measure::CompleteEvents);
+        if is_share && self.value.is_some_and(|value| !(0.0..=1.0).contains(&value)) {
+            return refuse("value", "this measure is a share from 0 to 1, such as 0.95");
+        }
+        if self.formula.is_some() && self.measure != Measure::CompleteEvents {
+            return refuse("formula", "this formula gives the measure \"complete_events\"");
+        }
+
         let is_redundancy = self.measure == Measure::Redundancy;
         if is_redundancy && self.messages.is_none() {
             return refuse(

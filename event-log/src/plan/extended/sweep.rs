@@ -151,8 +151,10 @@ enum SweepTarget<'a> {
     Loss,
     /// A further fault: a delay at all nodes.
     Delay,
-    /// A further fault: a share of the nodes crashes before the first event.
-    Crashed,
+    /// A further fault: a share of the nodes crashes before the first event. `sizes` are those of the plan.
+    Crashed {
+        sizes: &'a [u32],
+    },
     Payload,
     Topology,
     /// One key of this protocol.
@@ -173,9 +175,14 @@ impl<'a> SweepTarget<'a> {
 
         let program = extended.program(setting);
         let target = match (key, program) {
+            ("loss" | "delay" | "crashed" | "payload_bytes" | "topology", Some(words)) if is_argument(words) => {
+                return Err(format!(
+                    "{key} is the laboratory's own key, and fills no argument: give \"{{{key}}}\" another name"
+                ));
+            }
             ("loss", _) => Self::Loss,
             ("delay", _) => Self::Delay,
-            ("crashed", _) => Self::Crashed,
+            ("crashed", _) => Self::Crashed { sizes: &extended.cluster().sizes },
             ("payload_bytes", _) => Self::Payload,
             ("topology", None) => return Ok(None),
             ("topology", Some(_)) => {
@@ -223,7 +230,7 @@ impl<'a> SweepTarget<'a> {
             }
             Self::Loss => add_loss(value, setting),
             Self::Delay => add_delay(value, setting),
-            Self::Crashed => add_crash(value, setting, extra_keys),
+            Self::Crashed { sizes } => add_crash(value, sizes, setting, extra_keys),
 
             Self::Payload => {
                 let bytes = value.as_u64().and_then(|bytes| u32::try_from(bytes).ok());
@@ -339,11 +346,24 @@ fn add_delay(value: &Value, setting: &mut Setting) -> Result<SweepPoint, String>
     Ok(SweepPoint::of_time(mean))
 }
 
-fn add_crash(value: &Value, setting: &mut Setting, extra_keys: &mut SettingExtensions) -> Result<SweepPoint, String> {
+fn add_crash(
+    value: &Value,
+    sizes: &[u32],
+    setting: &mut Setting,
+    extra_keys: &mut SettingExtensions,
+) -> Result<SweepPoint, String> {
     let share = value.as_f64().filter(|share| (0.0..1.0).contains(share));
     let share = share.ok_or("expected a share of the nodes below 1, such as 0.1")?;
 
     if share > 0.0 {
+        // One node would crash all the same, and the report would plot that under a much smaller share.
+        let sizes = extra_keys.sizes.as_deref().unwrap_or(sizes);
+        if let Some(size) = sizes.iter().find(|size| (share * f64::from(**size)).round() < 1.0) {
+            return Err(format!(
+                "this is less than one of {size} nodes: raise the share or the size"
+            ));
+        }
+
         extra_keys.options.resize(setting.faults.len(), FaultOptions::default());
         extra_keys
             .options

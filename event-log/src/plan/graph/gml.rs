@@ -66,7 +66,7 @@ fn read_graph(tokens: &mut Tokens<'_>) -> Result<Graph, Diagnostic> {
             ("node", Value::List) => {
                 let index = graph.nodes.len();
                 let [id] = read_item(tokens, ["id"], |name, value| {
-                    graph.node_attributes.set(index, name, value)
+                    graph.node_attributes.set(index, name, value);
                 })?;
                 graph.add_node(id, line)?;
             }

@@ -40,6 +40,11 @@ impl Conductor<'_> {
                     });
                 }
                 self.nodes.run_to(Duration::ZERO)?;
+
+                // A program's events have the same identities in every run. This record tells readers of the log that
+                // they belong to a new cluster.
+                let size = self.key.size;
+                self.record(RecordBody::Converged { size, took_ns: 0, joined: size });
             }
             (SimulatedNodes::Hearsay(_), Start::Joined | Start::Burst) => self.form_cluster()?,
             (SimulatedNodes::Hearsay(_), Start::Preloaded) => self.preload(),

@@ -195,6 +195,12 @@ impl<'a> Conductor<'a> {
         })
     }
 
+    /// Lets each event wait for a random part of the gossip interval, however long that is. This reproduces logs from
+    /// before schema 1.6.
+    pub(super) fn with_unbounded_phase(self) -> Self {
+        Self { phase_span: self.config.gossip_interval, ..self }
+    }
+
     /// Conducts the whole run. If it fails, the records up to the error are still written.
     pub(super) fn run(mut self) -> Result<RunDone, RunError> {
         let result = self

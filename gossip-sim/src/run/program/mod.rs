@@ -61,7 +61,7 @@ impl ProgramCluster {
             while let Some(node) = self.nodes.busy_node() {
                 self.handle_next_line().map_err(|failure| {
                     format!(
-                        "{} at {:?} of virtual time: the program `{}` (node {} to itself) {failure}",
+                        "{} at {:?} of virtual time: the program `{}` (which calls this node {}) {failure}",
                         node_name(node),
                         self.nodes.now(),
                         self.command,
@@ -103,7 +103,7 @@ fn initialise(process: &mut ProgramProcess, size: u32) -> Result<(), String> {
             "did not respond to init within {} s: it hangs, or does not flush its output",
             START_TIMEOUT.as_secs()
         ),
-        PipeError::Failed(failure) => failure,
+        PipeError::Failed(failure) => format!("did not respond to init: it {failure}"),
     })?;
 
     let response: Value = serde_json::from_slice(line).map_err(|error| describe_bad_line(line, &error))?;

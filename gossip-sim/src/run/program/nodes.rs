@@ -85,8 +85,9 @@ struct NodeState {
     clock: Clock,
     /// The fault models, which are created with the first fault.
     faults: Option<Box<Netem>>,
-    /// The timers and the messages that have come due during a pause.
-    overdue_timers: Vec<NodeEvent>,
+    /// The timers, and any other inputs but messages, that have come due during a pause.
+    overdue: Vec<NodeEvent>,
+    /// The messages that have arrived during a pause.
     inbox: Vec<NodeEvent>,
     counts: MessageCounts,
 }
@@ -123,7 +124,7 @@ impl ProgramNodes {
             life: 0,
             clock: Clock::new(0, plan.drift_ppm(run.seed, key, node)),
             faults: None,
-            overdue_timers: Vec::new(),
+            overdue: Vec::new(),
             inbox: Vec::new(),
             counts: MessageCounts::default(),
         };
@@ -277,7 +278,7 @@ impl ProgramNodes {
             match event.kind {
                 EventKind::Delivery(_) if state.inbox.len() >= INBOX_MAX => self.recorder.count_overflow(node),
                 EventKind::Delivery(_) => state.inbox.push(event),
-                _ => state.overdue_timers.push(event),
+                _ => state.overdue.push(event),
             }
             return;
         }
@@ -312,7 +313,7 @@ impl ProgramNodes {
         }
 
         if !faults.is_paused(now) {
-            let mut waiting = std::mem::take(&mut state.overdue_timers);
+            let mut waiting = std::mem::take(&mut state.overdue);
             waiting.append(&mut state.inbox);
             for event in waiting {
                 self.dispatch(NodeEvent { chain_len: 0, ..event }, input);

@@ -247,7 +247,7 @@ impl MaelstromAdapter {
             process.set_stopped(is_paused);
         }
 
-        // These are the datagrams that a fault has delayed until now.
+        // These are the datagrams that a fault, the emulated network or a pause has held back until now.
         let released: Vec<_> = std::iter::from_fn(|| self.laboratory.release(at)).collect();
         for (way, peer, datagram) in released {
             self.deliver(way, peer, &datagram);
@@ -265,7 +265,7 @@ impl MaelstromAdapter {
         if let Some(failure) = self.failure.take_if(|_| self.reports.is_connected()) {
             let own_index = self.nodes.iter().position(|node| *node == self.address);
             let id_remark = own_index
-                .map(|index| format!(" (node {} to itself)", node_id(index as u32)))
+                .map(|index| format!(" (which calls this node {})", node_id(index as u32)))
                 .unwrap_or_default();
             let reason = format!("the program `{}`{id_remark} {failure}", self.command);
             error!("{reason}");
