@@ -26,11 +26,11 @@ def records(result: Path) -> list[Record]:
 
 
 def receipts(result: Path) -> dict[str, list[dict[str, float]]]:
-    """Returns for each setting and event the milliseconds until each node first had it."""
+    """Returns each setting's events in the order of their starts, with the milliseconds until each node had it."""
     log = records(result)
     settings = {it["run"]: it["key"]["setting"] for it in log if it["what"] == "run_started"}
     starts = {(it["run"], it["event"]): it["at_ns"] for it in log if it["what"] == "event_started"}
-    times: dict[tuple[int, str], dict[str, float]] = {event: {} for event in starts}
+    times: dict[tuple[int, str], dict[str, float]] = {event: {} for event in sorted(starts, key=starts.__getitem__)}
     for it in log:
         if it["what"] == "event_received" and (event := (it["run"], it["event"])) in starts:
             times[event].setdefault(it["node"], (it["at_ns"] - starts[event]) / 1e6)

@@ -2,7 +2,7 @@
 """A clocked program agrees between simulator and namespaces, runs on 10,000 nodes, and gives the published results."""
 # programs: lab
 # needs: namespaces pip:simpy==4.1.1
-# minutes: 6
+# minutes: 8
 
 import csv
 import json
@@ -50,7 +50,7 @@ def regions(scene: Scene) -> None:
         name = "regions"
         topology = { random = 4 }
         cluster = { sizes = [20] }
-        events = { count = 20, quiet = "600ms", idle = "2s" }
+        events = { count = 200, every = "300ms", idle = "2s" }
         network = { latency = { file = "map.json", unit = "ms", round_trip = false } }
         setting = [
             { name = "flood", program = ["python3", "eager.py"] },

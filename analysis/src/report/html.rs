@@ -177,10 +177,12 @@ fn render_table(out: &mut String, table: &Table) {
         (false, true) => " class=\"s\"",
         (false, false) => "",
     };
+    let classes: Vec<&str> = (0..table.head.len()).map(class).collect();
+
     let cells = |row: &[String], tag: &str| -> String {
         row.iter()
             .enumerate()
-            .map(|(column, cell)| format!("<{tag}{}>{}</{tag}>", class(column), escape(cell)))
+            .map(|(column, cell)| format!("<{tag}{}>{}</{tag}>", classes[column], escape(cell)))
             .collect()
     };
 
@@ -238,6 +240,7 @@ th, td { padding: .35rem .55rem; text-align: left; vertical-align: top; border-b
 th { border-bottom: 2px solid #888; font-weight: 600; vertical-align: bottom; }
 th.n, td.n { text-align: right; }
 td.n, td.s { white-space: nowrap; }
+td:not(.n, .s) { min-width: 10rem; }
 th { overflow-wrap: normal; }
 tbody tr:hover { background: #f6f8fa; }
 figure { margin: 1.5rem 0 2.5rem; max-width: 62rem; }

@@ -31,15 +31,26 @@ const SHORT_HEADINGS: [&str; 17] = [
 /// The maximum number of warnings that are printed on the terminal.
 const WARNINGS_SHOWN_MAX: usize = 10;
 
+/// The maximum number of repeated runs that the terminal lists one by one.
+const RUNS_SHOWN_MAX: usize = 100;
+
 /// Formats the headline table as text, with a line that explains the units.
 #[must_use]
 pub fn render(study: &Study) -> String {
     format_runs(sections::headline(study))
 }
 
-/// Same as [`render`], but also uses `supplement`, the data that a `Study` does not hold.
+/// Same as [`render`], but also uses `supplement`, the data that a `Study` does not hold. The rows of very many
+/// repetitions are left out, because the summary that follows them has their statistics.
 pub(crate) fn render_runs(study: &Study, supplement: &StudySupplement) -> String {
-    format_runs(sections::runs_sheet(study, &supplement.extras, &supplement.timely).table)
+    let table = sections::runs_sheet(study, &supplement.extras, &supplement.timely).table;
+
+    let runs = table.rows.len();
+    let is_summarised = (1..runs).contains(&supplement.groups.len());
+    if runs > RUNS_SHOWN_MAX && is_summarised {
+        return format!("{runs} runs, which tables/runs.csv lists one by one\n");
+    }
+    format_runs(table)
 }
 
 /// Formats the headline table with short headings, and explains them.
@@ -109,13 +120,15 @@ pub(crate) fn render_table(table: &Table) -> String {
         })
         .collect();
 
+    let is_numeric: Vec<bool> = (0..table.head.len()).map(|column| table.numeric(column)).collect();
+
     let line = |cells: &[String]| {
         let cells: Vec<String> = cells
             .iter()
             .enumerate()
             .map(|(column, cell)| {
                 let pad = " ".repeat(widths[column] - char_count(cell));
-                if table.numeric(column) {
+                if is_numeric[column] {
                     format!("{pad}{cell}")
                 } else {
                     format!("{cell}{pad}")
