@@ -612,3 +612,42 @@ proptest! {
         assert_eq!(json!(topology), json!({ "file": "g", "edges": edges }), "{text}");
     }
 }
+
+#[test]
+fn two_nodes_at_one_place_do_not_shorten_the_time_within_other_sites() {
+    let graph = "graph [ node [ id 0 lat 0 lon 0 ] node [ id 1 lat 0 lon 0 ] node [ id 2 lat 0 lon 9 ]\n\
+                 edge [ source 0 target 1 ] edge [ source 1 target 2 ] ]";
+    let (times, _) = load_times(graph, "").unwrap();
+    assert_eq!(times, [1_000, 0, 5_004, 0, 1_000, 5_004, 5_004, 5_004, 1_000]);
+}
+
+#[test]
+fn the_summary_of_a_single_site_has_the_time_of_its_loop() {
+    let graph = "graph [ node [ id 0 ] edge [ source 0 target 0 latency \"10 ms\" ] ]";
+    assert_mentions(&load_times(graph, "").unwrap().1, &["median 10.00ms"]);
+}
+
+#[test]
+fn a_list_that_would_be_read_as_another_graph_is_refused_with_the_cause() {
+    for (text, cause) in [
+        ("(0, 0) (1, 0) {}\n(0, 0) (0, 1) {}\n", "spaces or commas"),
+        (
+            "New York Chicago {'weight': 5}\nNew York Boston {'weight': 2}\n",
+            "spaces or commas",
+        ),
+        ("% bip unweighted\n1 2\n2 3\n3 1\n", "bipartite"),
+        ("V1,V2\nA,B\nB,C\nC,A\n", "if this line is a heading"),
+    ] {
+        assert_mentions(&load_topology(text, 5, "").unwrap_err(), &[cause]);
+    }
+}
+
+#[test]
+fn lists_in_the_styles_of_konect_and_rocketfuel_are_networks() {
+    let konect = "% sym posweighted\n% 3 3 3\n1 2 5\n1 3 20\n2 3 6\n";
+    assert_eq!(load_times(konect, MS).unwrap().0[..3], [1_000, 5_000, 11_000]);
+
+    let rocketfuel = "East+End,+AA1 Middle,+BB2 5\nMiddle,+BB2 West,+CC3 6\n";
+    let (times, _) = load_times(rocketfuel, ", graph = true, unit = \"ms\"").unwrap();
+    assert_eq!(times[..3], [1_000, 5_000, 11_000]);
+}

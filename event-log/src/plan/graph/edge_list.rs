@@ -22,6 +22,11 @@ pub(super) struct ListLine<'a> {
 
 /// Reads a list of edges. The id of a numbered node is its plain number, however the file writes it.
 pub(super) fn read(text: &str) -> Result<Graph, Diagnostic> {
+    if text.starts_with("% bip") {
+        let message = "each column of a bipartite list numbers its own nodes: give all nodes distinct numbers";
+        return Err((Some(1), message.to_owned()));
+    }
+
     let mut lines = content_lines(text)?;
     // The first line of a Matrix Market file has the dimensions of the matrix.
     if text.starts_with("%%MatrixMarket") && !lines.is_empty() {
@@ -40,6 +45,7 @@ pub(super) fn read(text: &str) -> Result<Graph, Diagnostic> {
         let message = "there is no edge: expected two nodes on each line, as in 0,1";
         return Err((Some(1), message.to_owned()));
     }
+    refuse_split_names(&lines, &graph)?;
 
     for (index, edge) in graph.edges.iter().enumerate() {
         let line = lines.binary_search_by_key(&edge.line, |line| line.number);
@@ -53,6 +59,19 @@ pub(super) fn read(text: &str) -> Result<Graph, Diagnostic> {
         }
     }
     Ok(graph)
+}
+
+/// Refuses a list in which names such as `(0, 1)` or `New York` were taken for several cells. NetworkX writes such
+/// names without quotes, and writes nothing else before the braces.
+fn refuse_split_names(lines: &[ListLine<'_>], graph: &Graph) -> Result<(), Diagnostic> {
+    let has_cells_before_braces = lines.iter().all(|line| line.braces.is_some()) && !graph.edge_attributes.is_empty();
+    let is_split_tuple = |id: &str| id.starts_with('(') && !id.contains(')');
+
+    if has_cells_before_braces || graph.nodes.iter().any(|node| is_split_tuple(&node.id)) {
+        let message = "the names of the nodes have spaces or commas: put them in quotes, or save the graph as GraphML";
+        return Err((lines.first().map(|line| line.number), message.to_owned()));
+    }
+    Ok(())
 }
 
 impl Graph {

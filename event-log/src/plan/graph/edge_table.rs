@@ -238,6 +238,8 @@ fn commented_heading(text: &str, first_line: usize) -> Option<(usize, &str)> {
 /// Returns true if spaces separate the cells of a line. It may then still have decimal commas after its nodes.
 fn is_separated_by_spaces(line: &str) -> bool {
     let unquoted = line.split('"').step_by(2).collect::<Vec<_>>().join("x");
+    // Rocketfuel writes a plus for each space in a name, as in `San+Jose,+CA`, so such a comma separates no cells.
+    let unquoted = unquoted.replace(",+", "+");
     if unquoted.contains([';', '|']) {
         return false;
     }

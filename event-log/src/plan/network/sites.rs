@@ -152,7 +152,9 @@ impl<'a> SiteMeasurements<'a> {
     /// selected sites if that is less.
     pub(super) fn build(mut self, scale: TimeScale) -> Result<ParsedLatencies, Diagnostic> {
         // `options.within` is the plan's time within a site. If the plan gives it, the file may have no times.
-        let shortest = self.times.iter().map(|&(_, _, nanos)| nanos).min();
+        // Two nodes of a graph may stand at one place, and that says nothing about the time within other sites.
+        let times = || self.times.iter().map(|&(_, _, nanos)| nanos);
+        let shortest = times().filter(|nanos| *nanos > 0).min().or(times().min());
         let shortest = shortest
             .or(self.options.within.map(|_| 0))
             .ok_or((None, "the file has no times".to_owned()))?;
@@ -187,7 +189,7 @@ impl<'a> SiteMeasurements<'a> {
         }
 
         let median_time = if measured.is_empty() {
-            span_from_nanos(within)?
+            span_from_nanos(matrix.first().map_or(within, |row| row[0]))?
         } else {
             median(&measured)
         };

@@ -103,8 +103,18 @@ fn parse_by_layout(text: &str, options: &FileOptions) -> Result<ParsedLatencies,
         text.lines()
             .any(|line| line.contains('{') && line.trim_end().ends_with('}'))
     };
+    // KONECT and Matrix Market begin their lists of edges with these comments.
+    let has_banner = ["% sym ", "% asym ", "%%MatrixMarket matrix coordinate"]
+        .iter()
+        .any(|banner| text.starts_with(banner));
+
     match parse_table(text, options) {
-        Err(_) if has_braces() => paths::read(text, format, options),
+        Err(_) if has_banner || has_braces() => paths::read(text, format, options),
+        Ok(mut table) if has_banner => {
+            let message = "this is a graph, but it is read as a table, with its line of sizes: add graph = true";
+            table.warnings.push((Some(1), message.to_owned()));
+            Ok(table)
+        }
         parsed => parsed,
     }
 }

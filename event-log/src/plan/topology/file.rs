@@ -329,6 +329,18 @@ fn check_shape(graph: &mut Graph, format: GraphFormat) -> Result<(), Diagnostic>
     let Some(unreached) = graph.first_unreachable_node() else {
         return Ok(());
     };
+
+    // The nodes of the first line have the indices 0 and 1.
+    let is_first_line_apart = graph
+        .edges
+        .iter()
+        .skip(1)
+        .all(|edge| edge.source > 1 && edge.target > 1);
+    if is_list && is_first_line_apart && graph.edges.len() > 2 {
+        let message = "no other edge has these nodes: if this line is a heading, write source,target instead";
+        return Err((Some(graph.edges[0].line), message.to_owned()));
+    }
+
     let message = format!(
         "the graph is not connected: there is no path from {} to {}. Add an edge, or remove one of the parts",
         graph.describe_node(0),
