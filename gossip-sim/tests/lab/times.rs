@@ -20,12 +20,12 @@ events = { count = 21, limit = "3s" }
 "#;
 
 /// Simulates the plan with the latency of a single machine, and edits the result so that it seems to come from Docker
-/// containers.
+/// containers that emulated no network.
 fn pretend_real(workdir: &Workdir, plan: &str) {
     workdir.write("real.toml", format!("{plan}\nnetwork.latency = '100us'"));
     workdir.run("run real.toml --out .", 0);
     edit_records(workdir, "\"backend\":\"sim\"", "\"backend\":\"docker\"");
-    edit_records(workdir, "{\"constant\":\"100us\"}", "\"1s\"");
+    edit_records(workdir, r#""network":{"latency":{"constant":"100us"}},"#, "");
 }
 
 /// Replaces the first `old` with `new` in the records of the latest result. Panics if there is none.
@@ -85,6 +85,11 @@ fn a_real_result_gets_its_band_unless_it_cannot_be_simulated() {
         workdir.read("latest/simulated.csv").lines().last(),
         Some("2,no faults,1,2,0.100")
     );
+
+    // The band of nodes that emulated a network has the latency of that network.
+    edit_records(&workdir, r#""protocol":"#, r#""network":{"latency":"7ms"},"protocol":"#);
+    workdir.run("times latest --clusters 1", 0);
+    assert_contains(&workdir.read("latest/simulated.csv"), "2,no faults,1,2,7.000");
 
     edit_records(
         &workdir,
