@@ -197,16 +197,17 @@ fn after_a_pause_a_node_gets_its_timers_before_its_messages_as_in_the_simulator(
     let rest = format!("[[setting]]\nname = \"a\"\nfault = [{pause}]");
     let fixture = new_fixture("ord", "program = [\"python3\", \"own.py\"]", &rest);
 
-    // A node delivers an event only if its timer, which ticks every 50 ms, is not overdue.
+    // The paused node delivers an event only after its timer, which is due before the pause ends. The timer is set only
+    // once, because a node that is stopped while it sets a timer would get its messages first.
     let script = "from hearsay_lab import Node, run
 class Own(Node):
     def on_start(self):
-        self.ticked = self.now
-        self.set_timer(0.05, self.on_start)
+        self.is_ready = self.id != 'n1'
+        self.set_timer(0.9, lambda: setattr(self, 'is_ready', True))
     def on_broadcast(self, value, payload_bytes):
         for other in self.neighbours: self.send(other, value)
     def on_message(self, src, body):
-        if self.now - self.ticked < 0.9: self.deliver(body)
+        if self.is_ready: self.deliver(body)
 run(Own)";
     fs::write(fixture.folder.path().join("own.py"), script).unwrap();
 
