@@ -300,7 +300,7 @@ impl FaultEvidence {
         let durations_ms: Vec<f64> = ended.map(|((from, to), _)| ms(to - from)).collect();
         let longest = durations_ms.iter().copied().fold(0.0, f64::max);
 
-        // A paused node drops nothing, because its datagrams queue. The recorded periods are the only evidence.
+        // A pause queues datagrams and need not drop any, so the recorded periods are the only sure evidence.
         if extras.is_pause(run, fault) {
             let text = format!(
                 "pauses: {} began and {} ended, the longest after {longest:.0} ms",

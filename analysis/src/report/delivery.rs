@@ -29,7 +29,7 @@ pub(super) fn add_section(study: &Study, extras: &LogExtras, page: &mut ReportPa
 
     if extras.has_pauses() {
         page.add_text(
-            "A paused node is not awake, and counts among the sleepers. Its datagrams wait, and are not lost.",
+            "A paused node is not awake, and counts among the sleepers. Its datagrams wait while its queue has room.",
         );
     }
 

@@ -1,6 +1,6 @@
-//! Defines the section `[network]` of an experiment plan, which describes the network between simulated nodes. It
-//! applies to all nodes at all times, whereas faults affect chosen nodes. Nodes outside the simulator use the real
-//! network.
+//! Defines the section `[network]` of an experiment plan, which describes the network between the nodes. It
+//! applies to all nodes at all times, whereas faults affect chosen nodes. Outside the simulator, each node emulates it
+//! for the datagrams that it sends.
 //!
 //! The submodules read files of measured latencies. `source` detects a file's layout, which is a `list` of times, a
 //! `matrix`, `pairs` of sites, nested `json`, or a graph whose shortest `paths` give the times. `labels` completes the

@@ -73,7 +73,7 @@ pub struct Extensions {
     /// Docker image that contains the plan's application or programs.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub image: Option<String>,
-    /// `[network] time_per_byte`: time that each byte adds to the latency of a simulated datagram.
+    /// `[network] time_per_byte`: time that each byte adds to the latency of a datagram.
     pub time_per_byte: Span,
     /// The additional keys of each setting, in the plan's order. Settings beyond the end of the list have the defaults.
     pub settings: Vec<SettingExtensions>,

@@ -1,5 +1,5 @@
-//! Stores the attributes of a graph's nodes or edges as text, by name. Whoever uses an attribute takes it out, so the
-//! remaining ones are those that are ignored.
+//! Stores the attributes of a graph's nodes or edges as text, by name. An attribute is removed when it is used, so the
+//! remaining ones can be reported as ignored.
 
 use std::collections::BTreeMap;
 

@@ -16,7 +16,7 @@ const WEIGHT_NAMES: [&str; 2] = ["weight", "column 3"];
 /// The choice by which a plan asks for times from the coordinates of the nodes.
 const COORDINATES: &str = "coordinates";
 
-/// What a plan says about the delays in a graph.
+/// The plan's instructions for reading the delays of a graph.
 pub(in crate::plan) struct DelayRequest<'a> {
     /// The attribute that holds the delays. `None` means that it is recognised by its name.
     pub(in crate::plan) choice: Option<&'a NameOrNumber>,

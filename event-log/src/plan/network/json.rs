@@ -77,7 +77,7 @@ pub(super) fn read(text: &str, options: &FileOptions) -> Result<ParsedLatencies,
     Ok(parsed)
 }
 
-/// What the file says besides its times.
+/// The information in the file besides its times.
 struct Remarks {
     scale: TimeScale,
     /// The names of the members that are not used.

@@ -1,4 +1,4 @@
-//! Reads a file of measured latencies that a plan names for its simulated network. The module detects the file's layout
+//! Reads a file of measured latencies that a plan names under `[network]`. The module detects the file's layout
 //! (a list, a matrix, pairs of sites, nested JSON or a graph), calls the matching reader, and summarises what was read.
 
 use std::borrow::Cow;
