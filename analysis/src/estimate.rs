@@ -61,7 +61,9 @@ impl Estimate {
     pub(crate) fn mean_of_shares(clusters: &[Vec<f64>]) -> Option<Self> {
         let shares = clusters.concat();
         let value = mean(&shares)?;
-        let student = mean_interval(&shares).unwrap_or(Interval { low: 0.0, high: 1.0 });
+        let Some(student) = mean_interval(&shares) else {
+            return Some(Self { value, interval: None });
+        };
 
         let seen_weight = TAIL_PROBABILITY.powf(1.0 / shares.len() as f64);
         let interval = Interval {
@@ -192,7 +194,10 @@ mod tests {
     fn a_mean_of_shares_allows_for_outcomes_that_were_not_seen() {
         assert_estimate(Estimate::mean_of_shares(&[vec![1.0; 10]]), [1.0, 0.6915, 1.0]);
         assert_estimate(Estimate::mean_of_shares(&[vec![0.0; 10]]), [0.0, 0.0, 0.3085]);
-        assert_estimate(Estimate::mean_of_shares(&[vec![0.5]]), [0.5, 0.0, 1.0]);
+
+        // An interval from 0 to 1 would agree with every published value.
+        let too_few = Estimate::mean_of_shares(&[vec![1.0, 1.0]]).expect("observations");
+        assert_eq!((too_few.value, too_few.includes(0.05)), (1.0, None));
 
         // Student's interval is 0.5 ± 0.2484, and the cube root of 0.025 is 0.2924.
         let low = 0.2924 * 0.2516;

@@ -118,7 +118,12 @@ fn the_threshold_formula_is_computed_for_each_swept_value() {
     let (output, report) = sweep.analyse();
     assert_contains(&output, "4 fanout 1 23.0 % 50.0 % 18.7–81.3 % +27.0 points yes\n");
     assert_contains(&output, "4 fanout 6 99.0 % 50.0 % 18.7–81.3 % −49.0 points NO\n");
-    assert_contains(&output, "in 1 of 2 rows, and outside it in 1. A limit.");
+    assert_contains(&output, "c = fanout − ln N");
+    assert_contains(
+        &output,
+        "in 1 of 2 rows, and outside it in 1. With fewer than 3 clusters,",
+    );
+    assert_contains(&output, "may be too narrow. A limit.");
     assert!(!output.contains("warning"), "{output}");
 
     assert_eq!(report.matches("plots/complete-events.svg").count(), 1);
@@ -220,6 +225,22 @@ fn redundancy_counts_one_type_of_message_from_the_first_event_on() {
         column(&sweep, "message-types", "messages_per_event_and_node"),
         ["0.25", "1.125"]
     );
+}
+
+#[test]
+fn types_of_messages_that_differ_only_in_punctuation_have_a_figure_each() {
+    let published =
+        |messages| format!("[[published]]\nsource = 'P'\nmeasure = 'redundancy'\nmessages = '{messages}'\nvalue = 0\n");
+    let mut sweep = Sweep::new("program = ['./node']", 4, 2, &(published("a_b") + &published("a-b")));
+    let messages = |script: &mut Script| {
+        script.record_node(0, 0, END, counters(&[("sent/a_b", 6), ("sent/a-b", 12)]));
+    };
+    sweep.add_cluster(0, |_, _| 5, messages);
+
+    sweep.analyse();
+    for figure in ["plots/redundancy-a-b.svg", "plots/redundancy_2-a-b.svg"] {
+        assert!(has_file(&sweep, figure), "{figure}");
+    }
 }
 
 #[test]

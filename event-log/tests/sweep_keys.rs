@@ -120,6 +120,9 @@ fn the_threshold_formula_gives_one_in_e_at_the_logarithm_of_the_size() {
         .value_at(1000, Some(1000_f64.ln()))
         .unwrap();
     assert!((value - 0.367_879_441).abs() < 1e-9, "{value}");
+
+    let loss_first = format!("sweep = {{ loss = [0.1], fanout = [2] }}\npublished = [{published}]");
+    assert!(parse(&loss_first).unwrap_err().contains("put a list of fan-outs first"));
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! Measures how the news of a node's leave or crash spread during a run of an experiment: when each surviving node
 //! learnt of it. A *stay* is a node's time in the cluster, from its start to its end.
 
+use std::cell::LazyCell;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
@@ -8,6 +9,7 @@ use event_log::record::MemberState;
 
 use crate::curves::Curve;
 use crate::load::{Change, Experiment, Gone, Nanos, Run, StayId};
+use crate::metrics::stay_index::StayIndex;
 use crate::metrics::times::ms;
 
 /// A node that left or crashed within a run, and the reactions of the surviving nodes.
@@ -53,6 +55,13 @@ impl DepartedNode {
             }
         }
 
+        // The index is needed only if a node restarts, and building it takes long in an experiment of many runs.
+        let stay_index = LazyCell::new(|| StayIndex::new(experiment, run.index));
+        let is_about_living_node = |change: &Change| {
+            let living = stay_index.stay_at(change.member, change.at);
+            living.is_some_and(|id| !stay_index.is_old_news(id, change))
+        };
+
         let departed = |&(node, (at, how)): &(StayId, (Nanos, Gone))| {
             let addr = stays[node].addr;
             // A later node may reuse the address. Changes after that node's departure are not about this one.
@@ -63,14 +72,23 @@ impl DepartedNode {
 
             let survives = |other: StayId| other != node && stays[other].covers(at, until);
             let about_address = addr.map_or(&[][..], |addr| &changes_by_member[&addr]);
-            let changes = || {
-                about_address
-                    .iter()
-                    .copied()
-                    .filter(|change| (at..=until).contains(&change.at))
+
+            // A false alarm about the restarted node says nothing about this departure.
+            let is_restarted = stays
+                .iter()
+                .any(|other| (at..=until).contains(&other.from) && other.addr == addr);
+            let is_false_alarm = |change: &Change| {
+                let is_alarm = matches!(change.state, MemberState::Suspect | MemberState::Dead);
+                is_restarted && is_alarm && is_about_living_node(change)
             };
+            let changes: Vec<Change> = about_address
+                .iter()
+                .filter(|change| (at..=until).contains(&change.at) && !is_false_alarm(change))
+                .map(|change| **change)
+                .collect();
+
             let first_ms = |state: MemberState| {
-                let matching = changes().filter(|change| change.state == state);
+                let matching = changes.iter().filter(|change| change.state == state);
                 matching.map(|change| change.at - at).min().map(ms)
             };
 
@@ -81,7 +99,7 @@ impl DepartedNode {
                 survivors: (0..stays.len()).filter(|other| survives(*other)).count(),
                 first_suspicion_ms: first_ms(MemberState::Suspect),
                 first_declaration_ms: first_ms(MemberState::Dead),
-                changes: changes().filter(|change| survives(change.observer)).copied().collect(),
+                changes: changes.into_iter().filter(|change| survives(change.observer)).collect(),
             }
         };
 

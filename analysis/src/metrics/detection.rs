@@ -3,14 +3,14 @@
 //! from sending and receiving for a while, and that period is a *nap*. A *stay* is a node's time in the cluster, from
 //! its start to its end.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-use event_log::plan::Backend;
 use event_log::record::MemberState;
 
-use crate::load::{Change, Experiment, Gone, Nanos, Run, StayId};
+use crate::load::{Experiment, Gone, Nanos, Run, StayId};
 use crate::metrics::departures::DepartedNode;
+use crate::metrics::stay_index::StayIndex;
 use crate::metrics::times::ms;
 
 /// A summary of the member states that the nodes of one run reported.
@@ -171,70 +171,6 @@ impl Detection {
     }
 }
 
-/// An index of the nodes by address. It finds the node that had an address at a given time.
-struct StayIndex<'a> {
-    experiment: &'a Experiment,
-    /// The run that is evaluated.
-    run: u32,
-    /// All nodes that ever had each address.
-    by_addr: BTreeMap<SocketAddr, Vec<StayId>>,
-}
-
-impl<'a> StayIndex<'a> {
-    fn new(experiment: &'a Experiment, run: u32) -> Self {
-        let mut ids_by_addr: BTreeMap<SocketAddr, Vec<StayId>> = BTreeMap::new();
-        for (id, stay) in experiment.stays.iter().enumerate() {
-            if let Some(addr) = stay.addr {
-                ids_by_addr.entry(addr).or_default().push(id);
-            }
-        }
-        Self { experiment, run, by_addr: ids_by_addr }
-    }
-
-    /// Returns true if `change` is about an earlier node at the address that the node `id` has now. That is the case if
-    /// the change's incarnation was already known before `id` started.
-    fn is_old_news(&self, id: StayId, change: &Change) -> bool {
-        let stays = &self.experiment.stays;
-        let stay = &stays[id];
-
-        // The search goes back only to the start of the current cluster, because no node can have heard of a node of an
-        // earlier cluster. Each simulated run has a cluster of its own.
-        let is_simulated = self.experiment.manifest.backend == Backend::Sim;
-        let starts_cluster = |run: &&Run| run.index <= self.run && (is_simulated || run.has_fresh_cluster());
-        // `Run::first` is the time of a run's first record.
-        let cluster_start = self
-            .experiment
-            .runs
-            .iter()
-            .rfind(starts_cluster)
-            .map_or(Nanos::MIN, |run| run.first);
-
-        let has_predecessor = self.by_addr[&change.member]
-            .iter()
-            .any(|other| (cluster_start..stay.from).contains(&stays[*other].from));
-        let known_incarnation = || {
-            let changes = self.experiment.runs.iter().flat_map(|run| &run.changes);
-            let earlier = changes.filter(|earlier_change| {
-                earlier_change.member == change.member && (cluster_start..stay.from).contains(&earlier_change.at)
-            });
-            earlier.map(|earlier_change| earlier_change.incarnation).max()
-        };
-        has_predecessor && known_incarnation().is_some_and(|known| change.incarnation <= known)
-    }
-
-    /// Returns the node that had the address `addr` at the time `at`, or `None` if no node in the cluster had it. A
-    /// node that ended within the clocks' error after `at` counts as already gone.
-    fn stay_at(&self, addr: SocketAddr, at: Nanos) -> Option<StayId> {
-        let slack = Nanos::try_from(self.experiment.clock_error_ns).unwrap_or(Nanos::MAX);
-        let stays = &self.experiment.stays;
-        self.by_addr
-            .get(&addr)?
-            .iter()
-            .copied()
-            .find(|id| stays[*id].present(at.saturating_add(slack)))
-    }
-}
-
 /// Summarises how the survivors reacted to one departure.
 fn summarise_departure(experiment: &Experiment, departed: &DepartedNode) -> Departure {
     let [suspect_ms, dead_ms, left_ms] =
@@ -258,11 +194,11 @@ fn summarise_departure(experiment: &Experiment, departed: &DepartedNode) -> Depa
 
 #[cfg(test)]
 mod tests {
-    use event_log::plan::Plan;
+    use event_log::plan::{Backend, Plan};
 
     use super::*;
-    use crate::load::Stay;
     use crate::load::tests::empty_experiment;
+    use crate::load::{Change, Stay};
 
     /// Creates the stay of a node whose address ends in the byte `last`.
     fn stay(name: &str, last: u8, from: Nanos, gone: Option<(Nanos, Gone)>) -> Stay {
@@ -333,6 +269,24 @@ mod tests {
             "one nanosecond before the kill it was not true yet"
         );
         assert_eq!(detection.crashes[0].declared_dead, 0);
+    }
+
+    #[test]
+    fn a_false_alarm_about_the_restarted_node_does_not_detect_its_crash() {
+        let change = |at, state, incarnation| Change { state, ..declared_dead(at, incarnation) };
+        let experiment = experiment(vec![
+            change(1, MemberState::Alive, 3),
+            change(60, MemberState::Suspect, 4),
+            change(70, MemberState::Dead, 4),
+        ]);
+        let run = &experiment.runs[0];
+
+        let detection = Detection::of(&experiment, run);
+        assert_eq!((detection.false_suspicions, detection.false_deaths.len()), (1, 1));
+        assert_eq!(detection.crashes_found(), 0);
+
+        let crash = &DepartedNode::all_in_run(&experiment, run)[0];
+        assert_eq!((crash.first_suspicion_ms, crash.first_declaration_ms), (None, None));
     }
 
     #[test]

@@ -4,6 +4,7 @@
 //! `cost` averages the traffic of several runs, and `departures` measures how the news of a leave or crash spread.
 //! `exposure` counts the events that met each fault, and `timely` the deliveries within the plan's time limit.
 //! `overload` estimates how much time a busy machine added, and `quantities` measures what papers print.
+//! `stay_index` finds the node that had an address at a given time.
 
 pub(crate) mod cost;
 pub(crate) mod counters;
@@ -15,6 +16,7 @@ pub mod faults;
 pub(crate) mod overload;
 pub mod paths;
 pub(crate) mod quantities;
+mod stay_index;
 pub(crate) mod timely;
 pub mod times;
 pub mod traffic;

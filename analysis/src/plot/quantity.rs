@@ -10,12 +10,25 @@ use crate::plot::trend::{Trend, TrendLine, TrendQuantity};
 use crate::plot::{Figure, PlotError, slug};
 
 /// Returns the name of the file of a quantity's figure.
-pub(crate) fn file_name(quantity: Quantity<'_>) -> String {
+pub(crate) fn file_name(plan: &ExtendedPlan, quantity: Quantity<'_>) -> String {
     let name = slug(quantity.name());
     match quantity {
         Quantity::NodesReached | Quantity::CompleteEvents | Quantity::IdleDatagrams => name,
         Quantity::Detection(_) => format!("detection-{name}"),
-        Quantity::Redundancy(message_type) => format!("{name}-{}", slug(message_type)),
+        Quantity::Redundancy(message_type) => {
+            // Different types, such as `a_b` and `a-b`, can have the same slug. The later ones get a number.
+            let type_slug = slug(message_type);
+            let published = plan.extensions.published.iter();
+            let position = published
+                .filter_map(|result| result.messages.as_deref())
+                .filter(|other| slug(other) == type_slug)
+                .position(|other| other == message_type);
+
+            match position {
+                None | Some(0) => format!("{name}-{type_slug}"),
+                Some(earlier) => format!("{name}_{}-{type_slug}", earlier + 1),
+            }
+        }
     }
 }
 
@@ -71,7 +84,7 @@ pub(crate) fn figure(
     }
 
     trend.figure(TrendQuantity {
-        file_name: &file_name(quantity),
+        file_name: &file_name(plan, quantity),
         subject,
         axis_title,
         caption,

@@ -88,14 +88,13 @@ fn add_sleepers(study: &Study, extras: &LogExtras, page: &mut ReportPage) {
     };
 
     let unawake = extras.unawake_word();
-    // An empty heading keeps the kind out of the page, where all rows are sleeps.
-    let [node_heading, duration_heading, kind_heading, subject] = if extras.has_pauses() {
-        ["node", "lasted ms", "fault", "sleep or pause"]
+    let [node_heading, duration_heading, subject] = if extras.has_pauses() {
+        ["node", "lasted ms", "sleep or pause"]
     } else {
-        ["sleeper", "slept ms", "", "sleep"]
+        ["sleeper", "slept ms", "sleep"]
     };
 
-    let sheet = SheetBuilder::for_runs(study, &rows_of)
+    let mut columns = SheetBuilder::for_runs(study, &rows_of)
         .add(node_heading, "node", |(sleeper, _)| Cell::text(&sleeper.name))
         .add("asked ms", "asked_ms", |(sleeper, _)| Cell::number(sleeper.asked_ms))
         .add(duration_heading, "slept_ms", |(sleeper, _)| {
@@ -112,15 +111,16 @@ fn add_sleepers(study: &Study, extras: &LogExtras, page: &mut ReportPage) {
         })
         .add(&format!("learnt {unawake}"), "events_learnt_asleep", |(sleeper, _)| {
             Cell::integer(sleeper.learnt_asleep)
-        })
-        .add(kind_heading, "fault", |(_, kind)| Cell::text(kind))
-        .sheet;
+        });
+    if extras.has_pauses() {
+        columns = columns.add("fault", "fault", |(_, kind)| Cell::text(kind));
+    }
 
     let text = format!(
         "Each {subject}: the events that the node had missed when it woke up, how many of them it received later, and \
          how long that took."
     );
-    page.add_explained_table("Late learners", &text, "sleepers", sheet);
+    page.add_explained_table("Late learners", &text, "sleepers", columns.sheet);
 }
 
 /// Returns "sleep" or "pause" for each period of [`Run::naps`], in the same order.

@@ -67,7 +67,7 @@ pub(super) fn add_quantity_figures(
 ) -> Result<(), PlotError> {
     let mut figures: Vec<Figure> = Vec::new();
     for &wanted in quantities {
-        let name = quantity::file_name(wanted);
+        let name = quantity::file_name(&supplement.extras.plan, wanted);
         if !page.has_figure(&name) && figures.iter().all(|figure| figure.name != name) {
             figures.extend(quantity::figure(
                 &supplement.extras.plan,

@@ -2,6 +2,7 @@
 
 use event_log::plan::{ExtendedPlan, Formula, PublishedResult};
 
+use crate::clusters::CLUSTERS_MIN;
 use crate::estimate::Estimate;
 use crate::label;
 use crate::metrics::quantities::{Observations, Quantity};
@@ -202,6 +203,17 @@ impl<'a> PublishedComparison<'a> {
             ));
         }
 
+        let has_few_clusters = |row: &&ComparedRow<'_>| row.observations.cluster_count() < CLUSTERS_MIN;
+        let judged_rows = self.rows.iter().filter(|row| row.is_in_interval().is_some());
+        let pooled = judged_rows.filter(has_few_clusters).count();
+        if pooled > 0 {
+            caveats.push(format!(
+                "With fewer than {CLUSTERS_MIN} clusters{}, the interval takes the observations of one cluster as \
+                 independent, and may be too narrow.",
+                rows(pooled)
+            ));
+        }
+
         if let Quantity::Detection(stage) = self.quantity {
             let groups = || self.rows.iter().map(|row| row.observations);
             let crashes: usize = groups().map(Observations::crash_count).sum();
@@ -245,7 +257,10 @@ impl<'a> PublishedComparison<'a> {
     fn published_text(&self) -> String {
         match (self.result.value, self.result.formula) {
             (Some(value), _) => self.format(value),
-            (None, Some(Formula::FanoutThreshold)) => "exp(−exp(−c)) with c = fan-out − ln N".to_owned(),
+            (None, Some(Formula::FanoutThreshold)) => {
+                let swept_key = self.plan.extensions.sweep.as_deref().unwrap_or("fanout");
+                format!("exp(−exp(−c)) with c = {swept_key} − ln N")
+            }
             (None, _) => "a formula".to_owned(),
         }
     }

@@ -116,11 +116,15 @@ impl PublishedResult {
             return Err(("setting", format!("the plan has no setting {name:?}")));
         }
 
-        let has_swept_number = |name: &&str| plan.sweep_point(name).is_some_and(|point| point.number.is_some());
+        // A value with a unit is a loss, a time or a size, and so cannot be a fan-out.
+        let has_swept_number = |name: &&str| {
+            plan.sweep_point(name)
+                .is_some_and(|point| point.number.is_some() && point.unit.is_empty())
+        };
         if self.formula.is_some() && !settings.iter().all(has_swept_number) {
             return refuse(
                 "formula",
-                "the formula takes the fan-out from the first key of [sweep]: sweep a list of numbers",
+                "the formula takes the fan-out from the first key of [sweep]: put a list of fan-outs first",
             );
         }
         Ok(())
