@@ -1,12 +1,14 @@
 //! The command line of `gossip-master`, the laboratory's program that runs gossip experiments on clusters of real
 //! nodes. A *plan* is the TOML file that describes an experiment.
 
+use std::collections::BTreeSet;
 use std::io::Write;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use event_log::plan::{Backend as BackendKind, ExtendedPlan};
+use event_log::program::mistakes::find_mistakes;
 use master::backend::process::StateFolder;
 use master::backend::{Instance, Subnet};
 use master::clean;
@@ -207,6 +209,7 @@ fn check_plan(path: &std::path::Path) -> Result<(), LaunchError> {
         let _ = writeln!(std::io::stderr(), "{line}");
     }
     plan.check_any_backend(path)?;
+    warn_of_mistakes_in_programs(&plan, path);
 
     let runs = plan.runs();
     let repeat = plan.extensions.repeat;
@@ -233,6 +236,21 @@ fn check_plan(path: &std::path::Path) -> Result<(), LaunchError> {
     // The error is ignored, because a closed pipe does not make the plan invalid.
     let _ = std::io::stdout().write_all(text.as_bytes());
     Ok(())
+}
+
+/// Warns once of each likely mistake in the command lines of the programs of `plan`, which was read from `path`.
+fn warn_of_mistakes_in_programs(plan: &ExtendedPlan, path: &std::path::Path) {
+    let folder = path.with_file_name("");
+    let has_image = plan.extensions.image.is_some();
+
+    let programs = plan.settings().iter().filter_map(|setting| plan.program(&setting.name));
+    let mistakes: BTreeSet<String> = programs
+        .flat_map(|words| find_mistakes(words, &folder, has_image))
+        .collect();
+
+    for mistake in mistakes {
+        let _ = writeln!(std::io::stderr(), "warning: {}: program: {mistake}", path.display());
+    }
 }
 
 /// Returns a line for each backend, which says whether it can run the plan, or why it cannot.

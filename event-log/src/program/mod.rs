@@ -3,10 +3,12 @@
 //! same on every backend. `docs/lab/programs.md` is the manual.
 //!
 //! [`clocked`] defines the extension with which a program takes its time and its timers from the laboratory, and
-//! [`start`] has the helpers for starting a program's process. `imports` finds the files of a Python program.
+//! [`start`] has the helpers for starting a program's process. [`mistakes`] checks its command line beforehand, and
+//! `imports` finds the files of a Python program.
 
 pub mod clocked;
 pub(crate) mod imports;
+pub mod mistakes;
 pub mod start;
 
 use std::time::Duration;

@@ -56,7 +56,7 @@ pub fn explain_failure(program: &OsStr, folder: &Path, error: &io::Error) -> Str
 
 /// Finds the file of a program as the system does: a name with a slash is a path, and any other name is searched in
 /// `PATH`.
-fn find_program(program: &OsStr, folder: &Path) -> Option<PathBuf> {
+pub(super) fn find_program(program: &OsStr, folder: &Path) -> Option<PathBuf> {
     if program.as_encoded_bytes().contains(&b'/') {
         return Some(folder.join(program)).filter(|path| path.is_file());
     }

@@ -130,6 +130,14 @@ fn check_counts_the_edges_names_the_backends_and_refuses_a_plan_that_no_backend_
         assert!(verdicts.contains(verdict), "{verdicts}");
     }
 
+    assert!(!verdicts.contains("warning"), "{verdicts}");
+
+    let mistaken = new_fixture("mis", "program = [\"python3\", \"flod.py\", \"{fanout}\"]", 3, "");
+    let warnings = assert_succeeds(&mut check(&mistaken));
+    for warning in ["flod.py is not in the folder of the plan", "{fanout} has no values"] {
+        assert!(warnings.contains(warning), "{warnings}");
+    }
+
     let too_large = new_fixture("big", "application = [\"a\"]", 5_000, "");
     assert_fails_with(&mut check(&too_large), "no backend can run this plan");
 }
