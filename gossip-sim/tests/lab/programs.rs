@@ -271,3 +271,18 @@ fn a_failing_program_is_ended_with_its_node_and_the_cause() {
         assert_contains(&error, cause);
     }
 }
+
+#[test]
+fn a_failure_names_the_log_by_its_path_in_the_result() {
+    let Some(workdir) = prepare_own("    def on_start(self): 1 / 0", 2, "") else {
+        return;
+    };
+    workdir.run("run p.toml --out r", 1);
+
+    // A result may be moved or published, so its records must not say where it was written.
+    assert_contains(
+        &workdir.read("r/latest/records.jsonl"),
+        "(see nodes/run-1.log in the result)",
+    );
+    assert_contains(&workdir.read("r/latest/nodes/run-1.log"), "ZeroDivisionError");
+}

@@ -134,3 +134,30 @@ case $0 in *analysis) echo report ;; *) echo "$1" ;; esac >>commands
     assert_eq!(commands(&[]), "run\ntimes\nfanouts\nreport\n");
     assert_eq!(commands(&["quick"]), "run\ntimes\nreport\n");
 }
+
+#[test]
+fn the_report_is_of_the_own_result_although_other_experiments_share_the_folder() {
+    // While the stand-in for the master runs, other experiments leave their results. Two have another plan, and the
+    // last is simulated and takes the link `latest`.
+    let master = r#"#!/bin/sh
+leave() { mkdir results/$1 && echo "{\"backend\":\"$2\"}" >results/$1/records.jsonl && cp $3 results/$1/plan.toml; }
+leave 1-other local other.toml
+leave 2-own local p.toml
+leave 3-other local other.toml
+leave 4-simulated sim p.toml
+ln -s 4-simulated results/latest
+"#;
+    let other_program = "#!/bin/sh\necho \"${0##*/} $1\"\n";
+
+    let workdir = Workdir::with_plan("name = 'p'");
+    workdir.write("other.toml", "name = 'other'");
+    for name in ["gossip-master", "gossip-sim", "gossip-analysis", "hearsay-node"] {
+        workdir.write(name, if name == "gossip-master" { master } else { other_program });
+        std::fs::set_permissions(workdir.path(name), std::fs::Permissions::from_mode(0o755)).unwrap();
+    }
+
+    let mut script = Command::new(Path::new(EXPERIMENTS_DIR).join("run.sh"));
+    script.args(["p.toml", "--out", "results", "--bin", "."]);
+    let output = run_command(script.current_dir(workdir.path("")), 0);
+    assert_contains(&output, "gossip-analysis results/2-own\n");
+}

@@ -208,3 +208,11 @@ fn a_result_gets_a_file_of_fanouts_that_does_not_depend_on_the_threads() {
 
     assert_contains(&workdir.run("fanouts latest --sizes 1", 2), "--sizes");
 }
+
+#[test]
+fn latencies_are_not_measured_between_drifting_clocks() {
+    let workdir = Workdir::with_plan("name = 'p'\ncluster.sizes = [2]\nevents.count = 1\nnetwork.drift_ppm = 50");
+    workdir.run("run p.toml --out .", 0);
+
+    assert_contains(&workdir.run("latency latest", 1), "record without drift_ppm");
+}

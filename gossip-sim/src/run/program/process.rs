@@ -201,7 +201,11 @@ impl ProgramProcess {
         let last_line = tail.trim_ascii_end().rsplit(|byte| *byte == b'\n').next();
         if let Some(line) = last_line.filter(|line| !line.is_empty()) {
             text += &format!("; its last line on standard error: {}", excerpt(line));
-            text.extend(self.log.iter().map(|log| format!(" (see {})", log.display())));
+
+            // This text becomes a record, and a result may be moved, so the path must not be absolute.
+            if let Some(name) = self.log.as_deref().and_then(Path::file_name) {
+                text += &format!(" (see nodes/{} in the result)", name.display());
+            }
         }
         text
     }
