@@ -1,8 +1,8 @@
 #!/usr/bin/env -S python3 -B
-"""A clocked program agrees between simulator and namespaces, runs on 10,000 nodes, and gives the published results."""
+"""A clocked program agrees between simulator and real nodes, runs on 10,000 nodes, and gives the published results."""
 # programs: lab
-# needs: namespaces pip:simpy==4.1.1
-# minutes: 8
+# needs: namespaces docker pip:simpy==4.1.1
+# minutes: 11
 
 import csv
 import json
@@ -15,6 +15,7 @@ from pathlib import Path
 from random import Random
 from statistics import median, quantiles
 
+from lab.images import python_image
 from lab.results import experiment, receipts, records
 from lib.harness import Scene, equal, expect, main, run
 
@@ -35,6 +36,17 @@ def write_plan(scene: Scene, text: str) -> Path:
 
 def regions(scene: Scene) -> None:
     """On a map of ten regions, the times in namespaces are within 10 % of the simulated ones."""
+    compare_with_simulator(scene, "netns")
+
+
+def containers(scene: Scene) -> None:
+    """The same holds for containers, in which the program and its module come from the plan's folder."""
+    with python_image(scene) as image:
+        compare_with_simulator(scene, "docker", f'image = "{image}"')
+
+
+def compare_with_simulator(scene: Scene, backend: str, further_keys: str = "") -> None:
+    """Runs a flood and Hearsay on a map of ten regions, in the simulator and on `backend`, and compares their times."""
     # The regions lie in a plane, whose unit is a millisecond of one-way latency.
     random = Random(1)
     places = {f"region-{number}": (random.uniform(0, 150), random.uniform(0, 60)) for number in range(10)}
@@ -46,7 +58,8 @@ def regions(scene: Scene) -> None:
 
     plan = write_plan(
         scene,
-        """
+        further_keys
+        + """
         name = "regions"
         topology = { random = 4 }
         cluster = { sizes = [20] }
@@ -59,7 +72,7 @@ def regions(scene: Scene) -> None:
         """,
     )
     simulated = receipts(experiment(scene, plan, "sim"))
-    real = receipts(experiment(scene, plan, "netns"))
+    real = receipts(experiment(scene, plan, backend))
 
     for setting in simulated:
         until_all = [[max(event.values()) for event in result[setting]] for result in (simulated, real)]
@@ -185,4 +198,4 @@ def benchmark(scene: Scene) -> None:
     equal(int(output), 10 * 9_999, "the receipts in SimPy")
 
 
-main(regions, plumtree, threshold, benchmark)
+main(regions, containers, plumtree, threshold, benchmark)
