@@ -290,6 +290,19 @@ mod tests {
     }
 
     #[test]
+    fn a_preloaded_node_that_is_first_suspected_after_its_restart_has_its_crash_detected() {
+        let suspicion = Change {
+            state: MemberState::Suspect,
+            ..declared_dead(60, 0)
+        };
+        let experiment = experiment(vec![suspicion]);
+
+        let detection = Detection::of(&experiment, &experiment.runs[0]);
+        assert_eq!(detection.false_suspicions, 0);
+        assert_eq!(detection.crashes[0].first_suspect_ms, Some(50e-6));
+    }
+
+    #[test]
     fn in_simulated_runs_nothing_of_an_earlier_run_is_old_news() {
         let evaluate = |backend, first| {
             let mut experiment = experiment(vec![declared_dead(20, 3), declared_dead(60, 3)]);

@@ -56,7 +56,9 @@ impl<'a> StayIndex<'a> {
             });
             earlier.map(|earlier_change| earlier_change.incarnation).max()
         };
-        has_predecessor && known_incarnation().is_some_and(|known| change.incarnation <= known)
+
+        // The nodes of a preloaded cluster know each other with the incarnation 0, and record no change for that.
+        has_predecessor && change.incarnation <= known_incarnation().unwrap_or(0)
     }
 
     /// Returns the node that had the address `addr` at the time `at`, or `None` if no node in the cluster had it. A
