@@ -4,6 +4,7 @@
 
 use tokio::sync::{mpsc, oneshot};
 
+use crate::reply::wait_for_reply;
 use crate::{Driver, Error};
 
 /// The maximum number of closures that wait for the driver. Further callers wait for room in the queue.
@@ -44,7 +45,7 @@ impl Handle {
         let (sender, receiver) = oneshot::channel();
         let call: DriverCall = Box::new(move |driver| drop(sender.send(function(driver))));
         self.0.send(call).await.map_err(|_| Error::Ended)?;
-        receiver.await.map_err(|_| Error::Ended)
+        wait_for_reply(&self.0, receiver).await.ok_or(Error::Ended)
     }
 }
 

@@ -53,6 +53,8 @@ mod prune;
 mod publish;
 mod queries;
 mod reload;
+#[doc(hidden)]
+pub mod reply;
 mod roster;
 mod seeds;
 #[cfg(feature = "serf")]

@@ -12,6 +12,7 @@ use control::session::grpc::{self, proto};
 use control::session::{FromHost, Hello};
 use futures_util::Stream;
 use futures_util::stream::unfold;
+use gossip_node::reply::wait_for_reply;
 use proto::control_server::{Control, ControlServer};
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot};
@@ -88,14 +89,14 @@ impl Control for SessionService {
 
     async fn enrol(&self, request: Request<proto::EnrolRequest>) -> Result<Response<proto::EnrolReply>, Status> {
         let (reply, answer) = oneshot::channel();
-        // If the driver has stopped, `reply` is dropped, and the next line reports that.
+        // If the driver has stopped, waiting for the reply fails below.
         let _ = self
             .driver
             .send(DriverMessage::Enrol(request.into_inner(), reply))
             .await;
-        answer
+        wait_for_reply(&self.driver, answer)
             .await
-            .map_err(|_| driver_unavailable())?
+            .ok_or_else(driver_unavailable)?
             .map_err(refusal_to_status)?;
 
         let gossip_key = match &self.keyring {
@@ -196,5 +197,5 @@ async fn open_session(
     let _ = driver
         .send(DriverMessage::OpenSession(OpenSessionRequest { key, hello, answer }))
         .await;
-    opened.await.map_err(|_| driver_unavailable())?
+    wait_for_reply(driver, opened).await.ok_or_else(driver_unavailable)?
 }

@@ -9,6 +9,7 @@
 use std::sync::Arc;
 
 use gossip_node::http::gauge;
+use gossip_node::reply::wait_for_reply;
 use home_core::house::House;
 use home_core::model;
 use home_core::model::command::{Command, Order};
@@ -74,15 +75,15 @@ impl HomeHandle {
         work: impl FnOnce(&mut Driver) -> Result<T, Problem> + Send + 'static,
     ) -> Result<T, Problem> {
         let (sender, response) = oneshot::channel();
-        // If the driver has stopped, `sender` is dropped, and waiting for the response fails below.
+        // If the driver has stopped, waiting for the response fails below.
         let _ = self
             .driver
             .send(QueuedInput::Request(Box::new(|driver| drop(sender.send(work(driver))))))
             .await;
         self.driver_signals.request_queued.notify_one();
-        response
+        wait_for_reply(&self.driver, response)
             .await
-            .map_err(|_| Problem::new(503, "stopping", "the module is stopping: try again later"))?
+            .ok_or_else(|| Problem::new(503, "stopping", "the module is stopping: try again later"))?
     }
 
     /// Authenticates a caller by the value of the `authorization` header.

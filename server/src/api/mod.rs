@@ -47,6 +47,7 @@ use axum::routing::{MethodRouter, delete, get, patch, post};
 use axum::{Router, middleware};
 use control::engine::{Problem as RefusalKind, Refusal};
 use gossip_node::http::Problem;
+use gossip_node::reply::wait_for_reply;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use crate::driver::{DriverMessage, Reply, SharedState};
@@ -199,16 +200,19 @@ impl App {
     /// Sends a request to the driver, and waits for its answer.
     pub(crate) async fn ask_driver<T>(&self, message: impl FnOnce(Reply<T>) -> DriverMessage) -> Result<T, Problem> {
         let (reply, answer) = oneshot::channel();
-        // A failure to send drops `reply`, which causes the error below.
+        // If the driver has stopped, waiting for the reply fails below.
         let _ = self.driver.send(message(reply)).await;
-        let unsaved = |_| {
+        let unsaved = || {
             Problem::new(
                 503,
                 "not saved",
                 "the server cannot save, or ends: see its log, and try again",
             )
         };
-        answer.await.map_err(unsaved)?.map_err(refusal_to_problem)
+        wait_for_reply(&self.driver, answer)
+            .await
+            .ok_or_else(unsaved)?
+            .map_err(refusal_to_problem)
     }
 }
 
