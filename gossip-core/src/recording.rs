@@ -31,9 +31,19 @@ use crate::typed::{LIMIT, TypedError, decode, encode};
 /// First bytes of a recording.
 pub const MAGIC: [u8; 8] = *b"hsinputs";
 
-/// The version of the recordings that this code writes. It also reads version 3, which has fewer kinds of requests, and
-/// version 2, which has none. Without the feature `keyring`, recordings have fewer fields and another version number.
-pub const RECORDING_VERSION: u16 = if cfg!(feature = "keyring") { 4 } else { 0x8004 };
+/// The version of the recordings that this code writes. It also reads versions 2 to 4, which earlier releases wrote.
+/// Without the feature `keyring`, recordings have fewer fields and another version number.
+pub const RECORDING_VERSION: u16 = VERSION_OFFSET + 5;
+
+/// What a build without the feature `keyring` adds to each version number.
+const VERSION_OFFSET: u16 = if cfg!(feature = "keyring") { 0 } else { 0x8000 };
+
+/// The version that release 0.1.1 wrote. It has no requests.
+const VERSION_OF_0_1_1: u16 = VERSION_OFFSET + 2;
+/// The version that release 0.1.2 wrote. It has fewer kinds of requests.
+const VERSION_OF_0_1_2: u16 = VERSION_OFFSET + 3;
+/// The version that release 0.1.3 wrote. Its nodes sent other datagrams for the same inputs.
+const VERSION_OF_0_1_3: u16 = VERSION_OFFSET + 4;
 
 /// The first byte of the value in a frame that holds a request. The variants of [`Entry`] have the tags 0 to 2, and
 /// this is the next free number.
@@ -43,6 +53,11 @@ const REQUEST_TAG: u8 = 3;
 /// release that wrote such recordings: 0.1.2, whose commit is `a4a1164`.
 #[doc(hidden)]
 pub const A4A1164: (&str, &str) = ("protocol", "a4a1164");
+
+/// The label that the reader adds to the birth of a recording of version 4, so that the replayed node behaves like
+/// release 0.1.3.
+#[doc(hidden)]
+pub const PROTOCOL_0_1_3: (&str, &str) = ("protocol", "0.1.3");
 
 /// The length of the magic and the version at the start of a recording.
 const HEAD_LEN: usize = MAGIC.len() + 2;
@@ -159,8 +174,12 @@ impl<A: Address> Birth<A> {
             None => Node::new(self.at, config, &setup)?,
         };
 
-        if self.labels.iter().any(|(name, value)| (&**name, &**value) == A4A1164) {
+        let has_label = |label: (&str, &str)| self.labels.iter().any(|(name, value)| (&**name, &**value) == label);
+        if has_label(A4A1164) {
             node.emulate_a4a1164();
+        }
+        if has_label(PROTOCOL_0_1_3) {
+            node.emulate_0_1_3();
         }
         Ok(node)
     }
@@ -365,8 +384,8 @@ pub struct Reader<'a> {
 impl<'a> Reader<'a> {
     /// Reads the birth, and returns it with a reader for the entries that follow.
     ///
-    /// The birth of a recording of version 3 gets an additional label `protocol`, which makes its node behave like the
-    /// release that wrote the recording.
+    /// The birth of a recording of version 3 or 4 gets an additional label `protocol`, which makes its node behave like
+    /// the release that wrote the recording.
     ///
     /// # Errors
     /// Returns a [`ReplayError`] if the bytes are not a recording of a supported version, or if the birth is damaged.
@@ -377,7 +396,7 @@ impl<'a> Reader<'a> {
         }
 
         let version = u16::from_le_bytes([head[8], head[9]]);
-        if !(RECORDING_VERSION - 2..=RECORDING_VERSION).contains(&version) {
+        if !(VERSION_OF_0_1_1..=RECORDING_VERSION).contains(&version) {
             return Err(ReplayError::Version(version));
         }
 
@@ -385,8 +404,14 @@ impl<'a> Reader<'a> {
         let mut birth: Birth<A> = reader
             .next_value()?
             .ok_or(ReplayError::Damaged { at: HEAD_LEN as u64 })?;
-        if version == RECORDING_VERSION - 1 {
-            birth.labels.push((A4A1164.0.into(), A4A1164.1.into()));
+
+        let protocol_label = match version {
+            VERSION_OF_0_1_2 => Some(A4A1164),
+            VERSION_OF_0_1_3 => Some(PROTOCOL_0_1_3),
+            _ => None,
+        };
+        if let Some((name, value)) = protocol_label {
+            birth.labels.push((name.into(), value.into()));
         }
         Ok((birth, reader))
     }
@@ -394,7 +419,7 @@ impl<'a> Reader<'a> {
     /// Returns true if a node of wire version 1 wrote the recording. It spoke another protocol, so a replay may differ.
     #[must_use]
     pub const fn is_older(&self) -> bool {
-        self.version < RECORDING_VERSION - 1
+        self.version < VERSION_OF_0_1_2
     }
 
     /// Returns the next entry, and skips requests. To replay a driver that makes requests, use

@@ -69,7 +69,14 @@ impl<A: Address> Node<A> {
     /// mixed clusters.
     #[doc(hidden)]
     pub const fn emulate_a4a1164(&mut self) {
+        self.emulate_0_1_3();
         self.is_current_release = false;
+    }
+
+    /// Makes a new node behave like one of release 0.1.3, to replay its recordings and to simulate mixed clusters.
+    #[doc(hidden)]
+    pub const fn emulate_0_1_3(&mut self) {
+        self.predates_0_1_4 = true;
     }
 
     /// Returns false if this node emulates wire version 1.

@@ -141,6 +141,8 @@ pub struct Node<A: Address> {
     wire_version: u8,
     /// False if the node emulates release 0.1.2 or earlier, as it does for old recordings and simulated mixed clusters.
     is_current_release: bool,
+    /// True if the node emulates release 0.1.3 or earlier, for the same purposes.
+    predates_0_1_4: bool,
     /// The datagram header for this node's wire version and cluster.
     header: Header,
     /// The events that this node started, kept for resending.

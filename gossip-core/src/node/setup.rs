@@ -169,6 +169,7 @@ impl<A: Address> Node<A> {
             wire_version: VERSION,
             // Only old recordings and simulated mixed clusters make a node emulate an earlier release.
             is_current_release: true,
+            predates_0_1_4: false,
             header: Header::new(VERSION, config.cluster),
             log: EventLog::default(),
             polls: DeliveryPolls::default(),

@@ -369,6 +369,14 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         }
     }
 
+    /// Makes a node that was just started behave like a node of release 0.1.3.
+    #[doc(hidden)]
+    pub fn emulate_0_1_3(&mut self, id: NodeId) {
+        if let Some(node) = &mut self.host_mut(id).node {
+            node.emulate_0_1_3();
+        }
+    }
+
     /// Hands a datagram directly to a node, bypassing the network and the faults of its host.
     pub fn inject(&mut self, to: NodeId, from: A, bytes: &[u8]) -> Handled<A> {
         let handled = self.handle_input(to, Input::Datagram { from, bytes });

@@ -96,12 +96,13 @@ fn replay_recording(
     }
 
     let (birth, recording) = Reader::new::<SocketAddr>(&bytes).map_err(|error| error.to_string())?;
-    // The reader marks recordings of format version 3 with the label `A4A1164`, the commit of release 0.1.2. That label
-    // is not in the file, so it is not printed.
+    // The reader adds a label to the recordings of releases 0.1.2 and 0.1.3. That label is not in the file, so it is
+    // not printed.
+    let added_labels = [gossip_core::recording::A4A1164, gossip_core::recording::PROTOCOL_0_1_3];
     let stored_labels = birth
         .labels
         .iter()
-        .filter(|(name, value)| (&**name, &**value) != gossip_core::recording::A4A1164);
+        .filter(|(name, value)| !added_labels.contains(&(&**name, &**value)));
     let labels: Vec<String> = stored_labels.map(|(name, value)| format!("{name} {value}")).collect();
     let _ = writeln!(
         out,
