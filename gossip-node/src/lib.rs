@@ -70,6 +70,8 @@ mod tags;
 #[cfg(feature = "serf")]
 mod tags_file;
 mod timer;
+#[cfg(feature = "tls")]
+pub mod tls;
 mod transport;
 mod wall;
 mod warnings;

@@ -1,0 +1,1 @@
+//! Carries gossip over TCP with mutual TLS, for networks without UDP.
