@@ -16,7 +16,7 @@ use crate::handle::Handle;
 use crate::history::{EventKind, Events, HistoryReader};
 use crate::news::INTRODUCTION_TIMEOUT;
 use crate::socket::receive_buffer_overflows;
-use crate::{Builder, Config, Driver, Error, Hook, Member, members};
+use crate::{Driver, Error, Member, members};
 
 /// The maximum time to wait for the driver to finish when the agent leaves or stops.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -48,22 +48,6 @@ impl Agent {
             address,
             ended,
         }
-    }
-
-    /// Starts an agent with a configuration, like `Builder::from(config).start()`. See [`Agent::builder`].
-    ///
-    /// # Errors
-    /// Fails if the configuration or the address cannot be used.
-    pub async fn start(config: Config) -> Result<(Self, Events), Error> {
-        Builder::from(config).start().await
-    }
-
-    /// Starts an agent whose inputs and outputs pass through `hook`, an observer between the protocol and the socket.
-    ///
-    /// # Errors
-    /// Fails like [`start`](Self::start).
-    pub async fn start_with(config: Config, hook: impl Hook + 'static) -> Result<(Self, Events), Error> {
-        Builder::from(config).hook(hook).start().await
     }
 
     /// Returns the address at which the other members know this agent.

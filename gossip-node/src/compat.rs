@@ -1,15 +1,48 @@
-//! Keeps programs that were written for release 0.1.0 working. It has a deprecated module path, and a way to start an
-//! agent with the settings of the deprecated `gossip-node` program.
+//! Keeps programs that were written for earlier releases working. It has deprecated methods and paths, and a way to
+//! start an agent with the settings of the deprecated `gossip-node` program.
 
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::{Agent, Bytes, Config, Error, Events, Hook};
+use crate::{Agent, Builder, Bytes, Config, Error, Events, Hook};
 
 /// The former path of [`keyring_file`](crate::keyring_file).
 #[deprecated(note = "renamed to `keyring_file`")]
 pub mod keyring {
     pub use crate::keyring_file::{KeyringFileError, read};
+}
+
+impl Agent {
+    /// Starts an agent with a configuration.
+    #[deprecated(note = "use `Builder::from(config).start()`")]
+    #[doc(hidden)]
+    pub async fn start(config: Config) -> Result<(Self, Events), Error> {
+        Builder::from(config).start().await
+    }
+
+    /// Starts an agent whose inputs and outputs pass through `hook`.
+    #[deprecated(note = "use `Builder::from(config).hook(hook).start()`")]
+    #[doc(hidden)]
+    pub async fn start_with(config: Config, hook: impl Hook + 'static) -> Result<(Self, Events), Error> {
+        Builder::from(config).hook(hook).start().await
+    }
+
+    /// Joins through the seeds, and fails with [`Error::NoAnswer`] whatever the cause.
+    #[deprecated(note = "use `join_through`, whose error names the cause")]
+    #[doc(hidden)]
+    pub async fn join(&self, seeds: &[String]) -> Result<(), Error> {
+        match self.join_through(seeds).await {
+            Err(Error::NotJoined(_)) => Err(Error::NoAnswer),
+            result => result,
+        }
+    }
+
+    /// Joins through the seeds.
+    #[deprecated(note = "use `join_through`")]
+    #[doc(hidden)]
+    pub async fn join_with_causes(&self, seeds: &[String]) -> Result<(), Error> {
+        self.join_through(seeds).await
+    }
 }
 
 /// Settings of the deprecated program `gossip-node` that [`Config`] cannot express.
@@ -22,10 +55,10 @@ pub struct Overrides {
     pub snapshot: Option<(PathBuf, Duration)>,
 }
 
-/// Starts an agent like [`Agent::start_with`], and applies `overrides` on top of the configuration.
+/// Starts an agent with a hook, and applies `overrides` on top of the configuration.
 ///
 /// # Errors
-/// The same as for [`Agent::start`].
+/// The same as for [`Builder::start`].
 pub async fn start(config: Config, hook: impl Hook + 'static, overrides: Overrides) -> Result<(Agent, Events), Error> {
     crate::start::start(config, crate::start::StartInputs::new(Box::new(hook), overrides)).await
 }

@@ -55,26 +55,7 @@ impl Agent {
     /// otherwise with [`Error::NotJoined`].
     pub async fn join_through(&self, seeds: impl IntoIterator<Item = impl Display>) -> Result<(), Error> {
         let seeds: Vec<String> = seeds.into_iter().map(|seed| seed.to_string()).collect();
-        self.join_with_causes(&seeds).await
-    }
-
-    /// Joins like [`join_through`](Self::join_through), but does not report why a join failed.
-    ///
-    /// # Errors
-    /// [`Error::NoAnswer`], whatever the cause.
-    pub async fn join(&self, seeds: &[String]) -> Result<(), Error> {
-        match self.join_with_causes(seeds).await {
-            Err(Error::NotJoined(_)) => Err(Error::NoAnswer),
-            result => result,
-        }
-    }
-
-    /// Joins like [`join_through`](Self::join_through), with a slice of strings as the seeds.
-    ///
-    /// # Errors
-    /// Fails in the same cases as `join_through`.
-    pub async fn join_with_causes(&self, seeds: &[String]) -> Result<(), Error> {
-        self.join_within(seeds, SEED_TIMEOUT).await.map(drop)
+        self.join_within(&seeds, SEED_TIMEOUT).await.map(drop)
     }
 
     /// Adds the seeds, and waits up to `limit` until one of them has responded as a member. Returns the time at which

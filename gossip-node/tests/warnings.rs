@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use gossip_node::{Agent, Config, Hook, Way};
+use gossip_node::{Agent, Builder, Config, Hook, Way};
 use test_support::{until_async, within_async};
 use tracing::subscriber::DefaultGuard;
 
@@ -78,8 +78,9 @@ async fn an_event_of_a_member_with_longer_datagrams_is_delivered_and_names_the_s
     let (log, _guard) = CapturedLog::start();
     let mut config = agent_config("n1", &unused_address(), &[]);
     config.protocol.datagram_max = Some(1400);
-    let (n1, _) = Agent::start(config).await.unwrap();
-    let (n2, mut events) = Agent::start(agent_config("n2", &unused_address(), &[&n1]))
+    let (n1, _) = Builder::from(config).start().await.unwrap();
+    let (n2, mut events) = Builder::from(agent_config("n2", &unused_address(), &[&n1]))
+        .start()
         .await
         .unwrap();
     wait_for_member(&n2, "n1").await;
@@ -115,16 +116,20 @@ async fn an_origin_names_a_live_member_that_its_events_do_not_reach() {
     let (log, _guard) = CapturedLog::start();
 
     // n3 cannot talk to n1 directly, and n2 does not relay between them.
-    let (n1, _) = Agent::start(agent_config("n1", &unused_address(), &[])).await.unwrap();
-    let (n2, _) = Agent::start_with(agent_config("n2", &unused_address(), &[&n1]), NoRelayHook)
+    let (n1, _) = Builder::from(agent_config("n1", &unused_address(), &[]))
+        .start()
         .await
         .unwrap();
-    let (_n3, _) = Agent::start_with(
-        agent_config("n3", &unused_address(), &[&n2]),
-        BlockPeerHook(n1.address()),
-    )
-    .await
-    .unwrap();
+    let (n2, _) = Builder::from(agent_config("n2", &unused_address(), &[&n1]))
+        .hook(NoRelayHook)
+        .start()
+        .await
+        .unwrap();
+    let (_n3, _) = Builder::from(agent_config("n3", &unused_address(), &[&n2]))
+        .hook(BlockPeerHook(n1.address()))
+        .start()
+        .await
+        .unwrap();
     wait_for_member(&n1, "n3").await;
 
     for _ in 0..500 {
@@ -139,15 +144,19 @@ async fn an_origin_names_a_live_member_that_its_events_do_not_reach() {
 #[tokio::test]
 async fn another_name_at_the_address_of_a_former_member_gets_a_warning() {
     let (log, _guard) = CapturedLog::start();
-    let (a1, _) = Agent::start(agent_config("a1", &unused_address(), &[])).await.unwrap();
-    let (a2, _) = Agent::start(agent_config("a2", &unused_address(), &[&a1]))
+    let (a1, _) = Builder::from(agent_config("a1", &unused_address(), &[]))
+        .start()
+        .await
+        .unwrap();
+    let (a2, _) = Builder::from(agent_config("a2", &unused_address(), &[&a1]))
+        .start()
         .await
         .unwrap();
     wait_for_member(&a1, "a2").await;
 
     let address = a2.address().to_string();
     a2.leave().await.unwrap();
-    let _b1 = Agent::start(agent_config("b1", &address, &[])).await.unwrap();
+    let _b1 = Builder::from(agent_config("b1", &address, &[])).start().await.unwrap();
 
     log.wait_for(&format!(
         "b1 has joined at {address}, the address of a2: if it is of another cluster"
@@ -169,7 +178,7 @@ async fn an_agent_that_is_alone_says_why() {
             .iter()
             .fold(Config::new(unused_address()), |config, seed| config.join(*seed));
         config.set(key, text).unwrap();
-        Agent::start(config).await.unwrap().0
+        Builder::from(config).start().await.unwrap().0
     };
 
     // The first agent has only seeds that do not work. Each further agent is misconfigured in another way.
@@ -199,7 +208,7 @@ async fn an_agent_that_is_alone_says_why() {
     // member. After 7 s the silent seed has been tried several times, so the last assertion shows that its warning is
     // not repeated.
     tokio::time::sleep_until(began + Duration::from_secs(7)).await;
-    same_name.join(&[seed]).await.unwrap();
+    same_name.join_through([seed]).await.unwrap();
     log.wait_for("are both called n1: give each its own --name").await;
 
     assert_eq!(log.text().matches("no answer from 127.0.0.99").count(), 1, "each once");

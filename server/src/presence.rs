@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
-use gossip_node::{Agent, Config, State};
+use gossip_node::{Agent, Builder, Config, State};
 use server_base::folder;
 use tokio::sync::mpsc;
 use tokio::time::sleep;
@@ -48,7 +48,7 @@ pub(crate) async fn join(
     let start = async |advertise| {
         let mut config = config.clone();
         config.advertise = advertise;
-        Agent::start(config).await
+        Builder::from(config).start().await
     };
 
     // An address such as `0.0.0.0` cannot be advertised, so the local address of the default route replaces it.

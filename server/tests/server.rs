@@ -366,7 +366,7 @@ async fn a_silent_host_is_declared_dead() {
     let mut config = gossip_node::Config::new("127.0.0.1:0").join(agent.token.gossip_address().unwrap());
     config.name = Some("h1".to_owned());
     config.keyring = Some(keyring);
-    let (member, _) = gossip_node::Agent::start(config).await.unwrap();
+    let (member, _) = gossip_node::Builder::from(config).start().await.unwrap();
 
     let host = async || client.get("/api/hosts/h1").await;
     until_seen_async("a live host", host, |host| host["alive"] == true).await;

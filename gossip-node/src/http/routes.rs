@@ -278,7 +278,7 @@ async fn join(
         return Ok(Json(JoinResponse { not_joined }).into_response());
     }
 
-    app.agent.join_with_causes(&seeds).await?;
+    app.agent.join_through(&seeds).await?;
     Ok(StatusCode::NO_CONTENT.into_response())
 }
 

@@ -7,7 +7,7 @@ use std::io::Write as _;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use gossip_node::{Agent, CommandError, Config, Error};
+use gossip_node::{Agent, Builder, CommandError, Config, Error};
 use tempfile::NamedTempFile;
 use test_support::until_async;
 use tokio::net::UdpSocket;
@@ -69,7 +69,7 @@ fn config_with(name: &str, keys: Option<&NamedTempFile>, settings: &[(&'static s
 }
 
 async fn start_agent(config: Config) -> Agent {
-    Agent::start(config).await.unwrap().0
+    Builder::from(config).start().await.unwrap().0
 }
 
 /// Checks that the agents list exactly each other, and that an event of the maximum length gets from each agent to all.
@@ -143,7 +143,10 @@ async fn a_virtual_seed_becomes_no_member_even_if_it_leads_to_the_agent_itself()
         ))
         .await;
         let three = start_agent(config_with("n3", keys, &[])).await;
-        three.join(&[start_proxy(vec![one.address()]).await]).await.unwrap();
+        three
+            .join_through([start_proxy(vec![one.address()]).await])
+            .await
+            .unwrap();
 
         assert_healthy(&[&one, &two, &three]).await;
 
@@ -253,7 +256,8 @@ async fn a_failure_to_join_names_its_cause() {
         let seeds = [seed.to_owned()];
         checks.spawn(async move {
             agent.check_joined().await.unwrap();
-            let (plain, explained) = tokio::join!(agent.join(&seeds), agent.join_with_causes(&seeds));
+            #[allow(deprecated, reason = "the superseded form must keep its error")]
+            let (plain, explained) = tokio::join!(agent.join(&seeds), agent.join_through(&seeds));
             assert!(
                 matches!(plain, Err(Error::NoAnswer)),
                 "programs retry after this error: {plain:?}"

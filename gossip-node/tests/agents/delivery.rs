@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use gossip_node::{Agent, Error, EventKind, Events, Hook, Way};
+use gossip_node::{Agent, Builder, Error, EventKind, Events, Hook, Way};
 use test_support::until_async;
 use tokio::task::JoinSet;
 
@@ -72,9 +72,13 @@ async fn bursts_of_all_agents_arrive_whole_and_with_equal_lamport_times() {
 
 #[tokio::test]
 async fn an_agent_that_was_away_tells_its_readers_how_many_events_it_missed_and_from_whom() {
-    let (one, _) = Agent::start(config("n1", &[])).await.unwrap();
+    let (one, _) = Builder::from(config("n1", &[])).start().await.unwrap();
     let outage = OutageHook::default();
-    let (two, events) = Agent::start_with(config("n2", &[&one]), outage.clone()).await.unwrap();
+    let (two, events) = Builder::from(config("n2", &[&one]))
+        .hook(outage.clone())
+        .start()
+        .await
+        .unwrap();
     until_async("n2 knows n1", async || two.members().await.unwrap()[0].name == "n1").await;
     until_async("n1 knows n2", async || one.members().await.unwrap().len() == 2).await;
 
@@ -96,7 +100,10 @@ async fn leave_hands_events_over_even_right_after_the_start() {
         seed.bind = Some("127.0.0.1:0".to_owned());
         let agents = start_cluster_with(seed, 2).await;
         let seed_by_name = format!("localhost:{}", agents[0].0.address().port());
-        let (agent, _) = Agent::start(config("n3", &[]).join(seed_by_name)).await.unwrap();
+        let (agent, _) = Builder::from(config("n3", &[]).join(seed_by_name))
+            .start()
+            .await
+            .unwrap();
 
         send_burst(agent.clone(), count).await;
         agent.leave().await.unwrap();
@@ -112,14 +119,15 @@ async fn leave_hands_events_over_even_right_after_the_start() {
 #[tokio::test]
 async fn leave_fails_if_nobody_takes_the_events_unless_there_is_nobody() {
     let silent = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
-    let (stranded, _) = Agent::start(config("n1", &[]).join(silent.local_addr().unwrap().to_string()))
+    let (stranded, _) = Builder::from(config("n1", &[]).join(silent.local_addr().unwrap().to_string()))
+        .start()
         .await
         .unwrap();
     send_burst(stranded.clone(), 3).await;
     // The error has the number of events that no member has confirmed.
     assert!(matches!(stranded.leave().await, Err(Error::NotHandedOver(3))));
 
-    let (single, _) = Agent::start(config("n1", &[])).await.unwrap();
+    let (single, _) = Builder::from(config("n1", &[])).start().await.unwrap();
     send_burst(single.clone(), 3).await;
     single.leave().await.unwrap();
 }
@@ -129,7 +137,7 @@ async fn a_snapshot_follows_an_event_within_a_second() {
     let folder = tempfile::tempdir().unwrap();
     let mut persistent_config = config("n1", &[]);
     persistent_config.data = Some(folder.path().into());
-    let (agent, _) = Agent::start(persistent_config).await.unwrap();
+    let (agent, _) = Builder::from(persistent_config).start().await.unwrap();
 
     // Waits for some milliseconds, and then returns the size of the snapshot.
     let snapshot_len_after = async |millis| {

@@ -5,7 +5,7 @@
 
 use std::time::{Duration, Instant};
 
-use gossip_node::{Agent, Error, State};
+use gossip_node::{Agent, Builder, Error, State};
 use test_support::until_async;
 
 use crate::{config, next_line, start_cluster};
@@ -70,8 +70,12 @@ fn the_end_of_a_runtime_is_a_goodbye() {
     let new_runtime = || tokio::runtime::Runtime::new().unwrap();
     let lasting_runtime = new_runtime();
     let ending_runtime = new_runtime();
-    let (one, _events) = lasting_runtime.block_on(Agent::start(config("n1", &[]))).unwrap();
-    let (two, _) = ending_runtime.block_on(Agent::start(config("n2", &[&one]))).unwrap();
+    let (one, _events) = lasting_runtime
+        .block_on(Builder::from(config("n1", &[])).start())
+        .unwrap();
+    let (two, _) = ending_runtime
+        .block_on(Builder::from(config("n2", &[&one])).start())
+        .unwrap();
     lasting_runtime.block_on(until_async("they know each other", async || {
         member_state(&one, "n2").await == Some(State::Alive)
     }));
@@ -92,7 +96,7 @@ async fn an_agent_that_was_stopped_returns_from_its_snapshot_without_seeds() {
     let folder = tempfile::tempdir().unwrap();
     let mut n3_config = config("n3", &[&agents[0].0]);
     n3_config.data = Some(folder.path().join("new"));
-    let (agent, _) = Agent::start(n3_config.clone()).await.unwrap();
+    let (agent, _) = Builder::from(n3_config.clone()).start().await.unwrap();
     until_async("it has joined", async || agent.members().await.unwrap().len() == 3).await;
 
     let mut events = agents[0].0.events(None);
@@ -101,7 +105,7 @@ async fn an_agent_that_was_stopped_returns_from_its_snapshot_without_seeds() {
     n3_config.join.clear();
 
     let start = Instant::now();
-    let (agent, _) = Agent::start(n3_config).await.unwrap();
+    let (agent, _) = Builder::from(n3_config).start().await.unwrap();
     until_async("it is back", async || agent.members().await.unwrap().len() == 3).await;
 
     assert!(start.elapsed() < Duration::from_secs(5));
@@ -116,7 +120,7 @@ async fn an_agent_that_was_stopped_returns_from_its_snapshot_without_seeds() {
     let mut seeded_config = config("n3", &[&one]);
     seeded_config.bind = Some(address);
     seeded_config.data = Some(folder.path().join("new"));
-    let (agent, _) = Agent::start(seeded_config).await.unwrap();
+    let (agent, _) = Builder::from(seeded_config).start().await.unwrap();
     until_async("it has joined again", async || {
         agent.members().await.unwrap().len() == 3
     })

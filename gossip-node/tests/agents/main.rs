@@ -16,7 +16,7 @@ mod queries;
 mod tags;
 mod trouble;
 
-use gossip_node::{Agent, Config, Event, EventKind, Events};
+use gossip_node::{Agent, Builder, Config, Event, EventKind, Events};
 use test_support::{TIMEOUT, until_async};
 
 /// Returns the configuration of an agent at an unused loopback address, which joins through `seeds`.
@@ -36,10 +36,10 @@ async fn start_cluster(size: usize) -> Vec<(Agent, Events)> {
 
 /// Like `start_cluster`, but starts the first agent with the configuration `first`.
 async fn start_cluster_with(first: Config, size: usize) -> Vec<(Agent, Events)> {
-    let mut agents = vec![Agent::start(first).await.unwrap()];
+    let mut agents = vec![Builder::from(first).start().await.unwrap()];
     for number in 2..=size {
         let config = config(&format!("n{number}"), &[&agents[0].0]);
-        agents.push(Agent::start(config).await.unwrap());
+        agents.push(Builder::from(config).start().await.unwrap());
     }
 
     for (agent, _) in &agents {

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use gossip_node::{Agent, Change, EventKind, Tags};
+use gossip_node::{Builder, Change, EventKind, Tags};
 use test_support::until_async;
 
 use crate::{config, next_line, next_non_member_line, start_cluster};
@@ -151,7 +151,7 @@ async fn the_last_line_about_a_name_that_moved_says_alive() {
     let former_address = former.address();
     let mut events = agents[0].0.events(None);
 
-    let (successor, _) = Agent::start(config("n2", &[&agents[0].0])).await.unwrap();
+    let (successor, _) = Builder::from(config("n2", &[&agents[0].0])).start().await.unwrap();
     former.stop().await.unwrap();
 
     for expected in [

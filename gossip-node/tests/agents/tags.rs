@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use gossip_core::{Command, Input, Instant, Node, Setup};
-use gossip_node::{Agent, Change, EventKind, Events, Tags};
+use gossip_node::{Builder, Change, EventKind, Events, Tags};
 use test_support::until_async;
 use tokio::net::UdpSocket;
 
@@ -62,14 +62,14 @@ async fn run_old_member(seed: SocketAddr) {
 #[tokio::test]
 async fn long_tags_reach_members_and_newcomers_and_can_shrink_again() {
     // The second argument of `config` lists the agents to join through.
-    let (one, mut events) = Agent::start(config("n1", &[])).await.unwrap();
+    let (one, mut events) = Builder::from(config("n1", &[])).start().await.unwrap();
     let mut tagged_config = config("n2", &[&one]);
     tagged_config.tags = long_tags("a");
-    let (two, _) = Agent::start(tagged_config).await.unwrap();
+    let (two, _) = Builder::from(tagged_config).start().await.unwrap();
     wait_for_tags(&mut events, &long_tags("a")).await;
 
     two.event("early", "").await.unwrap();
-    let (three, mut newcomer_events) = Agent::start(config("n3", &[&one])).await.unwrap();
+    let (three, mut newcomer_events) = Builder::from(config("n3", &[&one])).start().await.unwrap();
     let n2_at_newcomer = async || {
         three
             .members()

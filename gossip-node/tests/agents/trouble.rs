@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use gossip_core::Fanout;
 use gossip_core::protocol::FanoutLaw;
-use gossip_node::{Agent, Config, Error, Tags};
+use gossip_node::{Agent, Builder, Config, Error, Tags};
 use test_support::until_async;
 
 use crate::{config, start_cluster};
@@ -60,7 +60,7 @@ async fn a_wrong_configuration_is_refused_in_words() {
         (config_with("keyring", "/dev/null"), ["keyring", "device"]),
         (config_with("data", "/dev/null/x"), ["data", "/dev/null/x"]),
     ] {
-        let error = Agent::start(config).await.unwrap_err().to_string();
+        let error = Builder::from(config).start().await.unwrap_err().to_string();
         assert!(parts.iter().all(|part| error.contains(part)), "{error}");
     }
 }
@@ -68,18 +68,19 @@ async fn a_wrong_configuration_is_refused_in_words() {
 #[tokio::test]
 async fn a_seed_that_does_not_answer_delays_only_the_call_that_asks_for_it() {
     let start = Instant::now();
-    let (agent, _) = Agent::start(config("n1", &[]).join("127.0.0.99").join("no.such.host.invalid"))
+    let (agent, _) = Builder::from(config("n1", &[]).join("127.0.0.99").join("no.such.host.invalid"))
+        .start()
         .await
         .unwrap();
     agent.event("alone", "").await.unwrap();
     assert!(start.elapsed() < Duration::from_secs(4));
 
-    let error = agent.join(&["127.0.0.98".to_owned()]).await.unwrap_err();
+    let error = agent.join_through(["127.0.0.98"]).await.unwrap_err();
     assert!(matches!(error, Error::NoAnswer), "{error}");
 
-    let (other, _) = Agent::start(config("n2", &[])).await.unwrap();
+    let (other, _) = Builder::from(config("n2", &[])).start().await.unwrap();
     agent
-        .join(&["127.0.0.98".to_owned(), other.address().to_string()])
+        .join_through(["127.0.0.98".to_owned(), other.address().to_string()])
         .await
         .unwrap();
     assert_eq!(agent.members().await.unwrap().len(), 2);
@@ -87,7 +88,7 @@ async fn a_seed_that_does_not_answer_delays_only_the_call_that_asks_for_it() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn more_callers_than_may_wait_all_get_their_answer() {
-    let (agent, _events) = Agent::start(config("n1", &[])).await.unwrap();
+    let (agent, _events) = Builder::from(config("n1", &[])).start().await.unwrap();
     // At most 64 calls can wait in the agent's queue.
     let calls: Vec<_> = (0..500)
         .map(|number| {
@@ -170,8 +171,8 @@ async fn a_reload_takes_what_has_changed_and_names_what_needs_a_restart() {
         config
     };
 
-    let (one, _) = Agent::start(encrypted_config("n1", &[])).await.unwrap();
-    let (two, _) = Agent::start(encrypted_config("n2", &[&one])).await.unwrap();
+    let (one, _) = Builder::from(encrypted_config("n1", &[])).start().await.unwrap();
+    let (two, _) = Builder::from(encrypted_config("n2", &[&one])).start().await.unwrap();
 
     let wait_for_member = async |name: &str, tags: &Tags| {
         until_async("the other agent sees it", async || {
@@ -231,7 +232,7 @@ async fn a_bare_port_and_a_key_in_place_of_a_file_are_named_as_such() {
     ] {
         let mut wrong = config("n1", &[]);
         wrong.set(key, text).unwrap();
-        let error = Agent::start(wrong).await.unwrap_err().to_string();
+        let error = Builder::from(wrong).start().await.unwrap_err().to_string();
         assert!(error.contains(remedy) && !error.contains(secret), "{error}");
     }
 }

@@ -13,7 +13,7 @@ mod streams;
 use std::path::PathBuf;
 
 use gossip_node::http::{self, Listen, Server};
-use gossip_node::{Agent, Config};
+use gossip_node::{Agent, Builder, Config};
 use serde_json::Value;
 use tempfile::TempDir;
 use test_support::http::{Request, Response};
@@ -36,7 +36,7 @@ impl TestNode {
         config.name = Some(name.to_owned());
         config.join = seeds.iter().map(|seed| seed.agent.address().to_string()).collect();
         config.set("protocol", "local").unwrap();
-        let (agent, _) = Agent::start(config).await.unwrap();
+        let (agent, _) = Builder::from(config).start().await.unwrap();
 
         let folder = tempfile::tempdir().unwrap();
         let socket = folder.path().join("agent.sock");

@@ -13,7 +13,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use gossip_node::serf::{Access, Server, serve, serve_with};
-use gossip_node::{Agent, Config, EventKind, Events, State};
+use gossip_node::{Agent, Builder, Config, EventKind, Events, State};
 use rmpv::Value;
 use test_support::{TIMEOUT, need, require, until};
 use tokio::runtime::Runtime;
@@ -49,7 +49,7 @@ impl SerfCluster {
             config.set("protocol", "local").unwrap();
             configure(number, &mut config);
 
-            let (agent, events) = runtime.block_on(Agent::start(config)).unwrap();
+            let (agent, events) = runtime.block_on(Builder::from(config).start()).unwrap();
             runtime.spawn(answer_queries(agent.clone(), events, format!("n{number}")));
 
             // Clients may manage the encryption keys, although the server has no token.

@@ -22,7 +22,7 @@ use axum::extract::State;
 use axum::routing::post;
 use axum::{Json, Router};
 use gossip_node::http::{self, Listen, Problem};
-use gossip_node::{Agent, Change, Event, EventKind, Events, Reloaded, Tags, serf as rpc};
+use gossip_node::{Agent, Builder, Change, Event, EventKind, Events, Reloaded, Tags, serf as rpc};
 use sd_notify::NotifyState;
 use serde_json::{Value, json};
 use tokio::net::UnixStream;
@@ -134,7 +134,10 @@ async fn run_once(
     };
 
     let handlers = Arc::new(EventHandlers::new(socket.clone(), &settings));
-    let (agent, events) = Agent::start(settings.config.clone()).await.map_err(to_command_error)?;
+    let (agent, events) = Builder::from(settings.config.clone())
+        .start()
+        .await
+        .map_err(to_command_error)?;
     let running = RunningAgent {
         agent: agent.clone(),
         sources: sources.clone(),
