@@ -8,7 +8,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use gossip_core::{Command, Config, Event, Fanout, Input, Instant, Node, Setup, Strategy};
+use gossip_core::{Config, Event, Fanout, Instant, Node, Strategy};
 
 const NODES: u16 = 100;
 const LATENCY: Duration = Duration::from_millis(1);
@@ -24,12 +24,12 @@ fn main() {
     let mut now = Instant::ZERO;
     let mut nodes: Vec<Node<u16>> = (0..NODES)
         .map(|addr| {
-            Node::new(now, config.clone(), &Setup { seed: addr.into(), ..Setup::new(addr) }).expect("a valid preset")
+            let builder = Node::builder(addr).config(config.clone());
+            builder.start(now, getrandom::fill).expect("a valid configuration")
         })
         .collect();
     for node in &mut nodes {
-        node.handle(now, Input::Command(Command::Join { seeds: vec![0] }))
-            .expect("one seed is allowed");
+        node.join(now, [0]).expect("one seed is allowed");
     }
 
     // The datagrams in flight, as (arrival time, sender, receiver, bytes). All have the same latency, so they arrive in
@@ -63,9 +63,7 @@ fn main() {
                 "all {NODES} nodes know each other after {} ms",
                 now.since(Instant::ZERO).as_millis()
             );
-            nodes[7]
-                .handle(now, Input::Command(Command::event(b"gossip")))
-                .expect("short enough");
+            nodes[7].broadcast(now, "gossip", b"").expect("short enough");
             event_start = Some(now);
             continue;
         }
@@ -80,9 +78,7 @@ fn main() {
             Some(&(arrival, ..)) if arrival <= next_timer => {
                 let (arrival, from, to, bytes) = in_flight.pop_front().expect("it was just seen");
                 now = arrival.max(now);
-                nodes[usize::from(to)]
-                    .handle(now, Input::Datagram { from, bytes: &bytes })
-                    .expect("our own datagram");
+                nodes[usize::from(to)].handle_datagram(now, from, &bytes);
             }
             _ => {
                 now = next_timer.max(now);
@@ -90,7 +86,7 @@ fn main() {
                     .iter_mut()
                     .filter(|node| node.poll_timeout().is_some_and(|due| due <= now))
                 {
-                    node.handle(now, Input::Timeout).expect("a timeout is never refused");
+                    node.handle_timeout(now);
                 }
             }
         }

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeSet;
 
-use gossip_core::{Address, Command, Config, Event, Input, Instant, Node, Setup};
+use gossip_core::{Address, Config, Event, Instant, Node};
 
 /// The address of a station: its network, and its number in that network.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -35,10 +35,11 @@ fn main() {
     let station = |number| Station { network: 1, number };
     let mut stations: Vec<Node<Station>> = (0..10)
         .map(|number| {
-            let setup = Setup { seed: number.into(), ..Setup::new(station(number)) };
-            let mut node = Node::new(Instant::ZERO, config.clone(), &setup).expect("a valid configuration");
-            node.handle(Instant::ZERO, Input::Command(Command::Join { seeds: vec![station(0)] }))
-                .expect("one seed is allowed");
+            let builder = Node::builder(station(number)).config(config.clone());
+            let mut node = builder
+                .start(Instant::ZERO, getrandom::fill)
+                .expect("a valid configuration");
+            node.join(Instant::ZERO, [station(0)]).expect("one seed is allowed");
             node
         })
         .collect();
@@ -54,28 +55,23 @@ fn main() {
         let turn = (tick % 10) as usize;
 
         let mut frame = [0; 512];
-        let _ = stations[turn].handle(now, Input::Timeout);
+        stations[turn].handle_timeout(now);
         if let Some(transmit) = stations[turn].poll_transmit(now, &mut frame) {
             frames += 1;
             if !frames.is_multiple_of(5) {
                 let from = stations[turn].local();
                 let bytes = &frame[..transmit.len];
                 let receiver = &mut stations[usize::from(transmit.to.number)];
-                receiver
-                    .handle(now, Input::Datagram { from, bytes })
-                    .expect("our own frame");
+                receiver.handle_datagram(now, from, bytes);
             }
         }
 
         for node in &mut stations {
             while let Some(event) = node.poll_event() {
-                if let Event::UserEvent { payload, .. } = event {
-                    println!(
-                        "{:>6} ms: {:?} heard {:?}",
-                        tick * 10,
-                        node.local(),
-                        String::from_utf8_lossy(&payload)
-                    );
+                if let Event::UserEvent { payload, .. } = event
+                    && let Some((name, _)) = gossip_core::frame::decode_event(&payload)
+                {
+                    println!("{:>6} ms: {:?} heard {name:?}", tick * 10, node.local());
                     informed.insert(node.local());
                 }
             }
@@ -86,9 +82,7 @@ fn main() {
                 "{:>6} ms: all stations know each other after {frames} frames",
                 tick * 10
             );
-            stations[3]
-                .handle(now, Input::Command(Command::event(b"QSL?")))
-                .expect("short enough");
+            stations[3].broadcast(now, "QSL?", b"").expect("short enough");
             is_event_started = true;
         }
 

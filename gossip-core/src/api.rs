@@ -42,7 +42,7 @@ pub enum Input<'a, A> {
     Command(Command<A>),
 }
 
-/// A command from the application to its node.
+/// What an application asks of its node, as a value. Each variant has a method of [`Node`](crate::Node).
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[cfg_attr(feature = "typed", derive(serde::Serialize, serde::Deserialize))]
 pub enum Command<A> {
@@ -217,6 +217,9 @@ pub enum Request<A> {
         /// The member.
         member: A,
     },
+    /// Says that the driver is an agent, which responds to the calls of other agents itself.
+    #[doc(hidden)]
+    ServeCalls,
 }
 
 /// Result of an accepted input.
@@ -299,6 +302,29 @@ pub enum CommandError {
         /// The maximum number of members that a direct query can name.
         max: usize,
     },
+    /// A name, or the key or value of a tag, is too long.
+    TextTooLong {
+        /// The length of the text in bytes.
+        len: usize,
+        /// The greatest length allowed.
+        max: usize,
+    },
+}
+
+impl CommandError {
+    /// Subtracts `overhead` bytes of framing from the figures of `PayloadTooLong`, so that they refer to the caller's
+    /// own payload.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn without_framing(self, overhead: usize) -> Self {
+        match self {
+            Self::PayloadTooLong { len, max } => Self::PayloadTooLong {
+                len: len.saturating_sub(overhead),
+                max: max.saturating_sub(overhead),
+            },
+            other => other,
+        }
+    }
 }
 
 impl From<ConfigError> for CommandError {
@@ -318,6 +344,7 @@ impl fmt::Display for CommandError {
             Self::NoRoom => f.write_str("unspread events or events of higher priority take all the room"),
             Self::TooManySeeds { count, max } => write!(f, "there are {count} seeds, at most {max} are allowed"),
             Self::TooManyAddressees { max } => write!(f, "a query can go directly to at most {max} members"),
+            Self::TextTooLong { len, max } => write!(f, "a name or tag has {len} bytes, at most {max} are allowed"),
             Self::NotAMember => f.write_str("the receiver is not a live member"),
             Self::NotDead => f.write_str("only a dead member can be removed"),
             Self::Left => f.write_str("the node is leaving or has left"),
@@ -451,7 +478,7 @@ pub enum Event<A> {
     UserEvent {
         /// Identity of the event.
         id: EventId<A>,
-        /// The payload of the event.
+        /// The bytes of the event. [`frame::decode_event`](crate::frame::decode_event) returns its name and payload.
         payload: Bytes,
         /// Number of hops from the origin.
         hops: u8,
@@ -460,11 +487,11 @@ pub enum Event<A> {
         /// The kind of message in which the event arrived.
         via: Via,
     },
-    /// An application started a query. It may be answered with [`Command::Respond`].
+    /// An application started a query. It may be answered with [`Node::respond`](crate::Node::respond).
     Query {
         /// Identity of the query.
         id: EventId<A>,
-        /// The payload of the query.
+        /// The bytes of the query. [`frame::decode_query`](crate::frame::decode_query) returns its name and payload.
         payload: Bytes,
         /// Number of hops from the origin.
         hops: u8,

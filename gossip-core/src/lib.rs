@@ -1,54 +1,70 @@
-//! A gossip membership protocol that performs no IO of its own.
+//! A gossip membership protocol that performs no IO of its own, and needs no `std`.
 //!
-//! [`Node`] is one member of a cluster. It detects failures by SWIM with Lifeguard's corrections, piggybacks membership
-//! updates and events on every datagram, and finds what it missed by anti-entropy. It has no socket, no clock, no
-//! thread and no source of randomness. A *driver*, the code that owns the socket and the clock, passes [`Input`]s to
-//! the node together with the current time, and pulls datagrams, events and one deadline from it. So the node can run
-//! over UDP, in virtual time, or from a recording. The same inputs produce the same bytes on every machine.
+//! A [`Node`] is one member of a cluster. It learns which members are alive (SWIM with Lifeguard), and exchanges events,
+//! queries and messages with them. It has no socket, clock or thread. Your loop gives it datagrams and the time, and
+//! takes from it the datagrams to send, the [`Event`]s for the application, and one deadline. For tokio, the crate
+//! `gossip-node` has that loop. Its agents and these nodes work in one cluster.
 //!
-//! An application uses [`Command`]s to join, to leave, to start events ([`EventOptions`]: priority, lifetime) and
-//! queries, to send messages, and to change metadata and configuration. It receives [`Event`]s, reads [`Node::members`]
-//! and [`Node::changes_since`], and survives restarts with [`Node::snapshot`] and [`Node::restore`]. [`Counters`] count
-//! everything that is dropped or hits a limit. `docs/guide.md` has an example of each, and `docs/protocol.md` explains
-//! the protocol.
+//! # A whole member
+//! ```
+//! use std::net::{SocketAddr, UdpSocket};
+//! use std::time::Duration;
+//!
+//! use gossip_core::{Event, Instant, Node, frame};
+//!
+//! let socket = UdpSocket::bind("127.0.0.1:0")?;
+//! let started = std::time::Instant::now();
+//! let now = || Instant::from(started.elapsed());
+//!
+//! // The random bytes come from the crate `getrandom`.
+//! let mut node = Node::builder(socket.local_addr()?).name("sensor").start(now(), getrandom::fill)?;
+//! let seeds: Vec<SocketAddr> = Vec::new(); // The addresses of some members, unless this is the first.
+//! node.join(now(), seeds)?;
+//! node.broadcast(now(), "hello", b"from a sensor")?;
+//! # node.leave(now())?;
+//!
+//! let mut buffer = [0; 2048];
+//! loop {
+//!     while let Some(transmit) = node.poll_transmit(now(), &mut buffer) {
+//!         // A datagram that cannot be sent is like a lost one, which the protocol tolerates.
+//!         let _ = socket.send_to(&buffer[..transmit.len], transmit.to);
+//!     }
+//!
+//!     while let Some(event) = node.poll_event() {
+//!         match event {
+//!             Event::MemberChanged { addr, state, .. } => println!("{addr} is {state:?}"),
+//!             Event::UserEvent { id, payload, .. } => println!("{}: {:?}", id.origin, frame::decode_event(&payload)),
+//!             _ => {}
+//!         }
+//!     }
+//!
+//!     // There is no deadline once the node has left, after `node.leave(now())`.
+//!     let Some(deadline) = node.poll_timeout() else { break };
+//!     socket.set_read_timeout(Some(deadline.since(now()).max(Duration::from_millis(1))))?;
+//!     if let Ok((len, from)) = socket.recv_from(&mut buffer) {
+//!         node.handle_datagram(now(), from, &buffer[..len]);
+//!     }
+//!     node.handle_timeout(now());
+//! }
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
+//!
+//! | to | call | the other members get |
+//! |---|---|---|
+//! | join, and leave | [`join`](Node::join), [`leave`](Node::leave) | [`Event::MemberChanged`] |
+//! | list the members | [`members`](Node::members), [`Member::name`], [`frame::decode_tags`] | |
+//! | notify all members | [`broadcast`](Node::broadcast) | [`Event::UserEvent`], or [`Event::EventsMissed`] |
+//! | ask all members | [`query`](Node::query), and there [`respond`](Node::respond) | [`Event::Query`] |
+//! | send to one member | [`send_message`](Node::send_message) | [`Event::Message`], unless it is lost |
+//! | change name or tags | [`set_metadata`](Node::set_metadata) | [`Event::MetadataChanged`] |
+//! | find the owner of a key | [`rendezvous`] | |
+//! | survive a restart | [`snapshot`](Node::snapshot), [`NodeBuilder::restore`] | [`Event::MemberRestarted`] |
+//!
+//! A payload has about 1 kB at most. [`Config`] has the timing and the limits, and [`Counters`] count everything that is
+//! dropped. An [`Address`] is a `SocketAddr`, a `u16`, or a type of your own. `docs/guide.md` has further examples.
 //!
 //! All features are off by default. `keyring` encrypts and authenticates ("seals") datagrams. `typed` adds serde, typed
 //! payloads and recordings. `protocol` reads a [`Config`] from files, and needs std.
-//!
-//! # From zero to a running member
-//! ```
-//! use std::net::{SocketAddr, UdpSocket};
-//! use gossip_core::{Command, Config, Event, Input, Instant, Node, Setup};
-//!
-//! let socket = UdpSocket::bind("127.0.0.1:0")?;
-//! let local: SocketAddr = socket.local_addr()?;
-//! let started = std::time::Instant::now();
-//! let now = || Instant::from_nanos(started.elapsed().as_nanos() as u64);
-//!
-//! let setup = Setup { seed: 42, ..Setup::new(local) }; // a real program takes the seed from the system
-//! let mut node = Node::new(now(), Config::lan(), &setup).expect("the presets are valid");
-//! node.handle(now(), Input::Command(Command::Join { seeds: vec![] })).expect("an empty list of seeds is allowed");
-//! node.handle(now(), Input::Command(Command::event(b"hello"))).expect("short enough");
-//!
-//! let mut buffer = [0; 2048];
-//! for _ in 0..10 { // a real program never stops
-//!     while let Some(transmit) = node.poll_transmit(now(), &mut buffer) {
-//!         socket.send_to(&buffer[..transmit.len], transmit.to)?;
-//!     }
-//!     while let Some(event) = node.poll_event() {
-//!         if let Event::UserEvent { id, payload, .. } = event {
-//!             println!("{id:?}: {payload:?}");
-//!         }
-//!     }
-//!     let wait = node.poll_timeout().map(|due| due.since(now())).unwrap_or_default();
-//!     socket.set_read_timeout(Some(wait.clamp(std::time::Duration::from_millis(1), std::time::Duration::from_millis(20))))?;
-//!     match socket.recv_from(&mut buffer) {
-//!         Ok((len, from)) => drop(node.handle(now(), Input::Datagram { from, bytes: &buffer[..len] })),
-//!         Err(_) => drop(node.handle(now(), Input::Timeout)),
-//!     }
-//! }
-//! # Ok::<(), std::io::Error>(())
-//! ```
 
 #![no_std]
 #![forbid(unsafe_code)]
@@ -76,6 +92,9 @@ mod reconcile;
 
 mod members;
 
+pub mod frame;
+pub mod rendezvous;
+
 mod coordinates;
 mod delivery;
 mod detection;
@@ -92,6 +111,15 @@ pub mod recording;
 #[cfg(feature = "typed")]
 pub mod typed;
 
+/// A node's inputs as values, for recordings and simulators. The same values produce the same bytes on every machine.
+///
+/// Other programs need none of this, because [`Node`] has a method for each input.
+pub mod raw {
+    pub use crate::api::{Command, Input, InputError, Outcome, Request};
+    pub use crate::members::MemberTable;
+    pub use crate::node::{ADDRESSEES_MAX, Setup};
+}
+
 mod compat;
 
 #[cfg(all(test, feature = "keyring", feature = "typed"))]
@@ -99,20 +127,25 @@ mod compat;
 #[path = "../tests/fuzz/lib.rs"]
 mod fuzz;
 
-pub use api::{Command, CommandError, Event, Input, InputError, Outcome, Request, Transmit};
+pub use api::{CommandError, Event, Transmit};
 pub use base::time::Instant;
 pub use bytes::Bytes;
 #[allow(deprecated)]
 pub use compat::{SharedView, address, coordinate, io, member, name, time};
 pub use config::{ClusterTag, Config, ConfigError, Fanout, Strategy, event_payload_max};
 pub use counters::Counters;
-pub use members::{MemberTable, names};
+pub use members::names;
 pub use model::address::Address;
 pub use model::event::{EventId, EventOptions, Priority, QueryOptions, Via};
 #[cfg(feature = "keyring")]
 pub use model::keyring::{self, Key, Keyring, KeyringError, Plain};
 pub use model::member::{Claim, INCARNATION_MAX, METADATA_MAX, MemberState, Metadata};
-pub use node::{ADDRESSEES_MAX, Change, Member, Node, SEEDS_MAX, SHORT_LEN, Setup};
+pub use node::{Change, Member, Node, NodeBuilder, SEEDS_MAX, SHORT_LEN};
+#[doc(hidden)]
+pub use node::{HELLO_QUESTION, NOT_AN_AGENT};
+#[deprecated(note = "call the methods of `Node`, or import from `raw`")]
+#[doc(hidden)]
+pub use raw::{ADDRESSEES_MAX, Command, Input, InputError, MemberTable, Outcome, Request, Setup};
 #[cfg(any(test, fuzzing))]
 #[doc(hidden)]
 pub use snapshot::sealed_snapshot;

@@ -10,6 +10,8 @@
 //!
 //! A `Slot` identifies a member by its index in the member table.
 
+pub(crate) mod timing;
+
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -22,8 +24,10 @@ use crate::config::Config;
 use crate::members::Slot;
 use crate::model::address::Address;
 use crate::model::event::EventId;
+use timing::{ConfirmationTimes, Transmissions, doubled};
 
-/// The maximum number of transmissions of an answer or a receipt.
+/// The maximum number of transmissions of an answer or a receipt, not counting those after which the next one follows
+/// sooner than `probe_timeout`.
 const ATTEMPTS_MAX: u8 = 8;
 
 /// Action that is due for a query.
@@ -75,12 +79,30 @@ struct ReceivedQuery {
     answer: Option<Bytes>,
     /// Time of the next transmission of the answer or receipt.
     next_send: Option<Instant>,
+    /// The number of times that the answer or receipt has been sent.
     attempts: u8,
+    /// The time at which the answer or receipt was first sent.
+    first_sent_at: Instant,
     /// True if the query went directly to a few members, so that the response needs no random delay.
     is_direct: bool,
+    /// The measured time after which the origin's acknowledgement is overdue. Only a direct query has one.
+    acknowledgement_timeout: Option<Duration>,
 }
 
 impl ReceivedQuery {
+    /// Returns the time to wait after the transmission with this index, if it is shorter than `limit`.
+    fn quick_retry_delay(&self, index: u8, limit: Duration) -> Option<Duration> {
+        let delay = doubled(self.acknowledgement_timeout?, index);
+        (delay < limit).then_some(delay)
+    }
+
+    /// Returns true if the answer or receipt has been sent often enough.
+    fn has_used_up_attempts(&self, quick_limit: Duration) -> bool {
+        self.attempts
+            .checked_sub(ATTEMPTS_MAX)
+            .is_some_and(|index| self.quick_retry_delay(index, quick_limit).is_none())
+    }
+
     /// Returns the time of the query's next action: a transmission, or the deadline.
     fn next_action_time(&self) -> Instant {
         self.next_send.map_or(self.deadline, |next| next.min(self.deadline))
@@ -97,6 +119,7 @@ pub(crate) struct Queries<A> {
     schedule: BTreeSet<(Instant, EventId<A>)>,
     /// The number of queries of other members that are kept even if the configured limit is lower.
     reserved: u16,
+    pub(crate) confirmation_times: ConfirmationTimes,
 }
 
 impl<A> Default for Queries<A> {
@@ -106,6 +129,7 @@ impl<A> Default for Queries<A> {
             received: BTreeMap::new(),
             schedule: BTreeSet::new(),
             reserved: 0,
+            confirmation_times: ConfirmationTimes::default(),
         }
     }
 }
@@ -144,18 +168,32 @@ impl<A: Address> Queries<A> {
             answer: None,
             next_send: next,
             attempts: 0,
+            first_sent_at: now,
             is_direct: false,
+            acknowledgement_timeout: None,
         };
         self.schedule.insert((query.next_action_time(), id));
         self.received.insert(id, query);
     }
 
-    /// Removes the random delay from the receipt and the answer of a query that was just received.
-    pub(crate) fn respond_at_once(&mut self, now: Instant, id: EventId<A>) {
+    /// Removes the random delay from the receipt and the answer of a query that was just received. With an
+    /// `acknowledgement_timeout`, they are also repeated sooner.
+    pub(crate) fn respond_at_once(&mut self, now: Instant, id: EventId<A>, acknowledgement_timeout: Option<Duration>) {
         self.update(id, |query| {
             query.next_send = query.next_send.map(|_| now);
             query.is_direct = true;
+            query.acknowledgement_timeout = acknowledgement_timeout;
         });
+    }
+
+    /// Returns the transmissions of the answer or receipt for a query whose repetitions follow a measured timeout.
+    pub(crate) fn timed_transmissions(&self, id: EventId<A>) -> Option<Transmissions> {
+        let query = self.received.get(&id)?;
+        let is_timed = query.acknowledgement_timeout.is_some() && query.next_send.is_some();
+        is_timed.then_some(Transmissions {
+            first_at: query.first_sent_at,
+            count: query.attempts,
+        })
     }
 
     /// Returns true if a query of this node is open, and a member is not known to have received it.
@@ -279,6 +317,8 @@ impl<A: Address> Queries<A> {
     /// Clears a member table slot in all open queries, so that the next member in that slot can respond. The responses
     /// so far still count.
     pub(crate) fn release_slot(&mut self, member: Slot) {
+        self.confirmation_times.forget(member);
+
         let sets = self
             .own
             .values_mut()
@@ -351,17 +391,22 @@ impl<A: Address> Queries<A> {
             });
         }
 
-        let due = if query.attempts < ATTEMPTS_MAX {
+        let due = if query.has_used_up_attempts(delays.round_trip) {
+            query.next_send = None;
+            QueryAction::GivenUp
+        } else {
+            if query.attempts == 0 {
+                query.first_sent_at = now;
+            }
+
+            let quick_delay = query.quick_retry_delay(query.attempts, delays.round_trip);
+            query.next_send = Some(now + quick_delay.unwrap_or_else(|| delays.retry_delay()));
             query.attempts += 1;
-            query.next_send = Some(now + delays.retry_delay());
             QueryAction::Respond {
                 id,
                 answer: query.answer.clone(),
                 again: query.attempts > 1,
             }
-        } else {
-            query.next_send = None;
-            QueryAction::GivenUp
         };
         self.schedule.insert((query.next_action_time(), id));
         Some(due)

@@ -41,6 +41,13 @@ impl Instant {
     }
 }
 
+/// Converts the time since the driver's origin, such as `started.elapsed()`.
+impl From<Duration> for Instant {
+    fn from(since_origin: Duration) -> Self {
+        Self::ZERO + since_origin
+    }
+}
+
 impl Add<Duration> for Instant {
     type Output = Self;
     #[inline]

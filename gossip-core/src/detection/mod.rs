@@ -109,6 +109,6 @@ impl<A: Copy + Eq> FailureDetector<A> {
 }
 
 /// Returns true if the configuration lets measured round trips shorten the probe timeout.
-fn measures_round_trips(config: &Config) -> bool {
+pub(crate) fn measures_round_trips(config: &Config) -> bool {
     config.probe_timeout_min < config.probe_timeout
 }

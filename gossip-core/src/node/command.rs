@@ -13,6 +13,7 @@ use crate::model::address::Address;
 use crate::model::member::Metadata;
 use crate::wire::extension::KIND_SERVICE;
 
+/// # Further commands, as values
 impl<A: Address> Node<A> {
     /// Processes a request at `now`. Drain the outputs afterwards, as after [`handle`](Self::handle).
     ///
@@ -50,6 +51,7 @@ impl<A: Address> Node<A> {
             Request::Address { members } => self.next_addressees = Some(members),
             // A member that is dead or has left is forgotten before its tombstone expires.
             Request::Forget { member } => self.forget_early(&member)?,
+            Request::ServeCalls => self.driver_serves_calls = true,
             // Unlike with `SendService`, the receiver does not acknowledge a posted message.
             Request::PostService { .. } if self.is_rate_limited() => return Err(CommandError::Busy),
             Request::PostService { to, payload } => {
@@ -66,7 +68,7 @@ impl<A: Address> Node<A> {
     pub(super) fn on_command(&mut self, now: Instant, command: Command<A>) -> Result<Outcome<A>, CommandError> {
         let leaving = matches!(self.phase, NodePhase::Leaving(_) | NodePhase::Left);
         match command {
-            Command::Join { seeds } => self.join(now, seeds, leaving)?,
+            Command::Join { seeds } => self.on_join(now, seeds, leaving)?,
             #[cfg(feature = "keyring")]
             Command::SetKeyring { keyring } => {
                 let local = self.local();
@@ -82,9 +84,9 @@ impl<A: Address> Node<A> {
             Command::StartQuery { payload, deadline, options } => {
                 return self.start_query(now, payload, deadline, &options).map(Outcome::Started);
             }
-            Command::Respond { id, payload } => self.respond(now, id, payload)?,
+            Command::Respond { id, payload } => self.on_respond(now, id, payload)?,
             Command::Send { to, payload } => self.send_payload(to, payload, MessageContent::App)?,
-            Command::SetMetadata { metadata } => self.set_metadata(&metadata)?,
+            Command::SetMetadata { metadata } => self.on_set_metadata(&metadata)?,
             Command::Remove { member } => self.remove_dead_member(&member)?,
         }
         Ok(Outcome::Done)
@@ -92,7 +94,7 @@ impl<A: Address> Node<A> {
 
     /// Replaces the seeds and asks them to let this node join. If the node is `leaving` or has left, it comes back
     /// first.
-    fn join(&mut self, now: Instant, mut seeds: alloc::vec::Vec<A>, leaving: bool) -> Result<(), CommandError> {
+    fn on_join(&mut self, now: Instant, mut seeds: alloc::vec::Vec<A>, leaving: bool) -> Result<(), CommandError> {
         if seeds.len() > SEEDS_MAX {
             return Err(CommandError::TooManySeeds { count: seeds.len(), max: SEEDS_MAX });
         }
@@ -110,7 +112,7 @@ impl<A: Address> Node<A> {
         Ok(())
     }
 
-    fn set_metadata(&mut self, bytes: &[u8]) -> Result<(), CommandError> {
+    fn on_set_metadata(&mut self, bytes: &[u8]) -> Result<(), CommandError> {
         let max = self.config.metadata_max;
         if bytes.len() > max {
             return Err(CommandError::MetadataTooLong { len: bytes.len(), max });

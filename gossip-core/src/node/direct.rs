@@ -15,7 +15,10 @@ use super::timers::Timer;
 use super::transmit::MessageContent;
 use crate::base::time::Instant;
 use crate::delivery::log::LogEntry;
+use crate::detection::measures_round_trips;
+use crate::members::Slot;
 use crate::model::address::Address;
+use crate::queries::timing::{Transmissions, doubled};
 use crate::wire::extension::KIND_ASK;
 use crate::wire::{Message, Rumor};
 
@@ -36,7 +39,16 @@ pub(super) struct PendingDirectQuery<A> {
     /// The addressees that had not confirmed the query when it was last sent.
     members: Vec<A>,
     /// The number of times that the query has been sent.
-    attempts: u32,
+    attempts: u8,
+}
+
+impl<A> PendingDirectQuery<A> {
+    const fn transmissions(&self) -> Transmissions {
+        Transmissions {
+            first_at: self.query.entry.started,
+            count: self.attempts,
+        }
+    }
 }
 
 impl<A: Address> Node<A> {
@@ -58,33 +70,67 @@ impl<A: Address> Node<A> {
                 .is_some_and(|slot| self.queries.awaits_receipt(now, sequence, slot))
         });
 
+        let needs_helper = if self.times_confirmations() {
+            pending.transmissions().suggest_broken_link(now, &self.config)
+        } else {
+            pending.attempts > 0
+        };
+
         let mut retry_delay = None;
         for &to in &pending.members {
-            let is_repeated = pending.attempts > 0;
-            self.enqueue_request(now, to, is_repeated, || {
+            self.enqueue_request(now, to, needs_helper, || {
                 MessageContent::Ask(Box::new(pending.query.clone()))
             });
             retry_delay = retry_delay.max(Some(self.response_timeout(&to)));
         }
 
         if let Some(retry_delay) = retry_delay {
-            let retry_delay = retry_delay
-                .saturating_mul(1 << pending.attempts.min(16))
-                .min(self.config.probe_timeout);
+            let retry_delay = doubled(retry_delay, pending.attempts).min(self.config.probe_timeout);
             self.timers.set(Timer::DirectQuery(sequence), now + retry_delay);
             self.direct_queries.insert(
                 sequence,
-                PendingDirectQuery { attempts: pending.attempts + 1, ..pending },
+                PendingDirectQuery {
+                    attempts: pending.attempts.saturating_add(1),
+                    ..pending
+                },
             );
         }
     }
 
-    /// Returns the retransmission timeout measured for a member, or `probe_timeout` if there is no measurement.
-    fn response_timeout(&self, member: &A) -> Duration {
-        let margin_min = self.config.retransmission_min();
-        let slot = self.members.find(member);
-        let measured = slot.and_then(|slot| self.detector.round_trips.retransmission_timeout(slot, margin_min));
-        measured.unwrap_or(self.config.probe_timeout)
+    /// Returns true if direct queries and their responses are repeated after the time that confirmations have taken.
+    pub(super) fn times_confirmations(&self) -> bool {
+        !self.predates_0_1_4 && measures_round_trips(&self.config)
+    }
+
+    /// Returns the time after which a member's confirmation of a direct message is overdue. It is `probe_timeout` if
+    /// nothing was measured.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn response_timeout(&self, member: &A) -> Duration {
+        let Some(slot) = self.members.find(member) else {
+            return self.config.probe_timeout;
+        };
+
+        let probes = &self.detector.round_trips;
+        if self.times_confirmations() {
+            return self.queries.confirmation_times.timeout(slot, probes, &self.config);
+        }
+        probes
+            .retransmission_timeout(slot, self.config.retransmission_min())
+            .unwrap_or(self.config.probe_timeout)
+    }
+
+    /// Measures how long a member has taken to confirm a query of this node, if the query is a direct one.
+    pub(super) fn on_direct_query_confirmed(&mut self, now: Instant, sequence: u64, member: Slot) {
+        if let Some(pending) = self
+            .direct_queries
+            .get(&sequence)
+            .filter(|_| self.times_confirmations())
+        {
+            self.queries
+                .confirmation_times
+                .on_confirmed(now, member, pending.transmissions());
+        }
     }
 
     /// Stops repeating a direct query that has ended.

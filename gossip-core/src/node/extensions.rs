@@ -105,6 +105,7 @@ impl<A: Address> Node<A> {
         extensions: &ExtensionItems<'_>,
     ) -> bool {
         if let Some(payload) = extensions.service {
+            self.respond_to_hello(now, from, payload);
             self.events
                 .push_back(Event::ServiceMessage { from, payload: Bytes::copy_from_slice(payload) });
         }

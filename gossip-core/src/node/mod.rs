@@ -16,19 +16,23 @@
 //! event's origin and `deliver` at its receivers make sure that it is delivered once or reported as missed. `direct`
 //! sends queries to named members, and `relay` routes messages around a broken link. `strangers` handles senders that
 //! are not live members, and `former` keeps contacting members that have died or left. `extensions` handles what wire
-//! version 2 added. `sealing` encrypts datagrams, and `replay` detects replayed ones.
+//! version 2 added. `sealing` encrypts datagrams, and `replay` detects replayed ones. `builder` and `methods` are what
+//! programs call, and `hello` tells agents that this node is none.
 
 mod anti_entropy;
+mod builder;
 mod command;
 mod deliver;
 mod direct;
 mod extensions;
 mod former;
 mod gossip;
+mod hello;
 mod indirect;
 #[cfg(any(test, fuzzing, feature = "check"))]
 mod invariants;
 mod membership;
+mod methods;
 mod outbox;
 #[cfg(all(debug_assertions, feature = "check", not(test)))]
 mod precompiled;
@@ -74,9 +78,11 @@ use crate::queries::Queries;
 use crate::rumors::Rumors;
 use crate::wire::{Header, Message};
 use anti_entropy::AntiEntropy;
+pub use builder::NodeBuilder;
 pub use direct::ADDRESSEES_MAX;
 use former::FormerMembers;
 use gossip::GossipRound;
+pub use hello::{HELLO_QUESTION, NOT_AN_AGENT};
 use outbox::Outbox;
 pub use read::{Change, Member};
 pub use setup::Setup;
@@ -107,10 +113,14 @@ enum NodePhase {
 /// One member of a cluster.
 ///
 /// # How to drive it
-/// Call [`handle`](Self::handle) for everything that happens. After each call, drain the outputs: first
-/// [`poll_transmit`](Self::poll_transmit) (send each datagram), then [`poll_event`](Self::poll_event). Then wait for a
-/// datagram, a command, or the time that [`poll_timeout`](Self::poll_timeout) returns. That time may change with every
-/// call.
+/// Create it with [`builder`](Self::builder). Then repeat these steps, as on [the crate's first page](crate):
+///
+/// 1. Send each datagram from [`poll_transmit`](Self::poll_transmit).
+/// 2. Take each event from [`poll_event`](Self::poll_event).
+/// 3. Wait for a datagram, at most until [`poll_timeout`](Self::poll_timeout). That time may change with every call.
+/// 4. Call [`handle_datagram`](Self::handle_datagram) if one came, and then [`handle_timeout`](Self::handle_timeout).
+///
+/// In between, the application calls methods such as [`join`](Self::join) and [`broadcast`](Self::broadcast).
 ///
 /// Time must not run backwards, but several calls may pass the same time. A datagram is encoded only when it is pulled,
 /// so it carries the node's newest knowledge.
@@ -143,6 +153,8 @@ pub struct Node<A: Address> {
     is_current_release: bool,
     /// True if the node emulates release 0.1.3 or earlier, for the same purposes.
     predates_0_1_4: bool,
+    /// True if the driver is an agent, which responds to the calls of other agents (`Request::ServeCalls`).
+    driver_serves_calls: bool,
     /// The datagram header for this node's wire version and cluster.
     header: Header,
     /// The events that this node started, kept for resending.
@@ -202,7 +214,8 @@ pub struct Node<A: Address> {
 }
 
 impl<A: Address> Node<A> {
-    /// Processes something that happened at `now`.
+    /// Processes an input that is given as a value, as in a recording or a simulator. Other programs call
+    /// [`handle_datagram`](Self::handle_datagram), [`join`](Self::join) and the like.
     ///
     /// # Errors
     /// Returns the reason why the input was refused. A driver may ignore the error for a datagram, because the node
@@ -245,8 +258,8 @@ impl<A: Address> Node<A> {
         self.events.pop_front()
     }
 
-    /// Returns the time at which to call [`handle`](Self::handle) with [`Input::Timeout`], unless another input comes
-    /// first. Returns `None` once the node has left and no datagram waits for the rate limit.
+    /// Returns the time at which to call [`handle_timeout`](Self::handle_timeout), unless another input comes first.
+    /// Returns `None` once the node has left and no datagram waits for the rate limit.
     #[must_use]
     #[cfg_attr(debug_assertions, inline(never))] // See the module `precompiled`.
     pub fn poll_timeout(&self) -> Option<Instant> {

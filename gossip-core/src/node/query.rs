@@ -18,6 +18,7 @@ use crate::base::time::Instant;
 use crate::delivery::log::LogEntry;
 use crate::model::address::Address;
 use crate::model::event::{EventId, QueryOptions};
+use crate::queries::timing::Transmissions;
 use crate::queries::{QueryAction, ResponseDelays, ResponseOutcome};
 use crate::wire::{Message, Part, Response, RumorAttributes, RumorKind};
 
@@ -101,13 +102,14 @@ impl<A: Address> Node<A> {
         let deadline = now + respond_within;
         self.queries.receive(now, id, deadline, wants_receipts, &mut delays);
         if is_direct {
-            self.queries.respond_at_once(now, id);
+            let timeout = self.times_confirmations().then(|| self.response_timeout(&id.origin));
+            self.queries.respond_at_once(now, id, timeout);
         }
         true
     }
 
     /// Stores the application's answer to a query, and sends it if it is already due.
-    pub(super) fn respond(&mut self, now: Instant, id: EventId<A>, payload: Bytes) -> Result<(), CommandError> {
+    pub(super) fn on_respond(&mut self, now: Instant, id: EventId<A>, payload: Bytes) -> Result<(), CommandError> {
         self.check_payload(&payload)?;
 
         let id = EventId { origin: id.origin.canonical(), ..id };
@@ -126,15 +128,17 @@ impl<A: Address> Node<A> {
         let &Response { sequence, part } = response;
         let payload = match part {
             Part::Acknowledged { answer: is_for_answer } => {
-                self.queries
-                    .on_acknowledged(EventId { origin: from, sequence }, is_for_answer);
-                return;
+                return self.on_acknowledged(now, EventId { origin: from, sequence }, is_for_answer);
             }
             Part::Received => None,
             Part::Answer(payload) => Some(payload),
         };
 
         let member = self.members.find(&from).filter(|_| sender_is_live);
+        if let Some(slot) = member.filter(|&slot| self.queries.awaits_receipt(now, sequence, slot)) {
+            self.on_direct_query_confirmed(now, sequence, slot);
+        }
+
         let outcome = member.map_or(ResponseOutcome::Unknown, |slot| {
             self.queries.record_response(now, sequence, slot, payload.is_some())
         });
@@ -155,13 +159,39 @@ impl<A: Address> Node<A> {
             ResponseOutcome::Duplicate => self.counters.answers_duplicate += 1,
             ResponseOutcome::Unknown => {
                 self.counters.answers_refused += 1;
-                return;
+                // A query usually closes with its last answer. If the acknowledgement of that answer is lost, only
+                // another one keeps the member from repeating the answer for seconds.
+                if member.is_none() || self.predates_0_1_4 {
+                    return;
+                }
             }
         }
 
         // A duplicate is acknowledged too, because it suggests that the first acknowledgement was lost.
         let part = Part::Acknowledged { answer: payload.is_some() };
         self.send(from, Message::Response(Response { sequence, part }));
+    }
+
+    /// Handles the origin's acknowledgement of this node's answer, or of its receipt if `is_for_answer` is false.
+    fn on_acknowledged(&mut self, now: Instant, id: EventId<A>, is_for_answer: bool) {
+        let sent = self.queries.timed_transmissions(id);
+        let was_awaited = self.queries.on_acknowledged(id, is_for_answer);
+
+        if let (true, Some(sent), Some(slot)) = (was_awaited, sent, self.members.find(&id.origin)) {
+            self.queries.confirmation_times.on_confirmed(now, slot, sent);
+        }
+    }
+
+    /// Returns true if the response that is being sent to the origin of a query should also go through a third member.
+    /// `again` says that it is a repetition.
+    fn response_needs_helper(&self, now: Instant, id: EventId<A>, again: bool) -> bool {
+        let Some(sent) = self.queries.timed_transmissions(id) else {
+            return again;
+        };
+
+        // The present transmission is already counted.
+        let earlier = Transmissions { count: sent.count - 1, ..sent };
+        earlier.suggest_broken_link(now, &self.config)
     }
 
     /// Sends the answers and receipts that are due, and closes the queries whose deadline has passed.
@@ -189,9 +219,9 @@ impl<A: Address> Node<A> {
                     {
                         self.counters.responses_repeated += u64::from(again);
                         let response = || MessageContent::Response { sequence: id.sequence, answer: answer.clone() };
-                        // A response is queued like a request, because it expects an acknowledgement. If it is sent
-                        // `again`, a copy goes through a third member.
-                        self.enqueue_request(now, id.origin, again, response);
+                        // A response is queued like a request, because it expects an acknowledgement.
+                        let needs_helper = self.response_needs_helper(now, id, again);
+                        self.enqueue_request(now, id.origin, needs_helper, response);
                     }
                 }
                 // The origin has not acknowledged the response, and this node stops repeating it.

@@ -38,13 +38,13 @@ pub(super) struct RelayRoute {
 }
 
 impl<A: Address> Node<A> {
-    /// Queues a message that expects a response. If it is repeated, or if probes did not reach the member directly, a
-    /// copy goes through a helper.
+    /// Queues a message that expects a response. If earlier copies got none (`is_overdue`), or if probes did not reach
+    /// the member directly, a copy goes through a helper.
     pub(super) fn enqueue_request(
         &mut self,
         now: Instant,
         to: A,
-        is_repeated: bool,
+        is_overdue: bool,
         content: impl Fn() -> MessageContent<A>,
     ) {
         self.enqueue(to, content());
@@ -60,14 +60,14 @@ impl<A: Address> Node<A> {
 
         let has_route = self.routes.get(&slot).is_some_and(|route| route.expires_at > now);
         let detour = self.detector.detours.get(&slot).copied().filter(|_| !has_route);
-        if !is_repeated && detour.is_none() {
+        if !is_overdue && detour.is_none() {
             return;
         }
 
         let known_helper = detour.flatten().filter(|&helper| self.can_relay(helper));
         // A member that helps with probes may run too old a release, or be too busy, to relay. Half of the repetitions
         // therefore use a random helper.
-        let known_helper = known_helper.filter(|_| !is_repeated || self.rng.below(2) == 0);
+        let known_helper = known_helper.filter(|_| !is_overdue || self.rng.below(2) == 0);
         let Some(helper) = known_helper.or_else(|| self.draw_relay_helper(slot)) else {
             return;
         };

@@ -170,6 +170,7 @@ impl<A: Address> Node<A> {
             // Only old recordings and simulated mixed clusters make a node emulate an earlier release.
             is_current_release: true,
             predates_0_1_4: false,
+            driver_serves_calls: false,
             header: Header::new(VERSION, config.cluster),
             log: EventLog::default(),
             polls: DeliveryPolls::default(),

@@ -3,6 +3,7 @@
 //! `limit` tests the limit on datagrams per second, and `recording` that a replay of a node's inputs gives the same
 //! datagrams.
 
+mod builder;
 #[cfg(feature = "keyring")]
 mod keyring;
 mod limit;
