@@ -1,47 +1,29 @@
-//! Distributes shards of work over the live members by rendezvous hashing: each shard belongs to the worker whose name
-//! gives the highest hash with it. When a worker fails, only its own shards move.
+//! Distributes shards of work over the live members. When a worker fails, only its own shards move.
 //!
 //! The three workers share one process and a network in memory. A real worker calls `bind` instead of `transport`.
 
 use std::error::Error;
-use std::hash::Hasher as _;
 use std::net::SocketAddr;
 
-use gossip_node::{Agent, MemoryNetwork, State};
-use siphasher::sip::SipHasher13;
+use gossip_node::{Agent, MemoryNetwork};
 
 const SHARD_COUNT: u8 = 12;
 
-/// Returns the weight of a worker for a shard. All workers must compute the same weights, so the hash function must not
-/// change between releases.
-fn weight(worker: &str, shard: u8) -> u64 {
-    let mut hasher = SipHasher13::new();
-    hasher.write(worker.as_bytes());
-    hasher.write_u8(shard);
-    hasher.finish()
-}
-
-/// Takes the shards for which this worker has the highest weight, and publishes them as keys of its state. Does so
-/// again whenever the members change.
+/// Takes the shards that this worker owns, and publishes them as keys of its state. Does so again whenever the owners
+/// change.
 ///
 /// Members learn of a change at different times, so two workers may briefly hold the same shard. During a partition,
 /// each side works on all shards. Work that must not run twice therefore needs a lock as well.
-async fn claim_shards(name: &str, agent: Agent) -> Result<(), gossip_node::Error> {
-    let mut changes = agent.watch_members();
-    while changes.next().await.is_some() {
-        let members = agent.members_now();
-        let workers = || {
-            members
-                .iter()
-                .filter(|member| member.state == State::Alive)
-                .map(|member| &*member.name)
+async fn claim_shards(agent: Agent) -> Result<(), gossip_node::Error> {
+    let mut changes = agent.watch_owners();
+    while let Some(owners) = changes.next().await {
+        let claim = |shard| {
+            let key = format!("shard/{shard:02}");
+            // A value of `None` removes the key of a shard that belongs to another worker.
+            let value = owners.is_local(&key).then_some("");
+            (key, value)
         };
-        let is_mine = |shard| workers().max_by_key(|worker| weight(worker, shard)) == Some(name);
-
-        // A value of `None` removes the key of a shard that belongs to another worker.
-        agent
-            .update_state((0..SHARD_COUNT).map(|shard| (format!("shard/{shard:02}"), is_mine(shard).then_some(""))))
-            .await?;
+        agent.update_state((0..SHARD_COUNT).map(claim)).await?;
     }
 
     Ok(())
@@ -85,7 +67,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
             .join("10.0.0.1")
             .start()
             .await?;
-        tokio::spawn(claim_shards(name, agent.clone()));
+        tokio::spawn(claim_shards(agent.clone()));
         agents.push(agent);
     }
 

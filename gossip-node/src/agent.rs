@@ -6,22 +6,22 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use gossip_core::Command;
 use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::driver::{AgentPhase, Counters};
 use crate::handle::Handle;
-use crate::history::{EventKind, Events, HistoryReader};
+use crate::history::{Events, HistoryReader};
 use crate::news::INTRODUCTION_TIMEOUT;
+use crate::queries::RequestSource;
 use crate::socket::receive_buffer_overflows;
 use crate::{Driver, Error, Member, members};
 
 /// The maximum time to wait for the driver to finish when the agent leaves or stops.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A running member of a cluster. Clones are handles of the same agent.
+/// This program's own member of a cluster. [`Agent::builder`] starts one, and clones are handles of the same agent.
 ///
 /// The agent leaves the cluster when all its handles and [`Events`] are dropped. Nothing waits for that at the end of
 /// `main`, so a program should call [`leave`](Self::leave) if it can. A call whose future is dropped may still take
@@ -34,17 +34,26 @@ pub struct Agent {
     pub(crate) publish_locks: Arc<AssertUnwindSafe<[Mutex<()>; 4]>>,
     /// The access to the agent's history, the numbered entries that `Events` returns.
     pub(crate) reader: HistoryReader,
+    /// The access to the requests that wait for the application.
+    pub(crate) request_source: RequestSource,
     address: SocketAddr,
     /// A channel that closes when the agent has ended.
     pub(crate) ended: watch::Receiver<()>,
 }
 
 impl Agent {
-    pub(crate) fn new(handle: Handle, reader: HistoryReader, address: SocketAddr, ended: watch::Receiver<()>) -> Self {
+    pub(crate) fn new(
+        handle: Handle,
+        reader: HistoryReader,
+        request_source: RequestSource,
+        address: SocketAddr,
+        ended: watch::Receiver<()>,
+    ) -> Self {
         Self {
             handle,
             publish_locks: Arc::default(),
             reader,
+            request_source,
             address,
             ended,
         }
@@ -120,28 +129,6 @@ impl Agent {
             .await?;
         counters.extend(bound.map(|bound| ("receive_buffer_overflows", receive_buffer_overflows(bound))));
         Ok(counters)
-    }
-
-    /// Sends a message to a member, which is given by name or address. Like any datagram, the message may be lost.
-    ///
-    /// # Errors
-    /// Fails if the member is unknown or not alive, or if the payload is too long.
-    pub async fn send(&self, to: &str, payload: impl AsRef<[u8]>) -> Result<(), Error> {
-        let to = to.to_owned();
-        let payload = Bytes::copy_from_slice(payload.as_ref());
-        let send = move |driver: &mut Driver| {
-            let prefer_live = true;
-            let to = driver.find_member(&to, prefer_live)?;
-            if to == driver.node.local() {
-                // A message to this agent itself goes straight into its history.
-                driver.append_line(to, EventKind::Message { payload });
-            } else {
-                driver.command(Command::Send { to, payload })?;
-            }
-            Ok(())
-        };
-
-        self.with(send).await?
     }
 
     /// Removes a dead member, which is given by name or address. All members then list it as having left.

@@ -13,15 +13,20 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::{Buf as _, Bytes};
-use gossip_core::{Request, event_payload_max};
+use gossip_core::raw::Request;
+use gossip_core::{HELLO_QUESTION, event_payload_max};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
 use crate::handle::WeakHandle;
+use crate::parts::{PartReply, PartWindows};
 use crate::{Agent, Driver, Error, keys, tags};
 
 /// The time to wait for a response after each transmission of a request, in milliseconds. The total is 3 s.
 const ATTEMPT_TIMEOUTS_MS: [u64; 8] = [200, 200, 300, 300, 500, 500, 500, 500];
+
+/// The shortest time to wait for the response to a part. Its receiver may first have to serve the other parts in flight.
+const PART_TIMEOUT_MIN: Duration = Duration::from_millis(8);
 
 /// The maximum number of requests that wait to be served, and also of responses that are cached for repeated requests.
 const REQUESTS_MAX: usize = 256;
@@ -35,12 +40,15 @@ pub(crate) const QUERIES_BY_ADDRESS: u8 = 1;
 /// A capability bit in the response to `Service::Hello`: the agent offers the services `Inventory`, `Response` and
 /// `Forget`.
 pub(crate) const INVENTORY: u8 = 2;
+/// A capability bit in the response to `Service::Hello`: the agent offers the services `Upload` and `Seen`.
+pub(crate) const UPLOAD_AND_SEEN: u8 = 4;
 
 /// A service that an agent offers to other agents. The discriminant is the service byte on the wire.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Service {
     /// Responds with a byte of capabilities, a byte of length, and the version number as text. Release 0.1.3 sends and
-    /// reads only the first byte, and release 0.1.2 responds with nothing.
+    /// reads only the first byte, and release 0.1.2 responds with nothing. A member that is built on `gossip-core`
+    /// alone responds with the bit `NOT_AN_AGENT`.
     Hello = 1,
     /// Returns a part of the agent's tags, if they are too long to fit into its gossiped metadata.
     Tags = 2,
@@ -49,21 +57,40 @@ pub(crate) enum Service {
     /// Returns one page of the members and states that the agent knows. Number 4 is skipped because state replication
     /// uses it.
     Inventory = 5,
-    /// Receives a part of a long response, or of an error, for a request that was made with `Agent::request`.
+    /// Receives a part of a long response, or of an error, for a request that was made with `Agent::ask`.
     Response = 6,
     /// Forgets a member that is dead or has left.
     Forget = 7,
+    /// Receives a part of a long request's payload, or of a message that may be relayed.
+    Upload = 8,
+    /// Says whether the agent has seen the caller's tags and state.
+    Seen = 9,
 }
 
 impl Service {
-    const ALL: [Self; 6] = [
+    const ALL: [Self; 8] = [
         Self::Hello,
         Self::Tags,
         Self::Keys,
         Self::Inventory,
         Self::Response,
         Self::Forget,
+        Self::Upload,
+        Self::Seen,
     ];
+
+    /// Returns true if the calls carry the parts of something long, for which an application waits.
+    const fn carries_parts(self) -> bool {
+        matches!(self, Self::Response | Self::Upload)
+    }
+
+    /// Returns true if a repeated request gets the earlier response, instead of being served again.
+    ///
+    /// A cached response about keys could send a secret again after encryption was turned off. The parts of an upload
+    /// would displace all other responses. Serving either twice has no second effect.
+    const fn caches_responses(self) -> bool {
+        !matches!(self, Self::Keys | Self::Upload)
+    }
 }
 
 /// The length of a call's header: the service byte and the call id.
@@ -89,20 +116,25 @@ pub(crate) struct Calls {
     /// The number of messages that were dropped because they were malformed, named an unknown service or could not be
     /// queued. Callers repeat such requests.
     pub(crate) dropped: u64,
+    pub(crate) part_windows: PartWindows,
 }
 
 impl Calls {
+    /// Returns a new id for a call or an upload. Ids follow the wall clock, so that a restarted agent never gets a
+    /// response that was cached for its previous run.
+    pub(crate) fn next_id(&mut self, unix_ms: u64) -> u64 {
+        self.last_id = (self.last_id + 1).max(unix_ms << 16);
+        self.last_id
+    }
+
     /// Registers an outgoing call. Returns its id and the channel on which the response will arrive.
     fn begin(&mut self, to: SocketAddr, unix_ms: u64) -> (u64, oneshot::Receiver<Bytes>) {
         self.waiting.retain(|_, caller| !caller.is_closed());
 
-        // Ids follow the wall clock, so that a restarted agent never gets a response that was cached for its previous
-        // run.
-        self.last_id = (self.last_id + 1).max(unix_ms << 16);
-
+        let id = self.next_id(unix_ms);
         let (caller, response) = oneshot::channel();
-        self.waiting.insert((to, self.last_id), caller);
-        (self.last_id, response)
+        self.waiting.insert((to, id), caller);
+        (id, response)
     }
 
     pub(crate) fn receive(&mut self, from: SocketAddr, message: Bytes) {
@@ -134,7 +166,7 @@ impl Driver {
         event_payload_max::<SocketAddr>(self.node.config()) - HEADER_LEN
     }
 
-    /// Sends a request or a response. For a repetition, a copy also goes through a third member. A message to this
+    /// Sends a request or a response. With `is_repeat`, a copy also goes through a third member. A message to this
     /// agent itself bypasses the network.
     fn send_call(
         &mut self,
@@ -169,12 +201,23 @@ impl Agent {
 }
 
 impl WeakHandle {
-    /// Asks a member whether it has a capability bit. A member that is too old for calls has none.
-    pub(crate) async fn has_capability(&self, member: SocketAddr, capability: u8) -> Result<bool, Error> {
-        match self.call(member, Service::Hello, Bytes::new()).await {
-            Err(Error::OldMember(_)) => Ok(false),
-            response => Ok(response?.first().is_some_and(|bits| bits & capability != 0)),
+    /// Calls a member's service `Hello`, and returns the response.
+    pub(crate) async fn hello(&self, member: SocketAddr) -> Result<Bytes, Error> {
+        self.call(member, Service::Hello, Bytes::from_static(HELLO_QUESTION))
+            .await
+    }
+
+    /// Asks a member for its capability bits. A member that is too old for calls has none.
+    pub(crate) async fn capabilities(&self, member: SocketAddr) -> Result<u8, Error> {
+        match self.hello(member).await {
+            Err(Error::OldMember(_)) => Ok(0),
+            response => Ok(response?.first().copied().unwrap_or(0)),
         }
+    }
+
+    /// Asks a member whether it has a capability bit.
+    pub(crate) async fn has_capability(&self, member: SocketAddr, capability: u8) -> Result<bool, Error> {
+        Ok(self.capabilities(member).await? & capability != 0)
     }
 
     /// Does the work of [`Agent::call`]: repeats the request until the response arrives or the attempts are used up.
@@ -183,27 +226,44 @@ impl WeakHandle {
             (
                 driver.calls.begin(to, driver.wall_clock.now_ms()),
                 driver.member_name(to),
+                driver.node.response_timeout(&to),
             )
         };
-        let ((id, mut response), name) = self.with(begin).await?;
+        let ((id, mut response), name, measured_timeout) = self.with(begin).await?;
 
-        for (attempt, timeout_ms) in ATTEMPT_TIMEOUTS_MS.into_iter().enumerate() {
+        let mut waited = Duration::ZERO;
+        for (attempt, attempt_timeout) in attempt_timeouts(service, measured_timeout).enumerate() {
             let payload = payload.clone();
-            self.with(move |driver| driver.send_call(to, (service as u8, id), &payload, attempt > 0))
+            let needs_helper = waited >= Duration::from_millis(ATTEMPT_TIMEOUTS_MS[0]);
+            self.with(move |driver| driver.send_call(to, (service as u8, id), &payload, needs_helper))
                 .await??;
-            if let Ok(response) = timeout(Duration::from_millis(timeout_ms), &mut response).await {
+
+            waited += attempt_timeout;
+            if let Ok(response) = timeout(attempt_timeout, &mut response).await {
                 return response.map_err(|_| Error::Ended);
             }
 
             // A member lacks extensions if its last datagram had wire version 1, which has no calls. The first attempts
             // skip this check, because the member may have been upgraded since that datagram.
-            if attempt >= 2 && self.with(move |driver| driver.node.lacks_extensions(&to)).await? {
+            if attempt >= 2 && needs_helper && self.with(move |driver| driver.node.lacks_extensions(&to)).await? {
                 return Err(Error::OldMember(name));
             }
         }
 
         Err(Error::NoResponse(name))
     }
+}
+
+/// Returns the time to wait after each transmission of a request.
+///
+/// A part is first repeated after a few round trips, with timeouts that double. These quick repetitions do not go
+/// through a third member, because one lost datagram is no sign of a broken link.
+fn attempt_timeouts(service: Service, measured_timeout: Duration) -> impl Iterator<Item = Duration> {
+    let usual = ATTEMPT_TIMEOUTS_MS.map(Duration::from_millis);
+
+    let first_quick = service.carries_parts().then(|| measured_timeout.max(PART_TIMEOUT_MIN));
+    let quick = std::iter::successors(first_quick, |timeout| timeout.checked_mul(2));
+    quick.take_while(move |timeout| *timeout < usual[0]).chain(usual)
 }
 
 /// Serves incoming calls and fetches the long tags of other members, until the agent ends.
@@ -216,7 +276,9 @@ fn hello_response() -> Bytes {
     let version = env!("CARGO_PKG_VERSION").as_bytes();
     let length = u8::try_from(version.len()).expect("a version number is short");
 
-    [&[QUERIES_BY_ADDRESS | INVENTORY, length][..], version].concat().into()
+    [&[QUERIES_BY_ADDRESS | INVENTORY | UPLOAD_AND_SEEN, length][..], version]
+        .concat()
+        .into()
 }
 
 /// Serves one request at a time. A repeated request gets the cached response, so it has no second effect.
@@ -230,21 +292,26 @@ async fn serve(agent: &WeakHandle) -> Result<(), Error> {
             .iter()
             .find(|(call, _)| *call == (from, id))
             .map(|(_, response)| response.clone());
-        let is_repeat = cached.is_some();
+        // The quick repetition of a part does not suggest a broken link. A later one opens a route around it itself.
+        let is_repeat = cached.is_some() && !service.carries_parts();
 
         let response = match (cached, service) {
             (Some(response), _) => response,
             (None, Service::Hello) => hello_response(),
             (None, Service::Inventory) => agent.with(move |driver| driver.serve_inventory(&payload)).await?,
-            (None, Service::Response) => agent.with(move |driver| driver.on_response_part(from, payload)).await?,
+            (None, Service::Response) => {
+                PartReply::encode(agent.with(move |driver| driver.on_response_part(from, payload)).await?)
+            }
+            (None, Service::Upload) => {
+                PartReply::encode(agent.with(move |driver| driver.on_upload_part(from, payload)).await?)
+            }
+            (None, Service::Seen) => agent.with(move |driver| driver.serve_seen(from, &payload)).await?,
             (None, Service::Forget) => agent.with(move |driver| driver.serve_forget(&payload)).await?,
             (None, Service::Keys) => keys::serve(agent.clone(), from, payload).await,
             (None, Service::Tags) => agent.with(move |driver| driver.serve_tags(&payload)).await?,
         };
 
-        // Responses about keys are not cached, because a cached secret could be sent again after encryption was turned
-        // off. Key requests are idempotent, so serving them twice is safe.
-        if service != Service::Keys {
+        if service.caches_responses() {
             response_cache.truncate(REQUESTS_MAX - 1);
             response_cache.push_front(((from, id), response.clone()));
         }

@@ -4,6 +4,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use crate::queries::RequestAllowances;
 use crate::{Agent, Builder, Bytes, Config, Error, Events, Hook};
 
 /// The former path of [`keyring_file`](crate::keyring_file).
@@ -25,6 +26,28 @@ impl Agent {
     #[doc(hidden)]
     pub async fn start_with(config: Config, hook: impl Hook + 'static) -> Result<(Self, Events), Error> {
         Builder::from(config).hook(hook).start().await
+    }
+
+    /// Sends a request of about 1 kB at most, and fails if too many are open.
+    #[deprecated(note = "use `ask`, which takes long payloads and waits while too many requests are open")]
+    #[doc(hidden)]
+    pub async fn request(
+        &self,
+        to: &str,
+        name: &str,
+        payload: impl AsRef<[u8]>,
+        timeout: Duration,
+    ) -> Result<Bytes, Error> {
+        let payload = Bytes::copy_from_slice(payload.as_ref());
+        self.send_request(to.to_owned(), name, payload, timeout, RequestAllowances::default())
+            .await
+    }
+
+    /// Answers a request with an error, given the id of its entry in the history.
+    #[deprecated(note = "use `requests`, and `Request::fail`")]
+    #[doc(hidden)]
+    pub async fn fail(&self, request: u64, reason: impl Into<String>) -> Result<(), Error> {
+        self.respond(request, Err(reason.into())).await
     }
 
     /// Joins through the seeds, and fails with [`Error::NoAnswer`] whatever the cause.

@@ -27,6 +27,7 @@ use crate::state::Replication;
 use crate::sync::SyncProgress;
 use crate::tags::LongTags;
 use crate::timer::{Time, Timer};
+use crate::uploads::UploadStore;
 use crate::wall::WallClock;
 use crate::warnings::{Trouble, Warnings};
 
@@ -67,6 +68,8 @@ pub struct Driver {
     pub(crate) queries: Queries,
     /// The internal remote procedure calls between agents that are in progress.
     pub(crate) calls: Calls,
+    /// The payloads and messages that other members send in parts.
+    pub(crate) uploads: UploadStore,
     /// Tags that do not fit into a member's gossiped metadata, and are fetched separately.
     pub(crate) long_tags: LongTags,
     /// The replicated key-value state of all members.
@@ -123,7 +126,7 @@ impl Driver {
             long_tags.set(me.addr, me.metadata, config.tags.clone());
         }
 
-        let driver = Self {
+        let mut driver = Self {
             node,
             warnings: network.warnings.clone(),
             network,
@@ -139,6 +142,7 @@ impl Driver {
             reporting: ReportingState::default(),
             queries: Queries::default(),
             calls: Calls::default(),
+            uploads: UploadStore::default(),
             long_tags,
             state,
             #[cfg(feature = "long-messages")]
@@ -156,6 +160,9 @@ impl Driver {
             .current_record(driver.node.local())
             .map(|record| (driver.node.local(), record));
         driver.history.with_members(|members| members.extend(me));
+
+        // Without this, the core would tell other agents that this member is none. A new node refuses no request.
+        let _ = driver.request(Request::ServeCalls);
         driver
     }
 

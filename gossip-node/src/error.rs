@@ -65,6 +65,9 @@ pub enum Error {
     /// The agent did not catch up with the cluster in time. The string gives the cause.
     #[error("not synced yet: {0}")]
     NotSynced(String),
+    /// Some members have not seen this agent's state or tags. The string names them, with a remedy.
+    #[error("not seen yet by {0}")]
+    NotSeen(String),
     /// The member answered a request with an error, or it left or died before it responded.
     #[error("the request failed at {member}: {reason}")]
     RequestFailed {
@@ -96,7 +99,7 @@ pub enum Error {
     /// This agent has no room for the state of the member with this name.
     #[error("this agent has no room for the state of {0}: raise state_memory")]
     StateMissing(String),
-    /// A long message, which goes to one member over TCP, was not delivered, so it is safe to repeat.
+    /// A long message or a request did not reach the member's application, so it is safe to repeat.
     #[error("the message to {member} was not delivered: {reason}")]
     NotDelivered {
         /// Name of the receiver.
@@ -104,7 +107,7 @@ pub enum Error {
         /// The cause and its remedy.
         reason: String,
     },
-    /// A long message was sent completely, but the receiver's acknowledgement did not arrive.
+    /// A long or relayed message was sent, but the receiver's acknowledgement did not arrive.
     #[error("the message to {member} may or may not have been delivered: {reason}")]
     Unconfirmed {
         /// Name of the receiver.

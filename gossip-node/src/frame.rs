@@ -1,12 +1,5 @@
-//! Encodes and decodes names, tags and addressees. The protocol in `gossip-core` treats metadata and payloads as opaque
-//! bytes, and agents give them the following layouts, in which `len` is one byte:
-//!
-//! ```text
-//!   metadata   len name | len key | len value | len key | len value | …     a length of 0: no name
-//!   event      len name | payload
-//!   query      len name | count | len addressee | … | payload               a count of 0: to all
-//! ```
-//! An addressee is a name or an address; see `queries::addressees`.
+//! Encodes and decodes names, tags and addressees, in the layouts that [`gossip_core::frame`] describes. An addressee is
+//! a name or an address; see `queries::addressees`.
 //!
 //! If not all tags fit, the metadata leave some out and end with `len marker`. The marker is a hash that identifies the
 //! whole set of tags. It looks like a key without a value, which older agents ignore.
@@ -14,10 +7,10 @@
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
-use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
-use gossip_core::METADATA_MAX;
+use bytes::{BufMut as _, Bytes, BytesMut};
 use gossip_core::names::NAME_LEN_MAX;
 use gossip_core::wire::{Reader, Writer};
+use gossip_core::{CommandError, METADATA_MAX, frame as core_frame};
 
 use crate::Error;
 
@@ -171,46 +164,44 @@ pub(crate) fn read_tags(bytes: &[u8]) -> Option<Tags> {
 }
 
 pub(crate) fn write_event(name: &str, payload: &[u8]) -> Result<Bytes, Error> {
-    let mut bytes = BytesMut::with_capacity(1 + name.len() + payload.len());
-    put_string(&mut bytes, "name", name)?;
-    bytes.put_slice(payload);
-    Ok(bytes.freeze())
+    let bytes = core_frame::encode_event(name, payload).map_err(|_| text_too_long("name", name))?;
+    Ok(bytes.into())
 }
 
 /// Decodes an event into its name and payload. Returns `None` if the bytes are malformed.
-pub(crate) fn read_event(mut bytes: Bytes) -> Option<(String, Bytes)> {
-    let name = take_string(&mut bytes)?;
-    Some((name, bytes))
+pub(crate) fn read_event(bytes: &Bytes) -> Option<(String, Bytes)> {
+    let (name, payload) = core_frame::decode_event(bytes)?;
+    Some((name.to_owned(), bytes.slice_ref(payload)))
 }
 
 pub(crate) fn write_query(name: &str, to: &[String], payload: &[u8]) -> Result<Bytes, Error> {
-    let mut bytes = BytesMut::new();
-    put_string(&mut bytes, "name", name)?;
-
-    let count = u8::try_from(to.len()).map_err(|_| Error::config("to", "more than 255 members: ask all of them"))?;
-    bytes.put_u8(count);
-    to.iter().try_for_each(|name| put_string(&mut bytes, "to", name))?;
-
-    bytes.put_slice(payload);
-    Ok(bytes.freeze())
+    let to: Vec<&str> = to.iter().map(String::as_str).collect();
+    // An addressee is a member's name or address, so it is never too long.
+    let bytes = core_frame::encode_query(name, &to, payload).map_err(|error| match error {
+        CommandError::TooManyAddressees { .. } => Error::config("to", "more than 255 members: ask all of them"),
+        _ => text_too_long("name", name),
+    })?;
+    Ok(bytes.into())
 }
 
 /// Decodes a query into its name, addressees and payload. Returns `None` if the bytes are malformed.
-pub(crate) fn read_query(mut bytes: Bytes) -> Option<(String, Vec<String>, Bytes)> {
-    let name = take_string(&mut bytes)?;
-    let count = bytes.try_get_u8().ok()?;
-    let to = (0..count).map(|_| take_string(&mut bytes)).collect::<Option<_>>()?;
-    Some((name, to, bytes))
+pub(crate) fn read_query(bytes: &Bytes) -> Option<(String, Vec<String>, Bytes)> {
+    let query = core_frame::decode_query(bytes)?;
+    let to = query.addressees.into_iter().map(str::to_owned).collect();
+    Some((query.name.to_owned(), to, bytes.slice_ref(query.payload)))
+}
+
+/// Returns the error for a text whose length does not fit into one byte. `key` names the setting that it blames.
+fn text_too_long(key: &'static str, text: &str) -> Error {
+    Error::config(
+        key,
+        format!("{} bytes are more than the 255 that are allowed", text.len()),
+    )
 }
 
 /// Appends a string with a one-byte length. `key` names the setting that the error blames if the string is too long.
 fn put_string(bytes: &mut BytesMut, key: &'static str, text: &str) -> Result<(), Error> {
-    let len = u8::try_from(text.len()).map_err(|_| {
-        Error::config(
-            key,
-            format!("{} bytes are more than the 255 that are allowed", text.len()),
-        )
-    })?;
+    let len = u8::try_from(text.len()).map_err(|_| text_too_long(key, text))?;
     bytes.put_u8(len);
     bytes.put_slice(text.as_bytes());
     Ok(())
@@ -306,23 +297,23 @@ mod tests {
     fn events_and_queries_come_back_and_other_bytes_are_no_frame() {
         let event = write_event("deploy", b"v2").unwrap();
         assert_eq!(event, &b"\x06deployv2"[..]);
-        assert_eq!(read_event(event), Some(("deploy".to_owned(), Bytes::from("v2"))));
+        assert_eq!(read_event(&event), Some(("deploy".to_owned(), Bytes::from("v2"))));
 
         assert_eq!(write_query("load", &[], b"?").unwrap(), &b"\x04load\x00?"[..]);
         let to = ["n2".to_owned(), "n3".to_owned()];
         let query = write_query("load", &to, b"?").unwrap();
         assert_eq!(query, &b"\x04load\x02\x02n2\x02n3?"[..]);
         assert_eq!(
-            read_query(query.clone()),
+            read_query(&query),
             Some(("load".to_owned(), to.to_vec(), Bytes::from("?")))
         );
 
         assert!(write_event(&"n".repeat(256), b"").is_err());
         for bytes in [&b""[..], b"\x03ab", b"\x01\xff"] {
-            assert_eq!(read_event(Bytes::from_static(bytes)), None);
+            assert_eq!(read_event(&Bytes::from_static(bytes)), None);
         }
         for len in 0..query.len() - 1 {
-            assert_eq!(read_query(query.slice(..len)), None, "cut off after {len}");
+            assert_eq!(read_query(&query.slice(..len)), None, "cut off after {len}");
         }
     }
 }

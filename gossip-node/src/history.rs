@@ -28,24 +28,31 @@ const LINES_MAX: usize = 4096;
 /// The maximum memory that the kept lines take, in bytes.
 const BYTES_MAX: usize = 4 << 20;
 
+/// The size above which a line is *long*. Only a request with an uploaded payload gets that large, unless datagrams are
+/// configured to be very long.
+const LONG_LINE_BYTES_MIN: usize = 4 << 10;
+/// The maximum memory that the long requests take, in bytes. They are limited separately, because a few of them would
+/// otherwise displace all events. Older ones than these have been answered or have timed out.
+const LONG_BYTES_MAX: usize = crate::uploads::LONG_REQUESTS_MEMORY_MAX + (64 << 10);
+
 /// The first line's number is the start time in milliseconds multiplied by this factor. A restarted agent therefore
 /// reuses numbers only if its previous run averaged more than this many lines per millisecond.
 const NUMBERS_PER_MILLISECOND: u64 = 1000;
 
-/// A line, that is, one entry in the agent's history of events, queries, messages and changes of membership.
+/// An entry in the agent's history of events, queries, messages and changes of membership.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Event {
-    /// The line's number. Numbers are consecutive, and a restarted agent begins with a higher one.
+    /// The entry's number. Numbers are consecutive, and a restarted agent begins with a higher one.
     pub id: u64,
-    /// The time at which the line was appended, in milliseconds since 1970.
+    /// The time at which the entry was appended, in milliseconds since 1970.
     pub at: u64,
-    /// The name of the member that the line comes from or is about, or the member's address if it has no name.
+    /// The name of the member that the entry comes from or is about, or the member's address if it has no name.
     pub who: String,
     /// Kind and contents.
     pub what: EventKind,
 }
 
-/// Kind and contents of a line.
+/// Kind and contents of an entry.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
@@ -66,7 +73,7 @@ pub enum EventKind {
         /// Bytes for the application.
         payload: Bytes,
     },
-    /// A member sent a query. To answer it, pass the number of this line to [`Agent::answer`](crate::Agent::answer).
+    /// A member sent a query. To answer it, pass the number of this entry to [`Agent::answer`](crate::Agent::answer).
     Query {
         /// The query's name.
         name: String,
@@ -80,10 +87,10 @@ pub enum EventKind {
         /// Bytes for the application.
         payload: Bytes,
     },
-    /// Lines are missing here, because the reader was too slow or came too late. If [`Event::who`] is not empty,
+    /// Entries are missing here, because the reader was too slow or came too late. If [`Event::who`] is not empty,
     /// the agent itself missed events of that member.
     Gap {
-        /// The number of missing lines or events, or `None` if the agent was restarted in the meantime.
+        /// The number of missing entries or events, or `None` if the agent was restarted in the meantime.
         missed: Option<u64>,
     },
 }
@@ -138,7 +145,7 @@ impl EventKind {
     }
 }
 
-/// Formats the line for people: time of day (UTC), member, kind and contents. Control characters are escaped.
+/// Formats the entry for people: time of day (UTC), member, kind and contents. Control characters are escaped.
 impl fmt::Display for Event {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let seconds = self.at / 1000;
@@ -207,9 +214,15 @@ struct HistoryLog {
     kept: VecDeque<(Arc<Event>, LineDetails)>,
     /// The member list that results from all lines so far.
     members: BTreeMap<SocketAddr, MemberRecord>,
+    /// The number of lines about members so far.
+    members_version: u64,
+    /// For each member, the number of the line that reported its present process as alive.
+    arrivals: BTreeMap<SocketAddr, u64>,
     wall: WallClock,
-    /// The approximate memory of the lines in `kept`.
+    /// The approximate memory of the lines in `kept`, without the long requests.
     bytes: usize,
+    /// The approximate memory of the long requests in `kept`.
+    long_bytes: usize,
     /// The number of the first line since the agent's start.
     first_id: u64,
     /// Number of the next line.
@@ -222,8 +235,11 @@ impl History {
         let lines = HistoryLog {
             kept: VecDeque::new(),
             members: BTreeMap::new(),
+            members_version: 0,
+            arrivals: BTreeMap::new(),
             wall,
             bytes: 0,
+            long_bytes: 0,
             first_id: first,
             next_id: first,
         };
@@ -249,6 +265,14 @@ impl History {
             Change::Forgotten => lines.members.remove(&address),
             _ => lines.members.insert(address, record),
         };
+        lines.members_version += 1;
+
+        let line = lines.next_id;
+        let _ = match change {
+            Change::Alive | Change::Restarted => lines.arrivals.insert(address, line),
+            Change::Forgotten => lines.arrivals.remove(&address),
+            Change::Dead | Change::Left | Change::Tags => None,
+        };
 
         let details = LineDetails { origin: Some(origin), ..LineDetails::default() };
         let what = EventKind::Member { change, address, tags: member.tags };
@@ -264,14 +288,15 @@ impl History {
         let id = lines.next_id;
         let event = Event { id, at: lines.wall.now_ms(), who, what };
         lines.next_id += 1;
-        lines.bytes += memory_size(&event);
+        *lines.budget_of(&event) += memory_size(&event);
         lines.kept.push_back((Arc::new(event), details));
+        lines.drop_long_requests();
 
         while lines.kept.len() > LINES_MAX || lines.bytes > BYTES_MAX {
             let Some((oldest, _)) = lines.kept.pop_front() else {
                 break;
             };
-            lines.bytes -= memory_size(&oldest);
+            *lines.budget_of(&oldest) -= memory_size(&oldest);
         }
 
         drop(lines);
@@ -312,6 +337,20 @@ impl HistoryReader {
         (lines.members.clone(), lines.next_id)
     }
 
+    /// Returns a number that rises with each line about a member.
+    pub(crate) fn members_version(&self) -> u64 {
+        lock(&self.lines).members_version
+    }
+
+    /// Returns the members, each with the number of the line that reported its present process. This agent has none.
+    pub(crate) fn members_with_arrivals(&self) -> Vec<(SocketAddr, MemberRecord, Option<u64>)> {
+        let lines = lock(&self.lines);
+        let row = |(address, record): (&SocketAddr, &MemberRecord)| {
+            (*address, record.clone(), lines.arrivals.get(address).copied())
+        };
+        lines.members.iter().map(row).collect()
+    }
+
     /// Returns the line at `cursor`, or a gap if that line is not kept, and advances the cursor. Returns `None` if the
     /// line has not been written yet.
     fn read(&self, cursor: &mut u64) -> Option<(Event, LineDetails)> {
@@ -340,13 +379,43 @@ impl HistoryReader {
 }
 
 impl HistoryLog {
+    /// Returns the total that the memory of a line counts towards.
+    fn budget_of(&mut self, event: &Event) -> &mut usize {
+        if is_long_request(event) {
+            &mut self.long_bytes
+        } else {
+            &mut self.bytes
+        }
+    }
+
+    /// Replaces the oldest long requests by gaps, while they take too much memory.
+    fn drop_long_requests(&mut self) {
+        let mut long_requests = self.kept.iter_mut().filter(|(event, _)| is_long_request(event));
+        while self.long_bytes > LONG_BYTES_MAX
+            && let Some((event, details)) = long_requests.next()
+        {
+            let gap = Event {
+                id: event.id,
+                at: event.at,
+                who: String::new(),
+                what: EventKind::Gap { missed: Some(1) },
+            };
+            self.long_bytes -= memory_size(event);
+            self.bytes += memory_size(&gap);
+
+            *event = Arc::new(gap);
+            *details = LineDetails::default();
+        }
+    }
+
     /// Returns the number of the oldest line that is kept, or the next line's number if none is kept.
     fn oldest_id(&self) -> u64 {
         self.next_id - self.kept.len() as u64
     }
 }
 
-/// A reader of the history. It is a [`Stream`], and keeps the agent running.
+/// A reader of the agent's history: the events, queries, messages and changes of membership, in the order of their
+/// arrival. It is a [`Stream`], and keeps the agent running.
 #[derive(Debug)]
 pub struct Events {
     reader: HistoryReader,
@@ -384,26 +453,34 @@ impl Events {
         members
     }
 
+    /// Skips all lines so far.
+    pub(crate) fn skip_to_end(&mut self) {
+        self.cursor = self.reader.initial_cursor(None);
+    }
+
     /// Returns the details of the line that was returned last.
-    #[cfg(feature = "http")]
     pub(crate) fn details(&self) -> LineDetails {
         self.details
     }
 
     /// Returns the member that the last line came from or was about. Returns `None` for a gap that stands for lines
     /// which this reader missed.
+    #[deprecated(note = "use `with_senders`, whose items have their sender and stamp")]
+    #[doc(hidden)]
     #[must_use]
     pub fn origin(&self) -> Option<Origin> {
         self.details.origin
     }
 
     /// Returns the stamp of the event or query that was returned last. Other kinds of line have the default stamp.
+    #[deprecated(note = "use `with_senders`, whose items have their sender and stamp")]
+    #[doc(hidden)]
     #[must_use]
     pub fn stamp(&self) -> Stamp {
         self.details.stamp
     }
 
-    /// Waits for the next line. Returns `None` after the last line of an agent that has ended. Nothing is lost if the
+    /// Waits for the next entry. Returns `None` after the last entry of an agent that has ended. Nothing is lost if the
     /// wait is cancelled.
     pub async fn next(&mut self) -> Option<Event> {
         loop {
@@ -438,6 +515,10 @@ impl Stream for Events {
             }
         }
     }
+}
+
+fn is_long_request(event: &Event) -> bool {
+    matches!(&event.what, EventKind::Query { payload, .. } if payload.len() > LONG_LINE_BYTES_MIN)
 }
 
 /// Returns the approximate memory of a line, in bytes.

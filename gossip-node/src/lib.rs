@@ -1,26 +1,26 @@
 #![doc = include_str!("../README.md")]
-//!
-//! # Inside
-//! The module `driver` runs the IO loop around the protocol's state machine ([`gossip_core::Node`]), and makes no
-//! protocol decisions itself. The methods of [`Agent`] send closures to the driver, which runs them between two
-//! datagrams. Separate tasks handle seeds, snapshots and warnings, and reach the driver in the same way.
-//!
-//! A [`Hook`] sees all inputs and outputs of the protocol. This lets the project's laboratory measure the same agent
-//! that applications run.
-//!
-//! Around the driver, `handle` is the channel to it, `network` moves datagrams, `paths` hides network address
-//! translation, and `news` reacts to the protocol's events. `frame` encodes names, tags and addressees. `calls` has the
-//! internal calls between agents, and `long` the long, reliable messages to one member.
-//!
-//! For applications, `publish` sends events and leaves the cluster, and `stamp` gives events their Lamport times.
-//! `history` is the log of what has happened, and `roster` lists the members as that log has reported them. `state`
-//! replicates each member's keys and values, and `sync` waits until the agent knows what the cluster knew.
-//!
-//! `departed` remembers the names of former members, and `prune` makes all members forget one. `memory` is a simulated
-//! network for tests, `wall` is the wall clock, and `pending` helps to build a `Stream` from a future.
-
 #![forbid(unsafe_code)]
 
+// The module `driver` runs the IO loop around the protocol's state machine (`gossip_core::Node`), and makes no
+// protocol decisions itself. The methods of `Agent` send closures to the driver, which runs them between two
+// datagrams. Separate tasks handle seeds, snapshots and warnings, and reach the driver in the same way.
+//
+// A `Hook` sees all inputs and outputs of the protocol. This lets the project's laboratory measure the same agent
+// that applications run.
+//
+// Around the driver, `handle` is the channel to it, `network` moves datagrams, `paths` hides network address
+// translation, and `news` reacts to the protocol's events. `frame` encodes names, tags and addressees. `calls` has the
+// internal calls between agents, and `long` the long, reliable messages to one member.
+//
+// For applications, `publish` sends events and leaves the cluster, and `stamp` gives events their Lamport times.
+// `history` is the log of what has happened, and `roster` lists the members as that log has reported them. `state`
+// replicates each member's keys and values, and `sync` waits until the agent knows what the cluster knew.
+//
+// `departed` remembers the names of former members, and `prune` makes all members forget one. `memory` is a simulated
+// network for tests, `wall` is the wall clock, and `pending` helps to build a `Stream` from a future.
+//
+// `owners` tells who owns a key, and `seen` waits until the others have this agent's writes. `parts` splits what does not
+// fit into a datagram, and `uploads` uses it for long requests and relayed messages.
 mod address;
 mod agent;
 mod builder;
@@ -44,9 +44,12 @@ mod keys;
 mod long;
 mod members;
 mod memory;
+mod messages;
 mod network;
 mod news;
 mod os;
+mod owners;
+mod parts;
 mod paths;
 mod pending;
 mod prune;
@@ -57,6 +60,8 @@ mod reload;
 pub mod reply;
 mod roster;
 mod seeds;
+mod seen;
+mod senders;
 #[cfg(feature = "serf")]
 pub mod serf;
 mod serf_settings;
@@ -73,6 +78,7 @@ mod timer;
 #[cfg(feature = "tls")]
 pub mod tls;
 mod transport;
+mod uploads;
 mod wall;
 mod warnings;
 
@@ -97,10 +103,13 @@ pub use hook::{Hook, Step, Way};
 pub use long::{LONG_MESSAGE_MAX, LongMessage};
 pub use members::{Member, Origin, State};
 pub use memory::{MemoryNetwork, MemoryTransport};
+pub use messages::SendOptions;
+pub use owners::{DRAINING_TAG, OwnerWatch, Owners};
 pub use publish::LeaveOptions;
-pub use queries::{Answer, Answers, Query, RESPONSE_MAX};
+pub use queries::{Answer, Answers, Query, REQUEST_MAX, RESPONSE_MAX, Request, Requests};
 pub use reload::Reloaded;
 pub use roster::{MemberChange, MemberWatch};
+pub use senders::{Entry, Reply, WithSenders};
 #[doc(hidden)]
 pub use serf_settings::SerfSettings;
 #[doc(hidden)]

@@ -25,7 +25,8 @@ pub struct Member {
     pub rtt: Option<Duration>,
 }
 
-/// State of a member. A suspect counts as alive.
+/// Whether a member is alive. A suspect counts as alive. (The keys and values of a member are a
+/// [`StateEntry`](crate::StateEntry) each.)
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum State {
@@ -45,6 +46,14 @@ pub struct Origin {
     pub address: SocketAddr,
     /// The member's [generation](crate::Agent::generation), which rises with each restart that the cluster notices.
     pub generation: u32,
+}
+
+impl Member {
+    /// Returns true unless the member is dead or has left.
+    #[must_use]
+    pub fn is_alive(&self) -> bool {
+        self.state == State::Alive
+    }
 }
 
 impl State {

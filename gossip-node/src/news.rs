@@ -57,7 +57,7 @@ impl Driver {
             Event::UserEvent { id, payload, .. } => {
                 self.warn_if_too_long(id.origin, &payload);
                 let stamp = self.lamport_clock.receive(self.wall_clock.now_ms());
-                match frame::read_event(payload) {
+                match frame::read_event(&payload) {
                     Some((name, payload)) => {
                         self.append_stamped_line(id.origin, EventKind::Event { name, payload }, stamp);
                     }
@@ -71,7 +71,7 @@ impl Driver {
             }
             Event::Query { id, payload, respond_within, .. } => {
                 self.warn_if_too_long(id.origin, &payload);
-                self.on_query(at, id, payload, respond_within);
+                self.on_query(at, id, &payload, respond_within);
             }
             Event::QueryReceipt { id, from, .. } => self.queries.on_receipt(id.sequence, from, self.member_name(from)),
             // State replication handles its own service messages. All others are calls between agents.

@@ -17,7 +17,6 @@ use tracing::warn;
 use crate::agent::check_name;
 use crate::handle::WeakHandle;
 use crate::history::EventKind;
-use crate::queries::subtract_framing;
 use crate::warnings::Trouble;
 use crate::{Agent, Driver, Error, Stamp, frame};
 
@@ -243,7 +242,7 @@ impl Driver {
         let stamp = self.lamport_clock.tick(self.wall_clock.now_ms(), coalesce);
         let command = Command::StartEvent { payload: framed, options };
         self.command_with_stamp(command, stamp)
-            .map_err(|error| subtract_framing(error, overhead))?;
+            .map_err(|error| error.without_framing(overhead))?;
 
         Ok(self.append_stamped_line(self.node.local(), EventKind::Event { name, payload }, stamp))
     }
@@ -359,7 +358,8 @@ impl Driver {
 }
 
 /// Periodically warns of members that are alive for others but do not get this agent's events, and of state that lags
-/// behind. It also refreshes the metadata versions in the history's member list. Runs until the agent ends.
+/// behind. It also frees abandoned uploads, and refreshes the metadata versions in the history's member list. Runs until
+/// the agent ends.
 pub(crate) async fn watch_contact(agent: WeakHandle) {
     let check = |driver: &mut Driver| {
         let now = driver.now();
@@ -369,6 +369,7 @@ pub(crate) async fn watch_contact(agent: WeakHandle) {
                 .report(Trouble::OutOfContact(driver.member_name(member)));
         }
         driver.warn_of_lag();
+        driver.uploads.expire(now);
         driver.refresh_shown_versions();
     };
 

@@ -2,12 +2,15 @@
 //!
 //! A query collects one answer from each member that it asks. A *request* is a query to one member whose response may
 //! be long or an error. A *receipt* confirms that a member has received a query. Applications see a query as a line (an
-//! entry) of the agent's history, and answer it by that line's number.
+//! entry) of the agent's history, and answer it by that line's number. A request that goes only to a `Requests` stream
+//! has a number too, although it has no line.
 //!
 //! The `Driver` runs the agent's *core*, which is the protocol's state machine from `gossip-core`.
 
 mod addressees;
+mod answer;
 mod request;
+mod serve;
 mod start;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,15 +22,23 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_core::Stream;
-use gossip_core::{Command, CommandError, EventId, Instant, Request};
+use gossip_core::raw::{Command, Request as CoreRequest};
+use gossip_core::{CommandError, EventId, Instant};
 use serde::{Deserialize, Serialize};
 use tokio::sync::mpsc;
 
 use crate::history::EventKind;
+use crate::parts::Assembly;
+use crate::uploads::UploadKind;
 use crate::warnings::Trouble;
 use crate::{Driver, Error, Origin, Stamp, frame};
-pub use request::RESPONSE_MAX;
-use request::ResponseAssembly;
+pub use answer::RESPONSE_MAX;
+pub use request::REQUEST_MAX;
+pub(crate) use request::RequestAllowances;
+use request::RequestTurns;
+pub(crate) use serve::RequestSource;
+pub use serve::{Request, Requests};
+use serve::{RequestQueue, WaitingRequest};
 #[cfg(feature = "serf")]
 pub(crate) use start::WantedReplies;
 
@@ -78,7 +89,7 @@ pub struct Answer {
 }
 
 /// The payload of an answer, or the error with which a request has failed.
-type AnswerResult = Result<Bytes, String>;
+pub(crate) type AnswerResult = Result<Bytes, String>;
 
 /// A message that a member sends in reaction to a query.
 #[derive(Debug)]
@@ -106,9 +117,22 @@ impl Answers {
     }
 
     /// Returns the member whose answer was returned last.
+    #[deprecated(note = "use `with_senders`, whose items have their sender")]
+    #[doc(hidden)]
     #[must_use]
     pub fn origin(&self) -> Option<Origin> {
         self.origin
+    }
+
+    /// Polls for the next answer, and returns it with its sender.
+    pub(crate) fn poll_answer(&mut self, context: &mut Context<'_>) -> Poll<Option<(Answer, Origin)>> {
+        while let Some(reply) = ready!(self.answers.poll_recv(context)) {
+            if let QueryReply::Answer(answer, origin) = reply {
+                self.origin = Some(origin);
+                return Poll::Ready(Some((answer, origin)));
+            }
+        }
+        Poll::Ready(None)
     }
 
     /// Waits for the next answer or receipt.
@@ -127,13 +151,7 @@ impl Stream for Answers {
     type Item = Answer;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Answer>> {
-        while let Some(reply) = ready!(self.answers.poll_recv(context)) {
-            if let QueryReply::Answer(answer, origin) = reply {
-                self.origin = Some(origin);
-                return Poll::Ready(Some(answer));
-            }
-        }
-        Poll::Ready(None)
+        Poll::Ready(ready!(self.poll_answer(context)).map(|(answer, _)| answer))
     }
 }
 
@@ -153,6 +171,9 @@ pub(crate) struct Queries {
     long_responses: Vec<Weak<SocketAddr>>,
     /// The number of answers and receipts that were lost because the reader's queue was full or closed.
     pub(crate) answers_lost: u64,
+    /// The requests that wait for a `Requests` stream.
+    pub(crate) request_queue: RequestQueue,
+    request_turns: RequestTurns,
 }
 
 /// An open query of this agent.
@@ -167,7 +188,9 @@ struct OpenQuery {
     awaited_receipts: BTreeSet<SocketAddr>,
     answers: mpsc::Sender<QueryReply>,
     /// The parts of the response that have arrived so far. It is `Some` only for a request.
-    response: Option<ResponseAssembly>,
+    response: Option<Assembly>,
+    /// The length of the uploaded payload, if this is a long request of this agent to itself.
+    upload_len: usize,
 }
 
 /// A query of another member.
@@ -177,9 +200,23 @@ pub(crate) struct IncomingQuery {
     pub(crate) ends_at: Instant,
     pub(crate) is_answered: bool,
     is_request: bool,
+    /// The length of the payload if it was uploaded, and otherwise 0.
+    upload_len: usize,
 }
 
 impl Queries {
+    /// Returns the total length of the uploaded payloads whose requests still wait for this agent's response.
+    pub(crate) fn unanswered_upload_bytes(&self, now: Instant) -> usize {
+        let unanswered = self
+            .incoming
+            .values()
+            .filter(|query| !query.is_answered && query.ends_at > now);
+
+        let of_others: usize = unanswered.map(|query| query.upload_len).sum();
+        let own: usize = self.open.values().map(|open| open.upload_len).sum();
+        of_others + own
+    }
+
     /// Remembers a query that may be answered. Returns true if an unanswered query had to be dropped to make room.
     fn remember_incoming(&mut self, now: Instant, line: u64, query: IncomingQuery) -> bool {
         self.incoming.retain(|_, query| query.ends_at > now);
@@ -259,7 +296,13 @@ impl Queries {
 
 impl Driver {
     /// Handles a query of another member. If it is addressed to this agent, it becomes a line of the history.
-    pub(crate) fn on_query(&mut self, now: Instant, id: EventId<SocketAddr>, payload: Bytes, respond_within: Duration) {
+    pub(crate) fn on_query(
+        &mut self,
+        now: Instant,
+        id: EventId<SocketAddr>,
+        payload: &Bytes,
+        respond_within: Duration,
+    ) {
         let stamp = self.lamport_clock.receive(self.wall_clock.now_ms());
         let query = frame::read_query(payload);
         self.reporting.frames_refused += u64::from(query.is_none());
@@ -269,17 +312,31 @@ impl Driver {
             Some((name, ..)) if name == PING_QUERY => self.queries.pings.push(id),
             Some((name, to, payload)) => {
                 // A request is marked by a first addressee that no member can have as its name.
-                let is_request = to.first().is_some_and(|label| label == addressees::REQUEST_LABEL);
+                let label = to.first().map(String::as_str);
+                let is_long = label == Some(addressees::LONG_REQUEST_LABEL);
+                let is_request = is_long || label == Some(addressees::REQUEST_LABEL);
+
+                let payload = if is_long {
+                    self.take_upload(id.origin, &payload)
+                } else {
+                    Some(payload)
+                };
+                let Some(payload) = payload else {
+                    // The payload went to an earlier process at this address. The asker is left without a response.
+                    return self.queries.finished.push(id);
+                };
+                let upload_len = if is_long { payload.len() } else { 0 };
+
                 // The stamp holds the query's Lamport time, and tells the application whether the query is a request.
                 let stamp = Stamp { request: is_request, ..stamp };
-                let ends_at = self.wall_clock.now_ms() + respond_within.as_millis() as u64;
-                let line = self.append_stamped_line(id.origin, EventKind::Query { name, payload, ends_at }, stamp);
+                let line = self.offer_query(id.origin, (name, payload), respond_within, stamp);
 
                 let incoming = IncomingQuery {
                     id,
                     ends_at: now + respond_within,
                     is_answered: false,
                     is_request,
+                    upload_len,
                 };
                 let has_dropped_unanswered = self.queries.remember_incoming(now, line, incoming);
                 if has_dropped_unanswered {
@@ -290,11 +347,55 @@ impl Driver {
         }
     }
 
+    /// Returns the payload that a member has uploaded for a long request, given the upload's number as bytes.
+    fn take_upload(&mut self, from: SocketAddr, number: &[u8]) -> Option<Bytes> {
+        let number = u64::from_be_bytes(number.try_into().ok()?);
+        let now = self.now();
+        self.uploads.take(now, (from, number), UploadKind::Request)
+    }
+
+    /// Shows a query to the application, and returns the number by which it is answered. A request goes to the
+    /// `Requests` streams, and becomes a line of the history only if there is none.
+    fn offer_query(
+        &mut self,
+        from: SocketAddr,
+        (name, payload): (String, Bytes),
+        respond_within: Duration,
+        stamp: Stamp,
+    ) -> u64 {
+        let stream_number = stamp.request.then(|| self.queries.request_queue.number_for_stream());
+        let number = if let Some(number) = stream_number.flatten() {
+            // The handler may look the sender up among the members, whose list follows the history.
+            self.introduce_sender(from);
+            number
+        } else {
+            let query = EventKind::Query {
+                name: name.clone(),
+                payload: payload.clone(),
+                ends_at: self.wall_clock.now_ms() + respond_within.as_millis() as u64,
+            };
+            self.append_stamped_line(from, query, stamp)
+        };
+
+        // A stream that is opened later still gets the request, unless a reader of the history has answered it.
+        if stamp.request {
+            self.queries.request_queue.push(WaitingRequest {
+                number,
+                name,
+                payload,
+                who: self.member_name(from),
+                sender: self.origin(from),
+                deadline: tokio::time::Instant::now() + respond_within,
+            });
+        }
+        number
+    }
+
     /// Frees the core's slots for the queries that are finished or not addressed to this agent.
     pub(crate) fn close_queries(&mut self) {
         for id in std::mem::take(&mut self.queries.finished) {
             // A failure is harmless, because a node that leaves closes all its queries anyway.
-            let _ = self.request(Request::CloseQuery { id });
+            let _ = self.request(CoreRequest::CloseQuery { id });
         }
     }
 
@@ -323,8 +424,9 @@ impl Driver {
             if !open.awaited_answers.contains(&me) {
                 return Err(Error::Answered);
             }
-            request::check_response(&result, open.response.is_some())?;
+            answer::check_response(&result, open.response.is_some())?;
             self.on_answer(sequence, me, result);
+            self.queries.request_queue.remove(line);
             return Ok(None);
         }
 
@@ -334,7 +436,7 @@ impl Driver {
         if is_answered {
             return Err(Error::Answered);
         }
-        request::check_response(&result, is_request)?;
+        answer::check_response(&result, is_request)?;
 
         let is_sent = match result {
             Ok(payload) => match self.command(Command::Respond { id, payload }) {
@@ -348,18 +450,7 @@ impl Driver {
         if let Some(query) = self.queries.incoming.get_mut(&line) {
             query.is_answered = true;
         }
+        self.queries.request_queue.remove(line);
         Ok((!is_sent).then_some(id))
-    }
-}
-
-/// Subtracts the agent's framing of `overhead` bytes from a `PayloadTooLong` error, so that its figures refer to the
-/// caller's own payload.
-pub(crate) fn subtract_framing(error: CommandError, overhead: usize) -> CommandError {
-    match error {
-        CommandError::PayloadTooLong { len, max } => CommandError::PayloadTooLong {
-            len: len - overhead,
-            max: max.saturating_sub(overhead),
-        },
-        other => other,
     }
 }

@@ -3,6 +3,7 @@
 //! `Agent::members_now` lists them without waiting for the agent's task. `Agent::watch_members` begins with the same
 //! members, and then follows their changes.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -77,6 +78,28 @@ impl Agent {
         members
     }
 
+    /// Returns the live member with this name. If there are several, it returns the one of which this agent learned
+    /// last. Like [`members_now`](Self::members_now), it does not wait.
+    ///
+    /// After a crash, a name can return at a new address before the old one is declared dead. Calls that take a name
+    /// then fail with [`Error::SeveralMembers`](crate::Error::SeveralMembers), but they also take this member's address.
+    #[must_use]
+    pub fn newest_member(&self, name: &str) -> Option<Member> {
+        let mut members = self.live_members_newest_first().into_iter().map(|(member, _)| member);
+        members.find(|member| member.name == name)
+    }
+
+    /// Returns the live members with their generations. This agent comes first, since it knows that it runs. The others
+    /// follow in the reverse order of their arrival.
+    pub(crate) fn live_members_newest_first(&self) -> Vec<(Member, u32)> {
+        let mut records = self.reader.members_with_arrivals();
+        records.retain(|(_, record, _)| record.state == State::Alive);
+        records.sort_by_key(|&(address, _, arrival)| Reverse((address == self.address(), arrival)));
+
+        let decode = |(address, record, _): (SocketAddr, MemberRecord, _)| (record.member(address), record.life);
+        records.into_iter().map(decode).collect()
+    }
+
     /// Returns a watch that follows the members. It begins with a [`Change::Alive`] for each live member, this agent
     /// included. A slow reader may skip changes, but always ends up with the present members.
     #[must_use]
@@ -147,7 +170,7 @@ impl MemberWatch {
     fn on_event(&mut self, Event { who, what, .. }: Event) {
         // The origin is the member that the entry just read came from or is about. An entry without one is a gap: this
         // reader was too slow, and has missed entries.
-        let Some(origin) = self.events.origin() else {
+        let Some(origin) = self.events.details().origin else {
             return self.catch_up();
         };
         let EventKind::Member { change, address, tags } = what else {

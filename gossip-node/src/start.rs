@@ -195,8 +195,9 @@ fn launch_driver(
     let reader = driver.history.reader();
     let after_event = None;
     let events = Events::new(reader.clone(), after_event, handle.clone());
+    let request_source = driver.queries.request_queue.source();
     let ended = spawn_driver(driver, timer, calls, file);
-    Ok((Agent::new(handle, reader, local, ended), events))
+    Ok((Agent::new(handle, reader, request_source, local, ended), events))
 }
 
 /// Returns the agent's source of random numbers. They can be repeatable only on a `MemoryNetwork`: on a real network, a

@@ -19,8 +19,8 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
-use gossip_core::Member;
 use gossip_core::wire::{Reader, Writer};
+use gossip_core::{Member, NOT_AN_AGENT};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -32,7 +32,7 @@ use crate::{Agent, Driver, Error};
 /// The time after its own start or join at which an agent counts as settled, so that its inventory alone is enough.
 const SETTLED_AFTER: Duration = Duration::from_secs(10);
 
-/// The maximum number of members that are asked for their inventory in one attempt.
+/// The maximum number of agents that are asked for their inventory in one attempt.
 const CANDIDATES_MAX: usize = 16;
 /// The maximum number of inventories that are read in one attempt.
 const SOURCES_MAX: usize = 4;
@@ -78,6 +78,13 @@ impl InventoryItem {
             self.metadata_version,
         )
     }
+
+    /// Returns true if each part of this item is at least as new as that of `other`.
+    fn covers(&self, other: &Self) -> bool {
+        self.head.map(StateHead::opaque_rank) >= other.head.map(StateHead::opaque_rank)
+            && self.incarnation >= other.incarnation
+            && self.metadata_version >= other.metadata_version
+    }
 }
 
 type InventoryItems = BTreeMap<SocketAddr, InventoryItem>;
@@ -109,10 +116,21 @@ pub(crate) struct SyncProgress {
 enum InventorySources {
     /// There is no other member.
     None,
-    /// All sources have only just started or joined.
+    /// All sources have only just started or joined, or no other member is an agent.
     Unsettled,
     /// One source is settled.
     Settled,
+}
+
+/// The result of asking a member for its inventory.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum InventoryReading {
+    Settled,
+    Unsettled,
+    /// The member's release is too old to have an inventory.
+    OldAgent,
+    /// The member is built on `gossip-core` alone, so it has neither an inventory nor state.
+    NotAnAgent,
 }
 
 impl SyncProgress {
@@ -258,30 +276,66 @@ impl WeakHandle {
     async fn collect_inventory(&self) -> Result<(InventoryItems, InventorySources), Error> {
         let mut items = InventoryItems::new();
         let mut source_count = 0;
+        let mut failure_count = 0;
         let mut failure = None;
-        for (member, name) in self.with(Driver::inventory_candidates).await?? {
-            match self.read_inventory(member, &mut items).await {
-                Ok(Some(true)) => return Ok((items, InventorySources::Settled)),
-                Ok(Some(false)) if source_count + 1 == SOURCES_MAX => return Ok((items, InventorySources::Unsettled)),
-                Ok(Some(false)) => source_count += 1,
-                Ok(None) => failure = failure.or(Some(Error::OldMember(name))),
+        let candidates = self.with(Driver::inventory_candidates).await??;
+        let is_alone = candidates.is_empty();
+
+        for member in candidates {
+            let error: fn(String) -> Error = match self.read_inventory(member, &mut items).await {
+                Ok(InventoryReading::Settled) => return Ok((items, InventorySources::Settled)),
+                Ok(InventoryReading::Unsettled) if source_count + 1 == SOURCES_MAX => {
+                    return Ok((items, InventorySources::Unsettled));
+                }
+                Ok(InventoryReading::Unsettled) => {
+                    source_count += 1;
+                    continue;
+                }
+                Ok(InventoryReading::NotAnAgent) => continue,
+                Ok(InventoryReading::OldAgent) => Error::OldMember,
                 Err(Error::Ended) => return Err(Error::Ended),
-                Err(_) => failure = Some(Error::NoResponse(name)),
+                Err(_) => Error::NoResponse,
+            };
+
+            // A silent member may respond to the next attempt, so that error takes precedence.
+            let error = error(self.with(move |driver| driver.member_name(member)).await?);
+            if failure.is_none() || matches!(error, Error::NoResponse(_)) {
+                failure = Some(error);
+            }
+            failure_count += 1;
+            if source_count + failure_count >= CANDIDATES_MAX {
+                break;
             }
         }
 
         match failure {
-            _ if source_count > 0 => Ok((items, InventorySources::Unsettled)),
-            Some(failure) => Err(failure),
-            None => Ok((items, InventorySources::None)),
+            Some(failure) if source_count == 0 => Err(failure),
+            _ if is_alone => Ok((items, InventorySources::None)),
+            _ => Ok((items, InventorySources::Unsettled)),
         }
     }
 
-    /// Reads a member's inventory, and merges it into `items`. Returns whether that member is settled, or `None` if its
-    /// release is too old to have an inventory.
-    async fn read_inventory(&self, source: SocketAddr, items: &mut InventoryItems) -> Result<Option<bool>, Error> {
-        if !self.has_capability(source, INVENTORY).await? {
-            return Ok(None);
+    /// Returns true if a member's inventory has this agent's `item`, or a later one.
+    pub(crate) async fn inventory_covers(&self, member: SocketAddr, item: &[u8]) -> Result<bool, Error> {
+        let mut items = InventoryItems::new();
+        if self.read_inventory(member, &mut items).await? == InventoryReading::OldAgent {
+            return Err(Error::OldMember(
+                self.with(move |driver| driver.member_name(member)).await?,
+            ));
+        }
+
+        let (own_address, written) = read_item(member, item).expect("this agent has encoded the item");
+        Ok(items.get(&own_address).is_some_and(|held| held.covers(&written)))
+    }
+
+    /// Reads a member's inventory, and merges it into `items`.
+    async fn read_inventory(&self, source: SocketAddr, items: &mut InventoryItems) -> Result<InventoryReading, Error> {
+        let capabilities = self.capabilities(source).await?;
+        if capabilities & NOT_AN_AGENT != 0 {
+            return Ok(InventoryReading::NotAnAgent);
+        }
+        if capabilities & INVENTORY == 0 {
+            return Ok(InventoryReading::OldAgent);
         }
 
         let mut after = None;
@@ -301,16 +355,19 @@ impl WeakHandle {
             }
 
             if flags & PAGE_HAS_MORE == 0 || after.is_none() {
-                return Ok(Some(flags & PAGE_SETTLED != 0));
+                return Ok(if flags & PAGE_SETTLED == 0 {
+                    InventoryReading::Unsettled
+                } else {
+                    InventoryReading::Settled
+                });
             }
         }
     }
 }
 
 impl Driver {
-    /// Returns the addresses and names of the members to ask. The seeds of the last join come first, because they may
-    /// know another cluster.
-    fn inventory_candidates(&mut self) -> Result<Vec<(SocketAddr, String)>, Error> {
+    /// Returns the members to ask. The seeds of the last join come first, because they may know another cluster.
+    fn inventory_candidates(&mut self) -> Result<Vec<SocketAddr>, Error> {
         self.check_joined()?;
 
         let now = self.now();
@@ -318,14 +375,7 @@ impl Driver {
         let seeds = network.seed_book.members(view, &network.paths);
         let others = self.node.random_members(now.as_nanos()).map(|member| member.addr);
         let others = others.filter(|member| !seeds.contains(member));
-        let chosen = seeds
-            .iter()
-            .copied()
-            .take(SOURCES_MAX)
-            .chain(others)
-            .take(CANDIDATES_MAX);
-
-        Ok(chosen.map(|member| (member, self.member_name(member))).collect())
+        Ok(seeds.iter().copied().take(SOURCES_MAX).chain(others).collect())
     }
 
     /// Returns the items that this agent does not fully know yet, and a description of what it lacks of the first one.
@@ -475,22 +525,9 @@ impl Driver {
 
         let mut page = vec![u8::from(is_settled) * PAGE_SETTLED];
         for member in members {
-            let is_departed = !member.state.is_live();
-            let head = self.state_head(member.addr);
-            if is_departed && head.is_none() {
+            let Some(item) = self.inventory_item(member) else {
                 continue;
-            }
-
-            let mut item = encode_with(|writer| {
-                writer.address(&member.addr)?;
-                writer.varint(member.incarnation.into())?;
-                writer.varint(member.metadata_version.into())
-            });
-            item.push((u8::from(head.is_some()) * ITEM_HAS_HEAD) | (u8::from(is_departed) * ITEM_DEPARTED));
-            if let Some(head) = &head {
-                put_head(&mut item, head);
-            }
-
+            };
             if page.len() + item.len() > self.call_payload_max() {
                 page[0] |= PAGE_HAS_MORE;
                 break;
@@ -500,6 +537,52 @@ impl Driver {
 
         page.into()
     }
+
+    /// Returns the encoded item about a member, or `None` for one that has departed without a state that is kept.
+    fn inventory_item(&self, member: Member<'_, SocketAddr>) -> Option<Vec<u8>> {
+        let is_departed = !member.state.is_live();
+        let head = self.state_head(member.addr);
+        if is_departed && head.is_none() {
+            return None;
+        }
+
+        let mut item = encode_with(|writer| {
+            writer.address(&member.addr)?;
+            writer.varint(member.incarnation.into())?;
+            writer.varint(member.metadata_version.into())
+        });
+        item.push((u8::from(head.is_some()) * ITEM_HAS_HEAD) | (u8::from(is_departed) * ITEM_DEPARTED));
+        if let Some(head) = &head {
+            put_head(&mut item, head);
+        }
+        Some(item)
+    }
+
+    /// Returns the encoded item about this agent, which must not have left.
+    pub(crate) fn own_inventory_item(&self) -> Bytes {
+        let me = self.node.member(&self.node.local());
+        let item = me.and_then(|me| self.inventory_item(me));
+        item.expect("a live member has an item").into()
+    }
+
+    /// Returns true if this agent's readers see everything that the member at `from` says about itself in `item`. It
+    /// starts to fetch a state that is lacking.
+    pub(crate) fn has_seen_item(&mut self, from: SocketAddr, item: &[u8]) -> Result<bool, Error> {
+        let is_about_sender = |(address, item): &(SocketAddr, InventoryItem)| {
+            *address == from && item.head.is_none_or(|head| head.owner == from)
+        };
+        let Some((_, item)) = read_item(from, item).filter(is_about_sender) else {
+            return Ok(false);
+        };
+
+        Ok(self.lacking_part(from, item, SyncScope::All)?.is_none())
+    }
+}
+
+/// Decodes a single item that `source` has sent.
+fn read_item(source: SocketAddr, item: &[u8]) -> Option<(SocketAddr, InventoryItem)> {
+    let page_without_flags = [&[0], item].concat();
+    read_page(source, None, &page_without_flags)?.1.pop_first()
 }
 
 fn encode_with(encode: impl FnOnce(&mut Writer<'_>) -> Option<()>) -> Vec<u8> {

@@ -21,7 +21,7 @@ use crate::calls::Service;
 use crate::frame::{self, Metadata};
 use crate::handle::WeakHandle;
 use crate::history::Change;
-use crate::{Agent, Driver, Error, State, Tags};
+use crate::{Agent, DRAINING_TAG, Driver, Error, State, Tags};
 
 /// The size of one part in bytes, which fits into the shortest datagram. A shorter part is the last one.
 const PART_LEN: usize = 256;
@@ -75,18 +75,18 @@ impl LongTags {
 }
 
 impl Agent {
-    /// Replaces the tags of this agent.
+    /// Replaces the tags of this agent. An agent that is [draining](Self::drain) stays so.
     ///
     /// # Errors
     /// Fails if the tags take more than 512 bytes, counting two extra bytes for each tag. It also fails if name and
     /// tags together take more than 256 bytes, and a live member runs a release that is too old for that.
     pub async fn set_tags(&self, tags: Tags) -> Result<(), Error> {
         // With `true`, the tags are announced even if they are unchanged.
-        self.update_tags(move |own| own.clone_from(&tags), true).await
+        self.update_tags(move |own| *own = keeping_drain(tags.clone(), own), true)
+            .await
     }
 
     /// Sets some tags of this agent, and deletes the tags whose value is `None`. All other tags stay.
-    #[cfg(any(feature = "http", feature = "serf"))]
     pub(crate) async fn change_tags(&self, changes: Vec<(String, Option<String>)>) -> Result<(), Error> {
         let change = move |tags: &mut Tags| {
             for (key, value) in &changes {
@@ -153,7 +153,7 @@ impl Agent {
         loop {
             for member in members.by_ref().take(CONCURRENT_CALLS_MAX - calls.len()) {
                 let agent = self.clone();
-                calls.spawn(async move { agent.call(member.address, Service::Hello, Bytes::new()).await });
+                calls.spawn(async move { agent.handle.downgrade().hello(member.address).await });
             }
             match calls.join_next().await {
                 Some(Ok(Err(error @ Error::OldMember(_)))) => {
@@ -182,7 +182,7 @@ impl Driver {
         let own = self.own_metadata();
         let new = Metadata {
             name: name.unwrap_or(own.name),
-            tags: tags.unwrap_or(own.tags),
+            tags: tags.map(|tags| keeping_drain(tags, &own.tags)).unwrap_or(own.tags),
         };
         new.write(self.node.config().metadata_max).map(|_| new)
     }
@@ -262,6 +262,15 @@ impl Driver {
             .take(count)
             .collect()
     }
+}
+
+/// Returns the tags that replace the `former` ones, with the tag of a draining agent if that was among them. An agent
+/// that is about to leave must not get its keys back through a reload.
+fn keeping_drain(mut tags: Tags, former: &Tags) -> Tags {
+    if let Some(value) = former.get(DRAINING_TAG) {
+        tags.entry(DRAINING_TAG.to_owned()).or_insert_with(|| value.clone());
+    }
+    tags
 }
 
 /// Fetches the long tags of members as they appear or change.

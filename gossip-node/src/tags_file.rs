@@ -8,17 +8,23 @@ use serde_json::{Map, Value};
 use tokio::task::spawn_blocking;
 use tracing::warn;
 
-use crate::{Agent, Error, Tags, file};
+use crate::{Agent, DRAINING_TAG, Error, Tags, file};
 
 /// The maximum size of the file that is read, in bytes. A longer file counts as edited by the user.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// Saves the new tags before they are announced, if the agent has a file for them. `former` has the tags before the
 /// change, which show whether the user has edited the file.
-pub(crate) async fn save(agent: &Agent, former: Tags, tags: Tags) -> Result<(), Error> {
+pub(crate) async fn save(agent: &Agent, mut former: Tags, mut tags: Tags) -> Result<(), Error> {
     let Some(path) = agent.with(|driver| driver.config.serf.tags_file.clone()).await? else {
         return Ok(());
     };
+
+    // An agent drains before it is restarted, and must own keys again afterwards.
+    let is_draining_changed = former.remove(DRAINING_TAG) != tags.remove(DRAINING_TAG);
+    if is_draining_changed && former == tags {
+        return Ok(());
+    }
 
     let write = move || {
         let failure =

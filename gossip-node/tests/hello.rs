@@ -1,13 +1,23 @@
 //! Runs the example programs and checks their output. Also checks that `docs/agent.md` shows the current source of the
 //! example `hello`.
 
+#[cfg(target_os = "linux")]
+#[path = "hello/cache.rs"]
+mod cache;
+
+use std::path::PathBuf;
 use std::process::Command;
+
+/// Returns the path of an example program.
+fn example_program(example: &str) -> PathBuf {
+    // Cargo builds the examples before it runs all tests of a package.
+    let test_binary = std::env::current_exe().unwrap();
+    test_binary.ancestors().nth(2).unwrap().join("examples").join(example)
+}
 
 /// Runs an example program and returns its standard output.
 fn run_example(example: &str) -> String {
-    // Cargo builds the examples before it runs all tests of a package.
-    let test_binary = std::env::current_exe().unwrap();
-    let program = test_binary.ancestors().nth(2).unwrap().join("examples").join(example);
+    let program = example_program(example);
     let output = Command::new(&program)
         .output()
         .unwrap_or_else(|error| panic!("{}: {error}", program.display()));

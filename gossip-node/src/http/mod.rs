@@ -25,6 +25,7 @@ mod listener;
 #[cfg(feature = "long-messages")]
 mod long; // The routes for long messages, which travel to one member over TCP.
 mod metrics;
+mod owners;
 mod page;
 mod problem;
 mod queries;

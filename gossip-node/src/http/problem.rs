@@ -77,6 +77,7 @@ impl From<Error> for Problem {
             Error::NotHandedOver(_) => Self::new(409, "events not handed over", error),
             Error::StateNotHandedOver => Self::new(409, "state not handed over", error),
             Error::NotSynced(_) => Self::new(409, "not synced", error),
+            Error::NotSeen(_) => Self::new(409, "not seen", error),
             Error::RequestFailed { .. } => Self::new(409, "request failed", error),
             Error::Unanswered(_) => Self::new(409, "not answered", error),
             Error::OldMember(_) => Self::new(409, "older release", error),

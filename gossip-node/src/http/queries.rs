@@ -11,15 +11,16 @@ use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use futures_util::StreamExt as _;
-use futures_util::stream::{iter, unfold};
+use futures_util::stream::iter;
 use serde::{Deserialize, Serialize};
 
 use super::json::{Body, Payload, Segment, decode_payload, parse_short_timeout, parse_timeout};
 use super::stream::{parse_number, sse_event, wants_stream};
 use super::{AppState, Problem};
-use crate::{Answer, Member, Origin, Query, RESPONSE_MAX, Tags};
+use crate::queries::RequestAllowances;
+use crate::{CommandError, Error, Member, Query, REQUEST_MAX, RESPONSE_MAX, Reply, Tags};
 
-/// The size limit for the body of an answer. It fits the longest response even if JSON escapes every byte as six.
+/// The size limit for the body of a request or an answer. It fits the longest payload even if JSON escapes every byte as six.
 pub(super) const BODY_MAX: usize = 6 * RESPONSE_MAX + 1024;
 
 /// The longest timeout of a query whose answers are not streamed. The connection is idle until the query ends, and the
@@ -51,21 +52,20 @@ struct QueryResponse<'a> {
 #[derive(Serialize)]
 struct AnswerRow<'a> {
     who: &'a str,
-    from: Option<SocketAddr>,
+    from: SocketAddr,
     /// A number that rises with each restart of the member that the cluster notices.
-    generation: Option<u32>,
+    generation: u32,
     #[serde(flatten)]
     payload: Payload<'a>,
 }
 
-impl<'a> From<&'a (Answer, Option<Origin>)> for AnswerRow<'a> {
-    fn from((answer, origin): &'a (Answer, Option<Origin>)) -> Self {
-        let (from, generation) = origin.map(|origin| (origin.address, origin.generation)).unzip();
+impl<'a> From<&'a Reply> for AnswerRow<'a> {
+    fn from(reply: &'a Reply) -> Self {
         Self {
-            who: &answer.who,
-            from,
-            generation,
-            payload: Payload::new(&answer.payload),
+            who: &reply.who,
+            from: reply.sender.address,
+            generation: reply.sender.generation,
+            payload: Payload::new(&reply.payload),
         }
     }
 }
@@ -101,22 +101,16 @@ pub(super) async fn start_query(
         app.agent.query_matching(query, matches).await
     };
     // If a member is unknown, not alive or ambiguous, the error names `to` as the wrong field.
-    let mut answers = answers.map_err(|error| Problem::for_member(error, "to"))?;
+    let answers = answers.map_err(|error| Problem::for_member(error, "to"))?;
     let members = answers.members();
 
     if let Some(permit) = permit {
         let first = sse_event(&serde_json::json!({ "members": members }));
-        let rest = unfold(answers, async |mut answers| {
-            let answer = (answers.next().await?, answers.origin());
-            Some((sse_event(&AnswerRow::from(&answer)), answers))
-        });
+        let rest = answers.with_senders().map(|reply| sse_event(&AnswerRow::from(&reply)));
         return Ok(app.stream_response(permit, iter([first]).chain(rest)));
     }
 
-    let mut list = Vec::new();
-    while let Some(answer) = answers.next().await {
-        list.push((answer, answers.origin()));
-    }
+    let list: Vec<Reply> = answers.with_senders().collect().await;
     let rows = list.iter().map(AnswerRow::from).collect();
     Ok(Json(QueryResponse { members, answers: rows }).into_response())
 }
@@ -129,6 +123,12 @@ pub(super) struct NewRequest {
     payload: Option<String>,
     payload_base64: Option<String>,
     timeout: Option<String>,
+    /// True if the payload may be longer than a datagram.
+    #[serde(default)]
+    long: bool,
+    /// True if the request waits for its turn while too many are open.
+    #[serde(default)]
+    wait: bool,
 }
 
 /// Handles `POST /api/requests`: sends a request to one member, and waits for its response.
@@ -139,11 +139,18 @@ pub(super) async fn send_request(
     let payload = decode_payload(body.payload, body.payload_base64)?;
     let timeout = parse_short_timeout(body.timeout.as_deref().unwrap_or("5s"))?;
 
+    let allowances = RequestAllowances { may_be_long: body.long, may_wait: body.wait };
     let response = app
         .agent
-        .request(&body.to, &body.name, payload, timeout)
+        .send_request(body.to, &body.name, payload, timeout, allowances)
         .await
-        .map_err(|error| Problem::for_member(error, "to"))?;
+        .map_err(|error| match error {
+            Error::Refused(CommandError::PayloadTooLong { len, max }) if !body.long && len <= REQUEST_MAX => {
+                let detail = format!("{len} bytes are more than the {max} that fit: set the option long");
+                Problem::new(413, "payload too long", detail).at("payload")
+            }
+            error => Problem::for_member(error, "to"),
+        })?;
     Ok(Json(Payload::new(&response)).into_response())
 }
 
@@ -168,7 +175,7 @@ pub(super) async fn answer(
             error: Some(reason),
             payload: None,
             payload_base64: None,
-        } => app.agent.fail(id, reason).await?,
+        } => app.agent.respond(id, Err(reason)).await?,
         AnswerBody { error: Some(_), .. } => {
             return Err(Problem::invalid_field(
                 "error",

@@ -1,12 +1,16 @@
-//! The HTTP routes that report whether the agent is ready, and wait until it is synced. An agent is synced once it has
-//! caught up with the cluster's members, tags and state.
+//! The HTTP routes that report whether the agent is ready, and wait until it is synced or its writes are seen. An agent
+//! is synced once it has caught up with the cluster's members, tags and state.
 
+use std::time::Duration;
+
+use axum::Json;
 use axum::extract::{RawQuery, State};
 use axum::http::StatusCode;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 use super::json::{Parameters, parse_short_timeout};
 use super::{AppState, Problem};
+use crate::Error;
 
 /// Handles `GET /readyz`: checks that the agent has joined or, with `?synced=true`, that it is synced.
 ///
@@ -32,19 +36,49 @@ pub(super) async fn ready(State(app): State<AppState>, RawQuery(query): RawQuery
         .map_err(|error| Problem::new(503, "not ready", error))
 }
 
+/// The query string of a route that waits.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct SyncParameters {
+pub(super) struct WaitParameters {
     timeout: Option<String>,
+}
+
+impl WaitParameters {
+    /// Returns the timeout. It must stay below a minute, after which the server closes an idle connection.
+    pub(super) fn timeout(&self) -> Result<Duration, Problem> {
+        parse_short_timeout(self.timeout.as_deref().unwrap_or("30s"))
+    }
 }
 
 /// Handles `POST /api/sync`: waits until the agent is synced.
 pub(super) async fn sync(
     State(app): State<AppState>,
-    Parameters(parameters): Parameters<SyncParameters>,
+    Parameters(parameters): Parameters<WaitParameters>,
 ) -> Result<StatusCode, Problem> {
-    // The timeout must stay below a minute, after which the server closes an idle connection.
-    let timeout = parse_short_timeout(parameters.timeout.as_deref().unwrap_or("30s"))?;
-    app.agent.wait_until_synced(timeout).await?;
+    app.agent.wait_until_synced(parameters.timeout()?).await?;
     Ok(StatusCode::NO_CONTENT)
+}
+
+/// The response to `POST /api/seen`.
+#[derive(Serialize)]
+pub(super) struct SeenResponse {
+    /// The number of other members that have confirmed.
+    members: usize,
+}
+
+/// Handles `POST /api/seen`: waits until the live members have seen this agent's state and tags.
+pub(super) async fn seen(
+    State(app): State<AppState>,
+    Parameters(parameters): Parameters<WaitParameters>,
+) -> Result<Json<SeenResponse>, Problem> {
+    let members = app.agent.wait_until_seen(parameters.timeout()?).await;
+    Ok(Json(SeenResponse { members: members.map_err(wait_problem)? }))
+}
+
+/// Converts the error of a wait for the other members. An agent that has not joined is no fault of any parameter.
+pub(super) fn wait_problem(error: Error) -> Problem {
+    match error {
+        Error::NotJoined(_) => Problem::new(409, "not joined", error),
+        error => error.into(),
+    }
 }

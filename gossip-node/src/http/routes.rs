@@ -13,8 +13,8 @@ use gossip_core::{Keyring, SEEDS_MAX};
 use serde::{Deserialize, Serialize};
 
 use super::json::{Body, MemberRow, Parameters, Segment, decode_payload, state_label};
-use super::{AppState, Problem, metrics, page, queries, ready, state, stream, versions};
-use crate::{CommandError, Counters, Driver, LeaveOptions, Tags};
+use super::{AppState, Problem, metrics, owners, page, queries, ready, state, stream, versions};
+use crate::{CommandError, Counters, Driver, LeaveOptions, SendOptions, Tags};
 
 /// The default size limit for a request body. In JSON, a payload of control characters takes six times its length.
 const BODY_MAX: usize = 64 << 10;
@@ -33,7 +33,10 @@ fn route_table() -> Vec<(&'static str, MethodRouter<AppState>)> {
             "/api/queries/{id}/answer",
             post(queries::answer).layer(limit(queries::BODY_MAX)),
         ),
-        ("/api/requests", post(queries::send_request)),
+        (
+            "/api/requests",
+            post(queries::send_request).layer(limit(queries::BODY_MAX)),
+        ),
         ("/api/messages", post(send_message)),
         #[cfg(feature = "long-messages")]
         (
@@ -50,6 +53,9 @@ fn route_table() -> Vec<(&'static str, MethodRouter<AppState>)> {
                 .delete(state::remove)
                 .layer(limit(state::BODY_MAX)),
         ),
+        ("/api/owners", get(owners::list)),
+        ("/api/drain", post(owners::drain).delete(owners::undrain)),
+        ("/api/seen", post(ready::seen)),
         ("/api/join", post(join)),
         ("/api/sync", post(ready::sync)),
         ("/api/leave", post(leave)),
@@ -220,13 +226,16 @@ struct NewMessage {
     to: String,
     payload: Option<String>,
     payload_base64: Option<String>,
+    /// True if the message is confirmed, and gets around a blocked link.
+    #[serde(default)]
+    relay: bool,
 }
 
 /// Handles `POST /api/messages`: sends a message to one member.
 async fn send_message(State(app): State<AppState>, Body(message): Body<NewMessage>) -> Result<StatusCode, Problem> {
     let payload = decode_payload(message.payload, message.payload_base64)?;
     app.agent
-        .send(&message.to, payload)
+        .send_with(&message.to, payload, SendOptions::default().relay(message.relay))
         .await
         .map_err(|error| Problem::for_member(error, "to"))?;
     Ok(StatusCode::ACCEPTED)

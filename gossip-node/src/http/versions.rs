@@ -5,11 +5,9 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use bytes::Bytes;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
-use crate::calls::Service;
 use crate::{Agent, Error};
 
 /// The maximum number of members that are asked at a time. That many responses fit into Linux's default receive buffer.
@@ -31,7 +29,7 @@ pub(super) async fn fetch_versions(agent: &Agent, members: Vec<SocketAddr>) -> B
     loop {
         for member in unasked.by_ref().take(CONCURRENT_CALLS_MAX - calls.len()) {
             let agent = agent.clone();
-            calls.spawn(async move { (member, agent.call(member, Service::Hello, Bytes::new()).await) });
+            calls.spawn(async move { (member, agent.handle.downgrade().hello(member).await) });
         }
 
         let Ok(Some(finished)) = timeout_at(deadline, calls.join_next()).await else {
@@ -45,7 +43,7 @@ pub(super) async fn fetch_versions(agent: &Agent, members: Vec<SocketAddr>) -> B
     }
 }
 
-/// Reads the release from a response to [`Service::Hello`]. Releases before 0.1.4 send no number, but each of them
+/// Reads the release from a response to a hello. Releases before 0.1.4 send no number, but each of them
 /// responds in a way of its own. Release 0.1.0 cannot be a member.
 fn parse_version<'a>(response: Result<&'a [u8], &Error>) -> Option<&'a str> {
     match response {

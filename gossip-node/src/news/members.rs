@@ -204,7 +204,7 @@ impl Driver {
     }
 
     /// Introduces a newcomer before a line that comes from it, unless its name or tags are still on their way.
-    pub(super) fn introduce_sender(&mut self, from: SocketAddr) {
+    pub(crate) fn introduce_sender(&mut self, from: SocketAddr) {
         if self.is_newcomer(from) && !self.is_incomplete(from) {
             self.announce_newcomer(from);
         }

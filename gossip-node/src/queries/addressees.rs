@@ -12,6 +12,9 @@ use std::net::SocketAddr;
 /// name.
 pub(super) const REQUEST_LABEL: &str = "\x01";
 
+/// The first label of a request whose payload was uploaded before. The query's own payload is the upload's number.
+pub(super) const LONG_REQUEST_LABEL: &str = "\x02";
+
 /// Appends the addresses to the labels if the whole list fits into `room` bytes. Otherwise returns only the labels.
 pub(super) fn with_addresses(labels: Vec<String>, addresses: &BTreeSet<SocketAddr>, room: usize) -> Vec<String> {
     let addresses = addresses.iter().map(SocketAddr::to_string);

@@ -10,16 +10,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use gossip_core::names::split_name;
-use gossip_core::{ADDRESSEES_MAX, Command, CommandError, Outcome, Priority, QueryOptions, Request, event_payload_max};
+use gossip_core::raw::{ADDRESSEES_MAX, Command, Outcome, Request};
+use gossip_core::{CommandError, Priority, QueryOptions, event_payload_max};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 
-use super::{
-    Answers, OpenQuery, PING_QUERY, QUEUED_ANSWERS_MAX, Query, ResponseAssembly, addressees, subtract_framing,
-};
+use super::{Answers, OpenQuery, PING_QUERY, QUEUED_ANSWERS_MAX, Query, addressees};
 use crate::agent::check_name;
 use crate::calls::QUERIES_BY_ADDRESS;
-use crate::history::EventKind;
+use crate::parts::Assembly;
 use crate::{Agent, Driver, Error, Member, Stamp, State, frame};
 
 /// The backlog of events above which a query gets a high priority, so that it overtakes them.
@@ -44,6 +43,19 @@ pub(crate) enum WantedReplies {
     AnswersAndReceipts,
     /// A receipt, and a response that may be long or an error.
     Response,
+    /// The same for a request whose payload is the number of an upload.
+    ResponseToUpload,
+}
+
+impl WantedReplies {
+    /// Returns the first addressee, which marks a request, or `None` for another query.
+    const fn request_label(self) -> Option<&'static str> {
+        match self {
+            Self::Answers | Self::AnswersAndReceipts => None,
+            Self::Response => Some(addressees::REQUEST_LABEL),
+            Self::ResponseToUpload => Some(addressees::LONG_REQUEST_LABEL),
+        }
+    }
 }
 
 /// The result of one attempt to start a query.
@@ -179,7 +191,7 @@ impl Driver {
         is_direct: bool,
     ) -> Result<Answers, Error> {
         let receipts = wanted != WantedReplies::Answers;
-        let request = wanted == WantedReplies::Response;
+        let request = wanted.request_label().is_some();
 
         // Queries whose reader has been dropped are closed first, to free their slots.
         let abandoned = self.queries.open.values().filter(|open| open.answers.is_closed());
@@ -219,21 +231,24 @@ impl Driver {
             }
             let started =
                 self.command_with_stamp(Command::StartQuery { payload, deadline: query.timeout, options }, stamp);
-            let Outcome::Started(id) = started.map_err(|error| subtract_framing(error, overhead))? else {
+            let Outcome::Started(id) = started.map_err(|error| error.without_framing(overhead))? else {
                 unreachable!("a query that was accepted has an identity");
             };
 
-            // If this agent is asked too, the query gets a line (an entry) in its history, unless it is a ping.
-            let line = (expected.contains(&me) && query.name != PING_QUERY).then(|| {
-                let name = query.name.clone();
-                let payload = query.payload.clone();
-                let ends_at = self.wall_clock.now_ms() + query.timeout.as_millis() as u64;
-                self.append_stamped_line(me, EventKind::Query { name, payload, ends_at }, stamp)
-            });
+            // If this agent is asked too, its application sees the query, unless that is a ping.
+            let is_long = wanted == WantedReplies::ResponseToUpload;
+            let own_payload = match (expected.contains(&me) && query.name != PING_QUERY, is_long) {
+                (true, true) => self.take_upload(me, &query.payload),
+                (true, false) => Some(query.payload.clone()),
+                (false, _) => None,
+            };
+            let upload_len = own_payload.as_ref().filter(|_| is_long).map_or(0, Bytes::len);
+            let line =
+                own_payload.map(|payload| self.offer_query(me, (query.name.clone(), payload), query.timeout, stamp));
 
             let receipts = if receipts { expected.clone() } else { BTreeSet::new() };
             let answers = answers.clone();
-            let response = request.then(ResponseAssembly::default);
+            let response = request.then(Assembly::default);
             self.queries.open.insert(
                 id.sequence,
                 OpenQuery {
@@ -243,6 +258,7 @@ impl Driver {
                     awaited_receipts: receipts,
                     answers,
                     response,
+                    upload_len,
                 },
             );
 
@@ -309,8 +325,7 @@ impl Driver {
         by_address: &BTreeSet<SocketAddr>,
         wanted: WantedReplies,
     ) -> Result<Vec<QueryPart>, Error> {
-        let request_label =
-            Vec::from_iter((wanted == WantedReplies::Response).then(|| addressees::REQUEST_LABEL.to_owned()));
+        let request_label = Vec::from_iter(wanted.request_label().map(str::to_owned));
         let encode = |to: &[String]| frame::write_query(&query.name, &[&request_label, to].concat(), &query.payload);
         let room = event_payload_max::<SocketAddr>(self.node.config()).saturating_sub(encode(&[])?.len());
 

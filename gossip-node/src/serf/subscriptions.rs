@@ -62,7 +62,7 @@ impl Subscriptions {
             let from_the_start = Some(0);
             let mut events = agent.events(from_the_start);
             while let Some(event) = events.try_next() {
-                self.on_entry(&mut Vec::new(), event, events.stamp());
+                self.on_entry(&mut Vec::new(), event, events.details().stamp);
             }
             self.coalescer.advance(WallClock::System.now_ms());
             self.events = Some(events);
@@ -108,7 +108,7 @@ impl Subscriptions {
             return flush_after.map(|_| self.flush_coalesced());
         };
         let mut bytes = Vec::new();
-        let stamp = events.stamp();
+        let stamp = events.details().stamp;
         self.on_entry(&mut bytes, first, stamp);
         self.append_available(&mut bytes);
         Some(bytes)
@@ -125,7 +125,8 @@ impl Subscriptions {
     fn append_available(&mut self, bytes: &mut Vec<u8>) {
         for _ in 1..BATCH_ENTRIES_MAX {
             let events = self.events.as_mut().filter(|_| bytes.len() < BATCH_BYTES_MAX);
-            let Some((event, stamp)) = events.and_then(|events| Some((events.try_next()?, events.stamp()))) else {
+            let Some((event, stamp)) = events.and_then(|events| Some((events.try_next()?, events.details().stamp)))
+            else {
                 return;
             };
             self.on_entry(bytes, event, stamp);

@@ -57,7 +57,7 @@ pub(super) type StateRank = (Epoch, u64);
 /// Identifies one state that an owner has had.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct StateHead {
-    pub(super) owner: SocketAddr,
+    pub(crate) owner: SocketAddr,
     pub(super) epoch: Epoch,
     pub(super) version: u64,
     /// The memory that the state takes, as `StateLog::size` counts it.

@@ -4,6 +4,7 @@
 mod limits;
 #[path = "../loopback/mod.rs"]
 mod loopback;
+mod owners;
 mod page;
 mod routes;
 mod sockets;

@@ -5,11 +5,14 @@
 //! and values, `progress` that they spread while their owner keeps writing, and `sync` tests `wait_until_synced`.
 
 mod api;
+mod asking;
+mod core_member;
 mod embedding;
 #[cfg(feature = "long-messages")]
 mod long;
 mod names;
 mod overlaps;
+mod owners;
 mod progress;
 mod requests;
 mod sockets;
@@ -27,6 +30,11 @@ const MS: fn(u64) -> Duration = Duration::from_millis;
 
 fn address(number: u8) -> SocketAddr {
     ([10, 0, 0, number], 7400).into()
+}
+
+/// Returns `len` bytes that repeat with the prime period 251, so that a misplaced part is noticed.
+fn patterned_bytes(len: usize) -> Vec<u8> {
+    (0..len).map(|index| (index % 251) as u8).collect()
 }
 
 /// Returns the builder of the agent with this number, such as `n3`. The agent joins through `n1`.

@@ -161,21 +161,20 @@ async fn events_messages_and_answers_have_the_address_and_generation_of_their_se
     let (n2, _) = builder(&network, 2).start().await.unwrap();
     sleep(S(2)).await;
 
-    let mut n1_events = n1.events(None);
+    let mut n1_events = n1.events(None).with_senders();
     let mut n2_events = n2.events(None);
     let mut answers = n1
         .query(Query { to: vec!["n2".into()], ..Query::new("load") })
         .await
-        .unwrap();
+        .unwrap()
+        .with_senders();
     n2.answer(n2_events.next().await.unwrap().id, "0.1").await.unwrap();
-    answers.next().await.unwrap();
-    let mut origins = vec![answers.origin()];
+    let mut origins = vec![Some(answers.next().await.unwrap().sender)];
 
     n2.event("deploy", "").await.unwrap();
     n2.send("n1", "hello").await.unwrap();
     for _ in 0..2 {
-        n1_events.next().await.unwrap();
-        origins.push(n1_events.origin());
+        origins.push(n1_events.next().await.unwrap().sender);
     }
 
     assert!(

@@ -136,7 +136,7 @@ async fn a_leave_hands_an_accepted_answer_over() {
             n2.answer(request, "done").await.unwrap();
             n2.leave().await.unwrap();
         };
-        let (response, ()) = tokio::join!(n1.request("n2", "job", "", S(20)), respond);
+        let (response, ()) = tokio::join!(n1.ask("n2", "job", "", S(20)), respond);
         assert_eq!(response.unwrap(), "done", "seed {seed}");
     }
 }
@@ -163,7 +163,7 @@ async fn requests_do_not_make_a_member_miss_events() {
     }
     // These are more requests than the 1,024 event identities that a member remembers.
     for _ in 0..1_800 {
-        client.request("n1", "get", "", S(1)).await.unwrap();
+        client.ask("n1", "get", "", S(1)).await.unwrap();
         sleep(MS(20)).await;
     }
 
@@ -194,6 +194,6 @@ async fn a_leave_waits_for_a_long_response_that_another_task_is_sending() {
         };
         tokio::try_join!(n2.answer(request, vec![7; 900_000]), leave).unwrap();
     };
-    let (response, ()) = tokio::join!(n1.request("n2", "job", "", S(20)), respond);
+    let (response, ()) = tokio::join!(n1.ask("n2", "job", "", S(20)), respond);
     assert_eq!(response.unwrap().len(), 900_000);
 }

@@ -9,12 +9,7 @@ use gossip_node::{Agent, CommandError, Error, EventKind, MemoryNetwork, Query, R
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
-use crate::{MS, S, address, datagrams_sent, start_cluster};
-
-/// Returns `len` bytes that repeat with the prime period 251, so that a misplaced part is noticed.
-fn patterned_bytes(len: usize) -> Vec<u8> {
-    (0..len).map(|index| (index % 251) as u8).collect()
-}
+use crate::{MS, S, address, datagrams_sent, patterned_bytes, start_cluster};
 
 /// Spawns a task that serves queries. It answers `get` with as many bytes as the payload says, answers
 /// `fail` with an error, and ignores all others. The task ends when responding fails, and returns that error.
@@ -33,6 +28,7 @@ fn spawn_responder(agent: &Agent) -> JoinHandle<Error> {
                     let len = str::from_utf8(&payload).unwrap().parse().unwrap();
                     agent.answer(event.id, patterned_bytes(len)).await
                 }
+                #[allow(deprecated, reason = "the superseded form must keep working")]
                 "fail" => agent.fail(event.id, "disk full").await,
                 _ => Ok(()),
             };
@@ -96,11 +92,11 @@ async fn a_request_gets_a_response_of_any_length_or_the_error() {
         // 1,042 bytes are the longest payload that fits into one datagram.
         for len in [0, 1_042, 1_043, 100_000, RESPONSE_MAX] {
             assert!(
-                n1.request(to, "get", len.to_string(), S(30)).await.unwrap() == patterned_bytes(len),
+                n1.ask(to, "get", len.to_string(), S(30)).await.unwrap() == patterned_bytes(len),
                 "{len} bytes"
             );
         }
-        let error = n1.request(to, "fail", "", S(5)).await.unwrap_err();
+        let error = n1.ask(to, "fail", "", S(5)).await.unwrap_err();
         assert_eq!(error.to_string(), format!("the request failed at {to}: disk full"));
     }
 
@@ -115,16 +111,13 @@ async fn both_sides_learn_what_went_wrong() {
     let server = spawn_responder(&n2);
     // `Unanswered` means that the member has received the request. With `NoResponse`, nothing at all came back.
     assert!(matches!(
-        n1.request("n2", "other", "", S(1)).await,
+        n1.ask("n2", "other", "", S(1)).await,
         Err(Error::Unanswered(_))
     ));
-    assert!(matches!(
-        n1.request("n9", "get", "1", S(1)).await,
-        Err(Error::NoMember(_))
-    ));
+    assert!(matches!(n1.ask("n9", "get", "1", S(1)).await, Err(Error::NoMember(_))));
     // This asks for one byte more than `RESPONSE_MAX`.
     assert!(matches!(
-        n1.request("n2", "get", "1048577", S(1)).await,
+        n1.ask("n2", "get", "1048577", S(1)).await,
         Err(Error::Unanswered(_))
     ));
     assert!(matches!(
@@ -139,7 +132,7 @@ async fn both_sides_learn_what_went_wrong() {
     let server = spawn_responder(&n2);
     network.set_latency(MS(50));
     assert!(matches!(
-        n1.request("n2", "get", "1000000", MS(500)).await,
+        n1.ask("n2", "get", "1000000", MS(500)).await,
         Err(Error::Unanswered(_))
     ));
     assert!(matches!(
@@ -149,7 +142,7 @@ async fn both_sides_learn_what_went_wrong() {
 
     network.partition([address(2)]);
     assert!(matches!(
-        n1.request("n2", "get", "1", S(1)).await,
+        n1.ask("n2", "get", "1", S(1)).await,
         Err(Error::NoResponse(_))
     ));
 }
@@ -189,7 +182,7 @@ async fn a_request_fails_when_its_member_ends_and_does_not_run_at_a_successor() 
 
         n2.stop().await.unwrap();
         let began = Instant::now();
-        let request = tokio::spawn(async move { n1.request("n2", "get", "1", S(30)).await });
+        let request = tokio::spawn(async move { n1.ask("n2", "get", "1", S(30)).await });
         sleep(MS(300)).await;
         if is_replaced {
             let successor = Agent::builder()

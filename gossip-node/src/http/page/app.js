@@ -3,6 +3,8 @@ import { createApp, ref } from './vendor/vue.js'
 import { DataTable, SendForm, call, read } from './parts.js'
 
 const EVENTS_MAX = 200
+// A request can have a megabyte, which would bury all other events.
+const TEXT_CHARS_MAX = 2000
 const columns = { name: 'Name', address: 'Address', state: 'State', rtt: 'Round trip', tags: 'Tags' }
 // Counts of things that should not happen.
 const trouble = /foreign|other_|damaged|malformed|sealed|plain|unknown_key|forged|refused|overflow|errors|lost|missed|stalls/
@@ -16,7 +18,9 @@ function text(event) {
   if (event.what === 'gap' && event.who) return `${event.missed} of its events were missed`
   if (event.what === 'gap') return event.missed ? `${event.missed} events are missing` : 'the agent was restarted'
   if (event.address) return `${event.address} ${tagList(event.tags)}`
-  return [event.name, payload(event)].filter(Boolean).join(' ')
+
+  const whole = [event.name, payload(event)].filter(Boolean).join(' ')
+  return whole.length > TEXT_CHARS_MAX ? `${whole.slice(0, TEXT_CHARS_MAX)}…` : whole
 }
 
 async function refresh() {

@@ -1,0 +1,56 @@
+# The example `cache` as a StatefulSet. Replace IMAGE by an image that has the program in its PATH.
+apiVersion: v1
+kind: Service
+metadata:
+  name: cache-members
+spec:
+  clusterIP: None
+  # A pod becomes ready only after it has found another, so it needs their addresses before that.
+  publishNotReadyAddresses: true
+  selector: { app: cache }
+  ports:
+    - { name: gossip, port: 7600, protocol: UDP }
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: cache
+spec:
+  selector: { app: cache }
+  ports:
+    - { name: http, port: 7600 }
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: cache
+spec:
+  serviceName: cache-members
+  replicas: 3
+  selector:
+    matchLabels: { app: cache }
+  template:
+    metadata:
+      labels: { app: cache }
+    spec:
+      # The program takes up to 20 s to hand its keys over, and then leaves the cluster.
+      terminationGracePeriodSeconds: 40
+      containers:
+        - name: cache
+          image: IMAGE
+          command:
+            - cache
+            - $(POD_NAME)
+            - $(POD_IP):7600
+            - cache-0
+            - cache-0.cache-members:7600
+            - cache-1.cache-members:7600
+          env:
+            - name: POD_NAME
+              valueFrom: { fieldRef: { fieldPath: metadata.name } }
+            - name: POD_IP
+              valueFrom: { fieldRef: { fieldPath: status.podIP } }
+          # The program opens this port only when it has caught up with the cluster.
+          readinessProbe:
+            tcpSocket: { port: 7600 }
+            periodSeconds: 1

@@ -1,0 +1,135 @@
+//! The HTTP routes that tell which members own a key, and that make this agent give up its keys or take them back.
+
+use std::net::SocketAddr;
+
+use axum::Json;
+use axum::extract::State;
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::{IntoResponse as _, Response};
+use futures_util::StreamExt as _;
+use serde::Serialize;
+
+use super::json::Parameters;
+use super::ready::{WaitParameters, wait_problem};
+use super::stream::{parse_number, sse_event, wants_stream};
+use super::{AppState, Problem};
+use crate::{Member, Owners, Tags};
+
+/// The question of `GET /api/owners`.
+struct OwnerQuestion {
+    /// Without a key, the response lists all members that can own keys.
+    key: Option<String>,
+    count: usize,
+    tags: Tags,
+}
+
+/// The owners of a key as JSON, the first owner first.
+#[derive(Clone, PartialEq, Serialize)]
+struct OwnersResponse {
+    owners: Vec<OwnerRow>,
+}
+
+#[derive(Clone, PartialEq, Serialize)]
+struct OwnerRow {
+    name: String,
+    address: SocketAddr,
+    /// True for this agent.
+    local: bool,
+}
+
+impl OwnerQuestion {
+    /// Reads the parameters of the query string, among which `tag` may be repeated.
+    fn parse(parameters: Vec<(String, String)>) -> Result<Self, Problem> {
+        let mut key = None;
+        let mut count = None;
+        let mut tags = Tags::new();
+
+        for (name, value) in parameters {
+            let is_repeated = match name.as_str() {
+                "key" => key.replace(value).is_some(),
+                "count" => count.replace(parse_number("count", &value)?).is_some(),
+                "tag" => {
+                    let pair = value.split_once('=').filter(|(key, _)| !key.is_empty());
+                    let (key, value) =
+                        pair.ok_or_else(|| Problem::invalid_field("tag", format!("{value:?} is not KEY=VALUE")))?;
+                    tags.insert(key.to_owned(), value.to_owned()).is_some()
+                }
+                _ => return Err(Problem::invalid_field(name, "it is none of key, count, tag")),
+            };
+            if is_repeated {
+                return Err(Problem::invalid_field(name, "it is given twice: leave one out"));
+            }
+        }
+
+        match count {
+            Some(0) => Err(Problem::invalid_field("count", "it must be at least 1")),
+            Some(_) if key.is_none() => Err(Problem::invalid_field("count", "it needs a key")),
+            _ => Ok(Self {
+                key,
+                count: usize::try_from(count.unwrap_or(1)).unwrap_or(usize::MAX),
+                tags,
+            }),
+        }
+    }
+
+    /// Returns the response, given the owners and this agent's address.
+    fn answer(&self, owners: &Owners, local: SocketAddr) -> OwnersResponse {
+        let members: Vec<&Member> = match &self.key {
+            Some(key) => owners.first(key, self.count),
+            None => owners.members().collect(),
+        };
+
+        let row = |member: &Member| OwnerRow {
+            name: member.name.clone(),
+            address: member.address,
+            local: member.address == local,
+        };
+        OwnersResponse { owners: members.into_iter().map(row).collect() }
+    }
+}
+
+/// Handles `GET /api/owners`: returns the owners of a key, or streams them now and after each change.
+pub(super) async fn list(
+    State(app): State<AppState>,
+    Parameters(parameters): Parameters<Vec<(String, String)>>,
+    headers: HeaderMap,
+) -> Result<Response, Problem> {
+    let question = OwnerQuestion::parse(parameters)?;
+    let local = app.agent.address();
+
+    let mut watch = app.agent.watch_owners();
+    for (key, value) in &question.tags {
+        watch = watch.with_tag(key, value);
+    }
+
+    if !wants_stream(&headers) {
+        return Ok(Json(question.answer(&watch.current(), local)).into_response());
+    }
+
+    // Most changes of the members do not concern one key. Without a key each one is reported, including a restart.
+    let mut last_sent = None;
+    let changes = watch.filter_map(move |owners| {
+        let response = question.answer(&owners, local);
+        let is_news = last_sent.replace(response.clone()).as_ref() != Some(&response) || question.key.is_none();
+        std::future::ready(is_news.then(|| sse_event(&response)))
+    });
+    Ok(app.stream_response(app.reserve_stream()?, changes))
+}
+
+/// Handles `POST /api/drain`: gives up this agent's keys, and waits until the live members know that.
+pub(super) async fn drain(
+    State(app): State<AppState>,
+    Parameters(parameters): Parameters<WaitParameters>,
+) -> Result<StatusCode, Problem> {
+    app.agent.drain(parameters.timeout()?).await.map_err(wait_problem)?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Handles `DELETE /api/drain`: takes this agent's keys back, and waits until the live members know that.
+pub(super) async fn undrain(
+    State(app): State<AppState>,
+    Parameters(parameters): Parameters<WaitParameters>,
+) -> Result<StatusCode, Problem> {
+    app.agent.undrain(parameters.timeout()?).await.map_err(wait_problem)?;
+    Ok(StatusCode::NO_CONTENT)
+}

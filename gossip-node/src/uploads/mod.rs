@@ -1,0 +1,143 @@
+//! Carries bytes reliably to one member, in datagrams that get around a broken link. Such an *upload* is the payload of
+//! a long request, or a message that may be relayed.
+//!
+//! `parts` has the transfer itself, and `store` the receiver's memory. The `Driver` is the task that owns the agent's
+//! state, and `with` runs a closure in that task.
+
+mod store;
+
+use std::net::SocketAddr;
+
+use bytes::Bytes;
+use gossip_core::NOT_AN_AGENT;
+
+use crate::calls::{Service, UPLOAD_AND_SEEN};
+use crate::history::EventKind;
+use crate::parts::{Part, PartReply, Transfer};
+use crate::{Agent, Driver, Error, REQUEST_MAX};
+pub(crate) use store::UploadStore;
+
+/// The memory for the payloads of long requests that are arriving or have no response yet, in bytes.
+pub(crate) const LONG_REQUESTS_MEMORY_MAX: usize = 8 * REQUEST_MAX;
+
+/// The purpose of an upload. The discriminant is the `kind` of its parts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum UploadKind {
+    /// The payload of a request, which follows as a query that names the upload.
+    Request = 0,
+    /// A message of the size of a datagram, for the history.
+    Message = 1,
+    /// A long message that could not go over TCP.
+    #[cfg(any())]
+    LongMessage = 2,
+}
+
+impl UploadKind {
+    const fn from_byte(byte: u8) -> Option<Self> {
+        match byte {
+            0 => Some(Self::Request),
+            1 => Some(Self::Message),
+            #[cfg(any())]
+            2 => Some(Self::LongMessage),
+            _ => None,
+        }
+    }
+
+    /// Returns the greatest length of one upload.
+    const fn len_max(self) -> usize {
+        match self {
+            Self::Request => REQUEST_MAX,
+            Self::Message => crate::socket::DATAGRAM_MAX,
+            #[cfg(any())]
+            Self::LongMessage => crate::LONG_MESSAGE_MAX,
+        }
+    }
+
+    /// Returns the memory that all uploads of this kind may take at their receiver.
+    const fn memory_max(self) -> usize {
+        match self {
+            Self::Request => LONG_REQUESTS_MEMORY_MAX,
+            Self::Message => 1 << 20,
+            #[cfg(any())]
+            Self::LongMessage => 2 * crate::LONG_MESSAGE_MAX,
+        }
+    }
+}
+
+impl Driver {
+    /// Prepares an upload to a member. Returns its number and its transfer.
+    pub(crate) fn prepare_upload(&mut self, to: SocketAddr, kind: UploadKind, whole: Bytes) -> (u64, Transfer) {
+        let number = self.calls.next_id(self.wall_clock.now_ms());
+        (number, self.transfer(to, Service::Upload, number, kind as u8, whole))
+    }
+
+    /// Stores a received part of an upload, and delivers a message that it completes. Returns the reply, or `None` to
+    /// refuse the part.
+    pub(crate) fn on_upload_part(&mut self, from: SocketAddr, part: Bytes) -> Option<PartReply> {
+        let now = self.now();
+        let part = Part::decode(part)?;
+        let kind = UploadKind::from_byte(part.kind)?;
+        let id = (from, part.id);
+
+        let bytes_elsewhere = match kind {
+            UploadKind::Request | UploadKind::Message => 0,
+            #[cfg(any())]
+            UploadKind::LongMessage => self.long_messages.relayed_bytes()?,
+        };
+        let queries = &self.queries;
+        let bytes_elsewhere = || match kind {
+            UploadKind::Request => queries.unanswered_upload_bytes(now),
+            _ => bytes_elsewhere,
+        };
+        let reply = self.uploads.add_part(now, from, (kind, part), bytes_elsewhere)?;
+
+        // The payload of a request stays in the store until its query arrives.
+        if kind != UploadKind::Request
+            && let Some(payload) = self.uploads.take(now, id, kind)
+        {
+            match kind {
+                #[cfg(any())]
+                UploadKind::LongMessage => self.offer_relayed_long_message(id, payload),
+                _ => drop(self.append_line(from, EventKind::Message { payload })),
+            }
+        }
+        Some(reply)
+    }
+}
+
+impl Agent {
+    /// Sends all of an upload to the member at `to`, and waits as long as that member has no room for it. Returns the
+    /// reply which says that the whole has arrived, or `None` if the member has refused it.
+    ///
+    /// Fails with [`Error::OldMember`] or [`Error::NotDelivered`] if the member takes no uploads.
+    pub(crate) async fn upload(&self, to: SocketAddr, transfer: &Transfer) -> Result<Option<PartReply>, Error> {
+        let send = async {
+            match transfer.send_first_part(self).await? {
+                Some(PartReply::Stored) => transfer.send_parts(self, 1).await,
+                reply => Ok(reply),
+            }
+        };
+
+        // A member that takes no uploads is silent. It is asked beside the upload, so that others lose no round trip.
+        let handle = self.handle.downgrade();
+        let lacks_uploads = async {
+            match handle.capabilities(to).await {
+                Ok(capabilities) if capabilities & UPLOAD_AND_SEEN == 0 => capabilities,
+                _ => std::future::pending().await,
+            }
+        };
+
+        let capabilities = tokio::select! {
+            biased;
+            result = send => return result,
+            capabilities = lacks_uploads => capabilities,
+        };
+
+        let member = self.with(move |driver| driver.member_name(to)).await?;
+        if capabilities & NOT_AN_AGENT == 0 {
+            return Err(Error::OldMember(member));
+        }
+        let reason = "it is built on gossip-core alone, and takes only what is sent in one datagram".to_owned();
+        Err(Error::NotDelivered { member, reason })
+    }
+}

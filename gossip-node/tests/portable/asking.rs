@@ -1,0 +1,267 @@
+//! Tests `ask` and the stream `requests`: their time under loss, long payloads, and many requests at once. It also tests
+//! relayed messages, which travel like a long payload.
+//!
+//! The agents are named n1, n2 and so on, and n2 is at `address(2)`. `S` and `MS` make durations from seconds and
+//! milliseconds. A round trip takes 2 ms.
+
+use std::time::Duration;
+
+use futures_util::StreamExt as _;
+use futures_util::future::join_all;
+use gossip_node::{Agent, CommandError, Error, EventKind, MemoryNetwork, Query, REQUEST_MAX, SendOptions};
+use tokio::time::{Instant, sleep};
+
+use crate::{MS, S, address, datagrams_sent, patterned_bytes, start_cluster};
+
+/// Spawns a task that responds to `echo` with its payload and to `len` with the payload's length, both after `delay`.
+fn serve(agent: &Agent, delay: Duration) {
+    let mut requests = agent.requests();
+    tokio::spawn(async move {
+        while let Some(request) = requests.next().await {
+            tokio::spawn(async move {
+                if !delay.is_zero() {
+                    sleep(delay).await;
+                }
+
+                let payload = request.payload.clone();
+                match request.name.as_str() {
+                    "echo" => request.respond(payload).await,
+                    "len" => request.respond(payload.len().to_string()).await,
+                    "huge" => request.respond(vec![0; 2 << 20]).await,
+                    "refuse" => request.fail("disk full").await,
+                    _ => Ok(()),
+                }
+            });
+        }
+    });
+}
+
+/// Sends requests to n2 in turn, and returns their times in ascending order.
+async fn sorted_times(asker: &Agent, count: usize, payload: &[u8]) -> Vec<Duration> {
+    let mut times = Vec::new();
+    for _ in 0..count {
+        let began = Instant::now();
+        assert_eq!(asker.ask("n2", "echo", payload, S(10)).await.unwrap(), payload);
+        times.push(began.elapsed());
+    }
+
+    times.sort_unstable();
+    times
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lost_datagram_costs_a_request_a_few_round_trips() {
+    for seed in 1..=test_support::size(2, 20) {
+        let network = MemoryNetwork::seeded(seed);
+        let agents: [_; 4] = start_cluster(&network, |builder| builder).await;
+        serve(&agents[1], Duration::ZERO);
+        network.set_loss(0.01);
+
+        let before = datagrams_sent(&agents).await;
+        let times = sorted_times(&agents[0], 1_000, b"x").await;
+        let datagrams = datagrams_sent(&agents).await - before;
+        println!("{:?} {:?} {:?} {datagrams}", times[500], times[989], times[999]);
+
+        assert_eq!(times[500], MS(2), "the median is one round trip");
+        assert!(times[989] <= MS(10), "the 99th percentile is {:?}", times[989]);
+        assert!(datagrams < 5_200, "five for each request, and few more: {datagrams}");
+
+        // The upload takes two round trips, and the query and the response one more.
+        let times = sorted_times(&agents[0], 300, &patterned_bytes(5_000)).await;
+        println!("long {:?} {:?} {:?}", times[150], times[296], times[299]);
+        assert_eq!(times[150], MS(6));
+        assert!(times[296] <= MS(40), "the 99th percentile is {:?}", times[296]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn repetitions_stop_when_the_path_has_become_slower() {
+    let network = MemoryNetwork::seeded(1);
+    let agents: [_; 3] = start_cluster(&network, |builder| builder).await;
+    serve(&agents[1], Duration::ZERO);
+    sorted_times(&agents[0], 50, b"x").await;
+
+    network.set_latency(MS(40));
+    sorted_times(&agents[0], 80, b"x").await;
+
+    let before = datagrams_sent(&agents).await;
+    assert_eq!(sorted_times(&agents[0], 100, b"x").await[99], MS(80));
+    // The probes of these eight seconds take about 50 datagrams.
+    assert!(datagrams_sent(&agents).await - before < 560);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_may_be_as_long_as_a_response() {
+    let network = MemoryNetwork::seeded(1);
+    let [n1, n2, _n3] = start_cluster(&network, |builder| builder).await;
+    serve(&n1, Duration::ZERO);
+    serve(&n2, Duration::ZERO);
+
+    for (to, loss, is_cut) in [("n1", 0.0, false), ("n2", 0.1, false), ("n2", 0.0, true)] {
+        network.set_loss(loss);
+        if is_cut {
+            network.cut(address(1), address(2));
+        }
+
+        for len in (1_010..1_045).chain([0, 100_000, REQUEST_MAX]) {
+            let payload = patterned_bytes(len);
+            assert!(n1.ask(to, "echo", &payload, S(30)).await.unwrap() == payload, "{len}");
+        }
+    }
+
+    let too_long = n1.ask("n2", "len", vec![0; REQUEST_MAX + 1], S(1)).await;
+    assert!(matches!(
+        too_long,
+        Err(Error::Refused(CommandError::PayloadTooLong { max: REQUEST_MAX, .. }))
+    ));
+}
+
+#[tokio::test(start_paused = true)]
+async fn requests_wait_for_their_turn_and_leave_room_for_a_query() {
+    let network = MemoryNetwork::seeded(1);
+    let [n1, n2] = start_cluster(&network, |builder| builder).await;
+    serve(&n2, MS(100));
+
+    let ask = async |number: u32, timeout| n1.ask(address(2), "echo", number.to_string(), timeout).await;
+    let query_meanwhile = async {
+        sleep(MS(150)).await;
+        let late = ask(0, MS(200)).await;
+        assert!(matches!(late, Err(Error::NotDelivered { .. })), "{late:?}");
+        n1.query(Query::new("load")).await.unwrap();
+    };
+
+    let (responses, ()) = tokio::join!(join_all((0..500).map(|number| ask(number, S(5)))), query_meanwhile);
+    for (number, response) in responses.into_iter().enumerate() {
+        assert_eq!(response.unwrap(), number.to_string());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+#[allow(deprecated, reason = "the superseded form must keep its limits")]
+async fn the_former_request_keeps_its_limits() {
+    let network = MemoryNetwork::seeded(1);
+    let [n1, n2] = start_cluster(&network, |builder| builder).await;
+    serve(&n2, MS(100));
+
+    let long = n1.request("n2", "len", [0; 2_000], S(1)).await;
+    assert!(matches!(long, Err(Error::Refused(CommandError::PayloadTooLong { .. }))));
+
+    let results = join_all((0..65).map(|_| n1.request("n2", "len", "", S(1)))).await;
+    let refused: Vec<_> = results.into_iter().filter_map(Result::err).collect();
+    assert!(matches!(
+        refused[..],
+        [Error::Refused(CommandError::TooManyQueries { max: 64 })]
+    ));
+}
+
+#[tokio::test(start_paused = true)]
+async fn long_requests_wait_for_memory_and_displace_no_event() {
+    let network = MemoryNetwork::seeded(1);
+    let [n1, n2] = start_cluster(&network, |builder| builder).await;
+    let mut idle_reader = n2.events(None);
+    n1.event("before", "").await.unwrap();
+
+    // This handler reads the history, as those of the HTTP API do, and is slow.
+    let mut entries = n2.events(None);
+    tokio::spawn(async move {
+        while let Some(entry) = entries.next().await {
+            assert!(!matches!(entry.what, EventKind::Gap { .. }));
+            if let EventKind::Query { payload, .. } = entry.what {
+                sleep(MS(500)).await;
+                n2.answer(entry.id, payload.len().to_string()).await.unwrap();
+            }
+        }
+    });
+
+    let payload = vec![7; REQUEST_MAX];
+    for response in join_all((0..12).map(|_| n1.ask("n2", "len", &payload, S(30)))).await {
+        assert_eq!(response.unwrap(), REQUEST_MAX.to_string());
+    }
+
+    let mut kinds = Vec::new();
+    for _ in 0..13 {
+        kinds.push(idle_reader.next().await.unwrap().what.kind());
+    }
+    assert_eq!(kinds, [&["event"][..], &["gap"; 4], &["query"; 8]].concat());
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_stream_has_earlier_requests_and_keeps_later_ones_out_of_the_history() {
+    let network = MemoryNetwork::seeded(1);
+    let [n1, n2] = start_cluster(&network, |builder| builder).await;
+    let history = n2.events(None);
+
+    let expired = n1.ask("n2", "expired", "", MS(50)).await;
+    assert!(matches!(expired, Err(Error::Unanswered(_))));
+
+    let serve_late = async {
+        sleep(MS(100)).await;
+        let request = n2.requests().next().await.unwrap();
+        assert_eq!((&*request.name, &*request.who), ("early", "n1"));
+        assert_eq!(request.sender.address, address(1));
+        request.respond("done").await.unwrap();
+    };
+    let (response, ()) = tokio::join!(n1.ask("n2", "early", "", S(1)), serve_late);
+    assert_eq!(response.unwrap(), "done");
+
+    serve(&n2, Duration::ZERO);
+    for (name, reason) in [
+        ("refuse", "disk full"),
+        ("dropped", "no response"),
+        ("huge", "above 1 MiB"),
+    ] {
+        let began = Instant::now();
+        let error = n1.ask("n2", name, "", S(5)).await.unwrap_err();
+        assert!(error.to_string().contains(reason), "{error}");
+        assert_eq!(began.elapsed(), MS(2));
+    }
+    assert_eq!(history.take_until(sleep(S(1))).count().await, 2);
+
+    let mut requests = n2.requests();
+    n2.leave().await.unwrap();
+    assert!(requests.next().await.is_none());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_long_request_to_a_crashed_member_is_known_not_to_have_run() {
+    let network = MemoryNetwork::seeded(1);
+    let [n1, n2, _n3] = start_cluster(&network, |builder| builder).await;
+    n2.stop().await.unwrap();
+
+    let result = n1.ask("n2", "len", [0; 5_000], S(30)).await;
+    assert!(matches!(result, Err(Error::NotDelivered { .. })), "{result:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_relayed_message_crosses_a_cut_link_once() {
+    let network = MemoryNetwork::seeded(1);
+    let [n1, n2, _n3] = start_cluster(&network, |builder| builder).await;
+    let entries = n2.events(None).with_senders();
+    network.cut(address(1), address(2));
+    network.set_loss(0.03);
+
+    let relay = SendOptions::default().relay(true);
+    n1.send("n2", "direct").await.unwrap();
+    // The longest payload of a datagram needs two parts.
+    let sent: Vec<_> = (993..=1_042).map(patterned_bytes).collect();
+    for payload in &sent {
+        n1.send_with("n2", payload, relay).await.unwrap();
+    }
+    let too_long = n1.send_with("n2", [0; 1_043], relay).await;
+    assert!(matches!(
+        too_long,
+        Err(Error::Refused(CommandError::PayloadTooLong { max: 1_042, .. }))
+    ));
+
+    let messages = entries
+        .take_until(sleep(S(5)))
+        .filter_map(async |entry| match entry.what {
+            EventKind::Message { payload } if entry.sender?.address == address(1) => Some(payload),
+            _ => None,
+        });
+    assert!(messages.collect::<Vec<_>>().await == sent);
+
+    network.partition([address(2)]);
+    let result = n1.send_with("n2", "lost", relay).await;
+    assert!(matches!(result, Err(Error::Unconfirmed { .. })), "{result:?}");
+}

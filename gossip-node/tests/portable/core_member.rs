@@ -1,0 +1,101 @@
+//! Tests an agent together with a member that is built on `gossip-core` alone.
+//!
+//! The agent is n1, and the other member is "sensor" at `address(2)`. `S` makes a duration from seconds.
+
+use std::convert::Infallible;
+use std::future::poll_fn;
+
+use gossip_core::{Event, Node, frame};
+use gossip_node::{Agent, Error, EventKind, MemoryNetwork, Query, Transport as _};
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::{S, address, builder};
+
+/// Runs a member that answers each query with its name, and each event with an event `heard`.
+async fn run_sensor(network: MemoryNetwork) {
+    let mut socket = network.bind(address(2)).unwrap();
+    let started = Instant::now();
+    let now = || gossip_core::Instant::from(started.elapsed());
+
+    let fill_random = |bytes: &mut [u8]| {
+        bytes.copy_from_slice(b"fixed for a test");
+        Ok::<_, Infallible>(())
+    };
+    let builder = Node::builder(address(2)).name("sensor").tag("room", "attic");
+    let mut node = builder.start(now(), fill_random).unwrap();
+    node.join(now(), [address(1)]).unwrap();
+
+    let mut buffer = [0; 2048];
+    loop {
+        while let Some(event) = node.poll_event() {
+            match event {
+                Event::UserEvent { payload, .. } => {
+                    let (name, payload) = frame::decode_event(&payload).unwrap();
+                    let reply = [name.as_bytes(), b" ", payload].concat();
+                    node.broadcast(now(), "heard", &reply).unwrap();
+                }
+                Event::Query { id, payload, .. } => {
+                    let query = frame::decode_query(&payload).unwrap();
+                    assert!(query.asks("sensor"));
+                    node.respond(now(), id, query.name.as_bytes()).unwrap();
+                }
+                _ => {}
+            }
+        }
+        while let Some(transmit) = node.poll_transmit(now(), &mut buffer) {
+            socket.send(transmit.to, &buffer[..transmit.len]).unwrap();
+        }
+
+        let wait = node.poll_timeout().unwrap().since(now());
+        let receive = poll_fn(|context| socket.poll_receive(context, &mut buffer));
+        if let Ok(Ok((len, from))) = timeout(wait, receive).await {
+            node.handle_datagram(now(), from, &buffer[..len]);
+        }
+        node.handle_timeout(now());
+    }
+}
+
+async fn start_agent_and_sensor(network: &MemoryNetwork) -> Agent {
+    let (agent, _) = builder(network, 1).start().await.unwrap();
+    tokio::spawn(run_sensor(network.clone()));
+    sleep(S(2)).await;
+    agent
+}
+
+#[tokio::test(start_paused = true)]
+async fn they_exchange_names_tags_events_and_queries() {
+    let agent = start_agent_and_sensor(&MemoryNetwork::seeded(1)).await;
+    assert_eq!(agent.newest_member("sensor").unwrap().tags["room"], "attic");
+
+    agent.event("deploy", "v2").await.unwrap();
+    let entry = agent.events(None).next().await.unwrap();
+    let expected = EventKind::Event {
+        name: "heard".to_owned(),
+        payload: "deploy v2".into(),
+    };
+    assert_eq!((&*entry.who, entry.what), ("sensor", expected));
+
+    let mut replies = agent.query(Query::new("load")).await.unwrap().with_senders();
+    let reply = replies.next().await.unwrap();
+    assert_eq!((reply.sender.address, reply.payload), (address(2), "load".into()));
+    assert_eq!(agent.ask("sensor", "ping", "", S(1)).await.unwrap(), "ping");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_agent_does_not_wait_for_what_only_agents_can_do() {
+    let network = MemoryNetwork::seeded(1);
+    let agent = start_agent_and_sensor(&network).await;
+
+    agent.wait_until_synced(S(10)).await.unwrap();
+    agent.set_state("key", "value").await.unwrap();
+    assert_eq!(agent.wait_until_seen(S(1)).await.unwrap(), 0);
+
+    let long = agent.ask("sensor", "ping", [0; 5_000], S(1)).await;
+    assert!(matches!(long, Err(Error::NotDelivered { .. })), "{long:?}");
+
+    // A newcomer whose seed is the sensor still gets the state of the agent behind it.
+    let newcomer = Agent::builder().transport(network.bind(address(3)).unwrap());
+    let (newcomer, _) = newcomer.join(address(2)).start().await.unwrap();
+    newcomer.wait_until_synced(S(10)).await.unwrap();
+    assert_eq!(newcomer.get_state("n1", "key").await.unwrap().unwrap(), "value");
+}
