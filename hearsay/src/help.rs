@@ -43,11 +43,11 @@ const CONTROL_PLANE_TOPICS: [Topic; 4] = [
 const OTHER_TOPICS: [Topic; 4] = [
     (
         "Run a member (agent)",
-        &["agent", "keygen", "join", "leave", "reload", "tags", "state"],
+        &["agent", "keygen", "join", "drain", "leave", "reload", "tags", "state"],
     ),
     (
         "Inspect the cluster (agent)",
-        &["members", "info", "counters", "watch", "page", "remove"],
+        &["members", "owner", "info", "counters", "watch", "page", "remove"],
     ),
     (
         "Send and handle messages (agent)",
@@ -60,10 +60,11 @@ const OTHER_TOPICS: [Topic; 4] = [
 const IGNORE_API: [&str; 2] = ["keygen", "completions"];
 
 /// The commands that ignore `--json`.
-const IGNORE_JSON: [&str; 11] = [
+const IGNORE_JSON: [&str; 12] = [
     "agent",
     "completions",
     "demo",
+    "drain",
     "join",
     "keygen",
     "leave",

@@ -15,6 +15,10 @@ use super::connection::{RemoteServer, RequestSender};
 /// The maximum length of a line in bytes: 1 MiB, plus two bytes for the line ending.
 pub(super) const LINE_BYTES_MAX: usize = (1 << 20) + 2;
 
+/// The maximum length of a line in a stream of server-sent events. It fits a payload or value of 1 MiB, even if JSON
+/// escapes every byte as six.
+const EVENT_LINE_BYTES_MAX: usize = 7 << 20;
+
 /// A response whose body is still to be read.
 #[derive(Debug)]
 pub(crate) struct ResponseReader {
@@ -76,11 +80,15 @@ impl ResponseReader {
     /// Reads a line with its line ending, or the next part of a line that exceeds `LINE_BYTES_MAX`. The result is empty
     /// at the end of the body. The future is cancel-safe.
     pub(crate) async fn read_raw_line(&mut self) -> io::Result<Vec<u8>> {
+        self.read_raw_line_up_to(LINE_BYTES_MAX).await
+    }
+
+    async fn read_raw_line_up_to(&mut self, bytes_max: usize) -> io::Result<Vec<u8>> {
         while self.partial_line.last() != Some(&b'\n')
-            && self.partial_line.len() < LINE_BYTES_MAX
+            && self.partial_line.len() < bytes_max
             && self.fill_chunk().await?
         {
-            let room = self.chunk.len().min(LINE_BYTES_MAX - self.partial_line.len());
+            let room = self.chunk.len().min(bytes_max - self.partial_line.len());
             let length = self.chunk[..room]
                 .iter()
                 .position(|&byte| byte == b'\n')
@@ -93,8 +101,9 @@ impl ResponseReader {
     /// Waits for the next server-sent event, and returns its data. Returns `None` when the stream has ended or broken.
     pub(crate) async fn next_event(&mut self) -> Option<String> {
         loop {
-            if let Some(data) = self.read_line().await.ok()??.strip_prefix("data:") {
-                return Some(data.trim_ascii().to_owned());
+            let line = self.read_raw_line_up_to(EVENT_LINE_BYTES_MAX).await.ok()?;
+            if let Some(data) = line.strip_suffix(b"\n")?.strip_prefix(b"data:") {
+                return Some(String::from_utf8_lossy(data.trim_ascii()).into_owned());
             }
         }
     }

@@ -41,8 +41,8 @@ pub(crate) use url::Url;
 /// joining or leaving takes an agent at most 5 s.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// The timeout for `--sync`, which waits for the agent to catch up with another member, and for requests whose data has
-/// to be transferred first: a part of a file, a long message or a long response.
+/// The timeout for requests that wait for other members, such as `--sync`, and for those whose data has to be
+/// transferred first: a part of a file, a long message or a long response.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The timeout for `hearsay ask`. The server gives its language model two minutes.
@@ -50,9 +50,11 @@ const ADVICE_TIMEOUT: Duration = Duration::from_secs(135);
 
 // The routes that need a special timeout.
 pub(crate) const ADVICE_PATH: &str = "/api/advice";
+pub(crate) const DRAIN_PATH: &str = "/api/drain";
 pub(crate) const LONG_MESSAGES_PATH: &str = "/api/long-messages";
 /// The route of `hearsay request`, which sends a query to one member and returns its response.
 pub(crate) const REQUESTS_PATH: &str = "/api/requests";
+pub(crate) const SEEN_PATH: &str = "/api/seen";
 pub(crate) const SYNC_PATH: &str = "/api/sync";
 pub(crate) const TAKE_MESSAGE_PATH: &str = "/api/long-messages/take";
 
@@ -283,7 +285,8 @@ impl Client {
         let time_limit = match request.uri().path() {
             // The agent acknowledges the message when it responds, so the response must be read however late it comes.
             TAKE_MESSAGE_PATH => Duration::MAX,
-            path if is_file || [LONG_MESSAGES_PATH, REQUESTS_PATH, SYNC_PATH].contains(&path) => TRANSFER_TIMEOUT,
+            DRAIN_PATH | LONG_MESSAGES_PATH | REQUESTS_PATH | SEEN_PATH | SYNC_PATH => TRANSFER_TIMEOUT,
+            _ if is_file => TRANSFER_TIMEOUT,
             path if path.starts_with("/api/queries/") => TRANSFER_TIMEOUT,
             path if path.ends_with(ADVICE_PATH) => ADVICE_TIMEOUT,
             _ => RESPONSE_TIMEOUT,

@@ -7,6 +7,7 @@
 mod ask;
 mod completions;
 mod counters;
+mod drain;
 mod event;
 mod info;
 mod join;
@@ -14,12 +15,14 @@ mod keygen;
 mod leave;
 mod members;
 mod on;
+mod owner;
 mod page;
 mod query;
 mod receive;
 mod reload;
 mod remove;
 mod request;
+mod seen;
 mod send;
 #[cfg(feature = "server")]
 mod server;
@@ -58,7 +61,7 @@ pub(crate) enum Command {
     Query(query::QueryArguments),
     /// Ask one member, and write its response of up to 1 MiB to standard output, or fail with its error.
     Request(request::RequestArguments),
-    /// Send a message to one member. Without --long it may be lost.
+    /// Send a message to one member. Without --long or --relay it may be lost.
     Send(send::SendArguments),
     /// Wait for one long message, and write its bytes to standard output.
     Receive,
@@ -71,6 +74,10 @@ pub(crate) enum Command {
     /// Set keys of this agent, and read those of all members.
     #[command(subcommand)]
     State(state::StateCommand),
+    /// Print which member owns a key. Both sides of a partition own it, so this is no lock.
+    Owner(owner::OwnerArguments),
+    /// Give up the keys that the agent owns, as before it leaves.
+    Drain(drain::DrainArguments),
     /// Print what the agent says about itself.
     Info,
     /// Print the counts of the agent that are above 0.
@@ -119,6 +126,8 @@ impl Command {
             Self::On(arguments) => arguments.run(api.as_deref()).await,
             Self::Tags(arguments) => arguments.run(&client, json).await,
             Self::State(command) => command.run(&client, json).await,
+            Self::Owner(arguments) => arguments.run(&client, json).await,
+            Self::Drain(arguments) => arguments.run(&client).await,
             Self::Receive => receive::run(&client, json).await,
             Self::Info => info::run(&client, json).await,
             Self::Counters => counters::run(&client, json).await,

@@ -96,7 +96,7 @@ impl QueryArguments {
 }
 
 /// Parses an argument of the form `KEY=VALUE`.
-fn parse_tag(text: &str) -> Result<(String, String), &'static str> {
+pub(super) fn parse_tag(text: &str) -> Result<(String, String), &'static str> {
     let (key, value) = text.split_once('=').ok_or("a tag is KEY=VALUE")?;
     Ok((key.to_owned(), value.to_owned()))
 }

@@ -22,6 +22,12 @@ pub(crate) struct RequestArguments {
     /// Longest time to wait for the response, at most 55s.
     #[arg(long, value_parser = humantime::parse_duration, default_value = "5s", value_name = "TIME")]
     timeout: Duration,
+    /// Allow a payload of up to 1 MiB instead of about 1 kB. The member needs release 0.1.4 or later for that.
+    #[arg(long)]
+    long: bool,
+    /// Wait for a turn while the agent has too many open requests, instead of failing.
+    #[arg(long)]
+    wait: bool,
 }
 
 impl RequestArguments {
@@ -31,8 +37,11 @@ impl RequestArguments {
             ("to", json!(self.to)),
             ("name", json!(self.name)),
             ("timeout", json!(timeout)),
+            ("long", json!(self.long.then_some(true))),
+            ("wait", json!(self.wait.then_some(true))),
         ];
-        let body = payload_body(&super::read_payload(self.payload)?, fields);
+        let payload = super::read_payload_up_to(self.payload, gossip_node::REQUEST_MAX)?;
+        let body = payload_body(&payload, fields);
 
         let response = client.send("POST", REQUESTS_PATH, &body).await?;
         if json {

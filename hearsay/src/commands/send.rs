@@ -16,33 +16,38 @@ pub(crate) struct SendArguments {
     /// Send up to 16 MiB over TCP, and wait until a program there has taken them. That agent needs --long-messages.
     #[arg(long)]
     long: bool,
+    /// Go through a third member if the direct link is blocked, and fail unless the message is confirmed.
+    #[arg(long)]
+    relay: bool,
 }
 
 impl SendArguments {
     pub(crate) async fn run(self, client: &Client) -> Result<(), Error> {
-        if self.long {
-            let payload = super::read_payload_up_to(self.payload, gossip_node::LONG_MESSAGE_MAX)?;
-            let path = format!("{LONG_MESSAGES_PATH}?to={}", encode(&self.to));
-            return client
-                .send_bytes("POST", &path, payload)
-                .await
-                .map(drop)
-                .map_err(|failure| match failure {
-                    // After a timeout or a lost response, the message may or may not have been delivered.
-                    RequestFailure { status: Some(504), error }
-                    | RequestFailure { error: error @ Error::Lost(_), .. } => Error::Unconfirmed(error.to_string()),
-                    RequestFailure { error, .. } => error,
-                });
-        }
+        let (path, body) = if self.long {
+            let option = if self.relay { "&relay=true" } else { "" };
+            let path = format!("{LONG_MESSAGES_PATH}?to={}{option}", encode(&self.to));
+            (
+                path,
+                super::read_payload_up_to(self.payload, gossip_node::LONG_MESSAGE_MAX)?,
+            )
+        } else {
+            let fields = [("to", json!(self.to)), ("relay", json!(self.relay.then_some(true)))];
+            let body = payload_body(&super::read_payload(self.payload)?, fields);
+            ("/api/messages".to_owned(), body.into())
+        };
 
-        let body = payload_body(&super::read_payload(self.payload)?, [("to", json!(self.to))]);
-        client
-            .send_bytes("POST", "/api/messages", body.into())
-            .await
-            .map(drop)
-            .map_err(|failure| match failure {
-                RequestFailure { status: Some(413), error } => Error::Failed(format!("{error}, or use --long")),
-                RequestFailure { error, .. } => error,
-            })
+        let Err(RequestFailure { status, error }) = client.send_bytes("POST", &path, body).await else {
+            return Ok(());
+        };
+
+        // After a timeout or a lost response, a message that is confirmed may or may not have been delivered.
+        let is_outcome_unknown = status == Some(504) || matches!(error, Error::Lost(_));
+        if (self.long || self.relay) && is_outcome_unknown {
+            Err(Error::Unconfirmed(error.to_string()))
+        } else if !self.long && status == Some(413) {
+            Err(Error::Failed(format!("{error}, or use --long")))
+        } else {
+            Err(error)
+        }
     }
 }

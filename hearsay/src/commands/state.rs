@@ -26,6 +26,8 @@ pub(crate) enum StateCommand {
         /// Its value. With - it is read from standard input.
         #[arg(allow_negative_numbers = true)]
         value: String,
+        #[command(flatten)]
+        seen: super::seen::WaitFlag,
     },
     /// Print the value of a key at each member that has it.
     Get {
@@ -41,6 +43,8 @@ pub(crate) enum StateCommand {
     Rm {
         /// The key.
         key: String,
+        #[command(flatten)]
+        seen: super::seen::WaitFlag,
     },
     /// List the keys of all live members.
     Ls {
@@ -128,12 +132,16 @@ impl StateCommand {
         };
 
         match self {
-            Self::Set { key, value } => {
+            Self::Set { key, value, seen } => {
                 let value = super::read_payload_up_to(value, VALUE_BYTES_MAX)?;
                 let body = json!({ "value_base64": BASE64_STANDARD.encode(value) });
-                client.send("PUT", &key_path(&key)?, &body.to_string()).await.map(drop)
+                client.send("PUT", &key_path(&key)?, &body.to_string()).await?;
+                seen.wait(client).await
             }
-            Self::Rm { key } => client.send("DELETE", &key_path(&key)?, "").await.map(drop),
+            Self::Rm { key, seen } => {
+                client.send("DELETE", &key_path(&key)?, "").await?;
+                seen.wait(client).await
+            }
 
             Self::Get { key, member, sync } => {
                 sync.wait(client).await?;
@@ -210,22 +218,8 @@ async fn watch(client: &Client, prefix: &str, json: bool) -> Result<(), Error> {
     let mut changes = client
         .open_event_stream("GET", &format!("/api/state?prefix={}", encode(prefix)), "")
         .await?;
-    let mut bytes = Vec::new();
-    // A line with a long value arrives in several pieces.
-    while let Some(piece) = changes.read_raw_line().await.ok().filter(|piece| !piece.is_empty()) {
-        bytes.extend(piece);
-        if !bytes.ends_with(b"\n") {
-            continue;
-        }
-
-        let Ok(text) = String::from_utf8(std::mem::take(&mut bytes)) else {
-            continue;
-        };
-        let Some(line) = text.trim_end().strip_prefix("data: ") else {
-            continue;
-        };
-
-        let entry: StateEntry = parse(line)?;
+    while let Some(line) = changes.next_event().await {
+        let entry: StateEntry = parse(&line)?;
         let who = escape(&entry.who);
         let key = escape(&entry.key);
         match entry.value_bytes() {

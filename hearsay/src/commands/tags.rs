@@ -15,6 +15,8 @@ pub(crate) struct TagsArguments {
     /// Tags to set. An empty value deletes the tag.
     #[arg(value_name = "KEY=VALUE", value_parser = parse_tag)]
     tags: Vec<(String, String)>,
+    #[command(flatten)]
+    seen: super::seen::WaitFlag,
 }
 
 /// The part of the agent's description of itself that this command needs.
@@ -35,6 +37,8 @@ impl TagsArguments {
                 .send("PATCH", "/api/self", &json!({ "tags": tags }).to_string())
                 .await?
         };
+
+        self.seen.wait(client).await?;
 
         if json {
             return output::print_json(&answer);

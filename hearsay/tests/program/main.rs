@@ -32,6 +32,7 @@ mod jobs;
 mod network;
 mod on;
 #[cfg(all(feature = "server", feature = "tasks"))]
+mod owners;
 mod page;
 mod readme;
 #[cfg(all(feature = "server", feature = "tasks"))]

@@ -61,6 +61,32 @@ fn a_request_prints_a_long_response_or_fails_with_the_handlers_error() {
 }
 
 #[test]
+fn a_handler_gets_a_long_payload_only_with_the_option() {
+    let sandbox = Sandbox::new(237);
+    let [n1, n2, _n3] = sandbox.start_three_agents();
+    let _handler = spawn_job_handler(&n2, &[], "wc -c");
+
+    // JSON escapes this character as six bytes, so no request is longer on its way to the handler.
+    let payload = sandbox.write("payload", &format!("\n{}\n", "\u{1}".repeat((1 << 20) - 2)));
+    let request = |flags: &[&str]| {
+        let mut command = n1.command(&[&["request", "n2", "job", "-", "--timeout", "50s"], flags].concat());
+        command.stdin(fs::File::open(&payload).unwrap()).output().unwrap()
+    };
+
+    let refused = request(&[]);
+    assert!(
+        String::from_utf8_lossy(&refused.stderr).contains("set the option long"),
+        "{refused:?}"
+    );
+    let counted = request(&["--long", "--wait"]);
+    assert_eq!(
+        String::from_utf8_lossy(&counted.stdout).trim(),
+        "1048575",
+        "{counted:?}"
+    );
+}
+
+#[test]
 fn an_observer_does_not_respond_to_a_request() {
     let sandbox = Sandbox::new(234);
     // An observer is a handler for all events or all queries. It runs beside the handler for the query `load`.
