@@ -41,6 +41,8 @@ pub(crate) struct LocalAddresses {
     pub(crate) seed_port: u16,
     /// True if the address was derived while the machine had neither a route to a seed nor a default route.
     pub(crate) is_guess: bool,
+    /// True if the addresses are those of an application's transport, so that they do not depend on this machine.
+    pub(crate) is_from_transport: bool,
 }
 
 impl LocalAddresses {
@@ -63,6 +65,29 @@ struct AddressChoice {
     is_guess: bool,
 }
 
+impl AddressChoice {
+    /// Returns the address from which to send, or `None` if the kernel has to choose it.
+    fn source(&self) -> Option<IpAddr> {
+        Some(self.local_ip).filter(|&local_ip| local_ip == self.address.ip() || is_local(local_ip))
+    }
+
+    /// Returns the agent's addresses, now that its socket is bound to `bound`.
+    fn bound_to(&self, bound: SocketAddr) -> LocalAddresses {
+        LocalAddresses {
+            bound,
+            advertised: SocketAddr::new(self.advertised_ip, self.advertised_port.unwrap_or(bound.port())),
+            source: self.source(),
+            seed_port: if self.address.port() == 0 {
+                PORT
+            } else {
+                self.address.port()
+            },
+            is_guess: self.is_guess,
+            is_from_transport: false,
+        }
+    }
+}
+
 impl Agent {
     /// Waits until this agent knows no other live member, and a newly started agent would use another address of this
     /// machine. Returns that address. This happens if the agent started before the network was up, or if the machine's
@@ -78,8 +103,8 @@ impl Agent {
             sleep(RECHECK_INTERVAL).await;
 
             let addresses_if_alone = |driver: &mut Driver| {
-                (driver.node.live_members() < 2 && driver.network.socket.bound_address().is_some())
-                    .then(|| driver.network.seed_book.own_addresses())
+                let own = driver.network.seed_book.own_addresses();
+                (driver.node.live_members() < 2 && !own.is_from_transport).then_some(own)
             };
             if let Some(current) = self.with(addresses_if_alone).await?
                 && (current.is_guess || current.source.is_some_and(|source| !is_local(source)))
@@ -109,6 +134,11 @@ pub(crate) fn adopt_transport(
         ));
     }
 
+    if config.uses_tls() {
+        let reason = "an agent with a transport cannot also gossip over TLS: omit one of them";
+        return Err(Error::config("tls_certificate", reason));
+    }
+
     let address = transport.address().canonical();
     if address.ip().is_unspecified() || address.port() == 0 {
         return Err(Error::config(
@@ -124,20 +154,16 @@ pub(crate) fn adopt_transport(
         source: Some(address.ip()),
         seed_port: address.port(),
         is_guess: false,
+        is_from_transport: true,
     };
     Ok((Socket::from_transport(transport), addresses))
 }
 
 /// Binds the socket that the settings describe, and returns it with the agent's addresses.
 pub(crate) async fn bind(config: &Config) -> Result<(Socket, LocalAddresses), Error> {
-    let AddressChoice {
-        address,
-        local_ip,
-        advertised_ip,
-        advertised_port,
-        is_guess,
-    } = choose_addresses(config).await?;
-    let source = Some(local_ip).filter(|&local_ip| local_ip == address.ip() || is_local(local_ip));
+    let choice = choose_addresses(config).await?;
+    let address = choice.address;
+    let source = choice.source();
 
     let open = || {
         let socket = Socket::bind(address, source).map_err(|source| Error::Bind { address, source })?;
@@ -155,12 +181,18 @@ pub(crate) async fn bind(config: &Config) -> Result<(Socket, LocalAddresses), Er
         }
     }
 
-    let advertised = SocketAddr::new(advertised_ip, advertised_port.unwrap_or(bound.port()));
-    let seed_port = if address.port() == 0 { PORT } else { address.port() };
-    Ok((
-        socket,
-        LocalAddresses { bound, advertised, source, seed_port, is_guess },
-    ))
+    Ok((socket, choice.bound_to(bound)))
+}
+
+/// Listens at the TCP address that the settings describe, and returns the listener with the agent's addresses.
+#[cfg(feature = "tls")]
+pub(crate) async fn bind_tcp(config: &Config) -> Result<(tokio::net::TcpListener, LocalAddresses), Error> {
+    let choice = choose_addresses(config).await?;
+    let bind_error = |source| Error::Bind { address: choice.address, source };
+
+    let listener = crate::socket::listen_tcp(choice.address).map_err(bind_error)?;
+    let bound = listener.local_addr().map_err(bind_error)?;
+    Ok((listener, choice.bound_to(bound)))
 }
 
 /// Resolves the settings `bind` and `advertise` to addresses, and derives any address that they leave open.

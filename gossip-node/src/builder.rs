@@ -160,10 +160,41 @@ impl Builder {
         self
     }
 
-    /// Sets whether the agent accepts long messages. They arrive over TCP, at the same port number as its UDP traffic.
+    /// Sets whether the agent accepts long messages. They arrive over TCP, at the port number at which it gossips.
     #[cfg(feature = "long-messages")]
     pub const fn long_messages(mut self, accepts: bool) -> Self {
         self.config.long_messages = accepts;
+        self
+    }
+
+    /// Gossips over TCP with mutual TLS in place of UDP: see [`tls`](crate::tls). The three PEM files have this agent's
+    /// certificate, its private key, and the authorities that issue the members' certificates.
+    #[cfg(feature = "tls")]
+    pub fn tls(
+        mut self,
+        certificate: impl Into<PathBuf>,
+        key: impl Into<PathBuf>,
+        authorities: impl Into<PathBuf>,
+    ) -> Self {
+        self.config.tls_certificate = Some(certificate.into());
+        self.config.tls_key = Some(key.into());
+        self.config.tls_authorities = Some(authorities.into());
+        self
+    }
+
+    /// Sets the DNS name that the certificate of every member must have. It tells members from other holders of the
+    /// authorities' certificates, and is never looked up.
+    #[cfg(feature = "tls")]
+    pub fn tls_name(mut self, name: impl Into<String>) -> Self {
+        self.config.tls_name = Some(name.into());
+        self
+    }
+
+    /// Limits the TLS connections that are kept open in each direction. With more members than that, the agent closes
+    /// the connection that it has used least recently, and spends more time on handshakes.
+    #[cfg(feature = "tls")]
+    pub const fn tls_connections(mut self, max: usize) -> Self {
+        self.config.tls_connections = Some(max);
         self
     }
 

@@ -2,9 +2,11 @@
 //! become the configuration of the protocol in `gossip-core`.
 
 mod size;
+mod tls;
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
+use std::num::ParseIntError;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -94,11 +96,24 @@ keys! {
     state_max: Option<usize> => "size::deserialize",
     /// Most memory for the state of all other members, in bytes. Default: 64MiB.
     state_memory: Option<usize> => "size::deserialize",
-    /// If true, the agent accepts long messages at the TCP port with the number of its UDP port. Default: false.
+    /// If true, the agent accepts long messages over TCP, at the port number at which it gossips. Default: false.
     long_messages: bool,
     /// Name of the member that may begin the cluster. If no seed responds, that one counts as joined and synced after
     /// 4.5 protocol periods. All hosts can have the same value.
     first_member: Option<String>,
+    /// PEM file with this agent's certificate, followed by any intermediates. With it, the agent gossips over TCP with
+    /// mutual TLS in place of UDP, as all other members must. Changes to the three TLS files are noticed.
+    tls_certificate: Option<PathBuf>,
+    /// PEM file with the private key of that certificate, without a passphrase.
+    tls_key: Option<PathBuf>,
+    /// PEM file with the certificates of the authorities that issue the members' certificates.
+    tls_authorities: Option<PathBuf>,
+    /// DNS name that the certificate of every member must have, or * to admit all certificates of the authorities.
+    /// Default: hearsay.internal.
+    tls_name: Option<String>,
+    /// Most TLS connections that are kept open in each direction. A larger cluster works, but needs more handshakes.
+    /// Default: 256.
+    tls_connections: Option<usize>,
 }
 
 impl Config {
@@ -124,6 +139,7 @@ impl Config {
     /// [`Error::Config`] if the key is unknown or the text cannot be parsed.
     pub fn set(&mut self, key: &'static str, text: &str) -> Result<(), Error> {
         let invalid = |reason: String| Error::config(key, reason);
+        let not_a_number = |_: ParseIntError| invalid(format!("{text:?} is not a whole number"));
         let parse_size = || size::parse(text).map_err(invalid);
         let parse_bool = || {
             text.parse()
@@ -152,15 +168,17 @@ impl Config {
                 self.protocol = Protocol { preset, ..Protocol::default() };
             }
             "data" => self.data = Some(text.into()),
-            "seed" => {
-                let not_a_number = |_| invalid(format!("{text:?} is not a whole number"));
-                self.seed = Some(text.parse::<u64>().map_err(not_a_number)?);
-            }
+            "seed" => self.seed = Some(text.parse().map_err(not_a_number)?),
             "state_max" => self.state_max = Some(parse_size()?),
             "state_memory" => self.state_memory = Some(parse_size()?),
             "initial_state" => self.initial_state = parse_pairs()?,
             "keep_departed_state" => self.keep_departed_state = parse_bool()?,
             "long_messages" => self.long_messages = parse_bool()?,
+            "tls_certificate" => self.tls_certificate = Some(text.into()),
+            "tls_key" => self.tls_key = Some(text.into()),
+            "tls_authorities" => self.tls_authorities = Some(text.into()),
+            "tls_name" => self.tls_name = Some(text.to_owned()),
+            "tls_connections" => self.tls_connections = Some(text.parse().map_err(not_a_number)?),
             _ => return Err(invalid("there is no such key".to_owned())),
         }
 
@@ -176,6 +194,8 @@ impl Config {
                 "this program lacks the feature long-messages of gossip-node",
             ));
         }
+
+        self.check_tls()?;
 
         let mut protocol = self.protocol.clone();
         // An agent keeps an index of the members' names, and the network coordinates of up to 1,024 members.
@@ -213,7 +233,7 @@ mod tests {
             let text = match key.name {
                 "tags" | "initial_state" => "rack=7, zone=b",
                 "protocol" => "wan",
-                "seed" | "state_max" | "state_memory" => "7",
+                "seed" | "state_max" | "state_memory" | "tls_connections" => "7",
                 "long_messages" | "keep_departed_state" => "true",
                 _ => "a,b",
             };

@@ -50,10 +50,20 @@ impl Network {
     }
 
     pub(crate) fn counters(&self) -> impl Iterator<Item = (&'static str, u64)> + use<> {
-        self.paths
-            .counters()
-            .into_iter()
-            .chain([("seeds_dropped", self.seed_book.dropped)])
+        let counters = self.paths.counters().into_iter();
+        #[cfg(feature = "tls")]
+        let counters = counters.chain(self.socket.tls.as_ref().map(|tls| tls.counters()).into_iter().flatten());
+        counters.chain([("seeds_dropped", self.seed_book.dropped)])
+    }
+
+    /// Adapts the reason why a seed does not let the agent join to the kind of socket.
+    #[cfg_attr(not(feature = "tls"), allow(clippy::unused_self))]
+    pub(crate) fn explain(&self, cause: Trouble) -> Trouble {
+        #[cfg(feature = "tls")]
+        if let (Trouble::NoAnswer(seed), Some(_)) = (&cause, &self.socket.tls) {
+            return Trouble::Tls(crate::tls::TlsTrouble::NoAnswer(*seed));
+        }
+        cause
     }
 }
 
@@ -98,6 +108,23 @@ impl Driver {
     pub(crate) fn on_refused(&mut self, at: Instant, from: SocketAddr, bytes: &[u8], error: DecodeError) {
         let (network, view) = self.network_and_view(at);
         network.paths.on_refused(view, from, bytes, error);
+    }
+
+    /// Takes the outcome of a TLS connection to `to`, which is `None` if it has been established.
+    #[cfg(feature = "tls")]
+    pub(crate) fn on_connection_attempt(&mut self, to: SocketAddr, trouble: Option<Trouble>) {
+        let Some(trouble) = trouble else {
+            return self.network.paths.forget_connection_failure(to);
+        };
+
+        // Other troubles are logged only if they keep the agent from joining. The protocol reports crashed members.
+        if trouble.is_certain() {
+            self.network.warnings.report(trouble.clone());
+        }
+        if self.node.seeds().contains(&to) {
+            let now = self.now();
+            self.network.paths.record_failure(now, to, trouble);
+        }
     }
 
     pub(crate) fn update_paths(&mut self, at: Instant, event: &Event<SocketAddr>) {

@@ -8,10 +8,12 @@ use gossip_core::{Command, Keyring};
 
 use crate::keys::read_keyring;
 use crate::state::{Replication, StateUpdates};
+#[cfg(feature = "tls")]
+use crate::tls::{CredentialSettings, Credentials};
 use crate::{Agent, Config, Driver, Error};
 
 /// The configuration keys whose new values take effect only after a restart.
-const RESTART_KEYS: [&str; 11] = [
+const RESTART_KEYS: [&str; 12] = [
     "bind",
     "advertise",
     "network",
@@ -23,7 +25,11 @@ const RESTART_KEYS: [&str; 11] = [
     "state_memory",
     "long_messages",
     "first_member",
+    "tls_connections",
 ];
+
+/// The keys that name an agent's TLS credentials. They need a restart only if they turn TLS on or off.
+const CREDENTIAL_KEYS: [&str; 4] = ["tls_certificate", "tls_key", "tls_authorities", "tls_name"];
 
 /// The result of a reload: the names of the configuration keys whose values have changed.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -37,8 +43,8 @@ pub struct Reloaded {
 
 impl Agent {
     /// Applies the settings that differ from the configuration that the agent was given last, and reads the key file
-    /// again. Tags that were set with [`set_tags`](Self::set_tags) therefore stay, unless the configured tags have
-    /// changed.
+    /// and the files for TLS again. Tags that were set with [`set_tags`](Self::set_tags) therefore stay, unless the
+    /// configured tags have changed.
     ///
     /// # Errors
     /// Fails if a value cannot be used. In that case nothing has changed.
@@ -75,7 +81,16 @@ impl Agent {
         let seed = 0;
         Replication::new(&config, unix_ms, seed)?.check_initial(&config, StateUpdates::new())?;
 
-        let reloaded = self.with(|driver| driver.reload(config, core, keyring)).await??;
+        #[cfg(feature = "tls")]
+        let credentials = self.read_changed_credentials(&config).await?;
+
+        let apply = move |driver: &mut Driver| {
+            let reloaded = driver.reload(config, core, keyring)?;
+            #[cfg(feature = "tls")]
+            let reloaded = driver.replace_credentials(credentials, reloaded);
+            Ok::<_, Error>(reloaded)
+        };
+        let reloaded = self.with(apply).await??;
         if reloaded.changed.contains(&"join") {
             // This starts to contact the new seeds, the members to join through.
             self.with(Driver::serve_seeds).await?;
@@ -86,9 +101,34 @@ impl Agent {
             ..reloaded
         })
     }
+
+    /// Returns the TLS credentials that `config` names, if the agent gossips over TLS and they are not those in use.
+    #[cfg(feature = "tls")]
+    async fn read_changed_credentials(&self, config: &Config) -> Result<Option<Credentials>, Error> {
+        let tls = self.with(|driver| driver.network.socket.tls.clone()).await?;
+        match (tls, CredentialSettings::from_config(config)) {
+            (Some(tls), Some(settings)) => tls.read_changed_credentials(settings).await,
+            // They are for the next start, which should not fail.
+            (None, Some(settings)) => Credentials::load(settings).await.map(|_| None),
+            (_, None) => Ok(None),
+        }
+    }
 }
 
 impl Driver {
+    /// Puts new TLS credentials into use, if there are any, and adds that to the result of a reload.
+    #[cfg(feature = "tls")]
+    fn replace_credentials(&self, credentials: Option<Credentials>, mut reloaded: Reloaded) -> Reloaded {
+        if let (Some(tls), Some(credentials)) = (&self.network.socket.tls, credentials) {
+            for key in tls.replace_credentials(credentials) {
+                if !reloaded.changed.contains(&key) {
+                    reloaded.changed.push(key);
+                }
+            }
+        }
+        reloaded
+    }
+
     /// Applies a checked configuration. `core` is the protocol's part of it, and `keyring` has the keys that it names,
     /// if any.
     fn reload(
@@ -98,8 +138,9 @@ impl Driver {
         keyring: Option<Keyring>,
     ) -> Result<Reloaded, Error> {
         let differences = config.differences(&self.config);
-        let (restart, mut changed): (Vec<_>, Vec<_>) =
-            differences.into_iter().partition(|key| RESTART_KEYS.contains(key));
+        let switches_tls = config.uses_tls() != self.config.uses_tls();
+        let needs_restart = |key: &&str| RESTART_KEYS.contains(key) || (switches_tls && CREDENTIAL_KEYS.contains(key));
+        let (restart, mut changed): (Vec<_>, Vec<_>) = differences.into_iter().partition(needs_restart);
         let differs = |key| changed.contains(&key);
 
         let metadata = if differs("name") || differs("tags") {
@@ -134,6 +175,13 @@ impl Driver {
             if !differs("keyring") {
                 changed.push("keyring");
             }
+        }
+
+        if !switches_tls {
+            self.config.tls_certificate = config.tls_certificate;
+            self.config.tls_key = config.tls_key;
+            self.config.tls_authorities = config.tls_authorities;
+            self.config.tls_name = config.tls_name;
         }
 
         // The `RESTART_KEYS` keep their old values, so the next reload reports them again.

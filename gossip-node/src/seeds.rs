@@ -230,7 +230,8 @@ impl Driver {
             .seed_book
             .select_seeds(texts)
             .flat_map(|seed| seed.failure_causes(view, &network.paths));
-        causes.chain(silent.into_iter().map(Trouble::NoAnswer)).collect()
+        let causes = causes.chain(silent.into_iter().map(Trouble::NoAnswer));
+        causes.map(|cause| network.explain(cause)).collect()
     }
 
     /// Starts the lookups, calls and handshakes that are due.
@@ -275,7 +276,7 @@ impl Driver {
         let configured = self.config.join.clone();
         let (network, view) = self.network_and_view(now);
         for cause in network.seed_book.warnings(view, &network.paths) {
-            network.warnings.report(cause);
+            network.warnings.report(network.explain(cause));
         }
 
         let obsolete = network.seed_book.obsolete_seeds(view, &network.paths, &configured);

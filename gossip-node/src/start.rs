@@ -26,11 +26,12 @@ use crate::network::Network;
 use crate::paths::Paths;
 use crate::queries::INCOMING_QUERIES_MAX;
 use crate::snapshot_file::SnapshotFile;
+use crate::socket::OpenedSocket;
 use crate::state::{Replication, StateUpdates};
 use crate::timer::{Time, Timer};
 use crate::wall::WallClock;
 use crate::warnings::{Trouble, Warnings, watch_losses};
-use crate::{Agent, Config, Error, MemoryNetwork, Transport, address, seeds};
+use crate::{Agent, Config, Error, MemoryNetwork, Transport, seeds};
 
 /// The time that a stopping agent waits for its last snapshot to be saved, in case the disk is slow.
 const FINAL_SAVE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -107,21 +108,24 @@ pub(crate) async fn start(config: Config, inputs: StartInputs) -> Result<(Agent,
     let state = Replication::new(&config, wall.now_ms(), random()?)?;
     let initial_state = state.check_initial(&config, initial_state)?;
 
-    let ((socket, own_addresses), time) = match transport {
-        Some(transport) => (address::adopt_transport(&config, transport)?, Time::runtime()),
-        None => (address::bind(&config).await?, Time::system()),
-    };
     let (handle, calls) = Handle::new();
+    let (warnings, write_warnings) = Warnings::new();
     let mut tasks = JoinSet::new();
-    let local = own_addresses.advertised;
-    let timer = Timer::new(time).map_err(|source| Error::Bind { address: local, source })?;
+    tasks.spawn(write_warnings);
+
+    #[cfg_attr(not(feature = "long-messages"), allow(unused_mut))]
+    let mut opened = OpenedSocket::open(&config, transport, &warnings, handle.downgrade()).await?;
     #[cfg(feature = "long-messages")]
     let long_messages = crate::long::LongMessages::new(
         &config,
-        (own_addresses.bound, memory_network.clone()),
+        &mut opened,
+        memory_network.clone(),
         handle.downgrade(),
         &mut tasks,
     )?;
+    let OpenedSocket { socket, addresses: own_addresses, time, .. } = opened;
+    let local = own_addresses.advertised;
+    let timer = Timer::new(time).map_err(|source| Error::Bind { address: local, source })?;
 
     let setup = Setup {
         seed: config.seed.map_or_else(&mut random, Ok)?,
@@ -141,21 +145,27 @@ pub(crate) async fn start(config: Config, inputs: StartInputs) -> Result<(Agent,
     )
     .await?;
 
-    let warnings = spawn_tasks(&mut tasks, &handle, file.clone());
-    if keyring.is_none() && memory_network.is_none() {
+    spawn_tasks(&mut tasks, &handle, &warnings, file.clone());
+    if keyring.is_none() && memory_network.is_none() && !config.uses_tls() {
         warnings.report_if_public(local);
     }
     if own_addresses.is_guess && config.advertise.is_none() && !config.join.is_empty() {
         warnings.report(Trouble::GuessedAddress(local));
     }
-    info!(name = config.name, address = %local, receive_buffer = socket.receive_buffer_size(), "started");
+    if config.uses_tls() {
+        info!(name = config.name, address = %local, tls = true, "started");
+    } else {
+        info!(name = config.name, address = %local, receive_buffer = socket.receive_buffer_size(), "started");
+    }
 
     // `Paths` hides address translation from the node. From this secret it derives the tickets with which senders prove
-    // their addresses. An address is mapped if datagrams to it need translation to reach the socket.
+    // their addresses. An address is mapped if datagrams to it need translation to reach the socket. That does
+    // not matter with TLS, where each connection states the advertised address.
     let paths_secret = [random()?, random()?];
+    let is_mapped = own_addresses.is_mapped() && !config.uses_tls();
     let network = Network {
         socket,
-        paths: Paths::new(paths_secret, own_addresses.is_mapped(), node.config().members_max),
+        paths: Paths::new(paths_secret, is_mapped, node.config().members_max),
         seed_book: seeds::SeedBook::new(own_addresses, node.seeds()),
         warnings,
         lookups: JoinSet::new(),
@@ -211,10 +221,8 @@ fn random_source(memory: Option<&MemoryNetwork>, seed: Option<u64>) -> impl FnMu
     }
 }
 
-/// Spawns the background tasks that run beside the driver. Returns the sender for the task that logs warnings.
-fn spawn_tasks(tasks: &mut JoinSet<()>, handle: &Handle, file: Option<SnapshotFile>) -> Warnings {
-    let (warnings, write_warnings) = Warnings::new();
-    tasks.spawn(write_warnings);
+/// Spawns the background tasks that run beside the driver.
+fn spawn_tasks(tasks: &mut JoinSet<()>, handle: &Handle, warnings: &Warnings, file: Option<SnapshotFile>) {
     // This task serves incoming calls, and fetches the long tags of other members.
     tasks.spawn(crate::calls::run(handle.downgrade()));
     tasks.spawn(seeds::keep_joining(handle.downgrade()));
@@ -224,8 +232,6 @@ fn spawn_tasks(tasks: &mut JoinSet<()>, handle: &Handle, file: Option<SnapshotFi
     if let Some(file) = file {
         tasks.spawn(file.keep_saving(handle.downgrade()));
     }
-
-    warnings
 }
 
 /// Runs the driver as a task, and saves its last snapshot when it stops. The returned channel closes after that.
@@ -236,11 +242,13 @@ fn spawn_driver(
     file: Option<SnapshotFile>,
 ) -> watch::Receiver<()> {
     let (running, ended) = watch::channel(());
+    let socket_closed = driver.network.socket.closed();
     tokio::spawn(async move {
         let snapshot = driver.run(timer, calls).await;
         if let Some(file) = file {
             let _ = timeout(FINAL_SAVE_TIMEOUT, file.save(snapshot)).await;
         }
+        socket_closed.await;
         drop(running);
     });
     ended

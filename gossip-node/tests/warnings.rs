@@ -1,6 +1,8 @@
 //! Tests that an agent explains configuration and network problems in its log. The agents are real, and run on loopback
 //! addresses.
 
+#[cfg(all(feature = "tls", target_os = "linux"))]
+mod certificates;
 mod loopback;
 
 use std::io::{self, Write};
@@ -212,4 +214,44 @@ async fn an_agent_that_is_alone_says_why() {
     log.wait_for("are both called n1: give each its own --name").await;
 
     assert_eq!(log.text().matches("no answer from 127.0.0.99").count(), 1, "each once");
+}
+
+#[cfg(all(feature = "tls", target_os = "linux"))]
+#[tokio::test]
+async fn half_written_tls_files_and_foreign_callers_are_named_and_the_old_files_stay_in_use() {
+    use crate::certificates::Authority;
+
+    let (log, _guard) = CapturedLog::start();
+    let start = async |config| Builder::from(config).start().await.unwrap().0;
+    let ours = Authority::new("ours");
+    let files = ours.new_member();
+    let n1 = start(files.added_to(agent_config("n1", &unused_address(), &[]))).await;
+
+    let path = files.path("agent.pem");
+    let whole = std::fs::read(&path).unwrap();
+    std::fs::write(&path, &whole[..whole.len() / 2]).unwrap();
+    log.wait_for(&format!("tls_certificate: {}: ", path.display())).await;
+    log.wait_for("the agent keeps its present certificate and authorities")
+        .await;
+
+    let n2_files = ours.new_member();
+    let n2 = start(n2_files.added_to(agent_config("n2", &unused_address(), &[&n1]))).await;
+    wait_for_member(&n2, "n1").await;
+
+    let theirs = Authority::new("theirs");
+    let foreign_files = theirs.new_member();
+    foreign_files.trust(&[&ours, &theirs]);
+    let foreign = start(foreign_files.added_to(agent_config("foreign", &unused_address(), &[&n1]))).await;
+    log.wait_for("from a caller, since its certificate is not from a trusted authority")
+        .await;
+    log.wait_for(&format!("(the caller is at {})", foreign.address().ip()))
+        .await;
+    log.wait_for(&format!("no TLS connection to {}, since it finds that", n1.address()))
+        .await;
+
+    files.issue(&ours, |_| {});
+    log.wait_for("the changed TLS certificate or authorities are in use")
+        .await;
+    let counters = n1.counters().await.unwrap();
+    assert_eq!((counters["tls_renewals"], counters["tls_renewals_refused"]), (1, 1));
 }

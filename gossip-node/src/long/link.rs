@@ -1,17 +1,17 @@
-//! The connections that carry long messages between agents, as frames with a two-byte length. They use TCP, or the
-//! in-process streams of a `MemoryNetwork` in tests.
+//! The connections that carry long messages between agents, as frames with a two-byte length. They use TCP, TLS if
+//! the agent gossips over it, or the in-process streams of a `MemoryNetwork` in tests.
 
 use std::io;
-use std::net::{Ipv6Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::time::Duration;
 
-use socket2::{Domain, Socket, Type};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, DuplexStream};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use crate::MemoryNetwork;
+use crate::socket::{OpenedSocket, listen_tcp};
 
 /// The timeout for establishing a TCP connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -24,14 +24,45 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> ByteStream for T {}
 /// A connection that carries length-prefixed frames.
 pub(super) struct Link(Box<dyn ByteStream>);
 
-impl Link {
-    pub(super) async fn connect(memory: Option<MemoryNetwork>, from: SocketAddr, to: SocketAddr) -> io::Result<Self> {
-        match memory {
-            Some(network) => Ok(Self(Box::new(network.connect(from, to)?))),
-            None => Self::from_tcp(timeout(CONNECT_TIMEOUT, TcpStream::connect(to)).await??),
+/// The way in which an agent opens connections.
+#[derive(Debug, Clone)]
+pub(super) enum LinkDialler {
+    Tcp,
+    Memory(MemoryNetwork),
+    #[cfg(feature = "tls")]
+    Tls(std::sync::Arc<crate::tls::TlsEndpoint>),
+}
+
+impl LinkDialler {
+    #[cfg_attr(not(feature = "tls"), allow(unused_variables))]
+    pub(super) fn new(opened: &OpenedSocket, memory: Option<MemoryNetwork>) -> Self {
+        #[cfg(feature = "tls")]
+        if let Some(tls) = opened.socket.tls.clone() {
+            return Self::Tls(tls);
         }
+        memory.map_or(Self::Tcp, Self::Memory)
     }
 
+    pub(super) async fn connect(&self, from: SocketAddr, to: SocketAddr) -> io::Result<Link> {
+        match self {
+            Self::Tcp => Link::from_tcp(timeout(CONNECT_TIMEOUT, TcpStream::connect(to)).await??),
+            Self::Memory(network) => Ok(Link(Box::new(network.connect(from, to)?))),
+            #[cfg(feature = "tls")]
+            Self::Tls(tls) => match tls.connect_for_long_message(to).await {
+                Ok(stream) => Ok(Link(Box::new(stream))),
+                Err(trouble) => Err(io::Error::other(DiagnosedFailure(trouble.to_string()))),
+            },
+        }
+    }
+}
+
+/// A failure to connect whose text already has the cause and the remedy.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+#[cfg_attr(not(feature = "tls"), allow(dead_code))]
+pub(super) struct DiagnosedFailure(String);
+
+impl Link {
     fn from_tcp(stream: TcpStream) -> io::Result<Self> {
         stream.set_nodelay(true)?;
         Ok(Self(Box::new(stream)))
@@ -40,7 +71,12 @@ impl Link {
     /// Writes one frame. After an error, the other side has not received the whole frame.
     pub(super) async fn write(&mut self, frame: &[u8]) -> io::Result<()> {
         let bytes = [&(frame.len() as u16).to_be_bytes(), frame].concat();
-        timeout(WRITE_TIMEOUT, self.0.write_all(&bytes)).await?
+        let write = async {
+            self.0.write_all(&bytes).await?;
+            // TLS keeps what the kernel has not taken yet, and would send it only with the next frame.
+            self.0.flush().await
+        };
+        timeout(WRITE_TIMEOUT, write).await?
     }
 
     /// Reads one frame of at most `max` bytes, within the timeout `limit`.
@@ -61,32 +97,31 @@ impl Link {
 pub(crate) enum LinkListener {
     Tcp(TcpListener),
     Memory(mpsc::Receiver<DuplexStream>),
+    /// The connections that the listener for gossip over TLS passes on.
+    #[cfg(feature = "tls")]
+    Tls(mpsc::Receiver<crate::tls::MemberStream>),
 }
 
 impl LinkListener {
-    pub(super) fn bind(memory: Option<&MemoryNetwork>, address: SocketAddr) -> io::Result<Self> {
-        if let Some(network) = memory {
-            return Ok(Self::Memory(network.listen(address)));
+    pub(super) fn bind(opened: &mut OpenedSocket, memory: Option<&MemoryNetwork>) -> io::Result<Self> {
+        #[cfg(feature = "tls")]
+        if let Some(streams) = opened.tls_long_messages.take() {
+            return Ok(Self::Tls(streams));
         }
 
-        let socket = Socket::new(Domain::for_address(address), Type::STREAM, None)?;
-        socket.set_nonblocking(true)?;
-        // This lets a restarted agent bind while old connections linger. On Windows, the option would let other
-        // programs take the port.
-        socket.set_reuse_address(cfg!(unix))?;
-        if address.ip() == Ipv6Addr::UNSPECIFIED {
-            socket.set_only_v6(false)?;
+        let address = opened.addresses.bound;
+        match memory {
+            Some(network) => Ok(Self::Memory(network.listen(address))),
+            None => listen_tcp(address).map(Self::Tcp),
         }
-
-        socket.bind(&address.into())?;
-        socket.listen(1024)?;
-        TcpListener::from_std(socket.into()).map(Self::Tcp)
     }
 
     pub(super) async fn accept(&mut self) -> io::Result<Link> {
         match self {
             Self::Tcp(listener) => Link::from_tcp(listener.accept().await?.0),
             Self::Memory(streams) => Ok(Link(Box::new(streams.recv().await.ok_or(io::ErrorKind::NotConnected)?))),
+            #[cfg(feature = "tls")]
+            Self::Tls(streams) => Ok(Link(Box::new(streams.recv().await.ok_or(io::ErrorKind::NotConnected)?))),
         }
     }
 }

@@ -1,8 +1,10 @@
 //! Long, reliable messages to one member (feature `long-messages`).
 //!
-//! Each message has its own TCP connection, which is encrypted with the Noise protocol. This file has the public
-//! methods and the sending side; `serve` has the receiving side. `link` has the connections, `protocol` the state
-//! machines of a transfer, and `inbox` the received messages that wait for the application.
+//! Each message has its own TCP connection, which is encrypted with the Noise protocol. If the agent gossips over TLS,
+//! all of that runs inside TLS.
+//!
+//! This file has the public methods and the sending side; `serve` has the receiving side. `link` has the connections,
+//! `protocol` the state machines of a transfer, and `inbox` the received messages that wait for the application.
 
 mod inbox;
 mod link;
@@ -22,9 +24,10 @@ use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
 
 use crate::handle::WeakHandle;
+use crate::socket::OpenedSocket;
 use crate::{Agent, Config, Driver, Error, MemoryNetwork};
 use inbox::Inbox;
-use link::{Link, LinkListener};
+use link::{DiagnosedFailure, Link, LinkDialler, LinkListener};
 pub use protocol::LONG_MESSAGE_MAX;
 use protocol::{Identity, MessageSender, Refusal, SHORT_FRAME_MAX, SenderHandshake};
 
@@ -51,8 +54,7 @@ pub struct LongMessage {
 /// The state that the agent's event loop keeps for long messages.
 #[derive(Debug)]
 pub(crate) struct LongMessages {
-    /// The in-process network that replaces TCP in tests.
-    memory: Option<MemoryNetwork>,
+    dialler: LinkDialler,
     /// The received messages that wait for the application, or `None` if this agent accepts no long messages.
     inbox: Option<Arc<Inbox>>,
     /// The number of messages that the application has taken.
@@ -62,23 +64,26 @@ pub(crate) struct LongMessages {
 }
 
 impl LongMessages {
-    /// Creates the state. If the configuration enables long messages, also spawns a listener at `address` in `tasks`.
+    /// Creates the state. If the configuration enables long messages, also spawns their listener in `tasks`.
     pub(crate) fn new(
         config: &Config,
-        (address, memory): (SocketAddr, Option<MemoryNetwork>),
+        opened: &mut OpenedSocket,
+        memory: Option<MemoryNetwork>,
         agent: WeakHandle,
         tasks: &mut JoinSet<()>,
     ) -> Result<Self, Error> {
         let inbox = config.long_messages.then(Arc::default);
         if let Some(inbox) = &inbox {
-            let listener = LinkListener::bind(memory.as_ref(), address).map_err(|error| {
+            let address = opened.addresses.bound;
+            let listener = LinkListener::bind(opened, memory.as_ref()).map_err(|error| {
                 let reason = format!("cannot listen at TCP {address}: {error}. Free that port, or bind to another");
                 Error::config("long_messages", reason)
             })?;
             tasks.spawn(serve::run(listener, agent, Arc::clone(inbox)));
         }
 
-        Ok(Self { memory, inbox, received: 0, refused: 0 })
+        let dialler = LinkDialler::new(opened, memory);
+        Ok(Self { dialler, inbox, received: 0, refused: 0 })
     }
 
     pub(crate) const fn counters(&self) -> [(&'static str, u64); 2] {
@@ -112,12 +117,12 @@ impl Agent {
                 to,
                 driver.member_name(to),
                 driver.identity(),
-                driver.long_messages.memory.clone(),
+                driver.long_messages.dialler.clone(),
             ))
         };
-        let (to, member, identity, memory) = self.with(prepare).await??;
+        let (to, member, identity, dialler) = self.with(prepare).await??;
 
-        let (mut link, sending) = match transmit(&identity, memory, to, payload).await {
+        let (mut link, sending) = match transmit(&identity, &dialler, to, payload).await {
             Ok(sent) => sent,
             Err(reason) => return Err(Error::NotDelivered { member, reason }),
         };
@@ -160,13 +165,13 @@ impl Agent {
 /// read the receipt. After an error, the receiver cannot have the whole message.
 async fn transmit(
     identity: &Identity,
-    memory: Option<MemoryNetwork>,
+    dialler: &LinkDialler,
     to: SocketAddr,
     payload: Bytes,
 ) -> Result<(Link, MessageSender), String> {
     let io_reason = |error| describe_io_error(&error, to);
     let refusal_reason = |refusal: Refusal| refusal.reason().to_owned();
-    let mut link = Link::connect(memory, identity.address, to).await.map_err(io_reason)?;
+    let mut link = dialler.connect(identity.address, to).await.map_err(io_reason)?;
 
     let (handshake, hello) = SenderHandshake::new(identity, to, payload).map_err(refusal_reason)?;
     link.write(&hello).await.map_err(io_reason)?;
@@ -182,6 +187,10 @@ async fn transmit(
 
 /// Describes an error of the connection for the user, with a remedy where one is known.
 fn describe_io_error(error: &io::Error, to: SocketAddr) -> String {
+    if error.get_ref().is_some_and(|inner| inner.is::<DiagnosedFailure>()) {
+        return error.to_string();
+    }
+
     match error.kind() {
         ErrorKind::ConnectionRefused => {
             format!("nothing listens at TCP {to}: set long_messages on that member, and open or map the port")

@@ -249,6 +249,14 @@ impl Paths {
         self.failures.insert(now, called, trouble);
     }
 
+    /// Forgets that no TLS connection to an address was possible. Other reasons why it cannot be joined remain.
+    #[cfg(feature = "tls")]
+    pub(crate) fn forget_connection_failure(&mut self, called: SocketAddr) {
+        if matches!(self.failures.get(called), Some(Trouble::Tls(_))) {
+            self.failures.remove(called);
+        }
+    }
+
     /// Returns the reason why a called address could not be joined, if it is recent.
     pub(crate) fn recent_failure(&self, now: Instant, called: SocketAddr) -> Option<&Trouble> {
         self.failures.recent(now, called, FAILURE_LIFETIME)

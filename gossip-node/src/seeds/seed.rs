@@ -167,11 +167,12 @@ fn host_failure_causes(view: AgentView<'_>, paths: &Paths, host: &[SocketAddr]) 
     }
 
     // `Misadvertised` says that the seed responds, but not at the address that it advertises.
-    let known = targets().find_map(|(seed, member)| match paths.recent_failure(view.now, member) {
+    let known = targets().filter_map(|(seed, member)| match paths.recent_failure(view.now, member) {
         None | Some(Trouble::SendFailed { .. }) if member != seed => Some(Trouble::Misadvertised { seed, member }),
         failure => failure.cloned(),
     });
-    match known {
+    // With TLS, a port at which nothing listens has a cause too. It must not hide that of the other port.
+    match known.min_by_key(|cause| !cause.is_certain()) {
         Some(cause) => vec![cause],
         None => host.iter().copied().map(Trouble::NoAnswer).collect(),
     }

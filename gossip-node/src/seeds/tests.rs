@@ -22,6 +22,7 @@ fn new_book(seeds: &[&str], restored: &[SocketAddr]) -> SeedBook {
         source: Some(bound.ip()),
         seed_port: 7946,
         is_guess: false,
+        is_from_transport: false,
     };
     let seeds: Vec<String> = seeds.iter().map(ToString::to_string).collect();
 

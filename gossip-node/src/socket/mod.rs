@@ -1,8 +1,11 @@
-//! The socket through which an agent sends and receives datagrams. It hides whether this is a UDP socket or a transport
-//! that the application has supplied, and it counts the traffic.
+//! The socket through which an agent sends and receives datagrams. It hides whether this is a UDP socket, TLS, or a
+//! transport that the application has supplied, and it counts the traffic.
 
 mod custom;
+mod open;
 mod overflows;
+#[cfg(any(feature = "long-messages", feature = "tls"))]
+mod tcp;
 mod udp;
 
 use std::io;
@@ -12,7 +15,10 @@ use gossip_core::Address as _;
 
 use crate::Transport;
 use custom::CustomSocket;
+pub(crate) use open::OpenedSocket;
 pub use overflows::receive_buffer_overflows;
+#[cfg(any(feature = "long-messages", feature = "tls"))]
+pub(crate) use tcp::listen_tcp;
 use udp::Udp;
 
 /// The size of the largest datagram that a transport can carry, in bytes.
@@ -21,6 +27,9 @@ pub(crate) const DATAGRAM_MAX: usize = 65_535;
 pub(crate) struct Socket {
     backend: SocketBackend,
     pub(crate) traffic: Traffic,
+    /// The state of the TLS connections, if the backend is the TLS transport.
+    #[cfg(feature = "tls")]
+    pub(crate) tls: Option<std::sync::Arc<crate::tls::TlsEndpoint>>,
 }
 
 enum SocketBackend {
@@ -59,6 +68,8 @@ impl Socket {
         Ok(Self {
             backend: SocketBackend::Udp(Udp::bind(address, source)?),
             traffic: Traffic::default(),
+            #[cfg(feature = "tls")]
+            tls: None,
         })
     }
 
@@ -66,15 +77,29 @@ impl Socket {
         Self {
             backend: SocketBackend::Custom(CustomSocket::new(transport)),
             traffic: Traffic::default(),
+            #[cfg(feature = "tls")]
+            tls: None,
         }
     }
 
-    /// Returns the address to which the UDP socket is bound, or `None` for an application's transport.
+    /// Returns the address to which the UDP socket is bound, or `None` if there is no UDP socket.
     pub(crate) fn bound_address(&self) -> Option<SocketAddr> {
         if let SocketBackend::Udp(udp) = &self.backend {
             Some(udp.address)
         } else {
             None
+        }
+    }
+
+    /// Returns a future that ends when this socket has been dropped, has sent what it still had, and has freed its port.
+    pub(crate) fn closed(&self) -> impl Future<Output = ()> + Send + use<> {
+        #[cfg(feature = "tls")]
+        let tls = self.tls.clone();
+        async move {
+            #[cfg(feature = "tls")]
+            if let Some(tls) = tls {
+                tls.stopped().await;
+            }
         }
     }
 

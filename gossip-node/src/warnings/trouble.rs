@@ -88,11 +88,18 @@ pub(crate) enum Trouble {
     /// An event of this member exceeded this agent's `datagram_max`.
     EventTooLong(String),
     ReceiveFailed(String),
+    #[cfg(feature = "tls")]
+    Tls(crate::tls::TlsTrouble),
 }
 
 impl Trouble {
     /// Returns true if the trouble is certain, and false if a mere delay or a lost datagram can look the same.
     pub(crate) const fn is_certain(&self) -> bool {
+        #[cfg(feature = "tls")]
+        if let Self::Tls(trouble) = self {
+            return trouble.is_certain();
+        }
+
         !matches!(
             self,
             Self::NoAnswer(_)
@@ -145,6 +152,8 @@ impl Trouble {
             Self::EventTooLong(name) => format!("{} has a greater datagram_max than this agent", name.escape_debug()),
             Self::ReceiveFailed(reason) => format!("cannot receive datagrams: {reason}"),
             Self::LongDatagramsLost => "long datagrams get lost on the way to members".to_owned(),
+            #[cfg(feature = "tls")]
+            Self::Tls(trouble) => trouble.cause(),
         }
     }
 
@@ -152,6 +161,7 @@ impl Trouble {
         let text = match self {
             Self::NoAnswer(_) => {
                 "is an agent there, with the same network and keyring, and is the UDP port open? \
+                 If that agent has --tls-certificate, this one needs it too. \
                  (A node of release 0.1.0 must be upgraded, and so must one of release 0.1.1 if addresses are \
                  translated on the way. Releases up to 0.1.3 all print 0.1.0: docs/compatibility.md tells them apart.)"
             }
@@ -166,7 +176,7 @@ impl Trouble {
                 "set --advertise to an address and UDP port that lead here (it is seen at {})",
                 seen.ip()
             ),
-            Self::Misadvertised { .. } => "correct --advertise of that agent, or open its UDP port",
+            Self::Misadvertised { .. } => "correct --advertise of that agent, or open its port",
             Self::OldPeerSeesOtherAddress { .. } => {
                 "it cannot follow address translation: upgrade it, or correct --advertise"
             }
@@ -197,6 +207,8 @@ impl Trouble {
                 "set datagram_max = {} under [protocol] on all hosts",
                 gossip_core::SHORT_LEN
             ),
+            #[cfg(feature = "tls")]
+            Self::Tls(trouble) => &trouble.remedy(),
         };
 
         text.to_owned()

@@ -7,6 +7,9 @@
 //! and stopping, and `trouble` invalid configurations, unreachable seeds and similar problems.
 
 mod addresses;
+#[cfg(all(feature = "tls", target_os = "linux"))]
+#[path = "../certificates/mod.rs"]
+mod certificates;
 mod delivery;
 mod ending;
 #[path = "../loopback/mod.rs"]
@@ -14,6 +17,8 @@ mod loopback;
 mod news;
 mod queries;
 mod tags;
+#[cfg(all(feature = "tls", target_os = "linux"))]
+mod tls;
 mod trouble;
 
 use gossip_node::{Agent, Builder, Config, Event, EventKind, Events};
