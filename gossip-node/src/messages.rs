@@ -7,6 +7,7 @@ use gossip_core::{Command, CommandError, event_payload_max};
 use tokio::time::timeout;
 
 use crate::history::EventKind;
+use crate::parts::PartReply;
 use crate::uploads::UploadKind;
 use crate::{Agent, Driver, Error};
 
@@ -78,9 +79,9 @@ impl Agent {
         let (address, transfer) = self.with(prepare).await??;
 
         match timeout(CONFIRMATION_TIMEOUT, self.upload(address, &transfer)).await {
-            Ok(Ok(Some(_))) => Ok(()),
+            Ok(Ok(Some(PartReply::Complete))) => Ok(()),
             Ok(Err(error @ (Error::OldMember(_) | Error::NotDelivered { .. } | Error::Ended))) => Err(error),
-            Ok(Ok(None) | Err(_)) | Err(_) => Err(Error::Unconfirmed {
+            Ok(_) | Err(_) => Err(Error::Unconfirmed {
                 member: to.to_owned(),
                 reason: "no confirmation came, directly or through a third member: check that it runs".to_owned(),
             }),

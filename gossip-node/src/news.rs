@@ -61,7 +61,7 @@ impl Driver {
                     Some((name, payload)) => {
                         self.append_stamped_line(id.origin, EventKind::Event { name, payload }, stamp);
                     }
-                    None => self.reporting.frames_refused += 1,
+                    None => self.refuse_frame(id.origin),
                 }
             }
             Event::EventsMissed { origin, count, .. } => {
@@ -92,6 +92,12 @@ impl Driver {
             Event::Left => self.phase = AgentPhase::Left,
             _ => {}
         }
+    }
+
+    /// Counts an event or query that does not have the layout that agents write, and warns of it.
+    pub(crate) fn refuse_frame(&mut self, origin: SocketAddr) {
+        self.reporting.frames_refused += 1;
+        self.warnings.report(Trouble::UnnamedEvent(self.member_name(origin)));
     }
 
     /// Warns if a received event or query is longer than this agent's own `datagram_max` allows.

@@ -47,6 +47,8 @@ pub(crate) enum PartReply {
     Taken = 4,
     /// The whole has arrived, but the receiver's application has not taken it in time.
     NotTaken = 5,
+    /// The receiver is not configured to accept a whole of this kind.
+    Disabled = 6,
 }
 
 impl PartReply {
@@ -56,7 +58,14 @@ impl PartReply {
     }
 
     fn decode(bytes: &[u8]) -> Option<Self> {
-        let all = [Self::Stored, Self::Complete, Self::Busy, Self::Taken, Self::NotTaken];
+        let all = [
+            Self::Stored,
+            Self::Complete,
+            Self::Busy,
+            Self::Taken,
+            Self::NotTaken,
+            Self::Disabled,
+        ];
         all.into_iter().find(|&reply| bytes == [reply as u8])
     }
 }
@@ -167,8 +176,6 @@ impl Driver {
 
 impl Transfer {
     /// Sends the first part, and repeats it while the receiver has no room for the whole. Returns the last reply.
-    ///
-    /// Sending this part again later has no effect, so that also asks for the state of a whole that has arrived.
     pub(crate) async fn send_first_part(&self, agent: &Agent) -> Result<Option<PartReply>, Error> {
         loop {
             match self.clone().send_part(agent.clone(), 0).await? {

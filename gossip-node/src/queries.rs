@@ -305,7 +305,9 @@ impl Driver {
     ) {
         let stamp = self.lamport_clock.receive(self.wall_clock.now_ms());
         let query = frame::read_query(payload);
-        self.reporting.frames_refused += u64::from(query.is_none());
+        if query.is_none() {
+            self.refuse_frame(id.origin);
+        }
 
         let me = self.node.local();
         match query.filter(|(_, to, _)| addressees::is_addressed(to, &self.member_name(me), me)) {

@@ -94,6 +94,22 @@ async fn an_event_of_a_member_with_longer_datagrams_is_delivered_and_names_the_s
     while events.next().await.unwrap().what.kind() != "event" {}
 }
 
+#[tokio::test]
+async fn an_event_without_a_name_is_reported_with_its_origin() {
+    let (log, _guard) = CapturedLog::start();
+    let start = async |config| Builder::from(config).start().await.unwrap().0;
+    let n1 = start(agent_config("n1", &unused_address(), &[])).await;
+    let n2 = start(agent_config("n2", &unused_address(), &[&n1])).await;
+    wait_for_member(&n2, "n1").await;
+
+    let unnamed = gossip_core::raw::Command::StartEvent {
+        payload: "hello".into(),
+        options: gossip_core::EventOptions::default(),
+    };
+    n1.with(|driver| driver.command(unnamed)).await.unwrap().unwrap();
+    log.wait_for("events or queries of n1 have no name").await;
+}
+
 /// A hook that drops all datagrams of the kind `Relay`, so that its agent cannot relay for other members.
 struct NoRelayHook;
 

@@ -13,7 +13,7 @@ use tokio::time::timeout;
 
 use super::json::Parameters;
 use super::{AppState, Problem};
-use crate::{Error, LONG_MESSAGE_MAX, LongMessage};
+use crate::{Error, LONG_MESSAGE_MAX, LongMessage, SendOptions};
 
 /// The timeout for sending a message. The client's connection is idle meanwhile, and the server closes idle connections
 /// after a minute.
@@ -26,12 +26,15 @@ const TAKE_TIMEOUT: Duration = Duration::from_secs(10);
 #[serde(deny_unknown_fields)]
 pub(super) struct SendParameters {
     to: String,
+    /// True if the message goes through a third member when no connection can be opened.
+    #[serde(default)]
+    relay: bool,
 }
 
 /// Handles `POST /api/long-messages`: sends the body to a member, and waits until its application has taken it.
 pub(super) async fn send(
     State(app): State<AppState>,
-    Parameters(SendParameters { to }): Parameters<SendParameters>,
+    Parameters(SendParameters { to, relay }): Parameters<SendParameters>,
     body: Result<Bytes, BytesRejection>,
 ) -> Result<StatusCode, Problem> {
     let payload = body.map_err(|error| match error.status() {
@@ -47,7 +50,8 @@ pub(super) async fn send(
         member: to.clone(),
         reason: format!("it took more than {SEND_TIMEOUT:?}"),
     };
-    let result = timeout(SEND_TIMEOUT, app.agent.send_long(&to, payload))
+    let options = SendOptions::default().relay(relay);
+    let result = timeout(SEND_TIMEOUT, app.agent.send_long_with(&to, payload, options))
         .await
         .map_err(too_slow)?;
     result

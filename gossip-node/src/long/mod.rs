@@ -4,11 +4,13 @@
 //! all of that runs inside TLS.
 //!
 //! This file has the public methods and the sending side; `serve` has the receiving side. `link` has the connections,
-//! `protocol` the state machines of a transfer, and `inbox` the received messages that wait for the application.
+//! `protocol` the state machines of a transfer, and `inbox` the received messages that wait for the application. `relay` gets
+//! around a blocked link.
 
 mod inbox;
 mod link;
 mod protocol;
+mod relay;
 mod serve;
 #[cfg(test)]
 mod tests;
@@ -22,10 +24,11 @@ use bytes::Bytes;
 use gossip_core::CommandError;
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
+use tokio::time::timeout;
 
 use crate::handle::WeakHandle;
 use crate::socket::OpenedSocket;
-use crate::{Agent, Config, Driver, Error, MemoryNetwork};
+use crate::{Agent, Config, Driver, Error, MemoryNetwork, SendOptions};
 use inbox::Inbox;
 use link::{DiagnosedFailure, Link, LinkDialler, LinkListener};
 pub use protocol::LONG_MESSAGE_MAX;
@@ -38,6 +41,8 @@ const TAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout for the receiver's acknowledgement. It is long because the data in the kernel's buffers still has to
 /// travel first.
 const RECEIPT_TIMEOUT: Duration = Duration::from_secs(40);
+/// The time after which a message that may be relayed stops waiting for its connection.
+const RELAY_AFTER: Duration = Duration::from_secs(1);
 
 /// A message from [`Agent::send_long`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -61,6 +66,10 @@ pub(crate) struct LongMessages {
     received: u64,
     /// The number of incoming connections that ended without a delivery.
     refused: u64,
+    /// The tasks that offer relayed messages to the application.
+    offers: JoinSet<()>,
+    /// The total size of those messages.
+    relayed_bytes: usize,
 }
 
 impl LongMessages {
@@ -83,7 +92,14 @@ impl LongMessages {
         }
 
         let dialler = LinkDialler::new(opened, memory);
-        Ok(Self { dialler, inbox, received: 0, refused: 0 })
+        Ok(Self {
+            dialler,
+            inbox,
+            received: 0,
+            refused: 0,
+            offers: JoinSet::new(),
+            relayed_bytes: 0,
+        })
     }
 
     pub(crate) const fn counters(&self) -> [(&'static str, u64); 2] {
@@ -105,6 +121,15 @@ impl Agent {
     /// After [`Error::Unconfirmed`], the message may have been delivered. After any other error it was not: that is
     /// [`Error::NotDelivered`], a member that is unknown or not alive, or a payload that is too long.
     pub async fn send_long(&self, to: &str, payload: impl Into<Bytes>) -> Result<(), Error> {
+        self.send_long_with(to, payload, SendOptions::default()).await
+    }
+
+    /// Like [`send_long`](Self::send_long), with the choice to get around a blocked link. With
+    /// [`relay`](SendOptions::relay), the message goes in datagrams if no connection can be opened within a second.
+    ///
+    /// # Errors
+    /// The same as for `send_long`.
+    pub async fn send_long_with(&self, to: &str, payload: impl Into<Bytes>, options: SendOptions) -> Result<(), Error> {
         let to = to.to_owned();
         let payload = payload.into();
         if payload.len() > LONG_MESSAGE_MAX {
@@ -122,8 +147,21 @@ impl Agent {
         };
         let (to, member, identity, dialler) = self.with(prepare).await??;
 
-        let (mut link, sending) = match transmit(&identity, &dialler, to, payload).await {
-            Ok(sent) => sent,
+        let connect = dialler.connect(identity.address, to);
+        let mut link = if options.relay {
+            match timeout(RELAY_AFTER, connect).await {
+                Ok(Ok(link)) => link,
+                Ok(Err(_)) | Err(_) => return self.relay_long(to, member, payload).await,
+            }
+        } else {
+            match connect.await {
+                Ok(link) => link,
+                Err(error) => return Err(Error::NotDelivered { member, reason: describe_io_error(&error, to) }),
+            }
+        };
+
+        let sending = match transmit(&identity, &mut link, to, payload).await {
+            Ok(sending) => sending,
             Err(reason) => return Err(Error::NotDelivered { member, reason }),
         };
 
@@ -161,17 +199,16 @@ impl Agent {
     }
 }
 
-/// Connects, does the handshake and writes the whole message. Returns the connection and the state that are needed to
-/// read the receipt. After an error, the receiver cannot have the whole message.
+/// Does the handshake and writes the whole message. Returns the state that is needed to read the receipt. After an
+/// error, the receiver cannot have the whole message.
 async fn transmit(
     identity: &Identity,
-    dialler: &LinkDialler,
+    link: &mut Link,
     to: SocketAddr,
     payload: Bytes,
-) -> Result<(Link, MessageSender), String> {
+) -> Result<MessageSender, String> {
     let io_reason = |error| describe_io_error(&error, to);
     let refusal_reason = |refusal: Refusal| refusal.reason().to_owned();
-    let mut link = dialler.connect(identity.address, to).await.map_err(io_reason)?;
 
     let (handshake, hello) = SenderHandshake::new(identity, to, payload).map_err(refusal_reason)?;
     link.write(&hello).await.map_err(io_reason)?;
@@ -182,7 +219,7 @@ async fn transmit(
         link.write(&frame.map_err(refusal_reason)?).await.map_err(io_reason)?;
     }
 
-    Ok((link, sending))
+    Ok(sending)
 }
 
 /// Describes an error of the connection for the user, with a remedy where one is known.

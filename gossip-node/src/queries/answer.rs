@@ -50,8 +50,8 @@ impl Agent {
         };
 
         match transfer.send_parts(self, 0).await? {
-            Some(_) => Ok(()),
-            None => Err(CommandError::NoSuchQuery.into()),
+            Some(PartReply::Complete) => Ok(()),
+            _ => Err(CommandError::NoSuchQuery.into()),
         }
     }
 }

@@ -16,6 +16,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use super::start::WantedReplies;
 use super::{Answers, Query, QueryReply};
 use crate::agent::check_name;
+use crate::parts::PartReply;
 use crate::uploads::UploadKind;
 use crate::{Agent, Change, Driver, Error, Event, EventKind, Events};
 
@@ -137,8 +138,6 @@ impl Agent {
             return Err(CommandError::PayloadTooLong { len: payload.len(), max: REQUEST_MAX }.into());
         }
 
-        let from_now_on = None;
-        let events = self.events(from_now_on);
         let name_or_address = member.clone();
         let prepare = move |driver: &mut Driver| -> Result<_, Error> {
             let prefer_live = true;
@@ -168,6 +167,8 @@ impl Agent {
             None
         };
 
+        let from_now_on = None;
+        let events = self.events(from_now_on);
         let short = self.start_request(&request, request.payload.clone(), WantedReplies::Response);
         let replies = match short.await {
             Err(Error::Refused(CommandError::PayloadTooLong { .. })) if allowances.may_be_long => {
@@ -220,9 +221,9 @@ impl Agent {
             .await?;
 
         let reason = match timeout_at(request.deadline, self.upload(address, &transfer)).await {
-            Ok(Ok(Some(_))) => return Ok(Bytes::copy_from_slice(&number.to_be_bytes())),
+            Ok(Ok(Some(PartReply::Complete))) => return Ok(Bytes::copy_from_slice(&number.to_be_bytes())),
             Ok(Err(error @ (Error::OldMember(_) | Error::NotDelivered { .. } | Error::Ended))) => return Err(error),
-            Ok(Ok(None)) => "it lost a part of the payload, as in a restart: try again",
+            Ok(Ok(_)) => "it lost a part of the payload, as in a restart: try again",
             Ok(Err(_)) => "it stopped responding during the transfer: try again when it is reachable",
             Err(_) => "the payload was not transferred in time: the link is slow, or its handlers are behind",
         };

@@ -15,10 +15,16 @@ use crate::calls::{Service, UPLOAD_AND_SEEN};
 use crate::history::EventKind;
 use crate::parts::{Part, PartReply, Transfer};
 use crate::{Agent, Driver, Error, REQUEST_MAX};
+#[cfg(feature = "long-messages")]
+pub(crate) use store::UploadId;
 pub(crate) use store::UploadStore;
 
 /// The memory for the payloads of long requests that are arriving or have no response yet, in bytes.
 pub(crate) const LONG_REQUESTS_MEMORY_MAX: usize = 8 * REQUEST_MAX;
+
+/// The `kind` of an empty part that asks what has become of the finished upload with its `id`. It never starts an
+/// upload, so it cannot deliver a message again to a receiver that has restarted.
+const VERDICT_QUESTION: u8 = 3;
 
 /// The purpose of an upload. The discriminant is the `kind` of its parts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -28,7 +34,7 @@ pub(crate) enum UploadKind {
     /// A message of the size of a datagram, for the history.
     Message = 1,
     /// A long message that could not go over TCP.
-    #[cfg(any())]
+    #[cfg(feature = "long-messages")]
     LongMessage = 2,
 }
 
@@ -37,7 +43,7 @@ impl UploadKind {
         match byte {
             0 => Some(Self::Request),
             1 => Some(Self::Message),
-            #[cfg(any())]
+            #[cfg(feature = "long-messages")]
             2 => Some(Self::LongMessage),
             _ => None,
         }
@@ -48,7 +54,7 @@ impl UploadKind {
         match self {
             Self::Request => REQUEST_MAX,
             Self::Message => crate::socket::DATAGRAM_MAX,
-            #[cfg(any())]
+            #[cfg(feature = "long-messages")]
             Self::LongMessage => crate::LONG_MESSAGE_MAX,
         }
     }
@@ -58,7 +64,7 @@ impl UploadKind {
         match self {
             Self::Request => LONG_REQUESTS_MEMORY_MAX,
             Self::Message => 1 << 20,
-            #[cfg(any())]
+            #[cfg(feature = "long-messages")]
             Self::LongMessage => 2 * crate::LONG_MESSAGE_MAX,
         }
     }
@@ -71,34 +77,49 @@ impl Driver {
         (number, self.transfer(to, Service::Upload, number, kind as u8, whole))
     }
 
+    /// Prepares the question to a member what has become of the upload with this number.
+    #[cfg(feature = "long-messages")]
+    pub(crate) fn prepare_verdict_question(&mut self, to: SocketAddr, number: u64) -> Transfer {
+        self.transfer(to, Service::Upload, number, VERDICT_QUESTION, Bytes::new())
+    }
+
     /// Stores a received part of an upload, and delivers a message that it completes. Returns the reply, or `None` to
     /// refuse the part.
     pub(crate) fn on_upload_part(&mut self, from: SocketAddr, part: Bytes) -> Option<PartReply> {
         let now = self.now();
         let part = Part::decode(part)?;
-        let kind = UploadKind::from_byte(part.kind)?;
         let id = (from, part.id);
+        if part.kind == VERDICT_QUESTION {
+            return self.uploads.verdict(id);
+        }
 
-        let bytes_elsewhere = match kind {
-            UploadKind::Request | UploadKind::Message => 0,
-            #[cfg(any())]
-            UploadKind::LongMessage => self.long_messages.relayed_bytes()?,
+        let Some(kind) = UploadKind::from_byte(part.kind) else {
+            return Some(PartReply::Disabled);
         };
-        let queries = &self.queries;
-        let bytes_elsewhere = || match kind {
-            UploadKind::Request => queries.unanswered_upload_bytes(now),
-            _ => bytes_elsewhere,
+        let waiting_bytes = match kind {
+            UploadKind::Request => self.queries.unanswered_upload_bytes(now),
+            UploadKind::Message => 0,
+            #[cfg(feature = "long-messages")]
+            UploadKind::LongMessage => match self.waiting_relayed_bytes() {
+                Some(bytes) => bytes,
+                None => return Some(PartReply::Disabled),
+            },
         };
-        let reply = self.uploads.add_part(now, from, (kind, part), bytes_elsewhere)?;
+        let reply = self.uploads.add_part(now, from, (kind, part), waiting_bytes)?;
 
-        // The payload of a request stays in the store until its query arrives.
-        if kind != UploadKind::Request
-            && let Some(payload) = self.uploads.take(now, id, kind)
-        {
-            match kind {
-                #[cfg(any())]
-                UploadKind::LongMessage => self.offer_relayed_long_message(id, payload),
-                _ => drop(self.append_line(from, EventKind::Message { payload })),
+        match kind {
+            // The payload of a request stays in the store until its query arrives.
+            UploadKind::Request => {}
+            UploadKind::Message => {
+                if let Some(payload) = self.uploads.take(now, id, kind) {
+                    self.append_line(from, EventKind::Message { payload });
+                }
+            }
+            #[cfg(feature = "long-messages")]
+            UploadKind::LongMessage => {
+                if let Some(payload) = self.uploads.take(now, id, kind) {
+                    self.offer_relayed_long_message(id, payload);
+                }
             }
         }
         Some(reply)

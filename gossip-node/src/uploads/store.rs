@@ -42,17 +42,17 @@ struct OpenUpload {
 }
 
 impl UploadStore {
-    /// Stores a part, and returns the reply to it, or `None` to refuse it. `bytes_elsewhere` returns the memory that
-    /// earlier uploads of this kind still take outside of this store.
+    /// Stores a part, and returns the reply to it, or `None` to refuse it. `waiting_bytes` is the memory that earlier
+    /// uploads of this kind take while they wait for the application.
     pub(super) fn add_part(
         &mut self,
         now: Instant,
         from: SocketAddr,
         (kind, part): (UploadKind, Part),
-        bytes_elsewhere: impl FnOnce() -> usize,
+        waiting_bytes: usize,
     ) -> Option<PartReply> {
         let id = (from, part.id);
-        if let Some(&reply) = self.finished.get(&id) {
+        if let Some(reply) = self.verdict(id) {
             return Some(reply);
         }
         if part.len > kind.len_max() {
@@ -61,7 +61,7 @@ impl UploadStore {
 
         if !self.open.contains_key(&id) {
             self.expire(now);
-            if !self.has_room(kind, part.len + bytes_elsewhere()) {
+            if !self.has_room(kind, part.len + waiting_bytes) {
                 return Some(PartReply::Busy);
             }
         }
@@ -94,8 +94,13 @@ impl UploadStore {
         Some(whole)
     }
 
+    /// Returns what has become of a finished upload.
+    pub(super) fn verdict(&self, id: UploadId) -> Option<PartReply> {
+        self.finished.get(&id).copied()
+    }
+
     /// Sets the reply to further parts of a finished upload.
-    #[cfg(any())]
+    #[cfg(feature = "long-messages")]
     pub(crate) fn set_verdict(&mut self, id: UploadId, verdict: PartReply) {
         if let Some(reply) = self.finished.get_mut(&id) {
             *reply = verdict;
@@ -140,7 +145,7 @@ mod tests {
             Instant::from_millis(seconds * 1000),
             SENDER,
             (UploadKind::Request, part),
-            || 0,
+            0,
         )
     }
 

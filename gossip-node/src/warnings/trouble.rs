@@ -87,6 +87,8 @@ pub(crate) enum Trouble {
     StateLags(String),
     /// An event of this member exceeded this agent's `datagram_max`.
     EventTooLong(String),
+    /// An event or query of this member did not have the layout that agents write.
+    UnnamedEvent(String),
     ReceiveFailed(String),
     #[cfg(feature = "tls")]
     Tls(crate::tls::TlsTrouble),
@@ -149,6 +151,10 @@ impl Trouble {
             Self::FullBuffer => "datagrams get lost since the receive buffer is full".to_owned(),
             Self::StateMemoryFull => "there is no room for the state of some members, so readers miss it".to_owned(),
             Self::StateLags(name) => format!("changes to the state of {} do not arrive", name.escape_debug()),
+            Self::UnnamedEvent(name) => format!(
+                "events or queries of {} have no name, and are dropped",
+                name.escape_debug()
+            ),
             Self::EventTooLong(name) => format!("{} has a greater datagram_max than this agent", name.escape_debug()),
             Self::ReceiveFailed(reason) => format!("cannot receive datagrams: {reason}"),
             Self::LongDatagramsLost => "long datagrams get lost on the way to members".to_owned(),
@@ -199,6 +205,7 @@ impl Trouble {
             Self::FullBuffer => "sysctl -w net.core.rmem_max=8388608, and restart the agent",
             Self::StateMemoryFull => "raise --state-memory, or store less",
             Self::StateLags(_) => "check for loss on the way, also of datagrams of datagram_max bytes",
+            Self::UnnamedEvent(_) => "let that program start them with Node::broadcast and Node::query of gossip-core",
             Self::EventTooLong(_) => {
                 "its long events arrive, but cannot be passed on. Set the same value under [protocol] on all hosts"
             }

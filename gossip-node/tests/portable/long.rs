@@ -3,12 +3,12 @@
 //!
 //! `builder(network, 3)` prepares the agent n3, and `S` makes a duration from seconds.
 
-use gossip_node::{Agent, CommandError, Error, LONG_MESSAGE_MAX, MemoryNetwork};
+use gossip_node::{Agent, CommandError, Error, LONG_MESSAGE_MAX, MemoryNetwork, SendOptions};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
-use crate::{S, builder, start_cluster};
+use crate::{S, address, builder, patterned_bytes, start_cluster};
 
 /// Returns the reason of an `Error::NotDelivered`. Panics on any other result.
 fn not_delivered_reason(result: Result<(), Error>) -> String {
@@ -93,4 +93,40 @@ async fn each_message_of_a_burst_is_taken_once() {
     for sent in sends {
         sent.await.unwrap().unwrap();
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_relayed_message_crosses_a_cut_link_and_reports_whether_it_was_taken() {
+    let network = MemoryNetwork::seeded(1);
+    let [n1, n2, _n3] = start_cluster(&network, |builder| builder.long_messages(true)).await;
+    let (_without_inbox, _) = builder(&network, 4).start().await.unwrap();
+    sleep(S(2)).await;
+    network.cut(address(1), address(2));
+    network.set_loss(0.02);
+    assert!(matches!(
+        n1.send_long("n2", "direct").await,
+        Err(Error::NotDelivered { .. })
+    ));
+
+    let relay = SendOptions::default().relay(true);
+    for len in [0, 1, test_support::size(1 << 20, LONG_MESSAGE_MAX)] {
+        let payload = patterned_bytes(len);
+        let (sent, received) = tokio::join!(n1.send_long_with("n2", payload.clone(), relay), n2.receive_long());
+        sent.unwrap();
+        let received = received.unwrap();
+        assert!(received.payload == payload && received.who == "n1", "{len}");
+    }
+
+    for (member, reason) in [("n2", "in time"), ("n4", "set long_messages")] {
+        let error = n1.send_long_with(member, "unwanted", relay).await.unwrap_err();
+        assert!(
+            matches!(error, Error::NotDelivered { .. }) && error.to_string().contains(reason),
+            "{error}"
+        );
+    }
+    assert!(timeout(S(60), n2.receive_long()).await.is_err());
+
+    network.partition([address(2)]);
+    let result = n1.send_long_with("n2", "lost", relay).await;
+    assert!(matches!(result, Err(Error::Unconfirmed { .. })), "{result:?}");
 }
