@@ -57,26 +57,6 @@ impl ResponseReader {
             .is_some_and(|kind| kind.to_ascii_lowercase().starts_with("text/html"))
     }
 
-    /// Reads a line without its line ending. Returns `None` at the end of the body. The future is cancel-safe.
-    ///
-    /// A last line without a line ending is an error, because a proxy may present a truncated body as a complete one.
-    pub(crate) async fn read_line(&mut self) -> io::Result<Option<String>> {
-        let line = self.read_raw_line().await?;
-        match line.last() {
-            None => Ok(None),
-            Some(b'\n') => Ok(Some(
-                String::from_utf8_lossy(&line).trim_end_matches(['\r', '\n']).to_owned(),
-            )),
-            Some(_) if line.len() == LINE_BYTES_MAX => {
-                Err(io::Error::new(ErrorKind::InvalidData, "a line exceeds 1 MiB"))
-            }
-            Some(_) => Err(io::Error::new(
-                ErrorKind::UnexpectedEof,
-                "the answer ends within a line",
-            )),
-        }
-    }
-
     /// Reads a line with its line ending, or the next part of a line that exceeds `LINE_BYTES_MAX`. The result is empty
     /// at the end of the body. The future is cancel-safe.
     pub(crate) async fn read_raw_line(&mut self) -> io::Result<Vec<u8>> {
@@ -99,6 +79,9 @@ impl ResponseReader {
     }
 
     /// Waits for the next server-sent event, and returns its data. Returns `None` when the stream has ended or broken.
+    /// The future is cancel-safe.
+    ///
+    /// A last line without a line ending is dropped, because a proxy may present a truncated body as a complete one.
     pub(crate) async fn next_event(&mut self) -> Option<String> {
         loop {
             let line = self.read_raw_line_up_to(EVENT_LINE_BYTES_MAX).await.ok()?;

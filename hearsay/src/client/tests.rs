@@ -77,8 +77,9 @@ async fn a_body_that_was_cut_off_is_an_error() {
             .get_reader("/x")
             .await
             .unwrap();
-        assert_eq!(answer.read_line().await.unwrap().as_deref(), Some("a"));
-        assert!(answer.read_line().await.is_err(), "{rest}");
+        assert_eq!(answer.read_raw_line().await.unwrap(), b"a\n");
+        let is_whole_line = |line: Vec<u8>| line.is_empty() || line.ends_with(b"\n");
+        assert!(!answer.read_raw_line().await.is_ok_and(is_whole_line), "{rest}");
     }
 
     let cut = "HTTP/1.1 200 OK\r\ncontent-length: 9\r\n\r\n[]";
@@ -101,19 +102,22 @@ async fn an_event_that_was_cut_off_ends_the_stream() {
 async fn a_line_may_have_a_mebibyte() {
     let long = "a".repeat(1 << 20);
     let response = complete_response("200 OK", &format!("{long}\r\n{long}bcd\n"));
-    let mut answer = serve_once(&response).await.get_reader("/x").await.unwrap();
-
-    assert!(answer.read_line().await.unwrap().unwrap() == long);
-    assert_eq!(
-        answer.read_line().await.unwrap_err().kind(),
-        std::io::ErrorKind::InvalidData
-    );
 
     // A raw read returns the first line with its CRLF, then the overlong line in two pieces, and nothing at the end.
     let mut answer = serve_once(&response).await.get_reader("/x").await.unwrap();
     for length in [LINE_BYTES_MAX, LINE_BYTES_MAX, 2, 0] {
         assert_eq!(answer.read_raw_line().await.unwrap().len(), length);
     }
+}
+
+#[tokio::test]
+async fn an_event_may_have_an_escaped_mebibyte_and_a_longer_one_ends_the_stream() {
+    let long = "a".repeat(6 << 20);
+    let response = complete_response("200 OK", &format!("data: {long}\r\ndata: {long}{long}\n"));
+    let mut answer = serve_once(&response).await.get_reader("/x").await.unwrap();
+
+    assert!(answer.next_event().await.unwrap() == long);
+    assert!(answer.next_event().await.is_none());
 }
 
 #[tokio::test]
@@ -125,12 +129,12 @@ async fn a_cancelled_read_loses_nothing() {
         .unwrap();
 
     let line = loop {
-        if let Ok(line) = timeout(Duration::from_millis(5), answer.read_line()).await {
+        if let Ok(line) = timeout(Duration::from_millis(5), answer.read_raw_line()).await {
             break line.unwrap();
         }
     };
 
-    assert_eq!(line.as_deref(), Some("abc"));
+    assert_eq!(line, b"abc\n");
 }
 
 #[tokio::test]

@@ -28,7 +28,7 @@ fn all_agents_name_the_same_owner_and_the_next_one_after_a_drain() {
     for (arguments, rank) in [(&["drain"][..], 1), (&["drain"], 1), (&["drain", "--undo"], 0)] {
         first.run_ok(arguments);
         for agent in &agents {
-            assert_eq!(agent.run_ok(&["owner", key]), ranking[rank]);
+            assert_eq!(agent.run_ok(&["owner", key]).trim_end(), ranking[rank]);
         }
     }
     wait_for_text(&log, &format!("{}\n{}\n{}\n", name(0), name(1), name(0)));
@@ -48,11 +48,11 @@ fn a_change_with_wait_is_there_for_the_next_command_at_another_agent() {
     n2.run_ok(&["tags", "role=cache", "--wait"]);
     assert_eq!(
         n1.run_ok(&["owner", "key", "--tag", "role=cache"]),
-        format!("n2  {}", sandbox.address(2))
+        format!("n2  {}\n", sandbox.address(2))
     );
 
     n2.run_ok(&["state", "set", "load", "7", "--wait"]);
-    assert_eq!(n1.run_ok(&["state", "get", "load"]), "n2  7");
+    assert_eq!(n1.run_ok(&["state", "get", "load"]), "n2  7\n");
     n2.run_ok(&["state", "rm", "load", "--wait"]);
     assert_eq!(n1.run(&["state", "get", "load"]).code, Some(1));
 }
