@@ -1,4 +1,22 @@
 #![doc = include_str!("../README.md")]
+//!
+//! [`answer`]: Agent::answer
+//! [`ask`]: Agent::ask
+//! [`drain`]: Agent::drain
+//! [`event`]: Agent::event
+//! [`join_through`]: Agent::join_through
+//! [`leave`]: Agent::leave
+//! [`members`]: Agent::members
+//! [`query`]: Agent::query
+//! [`requests`]: Agent::requests
+//! [`send`]: Agent::send
+//! [`set_state`]: Agent::set_state
+//! [`state`]: Agent::state
+//! [`wait_until_seen`]: Agent::wait_until_seen
+//! [`wait_until_synced`]: Agent::wait_until_synced
+//! [`watch_members`]: Agent::watch_members
+//! [`watch_owners`]: Agent::watch_owners
+//! [`watch_state`]: Agent::watch_state
 #![forbid(unsafe_code)]
 
 // The module `driver` runs the IO loop around the protocol's state machine (`gossip_core::Node`), and makes no
