@@ -34,9 +34,9 @@ check() {
 
 check thumbv7em-none-eabihf core,alloc -p gossip-core --features keyring,typed
 # The feature tls is left out, because ring needs the C headers of the system.
-features=dns-srv,http,long-messages,serf
+portable_features=dns-srv,http,long-messages,serf
 for triple in aarch64-apple-darwin x86_64-pc-windows-msvc; do
-    check "$triple" std -p gossip-node --features "$features" --lib --examples --test portable
+    check "$triple" std -p gossip-node --features "$portable_features" --lib --examples --test portable
 done
 # ring and SQLite compile C even for a check.
 if apt_install arm-linux-gnueabihf-gcc gcc-arm-linux-gnueabihf &&
