@@ -6,7 +6,7 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, UdpSocket};
 use std::time::Duration;
 
-use gossip_core::Address as _;
+use gossip_core::{Address as _, SEEDS_MAX};
 use if_addrs::Interface;
 use tokio::time::sleep;
 
@@ -41,6 +41,8 @@ pub(crate) struct LocalAddresses {
     pub(crate) seed_port: u16,
     /// True if the address was derived while the machine had neither a route to a seed nor a default route.
     pub(crate) is_guess: bool,
+    /// True if the address was derived without a route to a seed, so that it may be on the wrong network.
+    pub(crate) lacks_seed_route: bool,
     /// True if the addresses are those of an application's transport, so that they do not depend on this machine.
     pub(crate) is_from_transport: bool,
 }
@@ -61,8 +63,17 @@ struct AddressChoice {
     /// The address to advertise.
     advertised_ip: IpAddr,
     advertised_port: Option<u16>,
-    /// True if `local_ip` was derived without a route that supports it.
-    is_guess: bool,
+    basis: AddressBasis,
+}
+
+/// The reason why an agent has chosen its address.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum AddressBasis {
+    Settings,
+    RouteToSeed,
+    DefaultRoute,
+    /// No route supports the address.
+    Guess,
 }
 
 impl AddressChoice {
@@ -82,7 +93,8 @@ impl AddressChoice {
             } else {
                 self.address.port()
             },
-            is_guess: self.is_guess,
+            is_guess: self.basis == AddressBasis::Guess,
+            lacks_seed_route: matches!(self.basis, AddressBasis::DefaultRoute | AddressBasis::Guess),
             is_from_transport: false,
         }
     }
@@ -91,24 +103,26 @@ impl AddressChoice {
 impl Agent {
     /// Waits until this agent knows no other live member, and a newly started agent would use another address of this
     /// machine. Returns that address. This happens if the agent started before the network was up, or if the machine's
-    /// address has changed.
+    /// address has changed. With [`follow_seed_route`](Config::follow_seed_route), it also happens if the agent took
+    /// the address of the default route, and its seeds now turn out to be on another network.
     ///
     /// An agent keeps its address. To follow the change, stop the agent and start another.
     ///
     /// # Errors
     /// Returns [`Error::Ended`] if the agent has ended.
     pub async fn address_outdated(&self) -> Result<IpAddr, Error> {
-        let config = self.with(|driver| driver.config.clone()).await?;
         loop {
             sleep(RECHECK_INTERVAL).await;
 
-            let addresses_if_alone = |driver: &mut Driver| {
-                let own = driver.network.seed_book.own_addresses();
-                (driver.node.live_members() < 2 && !own.is_from_transport).then_some(own)
+            let Some((current, config)) = self.with(Driver::address_inputs_if_alone).await? else {
+                continue;
             };
-            if let Some(current) = self.with(addresses_if_alone).await?
-                && (current.is_guess || current.source.is_some_and(|source| !is_local(source)))
-                && let Ok(AddressChoice { local_ip, .. }) = choose_addresses(&config).await
+            let is_doubtful = current.is_guess || current.source.is_some_and(|source| !is_local(source));
+            let awaits_seed_route = config.follow_seed_route && current.lacks_seed_route;
+
+            if (is_doubtful || awaits_seed_route)
+                && let Ok(AddressChoice { local_ip, basis, .. }) = choose_addresses(&config).await
+                && (is_doubtful || basis == AddressBasis::RouteToSeed)
                 && Some(local_ip) != current.source
                 && !local_ip.is_loopback()
                 && is_local(local_ip)
@@ -117,6 +131,30 @@ impl Agent {
             }
         }
     }
+}
+
+impl Driver {
+    /// Returns the agent's addresses, and the configuration from which a new agent would choose its own. Returns `None`
+    /// if the agent has another live member or a transport.
+    fn address_inputs_if_alone(&mut self) -> Option<(LocalAddresses, Config)> {
+        let book = &self.network.seed_book;
+        let own = book.own_addresses();
+        let is_movable = self.node.live_members() < 2 && !own.is_from_transport;
+        is_movable.then(|| (own, with_more_seeds(&self.config, book.found.source_seeds())))
+    }
+}
+
+/// Returns true unless the settings name the IP address to listen at.
+pub(crate) fn depends_on_seeds(config: &Config) -> bool {
+    let bound = config.bind.as_deref().and_then(parse_ip_seed);
+    bound.is_none_or(|bound| bound.ip.is_unspecified())
+}
+
+/// Returns a configuration for choosing an address, in which `seeds` follow the configured ones.
+pub(crate) fn with_more_seeds(config: &Config, seeds: &[String]) -> Config {
+    let mut config = config.clone();
+    config.join.extend(seeds.iter().take(SEEDS_MAX).cloned());
+    config
 }
 
 /// Uses an application's transport in place of a socket. The agent gets the transport's address.
@@ -154,6 +192,7 @@ pub(crate) fn adopt_transport(
         source: Some(address.ip()),
         seed_port: address.port(),
         is_guess: false,
+        lacks_seed_route: false,
         is_from_transport: true,
     };
     Ok((Socket::from_transport(transport), addresses))
@@ -209,9 +248,9 @@ async fn choose_addresses(config: &Config) -> Result<AddressChoice, Error> {
     }
 
     let is_port_only = config.bind.as_deref().is_some_and(|text| split_port(text).0.is_empty());
-    let (local_ip, is_guess) = match (bind_setting, advertise_setting) {
-        (Some(ip), _) if !ip.is_unspecified() => (ip, false),
-        (_, Some(ip)) if bind_setting.is_some() || is_port_only || is_local(ip) => (ip, false),
+    let (local_ip, basis) = match (bind_setting, advertise_setting) {
+        (Some(ip), _) if !ip.is_unspecified() => (ip, AddressBasis::Settings),
+        (_, Some(ip)) if bind_setting.is_some() || is_port_only || is_local(ip) => (ip, AddressBasis::Settings),
         // A socket at `[::]` serves both families, so only an IPv4 bind address restricts the family.
         _ => derive_address(&config.join, advertise_setting.or(bind_setting.filter(IpAddr::is_ipv4))).await,
     };
@@ -225,7 +264,7 @@ async fn choose_addresses(config: &Config) -> Result<AddressChoice, Error> {
         local_ip,
         advertised_ip,
         advertised_port,
-        is_guess,
+        basis,
     })
 }
 
@@ -332,9 +371,7 @@ fn is_in_subnet(ip: IpAddr, subnet: &str) -> Option<bool> {
 /// Chooses an address of this machine: the source address towards the seeds, or else the address of the default route,
 /// of any interface, or of loopback. If `like` is given, the address has its family, except for the final fallback to
 /// IPv4 loopback.
-///
-/// The returned flag is true if the address is a guess, because no route supports it.
-async fn derive_address(seeds: &[String], like: Option<IpAddr>) -> (IpAddr, bool) {
+async fn derive_address(seeds: &[String], like: Option<IpAddr>) -> (IpAddr, AddressBasis) {
     let from_default_route = || {
         ROUTE_PROBE_ADDRESSES
             .into_iter()
@@ -357,11 +394,16 @@ async fn derive_address(seeds: &[String], like: Option<IpAddr>) -> (IpAddr, bool
         usable.min_by_key(rank).map(|candidate| candidate.ip())
     };
 
-    let routed_ip = source_towards_seeds(seeds, like).await.or_else(from_default_route);
-    let ip = routed_ip
-        .or_else(from_best_interface)
-        .unwrap_or(Ipv4Addr::LOCALHOST.into());
-    (ip, routed_ip.is_none())
+    if let Some(ip) = source_towards_seeds(seeds, like).await {
+        return (ip, AddressBasis::RouteToSeed);
+    }
+    match from_default_route() {
+        Some(ip) => (ip, AddressBasis::DefaultRoute),
+        None => (
+            from_best_interface().unwrap_or(Ipv4Addr::LOCALHOST.into()),
+            AddressBasis::Guess,
+        ),
+    }
 }
 
 /// Returns the source address from which this machine reaches the first reachable seed. A loopback address counts only

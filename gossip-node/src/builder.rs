@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use gossip_core::Keyring;
 
 use crate::compat::Overrides;
+use crate::seeds::SeedSource;
 use crate::start::StartInputs;
 use crate::{Agent, Bytes, Config, Error, Events, Hook, Protocol, Transport, start};
 
@@ -73,6 +74,39 @@ impl Builder {
         self
     }
 
+    /// Takes seeds from a function, such as one that asks a cloud's API. They count in addition to those of
+    /// [`join`](Self::join), and have the same forms. The first 64 are used.
+    ///
+    /// The agent calls the function at its start, and again after pauses that double from 1 s: up to 30 s while it is
+    /// alone or the function fails, and up to 5 min otherwise. Each result replaces the one before. Calls never
+    /// overlap, and one that takes more than 20 s is cancelled.
+    ///
+    /// After an error or an empty list, the earlier seeds stay, and an agent that is alone does not count as joined.
+    /// The error's text appears in the log and in [`Agent::check_joined`], so it must contain no secret.
+    ///
+    /// The agent's own address may depend on the route to the seeds. So [`start`](Self::start) waits for the first
+    /// result, unless the agent has a transport or [binds](Self::bind) a specific IP address.
+    ///
+    /// ```no_run
+    /// # async fn hosts_with_tag(tag: &str) -> std::io::Result<Vec<String>> { Ok(Vec::new()) }
+    /// # async fn example() -> Result<(), gossip_node::Error> {
+    /// let builder = gossip_node::Agent::builder().seeds_from(async || hosts_with_tag("cache").await);
+    /// let (agent, events) = builder.start().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// The future must own what it uses. To share a client, write `move || list_hosts(client.clone())`.
+    pub fn seeds_from<Found, Seeds, Failure>(mut self, find: impl Fn() -> Found + Send + Sync + 'static) -> Self
+    where
+        Found: Future<Output = Result<Seeds, Failure>> + Send + 'static,
+        Seeds: IntoIterator<Item: fmt::Display>,
+        Failure: fmt::Display,
+    {
+        self.inputs.seed_source = Some(SeedSource::new(find));
+        self
+    }
+
     /// Adds a tag that all members see.
     pub fn tag(mut self, key: impl Into<String>, value: impl Into<String>) -> Self {
         self.config.tags.insert(key.into(), value.into());
@@ -110,6 +144,19 @@ impl Builder {
     /// Sets the folder in which the agent saves what it needs to find the other members after a restart, without seeds.
     pub fn data(mut self, folder: impl Into<PathBuf>) -> Self {
         self.config.data = Some(folder.into());
+        self
+    }
+
+    /// Sets whether the members in the snapshot count as seeds, even if the agent now has another address. See
+    /// [`Config::join_from_snapshot`].
+    pub const fn join_from_snapshot(mut self, joins: bool) -> Self {
+        self.config.join_from_snapshot = joins;
+        self
+    }
+
+    /// Sets whether [`Agent::address_outdated`] also reports that the seeds have become reachable from another address.
+    pub const fn follow_seed_route(mut self, follows: bool) -> Self {
+        self.config.follow_seed_route = follows;
         self
     }
 

@@ -101,6 +101,12 @@ keys! {
     /// Name of the member that may begin the cluster. If no seed responds, that one counts as joined and synced after
     /// 4.5 protocol periods. All hosts can have the same value.
     first_member: Option<String>,
+    /// If true, the members in the snapshot count as seeds, even if this agent now has another address. The agent is
+    /// then not ready until it has found a member. It needs data. Default: false.
+    join_from_snapshot: bool,
+    /// If true, an agent that is alone moves to the address from which its seeds are reached, if they could not be
+    /// resolved or reached when it chose its address. Default: false.
+    follow_seed_route: bool,
     /// PEM file with this agent's certificate, followed by any intermediates. With it, the agent gossips over TCP with
     /// mutual TLS in place of UDP, as all other members must. Changes to the three TLS files are noticed.
     tls_certificate: Option<PathBuf>,
@@ -174,6 +180,8 @@ impl Config {
             "initial_state" => self.initial_state = parse_pairs()?,
             "keep_departed_state" => self.keep_departed_state = parse_bool()?,
             "long_messages" => self.long_messages = parse_bool()?,
+            "join_from_snapshot" => self.join_from_snapshot = parse_bool()?,
+            "follow_seed_route" => self.follow_seed_route = parse_bool()?,
             "tls_certificate" => self.tls_certificate = Some(text.into()),
             "tls_key" => self.tls_key = Some(text.into()),
             "tls_authorities" => self.tls_authorities = Some(text.into()),
@@ -195,6 +203,12 @@ impl Config {
             ));
         }
 
+        if self.join_from_snapshot && self.data.is_none() {
+            return Err(Error::config(
+                "join_from_snapshot",
+                "there is no snapshot without a folder for it: set data",
+            ));
+        }
         self.check_tls()?;
 
         let mut protocol = self.protocol.clone();
@@ -234,7 +248,7 @@ mod tests {
                 "tags" | "initial_state" => "rack=7, zone=b",
                 "protocol" => "wan",
                 "seed" | "state_max" | "state_memory" | "tls_connections" => "7",
-                "long_messages" | "keep_departed_state" => "true",
+                "long_messages" | "keep_departed_state" | "join_from_snapshot" | "follow_seed_route" => "true",
                 _ => "a,b",
             };
 

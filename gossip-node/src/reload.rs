@@ -13,7 +13,7 @@ use crate::tls::{CredentialSettings, Credentials};
 use crate::{Agent, Config, Driver, Error};
 
 /// The configuration keys whose new values take effect only after a restart.
-const RESTART_KEYS: [&str; 12] = [
+const RESTART_KEYS: [&str; 14] = [
     "bind",
     "advertise",
     "network",
@@ -25,6 +25,8 @@ const RESTART_KEYS: [&str; 12] = [
     "state_memory",
     "long_messages",
     "first_member",
+    "join_from_snapshot",
+    "follow_seed_route",
     "tls_connections",
 ];
 

@@ -1,14 +1,17 @@
 //! Joins a cluster through seeds, which are the names or addresses of possible members.
 //!
 //! The [`SeedBook`] decides which seeds to resolve and to call, where to call means to send a `Join`. This file has the
-//! agent's methods for joining, and the background task that carries out the book's decisions.
+//! agent's methods for joining, and the background task that carries out the book's decisions. `found` adds the seeds
+//! from the snapshot, and those from the program's function, which `source` asks.
 //!
 //! The `Driver` is the agent's inner state, which owns the socket and the protocol core. `Agent::with` runs a closure
 //! on it. `network.paths` holds what the agent knows about the network paths to other agents.
 
 mod book;
+mod found;
 mod resolve;
 mod seed;
+mod source;
 #[cfg(feature = "dns-srv")]
 mod srv;
 #[cfg(test)]
@@ -25,7 +28,9 @@ use crate::paths::AgentView;
 use crate::warnings::Trouble;
 use crate::{Agent, Driver, Error};
 pub(crate) use book::SeedBook;
+pub(crate) use found::{FoundSeeds, seeds_in_snapshot};
 pub(crate) use resolve::{ResolvedAddress, parse_ip_seed, resolve, split_port};
+pub(crate) use source::{SeedSource, SourceAnswer};
 
 /// The interval between two checks of the seeds while the agent is still joining.
 const JOINING_TICK_INTERVAL: Duration = Duration::from_millis(250);
@@ -154,8 +159,8 @@ impl Driver {
         me.filter(|me| me.state.is_live()).map(drop).ok_or(CommandError::Left)
     }
 
-    /// Returns true if some seed, resolved or not, is neither a live member nor this agent. An agent that has founded
-    /// the cluster as its `first_member` waits for no seed.
+    /// Returns true if some seed, resolved or not, is neither a live member nor this agent, or if the source of seeds
+    /// has given no answer. An agent that has founded the cluster as its `first_member` waits for no seed.
     pub(crate) fn awaits_seeds(&self, now: gossip_core::Instant) -> bool {
         if self.has_founded_cluster(now) {
             return false;
@@ -166,10 +171,10 @@ impl Driver {
             node: &self.node,
             keyring: self.keyring.as_ref(),
         };
-        self.network
-            .seed_book
-            .select_seeds(&self.seeds)
-            .any(|seed| !seed.failure_causes(view, &self.network.paths).is_empty())
+        let book = &self.network.seed_book;
+        let mut seeds = book.select_seeds(&self.seeds).chain(book.found_seeds());
+        book.found.source_trouble().is_some()
+            || seeds.any(|seed| !seed.failure_causes(view, &self.network.paths).is_empty())
     }
 
     pub(crate) fn check_joined(&mut self) -> Result<(), Error> {
@@ -180,9 +185,15 @@ impl Driver {
             return Ok(());
         }
 
-        match self.check_seed_responded(&self.seeds.clone(), None) {
-            Err(causes) if !causes.is_empty() => Err(not_joined_error(causes)),
-            _ => Ok(()),
+        let found = &self.network.seed_book.found;
+        let seeds: Vec<String> = self.seeds.iter().chain(found.texts()).cloned().collect();
+        let mut causes = Vec::from_iter(found.source_trouble().cloned());
+        causes.extend(self.check_seed_responded(&seeds, None).err().unwrap_or_default());
+
+        if causes.is_empty() {
+            Ok(())
+        } else {
+            Err(not_joined_error(causes))
         }
     }
 
@@ -275,6 +286,7 @@ impl Driver {
         let now = self.now();
         let configured = self.config.join.clone();
         let (network, view) = self.network_and_view(now);
+        network.seed_book.review_snapshot_seeds(view, &network.paths);
         for cause in network.seed_book.warnings(view, &network.paths) {
             network.warnings.report(network.explain(cause));
         }

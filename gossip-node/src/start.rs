@@ -1,13 +1,14 @@
-//! Starts an agent: checks its configuration, opens its socket, restores its snapshot, and spawns its tasks.
+//! Starts an agent: checks its configuration, opens its socket, and spawns its tasks. `birth` restores its snapshot.
 //!
 //! The main task is the driver, which owns the protocol's state machine (the node) and does its IO. A `Hook` observes
 //! the node's steps, and may adjust its time.
 
-use std::net::SocketAddr;
+mod birth;
+
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use gossip_core::{Instant, Keyring, Node, Request, RestoreError, Setup, Snapshot};
+use gossip_core::{Keyring, Request, Setup};
 use rand::rngs::SysRng;
 use rand::{Rng as _, TryRng as _};
 use tokio::sync::{mpsc, oneshot, watch};
@@ -15,23 +16,26 @@ use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::timeout;
 use tracing::info;
 
+use crate::address::{self, LocalAddresses};
 use crate::compat::Overrides;
 use crate::driver::{Driver, DriverParts};
 use crate::frame::Metadata;
 use crate::handle::{DriverCall, Handle};
 use crate::history::Events;
-use crate::hook::{Hook, Step};
+use crate::hook::Hook;
 use crate::keys::initial_keyring;
 use crate::network::Network;
 use crate::paths::Paths;
 use crate::queries::INCOMING_QUERIES_MAX;
+use crate::seeds::{FoundSeeds, SeedSource, SourceAnswer};
 use crate::snapshot_file::SnapshotFile;
-use crate::socket::OpenedSocket;
+use crate::socket::{OpenedSocket, Socket};
 use crate::state::{Replication, StateUpdates};
-use crate::timer::{Time, Timer};
+use crate::timer::Timer;
 use crate::wall::WallClock;
 use crate::warnings::{Trouble, Warnings, watch_losses};
 use crate::{Agent, Config, Error, MemoryNetwork, Transport, seeds};
+use birth::NodeBirth;
 
 /// The time that a stopping agent waits for its last snapshot to be saved, in case the disk is slow.
 const FINAL_SAVE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -41,6 +45,7 @@ pub(crate) struct StartInputs {
     pub(crate) hook: Box<dyn Hook>,
     pub(crate) transport: Option<Box<dyn Transport>>,
     pub(crate) keys: Option<Keyring>,
+    pub(crate) seed_source: Option<SeedSource>,
     /// The keys and values with which the agent's own state begins, in addition to the configured ones.
     pub(crate) state: StateUpdates,
     /// The settings of the deprecated program `gossip-node` that `Config` cannot express.
@@ -53,6 +58,7 @@ impl StartInputs {
             hook,
             transport: None,
             keys: None,
+            seed_source: None,
             state: StateUpdates::new(),
             overrides,
         }
@@ -90,6 +96,7 @@ pub(crate) async fn start(config: Config, inputs: StartInputs) -> Result<(Agent,
         mut hook,
         transport,
         keys,
+        seed_source,
         state: initial_state,
         overrides,
     } = inputs;
@@ -113,8 +120,9 @@ pub(crate) async fn start(config: Config, inputs: StartInputs) -> Result<(Agent,
     let mut tasks = JoinSet::new();
     tasks.spawn(write_warnings);
 
+    let (first_answer, socket_config) = ask_before_binding(seed_source.as_ref(), &config, transport.is_some()).await;
     #[cfg_attr(not(feature = "long-messages"), allow(unused_mut))]
-    let mut opened = OpenedSocket::open(&config, transport, &warnings, handle.downgrade()).await?;
+    let mut opened = OpenedSocket::open(&socket_config, transport, &warnings, handle.downgrade()).await?;
     #[cfg(feature = "long-messages")]
     let long_messages = crate::long::LongMessages::new(
         &config,
@@ -136,27 +144,24 @@ pub(crate) async fn start(config: Config, inputs: StartInputs) -> Result<(Agent,
         ..Setup::new(local)
     };
     let mut file = prepare_snapshot_file(overrides.snapshot.clone(), config.data.as_deref()).await?;
-    let node = make_node(
-        (&mut *hook, time),
-        core,
-        &setup,
-        &mut file,
-        socket.receive_buffer_size(),
-    )
-    .await?;
+    let birth = NodeBirth {
+        config: core,
+        setup: &setup,
+        receive_buffer: socket.receive_buffer_size(),
+        joins_from_snapshot: config.join_from_snapshot,
+    };
+    let (node, snapshot_seeds) = birth.make_node(&mut *hook, time, &mut file).await?;
 
+    let found_seeds = FoundSeeds::new(&snapshot_seeds, seed_source.is_some());
     spawn_tasks(&mut tasks, &handle, &warnings, file.clone());
+    if let Some(source) = seed_source {
+        tasks.spawn(source.keep_asking(handle.downgrade(), first_answer));
+    }
+
     if keyring.is_none() && memory_network.is_none() && !config.uses_tls() {
         warnings.report_if_public(local);
     }
-    if own_addresses.is_guess && config.advertise.is_none() && !config.join.is_empty() {
-        warnings.report(Trouble::GuessedAddress(local));
-    }
-    if config.uses_tls() {
-        info!(name = config.name, address = %local, tls = true, "started");
-    } else {
-        info!(name = config.name, address = %local, receive_buffer = socket.receive_buffer_size(), "started");
-    }
+    log_start(&socket_config, own_addresses, &socket, &warnings);
 
     // `Paths` hides address translation from the node. From this secret it derives the tickets with which senders prove
     // their addresses. An address is mapped if datagrams to it need translation to reach the socket. That does
@@ -166,7 +171,7 @@ pub(crate) async fn start(config: Config, inputs: StartInputs) -> Result<(Agent,
     let network = Network {
         socket,
         paths: Paths::new(paths_secret, is_mapped, node.config().members_max),
-        seed_book: seeds::SeedBook::new(own_addresses, node.seeds()),
+        seed_book: seeds::SeedBook::new(own_addresses, node.seeds(), found_seeds),
         warnings,
         lookups: JoinSet::new(),
         agent: handle.downgrade(),
@@ -187,6 +192,36 @@ pub(crate) async fn start(config: Config, inputs: StartInputs) -> Result<(Agent,
     driver.has_program_keys = has_program_keys;
     driver.change_state(initial_state)?;
     launch_driver(driver, timer, (handle, calls), file)
+}
+
+/// Asks the source of seeds now if the agent's address depends on the route to them. Returns its answer, and the
+/// configuration from which to choose the address.
+async fn ask_before_binding(
+    source: Option<&SeedSource>,
+    config: &Config,
+    has_transport: bool,
+) -> (Option<SourceAnswer>, Config) {
+    let Some(source) = source.filter(|_| !has_transport && address::depends_on_seeds(config)) else {
+        return (None, config.clone());
+    };
+
+    let answer = source.ask().await;
+    let config = address::with_more_seeds(config, answer.as_deref().unwrap_or_default());
+    (Some(answer), config)
+}
+
+/// Logs the start of an agent, and warns if its address is a guess.
+fn log_start(config: &Config, own: LocalAddresses, socket: &Socket, warnings: &Warnings) {
+    let local = own.advertised;
+    if own.is_guess && config.advertise.is_none() && !config.join.is_empty() {
+        warnings.report(Trouble::GuessedAddress(local));
+    }
+
+    if config.uses_tls() {
+        info!(name = config.name, address = %local, tls = true, "started");
+    } else {
+        info!(name = config.name, address = %local, receive_buffer = socket.receive_buffer_size(), "started");
+    }
 }
 
 /// Gives a new driver its first inputs, and spawns its task.
@@ -254,53 +289,6 @@ fn spawn_driver(
     ended
 }
 
-/// Creates the node, from the snapshot if there is a usable one. An unusable snapshot is set aside under another name.
-/// If that fails, `file` becomes `None`, so that the snapshot is not overwritten.
-async fn make_node(
-    (hook, time): (&mut dyn Hook, Time),
-    config: gossip_core::Config,
-    setup: &Setup<'_, SocketAddr>,
-    file: &mut Option<SnapshotFile>,
-    receive_buffer: u64,
-) -> Result<Node<SocketAddr>, Error> {
-    let saved = match file.clone() {
-        Some(file) => spawn_blocking(move || file.read()).await.map_err(|_| Error::Ended)?,
-        None => Ok(None),
-    };
-
-    let now = hook.clock(time.now());
-    let problem = match &saved {
-        Ok(None) => None,
-        Ok(Some((bytes, age))) => match restore_node(now, &config, setup, bytes, *age) {
-            Ok(node) => {
-                let snapshot = Some((&bytes[..], *age));
-                hook.observe(now, Step::Start { config: &config, setup, snapshot, receive_buffer });
-                return Ok(node);
-            }
-            Err(RestoreError::Config(error)) => return Err(Error::config("protocol", error.to_string())),
-            Err(RestoreError::Snapshot(error)) => Some(error.to_string()),
-        },
-        Err(error) => Some(error.to_string()),
-    };
-
-    if let Some(problem) = problem
-        && let Some(unusable) = file.take()
-    {
-        *file = unusable.set_aside(&problem).await;
-    }
-
-    hook.observe(
-        now,
-        Step::Start {
-            config: &config,
-            setup,
-            snapshot: None,
-            receive_buffer,
-        },
-    );
-    Node::new(now, config, setup).map_err(|error| Error::config("protocol", error.to_string()))
-}
-
 /// Returns the handle for the snapshot file, or `None` if the agent keeps no snapshot. `explicit` is a path with the
 /// interval between saves. Without it, the file is in the `data` folder, which is created if necessary.
 async fn prepare_snapshot_file(
@@ -318,18 +306,4 @@ async fn prepare_snapshot_file(
         .map_err(|_| Error::Ended)?;
     created.map_err(|error| Error::config("data", format!("{}: {error}", folder.display())))?;
     Ok(Some(SnapshotFile::new(folder)))
-}
-
-/// Restores the node from the bytes of a snapshot, whose age is `ago`.
-fn restore_node(
-    now: Instant,
-    config: &gossip_core::Config,
-    setup: &Setup<'_, SocketAddr>,
-    bytes: &[u8],
-    ago: Duration,
-) -> Result<Node<SocketAddr>, RestoreError> {
-    let snapshot = Snapshot::parse(bytes)?;
-    let node = Node::restore(now, config.clone(), setup, &snapshot, ago)?;
-    info!(members = snapshot.members().count(), ?ago, "restored from a snapshot");
-    Ok(node)
 }

@@ -11,6 +11,7 @@ use std::time::Duration;
 use gossip_core::{Instant, MemberState, Node, SEEDS_MAX};
 
 use super::SEED_TIMEOUT;
+use super::found::FoundSeeds;
 use super::resolve::{ResolvedAddress, parse_ip_seed};
 use super::seed::Seed;
 use crate::address::LocalAddresses;
@@ -33,7 +34,9 @@ const FAST_GREET_ATTEMPTS: u32 = 8;
 pub(crate) struct SeedBook {
     /// The addresses of this agent.
     own_addresses: LocalAddresses,
+    /// All seeds, both the given and the found ones.
     seeds: Vec<Seed>,
+    pub(crate) found: FoundSeeds,
     /// The seeds that were restored from the snapshot. They are dropped when another seed is added. Once the agent has
     /// a member, only those remain that the core knows and that have not left.
     restored: Vec<SocketAddr>,
@@ -55,10 +58,11 @@ pub(crate) struct SeedBook {
 }
 
 impl SeedBook {
-    pub(crate) fn new(own: LocalAddresses, restored: &[SocketAddr]) -> Self {
+    pub(crate) fn new(own: LocalAddresses, restored: &[SocketAddr], found: FoundSeeds) -> Self {
         Self {
             own_addresses: own,
             seeds: Vec::new(),
+            found,
             restored: restored.to_vec(),
             called: restored.to_vec(),
             is_call_due: false,
@@ -75,11 +79,12 @@ impl SeedBook {
         self.own_addresses
     }
 
-    /// Replaces the list of seeds. A seed that stays in the list keeps its resolved addresses.
-    pub(super) fn set_seeds(&mut self, now: Instant, texts: &[String]) {
+    /// Replaces the list of seeds by the given and the found ones. A seed that stays keeps its resolved addresses.
+    pub(super) fn set_seeds(&mut self, now: Instant, given: &[String]) {
+        let texts: Vec<String> = self.found.texts().chain(given).cloned().collect();
         self.seeds.retain(|seed| texts.contains(&seed.text));
 
-        for text in texts {
+        for text in &texts {
             if self.seeds.iter().all(|seed| seed.text != *text) {
                 self.restored.clear();
                 self.seeds.push(Seed::new(now, text.clone()));
@@ -253,6 +258,22 @@ impl SeedBook {
         self.seeds.iter().filter(|seed| texts.contains(&seed.text))
     }
 
+    /// Returns the seeds from the snapshot and from the program's source of seeds.
+    pub(super) fn found_seeds(&self) -> impl Iterator<Item = &Seed> {
+        self.seeds
+            .iter()
+            .filter(|seed| self.found.texts().any(|text| *text == seed.text))
+    }
+
+    /// Drops the seeds of the snapshot if they are no longer needed.
+    pub(super) fn review_snapshot_seeds(&mut self, view: AgentView<'_>, paths: &Paths) {
+        let has_led_to_member = self
+            .select_seeds(self.found.snapshot_seeds())
+            .any(|seed| !seed.members(view, paths).is_empty());
+        let is_alone = view.node.live_members() < 2;
+        self.found.review_snapshot_seeds(view.now, is_alone, has_led_to_member);
+    }
+
     /// Returns the seeds that are not configured and whose member has left. They should be dropped, because another
     /// cluster may get their addresses.
     pub(super) fn obsolete_seeds(&self, view: AgentView<'_>, paths: &Paths, configured: &[String]) -> Vec<String> {
@@ -274,6 +295,11 @@ impl SeedBook {
             seed.failure_causes(view, paths).into_iter().filter(is_due)
         };
 
-        self.seeds.iter().flat_map(warnings_of_seed).collect()
+        let source_failure = self.found.source_trouble().filter(|trouble| trouble.is_certain());
+        self.seeds
+            .iter()
+            .flat_map(warnings_of_seed)
+            .chain(source_failure.cloned())
+            .collect()
     }
 }

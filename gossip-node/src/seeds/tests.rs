@@ -22,11 +22,12 @@ fn new_book(seeds: &[&str], restored: &[SocketAddr]) -> SeedBook {
         source: Some(bound.ip()),
         seed_port: 7946,
         is_guess: false,
+        lacks_seed_route: false,
         is_from_transport: false,
     };
     let seeds: Vec<String> = seeds.iter().map(ToString::to_string).collect();
 
-    let mut book = SeedBook::new(own, restored);
+    let mut book = SeedBook::new(own, restored, FoundSeeds::default());
     book.set_seeds(Instant::ZERO, &seeds);
     book
 }

@@ -91,7 +91,7 @@ impl Socket {
         }
     }
 
-    /// Returns a future that ends when this socket has been dropped, has sent what it still had, and has freed its port.
+    /// Returns a future that ends when this socket is dropped, has sent its last datagrams, and has freed its port.
     pub(crate) fn closed(&self) -> impl Future<Output = ()> + Send + use<> {
         #[cfg(feature = "tls")]
         let tls = self.tls.clone();

@@ -20,6 +20,13 @@ pub(crate) enum Trouble {
         pause: Duration,
         reason: String,
     },
+    /// The program's source of seeds has not given its first answer yet.
+    SeedSourcePending,
+    /// The program's source of seeds has failed, and is asked again after `pause`.
+    SeedSourceFailed {
+        pause: Duration,
+        reason: String,
+    },
     /// A seed or peer uses IPv6 while this agent uses IPv4, or the other way round.
     OtherAddressFamily(String),
     SendFailed {
@@ -104,6 +111,7 @@ impl Trouble {
             self,
             Self::NoAnswer(_)
                 | Self::Resolving(_)
+                | Self::SeedSourcePending
                 | Self::NotReached { .. }
                 | Self::Misadvertised { .. }
                 | Self::OldMemberBehindNat { .. }
@@ -116,6 +124,8 @@ impl Trouble {
             Self::NoAnswer(seed) => format!("no answer from {seed}"),
             Self::Resolving(host) => format!("{host} is not resolved yet"),
             Self::Unresolved { host, .. } => format!("cannot resolve {host}"),
+            Self::SeedSourcePending => "the seeds are not known yet".to_owned(),
+            Self::SeedSourceFailed { .. } => "cannot get the list of seeds".to_owned(),
             Self::OtherAddressFamily(peer) => format!("{peer} uses another address family"),
             Self::SendFailed { from, to, reason } => format!("cannot send from {from} to {to}: {reason}"),
             Self::OtherNetwork(from) => format!("{from} is in another network"),
@@ -166,7 +176,10 @@ impl Trouble {
                  translated on the way. Releases up to 0.1.3 all print 0.1.0: docs/compatibility.md tells them apart.)"
             }
             Self::Resolving(_) => "waiting for the name server",
-            Self::Unresolved { pause, reason, .. } => &format!("trying again in {} s ({reason})", pause.as_secs()),
+            Self::SeedSourcePending => "waiting for the command or function that lists them",
+            Self::Unresolved { pause, reason, .. } | Self::SeedSourceFailed { pause, reason } => {
+                &format!("trying again in {} s ({reason})", pause.as_secs())
+            }
             Self::OtherAddressFamily(_) => "all members need IPv4 or all IPv6: change --bind or the seed",
             Self::SendFailed { .. } => "check --bind, and the addresses, routes and firewall of this machine",
             Self::OtherNetwork(_) => "give both the same --network",

@@ -12,6 +12,7 @@ mod addresses;
 mod certificates;
 mod delivery;
 mod ending;
+mod finding;
 #[path = "../loopback/mod.rs"]
 mod loopback;
 mod news;
