@@ -7,6 +7,7 @@
 //! server's tasks on another machine over SSH.
 
 mod handlers;
+mod join_command;
 pub(crate) mod log;
 mod serf;
 mod settings;
@@ -32,6 +33,7 @@ use tokio::time::{Interval, interval};
 use tracing::{error, info, warn};
 
 use crate::agent::handlers::EventHandlers;
+use crate::agent::join_command::JoinCommand;
 use crate::agent::log::Log;
 pub(crate) use crate::agent::settings::SettingsSources;
 use crate::agent::settings::{ProgramSettings, Settings};
@@ -134,10 +136,20 @@ async fn run_once(
     };
 
     let handlers = Arc::new(EventHandlers::new(socket.clone(), &settings));
-    let (agent, events) = Builder::from(settings.config.clone())
-        .start()
-        .await
-        .map_err(to_command_error)?;
+    let (agent, events) = match &settings.program.join_command {
+        None => Builder::from(settings.config.clone()).start().await,
+        Some(line) => {
+            let command = JoinCommand::new(line);
+            let builder = Builder::from(settings.config.clone()).seeds_from(move || command.clone().run());
+            // The start may wait for the command, so a signal must be able to interrupt it.
+            tokio::select! {
+                started = builder.start() => started,
+                _ = signals.interrupt.recv() => return Ok(None),
+                _ = signals.terminate.recv() => return Ok(None),
+            }
+        }
+    }
+    .map_err(to_command_error)?;
     let running = RunningAgent {
         agent: agent.clone(),
         sources: sources.clone(),
@@ -316,7 +328,7 @@ impl RunningAgent {
         }
 
         match self.agent.address_outdated().await {
-            Ok(new) => warn!("the addresses of this machine have changed: restarting at {new}"),
+            Ok(new) => warn!("the addresses of this machine or its seeds have changed: restarting at {new}"),
             Err(_) => std::future::pending().await,
         }
     }

@@ -32,6 +32,11 @@ pub(super) const PROGRAM_KEYS: &[(&str, &str)] = &[
         "TCP address for the page, the API and metrics, such as 127.0.0.1:7402. Other machines get only the metrics.",
     ),
     (
+        "join_command",
+        "Shell command that prints more members to join through, separated by white space or commas. It runs at the \
+         start, and again from time to time, for at most 20 s.",
+    ),
+    (
         "serf_rpc",
         "TCP address for Serf's programs and clients, such as 127.0.0.1:7373.",
     ),
@@ -104,6 +109,7 @@ pub(crate) struct Settings {
 pub(crate) struct ProgramSettings {
     pub(crate) api: Option<PathBuf>,
     pub(crate) http: Option<SocketAddr>,
+    pub(crate) join_command: Option<String>,
     pub(crate) serf_rpc: Option<SocketAddr>,
     pub(crate) serf_config: Vec<PathBuf>,
     pub(crate) serf_keys: bool,
@@ -198,6 +204,8 @@ impl clap::Args for SettingsSources {
                 | "serf_ignore_unknown"
                 | "leave_on_terminate"
                 | "long_messages"
+                | "join_from_snapshot"
+                | "follow_seed_route"
                 | "keep_departed_state" => arg.num_args(0..=1).default_missing_value("true"),
                 _ => arg,
             }
@@ -291,6 +299,7 @@ impl Default for ProgramSettings {
         Self {
             api: None,
             http: None,
+            join_command: None,
             serf_rpc: None,
             serf_config: Vec::new(),
             serf_keys: false,
@@ -319,6 +328,8 @@ impl Settings {
         match key {
             "api" => self.program.api = Some(text.into()),
             "http" => self.program.http = Some(parse_address(text)?),
+            // An empty value lets a flag turn off the command of the file.
+            "join_command" => self.program.join_command = Some(text.to_owned()).filter(|line| !line.trim().is_empty()),
             "serf_rpc" => self.program.serf_rpc = Some(parse_address(text)?),
             "token" => self.program.token = Some(text.to_owned()),
             "log" => text.clone_into(&mut self.program.log),
@@ -392,6 +403,7 @@ impl ProgramSettings {
         let need_restart = names(&[
             ("api", self.api != other.api),
             ("http", self.http != other.http),
+            ("join_command", self.join_command != other.join_command),
             ("serf_rpc", self.serf_rpc != other.serf_rpc),
             ("token", self.token != other.token),
             ("rpc_auth", self.rpc_auth != other.rpc_auth),

@@ -6,14 +6,15 @@
 
 use std::fs::{self, File};
 use std::os::unix::fs::PermissionsExt as _;
-use std::os::unix::net::UnixDatagram;
+use std::os::unix::net::{UnixDatagram, UnixStream};
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
+use test_support::http::Request;
 use test_support::{need, require, require_that, until};
 
-use crate::support::{Process, Sandbox, Signal, clean_command, hearsay, run, wait_for_text};
+use crate::support::{CommandOutput, Process, Sandbox, Signal, clean_command, hearsay, run, wait_for_text};
 
 #[test]
 fn signals_reload_count_and_end() {
@@ -323,4 +324,117 @@ fn an_agent_removes_only_its_own_socket() {
     std::fs::rename(&n2.api, &n1.api).unwrap();
     n1.process.terminate();
     assert!(n1.run_ok(&["info"]).contains("n2"));
+}
+
+#[test]
+fn seeds_come_from_a_command_whose_failures_are_named() {
+    let sandbox = Sandbox::new(245);
+    let n1 = sandbox.start_agent(1, &[]);
+
+    // Each agent runs its command at once, whereas one agent would pause longer after each failure.
+    let failures = [
+        (
+            "echo no credentials >&2; exit 3",
+            "join_command has failed with exit status: 3",
+        ),
+        ("yes h1", "join_command prints more than 262144 bytes"),
+        ("echo; echo '{\"hosts\": []}'", "other than HOST or HOST:PORT in line 2"),
+        ("true", "join_command prints no seed"),
+    ];
+    let script = |number: u8| format!("seeds{number}.sh");
+    let mut agents = Vec::new();
+    for (number, (text, _)) in (2..).zip(failures) {
+        let command = format!(". {}", sandbox.write(&script(number), text));
+        agents.push(sandbox.start_agent(number, &["--join", "", "--join-command", &command]));
+    }
+
+    for (agent, (_, cause)) in agents.iter().zip(failures) {
+        agent.wait_for_log("cannot get the list of seeds: trying again in");
+        agent.wait_for_log(cause);
+    }
+    agents[0].wait_for_log("join_command has written \"no credentials\"");
+    agents[0].wait_for_log("serving");
+    let readiness = Request::new("GET", "/readyz").send(UnixStream::connect(&agents[0].api).unwrap());
+    let readiness = readiness.json().to_string();
+    assert!(
+        readiness.contains("exit status: 3") && !readiness.contains("credentials"),
+        "{readiness}"
+    );
+
+    let from_windows = format!("\u{feff}{},\t{}\r\n", sandbox.address(1), sandbox.address(2));
+    let list = sandbox.write("seeds.txt", &from_windows);
+    for number in 2..=5 {
+        sandbox.write(&script(number), &format!("cat {list}"));
+    }
+    n1.run_ok(&["members", "--wait", "5"]);
+}
+
+#[test]
+fn a_command_for_seeds_that_hangs_ends_with_the_agent() {
+    let sandbox = Sandbox::new(246);
+    let pid_file = sandbox.path("pid");
+    let command = format!("sleep 60 & echo $! > {}; wait", pid_file.display());
+    let mut agent = sandbox.start_agent(1, &["--join-command", &command]);
+    wait_for_text(&pid_file, "\n");
+    agent.run_ok(&["members", "--wait", "1"]);
+
+    agent.process.terminate();
+    let status = format!("/proc/{}/status", fs::read_to_string(pid_file).unwrap().trim());
+    until("the end of the command's child", || {
+        !fs::read_to_string(&status).is_ok_and(|status| status.contains("(sleeping)"))
+    });
+}
+
+/// The host has its default route at 10.1.0.2, and its cluster at 10.2.0.2. The seed, in a namespace of its own, has no
+/// route to the first address. The script's arguments are the program and the flags of the host's agent.
+const TWO_NETWORKS: &str = r#"
+hearsay=$1
+shift
+trap 'kill $seed $host' EXIT
+ip link set lo up
+ip link add outer up type veth peer name gateway
+ip link set gateway up
+ip address add 10.1.0.2/24 dev outer
+ip route add default via 10.1.0.254
+
+unshare --net "$hearsay" --api seed.sock agent --name seed --bind 0.0.0.0 --advertise 10.2.0.1 2>seed.log &
+seed=$!
+until grep -qs serving seed.log; do sleep 0.05; done
+ip link add inner up type veth peer name eth0 netns $seed
+ip address add 10.2.0.2/24 dev inner
+nsenter --target $seed --net sh -ec 'ip address add 10.2.0.1/24 dev eth0; ip link set eth0 up'
+
+echo 'hosts: files' >nsswitch.conf
+touch hosts
+mount --bind nsswitch.conf /etc/nsswitch.conf
+mount --bind hosts /etc/hosts
+"$hearsay" --api host.sock agent --name host "$@" 2>host.log &
+host=$!
+until grep -qs 'cannot resolve\|cannot get' host.log; do sleep 0.05; done
+
+echo '10.2.0.1 seed.test' >hosts
+"$hearsay" --api seed.sock members --wait 2
+"#;
+
+#[test]
+fn an_agent_follows_the_route_to_a_seed_that_becomes_known_late() {
+    if !require(&[need::INTERFACES, need::MOUNTS]) {
+        return;
+    }
+
+    for seeds in ["--join=seed.test", "--join-command=cut -d ' ' -f 1 hosts"] {
+        let sandbox = Sandbox::new(0);
+        let mut script = clean_command("timeout");
+        script.args(["40", "unshare", "--net", "--mount", "sh", "-ec", TWO_NETWORKS, "-"]);
+        script.args([env!("CARGO_BIN_EXE_hearsay"), "--follow-seed-route", seeds]);
+        let ended = CommandOutput::from(script.current_dir(sandbox.path("")).output().unwrap());
+
+        let log = fs::read_to_string(sandbox.path("host.log")).unwrap_or_default();
+        assert!(
+            ended.code == Some(0) && ended.stdout.contains("10.2.0.2:7400"),
+            "{ended:?}\n{log}"
+        );
+        assert!(log.contains("address=10.1.0.2:7400"), "{log}");
+        assert_eq!(log.matches("restarting at 10.2.0.2").count(), 1, "{log}");
+    }
 }
