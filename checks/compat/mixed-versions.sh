@@ -186,6 +186,27 @@ namesakes() {
     prints "$addressed_runs" grep -vx all old.runs new.runs
 }
 
+# waits_and_uploads: a wait for an old member works or names it, and so does what only a new member can receive.
+waits_and_uploads() {
+    agent old old 1
+    agent new new 2 --join "$network.1:7400"
+    sees new new old state alive
+    start handler old --api old.sock on query:shout -- tr a-z A-Z
+    eventually prints HELLO new --api new.sock request old shout hello --long --wait --timeout 1s
+    refuses 'old runs an older release' new --api new.sock request old shout "$(printf %05000d 0)" --long
+    refuses 'old runs an older release' new --api new.sock send old text --relay
+
+    if is_before_0_1_3; then
+        refuses 'old runs an older release' new --api new.sock drain
+    else
+        new --api new.sock state set load 7 --wait
+        prints 7 old --api old.sock state get load --member new
+        new --api new.sock drain
+        prints true json 'select(.name == "new") | .tags["hearsay/draining"]' old --api old.sock members
+    fi
+    prints old json .name new --api new.sock owner key
+}
+
 # unconfirmed_state: starts an old agent, and gives it state after the death of its only peer.
 unconfirmed_state() {
     agent old old 1
@@ -470,6 +491,8 @@ if ! is_before_0_1_3; then
     unconfirmed_state
     refuses 'no member confirmed its last state' new --api old.sock leave
 fi
+scenario "waits, long requests and relayed messages beside an old member"
+waits_and_uploads
 scenario "a query to one of two members with one name"
 namesakes
 scenario "new host and command line, old server"

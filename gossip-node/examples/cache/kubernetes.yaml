@@ -35,6 +35,10 @@ spec:
     spec:
       # The program takes up to 20 s to hand its keys over, and then leaves the cluster.
       terminationGracePeriodSeconds: 40
+      securityContext:
+        runAsNonRoot: true
+        runAsUser: 65534
+        seccompProfile: { type: RuntimeDefault }
       containers:
         - name: cache
           image: IMAGE
@@ -54,3 +58,6 @@ spec:
           readinessProbe:
             tcpSocket: { port: 7600 }
             periodSeconds: 1
+          securityContext:
+            allowPrivilegeEscalation: false
+            capabilities: { drop: [ALL] }
