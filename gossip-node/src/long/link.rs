@@ -60,7 +60,7 @@ impl LinkDialler {
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 #[cfg_attr(not(feature = "tls"), allow(dead_code))]
-pub(super) struct DiagnosedFailure(String);
+pub(super) struct DiagnosedFailure(pub(super) String);
 
 impl Link {
     fn from_tcp(stream: TcpStream) -> io::Result<Self> {

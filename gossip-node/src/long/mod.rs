@@ -187,8 +187,8 @@ async fn transmit(
 
 /// Describes an error of the connection for the user, with a remedy where one is known.
 fn describe_io_error(error: &io::Error, to: SocketAddr) -> String {
-    if error.get_ref().is_some_and(|inner| inner.is::<DiagnosedFailure>()) {
-        return error.to_string();
+    if let Some(DiagnosedFailure(text)) = error.get_ref().and_then(|inner| inner.downcast_ref()) {
+        return text.clone();
     }
 
     match error.kind() {

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 
 use gossip_core::{Config, Instant, MemberTable, Node, SEEDS_MAX, Setup};
 
+use super::FoundSeeds;
 use super::{ResolvedAddress, SeedBook};
 use crate::address::LocalAddresses;
 use crate::paths::{AgentView, Paths};
