@@ -133,6 +133,10 @@ struct KeptEvent {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct StartTime(i64);
 
+/// A position in the order in which a node has received its events.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct ReceiptMark(u64);
+
 /// Result of receiving a copy of an event.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum ReceiveOutcome {
@@ -214,6 +218,24 @@ impl<A: Address> Rumors<A> {
     pub(crate) fn stop_sending(&mut self, id: &EventId<A>) {
         if let Some(&slot) = self.index.get(id) {
             self.classes.iter_mut().for_each(|class| class.backlog.remove(slot));
+        }
+    }
+
+    /// Returns the mark that separates the events received so far from later ones.
+    pub(crate) const fn receipt_mark(&self) -> ReceiptMark {
+        ReceiptMark(self.next_serial)
+    }
+
+    /// Takes the events that were received up to `mark` out of the backlog. They are still kept for anti-entropy.
+    pub(crate) fn stop_sending_until(&mut self, mark: ReceiptMark) {
+        let records = &self.records;
+        let is_later = |slot: u32| {
+            records[slot as usize]
+                .as_ref()
+                .is_some_and(|record| record.serial > mark.0)
+        };
+        for class in &mut self.classes {
+            class.backlog.retain(is_later);
         }
     }
 

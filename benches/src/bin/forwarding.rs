@@ -192,8 +192,8 @@ fn serve_parent(times: &ArrivalTimes, mut start: impl FnMut(u8)) {
     );
 }
 
-/// Returns a socket, and a function that forwards a datagram as an agent does: to the node's successor on a ring, and
-/// then to random other nodes.
+/// Returns a socket, and a function that forwards a datagram to the whole logarithmic fan-out: to the node's successor
+/// on a ring, and then to random other nodes.
 fn bind_forwarder() -> (UdpSocket, impl FnMut(&[u8])) {
     let socket = UdpSocket::bind("127.0.0.1:0").expect("a free port");
     let local_address = socket.local_addr().expect("it is bound");

@@ -120,6 +120,11 @@ impl Backlog {
         self.tickets.remove(&slot);
     }
 
+    /// Removes the items for which `keeps` returns false.
+    pub(crate) fn retain(&mut self, keeps: impl Fn(u32) -> bool) {
+        self.tickets.retain(|&slot, _| keeps(slot));
+    }
+
     /// Offers each item once to `send`, which tries to add it to a datagram. The least often sent items come first.
     /// `send` gets the slot and the number of transmissions, this one included. At most [`SKIPS_MAX`] items that do not
     /// fit are skipped, and the next such item ends the offer.

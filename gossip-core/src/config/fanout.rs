@@ -24,7 +24,8 @@ pub enum Fanout {
     /// [`Strategy::Eager`](crate::Strategy::Eager). If every node forwards an event once to ln N + c others, the event
     /// reaches all N nodes with probability e^(−e^(−c)) (Kermarrec, Massoulié, Ganesh, *Probabilistic Reliable
     /// Dissemination in Large-Scale Systems*, IEEE TPDS 14(3), 2003). So hardly any node is left for the gossip rounds
-    /// to reach. With rounds alone, the spreading time grows like log N / log log N.
+    /// to reach. With rounds alone, the spreading time grows like log N / log log N. Under `Eager`, a node forwards
+    /// to k(N) − 2 members, but at least to three, while it sees no need for redundancy.
     Logarithmic,
     /// Each node has its own permanent fan-out C, drawn from a power law by the hash of its address: P(C ≥ x) ≈
     /// x^−(β−1), and C is at most N^(1/(β−1)). For 2 < β < 3, push-pull informs N nodes in Θ(log log N) rounds with a

@@ -53,7 +53,8 @@ pub struct Config {
     /// and spreads more slowly.
     pub forwards_max: u16,
     /// λ: each node sends an update or event λ·⌈log10(N + 1)⌉ times (SWIM §4.1). With a larger value, fewer nodes
-    /// depend on anti-entropy under packet loss, at the cost of redundant bytes. 3 to 6 is usual.
+    /// depend on anti-entropy under packet loss, at the cost of redundant bytes. 3 to 6 is usual. Under
+    /// [`Strategy::Eager`] with [`Fanout::Logarithmic`], a node that sees no loss stops sending an event earlier.
     pub retransmit_multiplier: u8,
 
     /// SWIM's protocol period T′: a node probes one member in each period. A smaller value detects failures faster and

@@ -35,9 +35,11 @@ pub enum Strategy {
     PushPull,
     /// A node forwards an event as soon as it receives it, so the spreading time depends on network latency instead of
     /// rounds. Push-pull rounds reach the nodes that forwarding misses: a share of about e^−k with fan-out k, and more
-    /// under packet loss. With [`Fanout::Logarithmic`], one of the k receivers is the node's successor on a ring of all
-    /// members, so a node is missed only if datagrams are lost. [`forwards_max`](crate::Config::forwards_max) limits
-    /// the forwarding.
+    /// under packet loss. [`forwards_max`](crate::Config::forwards_max) limits the forwarding.
+    ///
+    /// With [`Fanout::Logarithmic`], three of the receivers are the node's successors on three rings of all members, so
+    /// a node is missed only if datagrams are lost. While a node sees no loss, no burst and no change of the
+    /// membership, it therefore saves up to two of its k forwards, and the rounds.
     Eager,
 }
 

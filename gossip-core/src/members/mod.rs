@@ -1,5 +1,5 @@
 //! A node's view of the cluster: the member table, and the structures that are kept in step with it (probe order,
-//! successor on the ring, change log and name index).
+//! successors on the rings, change log and name index).
 //!
 //! A member is identified by its *slot*, an index into the table. *Live* means alive or suspect, and a *peer* is a live
 //! member other than this node. A *claim* is a member's incarnation and state. A *digest* is a hash by which two nodes
@@ -28,6 +28,7 @@ use crate::reconcile::sketch::Item;
 use changes::ChangeLog;
 use cycle::ProbeCycle;
 use names::{NameIndex, split_name};
+pub(crate) use ring::RING_COUNT;
 use ring::SuccessorCache;
 pub(crate) use table::{MemberRow, Slot, SlotTable};
 
@@ -92,7 +93,7 @@ pub(crate) struct Members<A: Address> {
     last_sender: Slot,
     /// The order in which members are probed.
     probe_cycle: ProbeCycle,
-    /// The cached result of `successor`.
+    /// The cached results of `successor_on`.
     ring: SuccessorCache,
     changes: ChangeLog<A>,
     /// The index of member names, if the configuration asks for one.
@@ -352,7 +353,12 @@ impl<A: Address> Members<A> {
     /// Returns this node's successor on the ring: the alive member with the next higher address, or else the alive
     /// member with the lowest address.
     pub(crate) fn successor(&mut self) -> Option<Slot> {
-        self.ring.successor(&self.table, self.me)
+        self.successor_on(0)
+    }
+
+    /// Returns this node's successor on one of the `RING_COUNT` rings. Ring 0 is that of `successor`.
+    pub(crate) fn successor_on(&mut self, ring: usize) -> Option<Slot> {
+        self.ring.successor(&self.table, self.me, ring)
     }
 
     /// Returns the live members other than this node in an order that depends on `random`.

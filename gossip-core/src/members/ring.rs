@@ -1,56 +1,81 @@
-//! Finds a node's *successor*: the next alive member in the order of addresses, wrapping around from the highest
-//! address to the lowest.
+//! Finds a node's *successors*: the next alive member on each of three rings.
 //!
-//! The successors form a ring. With `Fanout::Logarithmic`, a node that forwards an event includes its successor among
-//! the receivers, so that the random choice of the others leaves no member out.
+//! A *ring* is an order of all members that wraps around from the last member to the first. Ring 0 has the order of the
+//! addresses. The other rings have the orders of two hashes of the addresses. So a node's successors are as scattered
+//! as random members, and yet every member is the successor of exactly one node on each ring. With
+//! `Fanout::Logarithmic`, a node that forwards an event includes its successors among the receivers.
 //!
 //! A `Slot` identifies a member's row in the member table, and `me` is the slot of the local node.
 
 use super::{Slot, SlotTable};
-use crate::model::address::Address;
+use crate::base::hash::mix;
+use crate::model::address::{Address, protocol_hash};
 use crate::model::member::MemberState;
 
-/// The cached slot of the successor. The whole table is searched only when the successor is needed and none is cached.
+/// The number of rings.
+pub(crate) const RING_COUNT: usize = 3;
+
+/// The cached slot of the successor on each ring. The whole table is searched only when a successor is needed and none
+/// is cached.
 #[derive(Debug, Clone, Default)]
-pub(super) struct SuccessorCache(Option<Slot>);
+pub(super) struct SuccessorCache([Option<Slot>; RING_COUNT]);
 
 impl SuccessorCache {
-    pub(super) fn successor<A: Address>(&mut self, table: &SlotTable<A>, me: Slot) -> Option<Slot> {
-        if self.0.is_none() {
-            self.0 = first_on_ring(table, me, table.slots_from(0));
+    pub(super) fn successor<A: Address>(&mut self, table: &SlotTable<A>, me: Slot, ring: usize) -> Option<Slot> {
+        if self.0[ring].is_none() {
+            self.0[ring] = first_on_ring(table, me, ring, table.slots_from(0));
         }
-        self.0
+        self.0[ring]
     }
 
     /// Updates the cache after the member in slot `changed` was added, removed or changed its state.
     pub(super) fn update<A: Address>(&mut self, table: &SlotTable<A>, me: Slot, changed: Slot) {
-        self.0 = self
-            .0
-            .and_then(|known| first_on_ring(table, me, [known, changed].into_iter()));
+        for (ring, cached) in self.0.iter_mut().enumerate() {
+            *cached = cached.and_then(|known| first_on_ring(table, me, ring, [known, changed].into_iter()));
+        }
     }
 }
 
-/// Returns the alive member among `slots` that comes first after `me` on the ring.
-fn first_on_ring<A: Address>(table: &SlotTable<A>, me: Slot, slots: impl Iterator<Item = Slot>) -> Option<Slot> {
-    let local = table.get(me)?.addr;
-    let ring_position = |slot| {
+/// Returns the alive member among `slots` that comes first after `me` on a ring.
+fn first_on_ring<A: Address>(
+    table: &SlotTable<A>,
+    me: Slot,
+    ring: usize,
+    slots: impl Iterator<Item = Slot>,
+) -> Option<Slot> {
+    let own_position = ring_position(table.get(me)?.addr, ring);
+    let sort_key = |slot| {
         let row = table
             .get(slot)
             .filter(|row| slot != me && row.state == MemberState::Alive)?;
-        // `false` sorts first, so addresses above the local one come before those that wrap around.
-        Some((row.addr < local, row.addr, slot))
+        let position = ring_position(row.addr, ring);
+        // `false` sorts first, so positions above this node's come before those that wrap around.
+        Some((position < own_position, position, slot))
     };
-    slots.filter_map(ring_position).min().map(|(.., slot)| slot)
+    slots.filter_map(sort_key).min().map(|(.., slot)| slot)
+}
+
+/// Returns the value by which a ring orders a member. All nodes have to agree on it, so it must never change.
+fn ring_position<A: Address>(addr: A, ring: usize) -> (u64, A) {
+    if ring == 0 {
+        return (0, addr);
+    }
+
+    let hash = u64::from(protocol_hash(&addr).finish());
+    (mix((ring as u64) << 32 | hash), addr)
 }
 
 #[cfg(test)]
 mod tests {
+    use alloc::vec::Vec;
+
+    use super::{RING_COUNT, ring_position};
     use crate::base::rng::Rng;
     use crate::members::Members;
     use crate::model::member::{Claim, MemberState};
 
     #[test]
-    fn the_successor_follows_all_changes() {
+    fn the_successors_follow_all_changes() {
         let mut rng = Rng::new(1);
         let local = 12_u16;
         let first_incarnation = 0;
@@ -76,7 +101,33 @@ mod tests {
             if incarnation % 3 == 0 {
                 let expected = alive.range(12..).chain(&alive).next().copied();
                 assert_eq!(members.successor().map(|slot| members.row(slot).addr), expected);
+
+                for ring in 0..RING_COUNT {
+                    let mut order: Vec<_> = alive.iter().copied().chain([local]).collect();
+                    order.sort_by_key(|&addr| ring_position(addr, ring));
+                    let mut from_local = order.iter().copied().cycle().skip_while(|&addr| addr != local);
+                    let expected = from_local.nth(1).filter(|&addr| addr != local);
+                    assert_eq!(members.successor_on(ring).map(|slot| members.row(slot).addr), expected);
+                }
             }
         }
+    }
+
+    /// The expected orders were computed from `docs/protocol.md` with another program.
+    #[test]
+    fn the_rings_have_the_documented_orders() {
+        let orders = [0, 1, 2].map(|ring| {
+            let mut order = [1_u16, 2, 3, 4, 5, 6, 7, 8];
+            order.sort_by_key(|&addr| ring_position(addr, ring));
+            order
+        });
+        assert_eq!(
+            orders,
+            [
+                [1, 2, 3, 4, 5, 6, 7, 8],
+                [6, 3, 5, 7, 4, 1, 8, 2],
+                [4, 5, 7, 3, 2, 8, 1, 6]
+            ]
+        );
     }
 }

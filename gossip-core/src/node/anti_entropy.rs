@@ -161,7 +161,7 @@ impl<A: Address> Node<A> {
     ///
     /// The minimum pause since the last exchange follows these rules:
     /// - While this node has news to gossip, digests differ everywhere and the difference is likely to disappear by
-    ///   itself, so the pause is longer.
+    ///   itself, so the pause is longer. The same holds just after its successor has confirmed an event.
     /// - An unanswered exchange is repeated sooner than an answered one.
     /// - Each exchange that brings nothing new doubles the pause, because the difference may be impossible to repair,
     ///   for example if this node's store is full.
@@ -179,7 +179,7 @@ impl<A: Address> Node<A> {
         }
 
         let learnt = self.items_learnt();
-        let quiet = !self.has_news();
+        let quiet = !self.has_news() && !self.has_just_ended_gossip(now);
         let state = &mut self.anti_entropy;
         let nothing_learnt = learnt == state.learnt_at_open;
         let (fruitless, unanswered) = match (state.answered, nothing_learnt) {

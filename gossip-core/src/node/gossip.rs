@@ -1,4 +1,4 @@
-//! Runs a node's gossip rounds, forwards new events immediately, and handles leaving the cluster and coming back.
+//! Runs a node's gossip rounds, and handles leaving the cluster and coming back.
 //!
 //! To *call* a member means to send it a `Gossip` message. *News* are the membership updates and events that the node
 //! still has to gossip. A *digest* is a hash of the live members and the events that a node knows, and every datagram
@@ -13,7 +13,6 @@ use crate::api::Event;
 use crate::base::backlog::TRANSMISSIONS_MAX;
 use crate::base::math::decimal_digits;
 use crate::base::time::Instant;
-use crate::config::Fanout;
 use crate::members::Slot;
 use crate::model::address::Address;
 use crate::model::member::{Claim, MemberState, next_incarnation};
@@ -39,6 +38,8 @@ pub(super) struct GossipRound<A> {
     parts_done: u32,
     /// The number of datagrams that have forwarded events since the round began.
     pub(super) forwards: u16,
+    /// The last time, in any round, at which `forwards_max` held a datagram back.
+    pub(super) forwards_limited_at: Option<Instant>,
     streak: DigestStreak<A>,
 }
 
@@ -58,6 +59,7 @@ impl<A> GossipRound<A> {
         Self {
             parts_done: 0,
             forwards: 0,
+            forwards_limited_at: None,
             streak: DigestStreak { digest: 0, len: 0, last_member: None },
         }
     }
@@ -104,6 +106,7 @@ impl<A: Address> Node<A> {
                 &mut self.rng,
                 &mut self.drawn_slots,
             );
+            self.skip_calls_if_rate_limited();
             self.call_drawn(self.config.strategy.rules().asks_for_answer);
         }
     }
@@ -119,66 +122,20 @@ impl<A: Address> Node<A> {
         }
     }
 
-    /// Forwards new events to random members at once, if the strategy says so. `sender` is the member that they came
-    /// from, which is left out. The datagrams are filled from the queue of news when they are encoded.
-    pub(super) fn forward_events(&mut self, now: Instant, sender: Option<A>) {
-        if !self.config.strategy.rules().forwards_at_once || self.config.fanout == Fanout::Fixed(0) {
-            return;
-        }
-
-        let except = sender.and_then(|sender| self.members.find(&sender));
-        let count = self.config.fanout.calls(&self.local(), self.members.live_count()) as usize;
-        self.members
-            .random_peers(count, except, &mut self.rng, &mut self.drawn_slots);
-        // A node that emulates wire version 1 gives its successor no preference.
-        let has_successor =
-            self.config.fanout == Fanout::Logarithmic && self.speaks_wire_v2() && self.draw_successor(except);
-
-        let allowed = usize::from(self.config.forwards_max.saturating_sub(self.round.forwards));
-        if self.drawn_slots.len() > allowed {
-            self.drawn_slots.truncate(allowed);
-            self.counters.events_not_forwarded += 1;
-        }
-
-        let asks_for_answer = false;
-        let calls = self.call_drawn(asks_for_answer);
-        self.round.forwards += calls as u16;
-        self.counters.events_forwarded += calls as u64;
-
-        // The events are sent again until the successor confirms them, unless this node emulates release 0.1.2 or
-        // earlier.
-        if has_successor && calls > 0 && self.is_current_release {
-            self.on_forwarded_to_successor(now);
-        }
-    }
-
-    /// Puts this node's successor, the next alive member in the ring of addresses, first among the drawn members.
-    /// Random calls alone often miss some node, which would then wait for a round. With the ring, its predecessor
-    /// always calls it. Returns false if there is no successor, or if it is `except`.
-    fn draw_successor(&mut self, except: Option<Slot>) -> bool {
-        let Some(successor) = self.members.successor().filter(|&slot| Some(slot) != except) else {
-            return false;
-        };
-        match self.drawn_slots.iter().position(|&slot| slot == successor) {
-            Some(index) => self.drawn_slots.swap(0, index),
-            None => self.drawn_slots[0] = successor,
-        }
-        true
-    }
-
-    /// Calls the members in `self.drawn_slots`, and returns their number. `answer` makes the calls ask for an answer.
-    /// While the rate limit delays earlier datagrams, all calls are skipped, because later datagrams carry the same
+    /// Empties `self.drawn_slots` while the rate limit delays earlier datagrams, because later datagrams carry the same
     /// news.
-    fn call_drawn(&mut self, answer: bool) -> usize {
+    pub(super) fn skip_calls_if_rate_limited(&mut self) {
         if self.is_rate_limited() {
             self.counters.calls_rate_limited += self.drawn_slots.len() as u64;
             self.drawn_slots.clear();
         }
+    }
 
+    /// Calls the members in `self.drawn_slots`. `answer` makes the calls ask for an answer.
+    pub(super) fn call_drawn(&mut self, answer: bool) {
         for i in 0..self.drawn_slots.len() {
             self.send(self.members.row(self.drawn_slots[i]).addr, Message::Gossip { answer });
         }
-        self.drawn_slots.len()
     }
 
     /// Returns true while the rate limit delays datagrams.

@@ -12,11 +12,11 @@
 //!                                                                             └─▶ transmit ─▶ wire::Encoder ─▶ bytes
 //! ```
 //!
-//! `publish` starts events, and `successor` repeats forwarded ones to the next member by address. `repair` at an
-//! event's origin and `deliver` at its receivers make sure that it is delivered once or reported as missed. `direct`
-//! sends queries to named members, and `relay` routes messages around a broken link. `strangers` handles senders that
-//! are not live members, and `former` keeps contacting members that have died or left. `extensions` handles what wire
-//! version 2 added. `sealing` encrypts datagrams, and `replay` detects replayed ones.
+//! `publish` starts events, `forward` passes new ones on at once, and `successor` makes sure that the next member by
+//! address gets them. `repair` at an event's origin and `deliver` at its receivers make sure that it is delivered once
+//! or reported as missed. `direct` sends queries to named members, and `relay` routes messages around a broken link.
+//! `strangers` handles senders that are not live members, and `former` keeps contacting members that have died or left.
+//! `extensions` handles what wire version 2 added. `sealing` encrypts datagrams, and `replay` detects replayed ones.
 
 mod anti_entropy;
 mod command;
@@ -24,6 +24,7 @@ mod deliver;
 mod direct;
 mod extensions;
 mod former;
+mod forward;
 mod gossip;
 mod indirect;
 #[cfg(any(test, fuzzing, feature = "check"))]

@@ -90,7 +90,8 @@ impl<A: Address> Node<A> {
         self.rumors.set_stamp(&id, self.next_stamp);
         self.count_evicted(evicted);
         let received_from = None;
-        self.forward_events(now, received_from);
+        let hops = 0;
+        self.forward_events(now, received_from, hops);
     }
 
     /// Returns the identity of the next event or query.

@@ -236,7 +236,8 @@ impl<A: Address> Node<A> {
         // considers them live.
         let collects_corrections = matches!(message, Message::SyncWant { .. });
         let mut corrections = Vec::new();
-        let mut has_new_events = false;
+        // This is the least number of hops among the new events, if there are any.
+        let mut new_event_hops: Option<u8> = None;
 
         // A *stamp* is a number that the application attached to the rumor that follows, or 0 for none.
         while let (stamp, Some(item)) = (extensions.collect(items), items.next()) {
@@ -253,7 +254,11 @@ impl<A: Address> Node<A> {
                     }
                 }
                 Item::Removal { addr, incarnation } => self.on_removal(now, from, addr, incarnation),
-                Item::Rumor(rumor) => has_new_events |= self.on_rumor(now, arrival, (rumor, stamp)),
+                Item::Rumor(rumor) => {
+                    if self.on_rumor(now, arrival, (rumor, stamp)) {
+                        new_event_hops = Some(new_event_hops.map_or(rumor.hops, |hops| hops.min(rumor.hops)));
+                    }
+                }
                 Item::Coordinate(coordinate) => {
                     if let Some(coordinates) = self.coordinates.as_mut().filter(|_| sender_is_live) {
                         self.counters.coordinates_evicted += u64::from(coordinates.on_received(from, coordinate));
@@ -262,8 +267,8 @@ impl<A: Address> Node<A> {
             }
         }
 
-        if has_new_events && !is_repair {
-            self.forward_events(now, Some(from));
+        if let Some(hops) = new_event_hops.filter(|_| !is_repair) {
+            self.forward_events(now, Some(from), hops);
         }
         (corrections, extensions)
     }
@@ -509,7 +514,7 @@ impl<A: Address> Node<A> {
         }
 
         match *message {
-            // A *repetition* is a `Ping` with which a node resends forwarded events to its successor on the ring.
+            // A *repetition* is a `Ping` with which a node forwards or resends events to its successor on the ring.
             Message::Ping { seq } if self.is_current_release && is_repetition(seq) => {
                 self.enqueue(from, MessageContent::Confirmation { seq });
             }

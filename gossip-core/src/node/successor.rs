@@ -1,10 +1,16 @@
-//! Repeats forwarded events to this node's *successor* until the successor confirms them. The members form a ring in
-//! the order of their addresses, and the successor is the next alive member on that ring.
+//! Makes sure that this node's *successor* gets the events that this node forwards. The members form a ring in the
+//! order of their addresses, and the successor is the next alive member on that ring.
+//!
+//! The events go to the successor in a `Ping`, which members of all releases acknowledge. If each node's successor has
+//! an event, all nodes have it. So a node whose forward is acknowledged has done its part, and stops gossiping the
+//! event.
 //!
 //! Under packet loss, the immediate forwarding of the `eager` strategy misses a few nodes. Each of them has a
-//! predecessor that repeats the event, so it need not wait for a probe to bring the event. The first repetition is sent
-//! when the event has spread, so that it does not compete with the forwarding. A repetition is a `Ping`, which members
-//! of all releases acknowledge.
+//! predecessor that gets no `Ack`. That node repeats the event, and goes on gossiping it. It also remembers the loss,
+//! and sends redundant copies of the next events.
+//!
+//! A *series* consists of the pings for the same events, and only one series runs at a time. Events that arrive
+//! meanwhile are forwarded in a plain call, and the next series repeats them.
 
 use alloc::vec::Vec;
 use core::ops::Range;
@@ -14,7 +20,9 @@ use super::transmit::MessageContent;
 use super::{Node, NodePhase};
 use crate::base::time::Instant;
 use crate::detection::probe::SEQ_MODULUS;
+use crate::members::Slot;
 use crate::model::address::Address;
+use crate::rumors::ReceiptMark;
 use crate::wire::{Encoder, Message};
 
 /// The maximum number of repetitions of an event.
@@ -22,10 +30,14 @@ const REPETITIONS_MAX: usize = 8;
 /// The number of repetitions after which the pause between them begins to double.
 const REPETITIONS_BEFORE_BACKOFF: usize = 4;
 
-/// The sequence numbers of the pings that repeat events. They follow the range for probes on behalf of other members.
+/// The number of series for which a node remembers that it lost a ping or an `Ack`. At a loss rate of p, a share
+/// 1 − (1 − p)¹⁶ of the nodes then knows of the loss: four in five at 10 %, and one in seven at 1 %.
+const LOSS_MEMORY: u8 = 8;
+
+/// The sequence numbers of the pings to the successor. They follow the range for probes on behalf of other members.
 const REPETITION_SEQUENCES: Range<u32> = 2 * SEQ_MODULUS..3 * SEQ_MODULUS;
 
-/// Returns true if `seq` is the sequence number of a `Ping` that repeats events.
+/// Returns true if `seq` is the sequence number of a `Ping` that forwards or repeats events to a successor.
 #[inline]
 pub(super) fn is_repetition(seq: u32) -> bool {
     REPETITION_SEQUENCES.contains(&seq)
@@ -43,6 +55,14 @@ pub(super) struct UnconfirmedEvents<A> {
     first_seq: u32,
     /// The receiver and the send time of each ping of the series so far.
     pings: Vec<(A, Instant)>,
+    /// True if the first ping of the series is the forward itself, and not a repetition.
+    begins_with_forward: bool,
+    /// The newest event in that forward, if it had room for all events that were still to be gossiped.
+    forwarded_until: Option<ReceiptMark>,
+    /// The time at which a confirmation last ended the gossip of events.
+    gossip_ended_at: Option<Instant>,
+    /// The number of series that have to succeed with their first ping before the last loss is forgotten.
+    loss_memory: u8,
 }
 
 impl<A> UnconfirmedEvents<A> {
@@ -52,12 +72,33 @@ impl<A> UnconfirmedEvents<A> {
             next_series_start: None,
             first_seq: REPETITION_SEQUENCES.start,
             pings: Vec::new(),
+            begins_with_forward: false,
+            forwarded_until: None,
+            gossip_ended_at: None,
+            loss_memory: 0,
         }
     }
 }
 
 impl<A: Address> Node<A> {
-    /// Records that the events which have just arrived were forwarded to the successor, and schedules their repetition.
+    /// Returns true while a series is running.
+    pub(super) const fn awaits_successor(&self) -> bool {
+        self.unconfirmed_forwards.series_start.is_some()
+    }
+
+    /// Returns true if one of the last `LOSS_MEMORY` series needed more than one ping.
+    pub(super) const fn has_seen_loss(&self) -> bool {
+        self.unconfirmed_forwards.loss_memory > 0
+    }
+
+    /// Forwards the events that have just arrived to the successor, as the first ping of a new series.
+    pub(super) fn forward_in_ping(&mut self, now: Instant, successor: Slot) {
+        self.on_forwarded_to_successor(now);
+        self.unconfirmed_forwards.begins_with_forward = true;
+        self.ping_successor(now, successor, now);
+    }
+
+    /// Records that the events which have just arrived are forwarded to the successor, and schedules their repetition.
     pub(super) fn on_forwarded_to_successor(&mut self, now: Instant) {
         if self.unconfirmed_forwards.series_start.is_none() {
             self.unconfirmed_forwards.series_start = Some(now);
@@ -75,13 +116,13 @@ impl<A: Address> Node<A> {
         let (Some(successor), Some(since)) = (successor, self.unconfirmed_forwards.series_start) else {
             return self.end_repetitions(now);
         };
-        let repetitions = self.unconfirmed_forwards.pings.len();
+        let series = &self.unconfirmed_forwards;
+        let repetitions = series.pings.len() - usize::from(series.begins_with_forward);
         if repetitions >= REPETITIONS_MAX {
+            self.unconfirmed_forwards.loss_memory = LOSS_MEMORY;
             return self.end_repetitions(now);
         }
 
-        // `successor` is a slot in the member table.
-        let to = self.members.row(successor).addr;
         let timeout_min = self.config.retransmission_min();
         let pause = self
             .detector
@@ -91,15 +132,18 @@ impl<A: Address> Node<A> {
         let doublings = (repetitions + 1).saturating_sub(REPETITIONS_BEFORE_BACKOFF);
         self.timers.set(Timer::Successor, now + pause * (1 << doublings));
 
-        self.unconfirmed_forwards.pings.push((to, now));
         self.counters.events_repeated += 1;
-        self.enqueue(
-            to,
-            MessageContent::Repetition {
-                seq: self.unconfirmed_forwards.first_seq + repetitions as u32,
-                since,
-            },
-        );
+        self.ping_successor(now, successor, since);
+    }
+
+    /// Queues the next ping of the series, for the events that were received from the time `since` on.
+    fn ping_successor(&mut self, now: Instant, successor: Slot, since: Instant) {
+        let to = self.members.row(successor).addr;
+        let series = &mut self.unconfirmed_forwards;
+        let seq = series.first_seq + series.pings.len() as u32;
+        series.pings.push((to, now));
+
+        self.enqueue(to, MessageContent::Repetition { seq, since });
     }
 
     /// Ends the current series if the `Ack` answers one of its pings.
@@ -111,20 +155,52 @@ impl<A: Address> Node<A> {
             if let Some(slot) = self.members.find(&from) {
                 self.detector.record_round_trip(slot, now.since(sent_at), &self.config);
             }
+
+            // On a slow path, the first ping is acknowledged although it has been repeated. That is no sign of loss.
+            if index == 0 {
+                self.on_first_ping_confirmed(now);
+            } else {
+                self.unconfirmed_forwards.loss_memory = LOSS_MEMORY;
+            }
             self.end_repetitions(now);
         }
     }
 
+    /// Stops gossiping the events that the successor has confirmed, unless other members may need the redundant copies.
+    fn on_first_ping_confirmed(&mut self, now: Instant) {
+        // Forwards that wait for the rate limit take their events from the backlog only when they are sent.
+        if let Some(mark) = self.unconfirmed_forwards.forwarded_until
+            && !self.is_rate_limited()
+            && !self.needs_redundancy(now)
+        {
+            self.rumors.stop_sending_until(mark);
+            self.unconfirmed_forwards.gossip_ended_at = Some(now);
+        }
+
+        self.unconfirmed_forwards.loss_memory = self.unconfirmed_forwards.loss_memory.saturating_sub(1);
+    }
+
+    /// Returns true if this node stopped gossiping events so recently that they may still be spreading.
+    pub(super) fn has_just_ended_gossip(&self, now: Instant) -> bool {
+        let ended_at = self.unconfirmed_forwards.gossip_ended_at;
+        ended_at.is_some_and(|at| now.since(at) < self.config.gossip_interval)
+    }
+
     /// Ends the current series of pings, and schedules the next series if more events have arrived meanwhile.
     fn end_repetitions(&mut self, now: Instant) {
-        let next_seq = self.unconfirmed_forwards.first_seq + REPETITIONS_MAX as u32;
-        self.unconfirmed_forwards.first_seq = if REPETITION_SEQUENCES.contains(&next_seq) {
+        // Each series has its own numbers, so that a late `Ack` cannot end a later series. Release 0.1.3 needed no
+        // number for the forward.
+        let numbers_per_series = REPETITIONS_MAX as u32 + u32::from(!self.predates_0_1_4);
+        let next_seq = self.unconfirmed_forwards.first_seq + numbers_per_series;
+        self.unconfirmed_forwards.first_seq = if next_seq + numbers_per_series <= REPETITION_SEQUENCES.end {
             next_seq
         } else {
             REPETITION_SEQUENCES.start
         };
         self.unconfirmed_forwards.series_start = self.unconfirmed_forwards.next_series_start.take();
         self.unconfirmed_forwards.pings.clear();
+        self.unconfirmed_forwards.begins_with_forward = false;
+        self.unconfirmed_forwards.forwarded_until = None;
 
         match self.unconfirmed_forwards.series_start {
             Some(_) => self
@@ -143,9 +219,17 @@ impl<A: Address> Node<A> {
         (seq, since): (u32, Instant),
     ) -> Option<usize> {
         let mut encoder: Encoder<'_> = self.encoder(buffer, &Message::Ping { seq })?;
+        let events_due = self.rumors.backlog_len();
         let with_events = true;
-        self.push_news(now, &mut encoder, to, with_events);
+        let events_sent = self.push_news(now, &mut encoder, to, with_events);
         self.push_recent(now, &mut encoder, since);
+
+        // In a burst, each datagram has room for only some of the events, so a confirmation says little about them.
+        let series = &mut self.unconfirmed_forwards;
+        if series.begins_with_forward && seq == series.first_seq && events_sent == events_due {
+            series.forwarded_until = Some(self.rumors.receipt_mark());
+        }
+
         Some(encoder.finish())
     }
 }

@@ -69,7 +69,7 @@ pub(super) enum MessageContent<A: 'static> {
     Service(Bytes),
     /// A direct query, which goes to a few chosen members instead of being gossiped.
     Ask(Box<DirectQuery>),
-    /// A `Ping` to this node's successor on the ring of members, which repeats the events received from `since` on.
+    /// A `Ping` to this node's successor on the ring of members, with the events received from `since` on.
     Repetition { seq: u32, since: Instant },
     /// The `Ack` for a `Repetition`. It has no items, because the predecessor already knows the news.
     Confirmation { seq: u32 },
@@ -349,7 +349,8 @@ impl<A: Address> Node<A> {
         }
     }
 
-    /// Adds as many pending updates as fit, and also pending events if `with_events` is true.
+    /// Adds as many pending updates as fit, and also pending events if `with_events` is true. Returns the number of
+    /// events that it added.
     ///
     /// Events go first, so that they spread quickly. While updates are waiting, events get at most half of the room, so
     /// that a flood of events does not stop failure detection.
@@ -358,7 +359,7 @@ impl<A: Address> Node<A> {
     /// `retransmit_multiplier` (λ) times. Most other nodes know these members by then, and the digests show which nodes
     /// do not.
     #[inline(never)]
-    pub(super) fn push_news(&mut self, now: Instant, encoder: &mut Encoder<'_>, to: A, with_events: bool) {
+    pub(super) fn push_news(&mut self, now: Instant, encoder: &mut Encoder<'_>, to: A, with_events: bool) -> usize {
         let limit = self.retransmit_limit();
         let is_crowded = self.updates_overflow_datagram();
         let has_extensions = self.speaks_wire_v2();
@@ -368,6 +369,7 @@ impl<A: Address> Node<A> {
             .filter(|&me| self.is_current_release && life_of(self.members.row(me).incarnation) > 0);
         let Self { config, updates, rumors, members, detector, .. } = self;
 
+        let mut events_sent = 0;
         if with_events {
             let reserved = if updates.is_empty() { 0 } else { encoder.room() / 2 };
             // `held` is the time since this node received the event.
@@ -377,6 +379,7 @@ impl<A: Address> Node<A> {
                 }
                 let last = !config.keeps_sending(transmissions, held, limit);
                 if encoder.push_rumor(rumor) {
+                    events_sent += 1;
                     OfferOutcome::Sent { last }
                 } else {
                     OfferOutcome::Skip
@@ -424,6 +427,8 @@ impl<A: Address> Node<A> {
             };
             OfferOutcome::Sent { last: transmissions >= limit }
         });
+
+        events_sent
     }
 
     /// Writes one datagram of a list. The rest returns to the front of the outbox.

@@ -6,8 +6,10 @@
 //! `found` has the bugs that random faults have revealed, `lab` compares synchronous rounds with the theory, and `tail`
 //! compares worst cases with release 0.1.2. `limit` tests the rate limit, `narrow` networks that drop long datagrams,
 //! and `trouble` clusters with a single disturbed node. `swim` switches the gossip calls off, as in the SWIM paper.
+//! `cost` compares the traffic and the times of events with those of release 0.1.3.
 
 mod coordinates;
+mod cost;
 mod events;
 mod failure;
 mod found;

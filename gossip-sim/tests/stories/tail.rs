@@ -25,11 +25,13 @@ fn cluster_of_release(seed: u64, size: NodeId, is_old: bool) -> Cluster {
 
 /// Spreads 40 events of 64 bytes in each of `clusters` clusters, one every 2 s, under 20 % loss. Returns the 99th
 /// percentile and the maximum of the milliseconds until all nodes had an event, and the bytes per node and event.
-fn measure_spread(size: NodeId, clusters: u64, is_old: bool) -> (u128, u128, u64) {
+/// `emulate` is called for each node before the first event.
+fn measure_spread(size: NodeId, clusters: u64, emulate: fn(&mut Cluster, NodeId)) -> (u128, u128, u64) {
     let mut times = Vec::new();
     let mut bytes = 0;
     for seed in 0..clusters {
-        let mut cluster = cluster_of_release(seed, size, is_old);
+        let mut cluster = preloaded_cluster(seed, &Config::lan(), size);
+        (1..=size).for_each(|id| emulate(&mut cluster, id));
         cluster.set_loss(0.2);
 
         let mut started = std::collections::BTreeMap::new();
@@ -65,8 +67,11 @@ fn is_tail_short(old: (u128, u128, u64), new: (u128, u128, u64)) -> bool {
 
 #[test]
 fn under_loss_no_event_waits_for_a_probe() {
-    let [old, new] = [true, false].map(|is_old| measure_spread(99, 5, is_old));
-    assert_eq!([old, new], [(219, 1670, 929), (56, 56, 981)]);
+    let old = measure_spread(99, 5, Cluster::emulate_a4a1164);
+    let of_0_1_3 = measure_spread(99, 5, Cluster::emulate_0_1_3);
+    let new = measure_spread(99, 5, |_, _| {});
+
+    assert_eq!([old, of_0_1_3, new], [(219, 1670, 929), (56, 56, 981), (30, 56, 936)]);
     assert!(is_tail_short(old, new));
 }
 
@@ -74,7 +79,8 @@ fn under_loss_no_event_waits_for_a_probe() {
 #[ignore = "takes minutes: .ci/long library/tail"]
 fn the_tail_of_1200_events_is_short_at_each_size() {
     for size in [99, 100, 1_000] {
-        let [old, new] = [true, false].map(|is_old| measure_spread(size, 30, is_old));
+        let old = measure_spread(size, 30, Cluster::emulate_a4a1164);
+        let new = measure_spread(size, 30, |_, _| {});
         println!("{size} nodes: 99 %, slowest, bytes: {new:?}; release a4a1164: {old:?}");
         assert!(is_tail_short(old, new), "{size} nodes");
     }
