@@ -116,9 +116,9 @@ fn replay(bytes: &[u8], keys: &[Key]) -> Result<Played, ReplayError> {
 fn a_recording_replays_to_equal_outputs() {
     let played = replay(&sample_recording(None), &[]).unwrap();
     assert_eq!(played.end, End::Regular);
-    assert!(
-        played.inputs > 30 && played.datagrams > 10 && played.sent > 10 && played.events > 2,
-        "{played:?}"
+    assert_eq!(
+        (played.inputs, played.datagrams, played.sent, played.events),
+        (38, 14, 10, 4)
     );
     assert_eq!(played.to.since(Instant::from_millis(1)).as_secs(), 1);
 }
@@ -281,7 +281,7 @@ fn an_older_recording_whose_replay_differs_is_read_whole() {
         let (birth, reader) = Reader::new::<SocketAddr>(&bytes).unwrap();
         play(&birth, reader, &[], &mut ()).unwrap()
     };
-    let current = replay(4);
+    let current = replay(gossip_core::recording::RECORDING_VERSION as u8);
     let older = replay(2);
     assert_eq!((older.inputs, older.end), (current.inputs, End::Different));
 }

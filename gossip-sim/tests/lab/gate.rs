@@ -78,10 +78,13 @@ fn a_table_with_the_first_six_columns_is_judged_by_them_alone() {
     };
     let workdir = store_baseline(plan);
 
+    // These settings cost no more bytes than the default, and only the later columns show that they are slower.
+    let slower = plan("fanout = 4\nretransmit_multiplier = 2");
+    assert_contains(&regressions(&workdir, &slower), "all awake nodes");
+
     let table = workdir.read("p.csv");
     let six_columns: String = rows(&table, "").iter().map(|row| row[..6].join(",") + "\n").collect();
     workdir.write("p.csv", six_columns);
-    workdir.write("p.toml", plan("fanout = 4"));
 
     assert_contains(
         &workdir.run("gate p.toml", 0),
