@@ -119,7 +119,7 @@ pub fn settled_node(size: u32) -> Node<SocketAddr> {
     let mut node = Node::new(
         start,
         Config::lan(),
-        &Setup { seed: 1, life: 1, ..Setup::new(address(0)) },
+        &Setup { seed: 1, life: 1, ..Setup::zeroed(address(0)) },
     )
     .expect("a preset");
     introduce(&mut node, start, address(1));

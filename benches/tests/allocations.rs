@@ -176,7 +176,7 @@ fn failed_probes_and_gossip_rounds_allocate_almost_nothing() {
 #[test]
 fn a_member_costs_at_most_64_bytes_of_heap() {
     let start = Instant::from_millis(1);
-    let mut node = Node::new(start, Config::lan(), &Setup { seed: 1, ..Setup::new(address(0)) }).unwrap();
+    let mut node = Node::new(start, Config::lan(), &Setup { seed: 1, ..Setup::zeroed(address(0)) }).unwrap();
     let sender = Sender { incarnation: 0, digest: 0 };
 
     let before = LIVE_BYTES.get();
@@ -222,7 +222,7 @@ fn nodes_that_share_a_table_cost_little_until_they_learn_something_else() {
     for index in 0..nodes as u32 {
         let setup = Setup {
             seed: u64::from(index),
-            ..Setup::new(address(index))
+            ..Setup::zeroed(address(index))
         };
         cluster.push(Node::with_members(start, Config::lan(), &setup, &table).unwrap());
     }

@@ -25,12 +25,16 @@ fn handle_input(node: &mut Node<u16>, now: Instant, input: Input<'_, u16>, outpu
 
 fn main() -> Result<(), Box<dyn Error>> {
     // The node joins, starts an event, and runs for ten seconds in which nobody answers.
-    let setup = Setup { seed: 7, ..Setup::new(1) };
+    let setup = Setup { seed: 7, ..Setup::zeroed(1) };
     let mut node = Node::new(Instant::ZERO, Config::lan(), &setup)?;
     // The recording may grow to 1 MiB.
     let mut recording = Recording::new(1 << 20, &Birth::new(Instant::ZERO, &Config::lan(), &setup))?;
 
-    let commands = [Command::Join { seeds: vec![2, 3] }, Command::event(b"for the record")].map(Input::Command);
+    let commands = [
+        Command::Join { seeds: vec![2, 3] },
+        Command::raw_event(b"for the record"),
+    ]
+    .map(Input::Command);
     let timeouts = (1..1_000).map(|_| Input::Timeout);
     for (input, tick) in commands.into_iter().chain(timeouts).zip(1..) {
         let now = Instant::from_millis(10 * tick);

@@ -143,9 +143,9 @@ pub enum Command<A> {
 }
 
 impl<A> Command<A> {
-    /// Returns the command that starts an event with default options.
+    /// Returns the command that starts an event with default options. Its payload gets no name, so agents drop it.
     #[must_use]
-    pub fn event(payload: &[u8]) -> Self {
+    pub fn raw_event(payload: &[u8]) -> Self {
         Self::StartEvent {
             payload: Bytes::copy_from_slice(payload),
             options: EventOptions::default(),

@@ -1,11 +1,11 @@
-//! Deprecated aliases that keep the names and paths of release 0.1.0 working. `docs/compatibility.md` lists the items
-//! that have no alias.
+//! Deprecated aliases that keep the names and paths of earlier releases working. `docs/compatibility.md` lists the
+//! items that have no alias.
 
 #![allow(deprecated, missing_docs, reason = "each deprecation note names the documented item")]
 
 use alloc::sync::Arc;
 
-use crate::{Address, Config, ConfigError, Instant, Member, MemberTable, Node, Setup};
+use crate::{Address, Command, Config, ConfigError, Instant, Member, MemberTable, Node, Setup};
 
 #[deprecated(note = "import from the crate root")]
 #[doc(hidden)]
@@ -65,5 +65,22 @@ impl<A: Address> Node<A> {
     #[must_use]
     pub fn random_member(&self, random: u64) -> Option<Member<'_, A>> {
         self.random_members(random).next()
+    }
+}
+
+impl<A> Setup<'_, A> {
+    #[deprecated(note = "use `Node::builder`, which takes a random seed; a simulator uses `Setup::zeroed`")]
+    #[doc(hidden)]
+    pub const fn new(local: A) -> Self {
+        Self::zeroed(local)
+    }
+}
+
+impl<A> Command<A> {
+    #[deprecated(note = "use `Node::broadcast`, whose events agents can read; a simulator uses `Command::raw_event`")]
+    #[doc(hidden)]
+    #[must_use]
+    pub fn event(payload: &[u8]) -> Self {
+        Self::raw_event(payload)
     }
 }

@@ -52,7 +52,7 @@ fn new_node(index: usize, now: Instant) -> Node<SocketAddr> {
         } else {
             &[]
         },
-        ..Setup::new(address(index))
+        ..Setup::zeroed(address(index))
     };
     Node::new(now, config(), &setup).expect("a valid configuration")
 }
@@ -181,7 +181,7 @@ fn record_scenario() -> String {
             // All nodes receive many events. The listener is deaf during the second series, which has to be repaired.
             6_000..6_060 | 8_000..8_012 => {
                 let payload = format!("{ms} {}", "long ".repeat(20));
-                execute(&mut nodes[1], now, Command::event(payload.as_bytes()));
+                execute(&mut nodes[1], now, Command::raw_event(payload.as_bytes()));
             }
             7_900 => deaf[LISTENER] = true,
             8_800 => {

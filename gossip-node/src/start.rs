@@ -141,7 +141,7 @@ pub(crate) async fn start(config: Config, inputs: StartInputs) -> Result<(Agent,
         life: random()?,
         metadata: overrides.metadata.as_ref().unwrap_or(&metadata),
         keyring: keyring.as_ref(),
-        ..Setup::new(local)
+        ..Setup::zeroed(local)
     };
     let mut file = prepare_snapshot_file(overrides.snapshot.clone(), config.data.as_deref()).await?;
     let birth = NodeBirth {

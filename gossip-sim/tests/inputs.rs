@@ -36,7 +36,7 @@ impl RecordedNode {
             // This number tells the starts of the node's process apart.
             life: 1,
             keyring,
-            ..Setup::new(addr(last))
+            ..Setup::zeroed(addr(last))
         };
         let bytes_max = 1 << 20;
         let recording = Recording::new(bytes_max, &Birth::new(now, &config, &setup)).unwrap();
@@ -80,7 +80,7 @@ fn sample_recording(keyring: Option<&Keyring>) -> Vec<u8> {
         let mut sent = core::mem::take(&mut replies);
         sent.extend(match ms {
             2 => two.handle(now, Input::Command(Command::Join { seeds: vec![addr(1)] })),
-            500 => two.handle(now, Input::Command(Command::event(b"event"))),
+            500 => two.handle(now, Input::Command(Command::raw_event(b"event"))),
             700 => two.handle(now, Input::Datagram { from: addr(9), bytes: b"noise" }),
             _ => Vec::new(),
         });
@@ -207,7 +207,7 @@ fn the_stored_recording_of_version_3_is_read_with_its_requests() {
     for request in [Request::Stamp { stamp: 7 }, Request::Flush] {
         recorded.recording.request(now, &request).unwrap();
         recorded.node.request(now, request).unwrap();
-        recorded.handle(now, Input::Command(Command::event(b"event")));
+        recorded.handle(now, Input::Command(Command::raw_event(b"event")));
     }
     recorded.recording.end();
     let fresh = recorded.recording.take();
@@ -247,7 +247,7 @@ fn the_stored_recording_of_version_4_is_read_with_its_requests() {
         recorded.recording.request(now, &request).unwrap();
         // Only the recording of the request matters here, not whether the node accepts it.
         let _ = recorded.node.request(now, request);
-        recorded.handle(now, Input::Command(Command::event(b"event")));
+        recorded.handle(now, Input::Command(Command::raw_event(b"event")));
     }
     recorded.recording.end();
     let fresh = recorded.recording.take();

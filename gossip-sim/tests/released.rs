@@ -290,7 +290,8 @@ fn renamed_items_work_under_their_old_names() {
 
     assert_eq!(What::Crash { node: 1, back: Back::Never }.name(), "crash");
     let view = SharedView::new([1_u16, 2].map(|address| (address, 0, &[][..])));
-    let node = gossip_core::Node::with_view(Instant::ZERO, Config::lan(), &gossip_core::Setup::new(1), &view).unwrap();
+    let node =
+        gossip_core::Node::with_view(Instant::ZERO, Config::lan(), &gossip_core::Setup::zeroed(1), &view).unwrap();
     assert_eq!(node.random_member(7).unwrap().addr, 2);
 }
 

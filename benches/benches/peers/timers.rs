@@ -423,7 +423,7 @@ fn join_datagrams() -> Vec<Vec<u8>> {
 /// Returns the time that a new gossip-core node takes to learn all members from `datagrams`.
 fn time_core_joins(datagrams: &[Vec<u8>]) -> Duration {
     let start = Instant::from_millis(1);
-    let mut node = Node::new(start, Config::lan(), &Setup { seed: 1, ..Setup::new(address(0)) }).expect("a preset");
+    let mut node = Node::new(start, Config::lan(), &Setup { seed: 1, ..Setup::zeroed(address(0)) }).expect("a preset");
     // This makes the sender of the datagrams a member.
     introduce(&mut node, start, address(1));
 

@@ -65,7 +65,7 @@ fn bytes_to_victim(members: u32, forged: Option<&[u8]>, has_left: bool) -> i32 {
     // Each member is given as address, incarnation and metadata.
     let table = MemberTable::new(addresses.map(|addr| (addr, 0, &b""[..])));
     let config = Config { members_max: 100_000, ..Config::lan() };
-    let mut node = Node::with_members(now, config, &Setup::new(address(0)), &table).expect("a preset");
+    let mut node = Node::with_members(now, config, &Setup::zeroed(address(0)), &table).expect("a preset");
 
     let sender = Sender { incarnation: 0, digest: 0 };
     if has_left {
@@ -81,7 +81,7 @@ fn bytes_to_victim(members: u32, forged: Option<&[u8]>, has_left: bool) -> i32 {
             .expect("a valid datagram");
     }
 
-    node.handle(now, Input::Command(Command::event(&[7; 1_000])))
+    node.handle(now, Input::Command(Command::raw_event(&[7; 1_000])))
         .expect("it fits");
     if let Some(bytes) = forged {
         node.handle(now, Input::Datagram { from: victim, bytes })

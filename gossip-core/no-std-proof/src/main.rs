@@ -31,7 +31,7 @@ fn run() -> bool {
             life: 1,
             #[cfg(feature = "keyring")]
             keyring: keyring.as_ref(),
-            ..Setup::new(addr)
+            ..Setup::zeroed(addr)
         };
         Node::new(at(0), config.clone(), &setup)
     };
@@ -42,7 +42,7 @@ fn run() -> bool {
     let joined = two
         .handle(at(1), Input::Command(Command::Join { seeds: vec![1] }))
         .is_ok();
-    let started = one.handle(at(1), Input::Command(Command::event(b"proof"))).is_ok();
+    let started = one.handle(at(1), Input::Command(Command::raw_event(b"proof"))).is_ok();
 
     let mut buffer = [0; 1400];
     for now in 2..3_000 {

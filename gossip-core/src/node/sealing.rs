@@ -271,7 +271,7 @@ mod tests {
         let setup = Setup {
             life: 1,
             keyring: Some(keyring),
-            ..Setup::new(addr)
+            ..Setup::zeroed(addr)
         };
         Node::new(NOW, Config { members_max: 12, ..Config::lan() }, &setup).unwrap()
     }

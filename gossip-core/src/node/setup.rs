@@ -56,8 +56,9 @@ pub struct Setup<'a, A> {
 }
 
 impl<A> Setup<'_, A> {
-    /// Returns the setup of a node at `local` with seed, incarnation and life 0 and without metadata.
-    pub const fn new(local: A) -> Self {
+    /// Returns the setup of a node at `local` with seed, incarnation and life 0 and without metadata. A simulator
+    /// sets its own seed and life in it. Other programs use [`Node::builder`].
+    pub const fn zeroed(local: A) -> Self {
         Self {
             local,
             seed: 0,

@@ -88,7 +88,7 @@ fn message_with_updates<'a>(message: &Message<'_, u16>, updates: impl Iterator<I
 #[test]
 fn repeated_accusations_and_deaths_of_a_member_leave_one_timer() {
     for state in [MemberState::Suspect, MemberState::Dead, MemberState::Left] {
-        let mut node = Node::new(NOW, Config::lan(), &Setup::new(1_u16)).unwrap();
+        let mut node = Node::new(NOW, Config::lan(), &Setup::zeroed(1_u16)).unwrap();
         for round in 0..100 {
             let first = 1 + round * 100;
             let bytes = claims_datagram(
@@ -141,7 +141,7 @@ fn a_datagram_to_a_suspect_has_the_suspicion_even_when_all_others_know_it() {
 
 #[test]
 fn a_lone_node_does_not_respond_to_a_list_with_the_join_that_brings_another() {
-    let mut node = Node::new(NOW, Config::lan(), &Setup::new(1_u16)).unwrap();
+    let mut node = Node::new(NOW, Config::lan(), &Setup::zeroed(1_u16)).unwrap();
     for (message, responds) in [(Message::Members, false), (Message::Ping { seq: 1 }, true)] {
         node.handle(
             NOW,
@@ -162,7 +162,7 @@ fn a_lone_node_does_not_respond_to_a_list_with_the_join_that_brings_another() {
 /// This happens if the network translates addresses, or if the node was configured with a wrong address.
 #[test]
 fn a_node_that_others_see_at_another_address_reports_it_and_does_not_join() {
-    let mut node = Node::new(NOW, Config::lan(), &Setup::new(1_u16)).unwrap();
+    let mut node = Node::new(NOW, Config::lan(), &Setup::zeroed(1_u16)).unwrap();
     node.handle(NOW, Input::Command(Command::Join { seeds: vec![7] }))
         .unwrap();
     let mut buffer = [0; 1400];
@@ -202,12 +202,12 @@ fn numbers_at_their_ends_do_not_overflow() {
     let setup = Setup {
         incarnation: INCARNATION_MAX,
         life: u64::MAX,
-        ..Setup::new(1_u16)
+        ..Setup::zeroed(1_u16)
     };
     let mut node = Node::new(NOW, Config::lan(), &setup).unwrap();
 
     for _ in 0..2 {
-        node.handle(NOW, Input::Command(Command::event(b""))).unwrap();
+        node.handle(NOW, Input::Command(Command::raw_event(b""))).unwrap();
         node.handle(
             NOW,
             Input::Command(Command::SetMetadata { metadata: Bytes::from_static(b"x") }),
@@ -229,7 +229,7 @@ fn timers_at_the_end_of_all_time_are_served() {
     let mut node = node_with_members(5);
     let suspect = Claim { incarnation: 1, state: MemberState::Suspect };
     receive(&mut node, NOW, 7, &claims_datagram(5, [suspect].into_iter())).unwrap();
-    node.handle(NOW, Input::Command(Command::event(b"event"))).unwrap();
+    node.handle(NOW, Input::Command(Command::raw_event(b"event"))).unwrap();
 
     for _ in 0..3 {
         node.handle(end, Input::Timeout).unwrap();
@@ -241,7 +241,7 @@ fn timers_at_the_end_of_all_time_are_served() {
 
 /// Returns a node that knows the members 2..=`last`.
 fn node_with_members(last: u16) -> Node<u16> {
-    let mut node = Node::new(NOW, Config::lan(), &Setup::new(1_u16)).unwrap();
+    let mut node = Node::new(NOW, Config::lan(), &Setup::zeroed(1_u16)).unwrap();
     for addr in 2..=last {
         let bytes = claims_datagram(addr, [Claim { incarnation: 0, state: MemberState::Alive }].into_iter());
         receive(&mut node, NOW, 2, &bytes).unwrap();
@@ -266,7 +266,7 @@ fn random_members_are_distinct_and_equally_likely() {
         "{first:?}"
     );
 
-    let alone = Node::new(NOW, Config::lan(), &Setup::new(1_u16)).unwrap();
+    let alone = Node::new(NOW, Config::lan(), &Setup::zeroed(1_u16)).unwrap();
     assert_eq!(alone.random_members(7).next(), None);
 }
 
@@ -367,7 +367,7 @@ fn a_late_confirmation_is_no_stall() {
         metadata: None,
     };
 
-    let mut node = Node::new(NOW, Config::lan(), &Setup::new(1_u16)).unwrap();
+    let mut node = Node::new(NOW, Config::lan(), &Setup::zeroed(1_u16)).unwrap();
     let bytes = updates_datagram((10..30).chain([5]).map(alive).chain([suspect(9)]));
     receive(&mut node, NOW, 7, &bytes).unwrap();
 

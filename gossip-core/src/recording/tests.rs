@@ -21,7 +21,11 @@ fn handle_and_drain(node: &mut Node<u16>, now: Instant, input: Input<'_, u16>, o
 /// Records ten seconds of a node that knows nobody, in at most `max` bytes. The node gets two commands, one invalid
 /// datagram and 999 timeouts.
 fn sample_recording(max: u64) -> Vec<u8> {
-    let setup = Setup { seed: 7, metadata: b"seven", ..Setup::new(1_u16) };
+    let setup = Setup {
+        seed: 7,
+        metadata: b"seven",
+        ..Setup::zeroed(1_u16)
+    };
     let birth = Birth {
         labels: alloc::vec![("who".into(), "a test".into())],
         ..Birth::new(MS(1), &Config::lan(), &setup)
@@ -36,7 +40,7 @@ fn sample_recording(max: u64) -> Vec<u8> {
     };
 
     record(MS(2), Input::Command(Command::Join { seeds: alloc::vec![2, 3] }));
-    record(MS(3), Input::Command(Command::event(b"for the record")));
+    record(MS(3), Input::Command(Command::raw_event(b"for the record")));
     record(MS(4), Input::Datagram { from: 2, bytes: b"no datagram" });
     (10..10_000).step_by(10).for_each(|now| record(MS(now), Input::Timeout));
 
@@ -117,7 +121,7 @@ fn no_secret_is_recorded_and_a_replay_needs_the_keys() {
     let setup = Setup {
         life: 5, // Tells this start of the node from its other starts.
         keyring: Some(&keyring),
-        ..Setup::new(1_u16)
+        ..Setup::zeroed(1_u16)
     };
     let bytes = Recording::new(u64::MAX, &Birth::new(MS(1), &Config::lan(), &setup))
         .unwrap()

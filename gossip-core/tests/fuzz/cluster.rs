@@ -121,7 +121,7 @@ impl Cluster {
         host.has_left = false;
 
         let seed = host.lives << 16 | u64::from(host.addr);
-        let setup = Setup { seed, life: host.lives, ..Setup::new(host.addr) };
+        let setup = Setup { seed, life: host.lives, ..Setup::zeroed(host.addr) };
         host.node = Some(Node::new(*now, config.clone(), &setup).expect("a good configuration"));
         self.join(at);
     }
@@ -172,7 +172,7 @@ impl Cluster {
                 self.now += SPANS[choice % SPANS.len()];
                 (0..self.hosts.len()).for_each(|at| self.input(at, Input::Timeout));
             }
-            10 | 11 => self.input(at, Input::Command(Command::event(b"event"))),
+            10 | 11 => self.input(at, Input::Command(Command::raw_event(b"event"))),
             12 => {
                 let metadata = Bytes::copy_from_slice(script.bytes(3));
                 self.input(at, Input::Command(Command::SetMetadata { metadata }));

@@ -93,7 +93,7 @@ impl<A: ScriptAddress> Subject<A> {
             incarnation,
             life,
             metadata,
-            ..Setup::new(A::numbered(1))
+            ..Setup::zeroed(A::numbered(1))
         };
 
         // A node ignores the contents of datagrams from non-members, so it needs some members from the start. Each
@@ -357,7 +357,7 @@ impl<A: ScriptAddress> Subject<A> {
         let setup = Setup {
             seed: u64::from(script.u8()),
             life: before.incarnation.into(),
-            ..Setup::new(self.node.local())
+            ..Setup::zeroed(self.node.local())
         };
         let restore = || {
             Node::restore(self.now, self.config.clone(), &setup, &before, Duration::ZERO)

@@ -55,7 +55,7 @@ fn run_script<A: ScriptAddress>(script: &mut Script<'_>) {
         outbox_max: 32,
         ..Config::lan()
     };
-    let setup = Setup { life: 9, ..Setup::new(A::numbered(1)) };
+    let setup = Setup { life: 9, ..Setup::zeroed(A::numbered(1)) };
     let mut now = Instant::from_millis(1_000);
     let mut node = Node::new(now, config, &setup).expect("a preset");
     let local = node.local();

@@ -44,7 +44,7 @@ fn restore<A: Address>(mode: u8, body: &[u8]) {
         ..Config::lan()
     };
     let now = Instant::from_millis(1_000);
-    let setup = Setup::new(snapshot.local);
+    let setup = Setup::zeroed(snapshot.local);
     let snapshot_age = Duration::from_millis(u64::from(mode >> 2));
     let mut node = Node::restore(now, config.clone(), &setup, &snapshot, snapshot_age).expect("its own");
     node.check_invariants();

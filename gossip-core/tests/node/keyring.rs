@@ -16,13 +16,13 @@ fn keyring(ids: &[u8]) -> Keyring {
 #[test]
 fn a_keyring_needs_a_life() {
     let keyring = keyring(&[1]);
-    let setup = Setup { keyring: Some(&keyring), ..Setup::new(1_u16) };
+    let setup = Setup { keyring: Some(&keyring), ..Setup::zeroed(1_u16) };
     assert_eq!(
         Node::new(Instant::ZERO, Config::lan(), &setup).unwrap_err().name,
         "life"
     );
 
-    let mut node = Node::new(Instant::ZERO, Config::lan(), &Setup::new(1_u16)).unwrap();
+    let mut node = Node::new(Instant::ZERO, Config::lan(), &Setup::zeroed(1_u16)).unwrap();
     let refused = node.handle(
         Instant::ZERO,
         Input::Command(Command::SetKeyring { keyring: Some(keyring.clone()) }),
@@ -36,7 +36,7 @@ fn a_keyring_taken_away_and_given_again_goes_on_counting() {
     let setup = Setup {
         life: 1,
         keyring: Some(&keyring),
-        ..Setup::new(1_u16)
+        ..Setup::zeroed(1_u16)
     };
     let mut node = Node::new(Instant::ZERO, Config::lan(), &setup).unwrap();
 
@@ -81,7 +81,7 @@ fn a_recording_has_no_secret_and_can_be_replayed_with_the_keys() {
         seed: 5,
         life: 7,
         keyring: Some(&first),
-        ..Setup::new(1_u16)
+        ..Setup::zeroed(1_u16)
     };
     // A recording begins with the node's `Birth`, which says how the node was created.
     let bytes_max = 1 << 20;

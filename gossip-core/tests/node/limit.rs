@@ -14,7 +14,7 @@ fn the_driver_is_woken_when_the_next_may_go_and_not_before() {
     };
     let start = Instant::from_millis(1_000);
     // The node has the address 1. `seed` is for its random numbers, whereas `seeds` are the addresses that it joins.
-    let mut node = Node::new(start, config, &Setup { seed: 3, ..Setup::new(1_u16) }).unwrap();
+    let mut node = Node::new(start, config, &Setup { seed: 3, ..Setup::zeroed(1_u16) }).unwrap();
     let seeds: Vec<u16> = (2..12).collect();
     node.handle(start, Input::Command(Command::Join { seeds })).unwrap();
 

@@ -19,7 +19,7 @@ fn a_recorded_stream_of_inputs_replays_to_the_same_datagrams() {
         Node::with_members(
             Instant::ZERO,
             Config::lan(),
-            &Setup { seed: 5, ..Setup::new(addr) },
+            &Setup { seed: 5, ..Setup::zeroed(addr) },
             &table,
         )
         .unwrap()
@@ -37,7 +37,7 @@ fn a_recorded_stream_of_inputs_replays_to_the_same_datagrams() {
 
     let at = Instant::from_millis;
     record_and_handle(at(1), Input::Command(Command::Join { seeds: vec![2, 3] }));
-    record_and_handle(at(2), Input::Command(Command::event(b"event")));
+    record_and_handle(at(2), Input::Command(Command::raw_event(b"event")));
     record_and_handle(
         at(3),
         Input::Command(Command::SetMetadata { metadata: Bytes::from_static(b"meta") }),

@@ -38,7 +38,7 @@ impl Host {
         let setup = Setup {
             life: 1, // A keyring needs a non-zero number for this run of the node.
             keyring: keyring.as_ref(),
-            ..Setup::new(local)
+            ..Setup::zeroed(local)
         };
         // Each entry is an address, an incarnation and metadata.
         let table = MemberTable::new([local, member].map(|address| (address, 0, &b""[..])));

@@ -37,7 +37,13 @@ fn new_book(seeds: &[&str], restored: &[SocketAddr]) -> SeedBook {
 fn due_calls(book: &mut SeedBook) -> Option<Vec<SocketAddr>> {
     // Both members have the incarnation 0 and no metadata.
     let table = MemberTable::new([1, 2].map(|host| (host_address(host, 7946), 0, &b""[..])));
-    let node = &Node::with_members(Instant::ZERO, Config::lan(), &Setup::new(host_address(1, 7946)), &table).unwrap();
+    let node = &Node::with_members(
+        Instant::ZERO,
+        Config::lan(),
+        &Setup::zeroed(host_address(1, 7946)),
+        &table,
+    )
+    .unwrap();
     // `is_mapped` is false because the advertised address is that of the socket.
     let secret = [0; 2];
     let is_mapped = false;

@@ -38,7 +38,7 @@ async fn run_old_member(seed: SocketAddr) {
     // The metadata are the length of the name, and the name.
     let setup = Setup {
         metadata: b"\x03old",
-        ..Setup::new(socket.local_addr().unwrap())
+        ..Setup::zeroed(socket.local_addr().unwrap())
     };
     let mut node = Node::new(now(), gossip_core::Config::local(), &setup).unwrap();
     node.emulate_version_1();

@@ -127,7 +127,7 @@ async fn hostile_datagrams_are_counted_and_the_agents_go_on() {
     // Start an event directly in the core, without the agent's framing. Its first byte claims a name of 200 bytes.
     agents[1]
         .0
-        .with(|driver| driver.command(gossip_core::Command::event(&[200, 1])))
+        .with(|driver| driver.command(gossip_core::Command::raw_event(&[200, 1])))
         .await
         .unwrap()
         .unwrap();

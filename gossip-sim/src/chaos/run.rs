@@ -286,7 +286,7 @@ impl<'a> ChaosRun<'a> {
 
         let mut events_left = 3 * config.events_max;
         while events_left > 0 && !self.has_failed() {
-            if self.command(origin, &Command::event(b"burst")).is_ok() {
+            if self.command(origin, &Command::raw_event(b"burst")).is_ok() {
                 events_left -= 1;
             } else {
                 self.run_for(config.gossip_interval / 4);
@@ -330,7 +330,7 @@ impl<'a> ChaosRun<'a> {
 
         for node in draw.sample(3, &members) {
             for _ in 0..3 {
-                let _ = self.command(node, &Command::event(b"calm"));
+                let _ = self.command(node, &Command::raw_event(b"calm"));
             }
         }
 

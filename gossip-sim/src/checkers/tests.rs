@@ -39,7 +39,7 @@ impl CheckerBench {
         let members = MemberTable::new((0..size).map(|id| (id as u16, 0, &[][..])));
 
         for id in 0..size {
-            let setup = Setup::new(id as u16);
+            let setup = Setup::zeroed(id as u16);
             let node =
                 Node::with_members(gossip_core::Instant::from_millis(1), config.clone(), &setup, &members).unwrap();
             bench.nodes.insert(id, node);
@@ -85,7 +85,7 @@ impl CheckerBench {
     fn start_event(&mut self, node: NodeId, sequence: u64) -> EventId<u16> {
         let id = EventId { origin: node as u16, sequence };
         self.suite
-            .on_command(self.now, node, &Command::event(b"event"), &Ok(Outcome::Started(id)));
+            .on_command(self.now, node, &Command::raw_event(b"event"), &Ok(Outcome::Started(id)));
         id
     }
 
@@ -225,7 +225,7 @@ fn a_crash_must_be_detected_within_the_bound() {
 fn nodes_must_agree_within_the_bound_and_from_then_on() {
     // Node 2 is up, but the other two nodes do not know it.
     let mut bench = CheckerBench::new(Convergence::default(), 2);
-    let stranger = Node::new(gossip_core::Instant::from_millis(1), Config::lan(), &Setup::new(2)).unwrap();
+    let stranger = Node::new(gossip_core::Instant::from_millis(1), Config::lan(), &Setup::zeroed(2)).unwrap();
     bench.nodes.insert(2, stranger);
     bench.suite.on_lifecycle(S(1), 2, Lifecycle::Started);
     bench.suite.on_lifecycle(S(1), 2, Lifecycle::Joining);

@@ -231,7 +231,7 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
             life: netem::seed::child(seed, "life"),
             metadata: &parameters.metadata,
             keyring: parameters.keyring.as_ref(),
-            ..Setup::new(A::of(host.address))
+            ..Setup::zeroed(A::of(host.address))
         };
         let config = parameters.config.clone();
         let node = match (options.snapshot, options.members) {

@@ -50,7 +50,7 @@ fn real_rounds(seed: u64, size: u32, loss: f64) -> (u64, u64) {
     cluster.run_for(Duration::from_millis(2_700));
     let start = cluster.now();
     cluster
-        .command(0, Command::event(b"x"))
+        .command(0, Command::raw_event(b"x"))
         .expect("a node starts an event");
 
     let all_know = |cluster: &Cluster<u16, FirstReceipts>| {

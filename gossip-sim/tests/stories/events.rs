@@ -545,7 +545,7 @@ fn the_largest_payload_arrives_and_one_more_byte_is_refused() {
     cluster.run_for(S(3));
     cluster.assert_delivered_once(id);
 
-    let error = cluster.command(1, Command::event(&vec![7; max + 1])).unwrap_err();
+    let error = cluster.command(1, Command::raw_event(&vec![7; max + 1])).unwrap_err();
     assert!(matches!(error, InputError::Command(_)));
     assert!(error.to_string().contains(&max.to_string()), "{error}");
     assert!(cluster.stats().largest <= 1400, "{} bytes", cluster.stats().largest);
@@ -696,7 +696,7 @@ fn events_of_low_priority_are_forgotten_first() {
         cluster.start_event_with(1, b"high", with_priority(Priority::High));
     }
     let refused = cluster
-        .command(1, Command::event(b"no room among ten of higher priority"))
+        .command(1, Command::raw_event(b"no room among ten of higher priority"))
         .unwrap_err();
     assert_eq!(refused, InputError::Command(CommandError::NoRoom));
 }

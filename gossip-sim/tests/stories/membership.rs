@@ -76,7 +76,7 @@ fn a_departure_reaches_all_and_is_no_death() {
     let mut cluster = converged_cluster(4, &Config::lan(), 20);
 
     cluster.leave(7);
-    assert!(cluster.command(7, Command::event(b"late")).is_err());
+    assert!(cluster.command(7, Command::raw_event(b"late")).is_err());
     cluster.run_for(S(3));
 
     let leaver_state = |host: Host<'_, u16>| host.node.member(&7).map(|member| member.state);

@@ -23,7 +23,7 @@ fn long_datagrams_that_get_lost_delay_members_and_events_but_stop_neither() {
         let joined = cluster.run_until(S(10), Cluster::is_complete);
         assert!(joined.is_some(), "{mtu} bytes: {:?}", cluster.sizes());
 
-        (1..41).for_each(|id| _ = cluster.command(id, Command::event(&[7; 200])).unwrap());
+        (1..41).for_each(|id| _ = cluster.command(id, Command::raw_event(&[7; 200])).unwrap());
         cluster.run_for(S(5));
 
         assert!(

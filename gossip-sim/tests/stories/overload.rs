@@ -26,7 +26,7 @@ pub(crate) fn flood(cluster: &mut Cluster, origins: RangeInclusive<NodeId>, coun
 
     while !pending.is_empty() {
         for (origin, remaining) in &mut pending {
-            while *remaining > 0 && cluster.command(*origin, Command::event(&vec![7; len])).is_ok() {
+            while *remaining > 0 && cluster.command(*origin, Command::raw_event(&vec![7; len])).is_ok() {
                 *remaining -= 1;
             }
         }
@@ -173,7 +173,7 @@ fn a_full_window_refuses_events_but_not_more_urgent_ones() {
     (0..1_024).for_each(|_| _ = cluster.start_event(1, b"event"));
 
     assert_eq!(
-        cluster.command(1, Command::event(b"event")),
+        cluster.command(1, Command::raw_event(b"event")),
         Err(CommandError::NoRoom.into())
     );
     cluster.start_event_with(

@@ -279,7 +279,7 @@ mod tests {
     fn start_recording(path: &Path, max: u64) -> io::Result<Laboratory> {
         let file = RecordingFile::create(path, "a/b", max)?;
         let mut laboratory = Laboratory::new(Faults::new(1, addr()), Some(file));
-        let setup = Setup::new(addr());
+        let setup = Setup::zeroed(addr());
         let start = Step::Start {
             config: &Config::lan(),
             setup: &setup,

@@ -159,7 +159,7 @@ fn quiet_node(local: u32, peer: u32, members: impl Iterator<Item = u32>) -> Node
     };
     let setup = Setup {
         seed: u64::from(local),
-        ..Setup::new(address(local))
+        ..Setup::zeroed(address(local))
     };
     let mut node = Node::new(start, config, &setup).expect("a valid configuration");
     introduce(&mut node, start, address(peer));

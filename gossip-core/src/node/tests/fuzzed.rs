@@ -9,7 +9,7 @@ use crate::wire::{Rumor, RumorAttributes};
 
 #[test]
 fn an_event_does_not_start_with_a_number_that_was_received() {
-    let mut node = Node::new(NOW, Config::lan(), &Setup::new(1_u16)).unwrap();
+    let mut node = Node::new(NOW, Config::lan(), &Setup::zeroed(1_u16)).unwrap();
     let mut buffer = [0; 1400];
     let sender = Sender { incarnation: 0, digest: 0 };
     // An answer to a gossip message brings node 1 three events of its own former life.
@@ -29,7 +29,7 @@ fn an_event_does_not_start_with_a_number_that_was_received() {
     let from = 2;
     receive(&mut node, NOW, from, &buffer[..len]).unwrap();
 
-    let mut start_event = || node.handle(NOW, Input::Command(Command::event(b"new"))).unwrap();
+    let mut start_event = || node.handle(NOW, Input::Command(Command::raw_event(b"new"))).unwrap();
     assert_eq!(
         [start_event(), start_event()],
         [4, 5].map(|sequence| Outcome::Started(crate::EventId { origin: 1, sequence }))
@@ -44,7 +44,7 @@ fn commands_use_the_canonical_form_of_addresses() {
     let scoped: SocketAddr = SocketAddrV6::new("fe80::1".parse().unwrap(), 7400, 5, 2).into();
     let other: SocketAddr = SocketAddrV6::new("fe80::2".parse().unwrap(), 7400, 5, 2).into();
 
-    let mut node = Node::new(NOW, Config::lan(), &Setup::new(bare)).unwrap();
+    let mut node = Node::new(NOW, Config::lan(), &Setup::zeroed(bare)).unwrap();
     node.handle(NOW, Input::Command(Command::Join { seeds: vec![scoped, other] }))
         .unwrap();
 

@@ -20,7 +20,7 @@ fn claims_and_metadata_have_separate_precedence() {
             .into_iter()
             .flat_map(|incarnation| [0, 1, 2, 3].map(|v| (incarnation, v)))
         {
-            let mut node = Node::new(NOW, Config::lan(), &Setup::new(1_u16)).unwrap();
+            let mut node = Node::new(NOW, Config::lan(), &Setup::zeroed(1_u16)).unwrap();
             let first_update = Update {
                 addr: 5,
                 claim: Claim { incarnation: 5, state: MemberState::Alive },
@@ -71,7 +71,7 @@ fn claims_and_metadata_have_separate_precedence() {
 
 #[test]
 fn a_claim_counts_although_its_metadata_are_too_long() {
-    let mut node = Node::new(NOW, Config { metadata_max: 3, ..Config::lan() }, &Setup::new(1_u16)).unwrap();
+    let mut node = Node::new(NOW, Config { metadata_max: 3, ..Config::lan() }, &Setup::zeroed(1_u16)).unwrap();
     let long = Update {
         addr: 5,
         claim: Claim { incarnation: 1, state: MemberState::Alive },

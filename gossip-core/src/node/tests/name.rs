@@ -36,7 +36,7 @@ fn addresses_named(node: &Node<u16>, name: &str) -> Vec<u16> {
 fn members_are_found_by_their_present_name_and_conflicts_are_reported() {
     let config = Config { name_index: true, ..Config::lan() };
     let own_metadata = with_name("one", b"").unwrap();
-    let mut node = Node::new(NOW, config, &Setup { metadata: &own_metadata, ..Setup::new(1_u16) }).unwrap();
+    let mut node = Node::new(NOW, config, &Setup { metadata: &own_metadata, ..Setup::zeroed(1_u16) }).unwrap();
     let conflicts_after = |node: &mut Node<u16>, now, bytes: &[u8]| {
         receive(node, now, 2, bytes).unwrap();
         drain_conflicts(node)
@@ -118,7 +118,7 @@ fn members_are_found_by_their_present_name_and_conflicts_are_reported() {
 
 #[test]
 fn without_an_index_no_member_is_found_by_name() {
-    let mut node = Node::new(NOW, Config::lan(), &Setup::new(1_u16)).unwrap();
+    let mut node = Node::new(NOW, Config::lan(), &Setup::zeroed(1_u16)).unwrap();
     for addr in [2, 3] {
         receive(&mut node, NOW, 2, &name_datagram(addr, "same", 1, MemberState::Alive)).unwrap();
     }
@@ -135,7 +135,7 @@ fn the_names_of_a_shared_table_are_known_from_the_start() {
     let names = ["one", "two", "three"].map(|name| with_name(name, b"").unwrap());
     // Each member is given as address, incarnation and metadata.
     let table = MemberTable::new((1_u16..).zip(&names).map(|(addr, name)| (addr, 0, &name[..])));
-    let setup = Setup { metadata: &names[1], ..Setup::new(2_u16) };
+    let setup = Setup { metadata: &names[1], ..Setup::zeroed(2_u16) };
     let node = Node::with_members(NOW, Config { name_index: true, ..Config::lan() }, &setup, &table).unwrap();
     assert_eq!(
         ["one", "two", "three"].map(|name| addresses_named(&node, name)),

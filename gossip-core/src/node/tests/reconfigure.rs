@@ -386,7 +386,7 @@ proptest! {
     fn random_changes_keep_the_bounds_and_deliver_once(steps in prop::collection::vec(arb_step(), 1..200), seed: u64) {
         let start = Instant::from_millis(1_000_000);
         let mut now = start;
-        let mut node = Node::new(now, Config::lan(), &Setup { seed, ..Setup::new(1_u16) }).unwrap();
+        let mut node = Node::new(now, Config::lan(), &Setup { seed, ..Setup::zeroed(1_u16) }).unwrap();
         let mut delivered = BTreeSet::new();
 
         for step in steps {

@@ -33,7 +33,7 @@ fn drain_receivers(node: &mut Node<u16>, now: Instant) -> Vec<u16> {
 
 /// Starts an event and returns its sequence number.
 fn start_event(node: &mut Node<u16>, now: Instant) -> u64 {
-    match node.handle(now, Input::Command(Command::event(b"event"))).unwrap() {
+    match node.handle(now, Input::Command(Command::raw_event(b"event"))).unwrap() {
         Outcome::Started(id) => id.sequence,
         Outcome::Done => panic!("an event was asked for"),
     }
@@ -52,10 +52,10 @@ fn a_restored_node_has_a_higher_incarnation_and_the_event_numbers_of_its_life() 
     assert_eq!(start_event(&mut node, NOW), 0);
     let bytes = snapshot_bytes(&node);
 
-    let restored = restore(&bytes, &Setup::new(1));
+    let restored = restore(&bytes, &Setup::zeroed(1));
     assert_eq!(restored.member(&1).unwrap().incarnation, 512, "another life");
 
-    let setup = Setup { incarnation: 900, life: 7, ..Setup::new(1) };
+    let setup = Setup { incarnation: 900, life: 7, ..Setup::zeroed(1) };
     let mut restored = restore(&bytes, &setup);
     assert_eq!(restored.member(&1).unwrap().incarnation, 900, "the caller knows better");
     assert_eq!(start_event(&mut restored, RESTART_TIME), 7 << 32);
@@ -63,10 +63,10 @@ fn a_restored_node_has_a_higher_incarnation_and_the_event_numbers_of_its_life() 
     let setup = Setup {
         incarnation: INCARNATION_MAX,
         life: u64::MAX,
-        ..Setup::new(1)
+        ..Setup::zeroed(1)
     };
     let bytes_at_limit = snapshot_bytes(&Node::new(NOW, Config::lan(), &setup).unwrap());
-    let restored = restore(&bytes_at_limit, &Setup::new(1));
+    let restored = restore(&bytes_at_limit, &Setup::zeroed(1));
     assert_eq!(restored.member(&1).unwrap().incarnation, INCARNATION_MAX, "no overflow");
 }
 
@@ -84,7 +84,7 @@ fn metadata_keep_their_version_if_they_are_the_same_and_exceed_it_if_not() {
 
     let bytes = snapshot_bytes(&node);
     for (metadata, version) in [(&b"c"[..], 3), (b"d", 4), (b"", 4)] {
-        let node = restore(&bytes, &Setup { metadata, ..Setup::new(1) });
+        let node = restore(&bytes, &Setup { metadata, ..Setup::zeroed(1) });
         let own = node.member(&1).unwrap();
         assert_eq!((own.metadata, own.metadata_version), (metadata, version));
     }
@@ -94,7 +94,7 @@ fn metadata_keep_their_version_if_they_are_the_same_and_exceed_it_if_not() {
 fn a_snapshot_of_another_node_or_cluster_is_refused() {
     let bytes = snapshot_bytes(&node_with_members(3));
     let snapshot = Snapshot::<u16>::parse(&bytes).unwrap();
-    let restore = |config, local| Node::restore(RESTART_TIME, config, &Setup::new(local), &snapshot, Duration::ZERO);
+    let restore = |config, local| Node::restore(RESTART_TIME, config, &Setup::zeroed(local), &snapshot, Duration::ZERO);
 
     assert_eq!(
         restore(Config::lan(), 2).unwrap_err(),
@@ -113,7 +113,7 @@ fn a_snapshot_of_another_node_or_cluster_is_refused() {
 #[test]
 fn a_restored_node_calls_a_few_members_of_its_snapshot_in_each_period() {
     let bytes = snapshot_bytes(&node_with_members(100));
-    let mut node = restore(&bytes, &Setup::new(1));
+    let mut node = restore(&bytes, &Setup::zeroed(1));
     assert_eq!(node.live_members(), 1, "nobody is believed to be there");
 
     let mut now = RESTART_TIME;
@@ -148,7 +148,7 @@ fn a_restored_node_in_a_cluster_calls_each_missing_member() {
         ..Config::lan()
     };
     let snapshot = Snapshot::parse(&bytes).unwrap();
-    let mut node = Node::restore(RESTART_TIME, config, &Setup::new(1), &snapshot, Duration::ZERO).unwrap();
+    let mut node = Node::restore(RESTART_TIME, config, &Setup::zeroed(1), &snapshot, Duration::ZERO).unwrap();
     drain_receivers(&mut node, RESTART_TIME);
 
     let members: Vec<u16> = (2..=10).collect();
@@ -212,7 +212,7 @@ fn an_event_is_not_delivered_again_but_kept_again_and_forgotten_in_time() {
     assert!(delivers_event(&mut node, NOW, 1, 0));
     let bytes = snapshot_bytes(&node);
 
-    let mut restored = restore(&bytes, &Setup::new(1));
+    let mut restored = restore(&bytes, &Setup::zeroed(1));
     assert_eq!(restored.rumors.len(), 0);
     assert!(!delivers_event(&mut restored, RESTART_TIME, 1, 1_000));
     assert_eq!(
@@ -225,7 +225,7 @@ fn an_event_is_not_delivered_again_but_kept_again_and_forgotten_in_time() {
     assert!(!delivers_event(&mut restored, RESTART_TIME, 1, 1_000));
     assert_eq!(restored.rumors.len(), 1);
 
-    let unheard = restore(&bytes, &Setup::new(1));
+    let unheard = restore(&bytes, &Setup::zeroed(1));
     assert_eq!(
         unheard.rumors.next_expiry(),
         Some(RESTART_TIME + Duration::from_secs(90)),
@@ -241,7 +241,7 @@ fn a_wrong_age_of_the_snapshot_neither_repeats_nor_loses_an_event() {
     let snapshot = Snapshot::parse(&bytes).unwrap();
 
     for taken_ago in [Duration::ZERO, Duration::from_secs(3_600), Duration::MAX] {
-        let mut restored = Node::restore(RESTART_TIME, Config::lan(), &Setup::new(1), &snapshot, taken_ago).unwrap();
+        let mut restored = Node::restore(RESTART_TIME, Config::lan(), &Setup::zeroed(1), &snapshot, taken_ago).unwrap();
         assert_eq!(
             [1, 2, 3].map(|number| delivers_event(&mut restored, RESTART_TIME, number, 1_000)),
             [true, false, true]
@@ -255,14 +255,14 @@ fn events_that_the_application_did_not_receive_are_delivered_after_a_restart() {
     while node.poll_event().is_some() {}
     receive(&mut node, NOW, 7, &rumor_datagram(1, 0)).unwrap();
 
-    let mut restored = restore(&snapshot_bytes(&node), &Setup::new(1));
+    let mut restored = restore(&snapshot_bytes(&node), &Setup::zeroed(1));
     assert!(delivers_event(&mut restored, RESTART_TIME, 1, 1_000));
 }
 
 #[test]
 fn identities_that_were_forgotten_early_are_refused_after_a_restart() {
     let config = Config { event_ids_max: 4, events_max: 4, ..Config::lan() };
-    let mut node = Node::new(NOW, config.clone(), &Setup::new(1_u16)).unwrap();
+    let mut node = Node::new(NOW, config.clone(), &Setup::zeroed(1_u16)).unwrap();
     // Only four identities fit, so the four oldest are forgotten. The youngest of these events started ten seconds ago.
     for (sequence, age) in [30_000, 20_000, 40_000, 10_000, 8_000, 7_000, 6_000, 5_000]
         .into_iter()
@@ -274,7 +274,7 @@ fn identities_that_were_forgotten_early_are_refused_after_a_restart() {
     let bytes = snapshot_bytes(&node);
     let snapshot = Snapshot::parse(&bytes).unwrap();
     // The new clock shows only half a second, so all these events started before its zero.
-    let mut restored = Node::restore(RESTART_TIME, config, &Setup::new(1), &snapshot, Duration::ZERO).unwrap();
+    let mut restored = Node::restore(RESTART_TIME, config, &Setup::zeroed(1), &snapshot, Duration::ZERO).unwrap();
 
     assert!(
         !delivers_event(&mut restored, RESTART_TIME, 3, 10_000),
@@ -290,7 +290,7 @@ fn identities_that_were_forgotten_early_are_refused_after_a_restart() {
 #[test]
 fn ten_thousand_members_take_less_than_four_bytes_each() {
     let addr = |index: u32| SocketAddr::from(([10, 0, (index >> 8) as u8, index as u8], 7400));
-    let mut node = Node::new(NOW, Config::lan(), &Setup::new(addr(0))).unwrap();
+    let mut node = Node::new(NOW, Config::lan(), &Setup::zeroed(addr(0))).unwrap();
     for index in 1..=10_000 {
         let claim = Claim { incarnation: 0, state: MemberState::Alive };
         node.members.insert(addr(index), claim, None);

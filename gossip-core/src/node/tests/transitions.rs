@@ -149,7 +149,7 @@ fn every_datagram_claims_that_its_sender_is_alive() {
 #[test]
 fn every_claim_about_the_node_itself_in_every_state() {
     for (before, claimed, after) in cases(&OWN_TRANSITIONS) {
-        let setup = Setup { incarnation: 5, ..Setup::new(1_u16) };
+        let setup = Setup { incarnation: 5, ..Setup::zeroed(1_u16) };
         let mut node = Node::new(NOW, Config::lan(), &setup).unwrap();
         receive_claim(&mut node, 2, "A0");
         if before == "L5" {

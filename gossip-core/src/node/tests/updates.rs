@@ -24,7 +24,7 @@ fn alive(addr: u16) -> Update<'static, u16> {
 /// Returns a node that knows `peers` other members, with addresses from 2 on, and still has to send an update about
 /// each.
 fn node_with_backlog(config: &Config, peers: u16) -> Node<u16> {
-    let mut node = Node::new(NOW, config.clone(), &Setup::new(1_u16)).unwrap();
+    let mut node = Node::new(NOW, config.clone(), &Setup::zeroed(1_u16)).unwrap();
     let bytes = updates_datagram((2..2 + peers).map(alive));
     receive(&mut node, NOW, 2, &bytes).unwrap();
     node
@@ -133,7 +133,7 @@ fn updates_that_fit_into_one_datagram_are_not_dropped() {
 
 #[test]
 fn updates_from_a_list_of_members_are_sent_once_and_last() {
-    let mut node = Node::new(NOW, Config::lan(), &Setup::new(1_u16)).unwrap();
+    let mut node = Node::new(NOW, Config::lan(), &Setup::zeroed(1_u16)).unwrap();
     let bytes = message_with_updates(&Message::Members, (3..20).map(alive));
     receive(&mut node, NOW, 2, &bytes).unwrap();
 

@@ -99,7 +99,7 @@ impl World {
             seed: self.rng.next_u64(),
             // This number tells the present process from the host's earlier ones.
             life: self.rng.next_u64(),
-            ..Setup::new(address(host))
+            ..Setup::zeroed(address(host))
         };
         let mut node = Node::new(self.now, self.config.clone(), &setup).unwrap();
         let Host {

@@ -74,7 +74,7 @@ impl Case {
         let start = ROUND_INTERVAL / 2;
         cluster.run_to(start);
         cluster
-            .command(0, Command::event(b"news"))
+            .command(0, Command::raw_event(b"news"))
             .map_err(|error| error.to_string())?;
 
         let others = self.informed as usize - 1;

@@ -77,7 +77,7 @@ impl SimulatedNodes {
         match self {
             Self::Hearsay(cluster) => {
                 let payload = vec![b'h'; payload_bytes as usize];
-                match cluster.command(origin, Command::event(&payload)) {
+                match cluster.command(origin, Command::raw_event(&payload)) {
                     Ok(Outcome::Started(id)) => Ok(id),
                     other => Err(format!("{other:?}")),
                 }

@@ -42,7 +42,7 @@ fn an_agent_seals_and_reads_its_keys_again_when_it_is_told_to() {
     let mut member = InProcessMember::new(&Setup {
         life: 1,
         keyring: Some(&both_keys),
-        ..Setup::new(member_addr)
+        ..Setup::zeroed(member_addr)
     });
     let agent = Agent::start(agent_addr, Some(member_addr), |command| {
         command.arg("--keyring").arg(&file);

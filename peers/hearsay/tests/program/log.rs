@@ -40,7 +40,7 @@ fn forged_members_cause_a_bounded_number_of_lines() {
     let dir = tempfile::tempdir().unwrap();
     let log = dir.path().join("log");
 
-    let mut member = InProcessMember::new(&Setup::new(member_addr));
+    let mut member = InProcessMember::new(&Setup::zeroed(member_addr));
     // The agent is a separate process, which joins through the test's member as its seed.
     let _agent = Agent::start(agent_addr, Some(member_addr), |command| {
         command.env("HEARSAY_LOG", "info").stderr(File::create(&log).unwrap());

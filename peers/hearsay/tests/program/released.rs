@@ -76,7 +76,7 @@ fn a_node_rejoins_from_a_released_snapshot_with_a_released_key_file() {
             let peer = Setup {
                 keyring: Some(&keyring),
                 life: 1,
-                ..Setup::new(address(3))
+                ..Setup::zeroed(address(3))
             };
             let arguments = format!("--bind {} --keyring keys {flag}", address(2));
             let (_, log) = join_and_stop(&mut node_command(program, &folder, &arguments), &peer, address(2));
@@ -111,14 +111,14 @@ fn each_unusable_snapshot_or_recording_is_set_aside() {
         }
         let (_, log) = join_and_stop(
             &mut node_command(PROGRAM, folder.path(), &arguments),
-            &Setup::new(address(12)),
+            &Setup::zeroed(address(12)),
             address(11),
         );
         assert_contains(&log, "set aside as ./snapshot.unreadable-");
     }
     let (_, log) = join_and_stop(
         &mut node_command(PROGRAM, folder.path(), &arguments),
-        &Setup::new(address(12)),
+        &Setup::zeroed(address(12)),
         address(11),
     );
     assert!(log.contains("restored") && !log.contains("set aside"), "{log}");
@@ -142,7 +142,7 @@ fn a_snapshot_that_cannot_be_set_aside_stays() {
     let arguments = format!("--bind {} --join {} --snapshot {name}", address(21), address(22));
     let (_, log) = join_and_stop(
         &mut node_command(DEPRECATED_PROGRAM, folder.path(), &arguments),
-        &Setup::new(address(22)),
+        &Setup::zeroed(address(22)),
         address(21),
     );
     assert_contains(&log, "cannot be set aside");
@@ -183,7 +183,7 @@ fn gossip_node_prefers_flags_to_the_environment_and_that_to_its_file() {
     ] {
         let mut command = node_command(DEPRECATED_PROGRAM, folder.path(), &format!("--config node.toml{flag}"));
         command.envs(variable.map(|value| ("HEARSAY_METADATA", value)));
-        let (metadata, log) = join_and_stop(&mut command, &Setup::new(address(42)), address(41));
+        let (metadata, log) = join_and_stop(&mut command, &Setup::zeroed(address(42)), address(41));
         assert_eq!(metadata, expected.as_bytes());
         assert_contains(&log, "node.toml:10: self_doubt = true is retired");
         assert_contains(&log, "hearsay_node::node: left");

@@ -30,7 +30,7 @@ fn a_killed_agent_comes_back_from_its_snapshot_and_a_damaged_one_is_no_obstacle(
         })
     };
 
-    let mut member = InProcessMember::new(&Setup::new(member_addr));
+    let mut member = InProcessMember::new(&Setup::zeroed(member_addr));
     let first = start(Some(member_addr));
     member.run_until("it joins and writes a snapshot", |node| {
         member_state(node, agent_addr) == Some((MemberState::Alive, 0)) && knows_the_member()
