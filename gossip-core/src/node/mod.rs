@@ -53,6 +53,7 @@ mod successor;
 mod timers;
 mod transmit;
 
+use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -166,7 +167,7 @@ pub struct Node<A: Address> {
     routes: BTreeMap<Slot, relay::RelayRoute>,
     round: GossipRound<A>,
     /// The forwarded events that this node's successor (the next alive member by address) has not acknowledged.
-    unconfirmed_forwards: successor::UnconfirmedEvents<A>,
+    unconfirmed_forwards: Option<Box<successor::UnconfirmedEvents<A>>>,
     anti_entropy: AntiEntropy<A>,
     seeds: Vec<A>,
     /// The secret behind the numbers with which non-members validate their address.

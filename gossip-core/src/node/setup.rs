@@ -5,7 +5,6 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use super::successor::UnconfirmedEvents;
 use super::timers::{Timer, Timers};
 use super::{AntiEntropy, FormerMembers, GossipRound, Node, NodePhase, Outbox, Proofs};
 #[cfg(feature = "keyring")]
@@ -181,7 +180,7 @@ impl<A: Address> Node<A> {
             direct_queries: BTreeMap::new(),
             routes: BTreeMap::new(),
             round: GossipRound::new(),
-            unconfirmed_forwards: UnconfirmedEvents::new(),
+            unconfirmed_forwards: None,
             anti_entropy: AntiEntropy::new(),
             seeds: Vec::new(),
             // This seeds the secret with which senders validate their addresses.

@@ -12,6 +12,7 @@
 //! A *series* consists of the pings for the same events, and only one series runs at a time. Events that arrive
 //! meanwhile are forwarded in a plain call, and the next series repeats them.
 
+use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::ops::Range;
 
@@ -66,7 +67,7 @@ pub(super) struct UnconfirmedEvents<A> {
 }
 
 impl<A> UnconfirmedEvents<A> {
-    pub(super) const fn new() -> Self {
+    const fn new() -> Self {
         Self {
             series_start: None,
             next_series_start: None,
@@ -81,31 +82,41 @@ impl<A> UnconfirmedEvents<A> {
 }
 
 impl<A: Address> Node<A> {
+    /// Returns the state of the series. It is allocated at its first use, so that a node without events stays small.
+    fn series(&mut self) -> &mut UnconfirmedEvents<A> {
+        self.unconfirmed_forwards
+            .get_or_insert_with(|| Box::new(UnconfirmedEvents::new()))
+    }
+
     /// Returns true while a series is running.
-    pub(super) const fn awaits_successor(&self) -> bool {
-        self.unconfirmed_forwards.series_start.is_some()
+    pub(super) fn awaits_successor(&self) -> bool {
+        self.unconfirmed_forwards
+            .as_ref()
+            .is_some_and(|series| series.series_start.is_some())
     }
 
     /// Returns true if one of the last `LOSS_MEMORY` series needed more than one ping.
-    pub(super) const fn has_seen_loss(&self) -> bool {
-        self.unconfirmed_forwards.loss_memory > 0
+    pub(super) fn has_seen_loss(&self) -> bool {
+        self.unconfirmed_forwards
+            .as_ref()
+            .is_some_and(|series| series.loss_memory > 0)
     }
 
     /// Forwards the events that have just arrived to the successor, as the first ping of a new series.
     pub(super) fn forward_in_ping(&mut self, now: Instant, successor: Slot) {
         self.on_forwarded_to_successor(now);
-        self.unconfirmed_forwards.begins_with_forward = true;
+        self.series().begins_with_forward = true;
         self.ping_successor(now, successor, now);
     }
 
     /// Records that the events which have just arrived are forwarded to the successor, and schedules their repetition.
     pub(super) fn on_forwarded_to_successor(&mut self, now: Instant) {
-        if self.unconfirmed_forwards.series_start.is_none() {
-            self.unconfirmed_forwards.series_start = Some(now);
+        if self.series().series_start.is_none() {
+            self.series().series_start = Some(now);
             self.timers
                 .set(Timer::Successor, now + self.config.retransmission_min());
-        } else if !self.unconfirmed_forwards.pings.is_empty() {
-            self.unconfirmed_forwards.next_series_start.get_or_insert(now);
+        } else if !self.series().pings.is_empty() {
+            self.series().next_series_start.get_or_insert(now);
         }
     }
 
@@ -113,13 +124,13 @@ impl<A: Address> Node<A> {
     pub(super) fn on_successor_timeout(&mut self, now: Instant) {
         let can_send = self.phase == NodePhase::Member && !self.is_rate_limited();
         let successor = self.members.successor().filter(|_| can_send);
-        let (Some(successor), Some(since)) = (successor, self.unconfirmed_forwards.series_start) else {
+        let (Some(successor), Some(since)) = (successor, self.series().series_start) else {
             return self.end_repetitions(now);
         };
-        let series = &self.unconfirmed_forwards;
+        let series = self.series();
         let repetitions = series.pings.len() - usize::from(series.begins_with_forward);
         if repetitions >= REPETITIONS_MAX {
-            self.unconfirmed_forwards.loss_memory = LOSS_MEMORY;
+            self.series().loss_memory = LOSS_MEMORY;
             return self.end_repetitions(now);
         }
 
@@ -139,7 +150,7 @@ impl<A: Address> Node<A> {
     /// Queues the next ping of the series, for the events that were received from the time `since` on.
     fn ping_successor(&mut self, now: Instant, successor: Slot, since: Instant) {
         let to = self.members.row(successor).addr;
-        let series = &mut self.unconfirmed_forwards;
+        let series = self.series();
         let seq = series.first_seq + series.pings.len() as u32;
         series.pings.push((to, now));
 
@@ -148,8 +159,8 @@ impl<A: Address> Node<A> {
 
     /// Ends the current series if the `Ack` answers one of its pings.
     pub(super) fn on_successor_ack(&mut self, now: Instant, from: A, seq: u32) {
-        let index = seq.wrapping_sub(self.unconfirmed_forwards.first_seq) as usize;
-        let ping = self.unconfirmed_forwards.pings.get(index).copied();
+        let index = seq.wrapping_sub(self.series().first_seq) as usize;
+        let ping = self.series().pings.get(index).copied();
         if let Some((_, sent_at)) = ping.filter(|&(to, _)| to == from) {
             // The `Ack` serves as a round-trip sample, because probes rarely measure the successor in a large cluster.
             if let Some(slot) = self.members.find(&from) {
@@ -160,7 +171,7 @@ impl<A: Address> Node<A> {
             if index == 0 {
                 self.on_first_ping_confirmed(now);
             } else {
-                self.unconfirmed_forwards.loss_memory = LOSS_MEMORY;
+                self.series().loss_memory = LOSS_MEMORY;
             }
             self.end_repetitions(now);
         }
@@ -169,20 +180,23 @@ impl<A: Address> Node<A> {
     /// Stops gossiping the events that the successor has confirmed, unless other members may need the redundant copies.
     fn on_first_ping_confirmed(&mut self, now: Instant) {
         // Forwards that wait for the rate limit take their events from the backlog only when they are sent.
-        if let Some(mark) = self.unconfirmed_forwards.forwarded_until
+        if let Some(mark) = self.series().forwarded_until
             && !self.is_rate_limited()
             && !self.needs_redundancy(now)
         {
             self.rumors.stop_sending_until(mark);
-            self.unconfirmed_forwards.gossip_ended_at = Some(now);
+            self.series().gossip_ended_at = Some(now);
         }
 
-        self.unconfirmed_forwards.loss_memory = self.unconfirmed_forwards.loss_memory.saturating_sub(1);
+        self.series().loss_memory = self.series().loss_memory.saturating_sub(1);
     }
 
     /// Returns true if this node stopped gossiping events so recently that they may still be spreading.
     pub(super) fn has_just_ended_gossip(&self, now: Instant) -> bool {
-        let ended_at = self.unconfirmed_forwards.gossip_ended_at;
+        let ended_at = self
+            .unconfirmed_forwards
+            .as_ref()
+            .and_then(|series| series.gossip_ended_at);
         ended_at.is_some_and(|at| now.since(at) < self.config.gossip_interval)
     }
 
@@ -191,18 +205,18 @@ impl<A: Address> Node<A> {
         // Each series has its own numbers, so that a late `Ack` cannot end a later series. Release 0.1.3 needed no
         // number for the forward.
         let numbers_per_series = REPETITIONS_MAX as u32 + u32::from(!self.predates_0_1_4);
-        let next_seq = self.unconfirmed_forwards.first_seq + numbers_per_series;
-        self.unconfirmed_forwards.first_seq = if next_seq + numbers_per_series <= REPETITION_SEQUENCES.end {
+        let next_seq = self.series().first_seq + numbers_per_series;
+        self.series().first_seq = if next_seq + numbers_per_series <= REPETITION_SEQUENCES.end {
             next_seq
         } else {
             REPETITION_SEQUENCES.start
         };
-        self.unconfirmed_forwards.series_start = self.unconfirmed_forwards.next_series_start.take();
-        self.unconfirmed_forwards.pings.clear();
-        self.unconfirmed_forwards.begins_with_forward = false;
-        self.unconfirmed_forwards.forwarded_until = None;
+        self.series().series_start = self.series().next_series_start.take();
+        self.series().pings.clear();
+        self.series().begins_with_forward = false;
+        self.series().forwarded_until = None;
 
-        match self.unconfirmed_forwards.series_start {
+        match self.series().series_start {
             Some(_) => self
                 .timers
                 .set(Timer::Successor, now + self.config.retransmission_min()),
@@ -225,9 +239,10 @@ impl<A: Address> Node<A> {
         self.push_recent(now, &mut encoder, since);
 
         // In a burst, each datagram has room for only some of the events, so a confirmation says little about them.
-        let series = &mut self.unconfirmed_forwards;
+        let mark = self.rumors.receipt_mark();
+        let series = self.series();
         if series.begins_with_forward && seq == series.first_seq && events_sent == events_due {
-            series.forwarded_until = Some(self.rumors.receipt_mark());
+            series.forwarded_until = Some(mark);
         }
 
         Some(encoder.finish())
