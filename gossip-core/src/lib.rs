@@ -1,9 +1,9 @@
 //! A gossip membership protocol that performs no IO of its own, and needs no `std`.
 //!
-//! A [`Node`] is one member of a cluster. It learns which members are alive (SWIM with Lifeguard), and exchanges events,
-//! queries and messages with them. It has no socket, clock or thread. Your loop gives it datagrams and the time, and
-//! takes from it the datagrams to send, the [`Event`]s for the application, and one deadline. For tokio, the crate
-//! `gossip-node` has that loop. Its agents and these nodes work in one cluster.
+//! A [`Node`] is one member of a cluster. It learns which members are alive (SWIM with Lifeguard), and exchanges
+//! events, queries and messages with them. It has no socket, clock or thread. Your loop gives it datagrams and the
+//! time, and takes from it the datagrams to send, the [`Event`]s for the application, and one deadline. For tokio, the
+//! crate `gossip-node` has that loop. Its agents and these nodes work in one cluster.
 //!
 //! # A whole member
 //! ```
@@ -60,8 +60,8 @@
 //! | find the owner of a key | [`rendezvous`] | |
 //! | survive a restart | [`snapshot`](Node::snapshot), [`NodeBuilder::restore`] | [`Event::MemberRestarted`] |
 //!
-//! A payload has about 1 kB at most. [`Config`] has the timing and the limits, and [`Counters`] count everything that is
-//! dropped. An [`Address`] is a `SocketAddr`, a `u16`, or a type of your own. `docs/guide.md` has further examples.
+//! A payload has about 1 kB at most. [`Config`] has the timing and the limits, and [`Counters`] count everything that
+//! is dropped. An [`Address`] is a `SocketAddr`, a `u16`, or a type of your own. `docs/guide.md` has further examples.
 //!
 //! All features are off by default. `keyring` encrypts and authenticates ("seals") datagrams. `typed` adds serde, typed
 //! payloads and recordings. `protocol` reads a [`Config`] from files, and needs std.

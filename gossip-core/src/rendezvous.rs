@@ -60,8 +60,8 @@ impl MemberHash {
 mod tests {
     use super::*;
 
-    /// These weights were computed with OpenSSL's SipHash. They must never change, because members of different releases
-    /// have to agree.
+    /// These weights were computed with OpenSSL's SipHash. They must never change, because members of different
+    /// releases have to agree.
     #[test]
     fn the_weights_are_those_of_the_manual() {
         for (key, member, weight) in [

@@ -25,7 +25,8 @@ use crate::{Agent, Driver, Error, keys, tags};
 /// The time to wait for a response after each transmission of a request, in milliseconds. The total is 3 s.
 const ATTEMPT_TIMEOUTS_MS: [u64; 8] = [200, 200, 300, 300, 500, 500, 500, 500];
 
-/// The shortest time to wait for the response to a part. Its receiver may first have to serve the other parts in flight.
+/// The shortest time to wait for the response to a part. Its receiver may first have to serve the other parts in
+/// flight.
 const PART_TIMEOUT_MIN: Duration = Duration::from_millis(8);
 
 /// The maximum number of requests that wait to be served, and also of responses that are cached for repeated requests.

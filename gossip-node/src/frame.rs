@@ -1,5 +1,5 @@
-//! Encodes and decodes names, tags and addressees, in the layouts that [`gossip_core::frame`] describes. An addressee is
-//! a name or an address; see `queries::addressees`.
+//! Encodes and decodes names, tags and addressees, in the layouts that [`gossip_core::frame`] describes. An addressee
+//! is a name or an address; see `queries::addressees`.
 //!
 //! If not all tags fit, the metadata leave some out and end with `len marker`. The marker is a hash that identifies the
 //! whole set of tags. It looks like a key without a value, which older agents ignore.

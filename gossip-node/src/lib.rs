@@ -37,8 +37,8 @@
 // `departed` remembers the names of former members, and `prune` makes all members forget one. `memory` is a simulated
 // network for tests, `wall` is the wall clock, and `pending` helps to build a `Stream` from a future.
 //
-// `owners` tells who owns a key, and `seen` waits until the others have this agent's writes. `parts` splits what does not
-// fit into a datagram, and `uploads` uses it for long requests and relayed messages.
+// `owners` tells who owns a key, and `seen` waits until the others have this agent's writes. `parts` splits what does
+// not fit into a datagram, and `uploads` uses it for long requests and relayed messages.
 mod address;
 mod agent;
 mod builder;

@@ -1,7 +1,7 @@
 //! Tells which members own a key, by rendezvous hashing over the live members, and lets a member give up its keys.
 //!
-//! A *candidate* is a member that can own keys: it is alive, has the wanted tags, and is not draining. The hash itself is
-//! in [`gossip_core::rendezvous`].
+//! A *candidate* is a member that can own keys: it is alive, has the wanted tags, and is not draining. The hash itself
+//! is in [`gossip_core::rendezvous`].
 
 use std::cmp::Reverse;
 use std::net::SocketAddr;
@@ -80,8 +80,8 @@ impl Owners {
     }
 }
 
-/// Follows the [`Owners`], from [`Agent::watch_owners`]. The watch is a [`Stream`], and keeps the agent running. A clone
-/// begins anew with the present owners.
+/// Follows the [`Owners`], from [`Agent::watch_owners`]. The watch is a [`Stream`], and keeps the agent running. A
+/// clone begins anew with the present owners.
 #[derive(Debug)]
 pub struct OwnerWatch {
     agent: Agent,

@@ -358,8 +358,8 @@ impl Driver {
 }
 
 /// Periodically warns of members that are alive for others but do not get this agent's events, and of state that lags
-/// behind. It also frees abandoned uploads, and refreshes the metadata versions in the history's member list. Runs until
-/// the agent ends.
+/// behind. It also frees abandoned uploads, and refreshes the metadata versions in the history's member list. Runs
+/// until the agent ends.
 pub(crate) async fn watch_contact(agent: WeakHandle) {
     let check = |driver: &mut Driver| {
         let now = driver.now();

@@ -82,7 +82,8 @@ impl Agent {
     /// last. Like [`members_now`](Self::members_now), it does not wait.
     ///
     /// After a crash, a name can return at a new address before the old one is declared dead. Calls that take a name
-    /// then fail with [`Error::SeveralMembers`](crate::Error::SeveralMembers), but they also take this member's address.
+    /// then fail with [`Error::SeveralMembers`](crate::Error::SeveralMembers), but they also take this member's
+    /// address.
     #[must_use]
     pub fn newest_member(&self, name: &str) -> Option<Member> {
         let mut members = self.live_members_newest_first().into_iter().map(|(member, _)| member);

@@ -1,7 +1,7 @@
 //! Streams whose items say which process of which member has sent them.
 //!
-//! `Event` and `Answer` cannot gain fields, because programs may build them and match on all of them. So these items are
-//! types of their own.
+//! `Event` and `Answer` cannot gain fields, because programs may build them and match on all of them. So these items
+//! are types of their own.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};

@@ -1,8 +1,8 @@
 //! Tells agents that this node is not one of them.
 //!
 //! Agents (the crate `gossip-node`) call each other's services through service messages, and begin with a *hello* that
-//! asks for the other's abilities. A program that is built on this crate alone knows nothing of these calls. If its node
-//! were silent, an agent could not tell it from a member that is unreachable, and would wait for it.
+//! asks for the other's abilities. A program that is built on this crate alone knows nothing of these calls. If its
+//! node were silent, an agent could not tell it from a member that is unreachable, and would wait for it.
 //!
 //! ```text
 //!   hello      1 | call id u64 | HELLO_QUESTION

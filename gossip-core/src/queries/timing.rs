@@ -6,6 +6,7 @@
 //!
 //! A `Slot` identifies a member by its index in the member table.
 
+use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use core::time::Duration;
 
@@ -45,8 +46,13 @@ pub(crate) fn doubled(timeout: Duration, doublings: u8) -> Duration {
 }
 
 /// The times that members have taken to confirm direct queries and responses.
+///
+/// The measurements are allocated with the first one, because most nodes of a large simulation never have any.
 #[derive(Debug, Default)]
-pub(crate) struct ConfirmationTimes {
+pub(crate) struct ConfirmationTimes(Option<Box<Measurements>>);
+
+#[derive(Debug, Default)]
+struct Measurements {
     round_trips: RoundTrips,
     /// For each member whose last confirmation needed repetitions, how often its timeout is doubled.
     doublings: BTreeMap<Slot, u8>,
@@ -58,11 +64,12 @@ impl ConfirmationTimes {
     /// After a repetition it is unknown which copy was confirmed, so there is no sample. The timeout then stays doubled
     /// until there is one (Karn's algorithm), since a timeout below the round trip could otherwise never be corrected.
     pub(crate) fn on_confirmed(&mut self, now: Instant, member: Slot, sent: Transmissions) {
+        let measured = self.0.get_or_insert_default();
         if sent.count == 1 {
-            self.round_trips.add_sample(member, now.since(sent.first_at));
-            self.doublings.remove(&member);
+            measured.round_trips.add_sample(member, now.since(sent.first_at));
+            measured.doublings.remove(&member);
         } else {
-            let doublings = self.doublings.entry(member).or_default();
+            let doublings = measured.doublings.entry(member).or_default();
             *doublings = doublings.saturating_add(1);
         }
     }
@@ -75,18 +82,23 @@ impl ConfirmationTimes {
             let margin_min = round_trips.smoothed(member)?.max(MARGIN_MIN);
             round_trips.retransmission_timeout(member, margin_min)
         };
-        let Some(timeout) = estimate(&self.round_trips).or_else(|| estimate(probes)) else {
+
+        let measured = self.0.as_deref();
+        let own_estimate = measured.and_then(|measured| estimate(&measured.round_trips));
+        let Some(timeout) = own_estimate.or_else(|| estimate(probes)) else {
             return config.probe_timeout;
         };
 
-        let doublings = self.doublings.get(&member).copied().unwrap_or(0);
-        doubled(timeout, doublings).min(config.probe_timeout)
+        let doublings = measured.and_then(|measured| measured.doublings.get(&member).copied());
+        doubled(timeout, doublings.unwrap_or(0)).min(config.probe_timeout)
     }
 
     /// Forgets a member, because its slot is freed for another.
     pub(crate) fn forget(&mut self, member: Slot) {
-        self.round_trips.forget(member);
-        self.doublings.remove(&member);
+        if let Some(measured) = &mut self.0 {
+            measured.round_trips.forget(member);
+            measured.doublings.remove(&member);
+        }
     }
 }
 

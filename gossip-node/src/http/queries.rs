@@ -20,7 +20,8 @@ use super::{AppState, Problem};
 use crate::queries::RequestAllowances;
 use crate::{CommandError, Error, Member, Query, REQUEST_MAX, RESPONSE_MAX, Reply, Tags};
 
-/// The size limit for the body of a request or an answer. It fits the longest payload even if JSON escapes every byte as six.
+/// The size limit for the body of a request or an answer. It fits the longest payload even if JSON escapes every byte
+/// as six.
 pub(super) const BODY_MAX: usize = 6 * RESPONSE_MAX + 1024;
 
 /// The longest timeout of a query whose answers are not streamed. The connection is idle until the query ends, and the

@@ -4,8 +4,8 @@
 //! all of that runs inside TLS.
 //!
 //! This file has the public methods and the sending side; `serve` has the receiving side. `link` has the connections,
-//! `protocol` the state machines of a transfer, and `inbox` the received messages that wait for the application. `relay` gets
-//! around a blocked link.
+//! `protocol` the state machines of a transfer, and `inbox` the received messages that wait for the application.
+//! `relay` gets around a blocked link.
 
 mod inbox;
 mod link;
