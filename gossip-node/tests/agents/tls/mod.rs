@@ -99,7 +99,7 @@ async fn events_state_long_tags_and_large_responses_pass_without_udp() {
             }
         }
     };
-    let (received, ()) = tokio::join!(n1.agent.request("n2", "dump", "", TIMEOUT), respond);
+    let (received, ()) = tokio::join!(n1.agent.ask("n2", "dump", "", TIMEOUT), respond);
     assert!(received.unwrap() == response);
 
     for socket in udp_sockets {
