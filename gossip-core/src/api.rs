@@ -554,7 +554,8 @@ pub enum Event<A> {
         /// The number of missed events.
         count: u64,
     },
-    /// The stamp ([`Request::Stamp`]) of the event or query that is reported next.
+    /// The stamp ([`Request::Stamp`]) of the event or query that is reported next. Agents put their Lamport time
+    /// there. A program that does not order events can ignore it.
     #[non_exhaustive]
     Stamp {
         /// The event or query.

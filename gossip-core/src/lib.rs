@@ -16,7 +16,7 @@
 //! let started = std::time::Instant::now();
 //! let now = || Instant::from(started.elapsed());
 //!
-//! // The random bytes come from the crate `getrandom`.
+//! // The random bytes come from the crate `getrandom`, version 0.3 or later.
 //! let mut node = Node::builder(socket.local_addr()?).name("sensor").start(now(), getrandom::fill)?;
 //! let seeds: Vec<SocketAddr> = Vec::new(); // The addresses of some members, unless this is the first.
 //! node.join(now(), seeds)?;

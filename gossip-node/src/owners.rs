@@ -98,7 +98,8 @@ pub struct OwnerWatch {
 impl Agent {
     /// Returns a watch that tells which live member owns a key. When a member joins or leaves, only its own keys move.
     ///
-    /// A member's keys follow from its name, so it gets the same ones after a restart at another address.
+    /// A member's keys follow from its name, so it gets the same ones after a restart at another address. Members
+    /// that are built on `gossip-core` alone own keys too, unless you select the owners by a tag.
     ///
     /// ```no_run
     /// # async fn example(agent: gossip_node::Agent) {
@@ -117,6 +118,10 @@ impl Agent {
 
     /// Gives up this agent's keys, and waits until every live member knows that. The agent stays a member, so it can
     /// hand its data to the new owners before it leaves.
+    ///
+    /// Writes may still be on their way afterwards, so refuse them before the last handover. Until that is done, a
+    /// reader that misses a key at its new owner has to ask this member. The example `cache` in the repository does
+    /// both.
     ///
     /// This sets the tag [`DRAINING_TAG`], which stays until [`undrain`](Self::undrain) or a restart.
     ///

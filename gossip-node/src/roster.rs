@@ -66,7 +66,8 @@ pub struct MemberWatch {
 
 impl Agent {
     /// Returns the members, sorted by name and then by address, without their round-trip times. It does not wait, and
-    /// any thread can call it. A new member appears once it has an entry in the history, and so with its name and tags.
+    /// any thread can call it. A new member appears once it has an entry in the history, usually with its name and
+    /// tags.
     #[must_use]
     pub fn members_now(&self) -> Vec<Member> {
         let (records, _) = self.reader.members();

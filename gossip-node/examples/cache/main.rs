@@ -59,12 +59,12 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let address: SocketAddr = address.parse()?;
     let stop_signal = stop_signal()?;
 
-    let builder = Agent::builder().name(name).bind(address).first_member(first_member);
-    let (agent, _) = seeds
-        .iter()
-        .fold(builder, |builder, seed| builder.join(seed))
-        .start()
-        .await?;
+    let mut builder = Agent::builder().name(name).bind(address).first_member(first_member);
+    for seed in seeds {
+        builder = builder.join(seed);
+    }
+    let (agent, _) = builder.start().await?;
+
     let cache = Arc::new(Cache {
         owners: agent.watch_owners(),
         store: Store::default(),
