@@ -42,7 +42,7 @@ pub enum Input<'a, A> {
     Command(Command<A>),
 }
 
-/// What an application asks of its node, as a value. Each variant has a method of [`Node`](crate::Node).
+/// A command from the application to its node, as a value. Each variant has a method of [`Node`](crate::Node).
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[cfg_attr(feature = "typed", derive(serde::Serialize, serde::Deserialize))]
 pub enum Command<A> {

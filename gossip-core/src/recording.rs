@@ -35,7 +35,7 @@ pub const MAGIC: [u8; 8] = *b"hsinputs";
 /// Without the feature `keyring`, recordings have fewer fields and another version number.
 pub const RECORDING_VERSION: u16 = VERSION_OFFSET + 5;
 
-/// What a build without the feature `keyring` adds to each version number.
+/// The amount that is added to each version number in a build without the feature `keyring`.
 const VERSION_OFFSET: u16 = if cfg!(feature = "keyring") { 0 } else { 0x8000 };
 
 /// The version that release 0.1.1 wrote. It has no requests.

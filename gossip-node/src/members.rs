@@ -25,8 +25,9 @@ pub struct Member {
     pub rtt: Option<Duration>,
 }
 
-/// Whether a member is alive. A suspect counts as alive. (The keys and values of a member are a
-/// [`StateEntry`](crate::StateEntry) each.)
+/// The liveness of a member. A suspect counts as alive.
+///
+/// For the keys and values that a member publishes, see [`StateEntry`](crate::StateEntry).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum State {

@@ -23,7 +23,8 @@ pub struct SendOptions {
 
 impl SendOptions {
     /// If true, the message goes through a third member when the direct link is blocked, and the call succeeds only if
-    /// the receiver confirms it. It is still delivered at most once. The receiver needs release 0.1.4 or later.
+    /// the receiver confirms it. Each process of the receiver gets it at most once. The receiver needs release
+    /// 0.1.4 or later.
     #[must_use]
     pub const fn relay(mut self, relay: bool) -> Self {
         self.relay = relay;
@@ -80,7 +81,8 @@ impl Agent {
 
         match timeout(CONFIRMATION_TIMEOUT, self.upload(address, &transfer)).await {
             Ok(Ok(Some(PartReply::Complete))) => Ok(()),
-            Ok(Err(error @ (Error::OldMember(_) | Error::NotDelivered { .. } | Error::Ended))) => Err(error),
+            Ok(Err(error @ (Error::OldMember(_) | Error::NotDelivered { .. }))) => Err(error),
+            // This includes the end of this agent, which can come after the message has arrived.
             Ok(_) | Err(_) => Err(Error::Unconfirmed {
                 member: to.to_owned(),
                 reason: "no confirmation came, directly or through a third member: check that it runs".to_owned(),

@@ -210,5 +210,9 @@ impl Cache {
             self.hand_over().await;
             sleep(HANDOVER_INTERVAL / 10).await;
         }
+
+        if !self.store.is_empty() {
+            eprintln!("no other member can take this member's keys, so they are lost");
+        }
     }
 }

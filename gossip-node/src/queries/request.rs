@@ -34,7 +34,7 @@ const TIMEOUT_MIN: Duration = Duration::from_millis(1);
 
 const MEMBER_ENDED_REASON: &str = "it has ended without a response, and may have acted";
 
-/// What a request does at the limits that release 0.1.3 had. With the default, it fails there.
+/// The limits that a request may exceed. By default, it fails if it is too long or too many are open.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct RequestAllowances {
     /// The payload may be longer than a datagram.

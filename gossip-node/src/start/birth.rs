@@ -24,7 +24,7 @@ pub(super) struct NodeBirth<'a> {
     pub(super) joins_from_snapshot: bool,
 }
 
-/// What an agent takes from its snapshot.
+/// The node and the seeds that an agent takes from its snapshot.
 #[derive(Default)]
 struct Inheritance {
     /// The restored node, unless the agent has to begin as a new member.

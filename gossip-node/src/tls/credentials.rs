@@ -41,7 +41,7 @@ pub(super) struct CredentialFiles {
     authorities: Vec<u8>,
 }
 
-/// What an agent needs to prove that it is a member, and to recognise other members.
+/// The credentials with which an agent proves that it is a member, and recognises other members.
 pub(crate) struct Credentials {
     pub(super) files: CredentialFiles,
     chain: Vec<CertificateDer<'static>>,

@@ -265,3 +265,19 @@ async fn a_relayed_message_crosses_a_cut_link_once() {
     let result = n1.send_with("n2", "lost", relay).await;
     assert!(matches!(result, Err(Error::Unconfirmed { .. })), "{result:?}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_relayed_message_is_unconfirmed_if_its_sender_stops_before_the_confirmation() {
+    let network = MemoryNetwork::seeded(1);
+    let [n1, n2] = start_cluster(&network, |builder| builder).await;
+    let mut entries = n2.events(None);
+
+    let stop_on_arrival = async {
+        assert_eq!(entries.next().await.unwrap().what.kind(), "message");
+        n1.clone().stop().await.unwrap();
+    };
+    let send = n1.send_with("n2", "hello", SendOptions::default().relay(true));
+
+    let (result, ()) = tokio::join!(send, stop_on_arrival);
+    assert!(matches!(result, Err(Error::Unconfirmed { .. })), "{result:?}");
+}
