@@ -294,7 +294,7 @@ pub enum CommandError {
     /// datagrams with the same nonce.
     #[cfg(feature = "keyring")]
     NoLife,
-    /// A key has no secret, or there is no key. Recorded keyrings have no secrets: see [`Keyring::with_secrets`].
+    /// A key has no secret, or there is no key. Recorded keyrings have no secrets: see `Keyring::with_secrets`.
     #[cfg(feature = "keyring")]
     NoSecrets,
     /// A direct query names too many members.
@@ -396,7 +396,8 @@ pub struct Transmit<A> {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Event<A> {
-    /// A member is new, or its state changed.
+    /// A member is new, or its state changed. A new member's name and tags usually arrive with this news. Otherwise
+    /// [`MetadataChanged`](Self::MetadataChanged) follows.
     MemberChanged {
         /// The member.
         addr: A,

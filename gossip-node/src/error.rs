@@ -37,6 +37,7 @@ pub enum Error {
     /// No seed (a member to join through) has answered in time. The agent keeps trying.
     #[error(
         "no seed has answered so far: is an agent there, with the same network and keyring, and is the UDP port open? \
+         If either agent uses TLS, both need it, and an open TCP port. \
          Behind address translation, the seed needs release 0.1.2 or later: if it prints 0.1.0, \
          docs/compatibility.md tells which it is"
     )]

@@ -46,8 +46,8 @@ pub struct Event {
     pub id: u64,
     /// The time at which the entry was appended, in milliseconds since 1970.
     pub at: u64,
-    /// The name of the member that the entry comes from or is about, or the member's address if it has no name. An
-    /// event that a member sends right after joining can arrive before its name, and then has the address too.
+    /// The name of the member that the entry comes from or is about, or the member's address if it has no name. If
+    /// datagrams are lost, the first event of a new member can overtake its name, and then has the address too.
     pub who: String,
     /// Kind and contents.
     pub what: EventKind,

@@ -101,6 +101,9 @@ impl Agent {
     /// A member's keys follow from its name, so it gets the same ones after a restart at another address. Members
     /// that are built on `gossip-core` alone own keys too, unless you select the owners by a tag.
     ///
+    /// The watch covers the members that this agent knows, so an agent that has not joined yet owns every key. Call
+    /// [`wait_until_synced`](Self::wait_until_synced) before you act on its first result.
+    ///
     /// ```no_run
     /// # async fn example(agent: gossip_node::Agent) {
     /// let mut watch = agent.watch_owners().with_tag("role", "cache");

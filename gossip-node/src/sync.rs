@@ -150,8 +150,10 @@ impl SyncProgress {
 
 impl Agent {
     /// Waits until this agent has joined, and knows all members, tags and state that another member knows now. Call it
-    /// after the start or a join, before the first read. An agent without seeds and members is synced at once. If all
-    /// members have only just started, the wait takes 4.5 protocol periods, since their cluster may be about to return.
+    /// after the start or a join, before the first read. If all members have only just started, the wait takes 4.5
+    /// protocol periods, since their cluster may be about to return.
+    ///
+    /// An agent without seeds is synced at once while it knows no other live member, even if a partition is the reason.
     ///
     /// # Errors
     /// [`Error::NotSynced`] if the wait takes longer than `timeout`; the error names what is lacking.

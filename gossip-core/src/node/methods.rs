@@ -49,7 +49,8 @@ impl<A: Address> Node<A> {
 
     /// Leaves the cluster. Keep driving the node until it reports [`Event::Left`](crate::Event::Left).
     ///
-    /// If the node has just started events, first call [`flush`](Self::flush).
+    /// To be sure that all members have this node's events, first call [`flush`](Self::flush), and drive the node until
+    /// [`events_unconfirmed`](Self::events_unconfirmed) is 0.
     ///
     /// # Errors
     /// If the node is already leaving.
@@ -58,7 +59,8 @@ impl<A: Address> Node<A> {
     }
 
     /// Starts an event. Each other member either receives it once, as [`Event::UserEvent`](crate::Event::UserEvent), or
-    /// is told that it has missed it. [`frame::decode_event`] returns its name and payload there.
+    /// is told that it has missed it. [`frame::decode_event`] returns its name and payload there. Members that join
+    /// within [`Config::event_lifetime`] can receive it too.
     ///
     /// # Errors
     /// If name and payload do not fit into a datagram. [`CommandError::NoRoom`] if earlier events have not spread yet;

@@ -45,7 +45,8 @@ impl<'a, A> Member<'a, A> {
         life_of(self.incarnation)
     }
 
-    /// Returns the name at the front of the metadata, in a cluster that uses names (see [`names`](crate::names)).
+    /// Returns the name that the member was [given](crate::NodeBuilder::name), or `None` if it has none or its
+    /// metadata have not arrived yet. The name stands at the front of the metadata (see [`names`](crate::names)).
     #[must_use]
     pub fn name(&self) -> Option<&'a str> {
         split_name(self.metadata).map(|(name, _)| name)

@@ -174,6 +174,7 @@ impl<A: Address> Node<A> {
         if sender_is_live && !is_leaving && self.phase == NodePhase::Alone {
             self.phase = NodePhase::Member;
             self.events.push_back(Event::Joined { through: from });
+            self.gossip_own_metadata();
         }
 
         // A claim about this node is taken to be about an earlier life only if it comes with the `Prove` of the first
@@ -204,6 +205,15 @@ impl<A: Address> Node<A> {
             self.on_message(now, from, message, &sender, sender_is_live, corrections);
         }
         proof.is_some()
+    }
+
+    /// Queues this node's metadata for gossip, because the handshake of a join does not carry them. Anti-entropy would
+    /// bring them too, but later than the node's first events, whose receivers would not know the sender's name.
+    fn gossip_own_metadata(&mut self) {
+        let me = self.members.me();
+        if !self.predates_0_1_4 && self.members.metadata(me).version > 0 {
+            self.updates.insert(me);
+        }
     }
 
     /// Processes the items of a datagram. `begins_life` says that a claim about this node refers to an earlier life.

@@ -63,7 +63,7 @@ pub(super) struct Repair {
 
 impl<A: Address> Node<A> {
     /// Returns the number of this node's events that some live member has not confirmed. Members are asked only under
-    /// load and after [`Request::Flush`](crate::Request::Flush). Expired events do not count.
+    /// load and after [`flush`](Self::flush). Expired events do not count.
     #[must_use]
     pub fn events_unconfirmed(&self) -> u64 {
         self.log.end() - self.log.confirmed()

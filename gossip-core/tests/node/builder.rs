@@ -41,3 +41,22 @@ fn metadata_that_cannot_be_published_are_refused() {
     );
     assert_eq!(refused_setting(named().metadata(*b"raw"), random), "metadata");
 }
+
+#[test]
+fn a_seed_knows_the_name_of_a_node_when_it_reports_it() {
+    let now = Instant::ZERO;
+    let mut seed = Node::builder(1_u16).start(now, getrandom::fill).unwrap();
+    let mut sensor = Node::builder(2).name("sensor").start(now, getrandom::fill).unwrap();
+    sensor.join(now, [1]).unwrap();
+
+    // The sensor sends its `Join`, and then the `Ack` for the seed's response.
+    let mut buffer = [0; 2048];
+    for _ in 0..2 {
+        let sent = sensor.poll_transmit(now, &mut buffer).unwrap();
+        seed.handle_datagram(now, 2, &buffer[..sent.len]);
+        let sent = seed.poll_transmit(now, &mut buffer).unwrap();
+        sensor.handle_datagram(now, 1, &buffer[..sent.len]);
+    }
+
+    assert_eq!(seed.member(&2).unwrap().name(), Some("sensor"));
+}

@@ -11,8 +11,16 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::{S, address, builder};
 
+/// The moment at which the sensor sends an event `awake`.
+#[derive(Debug, Clone, Copy, PartialEq)]
+enum Greeting {
+    Never,
+    BeforeItHasJoined,
+    WhenItHasJoined,
+}
+
 /// Runs a member that answers each query with its name, and each event with an event `heard`.
-async fn run_sensor(network: MemoryNetwork) {
+async fn run_sensor(network: MemoryNetwork, greeting: Greeting) {
     let mut socket = network.bind(address(2)).unwrap();
     let started = Instant::now();
     let now = || gossip_core::Instant::from(started.elapsed());
@@ -24,11 +32,17 @@ async fn run_sensor(network: MemoryNetwork) {
     let builder = Node::builder(address(2)).name("sensor").tag("room", "attic");
     let mut node = builder.start(now(), fill_random).unwrap();
     node.join(now(), [address(1)]).unwrap();
+    if greeting == Greeting::BeforeItHasJoined {
+        node.broadcast(now(), "awake", b"").unwrap();
+    }
 
     let mut buffer = [0; 2048];
     loop {
         while let Some(event) = node.poll_event() {
             match event {
+                Event::Joined { .. } if greeting == Greeting::WhenItHasJoined => {
+                    node.broadcast(now(), "awake", b"").unwrap();
+                }
                 Event::UserEvent { payload, .. } => {
                     let (name, payload) = frame::decode_event(&payload).unwrap();
                     let reply = [name.as_bytes(), b" ", payload].concat();
@@ -57,7 +71,7 @@ async fn run_sensor(network: MemoryNetwork) {
 
 async fn start_agent_and_sensor(network: &MemoryNetwork) -> Agent {
     let (agent, _) = builder(network, 1).start().await.unwrap();
-    tokio::spawn(run_sensor(network.clone()));
+    tokio::spawn(run_sensor(network.clone(), Greeting::Never));
     sleep(S(2)).await;
     agent
 }
@@ -98,4 +112,29 @@ async fn an_agent_does_not_wait_for_what_only_agents_can_do() {
     let (newcomer, _) = newcomer.join(address(2)).start().await.unwrap();
     newcomer.wait_until_synced(S(10)).await.unwrap();
     assert_eq!(newcomer.get_state("n1", "key").await.unwrap().unwrap(), "value");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_first_event_of_a_member_has_its_name() {
+    for greeting in [Greeting::BeforeItHasJoined, Greeting::WhenItHasJoined] {
+        for agent_count in [1_u8, 4, 13] {
+            let network = MemoryNetwork::seeded(agent_count.into());
+            let mut agents = Vec::new();
+            for number in std::iter::once(1).chain(3..).take(agent_count.into()) {
+                agents.push(builder(&network, number).start().await.unwrap().0);
+            }
+            sleep(S(5)).await;
+
+            let readers: Vec<_> = agents.iter().map(|agent| agent.events(None)).collect();
+            let sensor = tokio::spawn(run_sensor(network.clone(), greeting));
+
+            // One entry is about the new member, and the other is its event.
+            for mut reader in readers {
+                let entries = [reader.next().await.unwrap(), reader.next().await.unwrap()];
+                let senders = entries.map(|entry| entry.who);
+                assert_eq!(senders, ["sensor"; 2], "{greeting:?}, {agent_count} agents");
+            }
+            sensor.abort();
+        }
+    }
 }

@@ -261,6 +261,8 @@ async fn a_reader_that_missed_the_handover_gets_the_last_state_from_others() {
         network.heal();
 
         if waits {
+            // n1 has no seed, so it would count as synced at once if it had declared all other members dead.
+            n1.join_through([address(3)]).await.unwrap();
             n1.wait_until_synced(S(30)).await.unwrap();
         } else {
             sleep(S(60)).await;
