@@ -6,7 +6,7 @@
 
 import json
 
-from lib.browser import Browser
+from lib.browser import NARROW, WIDE, Browser
 from lib.harness import Scene, equal, free_port, main, run, until
 
 MEMBERS = {"web1": "role=web,zone=a", "web2": "role=web,zone=b", "db1": "role=db,zone=a", "db2": "role=db,zone=b"}
@@ -45,6 +45,13 @@ def page(scene: Scene) -> None:
     until(lambda: sorted(browser.texts("td.state")), ["alive"] * 3 + ["left"], "the states")
     browser.look("members")
     browser.picture("agent", 570)
+
+    # A request may have 1 MiB, of which the page shows only the beginning.
+    run(*hearsay("web2", "request", "--long", "web1", "load", "x" * 100_000))
+    browser.see("x…", ".events")
+    for width in (WIDE, NARROW):
+        browser.resize(width)
+        browser.look("long-request")
 
 
 if __name__ == "__main__":
