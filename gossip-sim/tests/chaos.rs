@@ -78,6 +78,10 @@ fn plans_that_failed_once_break_no_promise() {
         include_str!("plans/exchanges-on-a-slow-path.toml"),
         // A seed node that left and returned before it had admitted any member appeared to have restarted.
         include_str!("plans/seed-leaves-at-once.toml"),
+        // The checker of names forgot the lives of a name if the last process with that name had never joined.
+        include_str!("plans/last-process-never-joined.toml"),
+        // The checker of spreading set a new member's report of a missed event against an event from before its start.
+        include_str!("plans/newcomer-misses-an-event.toml"),
     ] {
         let plan = Plan::parse(plan).unwrap();
 

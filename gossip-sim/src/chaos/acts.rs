@@ -412,6 +412,7 @@ impl ChaosRun<'_> {
             }
         };
 
+        self.record_life(node);
         if matches!(restart, Restart::Fresh) {
             self.maybe_reuse_address(index, node);
         }
@@ -443,6 +444,18 @@ impl ChaosRun<'_> {
         }
     }
 
+    /// Records the life of a crashed process. A process that never joined is still in life 0, so the last process with
+    /// a name need not have had the highest life.
+    fn record_life(&mut self, node: NodeId) {
+        let crashed_node = self.cluster.node(node);
+        let own_entry = crashed_node
+            .member(&crashed_node.local())
+            .expect("a node is in its own table");
+
+        let highest = self.highest_lives.entry(node).or_default();
+        *highest = own_entry.life().max(*highest);
+    }
+
     /// With a probability of 50 %, gives the next process of a host another name, as when a new pod gets the address of
     /// an old one.
     fn maybe_reuse_address(&mut self, index: usize, node: NodeId) {
@@ -461,7 +474,7 @@ impl ChaosRun<'_> {
             .member(&crashed_node.local())
             .expect("a node is in its own table");
         let former_name = own_entry.name().map(str::to_owned);
-        let life = own_entry.life();
+        let life = self.highest_lives.remove(&node).unwrap_or_default();
         if let Some(former_name) = former_name {
             self.suite().world_mut(now).retire_name(node, &former_name, life);
         }

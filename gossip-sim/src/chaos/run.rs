@@ -72,6 +72,8 @@ pub(super) struct ChaosRun<'a> {
     pub(super) old_snapshots: BTreeMap<usize, (NodeId, Arc<[u8]>)>,
     /// The names of the processes that took over the address of an earlier process, by node.
     pub(super) replacement_names: BTreeMap<NodeId, String>,
+    /// For each node, the highest life that an ended process with its present name has had.
+    pub(super) highest_lives: BTreeMap<NodeId, u32>,
     /// The time at which the checkers next inspect the nodes.
     next_tick: Duration,
     /// The interval at which the checkers inspect the nodes.
@@ -106,6 +108,7 @@ impl<'a> ChaosRun<'a> {
             keys: if plan.key > 0 { vec![plan.key] } else { Vec::new() },
             old_snapshots: BTreeMap::new(),
             replacement_names: BTreeMap::new(),
+            highest_lives: BTreeMap::new(),
             next_tick: tick,
             tick_interval: tick,
         };

@@ -19,7 +19,7 @@
 //! nor the whole network has a fault.
 
 use core::time::Duration;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use gossip_core::{Command, Event, EventId, InputError, Outcome, event_payload_max};
 
@@ -51,6 +51,8 @@ struct TrackedEvent {
     /// The nodes that have received the event or reported it missing. Each has the time at which it did so, and whether
     /// it still stores the event.
     receipts: BTreeMap<NodeId, (Duration, bool)>,
+    /// The nodes whose report of missed events was taken to include this event.
+    presumed_missed_by: BTreeSet<NodeId>,
 }
 
 impl<A> Default for Spread<A> {
@@ -71,6 +73,20 @@ impl<A: Addresses> Spread<A> {
             .values_mut()
             .filter_map(|record| record.receipts.get_mut(&node))
             .for_each(|(_, keeps)| *keeps = false);
+    }
+
+    /// Records a node's report of missed events. The report has only a count, so it is set against the first events of
+    /// the origin that the node lacks.
+    fn presume_missed(&mut self, world: &World, node: NodeId, origin: A, count: usize) {
+        let lacking = self
+            .events
+            .iter_mut()
+            .filter(|(id, record)| id.origin == origin && !record.is_query && !record.receipts.contains_key(&node));
+
+        for (_, record) in lacking.take(count) {
+            record.receipts.insert(node, (world.now(), false));
+            record.presumed_missed_by.insert(node);
+        }
     }
 
     /// Records that a node may have forgotten the events that were started up to the time `before`.
@@ -127,6 +143,7 @@ impl<A: Addresses> Checker<A> for Spread<A> {
                 is_query: matches!(command, Command::StartQuery { .. }),
                 len,
                 receipts: BTreeMap::from([(node, (world.now(), true))]),
+                presumed_missed_by: BTreeSet::new(),
             };
             self.events.insert(*id, record);
         }
@@ -138,6 +155,7 @@ impl<A: Addresses> Checker<A> for Spread<A> {
         match start {
             Start::Fresh => self.events.values_mut().for_each(|record| {
                 record.receipts.remove(&node);
+                record.presumed_missed_by.remove(&node);
             }),
             Start::FromSnapshot | Start::FromOldSnapshot => {
                 self.remove_as_holder(node);
@@ -155,21 +173,19 @@ impl<A: Addresses> Checker<A> for Spread<A> {
     }
 
     fn on_event(&mut self, world: &World, node: NodeId, event: &Event<A>) -> Verdict {
-        // The report has only a count, so it is set against the first events of the origin that the node lacks.
         if let Event::EventsMissed { origin, count, .. } = *event {
-            let lacking = self
-                .events
-                .iter_mut()
-                .filter(|(id, record)| id.origin == origin && !record.is_query && !record.receipts.contains_key(&node));
-            for (_, record) in lacking.take(count as usize) {
-                record.receipts.insert(node, (world.now(), false));
-            }
+            self.presume_missed(world, node, origin, count as usize);
         }
 
         if let Event::UserEvent { id, .. } | Event::Query { id, .. } = event
             && let Some(record) = self.events.get_mut(id)
         {
             record.receipts.insert(node, (world.now(), true));
+
+            // The report was about a later event. A new member does not report the events from before its start.
+            if record.presumed_missed_by.remove(&node) {
+                self.presume_missed(world, node, id.origin, 1);
+            }
         }
         Ok(())
     }
