@@ -308,3 +308,11 @@ fn an_old_result_is_rerun_without_the_idle_time_that_it_never_had() {
     let log = fs::read_to_string(copy.path().join("again/latest/records.jsonl")).unwrap();
     assert!(log.find("\"run_started\"").unwrap() < log.find("\"traffic\"").unwrap());
 }
+
+#[test]
+fn results_of_release_0_1_3_are_rerun_with_equal_records() {
+    let copy = unpack("7f75236/lab");
+    for result in ["eager", "results/sim"] {
+        run(PROGRAM, &copy, &format!("rerun {result} --out again"), 0);
+    }
+}

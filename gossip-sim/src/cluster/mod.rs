@@ -126,6 +126,8 @@ pub struct Cluster<A: Addresses = SocketAddr, O = ()> {
     twins: BTreeMap<NodeId, (NodeId, bool)>,
     /// The configuration of the host that was started last. Hosts with an equal configuration share this allocation.
     last_config: Option<Arc<Config>>,
+    /// True if each node that starts behaves like one of release 0.1.3.
+    starts_nodes_as_0_1_3: bool,
     network: Network,
     time_per_byte: Duration,
     seeds: NetworkSeeds,
@@ -157,6 +159,7 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
             hosts: Vec::new(),
             twins: BTreeMap::new(),
             last_config: None,
+            starts_nodes_as_0_1_3: false,
             network: Network::default(),
             time_per_byte: Duration::ZERO,
             seeds: NetworkSeeds::new(seed),

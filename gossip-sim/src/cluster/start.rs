@@ -245,6 +245,10 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         host.timeout_at = u64::MAX;
         host.is_up = true;
         host.has_left = false;
+
+        if self.starts_nodes_as_0_1_3 {
+            self.emulate_0_1_3(id);
+        }
         Ok(())
     }
 
@@ -375,6 +379,11 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         if let Some(node) = &mut self.host_mut(id).node {
             node.emulate_0_1_3();
         }
+    }
+
+    /// Makes every node that starts or restarts from now on behave like a node of release 0.1.3.
+    pub(crate) fn start_nodes_as_0_1_3(&mut self) {
+        self.starts_nodes_as_0_1_3 = true;
     }
 
     /// Hands a datagram directly to a node, bypassing the network and the faults of its host.

@@ -28,8 +28,8 @@ use super::{Finished, Gauge, RunDone, RunError, Show, SimError, pool};
 /// has died down, and then measure the idle traffic.
 const PRELUDE_SCHEMA_MINOR: u32 = 4;
 
-/// The first minor version whose events do not wait for a gossip round that lasts longer than a minute.
-const BOUNDED_PHASE_SCHEMA_MINOR: u32 = 6;
+/// The minor version that release 0.1.3 wrote.
+const RELEASE_0_1_3_SCHEMA_MINOR: u32 = 5;
 
 /// A plan to run, and its options.
 #[derive(Debug, Clone)]
@@ -244,8 +244,8 @@ impl<'a> Sweep<'a> {
         let program_log = folder.join(format!("nodes/run-{}.log", run.index + 1));
 
         let mut conductor = Conductor::new(self.plan, run, self.prelude(), recorder, gauge, Some(&program_log));
-        if self.schema.minor < BOUNDED_PHASE_SCHEMA_MINOR {
-            conductor = conductor.map(Conductor::with_unbounded_phase);
+        if self.schema.minor <= RELEASE_0_1_3_SCHEMA_MINOR {
+            conductor = conductor.map(Conductor::emulating_0_1_3);
         }
         let outcome = conductor.and_then(Conductor::run);
         Ok((records, outcome))

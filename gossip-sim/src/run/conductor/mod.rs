@@ -195,9 +195,13 @@ impl<'a> Conductor<'a> {
         })
     }
 
-    /// Lets each event wait for a random part of the gossip interval, however long that is. This reproduces logs from
-    /// before schema 1.6.
-    pub(super) fn with_unbounded_phase(self) -> Self {
+    /// Makes the run reproduce a log of release 0.1.3. Its nodes speak the protocol of that release, and each event
+    /// waits for a random part of the gossip interval, however long that is.
+    pub(super) fn emulating_0_1_3(mut self) -> Self {
+        if let SimulatedNodes::Hearsay(cluster) = &mut self.nodes {
+            cluster.start_nodes_as_0_1_3();
+        }
+
         Self { phase_span: self.config.gossip_interval, ..self }
     }
 
