@@ -18,6 +18,7 @@ from provider import machine, node
 
 PORT = 7600
 WRITER_COUNT = 4
+READ_ATTEMPTS = 3
 
 
 def cluster(scene: Scene) -> None:
@@ -50,6 +51,19 @@ def call(address: str, method: str, key: str, body: bytes | None = None) -> tupl
         return 0, b""
     finally:
         connection.close()
+
+
+def read(address: str, key: str) -> tuple[int, bytes]:
+    """Reads a key. Soon after restarts, a few connections through the Service fail, which says nothing about the key.
+
+    So a call without any response is repeated. An error that the cache reports is not.
+    """
+    for _ in range(READ_ATTEMPTS):
+        status, body = call(address, "GET", key)
+        if status != 0:
+            break
+        print(f"no response for {key}")
+    return status, body
 
 
 class Writer(threading.Thread):
@@ -108,8 +122,9 @@ def pods(scene: Scene) -> None:
         print(f"{len(keys)} of {attempt_count} writes were acknowledged")
         expect(len(keys) > max(1000, 0.9 * attempt_count), "most writes succeed")
 
-        lost = [key for key in keys if call(address, "GET", key) != (200, value_of(key))]
-        equal(lost[:10], [], f"the first of the {len(lost)} acknowledged keys that cannot be read")
+        readings = {key: read(address, key) for key in keys}
+        lost = [(key, status) for key, (status, body) in readings.items() if (status, body) != (200, value_of(key))]
+        equal(lost[:10], [], f"the first of the {len(lost)} acknowledged keys that cannot be read, with their status")
 
 
 if __name__ == "__main__":
