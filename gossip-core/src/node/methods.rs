@@ -49,8 +49,8 @@ impl<A: Address> Node<A> {
 
     /// Leaves the cluster. Keep driving the node until it reports [`Event::Left`](crate::Event::Left).
     ///
-    /// To be sure that all members have this node's events, first call [`flush`](Self::flush), and drive the node until
-    /// [`events_unconfirmed`](Self::events_unconfirmed) is 0.
+    /// To hand this node's events over, first call [`flush`](Self::flush), and drive the node until
+    /// [`events_unconfirmed`](Self::events_unconfirmed) is 0. Each event has then reached all live members, or expired.
     ///
     /// # Errors
     /// If the node is already leaving.

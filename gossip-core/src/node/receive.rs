@@ -207,8 +207,8 @@ impl<A: Address> Node<A> {
         proof.is_some()
     }
 
-    /// Queues this node's metadata for gossip, because the handshake of a join does not carry them. Anti-entropy would
-    /// bring them too, but later than the node's first events, whose receivers would not know the sender's name.
+    /// Queues this node's metadata for gossip, so that its name travels with its first events. Anti-entropy alone would
+    /// spread the name more slowly than those events.
     fn gossip_own_metadata(&mut self) {
         let me = self.members.me();
         if !self.predates_0_1_4 && self.members.metadata(me).version > 0 {
