@@ -14,7 +14,7 @@ use crate::engine::{Problem, Refusal, StageHosts, list_hosts, refuse};
 use crate::model::component::Health;
 use crate::model::job::{self, JobId};
 use crate::model::patch;
-use crate::model::release::{self, Kind, Release};
+use crate::model::release::{Kind, Release};
 use crate::model::report::Notes;
 use crate::model::spec::Parallel;
 use crate::model::step::{self, Step, Target};
@@ -122,8 +122,9 @@ impl Fleet {
             },
         )?;
 
-        // These are the fields in use that an agent below `release::LEVEL` would ignore.
-        let fields = release.newer_fields().join("`, `");
+        // These are the fields in use that an agent below the level would ignore.
+        let (level, fields) = release.required_level();
+        let fields = fields.join("`, `");
         let update_level = |host: &String| {
             self.engine
                 .host_row(host)
@@ -133,7 +134,7 @@ impl Fleet {
         refuse_if_any(
             hosts
                 .iter()
-                .filter(|host| !fields.is_empty() && update_level(host) < Some(release::LEVEL)),
+                .filter(|host| !fields.is_empty() && update_level(host) < Some(level)),
             |hosts| {
                 format!(
                     "the agent is too old for `{fields}` on {hosts}: upgrade it there, or exclude those with `!NAME`"

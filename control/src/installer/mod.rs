@@ -20,7 +20,7 @@ mod succession;
 mod surroundings;
 mod tracker;
 
-pub use record::{FORMAT, FORMAT_WITH_OPTIONS, Findings, Phase, Record, Side, current, unfinished};
+pub use record::{FORMAT, FORMAT_NEWEST, FORMAT_WITH_OPTIONS, Findings, Phase, Record, Side, current, unfinished};
 pub use surroundings::Surroundings;
 pub use tracker::{Duty, Tracker, Verdict, describe};
 
@@ -85,12 +85,7 @@ pub async fn prepare(host: &mut impl Surroundings, ticket: &Ticket, release: &Re
     let release = &succession::successor_release(host, current.map(|record| &record.release), release)?;
 
     let mut record = Record {
-        // An older agent would ignore the newer fields, so such a record gets a format that it refuses.
-        format: if release.newer_fields().is_empty() {
-            FORMAT
-        } else {
-            FORMAT_WITH_OPTIONS
-        },
+        format: record::format_for(release),
         ticket: ticket.clone(),
         number: records.first().map_or(1, |newest| newest.number + 1),
         phase: Phase::Prepared,

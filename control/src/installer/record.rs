@@ -16,6 +16,23 @@ pub const FORMAT: u32 = 1;
 /// ignore those fields, refuses this format.
 pub const FORMAT_WITH_OPTIONS: u32 = 2;
 
+/// The newest format version of a record. It is written only if the release has fields that an agent of release 0.1.3
+/// would ignore.
+#[doc(hidden)]
+pub const FORMAT_NEWEST: u32 = 3;
+
+/// Returns the oldest format that can hold the record of a release. An agent refuses a format that it does not know, so
+/// it never acts on a record whose options it would ignore.
+pub(super) fn format_for(release: &Release) -> u32 {
+    if !release.level_3_fields().is_empty() {
+        FORMAT_NEWEST
+    } else if !release.newer_fields().is_empty() {
+        FORMAT_WITH_OPTIONS
+    } else {
+        FORMAT
+    }
+}
+
 /// Progress of an update on one host.
 ///
 /// ```text
@@ -70,7 +87,7 @@ pub struct Findings {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Record {
-    /// [`FORMAT`] or [`FORMAT_WITH_OPTIONS`].
+    /// The version of the format, from [`FORMAT`] on. It depends on the options that the release uses.
     pub format: u32,
     /// The random name that identifies the update.
     pub ticket: Ticket,

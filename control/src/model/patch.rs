@@ -3,12 +3,14 @@
 //! A patch is an [update](super::update) whose release has the kind [`Kind::Patch`] and the name [`NAME`]. A
 //! *release* describes what an update installs.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
 use super::digest::Digest;
 use super::duration;
+use super::job::JobId;
 use super::release::{Kind, Release, check_units, check_word};
 use super::report::Staleness;
 use super::select::{Select, fits};
@@ -52,6 +54,40 @@ pub struct Choice {
     pub no_refresh: bool,
     /// The package manager. Without a value, each host uses its system's own.
     pub manager: Option<Manager>,
+    /// Says when a host reboots after its installation. Without a value, no host reboots.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reboot: Option<RebootRule>,
+    /// The earlier patches whose versions are installed, instead of the newest ones.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub like: Option<Like>,
+    /// The versions that those patches have installed. The server fills this in when the patch starts.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub tested: TestedVersions,
+}
+
+/// The version of each package by the package's name, for each operating system, such as `debian 12`.
+pub type TestedVersions = BTreeMap<String, BTreeMap<String, String>>;
+
+/// The hosts that a patch reboots.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum RebootRule {
+    /// Those that need a reboot after the installation.
+    Needed,
+    /// All its hosts.
+    Always,
+}
+
+/// The earlier patches that have tested the versions which a patch installs.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+#[non_exhaustive]
+pub enum Like {
+    /// The successful patch with this number.
+    Patch(JobId),
+    /// All successful patches of these hosts.
+    Hosts(Select),
 }
 
 /// A package manager, for hosts that have both.
@@ -223,6 +259,10 @@ pub struct NewPatch {
     #[serde(default)]
     no_refresh: bool,
     manager: Option<Manager>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    reboot: Option<RebootRule>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    like: Option<Like>,
     #[serde(default)]
     previous: Vec<Digest>,
     canary: Option<u32>,
@@ -269,6 +309,8 @@ impl From<NewPatch> for NewUpdate {
             restart_stale,
             no_refresh,
             manager,
+            reboot,
+            like,
             ..
         } = patch;
         let defaults = Release::of_patch(Choice {
@@ -279,6 +321,9 @@ impl From<NewPatch> for NewUpdate {
             restart_stale,
             no_refresh,
             manager,
+            reboot,
+            like,
+            tested: TestedVersions::new(),
         });
         let mut release = Release {
             check: patch.check,

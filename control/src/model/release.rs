@@ -9,7 +9,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::digest::Digest;
-use super::patch::{self, Choice};
+use super::patch::{self, Choice, RebootRule};
 use super::{duration, text};
 
 /// The maximum length of a version, in bytes.
@@ -35,7 +35,10 @@ const FOLDER_PATH_BYTES_MAX: usize = 1024;
 
 /// The feature level of release options that this version implements. An agent reports it to the server as `updates` in
 /// its facts.
-pub const LEVEL: u64 = 2;
+pub const LEVEL: u64 = 3;
+
+/// The level of the agents of release 0.1.3, which know patches and the [newer fields](Release::newer_fields).
+pub(crate) const PATCHES_LEVEL: u64 = 2;
 
 /// The upper limit for each of `ready`, `soak`, `every` and `timeout`.
 const DURATION_MAX: Duration = Duration::from_secs(86_400);
@@ -227,6 +230,36 @@ impl Release {
             .into_iter()
             .filter_map(|(field, is_set)| is_set.then_some(field))
             .collect()
+    }
+
+    /// Returns the names of the fields in use that need an agent of [`LEVEL`] 3. An older agent would ignore them.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn level_3_fields(&self) -> Vec<&'static str> {
+        let patch = self.patch.as_ref();
+        let fields = [
+            ("reboot", self.reboot().is_some()),
+            ("like", patch.is_some_and(|choice| choice.like.is_some())),
+        ];
+        fields
+            .into_iter()
+            .filter_map(|(field, is_set)| is_set.then_some(field))
+            .collect()
+    }
+
+    /// Returns the lowest [`LEVEL`] that an agent needs for this release, and the fields that need it. The level is 0
+    /// if every agent that knows updates will do.
+    pub(crate) fn required_level(&self) -> (u64, Vec<&'static str>) {
+        [(LEVEL, self.level_3_fields()), (PATCHES_LEVEL, self.newer_fields())]
+            .into_iter()
+            .find(|(_, fields)| !fields.is_empty())
+            .unwrap_or_default()
+    }
+
+    /// Returns when a patch reboots its hosts, or `None` if it never does.
+    #[must_use]
+    pub fn reboot(&self) -> Option<RebootRule> {
+        self.patch.as_ref()?.reboot
     }
 
     /// Returns a release with the default times and nothing else.

@@ -161,8 +161,11 @@ impl Step {
     pub(crate) fn required_level(&self) -> (&'static str, u64) {
         match self {
             // A step needs a higher level if it uses *newer* fields or options, which an older agent does not know.
-            Self::Prepare(_, release) if release.newer_fields().is_empty() => ("steps", LEVEL),
-            Self::Prepare(..) | Self::Scan(_) => ("updates", release::LEVEL),
+            Self::Prepare(_, release) => match release.required_level() {
+                (0, _) => ("steps", LEVEL),
+                (level, _) => ("updates", level),
+            },
+            Self::Scan(_) => ("updates", release::PATCHES_LEVEL),
             Self::Put(put) if put.has_newer_options() => ("files", transfer::LEVEL),
             Self::Get(get) if get.is_archive() => ("files", transfer::LEVEL),
             _ => ("steps", LEVEL),

@@ -34,7 +34,7 @@ use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
 use base::atomic::sync_folder;
-use control::installer::{FORMAT_WITH_OPTIONS, Record, Verdict};
+use control::installer::{FORMAT_NEWEST, Record, Verdict};
 use control::model::release::check_folder_name;
 use serde_json::Value;
 
@@ -182,9 +182,8 @@ fn read_record(path: &Path) -> Result<Option<Record>, String> {
         return Ok(None);
     };
 
-    // `FORMAT_WITH_OPTIONS` is the newest version of the record format that this agent knows.
     let format = json["format"].as_u64();
-    if format.is_some_and(|format| format > FORMAT_WITH_OPTIONS.into()) {
+    if format.is_some_and(|format| format > FORMAT_NEWEST.into()) {
         return Err(format!(
             "a newer version of Hearsay wrote {}: upgrade this agent",
             path.display()
