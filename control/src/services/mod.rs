@@ -25,6 +25,7 @@ mod operation;
 mod report;
 mod script;
 mod service;
+mod signal;
 pub mod stack;
 
 pub use crate::model::step::service::Manner;
@@ -33,3 +34,4 @@ pub use operation::{Debt, Kind, Operation};
 pub use report::{Facts, LEVEL, MEMBERS_PER_HOST_MAX, Report, State};
 pub use script::Script;
 pub use service::{Changes, Deployment, Member, Recipe, Service, Version, Wanted, member_key};
+pub use signal::StopSignal;

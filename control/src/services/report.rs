@@ -80,6 +80,9 @@ pub struct Facts {
     /// True if the agent runs the optional scripts of stacks, and the steps that change membership.
     #[doc(hidden)]
     pub membership: bool,
+    /// The newest format of `stack.toml` that the agent knows. Agents that know no more than format 2 report none.
+    #[doc(hidden)]
+    pub stack_format: u32,
     /// A report for each member on the host.
     pub services: Vec<Report>,
 }

@@ -1,6 +1,6 @@
 //! The optional scripts that a role may have in a stack (a folder that describes how to run some software as a
-//! service). They run only if the stack's `stack.toml` says `format = 2`. A *member* is one role of a service on one
-//! host.
+//! service). They run only if the stack's `stack.toml` has a `format` of 2 or more. A *member* is one role of a service
+//! on one host.
 
 use serde::{Deserialize, Serialize};
 

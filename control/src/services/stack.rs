@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::script::Script;
+use super::signal::StopSignal;
 use crate::model::digest::Digest;
 use crate::model::step::service::check_role;
 use crate::model::text::{self, check_identifier};
@@ -28,7 +29,10 @@ const TEXT_BYTES_MAX: usize = 4096;
 const CHECK_TIMEOUT_MAX: Duration = Duration::from_secs(300);
 
 /// The newest format of `stack.toml`.
-pub const FORMAT: u32 = 2;
+pub const FORMAT: u32 = 3;
+
+/// The folder at the top of a stack of format 3 whose files serve each role that has no file of the same name.
+pub const SHARED_SCRIPTS: &str = "scripts";
 
 /// The prefix in the name of a pass-through setting, which the templates pass to the software unchanged.
 pub const CONF: &str = "conf.";
@@ -45,8 +49,8 @@ pub struct Manifest {
     pub name: String,
     /// The version of the stack. Any change to the stack's content needs a new version.
     pub version: String,
-    /// The format of this file. The roles' optional [`Script`]s run only with format 2, because older stacks may use
-    /// the same file names for other purposes.
+    /// The format of this file. The roles' optional [`Script`]s run only from format 2, and [`SHARED_SCRIPTS`] counts
+    /// only from format 3, because older stacks may use the same file names for other purposes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub format: Option<u32>,
     /// A description for users, in one line.
@@ -111,9 +115,18 @@ pub struct Role {
     /// Time limit for `check.sh`.
     #[serde(default, with = "duration::option", skip_serializing_if = "Option::is_none")]
     pub check_timeout: Option<Duration>,
-    /// The optional scripts in the role's folder. The server fills this in.
+    /// The signal that stops a member, which only its main process gets. Without one, all its processes get SIGTERM.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stop_signal: Option<StopSignal>,
+    /// True if `user` also applies in a demo that root has started.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub user_in_demo: bool,
+    /// The role's optional scripts, including the shared ones. The server fills this in.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub scripts: Vec<Script>,
+    /// True if the stack has files in [`SHARED_SCRIPTS`] for this role. The server fills this in.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub shared_scripts: bool,
 }
 
 impl Role {
@@ -126,6 +139,16 @@ impl Role {
     /// Returns whether a new member has to be introduced to the other members, by `join.sh` or `admit.sh`.
     pub(crate) fn has_admission(&self) -> bool {
         self.has(Script::Join) || self.has(Script::Admit)
+    }
+
+    /// Returns the name of a feature of this role that agents know only from format 3, if it uses one.
+    pub(crate) fn format_3_feature(&self) -> Option<&'static str> {
+        let features = [
+            (self.shared_scripts, "shared scripts"),
+            (self.stop_signal.is_some(), "`stop_signal`"),
+            (self.user_in_demo, "`user_in_demo`"),
+        ];
+        features.into_iter().find_map(|(is_used, name)| is_used.then_some(name))
     }
 }
 
@@ -175,7 +198,7 @@ impl Manifest {
         }
         if self.format.is_some_and(|format| !(1..=FORMAT).contains(&format)) {
             return Err(format!(
-                "`format` must be 1 or {FORMAT}: a later one needs a newer server"
+                "`format` must be 1 to {FORMAT}: a later one needs a newer server"
             ));
         }
 
@@ -201,7 +224,7 @@ impl Manifest {
         })
     }
 
-    /// Validates a role's `check_timeout`, `shrink` and `successor`.
+    /// Validates the keys of a role that came after format 1.
     fn check_role_options(&self, role: &Role) -> Result<(), String> {
         if role
             .check_timeout
@@ -215,6 +238,15 @@ impl Manifest {
         if (role.shrink || role.successor.is_some()) && self.format < Some(2) {
             return Err("`shrink` and `successor` need `format = 2` at the top of the file".to_owned());
         }
+        if let Some(feature) = role.format_3_feature().filter(|_| self.format < Some(3)) {
+            return Err(format!("{feature} needs `format = 3` at the top of the file"));
+        }
+        if role.name == SHARED_SCRIPTS && self.format >= Some(3) {
+            return Err("this is the name of the folder of shared scripts: rename the role".to_owned());
+        }
+        if role.user_in_demo && role.user.is_none() {
+            return Err("`user_in_demo` needs a `user`".to_owned());
+        }
 
         let Some(successor) = role.successor.as_ref().map(|name| self.role(name)).transpose()? else {
             return Ok(());
@@ -222,9 +254,15 @@ impl Manifest {
         if (role.min, role.max) != (1, Some(1)) || successor.name == role.name || !role.has(Script::Promote) {
             return Err("`successor` names another role, and needs `max = 1` and promote.sh".to_owned());
         }
-        if successor.user != role.user {
+
+        let differences = [
+            (successor.user != role.user, "user"),
+            (successor.user_in_demo != role.user_in_demo, "user_in_demo"),
+            (successor.stop_signal != role.stop_signal, "stop_signal"),
+        ];
+        if let Some((_, key)) = differences.into_iter().find(|(differs, _)| *differs) {
             return Err(format!(
-                "a promoted member keeps running, so {} needs the same `user`",
+                "a promoted member keeps running, so {} needs the same `{key}`",
                 successor.name
             ));
         }

@@ -19,7 +19,7 @@ use control::engine::{self, Problem};
 use control::model::step::service::Verb;
 use control::model::update::State::{Failed, Inconsistent, RolledBack, RollingBack, Successful};
 use control::services::draft::Request;
-use control::services::{Kind, Wanted};
+use control::services::{Kind, StopSignal, Wanted};
 use serde_json::json;
 use world::{World, add_request, settings_request, test_stack};
 
@@ -577,4 +577,23 @@ fn bad_and_outdated_requests_start_nothing() {
     );
     let refusal = world.submit(outdated).unwrap_err();
     assert!(refusal.detail.contains("changed by another request"));
+}
+
+#[test]
+fn agents_that_would_ignore_a_feature_of_format_3_are_named() {
+    // The simulated agents report the facts of release 0.1.3.
+    let mut world = World::new();
+    let mut stack = test_stack("web", &[]);
+    stack.manifest.format = Some(3);
+    assert_eq!(
+        world.run(Kind::Add, "w", &add_request(stack.clone(), "h1,h2")),
+        Successful
+    );
+
+    stack.manifest.roles[0].stop_signal = Some(StopSignal::Interrupt);
+    let request = add_request(stack, "h1,h2");
+    for operation in [(Kind::Add, "other"), (Kind::Set, "w")] {
+        let detail = "web 1 uses `stop_signal`, and the agent on h1, h2 is too old";
+        assert_refused(&mut world, operation, &request, Problem::Conflict, detail);
+    }
 }

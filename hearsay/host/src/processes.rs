@@ -129,6 +129,14 @@ pub(super) fn record_command(command: Pid, folder: &Path) {
     }
 }
 
+/// Returns the process that `record_command` has recorded in `folder`, if it is among `candidates` and alive.
+pub(super) fn recorded_command(folder: &Path, candidates: &[Process]) -> Option<Process> {
+    let command = fs::read_to_string(folder.join(COMMAND_FILE)).ok()?;
+    let boot = boot_identity().ok()?;
+    let is_command = |process: &Process| command == process.unique_id(&boot) && !process.is_zombie;
+    candidates.iter().copied().find(is_command)
+}
+
 /// Returns the processes that the order with this folder has left running: its command, all processes with its mark,
 /// and their descendants.
 pub(super) fn left_by_order(folder: &Path) -> io::Result<Vec<Process>> {

@@ -92,6 +92,13 @@ pub(crate) fn archive(artifact: &Digest) -> Option<&'static [u8]> {
         .map(|(_, archive)| archive.as_slice())
 }
 
+/// Returns whether `artifact` is a built-in stack of release 0.1.2, the first release with stacks.
+pub(crate) fn is_original(artifact: &Digest) -> bool {
+    all()[..RELEASED_ARCHIVES.len()]
+        .iter()
+        .any(|(stack, _)| stack.artifact == *artifact && stack.manifest.version == "1")
+}
+
 /// Packs files into a tar archive. The result is reproducible, so the same files always give the same digest.
 pub(super) fn pack(files: &[(&str, &str)]) -> Vec<u8> {
     let mut archive = Builder::new(Vec::new());

@@ -8,7 +8,7 @@ use std::io::{self, BufRead, Read};
 use std::path::Component;
 
 use control::services::Script;
-use control::services::stack::Manifest;
+use control::services::stack::{Manifest, Role, SHARED_SCRIPTS};
 use flate2::bufread::MultiGzDecoder;
 use tar::{Archive, EntryType};
 
@@ -57,17 +57,26 @@ impl StackFolder {
         })?;
 
         let optional = if manifest.format >= Some(2) { Script::ALL } else { &[] };
+        let shared_prefix = format!("{SHARED_SCRIPTS}/");
+        let shares_scripts = manifest.format >= Some(3) && files.keys().any(|path| path.starts_with(&shared_prefix));
         for role in &mut manifest.roles {
-            if !role.scripts.is_empty() {
+            if !role.scripts.is_empty() || role.shared_scripts {
+                let key = if role.shared_scripts {
+                    "shared_scripts"
+                } else {
+                    "scripts"
+                };
                 return Err(format!(
-                    "{MANIFEST_FILE}: `scripts` follows from the files of {}: remove it",
+                    "{MANIFEST_FILE}: `{key}` follows from the files of {}: remove it",
                     role.name
                 ));
             }
+
+            role.shared_scripts = shares_scripts;
             role.scripts = optional
                 .iter()
                 .copied()
-                .filter(|script| has_script(&files, &role.name, *script))
+                .filter(|script| has_script(&files, role, script.file()))
                 .collect();
         }
 
@@ -75,7 +84,7 @@ impl StackFolder {
             .check()
             .map_err(|detail| format!("{MANIFEST_FILE}: {detail}"))?;
         for role in &manifest.roles {
-            check_role(&files, &role.name, optional)?;
+            check_role(&files, role, optional, manifest.format)?;
         }
         for (path, content) in files.iter().filter(|(path, _)| path.ends_with(".sh")) {
             base::text::check_script(path, content.as_deref().unwrap_or_default())?;
@@ -92,7 +101,7 @@ impl StackFolder {
             .iter()
             .flat_map(|role| Script::ALL.iter().map(move |script| (role, *script)));
         let ignored =
-            role_scripts.filter(|(role, script)| has_script(&self.files, &role.name, *script) && !role.has(*script));
+            role_scripts.filter(|(role, script)| has_script(&self.files, role, script.file()) && !role.has(*script));
         ignored
             .map(|(role, script)| {
                 let file = script.file();
@@ -127,9 +136,10 @@ impl StackFolder {
     }
 }
 
-/// Returns whether the stack has the file of `script` for `role`.
-fn has_script(files: &StackFiles, role: &str, script: Script) -> bool {
-    files.contains_key(&format!("{role}/{}", script.file()))
+/// Returns whether the role has a script of this name, in its own folder or among the shared scripts.
+fn has_script(files: &StackFiles, role: &Role, script: &str) -> bool {
+    let is_in = |folder: &str| files.contains_key(&format!("{folder}/{script}"));
+    is_in(&role.name) || (role.shared_scripts && is_in(SHARED_SCRIPTS))
 }
 
 /// Returns the bytes of a tar archive, decompressed if it is gzipped. Fails if they exceed `STACK_BYTES_MAX`.
@@ -197,38 +207,47 @@ fn decode_text(path: &str, content: Option<&[u8]>) -> Result<String, String> {
     Ok(text.replace('\r', "\n"))
 }
 
-/// Fails if a required script is missing, or if a file looks like a misnamed script or a misplaced template.
-fn check_role(files: &StackFiles, role: &str, optional: &[Script]) -> Result<(), String> {
+/// Fails if a required script is missing, or if a file looks like a misnamed script or a misplaced template. `format` is
+/// the format of the stack's manifest.
+fn check_role(files: &StackFiles, role: &Role, optional: &[Script], format: Option<u32>) -> Result<(), String> {
     let scripts = BASIC_SCRIPTS
         .into_iter()
         .chain(optional.iter().map(|script| script.file()));
+    let shared_folder = (format >= Some(3)).then_some(SHARED_SCRIPTS);
+
     for (i, script) in scripts.enumerate() {
-        let path = format!("{role}/{script}");
+        let path = format!("{}/{script}", role.name);
+        let shared_path = format!("{SHARED_SCRIPTS}/{script}");
         if files.contains_key(&path) {
             continue;
         }
 
-        // A similar name differs only in letter case, in its extension or in one character.
-        let is_similar = |name: &str| {
-            let name = name.to_ascii_lowercase();
-            let differences = name.bytes().zip(script.bytes()).filter(|(a, b)| a != b).count();
-            name.split('.').next() == script.split('.').next() || (name.len() == script.len() && differences == 1)
-        };
-        let is_misnamed = |other: &&String| {
-            *other == script
-                || other
-                    .strip_prefix(&format!("{role}/"))
-                    .is_some_and(|file_name| !file_name.contains('/') && is_similar(file_name))
-        };
+        // A misnamed script of the role is a mistake even if a shared script would take its place.
+        if let Some(other) = find_misnamed(files, &role.name, script) {
+            return Err(format!("the stack has {other}, but no {path}: rename it"));
+        }
+        if has_script(files, role, script) {
+            continue;
+        }
 
-        match files.keys().find(is_misnamed) {
-            Some(other) => return Err(format!("the stack has {other}, but no {path}: rename it")),
-            // The first two of `BASIC_SCRIPTS` are required.
-            None if i < 2 => return Err(missing_file_error(files, &path)),
-            None => {}
+        if files.contains_key(script) {
+            return Err(format!("the stack has {script}, but no {path}: rename it"));
+        }
+        if let Some(other) = shared_folder.and_then(|folder| find_misnamed(files, folder, script)) {
+            return Err(format!("the stack has {other}, but no {shared_path}: rename it"));
+        }
+
+        // The first two of `BASIC_SCRIPTS` are required.
+        if i < 2 && files.contains_key(&shared_path) {
+            return Err(format!(
+                "the stack has no {path}, and {shared_path} serves all roles only with `format = 3` in {MANIFEST_FILE}"
+            ));
+        } else if i < 2 {
+            return Err(missing_file_error(files, &path));
         }
     }
 
+    let role = &role.name;
     for folder in ["templates/".to_owned(), format!("{role}/templates/")] {
         let has_wrong_case =
             |path: &&String| path.to_lowercase().starts_with(&folder.to_lowercase()) && !path.starts_with(&folder);
@@ -240,6 +259,22 @@ fn check_role(files: &StackFiles, role: &str, optional: &[Script]) -> Result<(),
     }
 
     Ok(())
+}
+
+/// Returns the path of a file that looks like a misnamed `folder/script`. Its name differs only in letter case, in its
+/// extension or in one character.
+fn find_misnamed<'a>(files: &'a StackFiles, folder: &str, script: &str) -> Option<&'a String> {
+    let is_similar = |name: &str| {
+        let name = name.to_ascii_lowercase();
+        let differences = name.bytes().zip(script.bytes()).filter(|(a, b)| a != b).count();
+        name.split('.').next() == script.split('.').next() || (name.len() == script.len() && differences == 1)
+    };
+
+    let prefix = format!("{folder}/");
+    files.keys().find(|path| {
+        path.strip_prefix(&prefix)
+            .is_some_and(|name| !name.contains('/') && is_similar(name))
+    })
 }
 
 /// Returns the error for a missing file. It points out the usual mistakes: wrong letter case, or an extra parent

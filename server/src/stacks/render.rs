@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::io;
 
 use control::services::draft::Draft;
-use control::services::member::{Bundle, FORMAT, Rendered};
+use control::services::member::{Bundle, Rendered};
 use control::services::member_key;
 use minijinja::syntax::SyntaxConfig;
 use minijinja::value::{Serde, ValueKind};
@@ -115,7 +115,6 @@ impl Templates {
         }
 
         let mut bundle = Bundle::default();
-        bundle.format = FORMAT;
         let mut total_bytes = 0;
         for (member, host) in draft.member_variables() {
             let context = Value::from(Serde(&serde_json::json!({ "host": host })));
@@ -152,6 +151,7 @@ impl Templates {
                 .push(Rendered::of(member, &draft.version, &variables["uses"], files, digest));
         }
 
+        bundle.format = bundle.required_format();
         Ok(bundle)
     }
 }

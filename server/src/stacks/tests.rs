@@ -255,6 +255,48 @@ fn optional_scripts_count_only_in_format_2() {
 }
 
 #[test]
+fn shared_scripts_count_only_in_format_3() {
+    let shared = [
+        ("front/check.sh", "MISSING"),
+        ("scripts/check.sh", "true"),
+        ("scripts/leader.sh", "true"),
+    ];
+    let archive = |format: u32, more: &str, files: &[(&str, &str)]| {
+        let manifest = format!("format = {format}\n{MANIFEST}{more}");
+        web_stack(&[&[("stack.toml", manifest.as_str())], files].concat())
+    };
+
+    let (_, bundle) = render(&archive(3, "", &shared), json!({}), &[]).unwrap();
+    assert_eq!(bundle.members[0].release.scripts, [Script::Leader]);
+    assert_eq!(bundle.format, 3);
+
+    // Older agents can run a stack whose folder `scripts` has no meaning, and a stack that uses nothing of format 3.
+    for older in [archive(2, "", &shared[1..]), archive(3, "", &[])] {
+        let (_, bundle) = render(&older, json!({}), &[]).unwrap();
+        assert_eq!(bundle.members[0].release.scripts, []);
+        assert_eq!(bundle.format, 1);
+    }
+
+    let misnamed = [("front/Check.sh", "true"), shared[0], shared[1]];
+    let successor = "max = 1\nsuccessor = 'back'\nstop_signal = 'SIGINT'\n[[role]]\nname = 'back'";
+    for (format, more, files, expected) in [
+        (2, "", &shared[..], "serves all roles only with `format = 3`"),
+        (2, "stop_signal = 'SIGINT'", &[], "`stop_signal` needs `format = 3`"),
+        (3, "stop_signal = 'INT'", &[], "stack.toml:9: unknown variant `INT`"),
+        (3, "user_in_demo = true", &[], "needs a `user`"),
+        (3, "shared_scripts = true", &[], "follows from the files"),
+        (3, "[[role]]\nname = 'scripts'", &[], "rename the role"),
+        (3, "", &[("scripts/save.sh", "")], "but no scripts/safe.sh"),
+        (3, "", &misnamed, "but no front/check.sh"),
+        (3, successor, &[("scripts/promote.sh", "")], "the same `stop_signal`"),
+        (4, "", &[], "must be 1 to 3"),
+    ] {
+        let error = StackFolder::read(archive(format, more, files).as_slice()).unwrap_err();
+        assert!(error.contains(expected), "{expected}: {error}");
+    }
+}
+
+#[test]
 fn a_plus_keeps_the_line_break_after_a_tag() {
     let line = |end| format!("{{% for it in roles.front %}}{{{{ it.id }}}}{{% endfor {end}\nnext\n");
     let (_, bundle) = render(

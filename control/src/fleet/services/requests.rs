@@ -22,7 +22,7 @@ use crate::model::step::Ticket;
 use crate::model::time::Now;
 use crate::model::update;
 use crate::services::draft::Draft;
-use crate::services::stack::Role;
+use crate::services::stack::{Manifest, Role};
 use crate::services::{
     Deployment, Facts, Kind, LEVEL, MEMBERS_PER_HOST_MAX, Member, Operation, Script, Service, State, Wanted,
 };
@@ -78,6 +78,7 @@ impl Fleet {
         };
 
         check_agents(&draft, &row)?;
+        self.check_stack_format(&draft, &row)?;
         let (stages, switch) = self.plan_operation(&draft, &row).map_err(|detail| conflict(&detail))?;
         row.switch = switch;
         self.engine
@@ -222,6 +223,30 @@ impl Fleet {
 
         self.check_dependencies(draft)?;
         Ok((open.map(|open| open.row.id), self.check_member_hosts(draft)?))
+    }
+
+    /// Refuses the operation if an agent would get a stack with a feature that it does not know.
+    fn check_stack_format(&self, draft: &Draft, row: &Operation) -> Result<(), Refusal> {
+        let Manifest { name, version, roles, .. } = &draft.version.recipe.stack.manifest;
+        let feature = roles.iter().find_map(Role::format_3_feature);
+        // These two operations send no files to the hosts.
+        let Some(feature) = feature.filter(|_| !matches!(draft.kind, Kind::Stop | Kind::Remove)) else {
+            return Ok(());
+        };
+
+        let is_old = |host: &&String| {
+            let host_row = self.engine.host_row(host);
+            !row.skipped.contains(host) && host_row.is_some_and(|host_row| Facts::of(host_row).stack_format < 3)
+        };
+        let members = draft.members.iter().chain(&draft.leaving);
+        let old_hosts: BTreeSet<&String> = members.map(|member| &member.host).filter(is_old).collect();
+
+        match list_hosts(old_hosts.into_iter()) {
+            Some(hosts) => Err(conflict(&format!(
+                "{name} {version} uses {feature}, and the agent on {hosts} is too old for that: upgrade it"
+            ))),
+            None => Ok(()),
+        }
     }
 
     /// Refuses to stop or remove a service that another service needs, and to add or start a service whose dependencies

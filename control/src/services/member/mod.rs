@@ -16,7 +16,7 @@ mod record;
 mod rolling;
 mod site;
 
-pub use record::{Bundle, Change, FORMAT, Record, Release, Rendered, Verdict};
+pub use record::{Bundle, Change, FORMAT, NEWEST_FORMAT, Record, Release, Rendered, Verdict};
 pub use site::Site;
 
 use std::time::Duration;

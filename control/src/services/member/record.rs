@@ -15,10 +15,19 @@ use crate::model::digest::Digest;
 use crate::model::step::Ticket;
 use crate::model::{duration, text};
 use crate::services::report::DETAIL_BYTES_MAX;
-use crate::services::{Member, Report, Script, State, Version};
+use crate::services::{Member, Report, Script, State, StopSignal, Version};
 
-/// Format version of a [`Record`] and of a [`Bundle`].
+/// Format version of a [`Record`] and of a [`Bundle`] that all agents can use.
 pub const FORMAT: u32 = 1;
+
+/// Format version of the record of a promoted member, whose role differs from its folder's name. An agent of release
+/// 0.1.2 would run the wrong role, so this higher version makes it refuse the record.
+const PROMOTED_FORMAT: u32 = 2;
+
+/// Format version of a record or a bundle that has a feature of format 3 of `stack.toml`. An agent of release 0.1.3
+/// would ignore the feature, so this higher version makes it refuse the file.
+#[doc(hidden)]
+pub const NEWEST_FORMAT: u32 = 3;
 
 /// Number of consecutive failed checks after which a running member is unhealthy.
 const UNHEALTHY_FAILURES: u32 = 2;
@@ -61,11 +70,20 @@ pub struct Release {
     /// Time limit for `check.sh`.
     #[serde(default, with = "duration::option", skip_serializing_if = "Option::is_none")]
     pub check_timeout: Option<Duration>,
-    /// The member's id within its service. Only stacks of format 2 set it.
+    /// The signal that stops the member's main process, if the role has chosen one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stop_signal: Option<StopSignal>,
+    /// True if `user` also applies in a demo.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub user_in_demo: bool,
+    /// True if the stack's folder of shared scripts supplies the files that the role's folder lacks.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub shared_scripts: bool,
+    /// The member's id within its service. Stacks of format 1 do not set it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) id: Option<u32>,
     /// A hash of everything that the files depend on, except the other members and this member's role. Releases with
-    /// the same basis can replace each other without a restart. Only stacks of format 2 set it.
+    /// the same basis can replace each other without a restart. Stacks of format 1 do not set it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) basis: Option<Digest>,
     /// The name of the host's copy of the secrets for this release. The host sets it, not the server.
@@ -79,7 +97,7 @@ pub struct Release {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Bundle {
-    /// The format version, [`FORMAT`].
+    /// The format version, which is [`FORMAT`] unless older agents would misread the content.
     pub format: u32,
     /// The members, ordered by id.
     pub members: Vec<Rendered>,
@@ -104,7 +122,7 @@ pub struct Rendered {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Record {
-    /// The format version, [`FORMAT`].
+    /// The format version, which is [`FORMAT`] unless older agents would misread the content.
     pub format: u32,
     /// The release that was prepared last, with the artifact that it came from.
     pub prepared: Option<(Digest, Release)>,
@@ -192,7 +210,7 @@ impl Rendered {
         let manifest = &version.recipe.stack.manifest;
         let declared_role = manifest.role(role).ok();
 
-        // The stack's version and the role's user need not be hashed, because the stack's artifact contains them.
+        // The stack's version and the role's options need not be hashed, because the stack's artifact contains them.
         let inputs = serde_json::json!([recipe.stack.artifact, recipe.package, recipe.env_file, files]);
         let release = Release {
             fingerprint: hash(inputs.to_string().as_bytes()),
@@ -205,6 +223,9 @@ impl Rendered {
             role: None,
             scripts: declared_role.map(|role| role.scripts.clone()).unwrap_or_default(),
             check_timeout: declared_role.and_then(|role| role.check_timeout),
+            stop_signal: declared_role.and_then(|role| role.stop_signal),
+            user_in_demo: declared_role.is_some_and(|role| role.user_in_demo),
+            shared_scripts: declared_role.is_some_and(|role| role.shared_scripts),
             id: None,
             basis: None,
             secrets: None,
@@ -255,9 +276,39 @@ impl Release {
     pub(super) fn has_script(&self, script: Script) -> bool {
         self.scripts.contains(&script)
     }
+
+    fn needs_newest_format(&self) -> bool {
+        self.stop_signal.is_some() || self.user_in_demo || self.shared_scripts
+    }
+}
+
+impl Bundle {
+    /// Returns the lowest format version that an agent must know to use this bundle.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn required_format(&self) -> u32 {
+        if self.members.iter().any(|member| member.release.needs_newest_format()) {
+            NEWEST_FORMAT
+        } else {
+            FORMAT
+        }
+    }
 }
 
 impl Record {
+    /// Returns the lowest format version that an agent must know to use this record.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn required_format(&self) -> u32 {
+        if self.releases().any(Release::needs_newest_format) {
+            NEWEST_FORMAT
+        } else if self.releases().any(|release| release.role.is_some()) {
+            PROMOTED_FORMAT
+        } else {
+            FORMAT
+        }
+    }
+
     /// Returns the releases that are still in use, so the host must keep their files.
     pub fn releases(&self) -> impl Iterator<Item = &Release> {
         let from = self.change.iter().flat_map(|change| &change.from);

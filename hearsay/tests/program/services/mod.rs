@@ -5,6 +5,7 @@
 //! `demo/HOST/services/SERVICE/ROLE`. Its data is in `storage` there, and saved copies are in `set-aside-N`.
 
 mod api;
+mod format_3;
 mod hadoop;
 mod membership;
 mod page;

@@ -10,13 +10,17 @@ const CANDIDATES_MAX: usize = 6;
 const SHUTDOWN_LINES_MAX: usize = 30;
 
 /// Fragments of lines that only announce an exit, without giving its cause.
-const EXIT_ANNOUNCEMENTS: [&str; 5] = [
+const EXIT_ANNOUNCEMENTS: [&str; 6] = [
     "Exiting JVM with code",
     "Could not create the Java Virtual Machine",
     "A fatal exception has occurred",
     "exiting abnormally",
     "Usage: ",
+    "database system is shut down",
 ];
+
+/// Fragments of PostgreSQL's errors that only sum up. The cause is the line of the level LOG before them.
+const POSTGRES_SUMMARIES: [&str; 3] = ["contains errors", "could not create any ", "could not load pg_hba.conf"];
 
 /// Returns whether a line is a frame of a Java stack trace.
 pub(super) fn is_stack_frame(line: &str) -> bool {
@@ -40,7 +44,13 @@ fn has_word(line: &str, words: &[&str]) -> bool {
 }
 
 fn is_error(line: &str) -> bool {
-    has_word(line, &["ERROR", "FATAL", "fatal", "panic"])
+    has_word(line, &["ERROR", "FATAL", "fatal", "PANIC", "panic"])
+}
+
+/// Returns whether a line is one with which PostgreSQL turns a client away, or ends its session, while it starts or
+/// stops. Such lines have the level FATAL, which concerns only that client.
+fn is_client_refusal(line: &str) -> bool {
+    line.contains("FATAL") && (line.contains("the database system is ") || line.contains("terminating connection"))
 }
 
 /// Returns whether a line belongs to the box of asterisks with which Hadoop's daemons end their log.
@@ -66,7 +76,7 @@ pub(super) fn find(lines: &[String]) -> Option<String> {
         .iter()
         .rev()
         .take(SHUTDOWN_LINES_MAX)
-        .filter(|line| !is_banner(line));
+        .filter(|line| !is_banner(line) && !is_client_refusal(line));
     let candidates: Vec<&String> = recent
         .clone()
         .filter(|line| !is_routine(line))
@@ -79,6 +89,14 @@ pub(super) fn find(lines: &[String]) -> Option<String> {
         && let Some(quoted) = quoted.strip_prefix(">>> ")
     {
         return Some(format!("{quoted}: {problem}"));
+    }
+
+    let is_summary = |line: &String| is_error(line) && POSTGRES_SUMMARIES.iter().any(|summary| line.contains(summary));
+    let mut before_summary = recent.clone().skip_while(|line| !is_summary(line));
+    if candidates.iter().any(|line| is_summary(line))
+        && let Some(cause) = before_summary.find(|line| line.contains("LOG: "))
+    {
+        return Some(cause.clone());
     }
 
     let found = candidates
@@ -132,6 +150,24 @@ mod tests {
             (
                 "WARN slow\nINFO Exiting with status 1\n/********\nSHUTDOWN_MSG:\n********/",
                 "INFO Exiting with status 1",
+            ),
+            (
+                "LOG:  invalid value for parameter \"shared_buffers\": \"lots\"\n\
+                 FATAL:  configuration file \"/data/postgresql.conf\" contains errors",
+                "LOG:  invalid value for parameter \"shared_buffers\": \"lots\"",
+            ),
+            (
+                "LOG:  starting PostgreSQL 15.18\nLOG:  could not bind IPv4 address\n\
+                 WARNING:  could not create listen socket\nFATAL:  could not create any TCP/IP sockets\n\
+                 LOG:  database system is shut down",
+                "LOG:  could not bind IPv4 address",
+            ),
+            (
+                "LOG:  invalid primary checkpoint record\nPANIC:  could not locate a valid checkpoint record\n\
+                 FATAL:  the database system is starting up\nLOG:  startup process was terminated by signal 6\n\
+                 LOG:  terminating any other active server processes\n\
+                 LOG:  shutting down due to startup process failure\nLOG:  database system is shut down",
+                "PANIC:  could not locate a valid checkpoint record",
             ),
             ("[ERROR] long ago\n1\n2\n3\n4\n5\nbye", "bye"),
             ("Exiting JVM with code 1", "Exiting JVM with code 1"),

@@ -12,12 +12,13 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use control::installer::Failure;
+use control::services::StopSignal;
 use control::services::member::Release;
-use rustix::process::{Signal, WaitOptions, getpid, set_child_subreaper, setsid, wait};
+use rustix::process::{Pid, Signal, WaitOptions, getpid, set_child_subreaper, setsid, wait};
 
 use super::folder::MemberFolder;
 use super::site::MemberExit;
-use super::{STOP_TIMEOUT, SUPERVISE_VERB, scripts};
+use super::{STOP_TIMEOUT, SUPERVISE_VERB, scripts, system_signal};
 use crate::command::base_environment;
 use crate::processes::{self, Process, STEP_MARK};
 use crate::steps::{archive::hooks, cannot, lock, output, shell};
@@ -99,6 +100,9 @@ fn run_script(folder: &MemberFolder) -> Result<ScriptEnd, String> {
     })?;
     // The command still owns the writing ends of the pipe, which would keep the pipe from ever ending.
     drop(command);
+    if let Some(pid) = Pid::from_raw(child_pid.cast_signed()) {
+        processes::record_command(pid, &folder.state_file(""));
+    }
 
     let log = folder.state_file("output.log");
     let (drained_sender, drained_receiver) = std::sync::mpsc::channel::<()>();
@@ -175,8 +179,11 @@ fn terminate_all(processes: &[Process]) {
     processes.iter().for_each(|process| process.signal(Signal::TERM));
 }
 
-/// Stops the member's processes with SIGTERM, and kills those that remain after `STOP_TIMEOUT`.
-pub(super) fn stop(folder: &MemberFolder) -> Result<(), String> {
+/// Stops the member's processes, and kills those that remain after `STOP_TIMEOUT`.
+///
+/// The role's `stop_signal` goes only to the process of `run.sh`, and the supervisor terminates what that leaves.
+/// Without such a signal, or if that process is gone, all processes get SIGTERM.
+pub(super) fn stop(folder: &MemberFolder, stop_signal: Option<StopSignal>) -> Result<(), String> {
     let mark = process_mark(folder);
     let supervisor = lock::holder(&folder.state_file("running"));
     let find_marked = || processes::with_step_mark(&mark);
@@ -190,7 +197,10 @@ pub(super) fn stop(folder: &MemberFolder) -> Result<(), String> {
         .copied()
         .filter(|process| Some(process.pid()) != supervisor)
         .collect();
-    terminate_all(&others);
+    match stop_signal.zip(processes::recorded_command(&folder.state_file(""), &others)) {
+        Some((signal, main)) => main.signal(system_signal(signal)),
+        None => terminate_all(&others),
+    }
 
     let deadline = Instant::now() + STOP_TIMEOUT;
     while remaining.iter().any(|process| process.is_alive()) && Instant::now() < deadline {

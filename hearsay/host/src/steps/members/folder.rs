@@ -19,6 +19,7 @@
 //!       lock          held by a step
 //!       environment   the variables of the unit
 //!       running       without systemd: held by the supervisor of run.sh, beside `exit` and `output.log`
+//!       command       without systemd: identifies the process of run.sh
 //! ```
 
 use std::fs;
@@ -27,7 +28,7 @@ use std::path::{Path, PathBuf};
 
 use control::model::digest::Digest;
 use control::model::text;
-use control::services::member::{FORMAT, Record, Release, Verdict};
+use control::services::member::{FORMAT, NEWEST_FORMAT, Record, Release, Verdict};
 use serde_json::Value;
 
 use crate::steps::component::{create_folder, delete, list_names};
@@ -36,10 +37,6 @@ use crate::steps::kind::short_digest;
 use crate::steps::{cannot, reserved};
 
 const RECORD_FILE: &str = "record.json";
-
-/// The format version of the record of a promoted member, whose role differs from its folder's name. An agent of
-/// release 0.1.2 would run the wrong role, so this higher version makes it refuse the record.
-const PROMOTED_FORMAT: u32 = 2;
 
 /// The folder of one member, `services/SERVICE/ROLE`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -199,7 +196,7 @@ impl MemberFolder {
         };
 
         let format = json["format"].as_u64();
-        if format.is_some_and(|format| format > PROMOTED_FORMAT.into()) {
+        if format.is_some_and(|format| format > NEWEST_FORMAT.into()) {
             return Err(format!(
                 "a newer version of Hearsay wrote {}: upgrade this agent",
                 path.display()
@@ -211,9 +208,8 @@ impl MemberFolder {
     /// Saves the member's record, with the format version that its content requires.
     pub(super) fn write_record(&self, record: &Record) -> Result<(), String> {
         let path = self.state_file(RECORD_FILE);
-        let is_promoted = record.releases().any(|release| release.role.is_some());
         let mut record = record.clone();
-        record.format = if is_promoted { PROMOTED_FORMAT } else { FORMAT };
+        record.format = record.required_format();
         reserved::write(&path, &record).map_err(cannot("write", &path))
     }
 

@@ -28,7 +28,9 @@ use std::time::{Duration, Instant};
 
 use control::installer::Failure;
 use control::model::step::service::{ServiceStep, Verb};
+use control::services::StopSignal;
 use control::services::member::{self, Site as _};
+use rustix::process::Signal;
 
 use super::{cannot, lock};
 pub(super) use detached::supervise;
@@ -47,7 +49,7 @@ pub(super) const GUARD_VERB: &str = "guard-member";
 /// promotion (a member takes over a role from another).
 pub(crate) const SURVEY_FILE: &str = "survey";
 
-/// The time that a member has to exit after SIGTERM, before it is killed.
+/// The time that a member has to exit after its stop signal, before it is killed.
 const STOP_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Runs one step of a service's operation. `data` is the agent's data folder, and `order` is the folder of the order
@@ -81,6 +83,19 @@ pub(super) fn run(step: &ServiceStep, data: &Path, order: &Path) -> Result<(), F
         site.say(&format!("its storage stays in {}", storage.display()));
     }
     Ok(())
+}
+
+/// Returns the operating system's signal for the `stop_signal` of a role.
+fn system_signal(signal: StopSignal) -> Signal {
+    match signal {
+        StopSignal::Interrupt => Signal::INT,
+        StopSignal::Quit => Signal::QUIT,
+        StopSignal::Hangup => Signal::HUP,
+        StopSignal::User1 => Signal::USR1,
+        StopSignal::User2 => Signal::USR2,
+        StopSignal::WindowChange => Signal::WINCH,
+        _ => Signal::TERM,
+    }
 }
 
 /// Returns the name of this host, which the server puts into the environment of each step that it orders.

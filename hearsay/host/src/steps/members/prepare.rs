@@ -7,19 +7,20 @@
 
 use std::fs::{self, Permissions};
 use std::io;
-use std::os::unix::fs::PermissionsExt as _;
+use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::path::{Component, Path};
 
 use control::installer::CANCELLED;
 use control::model::digest::Digest;
 use control::model::step::service::ServiceStep;
-use control::services::member::{Bundle, FORMAT, Rendered, Site as _};
+use control::services::member::{Bundle, NEWEST_FORMAT, Release, Rendered, Site as _};
+use control::services::stack::SHARED_SCRIPTS;
 
 use super::folder::MemberFolder;
 use super::site::{MemberSite, sync_file_system};
 use super::{leftovers, redis, secrets};
 use crate::steps::cannot;
-use crate::steps::component::{create_folder, delete};
+use crate::steps::component::{create_folder, delete, list_names};
 use crate::transfer;
 use crate::unpack::unpack;
 
@@ -56,6 +57,9 @@ pub(super) fn run(step: &ServiceStep, data: &Path, order: &Path) -> Result<(), S
             return Err(CANCELLED.to_owned());
         }
 
+        if release.shared_scripts {
+            link_shared_scripts(folder, release)?;
+        }
         fill_folder_once(&folder.config(release), |config| {
             let write = |(name, content): (&String, &String)| write_config_file(config, Path::new(name), content);
             files
@@ -112,7 +116,7 @@ fn read_bundle(shared: &MemberFolder, artifact: &Digest) -> Result<Bundle, Strin
 
     let bundle = serde_json::from_slice::<Bundle>(&content)
         .ok()
-        .filter(|bundle| bundle.format <= FORMAT);
+        .filter(|bundle| bundle.format <= NEWEST_FORMAT);
     bundle.ok_or_else(|| "this version cannot read the service's files: upgrade this agent".to_owned())
 }
 
@@ -130,6 +134,27 @@ fn store_archive(shared: &MemberFolder, artifact: &Digest, what: &str, is_stack:
             Ok(())
         }
     })
+}
+
+/// Links each of the stack's shared scripts into the role's folder, unless the role has a file of that name. Whatever
+/// runs a script, including systemd, then needs to look only there.
+fn link_shared_scripts(folder: &MemberFolder, release: &Release) -> Result<(), String> {
+    let stack = folder.archive(&release.stack);
+    let shared = stack.join(SHARED_SCRIPTS);
+    let role_folder = folder.scripts(release);
+    create_folder(&role_folder, 0o755)?;
+
+    for name in list_names(&shared).map_err(cannot("read", &shared))? {
+        let link = role_folder.join(&name);
+        if fs::symlink_metadata(&link).is_err() {
+            let target = Path::new("..").join(SHARED_SCRIPTS).join(name);
+            symlink(target, &link).map_err(cannot("create", &link))?;
+        }
+    }
+
+    [role_folder, stack]
+        .iter()
+        .try_for_each(|changed| base::atomic::sync_folder(changed).map_err(cannot("sync", changed)))
 }
 
 /// Creates a folder and lets `work` fill it, unless it exists. The folder gets its final name only when its content is

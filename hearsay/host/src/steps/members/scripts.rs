@@ -7,6 +7,7 @@
 use std::ffi::OsString;
 use std::fs;
 use std::os::unix::fs::chown;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use control::model::step::service::{ServiceStep, Subject};
@@ -22,12 +23,13 @@ use crate::steps::{archive::hooks, cannot};
 pub(super) type Variables = Vec<(String, OsString)>;
 
 /// Returns the user as which the role's scripts run, or `None` if they run as the agent's user. Only root can switch
-/// users. An agent of `hearsay demo` never switches, because other users may not enter its folder.
+/// users. An agent of `hearsay demo` switches only if the role asks for that, because other users usually may not enter
+/// its folder.
 pub(super) fn script_user<'a>(folder: &MemberFolder, release: &'a Release) -> Option<&'a str> {
     release
         .user
         .as_deref()
-        .filter(|_| geteuid().is_root() && !folder.is_in_demo())
+        .filter(|_| geteuid().is_root() && (release.user_in_demo || !folder.is_in_demo()))
 }
 
 /// Makes the role's user the owner of the folders in which it writes: `storage` for the data, and `root` for other
@@ -36,8 +38,28 @@ pub(super) fn chown_folders(folder: &MemberFolder, release: &Release) -> Result<
     let Some(user) = script_user(folder, release).map(Account::find).transpose()? else {
         return Ok(());
     };
-    let give = |path: &std::path::PathBuf| chown(path, Some(user.uid()), None).map_err(cannot("hand over", path));
+    if folder.is_in_demo() {
+        check_demo_reachable(folder, &user)?;
+    }
+
+    let give = |path: &PathBuf| chown(path, Some(user.uid()), None).map_err(cannot("hand over", path));
     [folder.storage(), folder.root()].iter().try_for_each(give)
+}
+
+/// Fails if the user may not enter the member's folder, as in a demo below root's home.
+fn check_demo_reachable(folder: &MemberFolder, user: &Account) -> Result<(), String> {
+    // The folders below a closed one cannot be entered either, so the topmost is the one to blame.
+    let is_closed = |path: &&Path| !path.as_os_str().is_empty() && fs::metadata(path.join(".")).is_err();
+    let Some(closed) = user.run_as(|| Ok(folder.path().ancestors().filter(is_closed).last()))? else {
+        return Ok(());
+    };
+
+    Err(format!(
+        "the user {} may not enter {}: run `hearsay demo down`, and start the demo where all users may go, as after \
+         `export HEARSAY_LOGIN=/var/lib/hearsay-demo/login.toml`",
+        user.name(),
+        closed.display()
+    ))
 }
 
 /// Returns the environment variables that all scripts get. The secrets come first, so that a secret can never override

@@ -290,6 +290,7 @@ impl member::Site for MemberSite {
 
     fn stop(&mut self) -> Result<(), String> {
         let current = self.folder.record()?.current;
+        let stop_signal = current.as_ref().and_then(|release| release.stop_signal);
         let redis_release = current.filter(|release| redis::is_redis(&self.folder, release));
         let runs_redis = redis_release.is_some() && self.find_exit()?.is_none();
         if runs_redis && let Some(release) = redis_release {
@@ -305,7 +306,7 @@ impl member::Site for MemberSite {
 
         self.shell.set_time_limit(super::STOP_TIMEOUT + COMMAND_TIMEOUT);
         unit::stop(&mut self.shell, &self.folder)?;
-        detached::stop(&self.folder)?;
+        detached::stop(&self.folder, stop_signal)?;
 
         if runs_redis {
             self.save_redis_position(true);

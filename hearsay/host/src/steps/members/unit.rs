@@ -10,14 +10,14 @@ use std::io::Write as _;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
-use control::services::Script;
 use control::services::member::Release;
+use control::services::{Script, StopSignal};
 use rustix::process::geteuid;
 
 use super::detached::ScriptEnd;
 use super::folder::MemberFolder;
 use super::site::MemberExit;
-use super::{GUARD_VERB, STOP_TIMEOUT, redis, scripts};
+use super::{GUARD_VERB, STOP_TIMEOUT, redis, scripts, system_signal};
 use crate::steps::cannot;
 use crate::steps::component::{create_folder, delete, list_names};
 use crate::steps::shell::{Shell, tool_command};
@@ -80,11 +80,7 @@ pub(super) fn write_environment(folder: &MemberFolder, release: &Release) -> Res
 /// Writes the member's unit, and enables and starts it.
 pub(super) fn start(shell: &mut Shell, folder: &MemberFolder, release: &Release) -> Result<(), String> {
     write_environment(folder, release)?;
-    write_synced(
-        &unit_path(folder),
-        0o644,
-        &unit_file_content(folder, scripts::script_user(folder, release)),
-    )?;
+    write_synced(&unit_path(folder), 0o644, &unit_file_content(folder, release))?;
     if needs_guard(folder, release) {
         write_guard(folder)?;
     }
@@ -165,14 +161,16 @@ fn quote(value: &str) -> String {
 }
 
 /// Returns the content of a member's unit file.
-fn unit_file_content(folder: &MemberFolder, user: Option<&str>) -> String {
+fn unit_file_content(folder: &MemberFolder, release: &Release) -> String {
     let path = |path: PathBuf| path.display().to_string().replace('%', "%%");
     let service = folder.service();
     let role = folder.role();
     let environment = path(folder.state_file("environment"));
     let storage = path(folder.storage());
     let stop_seconds = STOP_TIMEOUT.as_secs();
-    let user = user.map(|user| format!("User={user}\n")).unwrap_or_default();
+    let user = scripts::script_user(folder, release).map(|user| format!("User={user}\n"));
+    let user = user.unwrap_or_default();
+    let stop_lines = release.stop_signal.map(stop_signal_lines).unwrap_or_default();
 
     format!(
         r#"# Hearsay writes this file at each start: put changes into a drop-in (`systemctl edit`).
@@ -191,12 +189,21 @@ Restart=always
 RestartSec=3
 TimeoutStopSec={stop_seconds}
 SuccessExitStatus=143
-LimitNOFILE=131072
+{stop_lines}LimitNOFILE=131072
 
 [Install]
 WantedBy=multi-user.target
 "#
     )
+}
+
+/// Returns the lines of a unit file that send a role's stop signal to the main process alone. Its children may take
+/// the signal for something else, as those of PostgreSQL take SIGINT for the cancellation of a query.
+fn stop_signal_lines(signal: StopSignal) -> String {
+    let name = signal.name();
+    // A shell or a Java program that ends because of a signal exits with 128 plus the signal's number.
+    let code = 128 + system_signal(signal).as_raw();
+    format!("KillMode=mixed\nKillSignal={name}\nSuccessExitStatus={code} {name}\n")
 }
 
 /// Stops the member's unit and deletes its files, if it has a unit.
