@@ -1,0 +1,39 @@
+#!/bin/bash
+# Healthy: it streams from the primary. If it never will, the reason says what to do.
+# shellcheck source=server/stacks/postgres/replication.sh
+. "$HEARSAY_STACK/replication.sh"
+
+# Ends the check of a standby that cannot catch up by itself.
+give_up() {
+    rm -f "$HAS_STREAMED"
+    fail "$*"
+}
+KEEP="To keep its data, promote it with --force, and $REBUILD"
+
+read_own_state
+[ "${own[role]}" = standby ] || fail "it has become a primary. $KEEP"
+[ ! -e "$DIVERGED" ] || give_up "it has writes that the primary lacks. $KEEP"
+
+if ! read_state primary "${PRIMARY[@]}"; then
+    ! is_wrong_password "$error" || fail 'the primary has another password: correct the file, and restart this member'
+    fail "no connection to the primary on $PRIMARY_HOST: $error"
+fi
+[ "${own[system]}" = "${primary[system]}" ] || give_up "the primary has another database. $KEEP"
+
+if is_ahead_of_primary; then
+    touch "$DIVERGED"
+    reload_config
+    give_up "it has writes that the primary lacks. $KEEP"
+fi
+! has_diverged "${PRIMARY[@]}" || give_up "it has writes that the primary lacks. $KEEP"
+
+read -r state lag <<<"$(stream_state)"
+if [ "$state" != streaming ]; then
+    ! is_too_far_behind "${PRIMARY[@]}" || give_up "the primary no longer has the WAL that it needs: $REBUILD"
+    [ "$state" != catchup ] || fail "it is catching up, with a $(lag_text "$lag")"
+    fail "it does not stream from the primary on $PRIMARY_HOST: see its log"
+fi
+
+[ -e "$HAS_STREAMED" ] || touch "$HAS_STREAMED"
+[ "$(sql 'SELECT pg_is_wal_replay_paused()')" = f ] || fail 'it has paused applying the WAL: see its log'
+echo "standby of $PRIMARY_HOST, $(lag_text "$lag")"

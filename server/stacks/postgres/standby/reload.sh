@@ -1,0 +1,23 @@
+#!/bin/bash
+# Follows the primary of the new files. If this fails after a promotion, Hearsay sets the data aside, and init.sh makes
+# a new copy.
+# shellcheck source=server/stacks/postgres/replication.sh
+. "$HEARSAY_STACK/replication.sh"
+
+if [ "$HEARSAY_OPERATION" != promote ]; then
+    reload_config
+    exit
+fi
+
+read_own_state
+[ "${own[role]}" = standby ] || fail 'it has not stepped down, so it may have writes that the primary lacks'
+
+# A primary that does not respond is no reason for a new copy. check.sh compares the two later.
+if read_state primary "${PRIMARY[@]}"; then
+    [ "${own[system]}" = "${primary[system]}" ] || fail 'the primary has another database'
+    ! has_diverged "${PRIMARY[@]}" || fail 'it has writes that the primary lacks'
+    ! is_too_far_behind "${PRIMARY[@]}" || fail 'the primary no longer has the WAL that it needs'
+    rm -f "$DIVERGED"
+fi
+
+reload_config
